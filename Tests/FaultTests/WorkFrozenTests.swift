@@ -26,6 +26,15 @@ import Testing
       .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
   }
 
+  /// A work queue and its retry queue for one hour.
+  ///
+  /// The proxy identifies connections by their order, and a worker that creates a queue opens one more to flush it.
+  private func queueWithRetryQueue(_ purpose: String = #function) throws -> String {
+    let queue = freshQueue(purpose)
+    try Program.workq("declare", queue, retryQueue(of: queue, after: .seconds(3600))).succeed()
+    return queue
+  }
+
   /// Waits until the worker says this, and expects that it still waits for the broker's answer.
   ///
   /// On an open connection, it gives up a request after 30 s.
@@ -46,7 +55,7 @@ import Testing
   func `timeouts and signals take effect while the retry connection is not answered`(point: Point) throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = freshQueue()
+    let queue = try emptyQueue()
     proxy.freeze(2, after: point.rawValue, .frame)
     let worker = try start(proxy, queue, timeout: "2s")
     try worker.wait(for: .consuming)
@@ -73,7 +82,7 @@ import Testing
   @Test func `timeouts and signals take effect while a reconnect is not answered`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = freshQueue()
+    let queue = try emptyQueue()
     proxy.freeze(2, after: 0, .frame)
     let worker = try start(proxy, queue, timeout: "5s")
     try worker.wait(for: .consuming)
@@ -232,7 +241,7 @@ import Testing
   @Test func `works and stops although the list of queues does not answer`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = freshQueue()
+    let queue = try queueWithRetryQueue()
     proxy.freeze(3, after: 0, .frame)
     let worker = try worker(
       queue, ["--retry-delay", "1h"], script: "read -r t; [ $t = good ] && echo $t"
@@ -249,7 +258,7 @@ import Testing
   @Test func `runs and acknowledges tasks while a retry connection's reconnect is not answered`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = freshQueue()
+    let queue = try queueWithRetryQueue()
     // The third one is that of the list of queues.
     proxy.freeze(4, after: 0, .frame)
     // A task whose retry is not published occupies one of two prefetch slots. The last task is delivered when

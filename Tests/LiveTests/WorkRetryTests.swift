@@ -148,7 +148,7 @@ import Testing
   @Test func `publishes a retry again when its connection is lost before the confirm`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = freshQueue()
+    let queue = try emptyQueue()
     let retry = retryQueue(of: queue, after: .seconds(3600))
     let options = ["-j", "2", "--retry-delay", "1h"]
     let worker = try worker(queue, options, script: "exit 1")
@@ -175,7 +175,7 @@ import Testing
   @Test(.long) func `publishes a retry again when the broker does not confirm it in time`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = freshQueue()
+    let queue = try emptyQueue()
     let retry = retryQueue(of: queue, after: .seconds(3600))
     // Without heartbeats, a silent connection does not count as lost.
     let options = ["-j", "2", "--retry-delay", "1h", "--heartbeat", "0"]

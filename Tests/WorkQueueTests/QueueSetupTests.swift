@@ -76,9 +76,9 @@ import Testing
   }
 
   @Test func `uses the queue name of version 1 when the user lacks permission for the new name`() throws {
-    for answers in [[error(.accessRefused, "no"), nil], [missing, error(.accessRefused, "no"), nil]] {
+    for answers in [[error(.accessRefused, "no")], [missing, error(.accessRefused, "no")]] {
       var queues = KnownQueues()
-      let made = try ask(target, answers, &queues)
+      let made = try ask(target, answers + [missing, nil], &queues)
       #expect(made.questions.last == .declare(waiting.formerDeclaration))
       #expect(
         made.events == [.usesFormerName(queue: "q.retry.10000ms", former: "q.retry.10000", reason: "no")])
@@ -88,7 +88,7 @@ import Testing
 
   @Test func `reports the first refusal when the broker refuses both queue names`() throws {
     var queues = KnownQueues()
-    _ = try ask(target, [error(.accessRefused, "first"), error(.accessRefused, "second")], &queues)
+    _ = try ask(target, [error(.accessRefused, "first"), missing, error(.accessRefused, "second")], &queues)
     #expect(queues.answer(for: target) == .failure(error(.accessRefused, "first")))
   }
 
@@ -106,6 +106,24 @@ import Testing
     let made = try ask(.failedQueue("g.failed"), [missing, nil], &queues)
     #expect(made.questions[1] == .declare(QueueSetup.failedQueue("g.failed", on: BrokerVersion(4, 0))))
     #expect(queues.answer(for: .failedQueue("g.failed")) == .success("g.failed"))
+  }
+
+  @Test func `a queue for tasks is new exactly if it was missing`() throws {
+    let forbidden = error(.accessRefused)
+    let cases: [(QueueSetup.Target, answers: [AMQPError?], isNew: Bool)] = [
+      (.queue("q"), [nil], false), (.queue("q"), [missing, nil], true),
+      (.queue("q"), [missing, mismatch("x-queue-type")], true),
+      (.failedQueue("f"), [nil], false), (.failedQueue("f"), [missing, nil], true),
+      (target, [nil, nil], false), (target, [missing, nil], true),
+      (target, [missing, error(.unsupported), nil], true),
+      (target, [forbidden, nil, nil], false), (target, [forbidden, missing, nil], true),
+    ]
+    for (target, answers, isNew) in cases {
+      var queues = KnownQueues()
+      queues.begin(target, on: "RabbitMQ 4.0.5")
+      let found = answers.compactMap { queues.answered($0) }
+      #expect(found.map(\.isNew) == [isNew], "\(target), \(answers)")
+    }
   }
 
   @Test func `uses a queue that another program has declared at the same time`() throws {

@@ -63,8 +63,11 @@ struct KnownQueues {
   mutating func begin(_ target: Target, on broker: String) { setup = QueueSetup(target, on: broker) }
 
   /// Takes the answer to the question; nil means yes.
-  mutating func answered(_ refusal: AMQPError?, lease: Duration = shortLease) {
-    guard let setup else { return }
+  ///
+  /// - Returns: The queue, if this answer has completed its setup.
+  @discardableResult
+  mutating func answered(_ refusal: AMQPError?, lease: Duration = shortLease) -> QueueSetup.Found? {
+    guard let setup else { return nil }
     let known = known ?? Known()
     self.known = known
     setup.answered(refusal)
@@ -72,13 +75,17 @@ struct KnownQueues {
       known.answers = known.answers.filter { !$0.value.expiry.hasPassed }
     }
     switch setup.step {
-    case .ask: return
-    case .failed(let error): known.answers[setup.target] = (.failure(error), .after(lease))
+    case .ask: return nil
+    case .failed(let error):
+      self.setup = nil
+      known.answers[setup.target] = (.failure(error), .after(lease))
+      return nil
     case .ready(let found):
+      self.setup = nil
       known.answers[setup.target] = (.success(found.name), found.lease.map { .after($0) } ?? .never)
-      guard let event = found.event else { break }
+      guard let event = found.event else { return found }
       if event.kind.map({ reported.insert($0).inserted }) ?? true { report(event) }
+      return found
     }
-    self.setup = nil
   }
 }

@@ -50,6 +50,8 @@ extension Outbox {
       settled.append((parcel, refusal))
       return .isDone
     }
+    // A delayed task needs both its delay queue and its work queue.
+    if uplink.isUnflushed(parcel.routingKey) || uplink.isUnflushed(parcel.queue) { return .laneWaits }
     guard backlog.window.takes(parcel, besideAnswers: awaitsAnswers), try renewChannel(for: lane) else {
       return .allWait
     }

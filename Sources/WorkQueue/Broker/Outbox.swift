@@ -4,7 +4,7 @@ internal import AMQP
 ///
 /// 1. It never blocks. After an error, its owner calls `lose(_:)`.
 /// 2. Every message is mandatory and confirmed. Missing queues are created. An existing queue is used as it is,
-///    whatever its properties, and needs no question.
+///    whatever its properties, and needs no question. A new queue gets no message before it is on disk: see `NewQueueGuard`.
 /// 3. After a lost connection it sends all unconfirmed messages again, in the order of adding. If the broker closes
 ///    the channel because of one of several messages, they are sent again singly, to find out which.
 /// 4. What the broker says about one queue is the reply to the message for it. Its owner ends that message, or keeps it;
@@ -69,7 +69,15 @@ struct Outbox<Item: Parcel>: ~Copyable {
   private var keepsCopies: Bool { options.areCopies && uplink.connection?.blockedReason != nil }
 
   var nextDeadline: Deadline {
-    settled.isEmpty ? min(nextFlush, min(uplink.connection?.nextService ?? .never, confirmDeadline)) : .past
+    guard settled.isEmpty else { return .past }
+    let nextService = min(uplink.connection?.nextService ?? .never, uplink.newQueues?.nextDeadline ?? .never)
+    return min(nextFlush, min(nextService, confirmDeadline))
+  }
+
+  /// Adds the outbox's connections to the descriptors that an event loop waits for.
+  func watch(on loop: inout EventLoop) {
+    loop.watch(uplink.connection)
+    loop.watch(uplink.newQueues?.connection)
   }
 
   private var confirmTimeout: Duration {
@@ -122,6 +130,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
         backlog.takeBack()
       }
     }
+    if uplink.newQueues?.advance() == true { nextFlush = .past }
     let reason = "the broker has not confirmed the task in time"
     guard confirmDeadline.hasPassed, let error = uplink.connection?.timeout(options.operation, reason) else {
       return nil

@@ -35,6 +35,8 @@ package final class QueueSetup {
     package var event: WaitingQueueEvent?
     /// After which time it must be looked for again; nil for never.
     var lease: Duration?
+    /// Whether the queue holds tasks and was missing a moment ago, so that it needs a `NewQueueGuard`.
+    var isNew: Bool = false
   }
 
   /// 1.0's delay queues expire an hour after their last declaration, or later.
@@ -73,13 +75,15 @@ package final class QueueSetup {
       let refusal = try ask(.declare(queue))
       // Another client may have declared it in the meantime, with other properties.
       if let refusal, refusal.kind != .preconditionFailed { throw .failed(refusal) }
-      return Found(name: name, event: refusal == nil ? .created(queue: name) : nil)
+      return Found(name: name, event: refusal == nil ? .created(queue: name) : nil, isNew: true)
     case .existing(let name):
       if try exists(name) { return Found(name: name, lease: KnownQueues.shortLease) }
       throw .failed(AMQPError(.notFound, "inspect queue '\(name)'", "queue '\(name)' does not exist"))
     case .failedQueue(let name):
       if try exists(name) { return Found(name: name) }
-      return try declare(Self.failedQueue(name, on: BrokerVersion(broker: broker)), isNew: true)
+      var found = try declare(Self.failedQueue(name, on: BrokerVersion(broker: broker)), isNew: true)
+      found.isNew = true
+      return found
     case .ends(let name):
       var queue = Self.failedQueue(name, on: BrokerVersion(broker: broker))
       queue.arguments["x-expires"] = .int64(86_400_000)
@@ -87,7 +91,9 @@ package final class QueueSetup {
     case .waiting(let queue):
       do throws(Step) {
         let isNew = try !exists(queue.name)
-        return try declare(queue.declaration, isNew: isNew)
+        var found = try declare(queue.declaration, isNew: isNew)
+        found.isNew = isNew
+        return found
       } catch .failed(let refusal) where refusal.kind == .accessRefused {
         return try declareFormer(queue, refusal)
       }
@@ -130,13 +136,15 @@ package final class QueueSetup {
   }
 
   private func declareFormer(_ queue: WaitingQueue, _ refusal: AMQPError) throws(Step) -> Found {
+    // Any other refusal of the passive declare is repeated by the declare that follows.
+    let isNew = try ask(.look(queue.formerName))?.kind == .notFound
     if let second = try ask(.declare(queue.formerDeclaration)) {
       throw .failed(second.isTransient ? second : refusal)
     }
     return Found(
       name: queue.formerName,
       event: .usesFormerName(queue: queue.name, former: queue.formerName, reason: refusal.detail),
-      lease: queue.purpose == .delay ? Self.formerLease : nil)
+      lease: queue.purpose == .delay ? Self.formerLease : nil, isNew: isNew)
   }
 
   private var isRabbitMQ: Bool { broker.isEmpty || broker.hasPrefix("RabbitMQ") }
@@ -154,12 +162,24 @@ package final class QueueSetup {
 
 extension Connection {
   /// Finds or declares a queue as workers and publishers do, and waits until it is ready.
+  ///
+  /// - Parameters:
+  ///   - target: The queue.
+  ///   - newQueues: Receives the queue if it is new, so that the caller can flush many queues at once. Without a guard, a new
+  ///     queue is on disk when this method returns.
   @discardableResult
-  package func setUp(_ target: QueueSetup.Target) throws(AMQPError) -> QueueSetup.Found {
+  package func setUp(
+    _ target: QueueSetup.Target, guardedBy newQueues: NewQueueGuard? = nil
+  ) throws(AMQPError) -> QueueSetup.Found {
     let setup = QueueSetup(target, on: broker)
     while true {
       switch setup.step {
-      case .ready(let found): return found
+      case .ready(let found):
+        guard found.isNew else { return found }
+        let queueGuard = newQueues ?? NewQueueGuard()
+        queueGuard.add(found.name, createdOn: self)
+        if newQueues == nil { queueGuard.waitUntilFlushed() }
+        return found
       case .failed(let error): throw error
       case .ask(let question):
         do throws(AMQPError) {

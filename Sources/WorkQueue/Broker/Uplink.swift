@@ -14,6 +14,10 @@ package struct Uplink: ~Copyable {
   package var connection: Connection?
   private var isPipelined = false
   var queues = KnownQueues()
+  /// The queues that were created over this uplink and are not on disk yet; nil until the first queue is created.
+  ///
+  /// The guard outlives a lost connection, because the next connection would take the queues for old ones.
+  private(set) var newQueues: NewQueueGuard?
 
   /// The addresses when they were last asked for; they are tried in a circle.
   private var addresses: [Address] = []
@@ -159,6 +163,8 @@ package struct Uplink: ~Copyable {
 
   /// Drops the connection: only its socket is closed.
   mutating func drop() {
+    // The broker may have created a queue whose `queue.declare-ok` has not arrived.
+    if case .declare(let queue, isPassive: false) = queues.question { guardNewQueue(queue.name) }
     connection = nil
     queues.forgetAll()
   }
@@ -190,8 +196,18 @@ package struct Uplink: ~Copyable {
   }
 
   mutating func answered(_ answer: Result<Queue.Status, AMQPError>) {
-    if case .failure(let refusal) = answer { queues.answered(refusal) } else { queues.answered(nil) }
+    let refusal: AMQPError? = if case .failure(let error) = answer { error } else { nil }
+    if let found = queues.answered(refusal), found.isNew { guardNewQueue(found.name) }
     ask()
+  }
+
+  /// Whether a queue is so new that a crash of the broker would lose the queue with its confirmed messages.
+  func isUnflushed(_ queue: String) -> Bool { newQueues?.isUnflushed(queue) == true }
+
+  private mutating func guardNewQueue(_ name: String) {
+    guard let connection else { return }
+    if newQueues == nil { newQueues = NewQueueGuard() }
+    newQueues?.add(name, createdOn: connection)
   }
 
   /// Sends the question; a name that is too long is refused before.

@@ -145,7 +145,7 @@ package struct OncePublisher: ~Copyable {
           throw error
         }
         var loop = EventLoop()
-        loop.watch(connection)
+        outbox.watch(on: &loop)
         loop.wait(until: outbox.nextDeadline)
       }
       throw AMQPError(.lost, "publish", "the broker has closed the connection")

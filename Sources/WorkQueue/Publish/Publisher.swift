@@ -144,7 +144,7 @@ package struct Publisher: ~Copyable {
     if item == nil, outbox.hasRoom { return false }
     let stopEnd = try stopDeadline()
     var loop = EventLoop()
-    loop.watch(outbox.uplink.connection)
+    outbox.watch(on: &loop)
     if case .wait(let input) = item { loop.watch(input) }
     if stopEnd == .never { loop.watch(Interruption.attempt) }
     let nextAttempt = outbox.uplink.connection == nil ? outbox.uplink.nextAttempt : .never

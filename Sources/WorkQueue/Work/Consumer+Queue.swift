@@ -8,6 +8,7 @@ extension Consumer {
   /// Compares what is wanted with what is; `wanted` is how many tasks a consumer may hold, nil for none.
   func beginOrEnd(wanted: UInt16?) throws(AMQPError) {
     self.wanted = wanted
+    uplink.newQueues?.advance()
     try queue.pauses.step(clock, on: uplink.isOpen ? connection : nil).map(report)
     guard uplink.isOpen, let connection else { return }
     if session.returnEnd == .never { session.returnEnd = clock.now + Self.searchTime }
@@ -90,6 +91,9 @@ extension Consumer {
   }
 
   private func begin() throws(AMQPError) {
+    // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for systemd or
+    // for a script, until the queue is on disk.
+    guard !uplink.isUnflushed(queue.name) else { return }
     let prefetch = wanted ?? 1
     (session.state, session.prefetch, session.taken) = (.starting, prefetch, 0)
     begun += 1

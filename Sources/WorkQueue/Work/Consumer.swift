@@ -111,7 +111,8 @@ final class Consumer: WorkerPart {
 
   /// When to ask for the next event at the latest.
   func nextService(mayConnect: Bool) -> Deadline {
-    connection?.nextService ?? (mayConnect ? uplink.nextAttempt : .never)
+    let next = connection?.nextService ?? (mayConnect ? uplink.nextAttempt : .never)
+    return min(next, uplink.newQueues?.nextDeadline ?? .never)
   }
 
   /// The next event.

@@ -141,7 +141,7 @@ extension Settler {
     loop.watch(recorder.connection)
     loop.watch(notices.connection)
     // After a failure nobody reads it any more.
-    if failure == nil { loop.watch(outbox.uplink.connection) }
+    if failure == nil { outbox.watch(on: &loop) }
   }
 
   /// Closes them; `isSettled` if the broker has heard of all tasks.

@@ -11,12 +11,15 @@ struct DeclareSettings: Equatable {
 /// `workq declare`: makes sure that queues exist.
 struct Declare {
   let settings: Settings
+  private let newQueues: NewQueueGuard = NewQueueGuard()
   private var choice: DeclareSettings { settings.declare }
   private var properties: QueueSettings { choice.queue }
 
   func run() throws {
     let names = try settings.connection.queueNames(settings.operands)
     var (remaining, missing) = (names, [String]())
+    // One flush covers all queues, including those that were created before a failure.
+    defer { newQueues.waitUntilFlushed() }
     try settings.withConnection(for: "declare") { link, console in
       if remaining.count == names.count { advise(names, link.broker, console) }
       let recorder = QueueRecorder(link.options)
@@ -56,13 +59,14 @@ struct Declare {
       // With other properties than its name says, a waiting queue would not return its tasks.
       let declaration = waiting?.declaration
       try declare((properties.type == "classic" ? declaration?.classic : declaration) ?? queue, link)
+      if found == nil, queue.isDurable { newQueues.add(name, createdOn: link) }
     } else if found == nil {
-      try link.setUp(waiting.map { .waiting($0) } ?? .queue(name, isMissing: true))
+      try link.setUp(waiting.map { .waiting($0) } ?? .queue(name, isMissing: true), guardedBy: newQueues)
     }
     if waiting == nil, let other = properties.deadLetter?.queue(for: name) {
       // While a broker starts, a classic queue loses the tasks that it dead-letters to a quorum queue.
       let sameType = QueueSetup.Target.queue(other, type: properties.type == "classic" ? .classic : nil)
-      try link.setUp(try isQuorum(name, link) ? .failedQueue(other) : sameType)
+      try link.setUp(try isQuorum(name, link) ? .failedQueue(other) : sameType, guardedBy: newQueues)
       if other != name { recorder.note(other, of: name, at: link.address) }
     }
     for binding in choice.bindings { try self.bind(name, binding, link) }

@@ -1,0 +1,166 @@
+internal import AMQP
+
+/// Makes RabbitMQ write the definitions of new queues to disk, by declaring and deleting one quorum queue.
+///
+/// RabbitMQ buffers the definition of a new queue, and confirms messages in the queue meanwhile: for up to a second in Ra's
+/// DETS table of server names (quorum queues, 3.10 to 4.3), and for up to two seconds in Mnesia's log (classic queues, 3.10
+/// and 4.0). Creating another quorum queue writes both buffers. `NewQueueTests` shows the loss without the flush.
+///
+/// A flush never blocks and never fails. If the broker refuses the flush or does not reply, the flush ends at its deadline,
+/// by which the broker has written the definitions anyway. The flush has a connection of its own, because RabbitMQ may close
+/// the connection (541) of a client that declares a quorum queue while another client deletes that queue.
+final class DefinitionFlush {
+  private enum State {
+    case loggingIn
+    case declaring
+    case deleting
+    /// The definitions are on disk, and `connection.close-ok` is outstanding.
+    case closing
+    case waitingForDeadline
+    case finished
+  }
+
+  private let address: Address
+  private let options: Connection.Options
+  private let deadline: Deadline
+  private var names: FlushQueueNames
+  private var state: State = .loggingIn
+  private(set) var connection: Connection?
+
+  /// Starts to connect.
+  ///
+  /// - Parameters:
+  ///   - address: The node through which the new queues were declared.
+  ///   - options: The options of the connection that declared the new queues.
+  ///   - workQueue: The work queue to which one of the new queues belongs; see `FlushQueueNames`.
+  ///   - deadline: The time by which the broker writes the definitions without a flush.
+  init(at address: Address, options: Connection.Options, workQueue: String, deadline: Deadline) {
+    var options = options
+    options.name += " flush"
+    self.address = address
+    self.options = options
+    self.deadline = deadline
+    names = FlushQueueNames(workQueue: workQueue)
+    connect()
+  }
+
+  /// Whether the definitions are on disk.
+  var isFinished: Bool { state == .finished }
+
+  /// The latest time for the next call of `advance()`.
+  var nextDeadline: Deadline { min(deadline, connection?.nextService ?? .never) }
+
+  /// Handles the replies that have arrived, without blocking.
+  func advance() {
+    do throws(AMQPError) {
+      while let event = try connection?.nextEvent(within: .zero) { try handle(event) }
+    } catch {
+      handleDisconnect(error)
+    }
+    if deadline.hasPassed { disconnect(entering: .finished) }
+  }
+
+  private func connect() {
+    state = .loggingIn
+    do throws(AMQPError) {
+      connection = try Connection(address, options)
+    } catch {
+      waitForDeadline(after: error)
+    }
+  }
+
+  private func handle(_ event: Event) throws(AMQPError) {
+    switch (state, event) {
+    case (.loggingIn, .opened):
+      try declareFlushQueue()
+    case (.declaring, .answered(_, .success)):
+      state = .deleting
+      try connection?.ask(.delete(names.current))
+    case (.declaring, .answered(_, .failure(let refusal))):
+      guard names.advance(after: refusal) else { return waitForDeadline(after: refusal) }
+      try declareFlushQueue()
+    case (.deleting, .answered):
+      // If the broker has refused the delete, the flush queue expires.
+      state = .closing
+      connection?.close(within: .zero)
+    default:
+      break
+    }
+  }
+
+  private func declareFlushQueue() throws(AMQPError) {
+    // `x-expires` removes the queue of a client that dies before its delete. The random value also makes the declare a lock:
+    // while another client has a queue of this name, the broker refuses ours as inequivalent (406). Otherwise, our declare
+    // would succeed without writing anything.
+    let expiryMilliseconds = Int64.random(in: 60_000..<120_000)
+    let arguments: FieldTable = ["x-queue-type": .text("quorum"), "x-expires": .int64(expiryMilliseconds)]
+    state = .declaring
+    try connection?.ask(.declare(Queue(name: names.current, arguments: arguments)))
+  }
+
+  private func handleDisconnect(_ error: AMQPError) {
+    switch state {
+    case .loggingIn:
+      waitForDeadline(after: error)
+    case .declaring:
+      if names.advance(after: error) { connect() } else { waitForDeadline(after: error) }
+    case .deleting, .closing:
+      // The declare has written the definitions. `connection.close-ok` is reported as a disconnect, too.
+      disconnect(entering: .finished)
+    case .waitingForDeadline, .finished:
+      assertionFailure("there is no connection in the state \(state)")
+    }
+  }
+
+  private func waitForDeadline(after error: AMQPError) {
+    options.report("waiting until the broker has written the new queue to disk: \(error.sentence)")
+    connection?.close(within: .zero)
+    disconnect(entering: .waitingForDeadline)
+  }
+
+  private func disconnect(entering newState: State) {
+    connection = nil
+    state = newState
+  }
+}
+
+/// The names that a `DefinitionFlush` tries for its quorum queue.
+///
+/// The names come from a small fixed set. They cannot be random, because each new name of a quorum queue takes Erlang atoms
+/// that the broker never frees. One name is not enough, because clients that flush at the same time each need their own queue.
+struct FlushQueueNames {
+  /// The number of flushes that can run at the same time in a virtual host.
+  static let slotCount: Int = 16
+
+  private let workQueue: String
+  private var slot: Int
+  private var remainingSlots: Int = slotCount - 1
+  /// Whether the user may not configure `workq.flush.N`.
+  private var usesRetryQueueName: Bool = false
+
+  init(workQueue: String, firstSlot: Int = .random(in: 0..<slotCount)) {
+    self.workQueue = workQueue
+    slot = firstSlot
+  }
+
+  /// The name to try now.
+  ///
+  /// A worker's permission for its retry queues covers the second form. No real retry delay has a leading zero.
+  var current: String { usesRetryQueueName ? "\(workQueue).retry.0\(slot)ms" : "workq.flush.\(slot)" }
+
+  /// Moves on to a name that the broker may accept although declaring `current` has failed.
+  ///
+  /// - Returns: Whether there is such a name.
+  mutating func advance(after error: AMQPError) -> Bool {
+    if error.kind == .accessRefused, !usesRetryQueueName {
+      usesRetryQueueName = true
+      return true
+    }
+    // Another client has the queue (406), or is deleting the queue (404, 541).
+    let isCollision = error.mismatch != nil || error.kind == .notFound || error.reason == .crash
+    guard isCollision, remainingSlots > 0 else { return false }
+    remainingSlots -= 1
+    slot = (slot + 1) % Self.slotCount
+    return true
+  }
+}
