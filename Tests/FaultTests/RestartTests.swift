@@ -72,6 +72,29 @@ import Testing
     #expect(result.error.contains(": 2 done;"), "\(result.error)")
   }
 
+  /// The simulation has the stories `consumer-timeout-*` at the real timeout of 30 minutes.
+  @Test(.long, .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 3)))
+  func `a task without an id that outlasts consumer_timeout on two workers ends`() throws {
+    let broker = try DisposableBroker.get()
+    func setTimeout(_ milliseconds: Int, tick: Int) throws {
+      try broker.set("consumer_timeout", "\(milliseconds)")
+      try broker.set("channel_tick_interval", "\(tick)")
+    }
+    try setTimeout(3000, tick: 200)
+    defer { try? setTimeout(1_800_000, tick: 60_000) }
+    let queue = freshQueue()
+    try Program.workq("declare", queue).at(broker).succeed()
+    let workers = try (1...2).map { _ in try worker(queue, script: "sleep 4").at(broker).start() }
+    for worker in workers { try worker.wait(for: .consuming) }
+    try Peer.amqp("publish", "--routing-key", queue, "--body", "video", at: broker).succeed()
+    try waitUntil("a result counts (so far: \(workers.map(\.error)))") {
+      workers.contains { $0.error.contains("its result is kept") }
+    }
+    for worker in workers { worker.signal(SIGTERM) }
+    for worker in workers { _ = try worker.end() }
+    try expectWaiting(in: queue, at: broker, equals: 0)
+  }
+
   @Test func `status --watch reports a lost connection and reconnects to the broker`() throws {
     let (proxy, queue) = (try FaultProxy(to: .shared), try emptyQueue())
     defer { proxy.stop() }

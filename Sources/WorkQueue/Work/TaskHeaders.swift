@@ -9,6 +9,10 @@ package enum TaskHeaders {
   /// Number of recorded starts since the last run that ended, also 0 in a copy of a task that was delivered; see
   /// `DeliveryHistory`.
   package static let starts = "x-workq-starts"
+  /// A random UUID that tells a task without a message id and a timestamp apart from equal tasks.
+  ///
+  /// Only a task that has outlasted the broker's consumer timeout gets this header.
+  package static let identity: String = "x-workq-identity"
   /// Why the last attempt failed, as text.
   package static let reason = "x-workq-reason"
   /// The command's exit status, or the signal that ended it.

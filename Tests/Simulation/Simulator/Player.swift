@@ -221,10 +221,10 @@ final class Player {
         let properties = Properties(messageID: "id-\(id)")
         queue.add(QueuedMessage(body, properties, routingKey: name, ledger.task(of: body)))
       }
-    case .areDone(let tasks):
+    case .areDone(let tasks, let maxSuccesses):
       for id in tasks {
         let (successes, copies) = (ledger.tasks[id]?.successes ?? 0, ledger.tasks[id]?.copies ?? 0)
-        guard successes != 1 || copies > 0 else { continue }
+        guard !(1...maxSuccesses).contains(successes) || copies > 0 else { continue }
         world.violated("task \(id) was done \(successes) times, and \(copies) queues have it")
       }
     case .signal(let number, let name): if let run = running(name) { signal(run, number) }

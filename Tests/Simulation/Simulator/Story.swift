@@ -19,8 +19,8 @@ struct Story: Equatable {
     /// Another client publishes tasks.
     case tasks(Tasks, queue: String)
     case signal(Int32, program: String)
-    /// No event: each of these tasks must have succeeded once by then, and be in no queue.
-    case areDone(ClosedRange<Int>)
+    /// A check rather than an event: by then, each of these tasks is in no queue, and has succeeded at least once.
+    case areDone(ClosedRange<Int>, maxSuccesses: Int)
     /// Kills a program in one of its next system calls that others notice.
     case kill(String, withinCalls: Int)
 
@@ -153,7 +153,9 @@ extension Story.Action {
       "\(isService ? "service" : "run") \(name): workq \(arguments.joined(separator: " "))"
         + (input.map { " < tasks \($0.description): \($0.habits.description)" } ?? "")
     case .tasks(let tasks, let queue): "tasks \(tasks.description) for \(queue): \(tasks.habits.description)"
-    case .areDone(let tasks): "tasks \(tasks.lowerBound)-\(tasks.upperBound) are done once"
+    case .areDone(let tasks, let maxSuccesses):
+      "tasks \(tasks.lowerBound)-\(tasks.upperBound) are done "
+        + (maxSuccesses == 1 ? "once" : "at most \(maxSuccesses) times")
     case .signal(let number, let program):
       "signal \(Self.signals.first { $0.1 == number }?.0 ?? "\(number)") to \(program)"
     case .kill(let program, let calls): "kill \(program) within \(calls) calls"
@@ -196,9 +198,9 @@ extension Story.Action {
     } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) for (\S+): (.*)/#) {
       guard let tasks = tasks(match.1, match.2, match.4) else { return nil }
       self = .tasks(tasks, queue: String(match.3))
-    } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) are done once/#) {
+    } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) are done (?:once|at most (\d+) times)/#) {
       guard let first = Int(match.1), let last = Int(match.2), first <= last else { return nil }
-      self = .areDone(first...last)
+      self = .areDone(first...last, maxSuccesses: match.3.flatMap { Int($0) } ?? 1)
     } else if let match = text.wholeMatch(of: #/signal (\w+) to (\S+)/#) {
       guard let number = Self.signals.first(where: { $0.0 == match.1 })?.1 else { return nil }
       self = .signal(number, program: String(match.2))

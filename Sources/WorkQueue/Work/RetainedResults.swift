@@ -1,0 +1,128 @@
+internal import AMQP
+
+/// The newest results that the worker could not ack, because their channel had closed and the redelivery went elsewhere.
+///
+/// A task that runs longer than the broker's `consumer_timeout` loses its channel on every worker. The task can only end when
+/// it is redelivered to a worker that has already run it, which may be hours later. No time limit is right for a result,
+/// because a worker never learns that another worker has acked the task. So the results are limited in number and size, and
+/// the tasks' bodies are not retained.
+///
+/// A retained result is not a task that the worker holds: it does not appear in `ps`, and does not delay the worker's exit.
+struct RetainedResults {
+  /// What the worker remembers about a task that it has run.
+  enum Entry {
+    case result(RetainedResult)
+    /// The task has outlasted the consumer timeout, and has nothing that tells it apart from an equal, newer task.
+    ///
+    /// The result must not settle such a delivery. The worker gives the task an identity instead, so that its next result can.
+    case anonymous
+
+    fileprivate var byteCount: Int {
+      guard case .result(let result) = self else { return 0 }
+      return result.byteCount
+    }
+  }
+
+  private let maxCount: Int
+  private let maxBytes: Int
+  /// The entries by their sequence numbers, the oldest first.
+  private var entries: TagWindow<(fingerprint: Int, entry: Entry)> = TagWindow()
+  private var sequenceNumberByFingerprint: [Int: UInt64] = [:]
+  private var lastSequenceNumber: UInt64 = 0
+  private var byteCount: Int = 0
+
+  /// Creates an empty store. By default, it has room for two outputs of the largest size that can be published.
+  init(maxCount: Int = 10_000, maxBytes: Int = 2 * CommandOutput.largestAnswer) {
+    self.maxCount = maxCount
+    self.maxBytes = maxBytes
+  }
+
+  /// Retains an entry for the task of a delivery, and evicts the oldest entries beyond the limits.
+  mutating func insert(_ entry: Entry, for delivery: Delivery, from queue: String) {
+    let fingerprint = Self.fingerprint(of: delivery, from: queue)
+    _ = removeEntry(fingerprint: fingerprint)
+    lastSequenceNumber += 1
+    entries.append((fingerprint, entry), tag: lastSequenceNumber)
+    sequenceNumberByFingerprint[fingerprint] = lastSequenceNumber
+    byteCount += entry.byteCount
+    while entries.count > maxCount || byteCount > maxBytes, let oldest = entries.first {
+      _ = removeEntry(fingerprint: oldest.element.fingerprint)
+    }
+    assert(entries.count == sequenceNumberByFingerprint.count, "each entry can be found by its fingerprint")
+  }
+
+  /// Removes and returns the entry for a redelivered task. One run thus settles one delivery.
+  mutating func removeEntry(for delivery: Delivery, from queue: String) -> Entry? {
+    guard !entries.isEmpty, delivery.history.wasDelivered else { return nil }
+    return removeEntry(fingerprint: Self.fingerprint(of: delivery, from: queue))
+  }
+
+  private mutating func removeEntry(fingerprint: Int) -> Entry? {
+    guard let sequenceNumber = sequenceNumberByFingerprint.removeValue(forKey: fingerprint),
+      let entry = entries.remove(sequenceNumber)?.entry
+    else { return nil }
+    byteCount -= entry.byteCount
+    assert(byteCount >= 0, "no entry is removed twice")
+    return entry
+  }
+
+  /// A hash of all that a command can see of a task, without the headers that change from one delivery to the next.
+  ///
+  /// `Hasher` is SipHash with a random key, so a publisher cannot construct two tasks with the same fingerprint.
+  private static func fingerprint(of delivery: Delivery, from queue: String) -> Int {
+    let message = delivery.replacement(in: queue, starts: 0)
+    var hasher = Hasher()
+    hasher.combine(queue)
+    message.hashBody(into: &hasher)
+    hasher.combine(message.properties.messageID)
+    hasher.combine(message.properties.timestamp)
+    // Headers that are too large to encode again are left out; the body, the id and the timestamp still identify the task.
+    hasher.combine((try? EncodedMessage(message, exchange: "", routingKey: ""))?.header)
+    return hasher.finalize()
+  }
+}
+
+/// A finished attempt and the plan that settles it, without the task's message.
+struct RetainedResult {
+  let plan: Plan
+  private let taskNumber: Int
+  private let attempt: Int
+  private let wasStarted: Bool
+  private let outcome: Outcome
+  private let settlement: Settlement
+  private let duration: Duration
+  private let reason: String?
+  private let stderr: [UInt8]
+  private let output: [UInt8]
+  private let batchOutput: SharedAnswer?
+  private let wasProbe: Bool
+
+  init(_ result: JobResult, plan: Plan) {
+    self.plan = plan
+    taskNumber = result.job.number
+    attempt = result.job.attempt
+    wasStarted = result.job.isStarted
+    outcome = result.outcome
+    settlement = result.settlement
+    duration = result.took
+    reason = result.reason
+    stderr = result.stderr
+    output = result.answer
+    batchOutput = result.shared
+    wasProbe = result.isProbe
+  }
+
+  fileprivate var byteCount: Int { output.count + stderr.count + (reason?.utf8.count ?? 0) }
+
+  /// Gives the job of a redelivery this result, as if the attempt had run for that job.
+  func restore(to job: Job) {
+    assert(job.result == nil, "a redelivery has no result of its own")
+    job.start(number: taskNumber, attempt: attempt)
+    job.isStarted = wasStarted
+    let result = JobResult(job, outcome, took: duration, stderr: stderr, answer: output, shared: batchOutput)
+    result.reason = reason
+    result.settlement = settlement
+    result.isProbe = wasProbe
+    job.result = result
+  }
+}

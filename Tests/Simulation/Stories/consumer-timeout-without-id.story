@@ -1,0 +1,8 @@
+# Another client's task has no timestamp, and takes longer than the consumer timeout. When it returns to the first worker, that
+# worker cannot tell it from an equal task, and replaces it with a copy that has an identity. Each worker runs the copy once.
+RabbitMQ 3.10.8
+0 queue q classic
+0 service first: workq work -q q -- true
+0 service second: workq work -q q -- true
+1 tasks 0-0 for q: 2400
+9000 tasks 0-0 are done at most 4 times

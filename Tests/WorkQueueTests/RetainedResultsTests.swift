@@ -1,0 +1,85 @@
+import TestSupport
+import Testing
+
+@testable import AMQP
+@testable import WorkQueue
+
+@Suite(.units) struct RetainedResultsTests {
+  private func delivery(
+    _ id: String, body: String = "video", headers: FieldTable? = nil, isRedelivered: Bool = true
+  ) -> Delivery {
+    var properties = Message.Properties()
+    properties.messageID = id
+    properties.timestamp = 1
+    properties.headers = headers
+    return Delivery(
+      tag: Delivery.Tag(session: 1, number: 1), isRedelivered: isRedelivered, exchange: "", routingKey: "q",
+      message: Message(body: Array(body.utf8), properties: properties))
+  }
+
+  private func retain(_ delivery: Delivery, outputSize: Int = 0, in results: inout RetainedResults) {
+    let job = Job(delivery, from: TaskQueue("q"))
+    let result = JobResult(job, .exited(0), answer: Array(repeating: 0, count: outputSize))
+    let retained = RetainedResult(result, plan: .settle(.done, as: .done))
+    results.insert(.result(retained), for: delivery, from: "q")
+  }
+
+  private func takes(_ delivery: Delivery, from queue: String = "q", _ results: inout RetainedResults) -> Bool {
+    results.removeEntry(for: delivery, from: queue) != nil
+  }
+
+  @Test func `a result settles one redelivery, whatever the broker has counted`() {
+    var results = RetainedResults()
+    retain(delivery("a", isRedelivered: false), in: &results)
+    expect(takes(delivery("a", headers: ["x-delivery-count": .int64(2)]), &results), equals: true)
+    expect(takes(delivery("a"), &results), equals: false)
+  }
+
+  @Test func `a result settles no other task, no later attempt and no first delivery`() {
+    var results = RetainedResults()
+    retain(delivery("a"), in: &results)
+    let others = [
+      delivery("b"), delivery("a", body: "other"), delivery("a", headers: [TaskHeaders.attempts: .int64(1)]),
+      delivery("a", isRedelivered: false),
+    ]
+    for other in others { expect(takes(other, &results), equals: false) }
+    expect(takes(delivery("a"), from: "another queue", &results), equals: false)
+    expect(takes(delivery("a"), &results), equals: true)
+  }
+
+  @Test(arguments: [(2, 1000), (1000, 250)])
+  func `the oldest results are evicted beyond the number or the size`(maxCount: Int, maxBytes: Int) {
+    var results = RetainedResults(maxCount: maxCount, maxBytes: maxBytes)
+    let ids = ["a", "b", "c"]
+    for id in ids { retain(delivery(id), outputSize: 100, in: &results) }
+    expect(ids.map { takes(delivery($0), &results) }, equals: [false, true, true])
+  }
+
+  @Test func `a task's message is not retained`() {
+    var results = RetainedResults()
+    weak var released: Delivery?
+    do {
+      let task = delivery("a")
+      released = task
+      retain(task, in: &results)
+    }
+    #expect(released == nil)
+    expect(takes(delivery("a"), &results), equals: true)
+  }
+
+  @Test func `a failure is restored with all that its copy records`() throws {
+    let first = Job(delivery("a"), from: TaskQueue("q"))
+    first.start(number: 7, attempt: 3)
+    first.isStarted = true
+    let failure = JobResult(first, .exited(2), stderr: Array("no space".utf8))
+    failure.reason = "disk full"
+    failure.settlement = .retry(after: .seconds(40))
+    let second = Job(delivery("a"), from: TaskQueue("q"))
+    RetainedResult(failure, plan: .hold).restore(to: second)
+    let restored = try #require(second.result)
+    #expect(restored.settlement == failure.settlement)
+    #expect(second.number == 7)
+    #expect(
+      second.delivery.copy(after: restored, on: "host", at: 5) == first.delivery.copy(after: failure, on: "host", at: 5))
+  }
+}
