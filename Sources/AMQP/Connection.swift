@@ -46,6 +46,10 @@ package final class Connection {
   /// first, when the log-in was complete.
   package internal(set) var lastProgress = Deadline.now
   private var hasBacklog = false
+  /// The number of reads that have returned data. While this number stays the same, the broker has sent nothing.
+  package private(set) var readCount: Int = 0
+  /// Whether the broker has sent nothing for two heartbeat intervals.
+  package var hasMissedHeartbeats: Bool { heartbeats?.isLost == true }
   /// About how long an answer takes that is given at once, from the end of the log-in; zero if that was pipelined.
   package internal(set) var roundTrip = Duration.zero
   /// Why the broker blocks publishers; nil while it does not.
@@ -201,13 +205,15 @@ package final class Connection {
       if let frame = try unsafe reader.next() { return unsafe frame }
       sendUnsent()
       switch reader.fill(from: &transport) {
-      case .done: heartbeats?.received()
+      case .done:
+        readCount += 1
+        heartbeats?.received()
       case .end: throw AMQPError(.lost, "read from the broker", "the broker closed the connection")
       case .failed(let error): throw error
       case .blocked:
         // Data from the broker is read first: it may say why the broker does not read any more.
         if let failure = writer.failure { throw failure }
-        if heartbeats?.isLost == true {
+        if hasMissedHeartbeats {
           throw AMQPError(.lost, "read from the broker", "the broker sent nothing for two heartbeats")
         }
         if !isOpen, openBy.hasPassed { throw AMQPError(.timedOut, "log in", "no answer in time") }

@@ -185,6 +185,41 @@ import Testing
     #expect(result.error.contains("and may redeliver their tasks"), "\(result.error)")
   }
 
+  /// How a worker learns that the connection is lost on which it has sent its last ack.
+  enum Silence: CaseIterable {
+    case unansweredPassiveDeclare
+    case missedHeartbeats
+    /// The connection is cut before the task ends, and the task has no id by which its redelivery could be recognised.
+    case resetDuringAnonymousTask
+  }
+
+  @Test(.long, arguments: Silence.allCases)
+  func `a worker that is stopped after its last result was lost exits with 75`(silence: Silence) throws {
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    let queue = try emptyQueue()
+    let gate = try NamedPipe()
+    try SeenMessage.put("a", "{}", to: queue)
+    let options = silence == .missedHeartbeats ? ["--heartbeat", "2"] : ["--heartbeat", "0", "--drain"]
+    let worker = try worker(queue, options + ["--verbose"], script: "cat; echo; read y <'\(gate.path)'")
+      .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
+    try worker.waitForOutput("a")
+    proxy.refuse(true)
+    if silence == .resetDuringAnonymousTask {
+      proxy.cut()
+      try worker.wait(for: .connectionLost)
+    } else {
+      proxy.mute(1)
+    }
+    try gate.write("end\n")
+    try worker.wait(for: .done("[1] a"))
+    try worker.wait(for: .connectionLost)
+    worker.signal(SIGTERM)
+    let result = try worker.end()
+    #expect(result.status == 75, "\(result.error)")
+    #expect(result.error.contains("and may redeliver their tasks"), "\(result.error)")
+  }
+
   @Test func `the last results arrive when the broker goes on after a while`() throws {
     let (broker, queue) = (try DisposableBroker.get(), freshQueue())
     try publish(["a"], to: queue, at: broker)

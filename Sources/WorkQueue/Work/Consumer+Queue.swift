@@ -110,6 +110,7 @@ extension Consumer {
   func tell() {
     guard !queue.news.isEmpty, let connection else { return }
     queue.news.tell(connection, before: held.firstOpen(of: queue)?.delivery.tag.number)
+    link.readCountAtLastAck = connection.readCount
   }
 
   // MARK: Questions

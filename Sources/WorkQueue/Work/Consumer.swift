@@ -40,6 +40,8 @@ final class Consumer: WorkerPart {
     /// The queue's state in the last answer; nil when there was no such queue.
     var status: Queue.Status?
     var isLookedAt = false
+    /// The connection's `readCount` when an ack or nack was last sent; nil before the first.
+    var readCountAtLastAck: Int?
     /// Whether the queue accepts a consumer that requests a timeout, as far as is known.
     var takesTimeouts = true
     /// Whether it was reported that the queue is consumed, and that it is not for now.
@@ -137,6 +139,7 @@ final class Consumer: WorkerPart {
   /// - Returns: whether there is no further attempt.
   func lose(_ error: AMQPError) -> Bool {
     let (isLost, results) = (link.isReported, queue.news.results)
+    if results > 0 || mayHaveLostAcks(to: error) { queue.hasUnreportedResults = true }
     // A broker may end each connection after it has let us consume.
     let wasGood = link.since.map { $0 + .seconds(1) <= clock.now } == true
     if wasGood { uplink.succeeded() }
@@ -164,6 +167,17 @@ final class Consumer: WorkerPart {
     }
     lastError = error
     return delay == nil
+  }
+
+  /// Whether the broker has been silent since the last acks were sent, up to the error that ends the connection.
+  ///
+  /// AMQP has no reply to an ack, so an idle broker is silent, too. Silence counts only if the broker owed a reply or a
+  /// heartbeat.
+  private func mayHaveLostAcks(to error: AMQPError) -> Bool {
+    guard let connection, queue.news.toldResults, link.readCountAtLastAck == connection.readCount else {
+      return false
+    }
+    return isLookedAt || error.kind == .timedOut || connection.hasMissedHeartbeats
   }
 
   /// Closes the socket only; the broker redelivers unacknowledged tasks.
@@ -207,6 +221,7 @@ final class Consumer: WorkerPart {
 
   /// The queue was found.
   func connected() {
+    queue.hasUnreportedResults = false
     guard !isConnected else { return }
     takeCopies()
     if hasTimeouts { context.timeLimit.limit = ConsumerTimeout.longest }
