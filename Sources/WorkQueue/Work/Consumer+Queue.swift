@@ -138,7 +138,24 @@ extension Consumer {
     return nil
   }
 
+  /// Records the reply to a declare of the queue, and reports a queue that has vanished with tasks in it.
+  ///
+  /// The broker deletes an unused queue together with its tasks if the queue has `auto-delete` or `x-expires`. A passive
+  /// declare counts as use of a classic queue, but not of a quorum queue (RabbitMQ 3.10 to 4.3).
+  private func recordReadyCount(from reply: Result<Queue.Status, AMQPError>) {
+    switch reply {
+    case .success(let status):
+      queue.lastSeenReadyCount = Int(status.waiting)
+    case .failure(let error):
+      guard error.kind == .notFound, queue.lastSeenReadyCount > 0 else { return }
+      report(.vanished(queue: queue.name, tasks: queue.lastSeenReadyCount))
+      queue.tally.vanishedByQueue[queue.name, default: 0] += queue.lastSeenReadyCount
+      queue.lastSeenReadyCount = 0
+    }
+  }
+
   private func found(_ answer: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
+    recordReadyCount(from: answer)
     var event: Event?
     if case .failure(let refusal) = answer, refusal.kind == .notFound {
       if options.declares, !isMissing { report(.creating(queue: queue.name, isAgain: wasConnected)) }
@@ -151,6 +168,7 @@ extension Consumer {
 
   private func counted(_ answer: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
     link.isLookedAt = false
+    recordReadyCount(from: answer)
     switch answer {
     case .success(let status):
       link.status = status

@@ -188,6 +188,7 @@ final class Consumer: WorkerPart {
   }
 
   private func forget() {
+    discardReadyCountIfConsuming()
     (session, link) = (Session(), Link())
     queue.pauses.connectionLost()
   }
@@ -258,6 +259,7 @@ final class Consumer: WorkerPart {
     case .delivered(let delivery):
       (session.taken, lastTask) = (taken + 1, clock.now)
       if let waiting = status?.waiting, waiting > 0 { link.status?.waiting = waiting - 1 }
+      if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
       return .delivered(delivery)
     case .requested(let request): return .requested(request)
     case .listenerEnded(let error): listener.ended(error)
@@ -295,7 +297,15 @@ final class Consumer: WorkerPart {
     return nil
   }
 
+  /// Discards the count of ready tasks when a subscription ends without our `basic.cancel`.
+  ///
+  /// A subscribed worker sends no passive declares, so its count may be hours old, and other workers may have run the tasks.
+  private func discardReadyCountIfConsuming() {
+    if isOn { queue.lastSeenReadyCount = 0 }
+  }
+
   private func sessionEnded() -> Event {
+    discardReadyCountIfConsuming()
     session = Session()
     return .sessionEnded
   }

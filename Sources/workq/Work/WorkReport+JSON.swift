@@ -55,6 +55,7 @@ extension WorkReport {
     case .cancelled(let queue): [.event: "cancelled", .queue: queue]
     case .channelClosed(let error, let running, let limit):
       [.event: "channel_closed", .error: error.detail, .tasks: running, .seconds: limit]
+    case .vanished(let queue, let tasks): [.event: "vanished", .queue: queue, .tasks: tasks]
     case .resumed(let queue): [.event: "resumed", .queue: queue]
     case .creating(let queue, _): [.event: "creating", .queue: queue]
     case .waitingQueue(.created): nil  // "creating" was before

@@ -12,6 +12,7 @@ struct WorkReport {
   /// nil when each task has a command of its own.
   private let batch: BatchEnds?
   private let captured = CapturedOutput()
+  private let losses: LossReport = LossReport()
 
   init(_ output: OutputSettings, _ options: Worker.Options) {
     (self.output, self.options, isFake) = (output, options, options.command == nil)
@@ -47,11 +48,14 @@ struct WorkReport {
       }
       FormerNames.both(object).forEach(console.print)
     }
-    if output.logsJSON, !console.isQuiet, let object = object(event) {
+    let loss = losses.message(for: event)
+    if output.logsJSON, !console.isQuiet || loss != nil, let object = object(event) {
       FormerNames.both(object).forEach(console.log)
     }
     if isFake { reportTutorial(event) }
-    if !output.logsJSON { reportText(event) }
+    if !output.logsJSON {
+      if let loss { console.alwaysWarn(loss) } else { reportText(event) }
+    }
     switch event {
     case .started, .ended: break  // not flushed: many may come at once
     default: console.showHeld()

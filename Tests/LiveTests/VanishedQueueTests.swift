@@ -1,0 +1,59 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// A worker reports a queue that is deleted with tasks in it while the worker is not consuming it.
+@Suite(.live) struct VanishedQueueTests {
+  private let urgent = freshQueue("urgent")
+  private let bulk = freshQueue("bulk")
+  private var warning: String { "queue '\(bulk)' has vanished, and had" }
+
+  @Test(.everyVersion) func `a drain fails when a quorum queue expires while another queue keeps the worker busy`()
+    throws
+  {
+    let gate = try NamedPipe()
+    try publish(["slow"], to: urgent)
+    try Program.workq("declare", bulk, "--type", "quorum", "--expires", "10s").succeed()
+    try publish(["1", "2", "3"], to: bulk)
+    let worker = try worker(urgent, ["--also", bulk, "--drain", "--quiet"], script: "read y <'\(gate.path)'").start()
+    try worker.waitForError("\(warning) 3 tasks")
+    try gate.write("end\n")
+    let result = try worker.end()
+    #expect(result.status == 1, "\(result.error)")
+    #expect(result.error.hasSuffix("3 tasks vanished with queue '\(bulk)'\n"), "\(result.error)")
+    try expect(waiting(in: urgent), equals: 0)
+  }
+
+  @Test func `a drain fails when its own basic.cancel deletes an auto-delete queue with tasks`() throws {
+    try Program.workq("declare", urgent).succeed()
+    try Program.workq("declare", bulk, "--auto-delete").succeed()
+    try publish(["1", "2", "3"], to: bulk)
+    let result = try worker(urgent, ["--also", bulk, "--drain", "--quiet"], script: "cat").run()
+    #expect(result.output == "1")
+    #expect(result.status == 1, "\(result.error)")
+    #expect(result.error.contains("\(warning) 2 tasks"), "\(result.error)")
+  }
+
+  @Test func `a paused worker reports the event, also in a quiet JSON log, and continues`() throws {
+    let gate = try NamedPipe()
+    try publish(["1", "2"], to: bulk)
+    let pause = try Program.workq("pause", bulk, "--", "sh", "-c", "echo paused; read y <'\(gate.path)'").start()
+    try pause.waitForOutput("paused")
+    let worker = try worker(bulk, ["--quiet", "--log", "json", "--json"], script: "true").start()
+    try worker.waitForOutput(#""event":"consuming""#)
+    try Peer.delete(bulk)
+    try worker.waitForError(#""event":"vanished""#)
+    #expect(worker.error.contains(#""tasks":2"#), "\(worker.error)")
+    worker.signal(SIGTERM)
+    try expect(worker.end().status, equals: 0)
+  }
+
+  @Test func `a drain that has emptied an auto-delete queue succeeds in silence`() throws {
+    try Program.workq("declare", bulk, "--auto-delete").succeed()
+    try publish(["1", "2", "3"], to: bulk)
+    let result = try worker(bulk, ["--drain", "--quiet"], script: "cat").run()
+    #expect(result.output == "123")
+    #expect(result.error == "")
+    #expect(result.status == 0)
+  }
+}
