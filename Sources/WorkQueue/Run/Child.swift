@@ -1,16 +1,11 @@
 internal import AMQP
 internal import CSystem
 internal import Glibc
-internal import Synchronization
-
-/// The running process groups.
-private let groups = Mutex<Set<pid_t>>([])
 
 /// A running command with all processes that it has started: a process group.
 ///
-/// The group does not outlive its leader: background processes are killed when the command ends. (A process that
-/// calls setsid(2) leaves the group.)
-package final class Child {
+/// The group is killed when its leader is reaped, unless the caller takes the group over with `reapLeader()`.
+final class Child {
   let pid: pid_t
   let output: CommandOutput
   let results: ResultChannel
@@ -24,7 +19,9 @@ package final class Child {
   var earlySignal: Int32 = 0
   /// Whether its stdin is where it was at the start.
   var hasReadNothing: Bool { input >= 0 && lseek(input, 0, SEEK_CUR) == 0 }
-  private var hasEnded = false
+  /// The command's process group; nil once the command has been reaped.
+  private var group: ProcessGroup?
+  private var hasEnded: Bool { group == nil }
   /// Where we read its results, stdout and stderr.
   var readEnds: [Int32] { [results.readEnd] + output.readEnds }
   /// Whether all of them are read as soon as something arrives.
@@ -32,12 +29,7 @@ package final class Child {
 
   init(pid: pid_t, output: CommandOutput, results: ResultChannel, pipe: TaskPipe?) {
     (self.pid, self.output, self.results, self.pipe) = (pid, output, results, pipe)
-    groups.withLock { _ = $0.insert(pid) }
-  }
-
-  /// Kills every running group.
-  package static func killAll() {
-    for group in groups.withLock({ $0 }) { _ = Glibc.kill(-group, SIGKILL) }
+    group = ProcessGroup(leader: pid)
   }
 
   deinit {
@@ -109,8 +101,14 @@ package final class Child {
   @discardableResult
   func reap() -> Int32 {
     kill()
-    groups.withLock { _ = $0.remove(pid) }
-    hasEnded = true
-    return Self.reap(pid)
+    return reapLeader().status
+  }
+
+  /// Reaps the command, which has exited, and leaves the rest of its group running.
+  ///
+  /// - Returns: The status from wait(2), and the group, which the caller must kill if the group still has processes.
+  func reapLeader() -> (status: Int32, group: ProcessGroup?) {
+    assert(!hasEnded, "a command is reaped once")
+    return (Self.reap(pid), group.take())
   }
 }

@@ -22,8 +22,28 @@ class Run {
   /// Whether the group of those that are seldom ready watches it.
   fileprivate var isInGroup = false
 
+  /// The group of a command that has exited by itself, if `sparesBackgroundProcesses` and the group still had processes.
+  fileprivate(set) var backgroundGroup: ProcessGroup?
+
   init(_ child: Child) {
     self.child = child
+  }
+
+  /// Whether the runner takes over `backgroundGroup`. Otherwise, the group is killed as soon as the command exits.
+  var sparesBackgroundProcesses: Bool { false }
+
+  /// Reaps the command, which has exited.
+  ///
+  /// - Returns: The status from wait(2).
+  fileprivate func reap() -> Int32 {
+    guard sparesBackgroundProcesses, !isEnding else { return child.reap() }
+    let (status, group) = child.reapLeader()
+    if case .signalled = Outcome(waitStatus: status) {
+      group?.kill()
+    } else if group?.hasProcesses == true {
+      backgroundGroup = group
+    }
+    return status
   }
 
   /// Ends its stdin, after it was asked to end.
@@ -144,7 +164,7 @@ final class Runs<Member: Run> {
   /// - Returns: the command; nil when there is none.
   func reap(pid: pid_t) -> Member? {
     guard let run = of(pid: pid) else { return nil }
-    let status = run.child.reap()
+    let status = run.reap()
     run.ended = .now
     if run.isEnding {
       checkGroup(of: run, run.ended)

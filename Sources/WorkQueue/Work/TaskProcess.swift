@@ -25,6 +25,9 @@ final class TaskProcess: Run {
   /// The same, if the command has begun to read it.
   var oldestRead: Job? { tasks.first.flatMap { hasRead($0.element.start) ? $0.element.job : nil } }
 
+  /// False for a resident command with unanswered tasks: its background processes could still read the tasks from the pipe.
+  override var sparesBackgroundProcesses: Bool { child.pipe == nil || load == 0 }
+
   private func hasRead(_ start: UInt64) -> Bool {
     guard let pipe = child.pipe else { return true }
     if start >= consumed { consumed = UInt64(pipe.consumed) }

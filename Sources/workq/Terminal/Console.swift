@@ -196,7 +196,7 @@ struct Console {
 
   private static func end(after code: Int32) -> Never {
     BottomLine.end()
-    Child.killAll()
+    ProcessGroup.killAll()
     if code == EPIPE { Signals.die(by: SIGPIPE) }
     let status = ExitStatus.ioError.rawValue
     Console().error("cannot write to stdout: \(unsafe String(cString: strerror(code)))", status)

@@ -1,13 +1,29 @@
 internal import WorkQueue
 
 /// Words the events by which a worker learns that work was lost. `--quiet` does not silence these messages.
+///
+/// A loss that every task may repeat is worded once, because cron mails every line.
 final class LossReport {
-  /// The message for an event that is reported as a loss; nil for all other events.
-  func message(for event: WorkerEvent) -> String? {
+  private let runsShellLines: Bool
+  private var hasReportedBackgroundProcesses: Bool = false
+
+  init(runsShellLines: Bool) { self.runsShellLines = runsShellLines }
+
+  /// Records an event.
+  ///
+  /// - Returns: The message if the event is a new loss; otherwise nil.
+  func record(_ event: WorkerEvent) -> String? {
     switch event {
     case .vanished(let queue, let tasks):
       return "queue '\(queue)' has vanished, and had \(NumberFormat.tasks(tasks)) when last counted: somebody "
         + "deleted it, or the broker did while it was unused (declare it without --expires and --auto-delete)"
+    case .killedBackgroundProcesses(let job):
+      guard !hasReportedBackgroundProcesses else { return nil }
+      hasReportedBackgroundProcesses = true
+      let subject = job.map { "\($0.title): counted as done, but " } ?? ""
+      let shellHint = runsShellLines ? "; in sh, '&>log' starts one: write '>log 2>&1'" : ""
+      return "\(subject)killed a background process that the command had left running (to wait for such "
+        + "processes, end the command with 'wait'\(shellHint))"
     default:
       return nil
     }

@@ -33,6 +33,9 @@ extension WorkReport {
     case .commandStopped(let job, let signal):
       about(job, [.event: "command_stopped", .signal: signal, .messageID: job.messageID])
     case .unstoppable(let pid): [.event: "unstoppable", .pid: pid]
+    case .killedBackgroundProcesses(let job?):
+      about(job, [.event: "background_killed", .messageID: job.messageID])
+    case .killedBackgroundProcesses(nil): [.event: "background_killed"]
     case .leftRunning(let pid): [.event: "left_running", .pid: pid]
     case .noResult(let job, let time):
       about(job, [.event: "no_result", .seconds: time, .messageID: job.messageID])

@@ -12,11 +12,12 @@ struct WorkReport {
   /// nil when each task has a command of its own.
   private let batch: BatchEnds?
   private let captured = CapturedOutput()
-  private let losses: LossReport = LossReport()
+  private let losses: LossReport
 
   init(_ output: OutputSettings, _ options: Worker.Options) {
     (self.output, self.options, isFake) = (output, options, options.command == nil)
     console = output.console.holding(65_536)
+    losses = LossReport(runsShellLines: options.command?.program == .shell)
     batch = if case .batch = options.command?.mode { BatchEnds() } else { nil }
   }
 
@@ -48,7 +49,7 @@ struct WorkReport {
       }
       FormerNames.both(object).forEach(console.print)
     }
-    let loss = losses.message(for: event)
+    let loss = losses.record(event)
     if output.logsJSON, !console.isQuiet || loss != nil, let object = object(event) {
       FormerNames.both(object).forEach(console.log)
     }

@@ -1,0 +1,66 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// What a worker does about the processes that a command leaves running when it exits.
+@Suite(.live) struct BackgroundProcessTests {
+  private let queue = freshQueue("background")
+
+  @Test func `killing what successful commands have left running is reported once, also with --quiet`() throws {
+    try publish(["sleep 600 &> /dev/null", "sleep 600 &> /dev/null"], to: queue)
+    let result = try Program.workq("work", queue, "--shell", "--drain", "--quiet").run()
+    #expect(result.status == 0)
+    #expect(result.error.split(separator: "\n").count == 1, "\(result.error)")
+    #expect(result.error.contains("counted as done, but killed a background process"), "\(result.error)")
+    #expect(result.error.contains("write '>log 2>&1'"), "\(result.error)")
+  }
+
+  @Test(arguments: [[], ["--batch", "2"]])
+  func `each kill is an event that names a task`(mode: [String]) throws {
+    try publish(["a", "b"], to: queue)
+    let result = try worker(queue, mode + ["--drain", "--json"], script: "sleep 600 &").run()
+    let kills = result.outputLines.filter { $0.contains(#""event":"background_killed""#) }
+    #expect(kills.count == (mode.isEmpty ? 2 : 1), "\(result.output)")
+    #expect(kills.first?.contains(#""task":1"#) == true, "\(result.output)")
+  }
+
+  @Test func `what a failed command has left running is killed without a further message`() throws {
+    try publish(["a"], to: queue)
+    let result = try worker(queue, ["--count", "1"], script: "sleep 600 & echo $!; exit 1").run()
+    #expect(!result.error.contains("background"), "\(result.error)")
+    try waitUntil("the background process is gone") { !isAlive(result.outputLines[0]) }
+  }
+
+  @Test func `what a resident command leaves running at its exit is killed and reported`() throws {
+    try publish(["a"], to: queue)
+    let script = "sleep 600 & echo $!; while read -r task; do echo 0 >&3; done"
+    let result = try worker(queue, ["--resident=lines", "--drain", "--quiet"], script: script).run()
+    #expect(result.error.hasPrefix("workq: killed a background process"), "\(result.error)")
+    try waitUntil("the background process is gone") { !isAlive(result.outputLines[0]) }
+  }
+}
+
+/// These processes must get processor time within their grace period of 200 ms.
+@Suite(.alone) struct BackgroundGracePeriodTests {
+  private let queue = freshQueue("grace")
+
+  @Test(arguments: [0, 1])
+  func `a process that ends just after its command is neither killed nor reported`(status: Int) throws {
+    try publish(["a"], to: queue)
+    let script = "(sleep 0.03; echo late) & exit \(status)"
+    let result = try worker(queue, ["--count", "1", "--quiet"], script: script).run()
+    #expect(result.output == "late\n")
+    #expect(result.error == "")
+  }
+
+  @Test func `the next task starts while the background process of the last one still runs`() throws {
+    let gate = try NamedPipe()
+    try publish(["first", "second"], to: queue)
+    let script = """
+      read -r task
+      if [ $task = first ]; then (read -r y <'\(gate.path)'; echo released) & else echo >'\(gate.path)'; fi
+      """
+    let result = try worker(queue, ["--drain", "--quiet", "--prefetch", "2"], script: script).run()
+    #expect(result.output == "released\n")
+  }
+}
