@@ -6,6 +6,8 @@ internal import WorkQueue
 final class LossReport {
   private let runsShellLines: Bool
   private var hasReportedBackgroundProcesses: Bool = false
+  /// The queue for which an output was last dropped.
+  private var lastUnreachableQueue: String?
 
   init(runsShellLines: Bool) { self.runsShellLines = runsShellLines }
 
@@ -24,8 +26,19 @@ final class LossReport {
       let shellHint = runsShellLines ? "; in sh, '&>log' starts one: write '>log 2>&1'" : ""
       return "\(subject)killed a background process that the command had left running (to wait for such "
         + "processes, end the command with 'wait'\(shellHint))"
+    case .unanswered(let job, let queue, let reason):
+      guard queue != lastUnreachableQueue else { return nil }
+      lastUnreachableQueue = queue
+      let isMissing = reason.hasPrefix("unroutable")
+      let cure = isMissing ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
+      return Self.undeliveredOutput(of: job, to: queue, reason: reason) + cure
     default:
       return nil
     }
+  }
+
+  /// Says that the output of a task could not be published to its reply queue or to the queue of `--then`.
+  static func undeliveredOutput(of job: Job, to queue: String, reason: String) -> String {
+    "cannot send the output of task \(job.number) to queue '\(queue)': \(reason)"
   }
 }

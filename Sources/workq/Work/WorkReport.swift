@@ -209,7 +209,7 @@ struct WorkReport {
     case .notReplaced(_, let reason):
       "cannot replace an often redelivered task with a copy: \(reason); using the original"
     case .unanswered(let job, let queue, let reason):
-      "cannot send the output of task \(job.number) to queue '\(queue)': \(reason)"
+      LossReport.undeliveredOutput(of: job, to: queue, reason: reason)
     case .copiesWait(let error, let tasks, let retry):
       "cannot \(options.answers == AnswerOptions() ? "retry or park" : "reply to, retry or park") "
         + "\(NumberFormat.tasks(tasks)): \(error.operation): \(error.detail); "
