@@ -232,6 +232,9 @@ struct QueueScan {
         another = try connection.getTask(of: queue, within: rpcTimeout)
       }
     } catch  where error.kind == .unsupported {}  // a single active consumer: the channel has ended
+    // The passive declares below use other channels, and can overtake the acks. If the process then ended by a signal, the
+    // broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies.
+    if settlements > 0 { try connection.waitUntilSettlementsAreRead(by: .after(rpcTimeout)) }
     if BrokerVersion(broker: connection.broker)?.countsReturns == true {
       try connection.closeChannel()
     } else {

@@ -24,12 +24,24 @@ extension Connection {
   /// - Returns: whether it has in time. Events other than its answer are dropped, so call this only at the end.
   func hasReadSettlements(by deadline: Deadline) -> Bool {
     do throws(AMQPError) {
-      try requestReceipt()
-      while let event = try nextEvent(within: deadline.remaining ?? .zero) {
-        if case .settlementsRead = event, !owesReceipt { return true }
-      }
-    } catch {}  // they are lost with the connection
-    return false
+      try waitUntilSettlementsAreRead(by: deadline)
+      return true
+    } catch {
+      return false  // The settlements may be lost with the connection.
+    }
+  }
+
+  /// Waits until the channel has processed all acks and nacks, by a `basic.qos` round trip behind them.
+  ///
+  /// Events other than the reply are dropped, so call this only at the end.
+  ///
+  /// - Throws: `timedOut` at the deadline; errors that end a connection.
+  func waitUntilSettlementsAreRead(by deadline: Deadline) throws(AMQPError) {
+    try requestReceipt()
+    while let event = try nextEvent(within: deadline.remaining ?? .zero) {
+      if case .settlementsRead = event, !owesReceipt { return }
+    }
+    throw timeout("acknowledge tasks")
   }
 
   /// Gets one more task from a queue: the broker replies after it has processed the acknowledgements sent before.
