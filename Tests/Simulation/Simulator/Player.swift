@@ -68,6 +68,8 @@ final class Player {
     waitForEnds()
     beforeCleanUp(self)
     cleanUp()
+    // A lost connection explains repeated tasks only once the broker has noticed the loss, which may be after the last exit.
+    world.run(until: world.now + Self.evening) { [self] in !broker.links.contains(where: \.isAlive) }
     checks.finish()
   }
 

@@ -116,7 +116,9 @@ extension Story.Action {
     switch self {
     case .run(let name, let isService, let arguments, let input):
       let end = arguments.firstIndex(of: "--") ?? arguments.count
-      return (1..<max(1, end)).reversed().filter { arguments[$0].hasPrefix("-") }.map { start in
+      // Without --lines, the input would be one task, and the checks would still count each line as a task.
+      let options = (1..<max(1, end)).filter { arguments[$0].hasPrefix("-") && arguments[$0] != "--lines" }
+      return options.reversed().map { start in
         var shorter = arguments
         let next = (start + 1..<end).first { arguments[$0].hasPrefix("-") } ?? end
         shorter.removeSubrange(start..<next)
