@@ -168,25 +168,37 @@ import Testing
   // MARK: Kills
 
   /// What the broker keeps depends on its version, what becomes of the rest does not.
-  @Test(.long, .oldestAndNewest) func `no confirmed line is lost when the broker is killed`() throws {
+  @Test(.long, .oldestAndNewest, arguments: TestEnvironment.isRepetition ? [true] : [true, false])
+  func `no confirmed line is lost when the broker is killed`(retries: Bool) throws {
     let count = 8000
+    let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
+    defer { try? FileManager.default.removeItem(atPath: failed) }
     try broker.writeDefinitions()
     // The last line follows when the broker is dead, however fast it was.
     let last = try NamedPipe()
     defer { withExtendedLifetime(last) {} }
     let script = """
-      { seq \(count - 1); head -n 1 "$2"; } | "$0" publish -l --print-id -q "$1" --retry-for 10m
+      { seq \(count - 1); head -n 1 "$3"; } |
+        "$0" publish -l --print-id --failed-to "$2" -q "$1" \(retries ? "--retry-for 10m" : "")
       """
-    let running = try shell(script, queue, last.path, at: broker).start()
+    let running = try shell(script, queue, failed, last.path, at: broker).start()
     try waitUntil("more than 2,000 tasks are confirmed") { running.output.utf8.count / 37 > 2000 }
     try broker.kill()
     try last.write("\(count)\n")
+    if !retries { _ = try running.end() }
     try broker.restart()
     let result = try running.end(within: 600)
-    #expect(result.status == 0, "\(result.error)")
-    #expect(result.outputLines.count == count)
+    let rest = (try? String(contentsOfFile: failed, encoding: .utf8)) ?? ""
+    let left = rest.split(separator: "\n").compactMap { Int($0) }
     let tasks = try drain(queue, at: broker)
     #expect(Set(tasks.compactMap(\.id)).isSuperset(of: result.outputLines), "a confirmed task is lost")
-    #expect(Set(tasks.compactMap { Int($0.text) }) == Set(1...count))
+    #expect(Set(tasks.compactMap { Int($0.text) }).union(left) == Set(1...count))
+    #expect(result.outputLines.count + left.count == count)
+    if retries {
+      #expect(result.status == 0, "\(result.error)")
+      #expect(left.isEmpty, "\(result.error)")
+    } else {
+      #expect(result.status == 3, "\(result.error)")
+    }
   }
 }

@@ -194,4 +194,32 @@ import Testing
     try expect(Program.workq("publish", "--delay", "0", "-q", queue, "x").run().status, equals: 0)
     try expect(Broker.shared.queues().filter { $0.hasPrefix("\(queue).delay.0") }, equals: [])
   }
+
+  /// The broker answers a request by closing the channel while publisher confirms are pending.
+  @Test func `publish reports rejected records when a later record closes the channel`() throws {
+    let (queue, full, quorum) = (freshQueue(), freshQueue("full"), freshQueue("quorum"))
+    try Peer.declare(full, #"{"x-max-length": 0, "x-overflow": "reject-publish"}"#)
+    try Peer.declare(quorum, #"{"x-queue-type": "quorum"}"#)
+    let pipe = try NamedPipe()
+    let publish = try shell(
+      "exec \"$0\" publish --jsonl --confirm-timeout 10s -q \"$1\" <\"$2\"", queue, pipe.path
+    ).start()
+    try pipe.write("{\"body\": \"first\"}\n")
+    // The login is complete now, so publish reads the following records in one piece.
+    try waitUntil("the first task is in the queue") { try exists(queue) && waiting(in: queue) == 1 }
+    let refused = String(repeating: #"{"body": "no", "queue": "\#(full)"}"# + "\n", count: 5)
+    try pipe.write(refused + #"{"body": "later", "queue": "\#(quorum)", "delay": "1ms"}"# + "\n")
+    try pipe.close()
+    let result = try publish.end()
+    #expect(result.status == 3)
+    #expect(result.error.contains("2 published, 5 not: records 2-6 (the queue is full"), "\(result.error)")
+    try waitUntil("the delayed task is in its queue") { try waiting(in: quorum) == 1 }
+  }
+
+  @Test func `a JSON line that was cut off costs only itself`() throws {
+    let queue = freshQueue()
+    let publish = try jsonl([#"{"body": "cut"#, #"{"body": "a"}"#, #"{"body": "b"}"#], "-q", queue)
+    #expect(publish.status == 3, "\(publish.error)")
+    try expect(drain(queue).map(\.text), equals: ["a", "b"])
+  }
 }

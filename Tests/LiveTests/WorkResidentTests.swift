@@ -426,4 +426,27 @@ import Testing
     #expect(result.status == 64)
     #expect(result.error.contains(message), "\(result.error)")
   }
+
+  @Test func `--grace stops tasks that exceed it and requeues them`() throws {
+    let queue = freshQueue()
+    try publish(["a", "b"], to: queue)
+    let options = ["--resident=lines", "--window", "2", "--grace", "300ms"]
+    let running = try worker(queue, options, script: "read x; echo $x; exec sleep 600").start()
+    try running.waitForOutput("a")
+    running.signal(SIGTERM)
+    let result = try running.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.error.contains("0 done, 2 requeued"), "\(result.error)")
+    try expectWaiting(in: queue, equals: 2)
+  }
+
+  @Test func `a command that cannot be executed stops the worker`() throws {
+    let queue = freshQueue()
+    try publish(["a"], to: queue)
+    let file = try TemporaryFile(executable: "no program")
+    let result = try Program.workq("work", "-q", queue, "--resident", "--", file.path).run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("Exec format error"), "\(result.error)")
+    try expectWaiting(in: queue, equals: 1)
+  }
 }
