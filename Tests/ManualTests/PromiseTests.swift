@@ -1,0 +1,49 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Compares Tests/Reliability.md with the promises of README.md, and with the tests that it names.
+@Suite(.units) struct PromiseTests {
+  private static func text(_ path: String) throws -> String {
+    try String(contentsOfFile: "\(TestEnvironment.repository)/\(path)", encoding: .utf8)
+  }
+
+  /// The text under a heading of the second level.
+  private static func section(_ title: String, of path: String) throws -> String {
+    let sections = try text(path).components(separatedBy: "\n## ")
+    return try #require(sections.first { $0.hasPrefix("\(title)\n") }, "\(path) has no section '\(title)'")
+  }
+
+  /// The source of the file that declares a suite; nil if there is no such suite.
+  private static func source(ofSuite name: Substring) throws -> String? {
+    let directory = "\(TestEnvironment.repository)/Tests"
+    let targets = try FileManager.default.contentsOfDirectory(atPath: directory)
+    let sources = targets.compactMap { try? text("Tests/\($0)/\(name).swift") }
+    return sources.first { $0.contains("struct \(name)") || $0.contains("class \(name)") }
+  }
+
+  @Test func `each promise of the README has a heading with tests that exist`() throws {
+    let promises = try Self.section("What you can rely on", of: "README.md")
+      .matches(of: #/\n- \*\*([^*]+?)\.?\*\*/#).map { String($0.1) }
+    let proofs = try Self.section("Promises and their tests", of: "Tests/Reliability.md")
+      .components(separatedBy: "\n### ").dropFirst().map { $0.components(separatedBy: "\n") }
+    try #require(!promises.isEmpty)
+    #expect(proofs.map { $0[0] } == promises)
+    for proof in proofs {
+      let items = proof.filter { $0.hasPrefix("- ") }
+      #expect(!items.isEmpty, "'\(proof[0])' names no test")
+      for item in items {
+        let (_, suite, test) = try #require(item.wholeMatch(of: #/- `(\w+)`: (`.+`)/#), "\(item)").output
+        let exists = try Self.source(ofSuite: suite)?.contains("func \(test)(") ?? false
+        #expect(exists, "\(suite) has no test \(test)")
+      }
+    }
+  }
+
+  @Test func `the suites that the page on reliability names exist`() throws {
+    let suites = Set(try Self.text("Tests/Reliability.md").matches(of: #/[`=](\w+Tests)\b/#).map { $0.1 })
+    try #require(!suites.isEmpty)
+    let missing = try suites.filter { try Self.source(ofSuite: $0) == nil }
+    #expect(missing == [])
+  }
+}
