@@ -107,7 +107,7 @@ test-package: packages ## install, run and remove the package and the archive in
 build-tests:
 	swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS)
 
-record: record-help man completions ## update all generated files: expected help, manual, completions, README's figures
+record: record-help man completions ## update all generated files: expected help, manual, completions, benchmark figures
 
 record-help: build-tests
 	RECORD=1 swift test --skip-build $(TEST_FLAGS) --filter CommandTests.HelpTests

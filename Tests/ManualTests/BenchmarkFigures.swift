@@ -2,14 +2,34 @@ import Foundation
 import TestSupport
 import Testing
 
-/// The figures of a benchmark that a text quotes.
+/// The figures of a benchmark, for the texts that show them.
 struct BenchmarkFigures: Decodable {
   struct Row: Decodable {
     let what: String
+    let unit: String
+    let compare: String
     let ours: Double
+    let theirs: Double?
+    let value: Double
+    let quartiles: [Double]
+    let atMost: Double?
+    let atLeast: Double?
+    let verdict: String
   }
 
+  struct Machine: Decodable {
+    let kernel: String
+    let processor: String
+    let processors: Int
+  }
+
+  let date: String
+  let rounds: Int
+  let versions: [String: String]
+  let machine: Machine
   let rows: [Row]
+
+  private var processors: String { "\(machine.processors) × \(machine.processor)" }
 
   /// What stands before each figure, and the start of its row.
   private static let quoted = [
@@ -18,12 +38,15 @@ struct BenchmarkFigures: Decodable {
       "If the command keeps running (`--resident --window 100`), the worker runs ",
       "work --resident --window 100, in C / "
     ),
+    ("or in Python ", "  … in Python / "),
   ]
 
   /// Those of the last whole run.
   static func last() throws -> BenchmarkFigures {
     let path = "\(TestEnvironment.repository)/Tests/Benchmarks/results/results.json"
-    return try JSONDecoder().decode(BenchmarkFigures.self, from: Data(contentsOf: URL(filePath: path)))
+    let decoder = JSONDecoder()
+    decoder.keyDecodingStrategy = .convertFromSnakeCase
+    return try decoder.decode(BenchmarkFigures.self, from: Data(contentsOf: URL(filePath: path)))
   }
 
   func inserted(into text: String) throws -> String {
@@ -34,14 +57,54 @@ struct BenchmarkFigures: Decodable {
       let end = try #require(text[start...].firstIndex { !$0.isNumber && $0 != "," })
       text.replaceSubrange(start..<end, with: Self.rounded(value))
     }
+    let place = try #require(text.firstMatch(of: #/, measured on .*\./#), "the text names no machine")
+    text.replaceSubrange(place.range, with: ", measured on \(processors).")
     return text
   }
 
-  /// Two digits that count, and a comma before the last three: 94189 is "94,000".
+  /// All rows as a table in Markdown, after their circumstances.
+  func table() throws -> [String] {
+    let programs = try ["RabbitMQ", "rabbitmq-c", "amqp-tools", "pika"].map { name in
+      "\(name) \(try #require(versions[name]).prefix { $0 != "-" })"
+    }
+    let (met, missed) = (rows.count { $0.verdict == "met" }, rows.count { $0.verdict == "missed" })
+    return [
+      "Medians of \(rounds) rounds on \(date.prefix(10)), on \(processors) with \(machine.kernel),",
+      "\(programs.joined(separator: ", ")). Of \(met + missed) targets, \(met) are met and \(missed) missed.",
+      "",
+      "| what | first | second | result | quartiles | target | |",
+      "|---|--:|--:|--:|--:|--:|---|",
+    ] + rows.map { "| \(Self.cells(of: $0).joined(separator: " | ")) |" }
+  }
+
+  private static func cells(of row: Row) -> [String] {
+    let unit = row.unit.hasPrefix("/") ? row.unit : " \(row.unit)"
+    let suffix = row.compare == "ratio" ? "×" : unit
+    let sides = row.theirs.map { [number(row.ours) + unit, number($0) + unit] } ?? ["", ""]
+    let target =
+      row.atMost.map { String(format: "≤ %g", $0) } ?? row.atLeast.map { String(format: "≥ %g", $0) }
+    return [row.what.trimmingCharacters(in: .whitespaces)] + sides + [
+      number(row.value) + suffix, "(\(row.quartiles.map(number).joined(separator: "–")))",
+      target.map { $0 + suffix } ?? "",
+      target == nil ? "" : row.verdict == "met" ? "met" : "**\(row.verdict)**",
+    ]
+  }
+
+  /// With the digits that `make bench` prints.
+  private static func number(_ value: Double) -> String {
+    if value >= 100 { return grouped(Int(value.rounded())) }
+    return String(format: value >= 10 ? "%.1f" : "%.3f", value)
+  }
+
+  /// Two digits that count: 94189 is "94,000".
   private static func rounded(_ value: Double) -> String {
     var unit = 1
     while value / Double(unit) >= 100 { unit *= 10 }
-    let number = Int((value / Double(unit)).rounded()) * unit
-    return number < 1000 ? "\(number)" : "\(number / 1000),\("\(1000 + number % 1000)".dropFirst())"
+    return grouped(Int((value / Double(unit)).rounded()) * unit)
+  }
+
+  /// A comma before the last three digits.
+  private static func grouped(_ number: Int) -> String {
+    number < 1000 ? "\(number)" : "\(number / 1000),\("\(1000 + number % 1000)".dropFirst())"
   }
 }

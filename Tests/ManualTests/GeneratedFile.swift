@@ -11,7 +11,7 @@ struct GeneratedFile: Sendable {
   /// The lines that it should have, from those that it has.
   let updated: @Sendable ([String]) throws -> [String]
 
-  static let all = ManualPage.all.map { page($0.name) } + [figures]
+  static let all = ManualPage.all.map { page($0.name) } + [figures, benchmarks]
 
   /// A man page has the program's version, and what the tables say.
   private static func page(_ name: String) -> GeneratedFile {
@@ -47,5 +47,13 @@ struct GeneratedFile: Sendable {
   /// README.md has the figures of the last whole run of `make bench`.
   private static let figures = GeneratedFile(path: "README.md") { lines in
     try BenchmarkFigures.last().inserted(into: lines.joined(separator: "\n")).components(separatedBy: "\n")
+  }
+
+  /// The page on benchmarks has all rows of that run.
+  private static let benchmarks = GeneratedFile(path: "Tests/Benchmarks/README.md") { lines in
+    let start = try #require(lines.firstIndex { $0.hasPrefix("<!-- results:") })
+    let end = try #require(lines.firstIndex(of: "<!-- results end -->"))
+    let table = try BenchmarkFigures.last().table()
+    return Array(lines[...start]) + table + [""] + lines[end...]
   }
 }
