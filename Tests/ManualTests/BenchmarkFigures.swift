@@ -29,7 +29,7 @@ struct BenchmarkFigures: Decodable {
   let machine: Machine
   let rows: [Row]
 
-  private var processors: String { "\(machine.processors) × \(machine.processor)" }
+  private var processors: String { "\(machine.processors) cores (\(machine.processor))" }
 
   /// What stands before each figure, and the start of its row.
   private static let quoted = [
