@@ -36,10 +36,11 @@ struct Example: CustomTestStringConvertible, Sendable {
   static let markdown: [(name: String, lines: [String])] = {
     let root = TestEnvironment.repository
     let pages = (try? FileManager.default.contentsOfDirectory(atPath: "\(root)/docs").sorted()) ?? []
-    return (["README.md"] + pages.filter { $0.hasSuffix(".md") && $0 != "manual.md" }.map { "docs/\($0)" }).map { name in
-      let text = try? String(contentsOfFile: "\(root)/\(name)", encoding: .utf8)
-      return (name, text?.split(separator: "\n", omittingEmptySubsequences: false).map(String.init) ?? [])
-    }
+    return (["README.md"] + pages.filter { $0.hasSuffix(".md") && $0 != "manual.md" }.map { "docs/\($0)" })
+      .map { name in
+        let text = try? String(contentsOfFile: "\(root)/\(name)", encoding: .utf8)
+        return (name, text?.split(separator: "\n", omittingEmptySubsequences: false).map(String.init) ?? [])
+      }
   }()
   private static let examples = shown(marked: "run").map { block in
     Example(place: block.place, preparation: block.note, steps: steps(of: block))

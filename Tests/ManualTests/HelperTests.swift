@@ -2,13 +2,13 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Runs the resident commands that the manual shows, each of at most ten lines.
+/// Runs the resident commands that the manual and the recipes show, each of at most ten lines.
 @Suite(.live) struct HelperTests {
   static let helpers = Example.shown(marked: "helper")
 
-  @Test func `the manual has a resident command of at most ten lines for each of five languages`() {
+  @Test func `the docs have a resident command of at most ten lines for each of five languages`() {
     let languages = Self.helpers.map { $0.note.split(separator: " ").first.map(String.init) ?? "" }
-    #expect(languages == ["sh", "awk", "python3", "perl", "node"])
+    #expect(languages == ["sh", "python3", "awk", "perl", "node"])
     for helper in Self.helpers { #expect(helper.lines.count <= 10, "\(helper.place)") }
   }
 

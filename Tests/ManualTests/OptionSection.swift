@@ -11,7 +11,8 @@ struct OptionSection {
   init(_ subcommand: Subcommand, and other: Subcommand? = nil) {
     var (groups, names) = (subcommand.groups(), Set(subcommand.options.map(\.long)))
     for group in other?.groups() ?? [] where !names.isSuperset(of: group.options.map(\.long)) {
-      groups.append(group)
+      let own = group.options.filter { !names.contains($0.long) }
+      groups.append(OptionGroup(title: group.title, introduction: group.introduction, options: own))
       names.formUnion(group.options.map(\.long))
     }
     let lines = groups.flatMap { group in
@@ -74,7 +75,9 @@ struct OptionSection {
       text += others.isEmpty ? " Without the option, \(last) is used." : ""
       if !others.isEmpty { text += " Without the option, \(others) or \(last) is used, in this order." }
     }
-    return option.details.isEmpty ? text : "\(text) \(option.details)"
+    // The help refers to the manual, which does not refer to itself.
+    let details = option.details.replacing(" in the manual.", with: ".")
+    return details.isEmpty ? text : "\(text) \(details)"
   }
 
   private static func heading(_ option: Option) -> String {
