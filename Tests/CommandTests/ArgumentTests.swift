@@ -38,6 +38,27 @@ import WorkQueue
     }
   }
 
+  @Test(arguments: [
+    ("send", "publish"), ("enqueue", "publish"), ("consume", "work"), ("worker", "work"), ("ls", "status"),
+    ("list", "status"), ("ping", "status"), ("delete", "purge --delete"), ("version", "--version"),
+  ])
+  func `suggests workq's name when given another program's subcommand`(theirs: String, ours: String) {
+    for arguments in [[theirs], ["help", theirs]] {
+      let failure = #expect(throws: Failure.self) { try Invocation.parse(arguments) }
+      #expect(failure?.message == "there is no subcommand '\(theirs)' (use 'workq \(ours)')")
+    }
+  }
+
+  @Test(arguments: [
+    ("--retries", "--max-attempts"), ("-P", "--jobs"), ("--once", "--count 1"), ("--halt", "--max-failures"),
+  ])
+  func `an option of other programs is answered with workq's own`(theirs: String, ours: String) {
+    let failure = #expect(throws: Failure.self) { try Invocation.parse(["work", theirs, "--", "true"]) }
+    #expect(failure?.message == "unknown option '\(theirs)' (use \(ours))")
+    let elsewhere = #expect(throws: Failure.self) { try Invocation.parse(["declare", theirs]) }
+    #expect(elsewhere?.message.contains("(use ") == false)
+  }
+
   @Test func `arguments that are not UTF-8 keep their bytes when converted to text and back`() {
     var random = SeededRandom(seed: 2)
     for _ in Fuzz.cases(300) {

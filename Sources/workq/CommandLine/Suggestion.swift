@@ -1,7 +1,29 @@
 /// Suggestions for a subcommand or an option that does not exist.
 enum Suggestion {
+  /// The workq command line for a subcommand of other programs.
+  private static let subcommandSynonyms: [String: String] = [
+    "add": "publish", "enqueue": "publish", "push": "publish", "send": "publish", "submit": "publish",
+    "consume": "work", "exec": "work", "run": "work", "start": "work", "worker": "work",
+    "list": "status", "ls": "status", "ping": "status",
+    "errors": "failed", "logs": "failed", "requeue": "retry", "show": "peek",
+    "create": "declare", "delete": "purge --delete",
+    "jobs": "ps", "top": "ps --watch", "kill": "cancel", "stop": "pause",
+    "version": "--version",
+  ]
+
+  /// The workq option, with its value if it needs a certain one, for an option of other programs.
+  private static let optionSynonyms: [String: String] = [
+    "--max-retries": "--max-attempts", "--retries": "--max-attempts", "--tries": "--max-attempts",
+    "-P": "--jobs", "--concurrency": "--jobs", "--max-procs": "--jobs",
+    "--halt": "--max-failures", "--help-hidden": "--help", "--once": "--count 1",
+    "--stop-when-empty": "--drain",
+  ]
+
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.plain(word))'"
+    if let synonym = subcommandSynonyms[word.lowercased()] {
+      return UsageError(reason, use: "use 'workq \(synonym)'")
+    }
     let hint = nearest(to: word, among: Subcommand.names + ["help"]).map { "; did you mean '\($0)'?" } ?? ""
     return UsageError("\(reason)\(hint)")
   }
@@ -9,6 +31,12 @@ enum Suggestion {
   /// What is wrong with an option, given with its dashes.
   static func unknownOption(_ name: String, _ options: [Option]) -> UsageError {
     let reason = "unknown option '\(Quoted.plain(name))'"
+    if let synonym = optionSynonyms[name] {
+      let synonymName = String(synonym.prefix { $0 != " " })
+      if options.contains(where: { $0.names.contains(synonymName) }) {
+        return UsageError(reason, use: "use \(synonym)")
+      }
+    }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.long] + $0.aliases }
