@@ -1,4 +1,5 @@
 internal import AMQP
+internal import Glibc
 internal import WorkQueue
 
 /// Parsers of options' values; their errors say what is accepted.
@@ -114,9 +115,18 @@ enum OptionValue {
     return .double(number)
   }
 
-  /// For an option that names a file or a directory: the path as it was typed, byte for byte.
+  /// For an option that names a file.
+  ///
+  /// The path is used byte for byte, except that a leading `~` is the home directory. If a file exists at the
+  /// literal path, that file is used, as in workq 1.0.
   static func path(_ set: @escaping (inout Settings, FilePath) -> Void) -> Change {
-    { (settings, value) in set(&settings, FilePath(bytes: value.octets)) }
+    { (settings, value) in
+      let path = FilePath(bytes: value.octets)
+      guard let expanded = path.expandingTilde else { return set(&settings, path) }
+      guard unsafe access(path.cString, F_OK) == 0 else { return set(&settings, expanded) }
+      settings.notes.append("using './\(path)', because it exists, and not '\(expanded)'")
+      set(&settings, path)
+    }
   }
 
   /// Text that AMQP sends as a short string: UTF-8 of 255 bytes at most.

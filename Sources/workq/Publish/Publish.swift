@@ -129,9 +129,9 @@ struct Publish {
   }
 
   private func flush(_ publisher: inout Publisher, _ brokers: Brokers) throws {
-    let path = publish.spool.path(for: brokers.addresses[0])
-    guard unsafe path == "" || access(path.cString, F_OK) == 0 || errno != ENOENT else {
-      let message = "nothing to publish: there is no spool '\(path)'"
+    let spool = publish.spool.location(for: brokers.addresses[0])
+    guard !spool.isMissing else {
+      let message = "nothing to publish: there is no spool '\(spool.directory)'"
       if publish.spool.directory != nil { return console.warning(message) }
       // Cron stays silent.
       return console.isVerbose ? console.debug(message) : console.note(message)

@@ -39,10 +39,10 @@ struct SpoolSettings: Equatable {
   /// Whether to send only the spooled tasks.
   var onlyFlushes = false
 
-  /// The given directory, or the default for this broker; empty without a home directory.
-  func path(for address: Address) -> FilePath {
+  /// The given directory, or the default for this broker; its path is empty without a home directory.
+  func location(for address: Address) -> SpoolLocation {
     let name = Spool.directoryName(for: address)
-    return directory ?? Environment.stateDirectory.map { $0 + "/workq/spool/\(name)" } ?? ""
+    return SpoolLocation(directory ?? Environment.stateDirectory.map { $0 + "/workq/spool/\(name)" } ?? "")
   }
 }
 

@@ -15,7 +15,9 @@ internal import WorkQueue
 struct SpooledPublish: ~Copyable {
   private let settings: Settings
   private var console: Console { settings.output.console }
-  private let directory: FilePath
+  private let spoolLocation: SpoolLocation
+  /// The directory in which new tasks are stored.
+  private var directory: FilePath { spoolLocation.directory }
   private var setAside: [FilePath] = []
   private var spooled = SpooledTasks()
   /// Whether the broker did not answer once in this attempt.
@@ -24,7 +26,8 @@ struct SpooledPublish: ~Copyable {
   private var brokerError: AMQPError?
 
   init(_ settings: Settings, for address: Address) {
-    (self.settings, directory) = (settings, settings.publish.spool.path(for: address))
+    self.settings = settings
+    spoolLocation = settings.publish.spool.location(for: address)
   }
 
   /// The holder of the lock waits no longer than this for the broker, if its options are the same.
@@ -82,15 +85,16 @@ struct SpooledPublish: ~Copyable {
     spooled.waitsForQueues = true
     do throws(SpoolError) {
       isLocked = try flush(&publisher, lockBy: .after(lockTimeout))
-      aside = try Spool(directory: directory).filesSetAside()
+      for directory in spoolLocation.directories { aside += try Spool(directory: directory).filesSetAside() }
     } catch {
       throw Failure(error)
     }
+    let directories = spoolLocation.quotedDirectories
     if let signal = Signals.stop {
-      let counts = "\(NumberFormat.tasks(spooled.published)) published; the others stay in '\(directory)'"
+      let counts = "\(NumberFormat.tasks(spooled.published)) published; the others stay in \(directories)"
       Publish.end(by: signal, at: location, counts, settings.output)
     }
-    guard isLocked else { throw Failure(.temporary, "another publish is using the spool '\(directory)'") }
+    guard isLocked else { throw Failure(.temporary, "another publish is using the spool \(directories)") }
     for path in aside where !setAside.contains(path) {
       console.alwaysWarn(
         "'\(path)' has tasks that could not be published before "
@@ -114,7 +118,9 @@ struct SpooledPublish: ~Copyable {
     _ counted: QueueFamily, _ source: borrowing PublishInput, _ publisher: inout Publisher
   ) -> Bool {
     var count = 0
-    if let spool = try? Spool(directory: directory) {
+    for directory in spoolLocation.directories {
+      // `flush` has just reported a directory that cannot be used.
+      guard let spool = try? Spool(directory: directory) else { continue }
       for segment in (try? spool.segments()) ?? [] {
         // One that cannot be read is reported by the process that flushes the spool, or was just published by it.
         let tasks = (try? spool.read(segment)) ?? []
@@ -183,11 +189,32 @@ struct SpooledPublish: ~Copyable {
     return isLocked
   }
 
-  /// Sends the spooled tasks under the lock, until the broker fails or a signal asks to stop.
+  /// Sends the tasks of each directory of the spool, until the broker fails or a signal asks to stop.
+  ///
+  /// - Returns: false when another process had the lock of a directory until the deadline.
+  /// - Throws: the first error of a directory, after the tasks of the other directory were sent.
+  private mutating func flush(_ publisher: inout Publisher, lockBy end: Deadline) throws(SpoolError) -> Bool {
+    var firstError: SpoolError?
+    var hasLockedAll = true
+    for directory in spoolLocation.directories {
+      do throws(SpoolError) {
+        hasLockedAll = try flush(directory, &publisher, lockBy: end)
+      } catch {
+        firstError = firstError ?? error
+      }
+      guard hasLockedAll, brokerError == nil, Signals.stop == nil else { break }
+    }
+    if let firstError { throw firstError }
+    return hasLockedAll
+  }
+
+  /// Sends the tasks of one directory under its lock, until the broker fails or a signal asks to stop.
   ///
   /// - Returns: false when another process had the lock until the deadline.
   /// - Throws: also when only some files could not be read; the tasks in the others were sent.
-  private mutating func flush(_ publisher: inout Publisher, lockBy end: Deadline) throws(SpoolError) -> Bool {
+  private mutating func flush(
+    _ directory: FilePath, _ publisher: inout Publisher, lockBy end: Deadline
+  ) throws(SpoolError) -> Bool {
     let spool = try Spool(directory: directory)
     guard try spool.lock(until: end) else { return false }
     let hasTasks = try !spool.segments().isEmpty

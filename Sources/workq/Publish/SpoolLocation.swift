@@ -1,0 +1,51 @@
+internal import AMQP
+internal import Glibc
+
+/// The directories that the path of a spool stands for.
+///
+/// A path that begins with `~` names a directory below the home directory. workq 1.0 takes the tilde
+/// literally, and stores tasks below a directory named `~`, so the tasks in that directory are sent, too.
+struct SpoolLocation {
+  /// The directory in which new tasks are stored.
+  let directory: FilePath
+  /// The directory that the path names literally, if it exists and is another one.
+  let literalDirectory: FilePath?
+
+  init(_ path: FilePath) {
+    guard let expanded = path.expandingTilde else {
+      directory = path
+      literalDirectory = nil
+      return
+    }
+    // With "./", a path that is pasted from a message into a shell does not name the home directory.
+    let literal = FilePath(bytes: Array("./".utf8) + path.bytes)
+    directory = expanded
+    literalDirectory = Self.mayExist(literal) && !Self.isSameFile(literal, expanded) ? literal : nil
+  }
+
+  /// The directories whose tasks are sent, in this order.
+  ///
+  /// The last one has the newest tasks.
+  var directories: [FilePath] { [literalDirectory, directory].compactMap(\.self) }
+
+  /// The quoted directories, for a message.
+  var quotedDirectories: String { directories.map { "'\($0)'" }.joined(separator: " and ") }
+
+  /// Whether it is certain that no task was ever stored here.
+  ///
+  /// An empty path means that no directory could be chosen, which is an error that `Spool` reports.
+  var isMissing: Bool { directory != "" && !directories.contains(where: Self.mayExist) }
+
+  /// Returns true after any error but ENOENT, so that the error is reported when the spool is opened.
+  private static func mayExist(_ path: FilePath) -> Bool {
+    unsafe access(path.cString, F_OK) == 0 || errno != ENOENT
+  }
+
+  private static func isSameFile(_ first: FilePath, _ second: FilePath) -> Bool {
+    var firstStatus = stat()
+    var secondStatus = stat()
+    guard unsafe stat(first.cString, &firstStatus) == 0, unsafe stat(second.cString, &secondStatus) == 0
+    else { return false }
+    return firstStatus.st_dev == secondStatus.st_dev && firstStatus.st_ino == secondStatus.st_ino
+  }
+}
