@@ -86,7 +86,7 @@ package enum ProgramPath {
   /// The path of the first executable file of this name in PATH, or the name itself if it is a path.
   ///
   /// - Throws: why none can be executed; a file that is not executable takes precedence over a missing one.
-  static func find(_ name: [UInt8]) throws(SystemError) -> [CChar] {
+  package static func find(_ name: [UInt8]) throws(SystemError) -> [CChar] {
     let slash = UInt8(ascii: "/")
     guard !name.isEmpty else { throw SystemError(code: ENOENT) }
     guard !name.contains(slash) else { return try executable(name) }

@@ -29,6 +29,8 @@ extension Worker {
     package var acknowledges = true
     /// The command; nil means faked work.
     package var command: Command.Options?
+    /// How long the first task without a final newline waits after its warning; nil means no warning.
+    package var missingNewlineDelay: Duration?
     /// How long faked work takes for each dot.
     package var dot = Duration.seconds(1)
     package var policy = RetryPolicy()

@@ -1,32 +1,107 @@
-internal import AMQP
 internal import WorkQueue
 
-/// What the command of a worker may not mean: each case that is known, in one line.
-enum CommandAdvice {
-  /// Programs that have placeholders of their own, or other uses for `{}`.
-  private static let programsWithBraces = ["curl", "fd", "fdfind", "find", "jq", "parallel", "xargs"]
+/// Finds out whether a worker's command would succeed without seeing its tasks, which would lose them.
+struct CommandAdvice {
+  /// The warning before the first task that has no newline at its end, if `skipsUnterminatedLine` is true.
+  static let unterminatedLineWarning: String =
+    "the script's 'while read' skips a last line without a newline, and this task ends without one "
+    + "(write: while read -r line || [ -n \"$line\" ])"
 
-  /// What is said at a terminal.
+  /// Programs that have placeholders of their own, or other uses for `{}`.
+  private static let programsWithBraces: Set<String> = [
+    "curl", "fd", "fdfind", "find", "jq", "parallel", "xargs",
+  ]
+
+  private let work: WorkSettings
+  private let command: [String]
+  private let script: CommandScript?
+
+  init(_ settings: Settings) {
+    work = settings.work
+    command = settings.operands
+    script = CommandScript(command: settings.operands)
+  }
+
+  /// The notes about a worker's options, for a terminal.
   static func notes(_ settings: Settings) -> [String] {
     settings.work.worker.bounds.maxTime == .zero
       ? ["--max-time 0 ends the worker before its first task: leave it out for no limit"] : []
   }
 
-  /// Why the command probably works on something else than its tasks; some programs have braces of their own.
-  static func slip(_ settings: Settings) -> String? {
-    let command = settings.operands
-    if settings.work.command.takesArgument, let code = command.last, code.contains(#/\$[1@*]/#),
-      !code.contains("$0"),
-      ShellWords.shells.contains(FilePath(bytes: command[0].octets).name),
-      ShellWords.upToCode(of: command[0], after: "c", command.dropFirst()).count == command.count - 1
-    {
-      return "the code gets the task as $0: to have it as $1, add a word after the code (... -c '...' sh)"
+  /// Why the command would miss every task, or nil if no reason is known.
+  var reasonForLoss: String? {
+    if let reason = unreplacedPlaceholder { return reason }
+    // A resident command has to report a result for each task, so it cannot miss one silently.
+    guard work.resident == nil else { return nil }
+    return passesTaskAsArgument ? taskAsArgumentZero ?? readOfEmptyInput : taskAsKeystrokes ?? missingArgument
+  }
+
+  /// Whether the command would miss a task on its stdin that does not end with a newline.
+  var skipsUnterminatedLine: Bool {
+    hasTaskOnInput && script?.shell?.skipsUnterminatedLine == true
+  }
+
+  private var passesTaskAsArgument: Bool { work.command.takesArgument || work.command.replacesPlaceholders }
+  private var hasTaskOnInput: Bool { !passesTaskAsArgument || work.command.readsBody }
+
+  // MARK: The task is on stdin
+
+  private var missingArgument: String? {
+    guard let script, let argument = script.missingArgument else { return nil }
+    let isShellCode = script.isInline && script.shell != nil
+    let remedy = isShellCode ? "use --argument -- sh -c '...' sh" : "use --argument"
+    return "the script uses \(argument), but the task is on its stdin (to pass it as an argument, \(remedy))"
+  }
+
+  private var taskAsKeystrokes: String? {
+    let words = CommandScript.withoutLaunchers(command)
+    guard words.first.map(CommandScript.name(of:)) == "ffmpeg", !words.contains("-nostdin") else {
+      return nil
     }
-    guard !settings.work.command.replacesPlaceholders,
-      !command.contains(where: { programsWithBraces.contains(FilePath(bytes: $0.octets).name) })
+    let readsMediaFromInput = zip(words, words.dropFirst()).contains { option, value in
+      option == "-i" && ["-", "pipe:", "pipe:0", "fd:", "/dev/stdin"].contains(value)
+    }
+    return readsMediaFromInput ? nil : "ffmpeg reads the task on its stdin as keystrokes (add -nostdin)"
+  }
+
+  private var unreplacedPlaceholder: String? {
+    guard !work.command.replacesPlaceholders else { return nil }
+    if let word = Self.placeholder(in: command) {
+      return "the command gets '\(word)' as it is: -I replaces {} with the task"
+    }
+    guard let script, script.isInline, let shell = script.shell else { return nil }
+    // A script that prints `{}` probably prints JSON.
+    let commands = shell.commands.filter { !["echo", "printf"].contains($0.name) }
+    guard commands.contains(where: { Self.placeholder(in: $0.words) != nil }) else { return nil }
+    return "the script gets {} as it is (to have the task as $1, use -I -- sh -c '... \"$1\"' sh {})"
+  }
+
+  /// The first word that is `{}` or a path with `{}`, unless the program has its own use for braces.
+  private static func placeholder(in words: [String]) -> String? {
+    guard !words.contains(where: { programsWithBraces.contains(CommandScript.name(of: $0)) }) else {
+      return nil
+    }
+    return words.first { $0.contains("{}") && $0.wholeMatch(of: #/[\w.\/+=,@%~\{\}\-]+/#) != nil }
+  }
+
+  // MARK: The task is an argument
+
+  /// The first word after the code of `sh -c` becomes `$0`, which neither `$1` nor `$@` includes.
+  private var taskAsArgumentZero: String? {
+    guard let script, script.isInline, let shell = script.shell else { return nil }
+    guard shell.requiredArgument != nil, !shell.usesArgumentZero else { return nil }
+    let words = script.trailingWords
+    let isTaskFirst =
+      work.command.takesArgument ? words.isEmpty : words.count == 1 && Placeholders.occur(in: words[0])
+    guard isTaskFirst else { return nil }
+    let example = work.command.takesArgument ? "... -c '...' sh" : "... -c '...' sh {}"
+    return "the code gets the task as $0: to have it as $1, add a word after the code (\(example))"
+  }
+
+  private var readOfEmptyInput: String? {
+    guard !hasTaskOnInput, let shell = script?.shell, shell.skipsUnterminatedLine, !shell.usesAnyArgument
     else { return nil }
-    // `{}`, or a path with it: code has other signs, too.
-    let word = command.first { $0.contains("{}") && $0.wholeMatch(of: #/[\w.\/+=,@%~\{\}\-]+/#) != nil }
-    return word.map { "the command gets '\($0)' as it is: -I replaces {} with the task" }
+    let option = work.command.takesArgument ? "--argument" : "-I"
+    return "the script reads its stdin, which is empty with \(option) (use \"$1\" in the script)"
   }
 }

@@ -1,6 +1,8 @@
 /// Which word of a command line is code for a shell or an interpreter.
 enum ShellWords {
-  static let shells = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh", "fish", "csh", "tcsh"]
+  /// The shells whose syntax `ShellParser` understands.
+  static let posixShells: [String] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"]
+  static let shells: [String] = posixShells + ["fish", "csh", "tcsh"]
   /// Other programs that run an argument as code, by the option before it.
   private static let codeOptions: [String: Character] = [
     "flock": "c", "node": "e", "perl": "e", "php": "r", "python": "c", "ruby": "e", "runuser": "c",

@@ -1,0 +1,146 @@
+internal import AMQP
+internal import Glibc
+internal import WorkQueue
+
+/// The script that a worker's command runs.
+///
+/// It is the code of `sh -c CODE`, the file of `python3 FILE`, or a program that begins with `#!`.
+struct CommandScript {
+  enum Source {
+    case shell(ShellScript)
+    case other(Language, text: [UInt8])
+  }
+
+  /// The names by which a language other than the shell's refers to the arguments and to stdin.
+  struct Language {
+    let arguments: [String]
+    let input: [String]
+  }
+
+  private static let languages: [String: Language] = [
+    "node": Language(arguments: ["process.argv"], input: ["stdin", "readFileSync(0"]),
+    "perl": Language(arguments: ["@ARGV", "$ARGV["], input: ["STDIN", "<>"]),
+    "php": Language(arguments: ["$argv"], input: ["STDIN", "php://stdin"]),
+    "python": Language(arguments: ["sys.argv"], input: ["stdin", "input(", "open(0"]),
+    "ruby": Language(arguments: ["ARGV"], input: ["STDIN", "$stdin", "gets", "ARGF"]),
+  ]
+  /// Programs that run the rest of their command line with the same stdin.
+  private static let launchers: Set<String> = ["env", "ionice", "nice", "nohup", "stdbuf", "timeout"]
+  /// The programs in these directories are not examined.
+  ///
+  /// Many of them, such as Debian's psql(1), are scripts that pass their arguments and stdin to another program.
+  private static let systemDirectories: [String] = ["/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/"]
+  /// A larger file is not examined, so that the worker starts quickly.
+  private static let maxFileSize: Int = 128 << 10
+
+  let source: Source
+  /// Whether the script is a word of the command line, as with `sh -c`.
+  let isInline: Bool
+  /// The words after the script.
+  ///
+  /// With `sh -c`, the first one becomes `$0`.
+  let trailingWords: [String]
+
+  /// Returns nil if the command runs no script of a known language, or if its file cannot be read.
+  init?(command: [String]) {
+    let command = Self.withoutLaunchers(command)
+    guard let program = command.first else { return nil }
+    let arguments = command.dropFirst()
+    var interpreter = Self.name(of: program)
+    let text: [UInt8]
+    if Self.isInterpreter(interpreter), let letter = ShellWords.codeOption(of: interpreter) {
+      let code = ShellWords.upToCode(of: interpreter, after: letter, arguments)
+      isInline = !code.isEmpty
+      if let last = code.last {
+        text = last.octets
+        trailingWords = Array(arguments.dropFirst(code.count))
+      } else {
+        let operands = arguments.drop { $0.hasPrefix("-") || $0 == "pipefail" }
+        guard let file = operands.first, let content = Self.content(of: FilePath(bytes: file.octets).cString)
+        else { return nil }
+        text = content
+        trailingWords = Array(operands.dropFirst())
+      }
+    } else {
+      // `Work` reports a program that cannot be found.
+      guard let path = try? ProgramPath.find(program.octets), !Self.isSystemProgram(path),
+        let content = Self.content(of: path),
+        let named = Self.interpreter(inShebangOf: content)
+      else { return nil }
+      interpreter = named
+      text = content
+      isInline = false
+      trailingWords = Array(arguments)
+    }
+    source = Self.language(of: interpreter).map { .other($0, text: text) } ?? .shell(ShellScript(text))
+  }
+
+  var shell: ShellScript? {
+    guard case .shell(let script) = source else { return nil }
+    return script
+  }
+
+  /// The expression by which the script uses arguments, if it gets none and does not seem to read stdin.
+  var missingArgument: String? {
+    switch source {
+    case .shell(let script):
+      let argumentCount = trailingWords.count - (isInline ? 1 : 0)
+      guard argumentCount <= 0, !script.mayRunWithoutArguments else { return nil }
+      return script.requiredArgument
+    case .other(let language, let text):
+      guard trailingWords.isEmpty, !language.input.contains(where: { text.contains($0.utf8) }) else {
+        return nil
+      }
+      // Python's first element is the script's name.
+      let code = text.replacing("sys.argv[0]".utf8, with: [])
+      return language.arguments.first { code.contains($0.utf8) }
+    }
+  }
+
+  /// Removes a prefix such as `nice -n 5` or `env NAME=VALUE` from a command.
+  static func withoutLaunchers(_ command: [String]) -> [String] {
+    var words = command[...]
+    while let program = words.first, launchers.contains(name(of: program)) {
+      words = words.dropFirst().drop { $0.hasPrefix("-") || $0.contains("=") || $0.first?.isNumber == true }
+    }
+    return Array(words)
+  }
+
+  /// The last component of a program's path.
+  static func name(of program: String) -> String { FilePath(bytes: program.octets).name }
+
+  private static func isSystemProgram(_ path: [CChar]) -> Bool {
+    systemDirectories.contains { path.starts(with: $0.utf8.map(CChar.init(bitPattern:))) }
+  }
+
+  private static func isInterpreter(_ name: String) -> Bool {
+    ShellWords.posixShells.contains(name) || language(of: name) != nil
+  }
+
+  /// Ignores a version in the name, as in "python3.11".
+  private static func language(of interpreter: String) -> Language? {
+    languages[String(interpreter.prefix { !$0.isNumber })]
+  }
+
+  /// Finds the interpreter in a first line such as `#!/bin/sh -e` or `#!/usr/bin/env python3`.
+  private static func interpreter(inShebangOf text: [UInt8]) -> String? {
+    guard text.starts(with: "#!".utf8) else { return nil }
+    let line = String(decoding: text.dropFirst(2).prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
+    return line.split(whereSeparator: \.isWhitespace).map { name(of: String($0)) }.first(where: isInterpreter)
+  }
+
+  /// Reads a small regular file.
+  ///
+  /// Reading a FIFO would take the script away from its interpreter.
+  private static func content(of path: [CChar]) -> [UInt8]? {
+    var status = stat()
+    guard unsafe stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_size <= maxFileSize
+    else { return nil }
+    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return nil }
+    defer { close(file) }
+    let size = Int(status.st_size)
+    var bytes = [UInt8](repeating: 0, count: size)
+    return unsafe read(file, &bytes, size) == size ? bytes : nil
+  }
+}

@@ -1,0 +1,166 @@
+/// A simple command of a shell script, with the facts about its context that decide what it reads.
+struct ShellCommand {
+  /// The command's name and arguments, without variable assignments and redirections.
+  var words: [String] = []
+  /// The parameter expansions in all of its words, as in `ShellLexer.Word.parameters`.
+  var parameters: [String] = []
+  /// Whether the command has the stdin of its script or function, and not a pipe or a file.
+  var inheritsInput: Bool = true
+  /// Whether the command is the first one after `while`.
+  var isLoopCondition: Bool = false
+  /// The name of the command that follows `||`, or nil if no `||` follows.
+  var fallback: String?
+  /// The name of the function whose body contains the command.
+  var function: String?
+
+  var name: String { words.first ?? "" }
+
+  /// Whether the command is a `cat` that copies its inherited stdin to stdout.
+  var copiesInput: Bool {
+    inheritsInput && name == "cat" && words.dropFirst().allSatisfy { $0 == "-" || $0 == "/dev/stdin" }
+  }
+}
+
+/// Flattens a POSIX shell script into its simple commands.
+///
+/// Like `ShellLexer`, the parser accepts any text. It reads the head of a `for` loop and the patterns of
+/// `case` as commands, which keeps their parameter expansions.
+struct ShellParser {
+  /// The word that ends a compound command, by the word that begins it.
+  private static let terminators: [String: String] = [
+    "(": ")", "{": "}", "case": "esac", "for": "done", "if": "fi", "select": "done", "until": "done",
+    "while": "done",
+  ]
+  /// The reserved words after which a command begins.
+  private static let connectives: Set<String> = ["!", "do", "elif", "else", "then"]
+
+  private var tokens: ArraySlice<ShellLexer.Token>
+  /// The number of compound commands and substitutions that enclose the current position.
+  private var depth: Int
+
+  static func commands(of script: [UInt8]) -> [ShellCommand] {
+    var parser = ShellParser(tokens: ShellLexer.tokens(of: script)[...], depth: 0)
+    return parser.parseList(until: nil)
+  }
+
+  /// The text of the next word or control operator.
+  private var nextText: String? {
+    switch tokens.first {
+    case .word(let word): word.text
+    case .control(let text): text
+    case .redirection, nil: nil
+    }
+  }
+
+  private mutating func parseList(until terminator: String?, isWhileLoop: Bool = false) -> [ShellCommand] {
+    var commands: [ShellCommand] = []
+    var lastOperator = ""
+    while let token = tokens.first {
+      if let terminator, nextText == terminator {
+        tokens.removeFirst()
+        break
+      }
+      if case .control(let text) = token, text != "(" {
+        tokens.removeFirst()
+        // A line can be continued after an operator.
+        if text != "\n" { lastOperator = text }
+        continue
+      }
+      var parsed = parseCommand()
+      if lastOperator == "|", commands.last?.copiesInput != true { Self.replaceInput(of: &parsed) }
+      if lastOperator == "||", let previous = commands.indices.last {
+        commands[previous].fallback = parsed.last?.name ?? ""
+      }
+      if isWhileLoop, commands.isEmpty, let condition = parsed.indices.last {
+        parsed[condition].isLoopCondition = true
+      }
+      commands += parsed
+      lastOperator = ""
+    }
+    return commands
+  }
+
+  /// Parses one command of any kind, and consumes at least one token unless none is left.
+  private mutating func parseCommand() -> [ShellCommand] {
+    if depth >= ShellLexer.maxDepth { tokens = [] }
+    depth += 1
+    defer { depth -= 1 }
+    guard let text = nextText else { return parseSimpleCommand() }
+    if Self.connectives.contains(text) {
+      tokens.removeFirst()
+      return []
+    }
+    if let terminator = Self.terminators[text] {
+      tokens.removeFirst()
+      return parseCompoundCommand(keyword: text, terminator: terminator)
+    }
+    guard let name = parseFunctionHead() else { return parseSimpleCommand() }
+    var body = parseCommand()
+    for index in body.indices where body[index].function == nil { body[index].function = name }
+    return body
+  }
+
+  private mutating func parseCompoundCommand(keyword: String, terminator: String) -> [ShellCommand] {
+    // `for name; do` and `for name do` iterate over "$@".
+    let iteratesOverArguments = keyword == "for" && nextText != "(" && !isWord("in", at: 1)
+    var commands = parseList(until: terminator, isWhileLoop: keyword == "while")
+    if iteratesOverArguments { commands.insert(ShellCommand(parameters: ["@"]), at: 0) }
+    guard case .redirection = tokens.first else { return commands }
+    // The redirections of a compound command have the syntax of a simple command without words.
+    let redirections = parseSimpleCommand()
+    if redirections.last?.inheritsInput == false { Self.replaceInput(of: &commands) }
+    return redirections + commands
+  }
+
+  /// Consumes `name()`, `function name` or `function name()`, and returns the name.
+  private mutating func parseFunctionHead() -> String? {
+    let hasKeyword = isWord("function", at: 0)
+    var rest = tokens.dropFirst(hasKeyword ? 1 : 0)
+    // `name=()` assigns an empty array.
+    guard case .word(let name) = rest.popFirst(), !name.text.contains("=") else { return nil }
+    let hasParentheses = rest.starts(with: [.control("("), .control(")")])
+    guard hasKeyword || hasParentheses else { return nil }
+    tokens = rest.dropFirst(hasParentheses ? 2 : 0).drop { $0 == .control("\n") }
+    return name.text
+  }
+
+  /// Returns the commands of the command's substitutions, followed by the command itself.
+  private mutating func parseSimpleCommand() -> [ShellCommand] {
+    var command = ShellCommand()
+    var substituted: [ShellCommand] = []
+    var isRedirectionTarget = false
+    while let token = tokens.first {
+      switch token {
+      case .control:
+        return substituted + [command]
+      case .redirection(let replacesStandardInput):
+        // `<&0`, `</dev/stdin` and `<"${1:-/dev/stdin}"` keep the input.
+        let keepsInput = isWord("0", at: 1) || word(at: 1)?.contains("/dev/stdin") == true
+        if replacesStandardInput, !keepsInput { command.inheritsInput = false }
+        isRedirectionTarget = true
+      case .word(let word):
+        let isAssignment = command.words.isEmpty && word.text.contains("=")
+        if !isRedirectionTarget, !isAssignment { command.words.append(word.text) }
+        isRedirectionTarget = false
+        command.parameters += word.parameters
+        for substitution in word.substitutions {
+          var parser = ShellParser(tokens: substitution[...], depth: depth)
+          substituted += parser.parseList(until: nil)
+        }
+      }
+      tokens.removeFirst()
+    }
+    return substituted + [command]
+  }
+
+  private func word(at offset: Int) -> String? {
+    guard case .word(let word) = tokens.dropFirst(offset).first else { return nil }
+    return word.text
+  }
+
+  private func isWord(_ text: String, at offset: Int) -> Bool { word(at: offset) == text }
+
+  private static func replaceInput(of commands: inout [ShellCommand]) {
+    for index in commands.indices { commands[index].inheritsInput = false }
+  }
+}

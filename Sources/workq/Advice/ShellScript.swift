@@ -1,0 +1,98 @@
+/// Answers how a POSIX shell script expects its input: in its arguments, or on stdin.
+///
+/// The answers are heuristics for warnings. Where the text is inconclusive, they lead to no warning.
+struct ShellScript {
+  let commands: [ShellCommand]
+  /// Whether the text names stdin as a file.
+  private let namesStandardInput: Bool
+
+  init(_ text: [UInt8]) {
+    commands = ShellParser.commands(of: text)
+    namesStandardInput = ["/dev/stdin", "/dev/fd/0", "<&0"].contains { text.contains($0.utf8) }
+  }
+
+  // MARK: Arguments
+
+  /// The first of `$1`, `$@` and `$*` that the script uses without a default value.
+  var requiredArgument: String? {
+    let functions = Set(commands.compactMap(\.function))
+    let functionsWithArguments = Set(
+      commands.filter { Self.requiredArgument(of: $0) != nil }.compactMap(\.function))
+    // `main "$@"` is an idiom, and says nothing unless `main` uses its arguments.
+    let functionsWithoutArguments = functions.subtracting(functionsWithArguments)
+    return topLevelCommands.lazy
+      .filter { !functionsWithoutArguments.contains($0.name) }
+      .compactMap(Self.requiredArgument(of:)).first
+  }
+
+  /// Whether the script may work without arguments, although it uses them.
+  var mayRunWithoutArguments: Bool {
+    let countsArguments = commands.contains { $0.parameters.contains("#") }
+    let setsArguments = commands.contains { $0.name == "set" && $0.words.contains("--") }
+    // A wrapper such as zcat(1) passes its arguments and its stdin on to another program.
+    let isWrapper = commands.contains { $0.name == "exec" && $0.parameters.contains { $0.contains("@") } }
+    return countsArguments || setsArguments || isWrapper || readsInput
+  }
+
+  /// Whether the script uses `$0`, which is the first word after the code of `sh -c`.
+  var usesArgumentZero: Bool {
+    commands.contains { $0.parameters.contains { $0.hasPrefix("0") } }
+  }
+
+  /// Whether the script uses any positional parameter in any way.
+  var usesAnyArgument: Bool {
+    commands.contains { command in
+      command.parameters.contains { $0.first.map("0123456789@*#!".contains) == true }
+    }
+  }
+
+  private var topLevelCommands: [ShellCommand] { commands.filter { $0.function == nil } }
+
+  private static func requiredArgument(of command: ShellCommand) -> String? {
+    for parameter in command.parameters {
+      guard let name = parameter.first, "1@*".contains(name) else { continue }
+      // `${1:-x}`, `${1=x}` and `${1+x}` expect that `$1` may be unset, and `${1:?}` fails if it is.
+      let modifier = parameter.dropFirst().first { $0 != ":" }
+      if modifier.map("-=+?0123456789".contains) != true { return "$\(name)" }
+    }
+    return nil
+  }
+
+  // MARK: Standard input
+
+  /// Whether the script reads stdin in a loop that ignores a last line without a newline.
+  ///
+  /// POSIX `read` returns 1 at the end of the input, even if it has read part of a line.
+  var skipsUnterminatedLine: Bool {
+    commandsWithScriptInput.contains { command in
+      guard Self.isReadOfStandardInput(command) else { return false }
+      guard let fallback = command.fallback else { return command.isLoopCondition }
+      return fallback == "break"
+    }
+  }
+
+  private var readsInput: Bool {
+    namesStandardInput
+      || commandsWithScriptInput.contains { $0.copiesInput || Self.isReadOfStandardInput($0) }
+  }
+
+  /// The commands whose stdin is the script's, including those in functions that are called with it.
+  private var commandsWithScriptInput: [ShellCommand] {
+    let replacesOwnInput = commands.contains { $0.words == ["exec"] && !$0.inheritsInput }
+    guard !replacesOwnInput else { return [] }
+    var bodies = Dictionary(grouping: commands.filter(\.inheritsInput), by: \.function)
+    var reached = bodies.removeValue(forKey: nil) ?? []
+    var index = 0
+    while index < reached.count {
+      reached += bodies.removeValue(forKey: reached[index].name) ?? []
+      index += 1
+    }
+    return reached
+  }
+
+  private static func isReadOfStandardInput(_ command: ShellCommand) -> Bool {
+    // The option -u names another descriptor.
+    let readsOtherDescriptor = command.words.contains { $0.hasPrefix("-") && $0.contains("u") }
+    return ["read", "mapfile", "readarray"].contains(command.name) && !readsOtherDescriptor
+  }
+}

@@ -1,0 +1,138 @@
+import Foundation
+import TestSupport
+import Testing
+
+@testable import workq
+
+/// Which commands of a worker would succeed without seeing their task, judged by their text.
+@Suite(.units) struct CommandAdviceTests {
+  private func advice(_ options: [String], _ command: [String]) throws -> CommandAdvice {
+    CommandAdvice(try CommandLines.settings(["work"] + options + ["--"] + command))
+  }
+
+  private func reason(_ options: [String], _ command: [String]) throws -> String? {
+    try advice(options, command).reasonForLoss
+  }
+
+  private func expectReason(_ options: [String], _ command: [String], contains part: String) throws {
+    let reason = try reason(options, command)
+    #expect(reason?.contains(part) == true, "\(command): \(reason ?? "no warning")")
+  }
+
+  @Test(arguments: [
+    (#"for f in "$@"; do gzip "$f"; done"#, "$@"), ("gzip $1", "$1"), ("echo ${1%.txt}", "$1"),
+    ("cp $* out", "$*"), (#"while read -r x; do echo $x; done <"$1""#, "$1"),
+    (#"x="$(basename "$1")"; echo $x"#, "$1"), ("x=`basename $1`", "$1"), ("for f; do gzip $f; done", "$@"),
+    (#"main() { gzip "$1"; }; main "$@""#, "$@"), ("cat <<END\nit's\nEND\nrm -f $1", "$1"),
+    (#"ls "$1" | while read -r x; do echo $x; done"#, "$1"),
+  ])
+  func `a script that uses arguments which it does not get would lose its tasks`(
+    script: String, argument: String
+  ) throws {
+    let warning = "the script uses \(argument), but the task is on its stdin"
+    try expectReason([], ["sh", "-c", script], contains: warning)
+  }
+
+  @Test(arguments: [
+    "cat", #"f() { echo "$1"; }; f hi"#, "function f {\n echo $1\n}\nf hi", "awk '{print $1}'",
+    #"x="$(awk '{print $1}')"; echo $x"#, "echo ${1:-none}", "[ $# -gt 0 ] && echo $1",
+    #"read -r task; echo "$task$1""#, #"x=$(cat); main "$@""#, "cat # not $1", #"echo \$1"#,
+    #"exec gzip -cd "$@""#, #"main() { jq .; }; main "$@""#, "set -- a b; echo $1",
+    "awk -f - data <<'END'\n{ print $1 }\nEND", "for ((i = 0; i < 3; i++)); do date; done",
+    "ls | while read -r x; do echo $x; done", "ls |\n { date; while read x; do :; done; }",
+    #"while read -r x || [ -n "$x" ]; do echo $x; done"#, "while sleep 1; do date; done",
+    "while read x; do :; done <list", "while read x; do :; done 2>&1 < <(ls)",
+    "while read -u 3 x; do :; done 3<list", "exec <list; while read x; do :; done",
+    "f() { while read x; do :; done; }; ls | f", "echo 'while read x'", "echo {} >empty.json",
+    "find . -exec rm {} +",
+  ])
+  func `a script that can find its task, or needs none, is left alone`(script: String) throws {
+    let advice = try advice([], ["bash", "-c", script])
+    #expect(advice.reasonForLoss == nil)
+    #expect(!advice.skipsUnterminatedLine)
+  }
+
+  @Test(arguments: [
+    "while read -r x; do echo $x; done", "while IFS= read -r x; do\n echo $x\ndone",
+    "cat | while read x; do :; done", #"while read x; do :; done <"${1:-/dev/stdin}""#,
+    "while read x; do while read y; do :; done <list; done >log 2>&1",
+    #"main() { while read x; do :; done; }; main "$@""#, "while :; do read x || break; done",
+    #"while IFS=$(printf '\t') read a b; do :; done"#,
+  ])
+  func `a loop that reads lines from stdin would skip a task without a newline`(script: String) throws {
+    let command = ["bash", "-c", script]
+    try expect(reason([], command), equals: nil)
+    try #expect(advice([], command).skipsUnterminatedLine)
+    try #expect(advice(["--argument", "--stdin"], command + ["bash"]).skipsUnterminatedLine)
+    try #expect(!advice(["--argument"], command + ["bash"]).skipsUnterminatedLine)
+  }
+
+  @Test func `a loop that reads stdin gets nothing if the task is an argument`() throws {
+    let loop = "while read x; do echo $x; done"
+    try expectReason(
+      ["--argument"], ["sh", "-c", loop, "sh"], contains: "stdin, which is empty with --argument")
+    try expect(reason(["--argument"], ["sh", "-c", "echo $1; " + loop, "sh"]), equals: nil)
+  }
+
+  @Test func `knows other languages, and whether the command line has arguments`() throws {
+    let code = "import sys; print(sys.argv)"
+    try expectReason([], ["python3", "-c", code], contains: "uses sys.argv")
+    try expect(reason([], ["python3", "-c", code, "x"]), equals: nil)
+    try expect(reason([], ["python3", "-c", code + "; sys.stdin"]), equals: nil)
+    try expect(reason([], ["python3", "-c", "import sys; print(sys.argv[0])"]), equals: nil)
+    try expect(reason(["--argument"], ["python3", "-c", code]), equals: nil)
+    try expect(reason([], ["sh", "-c", "echo $1", "sh", "x"]), equals: nil)
+    try expect(reason(["--resident"], ["sh", "-c", "echo $1"]), equals: nil)
+  }
+
+  @Test func `finds a script in a file, and behind a program that launches it`() throws {
+    let file = try TemporaryFile("gzip $1\n")
+    try expectReason([], ["sh", "-e", file.path], contains: "uses $1")
+    try expectReason([], ["nice", "-n", "5", "env", "A=b", "bash", file.path], contains: "uses $1")
+    try expect(reason([], ["sh", file.path, "a.txt"]), equals: nil)
+    try expect(reason([], ["sh", "/dev/stdin"]), equals: nil)
+  }
+
+  /// Debian's sensible-pager is a shell script that passes "$@" to a pager, which reads stdin.
+  @Test(.enabled(if: FileManager.default.isExecutableFile(atPath: "/usr/bin/sensible-pager")))
+  func `a script that belongs to the system is left alone`() throws {
+    try expect(reason([], ["/usr/bin/sensible-pager"]), equals: nil)
+  }
+
+  @Test func `the first word after a shell's code is not an argument`() throws {
+    let code = #"echo "$1""#
+    try expectReason(["--argument"], ["sh", "-c", code], contains: "(... -c '...' sh)")
+    try expectReason(["-I"], ["sh", "-c", code, "{}"], contains: "(... -c '...' sh {})")
+    try expect(reason(["--argument"], ["sh", "-c", code, "sh"]), equals: nil)
+    try expect(reason(["-I"], ["sh", "-c", code, "sh", "{}"]), equals: nil)
+    try expect(reason(["--argument"], ["sh", "-c", "date"]), equals: nil)
+    try expect(reason(["--argument"], ["sh", "-c", #"gzip "$0" "$@""#]), equals: nil)
+  }
+
+  @Test func `ffmpeg would read the task as keystrokes, unless stdin is its input`() throws {
+    try expectReason([], ["ffmpeg", "-i", "a", "b"], contains: "add -nostdin")
+    try expect(reason([], ["ffmpeg", "-nostdin", "-i", "a", "b"]), equals: nil)
+    try expect(reason([], ["ffmpeg", "-i", "-", "b"]), equals: nil)
+  }
+
+  @Test func `a placeholder needs -I, also in a script`() throws {
+    try expectReason([], ["rm", "-f", "data/{}"], contains: "the command gets 'data/{}' as it is")
+    try expectReason([], ["sh", "-c", "rm -f {}"], contains: "the script gets {} as it is")
+  }
+
+  @Test func `the shell parser ends on any text`() {
+    let pieces = [
+      "(", ")", "$(", "${", "{ ", "} ", "`", "'", "\"", "\\", "<<", "<", ">", "2", "|", "&", ";", "\n", " ",
+      "#",
+      "while ", "do ", "done ", "for ", "function ", "f", "read ", "$1", "=",
+    ]
+    var random = SeededRandom(seed: 5)
+    for _ in Fuzz.cases(1000) {
+      let text = (0..<20).compactMap { _ in pieces.randomElement(using: &random) }.joined()
+      #expect(ShellScript(Array(text.utf8)).commands.count <= text.utf8.count, "\(text)")
+    }
+    for opening in ["(", "$(", "{ ", "f() "] {
+      #expect(ShellScript(Array(String(repeating: opening, count: 20_000).utf8)).requiredArgument == nil)
+    }
+  }
+}
