@@ -23,8 +23,12 @@ struct Settings: Equatable {
   var fleet = FleetSettings()
   /// The arguments that are not options: a body, queues, or a command.
   var operands: [String] = []
+  /// Where the options stood among the operands.
+  var layout: ArgumentLayout = ArgumentLayout()
   /// What is wrong with the command line, which runs all the same.
   var warnings: [String] = []
+  /// Warnings that are printed even with `--quiet`.
+  var unsuppressedWarnings: [String] = []
   /// What is said at a terminal: the command line is allowed, and may mean something else.
   var notes: [String] = []
   /// What is printed instead of running the subcommand.

@@ -19,6 +19,7 @@ enum Workq {
       case .run(let subcommand, let settings):
         output = settings.output
         for warning in settings.warnings { output.console.warning(warning) }
+        for warning in settings.unsuppressedWarnings { output.console.alwaysWarn(warning) }
         settings.notes.forEach(output.console.note)
         try subcommand.run(settings)
       }

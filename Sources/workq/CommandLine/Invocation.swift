@@ -36,7 +36,7 @@ private struct CommandLineParser {
   var takesTask: Bool { if case .task = subcommand?.operands { true } else { false } }
 
   mutating func invocation() throws(UsageError) -> Invocation {
-    while let token = try scanner.next() {
+    while let token = try nextToken() {
       switch token {
       case .option(let option, let value, let isShort):
         if let answer = try take(option, value, isShort: isShort) { return .print(answer) }
@@ -53,7 +53,24 @@ private struct CommandLineParser {
     try checkWords(of: subcommand)
     try Option.check(given)
     try subcommand.check(&settings)
+    if takesTask { TaskWordAdvice.reportOptionsInTask(&settings) }
     return .run(subcommand, settings)
+  }
+
+  /// Scans the next option or word, and records its position in the layout.
+  mutating func nextToken() throws(UsageError) -> OptionScanner.Token? {
+    guard !scanner.isPastOptions else { return try scanner.next() }
+    let token = try scanner.next()
+    let followsWord = !settings.operands.isEmpty
+    if scanner.isPastOptions {
+      if followsWord { settings.layout.recordLateEndOfOptions() }
+    } else if case .option(let option, let value, let isShort) = token {
+      settings.layout.record(
+        option, value: value, isShort: isShort, followsWord: followsWord, scanner: scanner)
+    } else if case .word = token {
+      settings.layout.recordWord()
+    }
+    return token
   }
 
   /// Applies an option to the settings.
@@ -125,7 +142,8 @@ private struct CommandLineParser {
   /// What to do about an error that does not say it itself.
   var advice: String {
     let hasBegunTask = !settings.operands.isEmpty || scanner.argument.utf8.contains(UInt8(ascii: " "))
-    if takesTask, !isRead, hasBegunTask { return "if this is part of the task, put -- before the task" }
+    let mayConcernTask = isRead ? !settings.layout.optionsBetweenWords.isEmpty : hasBegunTask
+    if takesTask, mayConcernTask { return "if this is part of the task, put -- before the task" }
     return "see '\(subcommand.map { "workq \($0.name)" } ?? "workq") --help'"
   }
 }

@@ -30,13 +30,9 @@ struct InputSettings: Equatable {
     guard isGiven, let word = words.first else { return }
     throw UsageError(
       "the task was given twice: as words, and by an input option",
-      use: Self.areFiles(words)
+      use: TaskWordAdvice.areFiles(words)
         ? "put -f before each file: -f \(Quoted.shellWord(word))"
         : "if an option is part of the task, put -- before the task")
-  }
-
-  private static func areFiles(_ words: [String]) -> Bool {
-    words.allSatisfy { unsafe access(FilePath(bytes: $0.octets).cString, F_OK) == 0 }
   }
 
   /// Whether there may be more than one task.
@@ -47,11 +43,7 @@ struct InputSettings: Equatable {
     _ words: [String], orDefault body: String?, _ console: Console
   ) throws(Failure) -> [RecordReader.Input] {
     if !words.isEmpty {
-      if words.count > 1, !quotesWords, Self.areFiles(words) {
-        console.note(
-          "publishing \(words.count) file names as one task "
-            + "(for one task per file: printf '%s\\n' … | workq publish --lines)")
-      }
+      if !quotesWords, let note = TaskWordAdvice.note(onUnquoted: words) { console.note(note) }
       let words = quotesWords ? words.map(Quoted.shellWord) : words
       return [.record(Array(words.map(\.octets).joined(separator: [UInt8(ascii: " ")])))]
     }

@@ -1,0 +1,51 @@
+internal import AMQP
+internal import Glibc
+
+/// Finds out whether a task that was typed as words differs from what the user meant to publish.
+enum TaskWordAdvice {
+  /// Adds a message to the settings if workq has taken options out of the task's words.
+  ///
+  /// With `--quote`, the words are a command line, so any option after the first word may belong to it, and
+  /// the message is a warning. Otherwise, only an option between two words is named, and only at a terminal,
+  /// because scripts put options after the task, too.
+  static func reportOptionsInTask(_ settings: inout Settings) {
+    let layout = settings.layout
+    guard settings.publish.input.quotesWords else {
+      if let note = message(about: layout.optionsBetweenWords) { settings.notes.append(note) }
+      return
+    }
+    let options = layout.optionsAfterFirstWord.filter { $0 != "--quote" }
+    guard let warning = message(about: options) else { return }
+    // A `--quiet` that was meant for the task must not hide the warning about itself.
+    if options.contains("--quiet"), !layout.optionsBeforeFirstWord.contains("--quiet") {
+      settings.unsuppressedWarnings.append(warning)
+    } else {
+      settings.warnings.append(warning)
+    }
+  }
+
+  /// A note about words that are joined with spaces into one task, for a terminal.
+  static func note(onUnquoted words: [String]) -> String? {
+    guard words.count > 1 else { return nil }
+    if areFiles(words) {
+      return "publishing \(words.count) file names as one task "
+        + "(for one task per file: printf '%s\\n' … | workq publish --lines)"
+    }
+    guard let word = words.first(where: { $0.isEmpty || $0.contains(where: \.isWhitespace) }) else {
+      return nil
+    }
+    let effect = word.isEmpty ? "drop the empty word" : "split \(Quoted.plain(Quoted.shellWord(word)))"
+    return "'work --shell' would \(effect) in this task (to keep each word as it is, add --quote)"
+  }
+
+  /// Whether each word is the name of an existing file.
+  static func areFiles(_ words: [String]) -> Bool {
+    words.allSatisfy { unsafe access(FilePath(bytes: $0.octets).cString, F_OK) == 0 }
+  }
+
+  private static func message(about options: [String]) -> String? {
+    guard !options.isEmpty else { return nil }
+    let subject = options.joined(separator: " and ") + (options.count == 1 ? " is an option" : " are options")
+    return "\(subject) of workq, not of the task (put workq's options first, and put -- before the task)"
+  }
+}

@@ -1,0 +1,53 @@
+/// Records where options stood relative to the words of a command line.
+///
+/// The order has no effect on the settings, but it shows when an argument may have been meant differently.
+/// Options are listed once each, with their dashes. A `--` after the first word is listed like an option.
+struct ArgumentLayout: Equatable {
+  /// An optional value that was given as a separate argument, as in `--wait 60`.
+  struct DetachedValue: Equatable {
+    let text: String
+    /// Whether the next argument is a word, and neither an option nor `--`.
+    let isFollowedByWord: Bool
+  }
+
+  private(set) var optionsBeforeFirstWord: [String] = []
+  private(set) var optionsAfterFirstWord: [String] = []
+  /// The options that have a word before them, and another word between them and `--`.
+  private(set) var optionsBetweenWords: [String] = []
+  /// The detached values, by the long name of their option.
+  private(set) var detachedValues: [String: DetachedValue] = [:]
+  /// The words that directly follow an option whose optional value was omitted, by the option's long name.
+  private(set) var wordsAfterOmittedValues: [String: String] = [:]
+
+  /// Records the option that `scanner` has just returned.
+  mutating func record(
+    _ option: Option, value: String?, isShort: Bool, followsWord: Bool, scanner: OptionScanner
+  ) {
+    let name = isShort ? option.names[0] : "--\(option.long)"
+    if followsWord {
+      if !optionsAfterFirstWord.contains(name) { optionsAfterFirstWord.append(name) }
+    } else if !optionsBeforeFirstWord.contains(name) {
+      optionsBeforeFirstWord.append(name)
+    }
+    let nextWord = scanner.rest.first.flatMap { $0.hasPrefix("-") ? nil : $0 }
+    switch option.argument {
+    case .optional where value == nil:
+      wordsAfterOmittedValues[option.long] = nextWord
+    case .optionalInNextWord:
+      guard let value, !scanner.argument.contains("=") else { break }
+      detachedValues[option.long] = DetachedValue(text: value, isFollowedByWord: nextWord != nil)
+    case .none, .required, .optional:
+      break
+    }
+  }
+
+  /// Records a word that stands before `--`.
+  mutating func recordWord() {
+    optionsBetweenWords = optionsAfterFirstWord
+  }
+
+  /// Records that `--` stands after the first word.
+  mutating func recordLateEndOfOptions() {
+    optionsAfterFirstWord.append("--")
+  }
+}
