@@ -58,6 +58,33 @@ import Testing
     #expect(text.contains(note), "\(text)")
   }
 
+  @Test func `publish says at a terminal which words of a task it took for options`() throws {
+    let text = try seen(["publish", "grep", "-q", queue, "file"])
+    #expect(text.contains("-q is an option of workq, not of the task"), "\(text)")
+    #expect(text.contains(" [x] Sent 'grep file' to \(queue)"), "\(text)")
+    try expect(Program.workq("publish", "grep", "-q", queue, "file").succeed().error, equals: "")
+  }
+
+  @Test(arguments: [["--type", "full"], ["--quiet"]])
+  func `publish --quote names an option that it took from the task, also in a log`(option: [String]) throws {
+    let result = try Program.workq(["publish", "-q", queue, "--quote", "./backup"] + option).succeed()
+    #expect(result.error.contains("\(option[0]) is an option of workq, not of the task"), "\(result.error)")
+    try expect(publish("--quiet", "--quote", "./backup", "--type", "full").error, equals: "")
+  }
+
+  @Test func `publish says that a number after --wait is not the task, and refuses if there is no other`()
+    throws
+  {
+    let refused = try publish("--wait", "101")
+    #expect(refused.status == 64)
+    #expect(refused.error.contains("no task given: 101 after --wait is a time limit"), "\(refused.error)")
+    let running = try worker(queue, ["--count", "1"], script: "cat").start()
+    let result = try publish("--wait", "101", input: "102")
+    #expect(result.status == 0)
+    #expect(result.error.contains("101 after --wait is a time limit in seconds, and"), "\(result.error)")
+    try expect(running.end().output, equals: "102")
+  }
+
   @Test func `a queue can stand in front of the command`() throws {
     try TestSupport.publish(["task"], to: queue)
     let result = try Program.workq("work", queue, "--drain", "--", "cat").run()
@@ -107,9 +134,10 @@ import Testing
 
   @Test func `a word with a blank stays one word for a shell`() throws {
     let words = ["--", "printf", "%s.", "old photos"]
-    for words in [words, ["--quote"] + words + ["it's", ""]] {
-      try expect(Program.workq(["publish", "-q", queue] + words).run().status, equals: 0)
-    }
+    let text = try seen(["publish", "-q", queue] + words)
+    #expect(text.contains("would split 'old photos' in this task"), "\(text)")
+    let quoted = try seen(["publish", "-q", queue, "--quote"] + words + ["it's", ""])
+    #expect(!quoted.contains("--quote"), "\(quoted)")
     let result = try Program.workq("work", queue, "--drain", "--shell").run()
     #expect(result.output == "old.photos.old photos.it's..", "\(result.error)")
   }

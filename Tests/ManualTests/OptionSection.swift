@@ -86,8 +86,7 @@ struct OptionSection {
     return switch option.argument {
     case .none: names
     case .required: "\(names) \(value)"
-    case .optional: "\(names) Ns Op Ns = Ns \(value)"
-    case .optionalInNextWord: "\(names) Op \(value)"
+    case .optional, .optionalInNextWord: "\(names) Ns Op Ns = Ns \(value)"
     }
   }
 

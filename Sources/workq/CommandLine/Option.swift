@@ -9,6 +9,8 @@ struct Option {
     /// `--spool` or `--spool=DIR`.
     case optional
     /// `--watch`, `--watch=5s` or `--watch 5s`: the next word is the value when the closure accepts it.
+    ///
+    /// The help shows only the form with `=`, because the next word may also be meant as an operand.
     case optionalInNextWord((String) -> Bool)
   }
 
@@ -132,8 +134,7 @@ struct Option {
     return switch argument {
     case .none: names
     case .required: "\(names) <\(valueName)>"
-    case .optional: "\(names)[=<\(valueName)>]"
-    case .optionalInNextWord: "\(names) [<\(valueName)>]"
+    case .optional, .optionalInNextWord: "\(names)[=<\(valueName)>]"
     }
   }
 }

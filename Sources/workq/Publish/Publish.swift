@@ -166,6 +166,10 @@ struct Publish {
   private func source(_ template: TaskTemplate) throws -> PublishInput {
     let input = publish.input
     let size = try input.checkFiles()
+    let hasInput = StandardStreams.inputIsRedirected
+    if let warning = try OptionalValueAdvice.warningAboutWait(settings, hasInput: hasInput) {
+      console.warning(warning)
+    }
     let hasDefault = publish.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
     let inputs = try input.inputs(settings.operands, orDefault: hasDefault ? "Hello World!" : nil, console)
     let console = console.keepingFailure()

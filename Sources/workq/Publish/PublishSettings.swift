@@ -88,5 +88,6 @@ extension Publish {
       ("--unless-waiting 0 would never publish anything; using 1", publish.unlessWaiting == 0),
     ]
     settings.warnings = idle.filter(\.1).map(\.0)
+    OptionalValueAdvice.reportWordAfterSpool(&settings)
   }
 }

@@ -34,6 +34,9 @@ extension Work {
       check: { (settings) throws(UsageError) in
         try WorkSettings.check(settings)
         settings.warnings = WorkSettings.optionsWithoutEffect(settings)
+        if let warning = OptionalValueAdvice.warningAboutResident(settings) {
+          settings.warnings.append(warning)
+        }
         settings.notes += CommandAdvice.notes(settings)
       },
       run: { try Work(settings: $0).run() })

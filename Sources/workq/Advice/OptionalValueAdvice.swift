@@ -1,0 +1,60 @@
+internal import AMQP
+internal import Glibc
+internal import WorkQueue
+
+/// Explains how the word after an option with an optional value was read, where it has two plausible meanings.
+///
+/// `--wait` takes the next word as its value if it can, although the word may be the task. `--spool` and
+/// `--resident` never take the next word, although it may be meant as their value.
+enum OptionalValueAdvice {
+  /// Returns a warning if the bare number after `--wait` may be the task, or the task's first word.
+  ///
+  /// `hasInput` says whether stdin is a pipe or a file, from which the task would be read.
+  ///
+  /// - Throws: A usage failure if there is no task besides the number.
+  static func warningAboutWait(_ settings: Settings, hasInput: Bool) throws(Failure) -> String? {
+    guard let detached = settings.layout.detachedValues["wait"], detached.text.last?.isLetter == false,
+      !settings.publish.input.isGiven
+    else { return nil }
+    let number = detached.text
+    let reading = "\(number) after --wait is a time limit in seconds"
+    let remedy = "to publish it, write --wait -- \(number); for a limit, write --wait=\(number)"
+    guard settings.operands.isEmpty else {
+      return detached.isFollowedByWord ? "\(reading), not part of the task (\(remedy))" : nil
+    }
+    guard hasInput else { throw Failure(.usage, "no task given: \(reading) (\(remedy))") }
+    return "\(reading), and the task is read from stdin (\(remedy))"
+  }
+
+  /// Adds a message to the settings if the word after `--spool` looks like the spool's directory.
+  static func reportWordAfterSpool(_ settings: inout Settings) {
+    guard let word = settings.layout.wordsAfterOmittedValues["spool"], settings.publish.spool.directory == nil
+    else { return }
+    let isNamedLikeSpool = word.contains("/") && word.contains("spool")
+    guard isNamedLikeSpool || isDirectory(word) else { return }
+    let shellWord = Quoted.plain(Quoted.shellWord(word))
+    let message =
+      "\(shellWord) after --spool is part of the task (to name the spool's directory, write "
+      + "--spool=\(shellWord); otherwise, put -- before the task)"
+    // A script may well publish the name of one directory as its task.
+    if settings.operands.count > 1 {
+      settings.warnings.append(message)
+    } else {
+      settings.notes.append(message)
+    }
+  }
+
+  /// Returns a warning if the word after `--resident` is the name of a format.
+  static func warningAboutResident(_ settings: Settings) -> String? {
+    guard let word = settings.layout.wordsAfterOmittedValues["resident"], TaskFormat(rawValue: word) != nil
+    else { return nil }
+    return "'\(word)' after --resident is the name of the queue (for the format, write --resident=\(word); "
+      + "for the queue, write -q \(word))"
+  }
+
+  private static func isDirectory(_ word: String) -> Bool {
+    var status = stat()
+    return unsafe stat(FilePath(bytes: word.octets).cString, &status) == 0
+      && status.st_mode & S_IFMT == S_IFDIR
+  }
+}
