@@ -107,6 +107,48 @@ import WorkQueue
     #expect(result.error.contains("its --type is '\(type)'"), "\(result.error)")
   }
 
+  @Test(
+    .everyVersion,
+    arguments: [
+      (["--dead-letter=lost"], ["--durable"], "--dead-letter is 'lost'"),
+      (["--dead-letter=lost"], ["--dead-letter=other"], "--dead-letter is 'lost'"),
+      (["--durable"], ["--dead-letter"], "--dead-letter is not set"),
+      (["--arg", "x-dead-letter-exchange=dlx"], ["--durable"], "x-dead-letter-exchange is 'dlx'"),
+      (["--arg", "x-dead-letter-exchange="], ["--durable"], "x-dead-letter-exchange is ''"),
+      (["--arg", "x-dead-letter-exchange="], ["--dead-letter"], "x-dead-letter-routing-key is not set"),
+      (["--message-ttl", "90s"], ["--durable"], "--message-ttl is '90s'"),
+      (["--expires", "2h"], ["--expires", "1h"], "--expires is '2h'"),
+    ])
+  func `declare names a difference with the value that its option would have`(
+    existing: [String], requested: [String], difference: String
+  ) throws {
+    // The broker truncates its reply after 255 bytes, so a long name would cut off the value.
+    let queue = freshQueue("differs")
+    try Program.workq(["declare", queue] + existing).succeed()
+    let result = try Program.workq(["declare", queue] + requested).run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("its \(difference) ("), "\(result.error)")
+  }
+
+  @Test(
+    .everyVersion,
+    arguments: [
+      ("classic", ["--type", "quorum", "--expires", "1h"], true),
+      ("classic", ["--arg", "x-queue-type=quorum", "--arg", "x-expires:=3600000"], true),
+      ("quorum", ["--expires", "1h"], true), ("quorum", ["--type", "classic", "--expires", "1h"], false),
+      ("classic", ["--expires", "1h"], false), ("classic", ["--type", "quorum"], false),
+      ("classic", ["--type", "quorum", "--expires", "1h", "--quiet"], false),
+    ])
+  func `declare warns about a quorum queue that expires`(defaultType: String, options: [String], warns: Bool)
+    throws
+  {
+    let host = freshQueue("host")
+    try Broker.shared.addVirtualHost(host, defaultQueueType: defaultType)
+    let broker = Broker.shared.with(url: Broker.shared.url.replacing("%2f", with: host))
+    let result = try Program.workq(["declare", "jobs"] + options).at(broker).succeed()
+    #expect(result.error.contains("'jobs' is a quorum queue with --expires") == warns, "\(result.error)")
+  }
+
   /// Every way in which the broker refuses to create a queue (406).
   @Test(
     .everyVersion,

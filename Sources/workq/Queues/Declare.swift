@@ -25,6 +25,9 @@ struct Declare {
       let recorder = QueueRecorder(link.options)
       let failure = try settings.forEach(remaining, &link, console) { name, link in
         if let (status, isNew) = try declare(name, recorder, &link) {
+          if try isExpiringQuorumQueue(name, link) {
+            console.warning(DeclareAdvice.expiryWarning(forQuorumQueue: name))
+          }
           report(status, isNew, console)
         } else {
           missing.append("'\(name)'")
@@ -73,6 +76,17 @@ struct Declare {
     return try (found ?? link.status(ofQueue: name)).map { ($0, found == nil) }
   }
 
+  /// Whether the options give `x-expires` to a quorum queue.
+  ///
+  /// A waiting queue ignores the options.
+  private func isExpiringQuorumQueue(_ name: String, _ link: Connection) throws(AMQPError) -> Bool {
+    guard let arguments = properties.queue(named: name)?.arguments, arguments["x-expires"] != nil,
+      WaitingQueue(name: name) == nil
+    else { return false }
+    if let type = arguments["x-queue-type"]?.text { return type == "quorum" }
+    return try isQuorum(name, link)
+  }
+
   /// Whether a queue is one by its option, or by the virtual host's default type.
   private func isQuorum(_ name: String, _ link: Connection) throws(AMQPError) -> Bool {
     if let type = properties.type { return type == "quorum" }
@@ -88,7 +102,10 @@ struct Declare {
       try link.answer(to: .declare(queue))
     } catch {
       guard !error.isTransient else { throw error }
-      throw Failure(refused: error, for: queue.name, at: link.address.location)
+      let location = link.address.location
+      guard let mismatch = error.mismatch else { throw Failure(refused: error, at: location) }
+      let difference = try QueueDifference.find(mismatch, declaration: queue, on: link)
+      throw Failure(difference, of: queue.name, at: location)
     }
   }
 
@@ -148,7 +165,7 @@ extension Declare {
       check: { (settings) throws(UsageError) in
         let declare = settings.declare
         try declare.queue.check()
-        if let note = DeclareAdvice.note(on: settings) { settings.notes.append(note) }
+        if let warning = DeclareAdvice.warning(on: settings) { settings.warnings.append(warning) }
         guard declare.onlyChecks else { return }
         guard declare.queue.queue(named: "") == nil, declare.bindings.isEmpty else {
           throw UsageError("--check only checks whether a queue exists: leave out its properties and --bind")

@@ -1,12 +1,24 @@
 internal import AMQP
 internal import WorkQueue
 
-/// Notes about options that the broker ignores silently.
+/// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
-  /// About a command line whose only name is that of another queue.
-  static func note(on settings: Settings) -> String? {
-    guard let name = settings.declare.queue.deadLetter?.name, !settings.namesQueue else { return nil }
+  /// Returns a warning if the only name on the command line was taken as the value of `--dead-letter`.
+  static func warning(on settings: Settings) -> String? {
+    guard let name = settings.layout.detachedValues["dead-letter"]?.text, !settings.namesQueue else {
+      return nil
+    }
     return "declaring '\(ConnectionSettings.defaultQueue)', because '\(name)' is the value of --dead-letter"
+  }
+
+  /// The warning about a quorum queue with `x-expires`.
+  ///
+  /// A worker that takes no tasks from a queue has no consumer on it. Its passive declares renew the lease of a
+  /// classic queue, but not that of a quorum queue.
+  static func expiryWarning(forQuorumQueue name: String) -> String {
+    "'\(name)' is a quorum queue with --expires: the broker deletes it with its tasks even while its workers "
+      + "are only paused or busy with another queue (to keep the tasks, create it without --expires, or with "
+      + "--type classic)"
   }
 
   /// One sentence for each option that is ignored.
@@ -22,17 +34,16 @@ enum DeclareAdvice {
 }
 
 extension Failure {
-  /// Explains why the broker refuses such a queue: the first property that differs, or what its type does not have.
-  init(refused error: AMQPError, for queue: String, at location: String) {
-    if let mismatch = error.mismatch {
-      let property = QueueSettings.option(for: mismatch.property) ?? mismatch.property
-      let actual = mismatch.value.map { $0 == "none" ? "not set" : Quoted.plain($0) } ?? "different"
-      self.init(
-        .configuration,
-        "\(location): queue '\(queue)' exists with other properties: its \(property) is \(actual) (to use it "
-          + "as it is: workq declare \(Quoted.shellWord(queue)))")
-      return
-    }
+  /// Explains that a queue exists with other properties than its declaration has.
+  init(_ difference: QueueDifference, of queue: String, at location: String) {
+    self.init(
+      .configuration,
+      "\(location): queue '\(queue)' exists with other properties: its \(difference.name) is "
+        + "\(difference.value) (to use it as it is: workq declare \(Quoted.shellWord(queue)))")
+  }
+
+  /// Explains why the broker refuses to create a queue, such as a property that its type does not have.
+  init(refused error: AMQPError, at location: String) {
     guard case .invalidProperty(let property) = error.reason, error.kind == .preconditionFailed else {
       self.init(error, at: location)
       return
