@@ -80,6 +80,14 @@ import WorkQueue
       (["--consumer-timeout", "1h", "--type", "quorum", "--dead-letter"], "4.3", nil),
       (["--max-priority", "3"], "3.10", nil), (["--type", "quorum"], "4.0", nil),
       (["--type", "stream"], "3.10", nil),
+      (["--auto-delete"], "4.3", "deletes the queue with its tasks"),
+      (["--max-length", "5", "--overflow", "reject-publish"], "4.3", "drops its oldest tasks"),
+      (["--max-bytes", "5k", "--overflow", "reject-publish"], "3.10", "drops its oldest tasks"),
+      (["--max-length", "5", "--overflow", "reject-publish", "--type", "quorum"], "4.3", nil),
+      (["--max-length", "5", "--overflow", "reject-publish", "--dead-letter"], "4.3", nil),
+      (["--type", "quorum", "--delivery-limit", "9"], "3.10", "drop a task that has never failed"),
+      (["--type", "quorum", "--delivery-limit", "10"], "3.10", nil),
+      (["--type", "quorum", "--delivery-limit", "0", "--dead-letter"], "4.3", nil),
     ] as [([String], String, String?)])
   func `the advice depends on the broker's version`(options: [String], version: String, note: String?) throws
   {

@@ -21,8 +21,38 @@ enum DeclareAdvice {
       + "--type classic)"
   }
 
-  /// One sentence for each option that is ignored.
+  /// One sentence for each property that the broker ignores, or that loses tasks where users do not expect it.
   static func notes(for queue: Queue, on version: BrokerVersion) -> [String] {
+    ignoredOptions(of: queue, on: version) + unexpectedLosses(of: queue)
+  }
+
+  private static func unexpectedLosses(of queue: Queue) -> [String] {
+    var notes: [String] = []
+    if queue.isAutoDelete {
+      notes.append(
+        "with --auto-delete, the broker deletes the queue with its tasks even when its last worker is only "
+          + "paused, throttled or busy with another queue")
+    }
+    let arguments = queue.arguments
+    guard arguments["x-dead-letter-exchange"] == nil else { return notes }
+    let hasLengthLimit = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
+    let mayBeClassic = (arguments["x-queue-type"]?.text ?? "classic") == "classic"
+    if mayBeClassic, hasLengthLimit, arguments["x-overflow"]?.text == "reject-publish" {
+      notes.append(
+        "despite reject-publish, a full classic queue drops its oldest tasks when the broker restarts while "
+          + "tasks run (to keep them, add --type quorum or --dead-letter)")
+    }
+    // Workers replace a task with a fresh copy before it can reach a higher limit.
+    let lowestSafeLimit = Int64(DeliveryHistory.suspiciousReturns)
+    if case .int64(let limit) = arguments["x-delivery-limit"], (0..<lowestSafeLimit).contains(limit) {
+      notes.append(
+        "with --delivery-limit \(limit), lost connections and killed workers can make the broker drop a task "
+          + "that has never failed (to keep it, add --dead-letter, or use a limit of \(lowestSafeLimit) or more)")
+    }
+    return notes
+  }
+
+  private static func ignoredOptions(of queue: Queue, on version: BrokerVersion) -> [String] {
     let options = [
       ("x-consumer-timeout", "--consumer-timeout", version.hasTimeoutsOfQueues, "3.12"),
       ("x-delayed-retry-type", "--retry-delay", version.delaysRetries, "4.3"),

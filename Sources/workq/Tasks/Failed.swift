@@ -139,7 +139,7 @@ enum InspectionNote {
       if result.keepsOrder { console.debug(note) } else { console.info(note) }
     }
     if let reason = result.replacementRefusal {
-      console.warning(
+      console.alwaysWarn(
         "cannot replace redelivered tasks of '\(queue)' with copies: \(reason); a delivery limit may drop "
           + "them"
       )
