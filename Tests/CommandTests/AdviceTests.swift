@@ -5,6 +5,15 @@ import Testing
 
 /// What a command line may not mean, by its text alone.
 @Suite(.units) struct AdviceTests {
+  @Test(arguments: [
+    ("a.jpg\nb.jpg\n", true), ("a.jpg\r\nb.jpg", true), ("a.jpg\n", false), ("", false),
+    ("{\n  \"a\": 1\n}\n", false), ("To: a\r\n\r\nHello\r\n", false), ("a\n" + String(repeating: "b", count: 201), false),
+  ])
+  func `a list that is one task is recognised, and other text is not`(input: String, isList: Bool) {
+    let note = InputAdvice.note(onSingleTask: Array(input.utf8))
+    #expect(note == (isList ? "publishing 2 lines as one task (for one task per line, add --lines)" : nil))
+  }
+
   @Test func `declare names its queue if the only name is that for dead letters`() throws {
     let warnings = try CommandLines.settings(["declare", "--dead-letter", "orders"]).warnings
     #expect(warnings == ["declaring 'task_queue', because 'orders' is the value of --dead-letter"])

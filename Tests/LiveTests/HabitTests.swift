@@ -58,6 +58,13 @@ import Testing
     #expect(text.contains(note), "\(text)")
   }
 
+  @Test func `publish says at a terminal that a list without --lines is one task`() throws {
+    let pipeline = shell(#"seq 3 | "$0" publish -q "$1""#, queue)
+    let text = try pipeline.inTerminal().run().output
+    #expect(text.contains("publishing 3 lines as one task"), "\(text)")
+    try expect(pipeline.succeed().error, equals: "")
+  }
+
   @Test func `publish says at a terminal which words of a task it took for options`() throws {
     let text = try seen(["publish", "grep", "-q", queue, "file"])
     #expect(text.contains("-q is an option of workq, not of the task"), "\(text)")

@@ -50,7 +50,10 @@ struct InputSettings: Equatable {
     let isStandardInput = files == ["-"] || files.isEmpty && StandardStreams.inputIsRedirected
     // Read completely before connecting: it may be empty, or slow.
     if !splits, isStandardInput {
-      return [.record(try StandardStreams.readInput(isRest: files == ["-"], console))]
+      let body = try StandardStreams.readInput(isRest: files == ["-"], console)
+      // `--file -` asks for the whole input as one task.
+      if files.isEmpty, let note = InputAdvice.note(onSingleTask: body) { console.note(note) }
+      return [.record(body)]
     }
     if !files.isEmpty { return files.map { $0 == "-" ? .standardInput : .file($0) } }
     if splits { return [.standardInput] }
