@@ -7,7 +7,8 @@ import Testing
 @Suite(.units) struct AdviceTests {
   @Test(arguments: [
     ("a.jpg\nb.jpg\n", true), ("a.jpg\r\nb.jpg", true), ("a.jpg\n", false), ("", false),
-    ("{\n  \"a\": 1\n}\n", false), ("To: a\r\n\r\nHello\r\n", false), ("a\n" + String(repeating: "b", count: 201), false),
+    ("{\n  \"a\": 1\n}\n", false), ("To: a\r\n\r\nHello\r\n", false),
+    ("a\n" + String(repeating: "b", count: 201), false),
   ])
   func `a list that is one task is recognised, and other text is not`(input: String, isList: Bool) {
     let note = InputAdvice.note(onSingleTask: Array(input.utf8))

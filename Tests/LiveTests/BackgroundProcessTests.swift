@@ -6,7 +6,8 @@ import Testing
 @Suite(.live) struct BackgroundProcessTests {
   private let queue = freshQueue("background")
 
-  @Test func `killing what successful commands have left running is reported once, also with --quiet`() throws {
+  @Test func `killing what successful commands have left running is reported once, also with --quiet`() throws
+  {
     try publish(["sleep 600 &> /dev/null", "sleep 600 &> /dev/null"], to: queue)
     let result = try Program.workq("work", queue, "--shell", "--drain", "--quiet").run()
     #expect(result.status == 0)

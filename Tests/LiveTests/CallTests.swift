@@ -369,10 +369,12 @@ import Testing
   @Test func `output for a missing reply queue is reported once, also with --quiet`() throws {
     let queue = freshQueue()
     let missing = freshQueue("missing")
-    try Program.workq("publish", "-q", queue, "--lines", "--reply-to", missing).succeed(input: Array("a\nb\n".utf8))
+    try Program.workq("publish", "-q", queue, "--lines", "--reply-to", missing).succeed(
+      input: Array("a\nb\n".utf8))
     let result = try worker(queue, ["--reply", "--drain", "--quiet"], script: "cat").run()
     #expect(result.error.split(separator: "\n").count == 1, "\(result.error)")
-    #expect(result.error.contains("cannot send the output of task 1 to queue '\(missing)'"), "\(result.error)")
+    #expect(
+      result.error.contains("cannot send the output of task 1 to queue '\(missing)'"), "\(result.error)")
     #expect(result.error.contains("workq declare \(missing))"), "\(result.error)")
   }
 

@@ -8,14 +8,16 @@ import Testing
   private let bulk = freshQueue("bulk")
   private var warning: String { "queue '\(bulk)' has vanished, and had" }
 
-  @Test(.everyVersion) func `a drain fails when a quorum queue expires while another queue keeps the worker busy`()
+  @Test(.everyVersion)
+  func `a drain fails when a quorum queue expires while another queue keeps the worker busy`()
     throws
   {
     let gate = try NamedPipe()
     try publish(["slow"], to: urgent)
     try Program.workq("declare", bulk, "--type", "quorum", "--expires", "10s").succeed()
     try publish(["1", "2", "3"], to: bulk)
-    let worker = try worker(urgent, ["--also", bulk, "--drain", "--quiet"], script: "read y <'\(gate.path)'").start()
+    let worker = try worker(urgent, ["--also", bulk, "--drain", "--quiet"], script: "read y <'\(gate.path)'")
+      .start()
     try worker.waitForError("\(warning) 3 tasks")
     try gate.write("end\n")
     let result = try worker.end()
@@ -37,7 +39,8 @@ import Testing
   @Test func `a paused worker reports the event, also in a quiet JSON log, and continues`() throws {
     let gate = try NamedPipe()
     try publish(["1", "2"], to: bulk)
-    let pause = try Program.workq("pause", bulk, "--", "sh", "-c", "echo paused; read y <'\(gate.path)'").start()
+    let pause = try Program.workq("pause", bulk, "--", "sh", "-c", "echo paused; read y <'\(gate.path)'")
+      .start()
     try pause.waitForOutput("paused")
     let worker = try worker(bulk, ["--quiet", "--log", "json", "--json"], script: "true").start()
     try worker.waitForOutput(#""event":"consuming""#)

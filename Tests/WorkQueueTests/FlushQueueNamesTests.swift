@@ -6,7 +6,8 @@ import Testing
 
 @Suite(.units) struct FlushQueueNamesTests {
   private let taken = AMQPError(
-    code: 406, "PRECONDITION_FAILED - inequivalent arg 'x-expires' for queue 'workq.flush.3' in vhost '/'", "")
+    code: 406, "PRECONDITION_FAILED - inequivalent arg 'x-expires' for queue 'workq.flush.3' in vhost '/'", ""
+  )
   private let forbidden = AMQPError(code: 403, "ACCESS_REFUSED - access to queue 'workq.flush.3' refused", "")
 
   @Test func `tries each name of a fixed set once while other clients have them`() {

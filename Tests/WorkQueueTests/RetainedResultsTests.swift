@@ -24,7 +24,8 @@ import Testing
     results.insert(.result(retained), for: delivery, from: "q")
   }
 
-  private func takes(_ delivery: Delivery, from queue: String = "q", _ results: inout RetainedResults) -> Bool {
+  private func takes(_ delivery: Delivery, from queue: String = "q", _ results: inout RetainedResults) -> Bool
+  {
     results.removeEntry(for: delivery, from: queue) != nil
   }
 
@@ -80,6 +81,7 @@ import Testing
     #expect(restored.settlement == failure.settlement)
     #expect(second.number == 7)
     #expect(
-      second.delivery.copy(after: restored, on: "host", at: 5) == first.delivery.copy(after: failure, on: "host", at: 5))
+      second.delivery.copy(after: restored, on: "host", at: 5)
+        == first.delivery.copy(after: failure, on: "host", at: 5))
   }
 }

@@ -19,6 +19,7 @@ enum InputAdvice {
       lineCount += 1
       rest = rest.dropFirst(line.count + 1)
     }
-    return lineCount > 1 ? "publishing \(lineCount) lines as one task (for one task per line, add --lines)" : nil
+    return lineCount > 1
+      ? "publishing \(lineCount) lines as one task (for one task per line, add --lines)" : nil
   }
 }

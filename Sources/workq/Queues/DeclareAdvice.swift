@@ -47,7 +47,8 @@ enum DeclareAdvice {
     if case .int64(let limit) = arguments["x-delivery-limit"], (0..<lowestSafeLimit).contains(limit) {
       notes.append(
         "with --delivery-limit \(limit), lost connections and killed workers can make the broker drop a task "
-          + "that has never failed (to keep it, add --dead-letter, or use a limit of \(lowestSafeLimit) or more)")
+          + "that has never failed (to keep it, add --dead-letter, or use a limit of \(lowestSafeLimit) or more)"
+      )
     }
     return notes
   }

@@ -17,7 +17,8 @@ final class LossReport {
   func record(_ event: WorkerEvent) -> String? {
     switch event {
     case .vanished(let queue, let tasks):
-      return "queue '\(queue)' has vanished, and had \(NumberFormat.tasks(tasks)) when last counted: somebody "
+      return
+        "queue '\(queue)' has vanished, and had \(NumberFormat.tasks(tasks)) when last counted: somebody "
         + "deleted it, or the broker did while it was unused (declare it without --expires and --auto-delete)"
     case .killedBackgroundProcesses(let job):
       guard !hasReportedBackgroundProcesses else { return nil }
@@ -30,7 +31,8 @@ final class LossReport {
       guard queue != lastUnreachableQueue else { return nil }
       lastUnreachableQueue = queue
       let isMissing = reason.hasPrefix("unroutable")
-      let cure = isMissing ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
+      let cure =
+        isMissing ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
       return Self.undeliveredOutput(of: job, to: queue, reason: reason) + cure
     default:
       return nil
