@@ -46,7 +46,9 @@ package final class Connection {
   /// first, when the log-in was complete.
   package internal(set) var lastProgress = Deadline.now
   private var hasBacklog = false
-  /// The number of reads that have returned data. While this number stays the same, the broker has sent nothing.
+  /// The number of reads that have returned data.
+  ///
+  /// While this number stays the same, the broker has sent nothing.
   package private(set) var readCount: Int = 0
   /// Whether the broker has sent nothing for two heartbeat intervals.
   package var hasMissedHeartbeats: Bool { heartbeats?.isLost == true }

@@ -8,7 +8,9 @@ import Testing
 @Suite(.live, .long) struct NewQueueTests {
   private let queue = freshQueue("new")
 
-  /// A way to create a queue, as a shell line that leaves two confirmed tasks in it. `$0` is workq, and `$1` the work queue.
+  /// A way to create a queue, as a shell line that leaves two confirmed tasks in it.
+  ///
+  /// `$0` is workq, and `$1` the work queue.
   enum Creator: String, CaseIterable {
     case publish = #"seq 2 | "$0" publish -l -q "$1""#
     case publishWithDelay = #"seq 2 | "$0" publish -l -q "$1" --delay 1h"#
@@ -39,7 +41,9 @@ import Testing
     }
   }
 
-  /// Runs the creator's line. All work queues that the line creates are quorum queues.
+  /// Runs the creator's line.
+  ///
+  /// All work queues that the line creates are quorum queues.
   private func create(by creator: Creator, _ queue: String, at broker: Broker) throws {
     var line = shell(creator.rawValue, queue, at: broker)
     line.environment["WORKQ_QUEUE_TYPE"] = "quorum"
@@ -66,8 +70,9 @@ import Testing
     // The broker logs the name of each quorum queue, and only this user's flush queues are named after the work queue.
     try Broker.shared.forUser(configure: "^\(queue)") { try create(by: creator, queue, at: $0) }
     try expectWaiting(in: creator.newQueue(for: queue), equals: 2)
+    let workQueue = creator == .then ? creator.newQueue(for: queue) : queue
     try waitUntil("the flush is in the broker's log") {
-      try !Broker.shared.logLines(with: "\(queue).retry.0").isEmpty
+      try !Broker.shared.logLines(with: "\(workQueue).retry.0").isEmpty
     }
   }
 

@@ -39,7 +39,9 @@ package final class NewQueueGuard {
     flushingQueues.contains(queue) || nextBatch?.queues.contains(queue) == true
   }
 
-  /// Adds a queue that has just been created over `connection`. The next `advance()` starts its flush.
+  /// Adds a queue that has just been created over `connection`.
+  ///
+  /// The next `advance()` starts its flush.
   package func add(_ queue: String, createdOn connection: Connection) {
     // Other brokers have no quorum queues to flush with, and nothing is known about their buffers.
     guard BrokerVersion(broker: connection.broker) != nil else { return }

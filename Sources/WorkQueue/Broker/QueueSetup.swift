@@ -167,6 +167,8 @@ extension Connection {
   ///   - target: The queue.
   ///   - newQueues: Receives the queue if it is new, so that the caller can flush many queues at once. Without a guard, a new
   ///     queue is on disk when this method returns.
+  /// - Returns: The queue to publish to.
+  /// - Throws: The broker's refusal, or the error that has ended the connection.
   @discardableResult
   package func setUp(
     _ target: QueueSetup.Target, guardedBy newQueues: NewQueueGuard? = nil

@@ -21,7 +21,9 @@ struct BackgroundProcesses<Owner> {
     groups.append((group, owner, now + Self.gracePeriod))
   }
 
-  /// Forgets the groups that have ended, and kills those whose grace period is over. Reap all children first.
+  /// Forgets the groups that have ended, and kills those whose grace period is over.
+  ///
+  /// Reap all children first.
   ///
   /// - Returns: The owners of the groups that were killed.
   mutating func killOverdue(at now: Deadline) -> [Owner] {

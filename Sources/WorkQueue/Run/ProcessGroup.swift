@@ -2,7 +2,9 @@ internal import CSystem
 internal import Glibc
 internal import Synchronization
 
-/// The process group of a command. While this object exists, `killAll()` reaches the group.
+/// The process group of a command.
+///
+/// While this object exists, `killAll()` reaches the group.
 ///
 /// The kernel does not reuse the group's id while the group has a process, including a zombie. A process that calls setsid(2)
 /// leaves the group.

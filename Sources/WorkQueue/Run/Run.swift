@@ -29,7 +29,9 @@ class Run {
     self.child = child
   }
 
-  /// Whether the runner takes over `backgroundGroup`. Otherwise, the group is killed as soon as the command exits.
+  /// Whether the runner takes over `backgroundGroup`.
+  ///
+  /// Otherwise, the group is killed as soon as the command exits.
   var sparesBackgroundProcesses: Bool { false }
 
   /// Reaps the command, which has exited.

@@ -29,7 +29,9 @@ package struct AnswerOptions: Equatable, Sendable {
 /// The output of a batch, which is one task for the next queue: the first of the batch's tasks publishes it, and the others wait
 /// for that.
 final class SharedAnswer {
-  /// The publish of the output. The reference is weak, so that a retained result does not keep a task's body in memory.
+  /// The publish of the output.
+  ///
+  /// The reference is weak, so that a retained result does not keep a task's body in memory.
   weak var outgoing: Outgoing?
   var isPublished = false
 }

@@ -31,7 +31,9 @@ struct RetainedResults {
   private var lastSequenceNumber: UInt64 = 0
   private var byteCount: Int = 0
 
-  /// Creates an empty store. By default, it has room for two outputs of the largest size that can be published.
+  /// Creates an empty store.
+  ///
+  /// By default, it has room for two outputs of the largest size that can be published.
   init(maxCount: Int = 10_000, maxBytes: Int = 2 * CommandOutput.largestAnswer) {
     self.maxCount = maxCount
     self.maxBytes = maxBytes
@@ -51,7 +53,9 @@ struct RetainedResults {
     assert(entries.count == sequenceNumberByFingerprint.count, "each entry can be found by its fingerprint")
   }
 
-  /// Removes and returns the entry for a redelivered task. One run thus settles one delivery.
+  /// Removes and returns the entry for a redelivered task.
+  ///
+  /// One run thus settles one delivery.
   mutating func removeEntry(for delivery: Delivery, from queue: String) -> Entry? {
     guard !entries.isEmpty, delivery.history.wasDelivered else { return nil }
     return removeEntry(fingerprint: Self.fingerprint(of: delivery, from: queue))

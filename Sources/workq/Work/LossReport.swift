@@ -1,6 +1,8 @@
 internal import WorkQueue
 
-/// Words the events by which a worker learns that work was lost. `--quiet` does not silence these messages.
+/// Words the events by which a worker learns that work was lost.
+///
+/// `--quiet` does not silence these messages.
 ///
 /// A loss that every task may repeat is worded once, because cron mails every line.
 final class LossReport {
