@@ -32,6 +32,17 @@ import Testing
     try waitUntil("the background process is gone") { !isAlive(result.outputLines[0]) }
   }
 
+  @Test func `the next attempt does not run beside what the failed attempt has left running`() throws {
+    let pidFile = try TemporaryFile("")
+    try publish(["a"], to: queue)
+    let script = """
+      if [ $WORKQ_ATTEMPT = 1 ]; then sleep 600 & echo $! >'\(pidFile.path)'; exit 1; fi
+      if kill -0 $(cat '\(pidFile.path)') 2>/dev/null; then echo beside; else echo alone; fi
+      """
+    let result = try worker(queue, ["--drain", "--on-failure", "requeue"], script: script).run()
+    #expect(result.output == "alone\n")
+  }
+
   @Test func `what a resident command leaves running at its exit is killed and reported`() throws {
     try publish(["a"], to: queue)
     let script = "sleep 600 & echo $!; while read -r task; do echo 0 >&3; done"
@@ -52,6 +63,17 @@ import Testing
     let result = try worker(queue, ["--count", "1", "--quiet"], script: script).run()
     #expect(result.output == "late\n")
     #expect(result.error == "")
+  }
+
+  @Test func `output that a background process writes just after the command is part of the task's output`()
+    throws
+  {
+    let next = freshQueue("next")
+    try publish(["a"], to: queue)
+    // The output is larger than a pipe, so the worker has to read while it waits.
+    let script = "(sleep 0.02; head -c 200000 /dev/zero) &"
+    try worker(queue, ["--drain", "--then", next], script: script).succeed()
+    try expect(drain(next).map(\.bytes.count), equals: [200_000])
   }
 
   @Test func `the next task starts while the background process of the last one still runs`() throws {

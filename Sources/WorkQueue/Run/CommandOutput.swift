@@ -138,6 +138,9 @@ final class CommandOutput {
   /// Whether output is passed on while the command runs.
   private var isPassedOn: Bool { mode == .tagged || mode == .passthrough }
 
+  /// Whether any output is collected for the task, so that what arrives after `end()` is lost.
+  var isCollected: Bool { sources.contains { $0.kept != nil } }
+
   /// The command has ended: takes the rest of what is kept; later output is ignored.
   ///
   /// - Returns: whether all of it is here; otherwise, the disk was full.

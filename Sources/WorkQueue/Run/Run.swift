@@ -78,6 +78,8 @@ final class Runs<Member: Run> {
   private(set) var running: [Member] = []
   /// Watches those whose output is all read: a thousand that write nothing cost no more than one.
   private let group = PollGroup()
+  /// The commands that have exited while their background processes may still write output; see `finishOutput(of:)`.
+  private var lingering: [Member] = []
   /// Those that have ended, until all of their output is passed on, one after the other.
   private var ended: [Member] = []
   /// Whether all were asked to end because their tasks are requeued: from then on the rest of the output is cut off.
@@ -94,7 +96,7 @@ final class Runs<Member: Run> {
     Files.raiseLimit(toHold: 9 * count)
   }
 
-  var count: Int { running.count + ended.count }
+  var count: Int { running.count + lingering.count + ended.count }
 
   var nextDeadline: Deadline {
     if let first = ended.first, !first.child.output.isBlocked { return .past }
@@ -163,6 +165,8 @@ final class Runs<Member: Run> {
 
   /// Reaps the command with this process ID, which has exited; `takeEnded()` returns it.
   ///
+  /// If the command has a `backgroundGroup`, the caller must call `finishOutput(of:)` first.
+  ///
   /// - Returns: the command; nil when there is none.
   func reap(pid: pid_t) -> Member? {
     guard let run = of(pid: pid) else { return nil }
@@ -171,19 +175,35 @@ final class Runs<Member: Run> {
     if run.isEnding {
       checkGroup(of: run, run.ended)
     } else {
-      hasEnded(run)
-      let isComplete = run.child.output.end()
-      run.outcome = isComplete ? Outcome(waitStatus: status) : .noResult("its output does not fit in TMPDIR")
+      run.outcome = Outcome(waitStatus: status)
       // A Ctrl-C that was only for us.
       if run.outcome == .signalled(run.child.earlySignal) { run.outcome = .interrupted }
+      removeFromRunning(run)
+      lingering.append(run)
+      if run.backgroundGroup == nil { finishOutput(of: run) }
     }
     return run
   }
 
+  /// Ends the output of a command that has exited by itself, so that `takeEnded()` returns the command.
+  func finishOutput(of run: Member) {
+    assert(lingering.contains { $0 === run }, "the output of a command ends once, after its exit")
+    lingering.removeAll { $0 === run }
+    ended.append(run)
+    let isComplete = run.child.output.end()
+    if !isComplete, run.outcome != .interrupted {
+      run.outcome = .noResult("its output does not fit in TMPDIR")
+    }
+  }
+
   private func hasEnded(_ run: Member) {
+    removeFromRunning(run)
+    ended.append(run)
+  }
+
+  private func removeFromRunning(_ run: Member) {
     takeOut(run)
     running.removeAll { $0 === run }
-    ended.append(run)
   }
 
   /// Passes on a bounded part of the output of those that have ended, and removes those whose output is complete.
@@ -217,6 +237,7 @@ final class Runs<Member: Run> {
       if !run.child.results.isMuted { loop.watch(run.child.results.readEnd) }
       run.child.output.watch(on: &loop)
     }
+    for run in lingering { run.child.output.watch(on: &loop) }
     ended.first?.child.output.watch(on: &loop)
   }
 
@@ -238,6 +259,7 @@ final class Runs<Member: Run> {
   /// Reads what commands have written to stdout and stderr.
   func readOutput(_ ready: DescriptorSet) {
     ended.first?.child.output.unblock(ready)
+    for run in lingering { run.child.output.read(ready, show) }
     for run in active(ready) {
       run.child.output.read(ready, show)
       if !run.child.isHeard { takeOut(run) }
