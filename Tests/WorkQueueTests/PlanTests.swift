@@ -72,7 +72,7 @@ import Testing
 
   /// Two tasks of a batch that has ended, whose output is to be published.
   private func endBatch(_ settler: Settler, ids: [String?]) -> [Job] {
-    let (queue, shared) = (settler.context.queues[0], SharedAnswer())
+    let (queue, shared) = (settler.context.queues[0], SharedAnswer(taskCount: 2))
     return ids.enumerated().map { index, id in
       var message = Message(body: [])
       (message.properties.messageID, message.properties.timestamp) = (id, 1)

@@ -56,6 +56,18 @@ import Testing
     expect(ids.map { takes(delivery($0), &results) }, equals: [false, true, true])
   }
 
+  @Test func `the output of a batch counts once`() {
+    var results = RetainedResults(maxBytes: 100)
+    let ids = ["a", "b", "c", "d"]
+    let shared = SharedAnswer(taskCount: ids.count)
+    for id in ids {
+      let job = Job(delivery(id), from: TaskQueue("q"))
+      let result = JobResult(job, .exited(0), answer: Array(repeating: 0, count: 100), shared: shared)
+      results.insert(.result(RetainedResult(result, plan: .hold)), for: job.delivery, from: "q")
+    }
+    expect(ids.filter { takes(delivery($0), &results) }, equals: ids)
+  }
+
   @Test func `a task's message is not retained`() {
     var results = RetainedResults()
     weak var released: Delivery?

@@ -34,6 +34,13 @@ final class SharedAnswer {
   /// The reference is weak, so that a retained result does not keep a task's body in memory.
   weak var outgoing: Outgoing?
   var isPublished = false
+  /// The number of tasks that share the output.
+  let taskCount: Int
+
+  init(taskCount: Int) {
+    assert(taskCount > 0, "a batch has a task")
+    self.taskCount = taskCount
+  }
 }
 
 extension Delivery {

@@ -116,7 +116,10 @@ struct RetainedResult {
     wasProbe = result.isProbe
   }
 
-  fileprivate var byteCount: Int { output.count + stderr.count + (reason?.utf8.count ?? 0) }
+  /// The memory that this result takes, in which the tasks of a batch have equal shares of their one output.
+  fileprivate var byteCount: Int {
+    output.count / (batchOutput?.taskCount ?? 1) + stderr.count + (reason?.utf8.count ?? 0)
+  }
 
   /// Gives the job of a redelivery this result, as if the attempt had run for that job.
   func restore(to job: Job) {
