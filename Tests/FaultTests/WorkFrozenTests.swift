@@ -189,6 +189,8 @@ import Testing
   enum Silence: CaseIterable {
     case unansweredPassiveDeclare
     case missedHeartbeats
+    /// A bounded run that sends no request after its ack loses the connection.
+    case resetAfterAck
     /// The connection is cut before the task ends, and the task has no id by which its redelivery could be recognised.
     case resetDuringAnonymousTask
   }
@@ -200,7 +202,12 @@ import Testing
     let queue = try emptyQueue()
     let gate = try NamedPipe()
     try SeenMessage.put("a", "{}", to: queue)
-    let options = silence == .missedHeartbeats ? ["--heartbeat", "2"] : ["--heartbeat", "0", "--drain"]
+    let options =
+      switch silence {
+      case .missedHeartbeats: ["--heartbeat", "2"]
+      case .resetAfterAck: ["--heartbeat", "0", "--max-time", "1h"]
+      case .unansweredPassiveDeclare, .resetDuringAnonymousTask: ["--heartbeat", "0", "--drain"]
+      }
     let worker = try worker(queue, options + ["--verbose"], script: "cat; echo; read y <'\(gate.path)'")
       .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
     try worker.waitForOutput("a")
@@ -213,6 +220,7 @@ import Testing
     }
     try gate.write("end\n")
     try worker.wait(for: .done("[1] a"))
+    if silence == .resetAfterAck { proxy.cut() }
     try worker.wait(for: .connectionLost)
     worker.signal(SIGTERM)
     let result = try worker.end()

@@ -171,12 +171,14 @@ final class Consumer: WorkerPart {
 
   /// Whether the broker has been silent since the last acks were sent, up to the error that ends the connection.
   ///
-  /// AMQP has no reply to an ack, so an idle broker is silent, too. Silence counts only if the broker owed a reply or a
-  /// heartbeat.
+  /// AMQP has no reply to an ack, so an idle broker is silent, too. For a service, which is often stopped during an outage,
+  /// silence therefore counts only if the broker owed a reply or a heartbeat. The exit code of a bounded run vouches for its
+  /// tasks, so there any doubt counts.
   private func mayHaveLostAcks(to error: AMQPError) -> Bool {
     guard let connection, queue.news.toldResults, link.readCountAtLastAck == connection.readCount else {
       return false
     }
+    if options.bounds.isBounded { return true }
     return isLookedAt || error.kind == .timedOut || connection.hasMissedHeartbeats
   }
 
