@@ -102,6 +102,16 @@ import Testing
     try expectWaiting(in: queue, at: broker, equals: 2)
   }
 
+  @Test func `a worker is not idle while it waits for its new queue`() throws {
+    let result = try Broker.shared.forUser(configure: "^\(queue)$") { limited in
+      let worker = try worker(queue, ["--idle-timeout", "2s"], script: "cat").at(limited).start()
+      try waitUntil("the queue exists") { try exists(queue) }
+      try publish(["task"], to: queue)
+      return try worker.end()
+    }
+    #expect(result.output == "task", "\(result.error)")
+  }
+
   @Test func `a flush without a reply holds up only the tasks for the new queue, and fails none`() throws {
     let existing = try emptyQueue()
     let proxy = try FaultProxy(to: .shared)

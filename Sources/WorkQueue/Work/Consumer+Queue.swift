@@ -8,7 +8,7 @@ extension Consumer {
   /// Compares what is wanted with what is; `wanted` is how many tasks a consumer may hold, nil for none.
   func beginOrEnd(wanted: UInt16?) throws(AMQPError) {
     self.wanted = wanted
-    uplink.newQueues?.advance()
+    if uplink.newQueues?.advance() == true { clock.noteChange() }
     try queue.pauses.step(clock, on: uplink.isOpen ? connection : nil).map(report)
     guard uplink.isOpen, let connection else { return }
     if session.returnEnd == .never { session.returnEnd = clock.now + Self.searchTime }
