@@ -22,7 +22,7 @@ import Testing
     try gate.write("end\n")
     let result = try worker.end()
     #expect(result.status == 1, "\(result.error)")
-    #expect(result.error.hasSuffix("3 tasks vanished with queue '\(bulk)'\n"), "\(result.error)")
+    #expect(result.error.hasSuffix("3 tasks may be lost with queue '\(bulk)'\n"), "\(result.error)")
     try expect(waiting(in: urgent), equals: 0)
   }
 
