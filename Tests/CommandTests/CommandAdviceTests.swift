@@ -21,7 +21,8 @@ import Testing
 
   @Test(arguments: [
     (#"for f in "$@"; do gzip "$f"; done"#, "$@"), ("gzip $1", "$1"), ("echo ${1%.txt}", "$1"),
-    ("cp $* out", "$*"), (#"while read -r x; do echo $x; done <"$1""#, "$1"),
+    (#"[ -f "$1" ] && gzip "$1""#, "$1"), ("cp $* out", "$*"),
+    (#"while read -r x; do echo $x; done <"$1""#, "$1"),
     (#"x="$(basename "$1")"; echo $x"#, "$1"), ("x=`basename $1`", "$1"), ("for f; do gzip $f; done", "$@"),
     (#"main() { gzip "$1"; }; main "$@""#, "$@"), ("cat <<END\nit's\nEND\nrm -f $1", "$1"),
     (#"ls "$1" | while read -r x; do echo $x; done"#, "$1"),
@@ -44,7 +45,8 @@ import Testing
     "while read x; do :; done <list", "while read x; do :; done 2>&1 < <(ls)",
     "while read -u 3 x; do :; done 3<list", "exec <list; while read x; do :; done",
     "f() { while read x; do :; done; }; ls | f", "echo 'while read x'", "echo {} >empty.json",
-    "find . -exec rm {} +",
+    "find . -exec rm {} +", #"if [ "$1" = -v ]; then set -x; fi; tr a-z A-Z"#,
+    "while read -rn1 c; do :; done",
   ])
   func `a script that can find its task, or needs none, is left alone`(script: String) throws {
     let advice = try advice([], ["bash", "-c", script])
@@ -79,6 +81,7 @@ import Testing
     try expectReason([], ["python3", "-c", code], contains: "uses sys.argv")
     try expect(reason([], ["python3", "-c", code, "x"]), equals: nil)
     try expect(reason([], ["python3", "-c", code + "; sys.stdin"]), equals: nil)
+    try expect(reason([], ["python3", "-c", code + "; os.read(0, 9)"]), equals: nil)
     try expect(reason([], ["python3", "-c", "import sys; print(sys.argv[0])"]), equals: nil)
     try expect(reason(["--argument"], ["python3", "-c", code]), equals: nil)
     try expect(reason([], ["sh", "-c", "echo $1", "sh", "x"]), equals: nil)

@@ -21,7 +21,7 @@ struct CommandScript {
     "node": Language(arguments: ["process.argv"], input: ["stdin", "readFileSync(0"]),
     "perl": Language(arguments: ["@ARGV", "$ARGV["], input: ["STDIN", "<>"]),
     "php": Language(arguments: ["$argv"], input: ["STDIN", "php://stdin"]),
-    "python": Language(arguments: ["sys.argv"], input: ["stdin", "input(", "open(0"]),
+    "python": Language(arguments: ["sys.argv"], input: ["stdin", "input(", "open(0", "os.read(0"]),
     "ruby": Language(arguments: ["ARGV"], input: ["STDIN", "$stdin", "gets", "ARGF"]),
   ]
   /// Programs that run the rest of their command line with the same stdin.

@@ -2,6 +2,8 @@
 ///
 /// The answers are heuristics for warnings. Where the text is inconclusive, they lead to no warning.
 struct ShellScript {
+  private static let testCommands: Set<String> = ["[", "[[", "test"]
+
   let commands: [ShellCommand]
   /// Whether the text names stdin as a file.
   private let namesStandardInput: Bool
@@ -49,6 +51,8 @@ struct ShellScript {
   private var topLevelCommands: [ShellCommand] { commands.filter { $0.function == nil } }
 
   private static func requiredArgument(of command: ShellCommand) -> String? {
+    // `[ "$1" = --verbose ]` looks for an option, which may be absent.
+    guard !testCommands.contains(command.name) else { return nil }
     for parameter in command.parameters {
       guard let name = parameter.first, "1@*".contains(name) else { continue }
       // `${1:-x}`, `${1=x}` and `${1+x}` expect that `$1` may be unset, and `${1:?}` fails if it is.
@@ -66,6 +70,10 @@ struct ShellScript {
   var skipsUnterminatedLine: Bool {
     commandsWithScriptInput.contains { command in
       guard Self.isReadOfStandardInput(command) else { return false }
+      // With -n or -N, `read` returns after a number of characters, and needs no newline.
+      guard !command.words.contains(where: { $0.hasPrefix("-") && $0.contains(where: "nN".contains) }) else {
+        return false
+      }
       guard let fallback = command.fallback else { return command.isLoopCondition }
       return fallback == "break"
     }
