@@ -25,8 +25,8 @@ extension Work {
         the worker exits with 78. Without a command, workq only simulates work, as in RabbitMQ's tutorial: \
         tasks are removed without being done.
         The command finds the task's properties in its environment (WORKQ_QUEUE, WORKQ_MESSAGE_ID, \
-        WORKQ_ATTEMPT, WORKQ_HEADER_NAME and others). When the command exits, workq kills what it has left \
-        running. --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
+        WORKQ_ATTEMPT, WORKQ_HEADER_NAME and others). 200 ms after the command exits, workq kills what it has \
+        left running. --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         On the first Ctrl-C, TERM or HUP, the worker finishes its running tasks, requeues the others and \
         exits. On the second, it stops at once.
         """,
