@@ -25,6 +25,9 @@ import Testing
     expect(names.advance(after: forbidden), equals: true)
     #expect(names.current == "mail.retry.03ms")
     #expect(WaitingQueue(name: names.current) == nil)
+    expect(names.advance(after: forbidden), equals: true)
+    #expect(names.current == "mail.retry.03")
+    #expect(WaitingQueue(formerName: names.current) == nil)
     expect(names.advance(after: forbidden), equals: false)
   }
 
@@ -39,7 +42,9 @@ import Testing
     }
   }
 
-  @Test(arguments: ["mail", "mail.failed", "mail.retry.10000ms", "mail.delay.60000ms.2026w48"])
+  @Test(arguments: [
+    "mail", "mail.failed", "mail.retry.10000ms", "mail.retry.10000", "mail.delay.60000ms.2026w48",
+  ])
   func `a new queue belongs to the work queue in its name`(name: String) {
     #expect(NewQueueGuard.workQueue(of: name) == "mail")
   }

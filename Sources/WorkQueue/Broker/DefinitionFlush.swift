@@ -129,14 +129,22 @@ final class DefinitionFlush {
 /// The names come from a small fixed set. They cannot be random, because each new name of a quorum queue takes Erlang atoms
 /// that the broker never frees. One name is not enough, because clients that flush at the same time each need their own queue.
 struct FlushQueueNames {
+  /// The forms of a name, in the order in which they are tried while the user lacks the permission to configure them.
+  private enum Form: Int {
+    case shared
+    /// A worker's permission for its retry queues covers this form. No real retry delay has a leading zero.
+    case retryQueue
+    /// The permission for the retry queues of workq 1.0, which have no unit in their names, covers this form.
+    case formerRetryQueue
+  }
+
   /// The number of flushes that can run at the same time in a virtual host.
   static let slotCount: Int = 16
 
   private let workQueue: String
   private var slot: Int
   private var remainingSlots: Int = slotCount - 1
-  /// Whether the user may not configure `workq.flush.N`.
-  private var usesRetryQueueName: Bool = false
+  private var form: Form = .shared
 
   init(workQueue: String, firstSlot: Int = .random(in: 0..<slotCount)) {
     self.workQueue = workQueue
@@ -144,16 +152,20 @@ struct FlushQueueNames {
   }
 
   /// The name to try now.
-  ///
-  /// A worker's permission for its retry queues covers the second form. No real retry delay has a leading zero.
-  var current: String { usesRetryQueueName ? "\(workQueue).retry.0\(slot)ms" : "workq.flush.\(slot)" }
+  var current: String {
+    switch form {
+    case .shared: "workq.flush.\(slot)"
+    case .retryQueue: "\(workQueue).retry.0\(slot)ms"
+    case .formerRetryQueue: "\(workQueue).retry.0\(slot)"
+    }
+  }
 
   /// Moves on to a name that the broker may accept although declaring `current` has failed.
   ///
   /// - Returns: Whether there is such a name.
   mutating func advance(after error: AMQPError) -> Bool {
-    if error.kind == .accessRefused, !usesRetryQueueName {
-      usesRetryQueueName = true
+    if error.kind == .accessRefused, let nextForm = Form(rawValue: form.rawValue + 1) {
+      form = nextForm
       return true
     }
     // Another client has the queue (406), or is deleting the queue (404, 541).

@@ -85,7 +85,9 @@ package final class NewQueueGuard {
 
   /// The work queue to which a retry, delay or failed queue belongs by its name; any other queue is its own work queue.
   static func workQueue(of queue: String) -> String {
-    if let waitingQueue = WaitingQueue(name: queue) { return waitingQueue.workQueue }
+    if let waitingQueue = WaitingQueue(name: queue) ?? WaitingQueue(formerName: queue) {
+      return waitingQueue.workQueue
+    }
     let suffix = ".failed"
     return queue.hasSuffix(suffix) ? String(queue.dropLast(suffix.count)) : queue
   }
