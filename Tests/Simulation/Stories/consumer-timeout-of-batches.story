@@ -6,4 +6,7 @@ RabbitMQ 4.0.5
 0 service second: workq work -q q --batch 3 --then next -- true
 0 service third: workq work -q q --batch 3 --then next -- true
 1 run publisher: workq publish --lines -q q < tasks 0-0: 2000
-14000 tasks 0-0 are done at most 3 times
+5700 tasks 0-0 are done at most 3 times
+5701 signal TERM to first
+5701 signal TERM to second
+5701 signal TERM to third

@@ -5,4 +5,6 @@ RabbitMQ 3.10.8
 0 service first: workq work -q q -- true
 0 service second: workq work -q q -- true
 1 run publisher: workq publish --lines -q q < tasks 0-0: 2400 fails=2
-14000 tasks 0-0 are done at most 2 times
+9500 tasks 0-0 are done at most 2 times
+9501 signal TERM to first
+9501 signal TERM to second

@@ -5,4 +5,6 @@ RabbitMQ 3.10.8
 0 service first: workq work -q q -- true
 0 service second: workq work -q q -- true
 1 tasks 0-0 for q: 2400
-9000 tasks 0-0 are done at most 4 times
+7600 tasks 0-0 are done at most 4 times
+7601 signal TERM to first
+7601 signal TERM to second

@@ -10,3 +10,4 @@ RabbitMQ 3.10.8
 205 run retry: workq retry q
 210 run peek: workq peek q
 300 tasks 0-0 are done once
+301 signal TERM to first

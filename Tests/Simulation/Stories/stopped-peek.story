@@ -6,3 +6,4 @@ RabbitMQ 4.0.5, latency 0.00001-0.00002, 1% up to 0.1, confirms 0.001-1, seed 47
 33.767 run tool2: workq retry q
 42.534 run tool0: workq peek q.failed
 42.541 signal TERM to tool0
+60 signal TERM to worker
