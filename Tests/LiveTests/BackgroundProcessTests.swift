@@ -32,6 +32,13 @@ import Testing
     try waitUntil("the background process is gone") { !isAlive(result.outputLines[0]) }
   }
 
+  @Test(arguments: [("echo 0 >&3; exit 1", true), ("echo 1 >&3; exit 0", false)])
+  func `a result line decides whether the task counts as done`(ending: String, isDone: Bool) throws {
+    try publish(["a"], to: queue)
+    let result = try worker(queue, ["--count", "1"], script: "sleep 600 & \(ending)").run()
+    #expect(result.error.contains("counted as done, but killed") == isDone, "\(result.error)")
+  }
+
   @Test func `the next attempt does not run beside what the failed attempt has left running`() throws {
     let pidFile = try TemporaryFile("")
     try publish(["a"], to: queue)
