@@ -49,12 +49,8 @@ import Testing
   @Test(.long, .everyVersion, .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 3)))
   func `explains consumer_timeout and warns when the next task approaches it`() throws {
     let broker = try DisposableBroker.get()
-    func setTimeout(_ milliseconds: Int, tick: Int) throws {
-      try broker.set("consumer_timeout", "\(milliseconds)")
-      try broker.set("channel_tick_interval", "\(tick)")
-    }
-    try setTimeout(6000, tick: 1000)
-    defer { try? setTimeout(1_800_000, tick: 60_000) }
+    try broker.setConsumerTimeout(milliseconds: 6000, checkedEvery: 1000)
+    defer { try? broker.setConsumerTimeout() }
     let queue = freshQueue()
     try publish(["long", "last"], to: queue, at: broker)
     let script = """
@@ -76,12 +72,8 @@ import Testing
   @Test(.long, .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 3)))
   func `a task without an id that outlasts consumer_timeout on two workers ends`() throws {
     let broker = try DisposableBroker.get()
-    func setTimeout(_ milliseconds: Int, tick: Int) throws {
-      try broker.set("consumer_timeout", "\(milliseconds)")
-      try broker.set("channel_tick_interval", "\(tick)")
-    }
-    try setTimeout(3000, tick: 200)
-    defer { try? setTimeout(1_800_000, tick: 60_000) }
+    try broker.setConsumerTimeout(milliseconds: 3000, checkedEvery: 200)
+    defer { try? broker.setConsumerTimeout() }
     let queue = freshQueue()
     try Program.workq("declare", queue).at(broker).succeed()
     let workers = try (1...2).map { _ in try worker(queue, script: "sleep 4").at(broker).start() }
@@ -135,5 +127,13 @@ import Testing
       worker.signal(SIGTERM)
       try expect(worker.end().status, equals: 0)
     }
+  }
+}
+
+extension Broker {
+  /// Sets `consumer_timeout` and the interval in which channels check it; without arguments, to RabbitMQ's defaults.
+  fileprivate func setConsumerTimeout(milliseconds: Int = 1_800_000, checkedEvery tick: Int = 60_000) throws {
+    try set("consumer_timeout", "\(milliseconds)")
+    try set("channel_tick_interval", "\(tick)")
   }
 }
