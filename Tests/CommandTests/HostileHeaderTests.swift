@@ -41,8 +41,8 @@ import Testing
     _ = task.history.mustBeReplaced(on: BrokerVersion(3, 10))
     _ = task.replacement(in: "q", starts: task.history.starts + 1)
     _ = task.message.moved(keepsAttempts: true)
-    let job = Job(task, from: TaskQueue("q"))
-    job.start(number: 1, attempt: task.attempt)
+    let job = Job(task, from: TaskQueue("q"), at: .now)
+    job.start(number: 1, attempt: task.attempt, at: .now)
     _ = TaskEnvironment(job).bytes
     for format in [TaskFormat.jsonl, .lines] {
       var bytes: [UInt8] = []

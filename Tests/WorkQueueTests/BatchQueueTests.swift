@@ -11,8 +11,8 @@ import Testing
 
   private func job(_ number: Int, size: Int = 1, from other: TaskQueue? = nil) -> Job {
     let delivery = Delivery(Message(body: [UInt8](repeating: 65, count: size)), number: number)
-    let job = Job(delivery, from: other ?? taskQueue)
-    job.start(number: number, attempt: 1)
+    let job = Job(delivery, from: other ?? taskQueue, at: .now)
+    job.start(number: number, attempt: 1, at: .now)
     return job
   }
 

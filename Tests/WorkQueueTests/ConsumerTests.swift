@@ -117,7 +117,7 @@ import Testing
       try #require(Date() < end)
       context.clock.tick()
       while let event = try consumer.next(mayConnect: true) {
-        if case .delivered(let task) = event { context.held.add(Job(task, from: consumer.queue)) }
+        if case .delivered(let task) = event { context.held.add(Job(task, from: consumer.queue, at: .now)) }
         events.append(event)
       }
       try consumer.beginOrEnd(wanted: wantsTasks ? 1 : nil)

@@ -21,7 +21,7 @@ import Testing
   }
 
   private func run(_ delivery: Delivery) -> Job {
-    let job = Job(delivery, from: queue)
+    let job = Job(delivery, from: queue, at: .now)
     held.add(job)
     held.move(job, to: .running)
     return job
@@ -68,7 +68,7 @@ import Testing
   }
 
   @Test func `only runs are remembered`() {
-    held.add(Job(delivery(1), from: queue))
+    held.add(Job(delivery(1), from: queue, at: .now))
     _ = run(delivery(1))
     held.sessionEnded(of: queue)
     #expect(queue.stale == 1)

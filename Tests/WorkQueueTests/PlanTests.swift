@@ -8,7 +8,7 @@ import Testing
 
 @Suite(.units) struct PlanTests {
   private func job(_ message: Message = Message(body: []), isRedelivered: Bool = false) -> Job {
-    Job(Delivery(message, isRedelivered: isRedelivered), from: TaskQueue("q"))
+    Job(Delivery(message, isRedelivered: isRedelivered), from: TaskQueue("q"), at: .now)
   }
 
   /// A task of this number of attempts that has just ended.
@@ -16,7 +16,7 @@ import Testing
     _ outcome: Outcome, attempt: Int = 1, _ set: (inout Worker.Options) -> Void = { _ in }
   ) -> Plan {
     let (context, job) = (WorkerContext.alone(set), job())
-    job.start(number: 1, attempt: attempt)
+    job.start(number: 1, attempt: attempt, at: .now)
     let result = JobResult(job, outcome)
     _ = context.judge(result, isProbe: false)
     return context.plan(after: result)
@@ -76,8 +76,9 @@ import Testing
     return ids.enumerated().map { index, id in
       var message = Message(body: [])
       (message.properties.messageID, message.properties.timestamp) = (id, 1)
-      let job = Job(Delivery(message, number: index + 1), from: queue)
+      let job = Job(Delivery(message, number: index + 1), from: queue, at: .now)
       settler.context.held.add(job)
+      settler.context.held.move(job, to: .running)
       _ = settler.ended(JobResult(job, .exited(0), answer: [1], shared: shared), isProbe: false)
       return job
     }
@@ -94,9 +95,9 @@ import Testing
     #expect(jobs.map(\.state) == [.publishing, .publishing])
     try waitUntil("the broker has refused the connection") {
       settler.publishCopies()
-      return jobs[0].state == .expected
+      return jobs[0].state == .awaitingRedelivery
     }
-    #expect(jobs[1].state == .expected)
+    #expect(jobs[1].state == .awaitingRedelivery)
   }
 
   @Test func `a task of a batch waits for its delivery when the one that publishes their output cannot`() {
@@ -104,7 +105,7 @@ import Testing
     let jobs = endBatch(settler, ids: [nil, "2"])
     jobs[0].outgoing?.sent = .now
     settler.held.sessionEnded(of: settler.context.queues[0])
-    #expect(jobs.map(\.state) == [.gone, .expected])
+    #expect(jobs.map(\.state) == [.settled, .awaitingRedelivery])
   }
 
   /// Another worker may have the task by then, and publish its own.
@@ -134,7 +135,7 @@ import Testing
     isLost.signal()
     try waitUntil("the broker has declined it") {
       settler.publishCopies()
-      return job.state == .expected
+      return job.state == .awaitingRedelivery
     }
     let count = sent.withLock { $0 }
     #expect(count == 1)
@@ -226,7 +227,7 @@ import Testing
     }
 
     private mutating func end(_ job: Job, _ outcome: Outcome) -> Plan {
-      job.start(number: runs, attempt: context.options.policy.attempt(of: job.delivery))
+      job.start(number: runs, attempt: context.options.policy.attempt(of: job.delivery), at: .now)
       let result = JobResult(job, outcome)
       _ = context.judge(result, isProbe: false)
       if result.settlement == .acknowledge { done += 1 }

@@ -18,7 +18,7 @@ import Testing
   }
 
   private func retain(_ delivery: Delivery, outputSize: Int = 0, in results: inout RetainedResults) {
-    let job = Job(delivery, from: TaskQueue("q"))
+    let job = Job(delivery, from: TaskQueue("q"), at: .now)
     let result = JobResult(job, .exited(0), answer: Array(repeating: 0, count: outputSize))
     let retained = RetainedResult(result, plan: .settle(.done, as: .done))
     results.insert(.result(retained), for: delivery, from: "q")
@@ -61,7 +61,7 @@ import Testing
     let ids = ["a", "b", "c", "d"]
     let shared = SharedAnswer(taskCount: ids.count)
     for id in ids {
-      let job = Job(delivery(id), from: TaskQueue("q"))
+      let job = Job(delivery(id), from: TaskQueue("q"), at: .now)
       let result = JobResult(job, .exited(0), answer: Array(repeating: 0, count: 100), shared: shared)
       results.insert(.result(RetainedResult(result, plan: .hold)), for: job.delivery, from: "q")
     }
@@ -81,13 +81,13 @@ import Testing
   }
 
   @Test func `a failure is restored with all that its copy records`() throws {
-    let first = Job(delivery("a"), from: TaskQueue("q"))
-    first.start(number: 7, attempt: 3)
+    let first = Job(delivery("a"), from: TaskQueue("q"), at: .now)
+    first.start(number: 7, attempt: 3, at: .now)
     first.isStarted = true
     let failure = JobResult(first, .exited(2), stderr: Array("no space".utf8))
     failure.reason = "disk full"
-    failure.settlement = .retry(after: .seconds(40))
-    let second = Job(delivery("a"), from: TaskQueue("q"))
+    failure.decide(.retry(after: .seconds(40)), isProbe: false)
+    let second = Job(delivery("a"), from: TaskQueue("q"), at: .now)
     RetainedResult(failure, plan: .hold).restore(to: second)
     let restored = try #require(second.result)
     #expect(restored.settlement == failure.settlement)

@@ -10,8 +10,8 @@ import Testing
   private func job(
     _ body: [UInt8] = [], _ properties: Message.Properties = .init(), number: Int = 1
   ) -> Job {
-    let job = Job(Delivery(Message(body: body, properties: properties)), from: TaskQueue("q"))
-    job.start(number: number, attempt: 1)
+    let job = Job(Delivery(Message(body: body, properties: properties)), from: TaskQueue("q"), at: .now)
+    job.start(number: number, attempt: 1, at: .now)
     return job
   }
 

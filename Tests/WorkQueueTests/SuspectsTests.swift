@@ -8,7 +8,7 @@ import Testing
 @Suite(.units) struct SuspectsTests {
   private static let unmarked = DeliveryHistory(nil, isRedelivered: true)
   private let queue = TaskQueue("q")
-  private var unmarked: Job { Job(Delivery(isRedelivered: true), from: queue) }
+  private var unmarked: Job { Job(Delivery(isRedelivered: true), from: queue, at: .now) }
 
   private static let marked = DeliveryHistory([TaskHeaders.starts: .int64(1)], isRedelivered: true)
 

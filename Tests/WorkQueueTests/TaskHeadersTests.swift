@@ -22,8 +22,8 @@ import Testing
     _ delivery: Delivery, _ outcome: Outcome = .exited(3), attempts: Int = 1, stderr: [UInt8] = [],
     after seconds: UInt64 = 0
   ) -> Message {
-    let job = Job(delivery, from: TaskQueue("q"))
-    job.start(number: 1, attempt: attempts)
+    let job = Job(delivery, from: TaskQueue("q"), at: .now)
+    job.start(number: 1, attempt: attempts, at: .now)
     let line = outcome == .exited(3) ? ResultLine(status: 3, reason: "why") : nil
     let result = JobResult(job, outcome, line, stderr: stderr)
     return delivery.copy(after: result, on: "here", at: 1_700_000_000 + seconds)
@@ -145,7 +145,8 @@ import Testing
 
   @Test func `a copy without details omits stderr and reason, and keeps the attempts and the body`() throws {
     let copy = Outgoing(
-      of: Job(delivery(), from: TaskQueue("q")), copy(delivery(), stderr: [65]), to: .failedQueue, "q.failed")
+      of: Job(delivery(), from: TaskQueue("q"), at: .now), copy(delivery(), stderr: [65]), to: .failedQueue,
+      "q.failed")
     #expect(copy.message.properties.headers?[TaskHeaders.stderr] == .text("A"))
     let other = try #require(copy.withoutDetails)
     #expect(other.withoutDetails == nil)

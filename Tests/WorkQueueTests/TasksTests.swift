@@ -15,7 +15,7 @@ import Testing
 
   private func job(_ number: Int = 1, session: Int = 1, bytes: Int = 0) -> Job {
     let message = Message(body: [UInt8](repeating: 0, count: bytes))
-    return Job(Delivery(message, number: number, session: session), from: queue)
+    return Job(Delivery(message, number: number, session: session), from: queue, at: .now)
   }
 
   private func add(_ count: Int) -> [Job] {
@@ -32,9 +32,9 @@ import Testing
     let jobs = (1...3).map { job($0, bytes: 24 << 20) }
     for job in jobs { held.add(job) }
     #expect(!held.hasRoom)
-    held.move(jobs[1], to: .running)
+    held.move(jobs[1], to: .publishing)
     #expect(held.hasRoom)
-    held.move(jobs[1], to: .waiting)
+    held.move(jobs[1], to: .prefetched)
     #expect(!held.hasRoom)
     held.finish(jobs[0], .released)
     #expect(held.hasRoom)
@@ -44,7 +44,7 @@ import Testing
     let jobs = add(4)
     held.move(jobs[0], to: .publishing)
     held.finish(jobs[2], .released)
-    held.move(jobs[0], to: .waiting)
+    held.move(jobs[0], to: .prefetched)
     var order: [Int] = []
     while let next = held.next() {
       order.append(jobs.firstIndex { $0 === next } ?? -1)
@@ -56,6 +56,20 @@ import Testing
   @Test func `the number of empty tasks is limited`() {
     while held.hasRoom, held.waiting < 1_000_000 { held.add(job()) }
     #expect(held.waiting < 200_000)
+  }
+
+  @Test func `every state can be reached from a delivery, and leads to a settled task`() {
+    func reachable(from start: TaskState) -> Set<TaskState> {
+      var states: Set<TaskState> = [start]
+      for _ in TaskState.allCases {
+        states.formUnion(
+          TaskState.allCases.filter { next in states.contains { $0.allowsTransition(to: next) } })
+      }
+      return states
+    }
+    #expect(reachable(from: .new) == Set(TaskState.allCases))
+    #expect(TaskState.allCases.allSatisfy { reachable(from: $0).contains(.settled) })
+    #expect(reachable(from: .settled) == [.settled])
   }
 
   // MARK: News for the broker
@@ -89,43 +103,44 @@ import Testing
   func `every task is in one state, and each end is reported to the broker once`(seed: UInt64) {
     var random = SeededRandom(seed: seed)
     var (session, delivered) = (1, 0)
-    var (states, ends) = ([(job: Job, state: Job.State)](), [Delivery.Tag: Delivery.End]())
+    var (states, ends) = ([(job: Job, state: TaskState)](), [Delivery.Tag: Delivery.End]())
     /// What the broker would redeliver, if this session ended.
     var unsettled: Set<Delivery.Tag> = []
     for step in 1...400 {
       let index = states.indices.randomElement(using: &random)
-      let state = index.map { states[$0].state } ?? .gone
+      let state = index.map { states[$0].state } ?? .settled
       switch Int.random(in: 0..<14, using: &random) {
       case 0..<5:
         delivered += 1
         let job = job(delivered, session: session)
         held.add(job)
-        states.append((job, .waiting))
+        states.append((job, .prefetched))
         unsettled.insert(job.delivery.tag)
       case 5..<7:
         if let next = held.next() {
-          #expect(states.first { $0.job === next }?.state == .waiting)
+          #expect(states.first { $0.job === next }?.state == .prefetched)
           held.move(next, to: .running)
           for index in states.indices where states[index].job === next { states[index].state = .running }
         }
       case 7..<9:
-        let next = [Job.State.waiting, .running, .publishing, .stuck].randomElement(using: &random)!
-        if let index, state != .gone, states[index].job.claim == .open {
+        let next = [TaskState.prefetched, .running, .publishing, .unpublishable].randomElement(
+          using: &random)!
+        if let index, state != .settled, states[index].job.claim == .open, state.allowsTransition(to: next) {
           held.move(states[index].job, to: next)
           states[index].state = next
         }
       case 9..<12:
-        if let index, state != .gone {
+        if let index, state != .settled {
           let end = [Delivery.End.done, .released, .failed, .dropped].randomElement(
             using: &random)!
           held.finish(states[index].job, end)
-          states[index].state = .gone
+          states[index].state = .settled
           if states[index].job.delivery.tag.session == session { ends[states[index].job.delivery.tag] = end }
         }
       case 12 where Int.random(in: 0..<8, using: &random) == 0:
         held.sessionEnded(of: queue)
         (session, delivered, unsettled) = (session + 1, 0, [])
-        for index in states.indices where states[index].state != .running { states[index].state = .gone }
+        for index in states.indices where states[index].state != .running { states[index].state = .settled }
       default:
         let (returns, acks) = takeNews()
         for (tag, end) in returns {
@@ -138,17 +153,17 @@ import Testing
           #expect(covered.allSatisfy { ends[$0] == .done })
           unsettled.subtract(covered)
         }
-        let open = states.filter { $0.state != .gone && $0.job.delivery.tag.session == session }
+        let open = states.filter { $0.state != .settled && $0.job.delivery.tag.session == session }
         #expect(unsettled == Set(open.map(\.job.delivery.tag)), "an end was not told")
       }
       guard step % 10 == 0 else { continue }
-      var counts: [Job.State: Int] = [:]
+      var counts: [TaskState: Int] = [:]
       for state in states { counts[state.state, default: 0] += 1 }
       let rest = held.all { _ in true }.count
       #expect(
         [held.waiting, held.running, held.publishing, held.stuck, rest]
-          == [Job.State.waiting, .running, .publishing, .stuck].map { counts[$0] ?? 0 }
-          + [states.count - (counts[.gone] ?? 0)])
+          == [TaskState.prefetched, .running, .publishing, .unpublishable].map { counts[$0] ?? 0 }
+          + [states.count - (counts[.settled] ?? 0)])
       #expect(held.isEmpty == (rest == held.stuck))
     }
   }

@@ -63,7 +63,7 @@ extension Consumer {
     let since = session.blockedSince ?? clock.now
     session.blockedSince = since
     guard clock.hasReached(max(since, context.lastPublished) + .seconds(1)) else { return false }
-    for job in blocking { job.takesPlace = false }
+    held.releasePrefetchSlots(of: blocking)
     return true
   }
 

@@ -124,12 +124,11 @@ struct RetainedResult {
   /// Gives the job of a redelivery this result, as if the attempt had run for that job.
   func restore(to job: Job) {
     assert(job.result == nil, "a redelivery has no result of its own")
-    job.start(number: taskNumber, attempt: attempt)
+    job.start(number: taskNumber, attempt: attempt, at: job.received)
     job.isStarted = wasStarted
     let result = JobResult(job, outcome, took: duration, stderr: stderr, answer: output, shared: batchOutput)
     result.reason = reason
-    result.settlement = settlement
-    result.isProbe = wasProbe
+    result.decide(settlement, isProbe: wasProbe)
     job.result = result
   }
 }

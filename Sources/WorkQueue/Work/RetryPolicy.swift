@@ -132,28 +132,27 @@ extension WorkerContext {
   /// - Returns: the same by the outcome alone, which is about the command.
   func judge(_ result: JobResult, isProbe: Bool) -> Settlement {
     let job = result.job
-    result.isProbe = isProbe
+    // The attempts of a probe depend on `isProbe`.
+    result.decide(.release, isProbe: isProbe)
     func settlement() -> Settlement {
       options.policy.settlement(
         of: result.outcome, attempt: result.attempts, retryIn: result.retryIn, isProbe: isProbe)
     }
-    var verdict = settlement()
     if result.answer.count > CommandOutput.largestAnswer {
-      result.answer = []
-      if verdict == .acknowledge {
-        result.outcome = .invalidTask("its output has more than \(CommandOutput.largestAnswer >> 20) MiB")
-        verdict = settlement()
-      }
+      let reason = "its output has more than \(CommandOutput.largestAnswer >> 20) MiB"
+      result.discardOutput(failingWith: settlement() == .acknowledge ? reason : nil)
     }
-    result.settlement = verdict
+    let verdict = settlement()
+    var decision = verdict
     // A retry for which the caller does not wait would be useless.
     if let delay = verdict.delay, options.answers.servesCallers, job.callTimeout(after: delay) == .zero {
-      result.settlement = .park
+      decision = .park
     }
     // It has failed by itself just before.
-    if job.isCancelled, ![.acknowledge, .release].contains(result.settlement) { result.settlement = .park }
+    if job.isCancelled, ![.acknowledge, .release].contains(decision) { decision = .park }
     // Its queue has taken the task along.
-    if job.claim == .queueDeleted, result.settlement != .acknowledge { result.settlement = .drop }
+    if job.claim == .queueDeleted, decision != .acknowledge { decision = .drop }
+    result.decide(decision, isProbe: isProbe)
     return verdict
   }
 }

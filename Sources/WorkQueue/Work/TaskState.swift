@@ -1,0 +1,74 @@
+/// Where a held task is on its way from the delivery to the ack, nack or reject.
+///
+/// Sources/README.md has a diagram of the states and their transitions.
+enum TaskState: CaseIterable {
+  /// The task was delivered, and is not in the task table yet.
+  case new
+  /// The task waits for a runner that has room, and for its gate to open.
+  case prefetched
+  /// A runner has the task: in a process, or in a batch that is still filling.
+  case running
+  /// A copy of the task, or its output, waits for a publisher confirm before the task's plan continues.
+  case publishing
+  /// The task has failed, and the broker will never accept its copy, so the original stays unacked (`Plan.hold`).
+  case unpublishable
+  /// The attempt is over, but the task's channel has closed, so only a redelivery can be acked.
+  case awaitingRedelivery
+  /// The worker no longer holds the task: its ack, nack or reject is buffered, or its delivery tag is void.
+  case settled
+
+  /// Returns whether a task in this state may move to `next`.
+  func allowsTransition(to next: TaskState) -> Bool {
+    switch (self, next) {
+    case (.new, .prefetched):
+      return true
+    // A prefetched task is published before its run if it may be a poison message, or to check its reply queue.
+    case (.prefetched, .running), (.prefetched, .publishing), (.prefetched, .settled):
+      return true
+    // A redelivery can get a plan at once: to be parked without a run, or the plan of a retained result.
+    case (.prefetched, .prefetched), (.prefetched, .unpublishable):
+      return true
+    case (.running, .publishing), (.running, .awaitingRedelivery), (.running, .settled):
+      return true
+    // A plan may have several publishes. If one before the run is refused, the task runs as it is.
+    case (.publishing, .publishing), (.publishing, .prefetched), (.publishing, .unpublishable),
+      (.publishing, .awaitingRedelivery), (.publishing, .settled):
+      return true
+    case (.unpublishable, .awaitingRedelivery), (.unpublishable, .settled):
+      return true
+    // The redelivery resumes the plan where the closed channel has interrupted it.
+    case (.awaitingRedelivery, .publishing), (.awaitingRedelivery, .unpublishable),
+      (.awaitingRedelivery, .settled):
+      return true
+    default:
+      return false
+    }
+  }
+}
+
+/// Whether the broker still expects an ack, nack or reject for the delivery of a held task.
+package enum Claim: Equatable, Sendable {
+  /// The delivery tag is valid, and the broker waits for the task to be settled.
+  case open
+  /// The queue was deleted together with its unacked tasks, so the task is not redelivered.
+  case queueDeleted
+  /// The task was acked when it started (`--no-ack`), so it is lost unless it finishes in this worker.
+  case acknowledged
+  /// The delivery's channel has closed, so its tag is void and the broker redelivers the task.
+  case connectionLost
+
+  /// Whether the result of the task's attempt decides what becomes of the task.
+  package var isValid: Bool { self != .queueDeleted && self != .connectionLost }
+
+  /// Returns whether a delivery in this state may move to `next`.
+  func allowsTransition(to next: Claim) -> Bool {
+    switch (self, next) {
+    case (.open, .acknowledged), (.open, .connectionLost):
+      return true
+    case (.connectionLost, .open), (.connectionLost, .queueDeleted):
+      return true
+    default:
+      return false
+    }
+  }
+}
