@@ -1,42 +1,50 @@
 internal import AMQP
 
-/// Fakes the work, as the tutorial's workers do: a task takes time according to its dots, and no process.
-final class FakeRunner: CommandRunner {
+/// Simulates work as RabbitMQ's tutorial does: a task takes time for each dot in its body, and needs no process.
+final class FakeRunner: TaskRunner {
+  private let concurrency: Int
+  private let timePerDot: Duration
+  private let log: AttemptLog
   /// The running tasks, in the order of their starts.
-  private var tasks: [(job: Job, end: Deadline)] = []
+  private var running: [(task: Job, deadline: Deadline)] = []
 
-  init(_ context: WorkerContext) { super.init(Command.Options(), context) }
-
-  /// How long a task takes: `dot` for each "." in its body.
-  static func duration(of body: [UInt8], dot: Duration) -> Duration {
-    let dots = body.count { $0 == UInt8(ascii: ".") }
-    return dots == 0 ? .zero : dot * dots  // the multiplication takes longer than all else
+  init(concurrency: Int, timePerDot: Duration, log: AttemptLog) {
+    self.concurrency = concurrency
+    self.timePerDot = timePerDot
+    self.log = log
   }
 
-  override var room: Int { options.jobs - tasks.count }
-  override var isFree: Bool { room > 0 }
-  override var nextDeadline: Deadline { tasks.reduce(.never) { min($0, $1.end) } }
-
-  override func start(_ job: Job) {
-    context.started(job)
-    let duration = Self.duration(of: job.message.body, dot: options.dot)
-    guard duration > .zero else { return finish(job, .simulated) }
-    tasks.append((job, job.started + duration))
+  /// Returns how long the simulated work on a task takes.
+  static func duration(of body: [UInt8], dot timePerDot: Duration) -> Duration {
+    let dotCount = body.count { $0 == UInt8(ascii: ".") }
+    // Multiplying a `Duration` is 128-bit arithmetic, and would cost more than the rest of an empty task.
+    return dotCount == 0 ? .zero : timePerDot * dotCount
   }
 
-  override func step(_ now: Deadline) {
-    let ended = tasks.filter { $0.end <= now }.sorted { $0.end < $1.end }
-    tasks.removeAll { $0.end <= now }
-    for (job, _) in ended { finish(job, .simulated, took: now - job.started) }
+  var capacity: Int { concurrency - running.count }
+  var hasIdleSlot: Bool { capacity > 0 }
+  var nextDeadline: Deadline { running.reduce(.never) { min($0, $1.deadline) } }
+
+  func start(_ task: Job) {
+    log.recordStart(of: task)
+    let duration = Self.duration(of: task.message.body, dot: timePerDot)
+    guard duration > .zero else { return log.record(JobResult(task, .simulated)) }
+    running.append((task, task.started + duration))
   }
 
-  override func cancel(_ job: Job) {
-    tasks.removeAll { $0.job === job }
-    finish(job, .cancelled, took: .now - job.started)
+  func advance(to now: Deadline) {
+    let finished = running.filter { $0.deadline <= now }.sorted { $0.deadline < $1.deadline }
+    running.removeAll { $0.deadline <= now }
+    for (task, _) in finished { log.record(JobResult(task, .simulated, took: now - task.started)) }
   }
 
-  override func interrupt() {
-    for (job, _) in tasks { finish(job, .interrupted, took: .now - job.started) }
-    tasks = []
+  func cancel(_ task: Job) {
+    running.removeAll { $0.task === task }
+    log.recordEndingNow(.cancelled, for: task)
+  }
+
+  func interrupt() {
+    for (task, _) in running { log.recordEndingNow(.interrupted, for: task) }
+    running = []
   }
 }

@@ -1,216 +1,235 @@
 internal import AMQP
 
-/// Runs resident commands: each is started once, reads tasks from stdin, and writes results to its result channel.
+/// Runs resident commands: each process is started once, reads task after task from stdin, and writes a result line for each.
 ///
-/// A task that a command cannot have started has used no attempt: it is sent to the next process.
+/// A task that a process cannot have begun to read uses no attempt when the process exits, and goes to the next process.
 final class ResidentRunner: CommandRunner {
-  /// After which time without a result a hint is reported, if there is no time limit.
-  private static let silence = Duration.seconds(30)
-
-  private let window: Int
-  private let maxTasks: Int
-  private var startDelay = StartDelay()
-  private var (hasWarned, hasReportedStray) = (false, false)
-
-  init(_ command: Command.Options, window: Int, maxTasks: Int?, _ context: WorkerContext) {
-    (self.window, self.maxTasks) = (window, maxTasks ?? .max)
-    super.init(command, context)
+  struct Limits {
+    /// How many tasks a process may have without a result (`--window`).
+    let window: Int
+    /// After how many results a process is replaced.
+    let maxTasksPerProcess: Int
   }
 
-  override var room: Int { isFull || held.areLarge ? 0 : options.jobs * window - held.running }
-  override var isFree: Bool { held.running < options.jobs }
-  override var nextStart: Deadline { startDelay.end }
+  /// Without `--timeout`, the worker warns once if a task has no result after this time.
+  private static let missingResultWarningDelay: Duration = .seconds(30)
 
-  // MARK: Starts
+  let pool: ProcessPool
+  private let format: TaskFormat
+  private let limits: Limits
+  private let environment: WorkerEnvironment
+  private let tasks: Tasks
+  private let log: AttemptLog
+  private var unassigned: UnassignedTasks
+  private var startDelay: StartDelay = StartDelay()
+  /// The number of processes so far, by which the command can tell its processes apart.
+  private var processCount: Int = 0
+  private var hasReportedMissingResult: Bool = false
+  private var hasReportedStrayLine: Bool = false
 
-  override func start(_ job: Job) {
-    if let objection = format?.objection(to: job.message.body) { return finish(job, objection) }
-    waiting.append(job, .past)
+  init(
+    pool: ProcessPool, format: TaskFormat, limits: Limits, environment: WorkerEnvironment, tasks: Tasks,
+    log: AttemptLog
+  ) {
+    self.pool = pool
+    self.format = format
+    self.limits = limits
+    self.environment = environment
+    self.tasks = tasks
+    self.log = log
+    unassigned = UnassignedTasks(batches: BatchQueue(), log: log)
   }
 
-  /// Sends tasks to processes with a free place, and starts processes for them.
-  override func distribute(_ now: Deadline) {
-    while waiting.hasComplete, let process = freeProcess(now), let jobs = waiting.popFirst(now), let format {
-      for job in jobs {
-        began(job, in: process)
-        process.send(job, format)
+  var capacity: Int {
+    let isBacklogFull = pool.freeSlots <= 0 && unassigned.batches.isFull
+    if isBacklogFull || tasks.areLarge { return 0 }
+    return environment.options.jobs * limits.window - tasks.running
+  }
+  var hasIdleSlot: Bool { tasks.running < environment.options.jobs }
+  var nextDeadline: Deadline {
+    let nextStart = pool.freeSlots > 0 ? max(unassigned.batches.nextDeadline, startDelay.end) : .never
+    return min(pool.nextDeadline, nextStart)
+  }
+
+  // MARK: Starting
+
+  func start(_ task: Job) {
+    if let failure = format.objection(to: task.message.body) {
+      return log.recordWithoutRun(failure, for: task)
+    }
+    unassigned.batches.append(task, .past)
+  }
+
+  /// Sends tasks to processes whose window has room, and starts processes as needed.
+  func dispatch() {
+    let now = environment.clock.currentTime()
+    while unassigned.batches.hasComplete {
+      guard let process = findOrStartProcess(at: now), let batch = unassigned.batches.popFirst(now) else {
+        break
       }
-      if process.load == 1 { setLimit(of: process) }
+      for task in batch {
+        log.recordAssignment(of: task, to: process)
+        process.send(task, format)
+      }
+      if process.load == 1 { updateTimeLimit(of: process) }
     }
-    for process in runs.running where process.isOpen { process.child.pipe?.flush() }
+    for process in pool.runs.running where process.isOpen { process.child.pipe?.flush() }
   }
 
-  /// The process with the fewest tasks, or a new one when all have tasks.
-  private func freeProcess(_ now: Deadline) -> TaskProcess? {
-    var best: TaskProcess?
-    for process in runs.running
-    where process.isOpen && process.load < min(window, best?.load ?? .max)
-      && process.results + process.load < maxTasks && process.child.pipe?.hasSpace == true
-    {
-      best = process
+  /// Returns an idle process, or else starts a new one, or else returns the process with the fewest tasks.
+  private func findOrStartProcess(at now: Deadline) -> TaskProcess? {
+    var leastBusy: TaskProcess?
+    for process in pool.runs.running where process.load < leastBusy?.load ?? .max && acceptsTask(process) {
       if process.load == 0 { return process }
+      leastBusy = process
     }
-    guard runs.count < options.jobs, nextStart <= now else { return best }
-    return startProcess() ?? best
+    guard pool.freeSlots > 0, startDelay.end <= now else { return leastBusy }
+    return startProcess() ?? leastBusy
   }
 
+  private func acceptsTask(_ process: TaskProcess) -> Bool {
+    process.isOpen && process.load < limits.window
+      && process.results + process.load < limits.maxTasksPerProcess && process.child.pipe?.hasSpace == true
+  }
+
+  /// Starts a process; if that fails, all unassigned tasks end with the reason.
   private func startProcess() -> TaskProcess? {
-    started += 1
+    processCount += 1
+    let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
     do throws(Outcome) {
-      let queues = options.queues
-      let process = TaskProcess(
-        try command.startResident(queue: queues.count == 1 ? queues[0] : nil, number: started))
-      runs.add(process)
+      let process = TaskProcess(try pool.command.startResident(queue: onlyQueue, number: processCount))
+      pool.runs.add(process)
       return process
     } catch {
-      for job in waiting.remove() { finish(job, error) }
+      unassigned.end(with: error)
       return nil
     }
   }
 
   // MARK: Time limits
 
-  /// Sets when a process needs attention: its oldest task takes too long, or it does not exit.
-  private func setLimit(of process: TaskProcess) {
-    let timeForTask = command.options.timeout ?? (hasWarned ? nil : Self.silence)
-    let timeForExit = process.isClosed ? command.options.killAfter : nil
+  /// Sets the time by which a process must finish its oldest task or, without tasks and without stdin, exit.
+  private func updateTimeLimit(of process: TaskProcess) {
+    let options = pool.command.options
+    let timeForTask = options.timeout ?? (hasReportedMissingResult ? nil : Self.missingResultWarningDelay)
+    let timeForExit = process.isClosed ? options.killAfter : nil
     let limit = process.load > 0 ? timeForTask : timeForExit
     process.setLimit(limit.map { process.since + $0 } ?? .never)
   }
 
-  override func limitPassed(of process: TaskProcess) {
-    guard let job = process.oldest else {
-      return runs.end(process, .noResult("it closed its stdin, but did not exit"))
+  func handleTimeLimit(of process: TaskProcess) {
+    guard let task = process.oldest else {
+      return pool.runs.end(process, .noResult("it closed its stdin, but did not exit"))
     }
-    guard command.options.timeout == nil else { return super.limitPassed(of: process) }
-    guard !hasWarned else { return }
-    hasWarned = true
-    report(.noResult(job, after: Self.silence))
+    guard pool.command.options.timeout == nil else { return pool.terminateForTimeout(process) }
+    guard !hasReportedMissingResult else { return }
+    hasReportedMissingResult = true
+    environment.report(.noResult(task, after: Self.missingResultWarningDelay))
   }
 
   // MARK: Input and output
 
-  override func watch(on loop: inout EventLoop) {
-    super.watch(on: &loop)
-    for process in runs.running where process.isOpen { process.child.pipe?.watch(on: &loop) }
+  func watch(on loop: inout EventLoop) {
+    pool.runs.watch(on: &loop)
+    for process in pool.runs.running where process.isOpen { process.child.pipe?.watch(on: &loop) }
   }
 
-  override func read(_ ready: DescriptorSet) {
-    super.read(ready)
-    for process in runs.running where process.isOpen && process.child.pipe?.hasLostReader(ready) == true {
-      // Another one gets the tasks that it has not read.
-      startAgain(process.takeUnread())
-      close(process)
+  func read(_ ready: DescriptorSet) {
+    readResultsAndOutput(ready)
+    for process in pool.runs.running where process.isOpen && process.child.pipe?.hasLostReader(ready) == true
+    {
+      // The process has closed its stdin, so another process gets the tasks that are still in the pipe.
+      unassigned.putBack(process.takeUnread())
+      closeInput(of: process)
     }
   }
 
-  override func readResults(of process: TaskProcess, turns: Int = 1) {
-    super.readResults(of: process, turns: turns)
-    setLimit(of: process)
+  func readResultLines(of process: TaskProcess, maxReads: Int) {
+    let invalidLine = pool.readResultLines(of: process, maxReads: maxReads) { accept($0, from: process) }
+    // No task fails because of this line, so the user would not hear about it otherwise.
+    if let invalidLine, invalidLine.blamedTask == nil, !hasReportedStrayLine {
+      hasReportedStrayLine = true
+      environment.report(.strayResult(invalidLine.reason))
+    }
+    updateTimeLimit(of: process)
   }
 
-  override func end(_ process: TaskProcess, _ outcome: Outcome, of job: Job?) {
-    super.end(process, outcome, of: job)
-    guard job == nil, case .noResult(let complaint) = outcome, !hasReportedStray else { return }
-    hasReportedStray = true
-    report(.strayResult(complaint))
-  }
-
-  override func take(_ line: ResultLine, from process: TaskProcess) -> Bool {
-    guard let job = process.take(line.task) else { return false }
-    // A late result does not undo a time limit.
-    finish(job, process.outcome, process.victim === job ? nil : line, took: .now - job.started)
+  /// Ends the task that a result line is for.
+  ///
+  /// - Returns: False if the line is for none of the tasks that the process has read.
+  private func accept(_ line: ResultLine, from process: TaskProcess) -> Bool {
+    guard let task = process.take(line.task) else { return false }
+    // A line that arrives after the process was terminated because of this task does not undo the failure.
+    log.recordEndingNow(process.outcome, for: task, line: process.victim === task ? nil : line)
     startDelay.hadResult()
-    if process.isOpen, process.results >= maxTasks { process.close() }
+    if process.isOpen, process.results >= limits.maxTasksPerProcess { process.close() }
     return true
   }
 
-  // MARK: Ends
+  // MARK: Exits
 
-  override func settle(_ process: TaskProcess) {
-    let wasStopped = process.isEnding || runs.isInterrupted
-    let unread = wasStopped ? [] : process.takeUnread()
-    var (rest, outcome) = (process.takeAll(), process.outcome)
-    if !wasStopped, let oldest = rest.first, process.results > 0 || startDelay.blames(oldest) {
-      process.victim = oldest
+  func collectResults(of process: TaskProcess) {
+    let wasTerminated = process.isEnding || pool.runs.isInterrupted
+    let unreadTasks = wasTerminated ? [] : process.takeUnread()
+    var unfinishedTasks = process.takeAll()
+    var outcome = process.outcome
+    if !wasTerminated, let oldest = unfinishedTasks.first, assignBlame(forExitOf: process, to: oldest) {
       outcome = .noResult("ended without a result: \(outcome.description)")
     }
-    if let victim = process.victim, victim === rest.first {
-      finish(rest.removeFirst(), outcome, took: .now - victim.started, stderr: process.child.output.tail)
+    if let victim = process.victim, victim === unfinishedTasks.first {
+      log.recordEndingNow(outcome, for: unfinishedTasks.removeFirst(), stderr: process.child.output.tail)
     }
-    guard !runs.isInterrupted else {
-      for job in rest { finish(job, .interrupted, took: .now - job.started) }
+    guard !pool.runs.isInterrupted else {
+      for task in unfinishedTasks { log.recordEndingNow(.interrupted, for: task) }
       return
     }
-    startAgain(rest + unread)
-    // It may have closed its stdin before it read a task.
-    if process.results == 0, process.victim == nil, outcome != .cancelled { failedToStart(process) }
+    unassigned.putBack(unfinishedTasks + unreadTasks)
+    // Neither a result nor a task to blame: the command cannot start, or has closed its stdin before reading a task.
+    if process.results == 0, process.victim == nil, outcome != .cancelled { handleFailedStart(of: process) }
   }
 
-  private func failedToStart(_ process: TaskProcess) {
-    let end = process.outcome.description
-    guard let delay = startDelay.failed(process.started, .now) else { return }
-    guard startDelay.isExhausted else { return report(.commandEnded(reason: end, retry: delay)) }
-    let reason =
-      "cannot run the command: it ended before its first result \(startDelay.failures) times in a row (\(end))"
-    for job in waiting.remove() {
-      finish(job, .unrunnable(reason, isTemporary: startDelay.hasWorked))
-    }
-  }
-
-  /// Closes a process' stdin; it may finish.
-  private func close(_ process: TaskProcess) {
-    process.close()
-    setLimit(of: process)
-  }
-
-  override func close() -> Bool {
-    for process in runs.running where process.isOpen { close(process) }
-    return super.close()
-  }
-}
-
-/// The delay before a resident command is started again that has exited before its first result, and the limit on
-/// such exits in a row.
-struct StartDelay {
-  private static let first = Duration.milliseconds(100)
-  static let mostFailures = 5
-
-  /// Counts failures; those of processes that were started together count as one.
-  private(set) var failures = 0
-  /// When the next process may be started.
-  private(set) var end = Deadline.now
-  /// Whether there was a result, and how many tasks were blamed at their first attempt.
-  private(set) var (hasWorked, blamed) = (false, 0)
-  /// Whether the command has failed too many times to be started again.
-  var isExhausted: Bool { failures >= Self.mostFailures }
-
-  mutating func hadResult() { (failures, hasWorked) = (0, true) }
-
-  /// Whether a process has ended before its first result because of the oldest task that it has read.
+  /// Makes the oldest task of a process that has exited by itself the victim, unless the command is the likelier cause.
   ///
-  /// A task is blamed when a process ends on it a second time. But a command that has never given a result for any of many
-  /// tasks is to blame itself.
-  mutating func blames(_ job: Job) -> Bool {
-    guard job.endedProcess || job.attempt > 1 else {
-      job.endedProcess = true
-      return false
+  /// - Returns: Whether the task is now the victim.
+  private func assignBlame(forExitOf process: TaskProcess, to task: Job) -> Bool {
+    if process.results == 0 {
+      let cause = startDelay.recordEarlyExit(with: task)
+      guard cause == .task else { return false }
     }
-    if job.attempt == 1 { blamed += 1 }
-    guard hasWorked || blamed < Self.mostFailures else { return false }
-    failures = 0
+    process.victim = task
     return true
   }
 
-  /// A process has failed that was started at this time.
-  ///
-  /// - Returns: the delay before the next start, zero when there is none; nil when another process that was started
-  ///   with it has failed before.
-  mutating func failed(_ started: Deadline, _ now: Deadline) -> Duration? {
-    guard started >= end else { return nil }
-    failures += 1
-    let delay = isExhausted ? .zero : Self.first * (1 << (failures - 1))
-    end = now + delay
-    return delay
+  /// Delays the next start, or gives up the unassigned tasks after too many failed starts in a row.
+  private func handleFailedStart(of process: TaskProcess) {
+    let reason = process.outcome.description
+    guard let delay = startDelay.failed(process.started, environment.clock.currentTime()) else { return }
+    guard startDelay.isExhausted else {
+      return environment.report(.commandEnded(reason: reason, retry: delay))
+    }
+    let message =
+      "cannot run the command: it ended before its first result \(startDelay.failures) times in a row (\(reason))"
+    unassigned.end(with: .unrunnable(message, isTemporary: startDelay.hasWorked))
+  }
+
+  // MARK: Stopping
+
+  func releaseUnstarted(of queue: TaskQueue?) { unassigned.release(of: queue) }
+
+  func stopAccepting(releasingUnstarted: Bool) { unassigned.close(releasing: releasingUnstarted) }
+
+  func cancel(_ task: Job) {
+    unassigned.cancel(task)
+    pool.runs.cancel { $0.has(task) }
+  }
+
+  func closeIdleProcesses() {
+    for process in pool.runs.running where process.isOpen { closeInput(of: process) }
+  }
+
+  /// Closes a process's stdin, which asks it to finish its tasks and exit.
+  private func closeInput(of process: TaskProcess) {
+    process.close()
+    updateTimeLimit(of: process)
   }
 }

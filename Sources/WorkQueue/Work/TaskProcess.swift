@@ -67,6 +67,15 @@ final class TaskProcess: Run {
     return found.job
   }
 
+  /// Keeps a result line until the process has exited, because a signal or a timeout may still override the line.
+  ///
+  /// - Returns: False if the line is for none of the process's tasks, or the process is being terminated.
+  func keepUntilExit(_ line: ResultLine) -> Bool {
+    guard !isEnding, let task = take(line.task) else { return false }
+    answered.append((task, line))
+    return true
+  }
+
   /// Takes out all tasks, the oldest first.
   func takeAll() -> [Job] { tasks.removeAll().map(\.job) }
 

@@ -1,0 +1,51 @@
+internal import AMQP
+
+/// Where a runner records the start and the result of each attempt.
+///
+/// Results are queued instead of handled at once, so that settling a task never calls back into a runner that is halfway
+/// through a change.
+final class AttemptLog {
+  private let environment: WorkerEnvironment
+  private let tasks: Tasks
+  private var results: Fifo<JobResult> = Fifo()
+
+  init(environment: WorkerEnvironment, tasks: Tasks) {
+    self.environment = environment
+    self.tasks = tasks
+  }
+
+  var hasResults: Bool { !results.isEmpty }
+
+  /// Counts and reports the start of the work on a task; with `--no-ack`, this also acks the task.
+  func recordStart(of task: Job) {
+    assert(task.state == .running, "the scheduler begins an attempt before the runner starts it")
+    task.isStarted = true
+    environment.clock.noteChange()
+    if !environment.options.acknowledges { tasks.acknowledge(task) }
+    task.queue.attempts.start(isRedelivered: task.history.wasDelivered)
+    environment.report(.started(task))
+  }
+
+  /// Records that a process has got a task, which is the task's start unless an earlier process has had it.
+  func recordAssignment(of task: Job, to process: TaskProcess) {
+    task.commandPID = process.child.pid
+    if !task.isStarted { recordStart(of: task) }
+  }
+
+  func record(_ result: JobResult) {
+    assert(result.job.state == .running, "an attempt has one result")
+    results.append(result)
+  }
+
+  /// Records the result of an attempt that took no time, because no process is working on the task.
+  func recordWithoutRun(_ outcome: Outcome, for task: Job) { record(JobResult(task, outcome)) }
+
+  /// Records the result of an attempt that has lasted until now.
+  func recordEndingNow(_ outcome: Outcome, for task: Job, line: ResultLine? = nil, stderr: [UInt8] = []) {
+    let duration = environment.clock.currentTime() - task.started
+    record(JobResult(task, outcome, line, took: duration, stderr: stderr))
+  }
+
+  /// Removes and returns the oldest result.
+  func popResult() -> JobResult? { results.popFirst() }
+}

@@ -1,0 +1,118 @@
+internal import AMQP
+
+/// Starts the command once for several tasks (`--batch`).
+///
+/// A task uses an attempt only if it ran alone, or has a result line of its own. A batch that fails without result lines is
+/// split, and each half runs again, until the failing task is alone.
+final class BatchRunner: CommandRunner {
+  let pool: ProcessPool
+  private let format: TaskFormat
+  private let environment: WorkerEnvironment
+  private let log: AttemptLog
+  private var unassigned: UnassignedTasks
+  /// The number of batches so far, by which the command can tell its runs apart.
+  private var batchCount: Int = 0
+
+  init(
+    pool: ProcessPool, format: TaskFormat, batches: BatchQueue, environment: WorkerEnvironment,
+    log: AttemptLog
+  ) {
+    self.pool = pool
+    self.format = format
+    self.environment = environment
+    self.log = log
+    unassigned = UnassignedTasks(batches: batches, log: log)
+  }
+
+  /// How many more tasks fit into the batches that could start now.
+  private var idleSlots: Int { unassigned.batches.size * pool.freeSlots - unassigned.batches.count }
+
+  /// One more batch than there are processes, so that the next batch fills while all processes work.
+  var capacity: Int {
+    let isOutOfMemory = pool.freeSlots <= 0 && unassigned.batches.isFull
+    return isOutOfMemory ? 0 : idleSlots + unassigned.batches.size
+  }
+  var hasIdleSlot: Bool { idleSlots > 0 }
+  var nextDeadline: Deadline {
+    min(pool.nextDeadline, pool.freeSlots > 0 ? unassigned.batches.nextDeadline : .never)
+  }
+
+  // MARK: Starting
+
+  func start(_ task: Job) {
+    let body = task.message.body
+    if let failure = pool.command.objection(to: body) { return log.recordWithoutRun(failure, for: task) }
+    let fitsFormat = format.objection(to: body) == nil
+    // A task with several recorded starts may be a poison message, and must not take other tasks with it.
+    let mayBePoison = task.history.starts > 1
+    if fitsFormat, !mayBePoison {
+      unassigned.batches.append(task, environment.clock.currentTime())
+    } else {
+      unassigned.batches.insert([task], size: 1, isFirst: false)
+    }
+  }
+
+  func dispatch() {
+    let now = environment.clock.currentTime()
+    while pool.freeSlots > 0, let batch = unassigned.batches.popFirst(now) { run(batch) }
+  }
+
+  private func run(_ batch: [Job]) {
+    batchCount += 1
+    do throws(Outcome) {
+      let collectsOutput = environment.options.answers.next != nil
+      let child = try pool.command.start(batch, format, number: batchCount, isAnswered: collectsOutput)
+      let process = pool.add(child, workingOn: batch)
+      for task in batch { log.recordAssignment(of: task, to: process) }
+    } catch {
+      // The tasks may only be too large together, such as for the arguments of exec(2).
+      if case .invalidTask = error, batch.count > 1 { return unassigned.putBack(batch) }
+      for task in batch { log.recordWithoutRun(error, for: task) }
+    }
+  }
+
+  // MARK: Results
+
+  func readResultLines(of process: TaskProcess, maxReads: Int) {
+    pool.readResultLines(of: process, maxReads: maxReads, accept: process.keepUntilExit)
+  }
+
+  func collectResults(of process: TaskProcess) {
+    let outcome = process.outcome
+    let duration = process.ended - process.started
+    let output = pool.collectOutput(of: process)
+    let tasksWithoutLine = process.takeAll()
+    unassigned.batches.runEnded(environment.clock.currentTime())
+    for (task, line) in process.answered { log.record(JobResult(task, outcome, line, took: duration)) }
+
+    if pool.isSuccess(outcome), !tasksWithoutLine.isEmpty {
+      let batchOutput = SharedAnswer(taskCount: tasksWithoutLine.count)
+      for task in tasksWithoutLine {
+        log.record(JobResult(task, outcome, took: duration, answer: output, shared: batchOutput))
+      }
+      return
+    }
+    // No task publishes this output, so the user gets to see it.
+    if !output.isEmpty { environment.report(.output(.stdout, output[...])) }
+    let ranAlone = process.answered.isEmpty && tasksWithoutLine.count == 1
+    if outcome == .interrupted || ranAlone {
+      for task in tasksWithoutLine {
+        log.record(JobResult(task, outcome, took: duration, stderr: process.child.output.tail))
+      }
+      return
+    }
+    if process.answered.isEmpty { environment.report(.split(tasksWithoutLine)) }
+    unassigned.putBack(tasksWithoutLine)
+  }
+
+  // MARK: Stopping
+
+  func releaseUnstarted(of queue: TaskQueue?) { unassigned.release(of: queue) }
+
+  func stopAccepting(releasingUnstarted: Bool) { unassigned.close(releasing: releasingUnstarted) }
+
+  func cancel(_ task: Job) {
+    unassigned.cancel(task)
+    pool.runs.cancel { $0.has(task) }
+  }
+}

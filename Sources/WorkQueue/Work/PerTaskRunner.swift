@@ -1,0 +1,47 @@
+internal import AMQP
+
+/// Starts the command once for each task; its exit status is the task's result.
+final class PerTaskRunner: CommandRunner {
+  let pool: ProcessPool
+  private let outputOptions: AnswerOptions
+  private let log: AttemptLog
+
+  init(pool: ProcessPool, outputOptions: AnswerOptions, log: AttemptLog) {
+    self.pool = pool
+    self.outputOptions = outputOptions
+    self.log = log
+  }
+
+  var capacity: Int { pool.freeSlots }
+  var hasIdleSlot: Bool { pool.freeSlots > 0 }
+  var nextDeadline: Deadline { pool.nextDeadline }
+
+  func start(_ task: Job) {
+    do throws(Outcome) {
+      let child = try pool.command.start(task, isAnswered: outputOptions.areWanted(by: task.delivery))
+      log.recordAssignment(of: task, to: pool.add(child, workingOn: [task]))
+    } catch {
+      log.recordWithoutRun(error, for: task)
+    }
+  }
+
+  func cancel(_ task: Job) { pool.runs.cancel { $0.has(task) } }
+
+  func readResultLines(of process: TaskProcess, maxReads: Int) {
+    pool.readResultLines(of: process, maxReads: maxReads, accept: process.keepUntilExit)
+  }
+
+  func collectResults(of process: TaskProcess) {
+    let output = pool.collectOutput(of: process)
+    // A result line replaces an exit status, but not a signal or a timeout.
+    let line = process.hasExited ? process.answered.first?.line : nil
+    let tasks = process.answered.map(\.job) + process.takeAll()
+    assert(tasks.count == 1, "a process has one task")
+    for task in tasks {
+      log.record(
+        JobResult(
+          task, process.outcome, line, took: process.ended - process.started,
+          stderr: process.child.output.tail, answer: output))
+    }
+  }
+}

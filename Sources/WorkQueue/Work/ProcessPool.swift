@@ -1,0 +1,143 @@
+internal import AMQP
+
+/// The processes of a command runner, and what all modes do alike: time limits, result lines and background processes.
+final class ProcessPool {
+  /// A result line that could not be accepted, for which its process was terminated.
+  struct InvalidLine {
+    let reason: String
+    /// The task that fails because of the line; nil if the process had not read any task.
+    let blamedTask: Job?
+  }
+
+  /// What is left to do for a command when its background processes are gone.
+  private struct ExitedCommand {
+    /// The command, if its tasks' results wait for the background processes.
+    let unsettledProcess: TaskProcess?
+    /// The event to report if the background processes have to be killed.
+    let killEvent: WorkerEvent?
+  }
+
+  let command: Command
+  let runs: Runs<TaskProcess>
+  private let environment: WorkerEnvironment
+  private var backgroundProcesses: BackgroundProcesses<ExitedCommand> = BackgroundProcesses()
+  private var hasReportedUnreadInput: Bool = false
+  private var hasReportedEmptyOutput: Bool = false
+
+  init(command options: Command.Options, environment: WorkerEnvironment) {
+    self.environment = environment
+    command = Command(options)
+    runs = Runs(
+      options, atMost: environment.options.jobs, show: { environment.report(.output($0, $1)) },
+      reportForeign: { environment.report(.unstoppable(pid: $0)) })
+    ProcessGroup.adoptOrphans()
+  }
+
+  /// How many more processes may run (`--jobs`).
+  var freeSlots: Int { environment.options.jobs - runs.count }
+  /// Whether all processes have exited, including those that a command has left in the background.
+  var isEmpty: Bool { runs.count == 0 && backgroundProcesses.isEmpty }
+  var nextDeadline: Deadline { min(runs.nextDeadline, backgroundProcesses.nextDeadline) }
+
+  private var runsOneTaskPerProcess: Bool { command.options.mode == .perTask }
+
+  // MARK: Running processes
+
+  /// Adds a child that has got all its tasks at its start, and starts its `--timeout`.
+  func add(_ child: Child, workingOn tasks: [Job]) -> TaskProcess {
+    assert(freeSlots > 0, "no more processes run than --jobs allows")
+    let process = TaskProcess(child)
+    process.add(tasks, isBatch: !runsOneTaskPerProcess)
+    if let timeout = command.options.timeout { process.setLimit(process.since + timeout) }
+    runs.add(process)
+    return process
+  }
+
+  /// Terminates a process whose oldest task has exceeded `--timeout`.
+  func terminateForTimeout(_ process: TaskProcess) {
+    guard let timeout = command.options.timeout else { return }
+    terminate(process, with: .timedOut(timeout), blaming: process.oldest)
+  }
+
+  private func terminate(_ process: TaskProcess, with outcome: Outcome, blaming task: Job?) {
+    if !process.isEnding { process.victim = task }
+    runs.end(process, outcome)
+  }
+
+  /// Reads lines from a process's descriptor 3, and terminates the process if a line is invalid.
+  ///
+  /// Progress lines are handled here. `accept` gets each result line, and returns false if the line is for none of the
+  /// process's tasks.
+  @discardableResult
+  func readResultLines(
+    of process: TaskProcess, maxReads: Int, accept: (ResultLine) -> Bool
+  ) -> InvalidLine? {
+    let isReaped = process.ended != .never
+    // The last line about a single task needs no newline.
+    let acceptsUnterminatedLine = isReaped && runsOneTaskPerProcess
+    let reason = process.child.results.read(turns: maxReads, takesRest: acceptsUnterminatedLine) { line in
+      if process.noteProgress(line) { return true }
+      return accept(line)
+    }
+    // If a signal has killed the process, that is a better reason for the failure than a line that it cut off.
+    let wasKilled = isReaped && !process.hasExited
+    guard let reason, !wasKilled else { return nil }
+    let invalidLine = InvalidLine(reason: reason, blamedTask: process.oldestRead)
+    terminate(process, with: .noResult(reason), blaming: invalidLine.blamedTask)
+    return invalidLine
+  }
+
+  // MARK: Exited processes
+
+  /// Returns whether a command has exited with a status that counts as success.
+  func isSuccess(_ outcome: Outcome) -> Bool {
+    guard case .exited(let status) = outcome else { return false }
+    return status == 0 || environment.options.policy.onExit[status] == .acknowledge
+  }
+
+  /// Returns the output that was collected for `--reply` or `--then`, and reports a success that looks like a mistake.
+  ///
+  /// The output has one byte more than can be published if it is too large. Each kind of mistake is reported once: the command
+  /// has not read its task, or has printed nothing for the next queue.
+  func collectOutput(of process: TaskProcess) -> [UInt8] {
+    let output = process.child.output.answer(upTo: CommandOutput.largestAnswer + 1)
+    guard process.outcome == .exited(0) else { return output }
+    if !hasReportedUnreadInput, process.child.hasReadNothing {
+      hasReportedUnreadInput = true
+      environment.report(.unread)
+    }
+    if !hasReportedEmptyOutput, let nextQueue = environment.options.answers.next, output.isEmpty {
+      hasReportedEmptyOutput = true
+      environment.report(.emptyOutput(next: nextQueue))
+    }
+    return output
+  }
+
+  /// Gives the processes that an exited command has left running some time to end by themselves.
+  ///
+  /// Usually, the command's tasks are settled at once, and the next task starts. Their results wait in two cases: collected
+  /// output may still be inside a `tee`, and the next attempt at a failed task must not run beside the last one.
+  func beginGracePeriod(after process: TaskProcess) {
+    guard let group = process.backgroundGroup else { return }
+    // The result line of a single task replaces the command's exit status.
+    let resultLine = runsOneTaskPerProcess && process.hasExited ? process.answered.first?.line : nil
+    let hasSucceeded = isSuccess(resultLine.map { .exited($0.status) } ?? process.outcome)
+    let resultsWait = !hasSucceeded || process.child.output.isCollected
+    if !resultsWait { runs.finishOutput(of: process) }
+    // The user hears about a failed command anyway, and its task does not count as done.
+    let task = process.oldest ?? process.answered.first?.job
+    let command = ExitedCommand(
+      unsettledProcess: resultsWait ? process : nil,
+      killEvent: hasSucceeded ? .killedBackgroundProcesses(task) : nil)
+    backgroundProcesses.add(group, of: command, at: process.ended)
+  }
+
+  /// Kills the background processes whose time is up, and releases the results that have waited for them.
+  func endGracePeriods(at now: Deadline) {
+    guard !backgroundProcesses.isEmpty else { return }
+    for (command, wasKilled) in backgroundProcesses.removeFinished(at: now) {
+      if wasKilled, let event = command.killEvent { environment.report(event) }
+      if let process = command.unsettledProcess { runs.finishOutput(of: process) }
+    }
+  }
+}

@@ -1,0 +1,58 @@
+internal import AMQP
+
+/// The back-off for a resident command whose processes exit before their first result, and the limit on such exits in a row.
+struct StartDelay {
+  /// What has probably made a process exit before its first result.
+  enum Cause {
+    case command
+    case task
+  }
+
+  private static let initialDelay: Duration = .milliseconds(100)
+  static let mostFailures: Int = 5
+
+  /// The failed starts in a row; processes that were started together count once.
+  private(set) var failures: Int = 0
+  /// When the next process may be started.
+  private(set) var end: Deadline = .past
+  /// Whether the command has ever written a result.
+  private(set) var hasWorked: Bool = false
+  /// The number of tasks that were taken for the cause of an early exit in their first attempt.
+  private var blamedTaskCount: Int = 0
+
+  /// Whether the command has failed too often to be started again.
+  var isExhausted: Bool { failures >= Self.mostFailures }
+
+  /// Resets the back-off, because a process has written a result.
+  mutating func hadResult() {
+    failures = 0
+    hasWorked = true
+  }
+
+  /// Records that a process has exited before its first result while `task` was the oldest task that it had read.
+  ///
+  /// A task is the cause when this happens to it a second time. But if the command has never written a result, and many tasks
+  /// were blamed already, the command is the cause.
+  mutating func recordEarlyExit(with task: Job) -> Cause {
+    guard task.endedProcess || task.attempt > 1 else {
+      task.endedProcess = true
+      return .command
+    }
+    if task.attempt == 1 { blamedTaskCount += 1 }
+    guard hasWorked || blamedTaskCount < Self.mostFailures else { return .command }
+    failures = 0
+    return .task
+  }
+
+  /// Counts the failure of a process that was started at `startTime`.
+  ///
+  /// - Returns: The delay before the next start, or zero if there is no next start. Nil if the failure does not count, because
+  ///   a process that was started at the same time has failed before.
+  mutating func failed(_ startTime: Deadline, _ now: Deadline) -> Duration? {
+    guard startTime >= end else { return nil }
+    failures += 1
+    let delay = isExhausted ? .zero : Self.initialDelay * (1 << (failures - 1))
+    end = now + delay
+    return delay
+  }
+}

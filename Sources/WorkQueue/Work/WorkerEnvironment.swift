@@ -1,0 +1,31 @@
+internal import AMQP
+
+/// What a worker is given when it starts, and never changes.
+///
+/// Every part of the worker may read this. Mutable state is not here: each part gets the owners of the state that it needs
+/// through its initialiser. This is a class, because the options are large.
+final class WorkerEnvironment {
+  let options: Worker.Options
+  let brokers: Brokers
+  let connectionOptions: Connection.Options
+  /// The work queues, in the order of their priority.
+  let queues: [TaskQueue]
+  let clock: Clock
+  let report: (WorkerEvent) -> Void
+
+  init(
+    options: Worker.Options, brokers: Brokers, connectionOptions: Connection.Options, clock: Clock = Clock(),
+    report: @escaping (WorkerEvent) -> Void
+  ) {
+    assert(!options.queues.isEmpty, "a worker has a queue")
+    self.options = options
+    self.brokers = brokers
+    self.connectionOptions = connectionOptions
+    self.clock = clock
+    self.report = report
+    queues = options.queues.map { TaskQueue($0, options, at: brokers.addresses.first) }
+  }
+
+  /// Whether the worker has several queues (`--also`), so that `Selection` decides which queue may deliver.
+  var hasMultipleQueues: Bool { queues.count > 1 }
+}
