@@ -72,7 +72,7 @@ import Testing
         $0.1
       }
     }
-    #expect(types.contains("WorkerContext"))
+    #expect(types.contains("WorkerEnvironment"))
     for (file, text) in try Self.sources("WorkQueue/Run") {
       let code = text.replacing(#/(?m)//.*$/#, with: "")
       let names = Set(code.matches(of: /\b[A-Z]\w+/).map { $0.0 })

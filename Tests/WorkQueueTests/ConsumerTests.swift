@@ -84,24 +84,21 @@ import Testing
 
   private let script = Script()
   private let broker: FakeBroker
-  private let context: WorkerContext
-  private let reports = Reports()
+  private let worker: WorkerFixture
   private let consumer: Consumer
 
-  private final class Reports {
-    var closes = 0
+  private var closedChannelCount: Int {
+    worker.events.count { if case .channelClosed = $0 { true } else { false } }
   }
 
   init() throws {
     let script = script
     broker = try FakeBroker { script.serve($0) }
-    var options = Worker.Options()
-    options.queues = ["q"]
-    let reports = reports
-    context = WorkerContext(options, Brokers([broker.address]), Connection.Options()) {
-      if case .channelClosed = $0 { reports.closes += 1 }
-    }
-    consumer = Consumer(context.queues[0], context)
+    worker = WorkerFixture(at: broker.address, time: nil)
+    consumer = Consumer(
+      queue: worker.queues[0], environment: worker.environment, tasks: worker.tasks,
+      shutdown: worker.shutdown,
+      gates: worker.gates, sourceBroker: worker.sourceBroker)
   }
 
   deinit { broker.stop() }
@@ -115,13 +112,13 @@ import Testing
     let end = Date(timeIntervalSinceNow: 60)
     while !isDone(consumer, events) {
       try #require(Date() < end)
-      context.clock.tick()
+      worker.clock.tick()
       while let event = try consumer.next(mayConnect: true) {
-        if case .delivered(let task) = event { context.held.add(Job(task, from: consumer.queue, at: .now)) }
+        if case .delivered(let task) = event { worker.tasks.add(Job(task, from: consumer.queue, at: .now)) }
         events.append(event)
       }
-      try consumer.beginOrEnd(wanted: wantsTasks ? 1 : nil)
-      consumer.tell()
+      try consumer.reconcile(demand: wantsTasks ? .upTo(1) : .nothing, lastConfirmTime: .past)
+      consumer.link.flushAcks()
       var loop = EventLoop()
       loop.watch(consumer.connection)
       loop.wait(until: .after(.milliseconds(5)))
@@ -162,14 +159,14 @@ import Testing
     }
     let events = try turn { [script] consumer, _ in consumer.isOn && script.counts.consumers == 2 }
     #expect(events.count == 1, "the end of the session: \(events)")
-    #expect(reports.closes == 1)
+    #expect(closedChannelCount == 1)
   }
 
   @Test func `begins one consumer when the channel closes while it looks for the queue`() throws {
     try turn { consumer, _ in consumer.isOn }
     script.hold()
     script.closeChannel()
-    try turn { [script, reports] _, _ in reports.closes == 1 && script.counts.questions == 2 }
+    try turn { [script] _, _ in closedChannelCount == 1 && script.counts.questions == 2 }
     script.closeChannel()
     script.answer()
     try turn { [script] consumer, _ in consumer.isOn && script.counts.consumers == 2 }
@@ -181,9 +178,9 @@ import Testing
     script.deliver(1)
     try turn { _, events in !events.isEmpty }
     try turn(wantsTasks: false) { consumer, _ in consumer.isOff }
-    let job = try #require(context.held.next())
+    let job = try #require(worker.tasks.next())
     #expect(job.claim == .open)
-    context.held.finish(job, .done)
+    worker.tasks.finish(job, .done)
     try turn { [script] _, _ in script.acks == [1] }
   }
 

@@ -106,9 +106,8 @@ import Testing
   }
 
   @Test func `copies need no turn when their connection is lost and none waits`() {
-    let context = WorkerContext(Worker.Options(), Brokers([Address()]), Connection.Options()) { _ in }
-    let settler = Settler(context)
-    _ = settler.outbox.lose(AMQPError(.lost, "read", "cut"))
+    let settler = WorkerFixture().settler
+    settler.publisher.handleDisconnect(AMQPError(.lost, "read", "cut")) { _ in }
     settler.publishCopies()
     #expect(settler.nextDeadline == .never)
   }

@@ -15,11 +15,12 @@ import Testing
   private func plan(
     _ outcome: Outcome, attempt: Int = 1, _ set: (inout Worker.Options) -> Void = { _ in }
   ) -> Plan {
-    let (context, job) = (WorkerContext.alone(set), job())
+    let planner = WorkerFixture(configure: set).settler.planner
+    let job = job()
     job.start(number: 1, attempt: attempt, at: .now)
     let result = JobResult(job, outcome)
-    _ = context.judge(result, isProbe: false)
-    return context.plan(after: result)
+    result.apply(planner.verdict(on: result, isProbe: false, at: .now))
+    return planner.plan(after: result, on: nil)
   }
 
   @Test func `a failed task is acknowledged when its copy is confirmed, and held if there can be none`() {
@@ -45,7 +46,7 @@ import Testing
   }
 
   @Test func `a task that may kill its worker is replaced first, and run as it is if that fails`() {
-    let plan = WorkerContext.alone().planRun(of: job(isRedelivered: true), recording: 1)
+    let plan = WorkerFixture().settler.planner.planRun(of: job(isRedelivered: true), recording: 1)
     #expect(
       plan
         == .publish(
@@ -56,30 +57,31 @@ import Testing
   @Test func `a retried call is run when nobody can ask whether its caller still waits`() throws {
     let broker = try FakeBroker { _ in }
     broker.stop()
-    let (context, job) = (WorkerContext.alone(at: broker.address), job())
-    let settler = Settler(context)
-    context.held.add(job)
+    let worker = WorkerFixture(at: broker.address)
+    let settler = worker.settler
+    let job = job()
+    worker.tasks.add(job)
     settler.follow(
       .publish(.question, then: .start, refused: .endWithoutRun(.abandoned), late: .start), job)
     while job.state == .publishing {
       settler.publishCopies()
       var loop = EventLoop()
-      loop.watch(settler.outbox.uplink.connection)
+      settler.watch(on: &loop)
       loop.wait(until: min(settler.nextDeadline, .after(.milliseconds(10))))
     }
     #expect(job.plan == .start)
   }
 
   /// Two tasks of a batch that has ended, whose output is to be published.
-  private func endBatch(_ settler: Settler, ids: [String?]) -> [Job] {
-    let (queue, shared) = (settler.context.queues[0], SharedAnswer(taskCount: 2))
+  private func endBatch(_ worker: WorkerFixture, ids: [String?]) -> [Job] {
+    let (queue, shared) = (worker.queues[0], SharedAnswer(taskCount: 2))
     return ids.enumerated().map { index, id in
       var message = Message(body: [])
       (message.properties.messageID, message.properties.timestamp) = (id, 1)
       let job = Job(Delivery(message, number: index + 1), from: queue, at: .now)
-      settler.context.held.add(job)
-      settler.context.held.move(job, to: .running)
-      _ = settler.ended(JobResult(job, .exited(0), answer: [1], shared: shared), isProbe: false)
+      worker.tasks.add(job)
+      worker.tasks.move(job, to: .running)
+      _ = worker.settler.ended(JobResult(job, .exited(0), answer: [1], shared: shared), isProbe: false)
       return job
     }
   }
@@ -88,10 +90,11 @@ import Testing
   @Test func `all tasks of a batch wait for their deliveries when both connections are lost`() throws {
     let broker = try FakeBroker { _ in }
     broker.stop()
-    let settler = Settler(.alone(at: broker.address) { $0.answers.next = "next" })
-    let jobs = endBatch(settler, ids: ["1", "2"])
+    let worker = WorkerFixture(at: broker.address) { $0.answers.next = "next" }
+    let settler = worker.settler
+    let jobs = endBatch(worker, ids: ["1", "2"])
     jobs[0].outgoing?.sent = .now
-    settler.held.sessionEnded(of: settler.context.queues[0])
+    worker.tasks.sessionEnded(of: worker.queues[0])
     #expect(jobs.map(\.state) == [.publishing, .publishing])
     try waitUntil("the broker has refused the connection") {
       settler.publishCopies()
@@ -101,10 +104,10 @@ import Testing
   }
 
   @Test func `a task of a batch waits for its delivery when the one that publishes their output cannot`() {
-    let settler = Settler(.alone { $0.answers.next = "next" })
-    let jobs = endBatch(settler, ids: [nil, "2"])
+    let worker = WorkerFixture { $0.answers.next = "next" }
+    let jobs = endBatch(worker, ids: [nil, "2"])
     jobs[0].outgoing?.sent = .now
-    settler.held.sessionEnded(of: settler.context.queues[0])
+    worker.tasks.sessionEnded(of: worker.queues[0])
     #expect(jobs.map(\.state) == [.settled, .awaitingRedelivery])
   }
 
@@ -124,13 +127,14 @@ import Testing
       }
     }
     defer { broker.stop() }
-    let settler = Settler(.alone(at: broker.address) { $0.answers.next = "next" })
-    let job = endBatch(settler, ids: ["1"])[0]
+    let worker = WorkerFixture(at: broker.address) { $0.answers.next = "next" }
+    let settler = worker.settler
+    let job = endBatch(worker, ids: ["1"])[0]
     try waitUntil("the output is sent") {
       settler.publishCopies()
       return job.outgoing?.sent != .never
     }
-    settler.held.sessionEnded(of: settler.context.queues[0])
+    worker.tasks.sessionEnded(of: worker.queues[0])
     #expect(job.state == .publishing)
     isLost.signal()
     try waitUntil("the broker has declined it") {
@@ -143,11 +147,11 @@ import Testing
 
   @Test func `a cancelled task is parked when it has failed, whatever else happens to failed tasks`() {
     for action in [RetryPolicy.Action.drop, .retry, .requeue] {
-      let (context, job) = (WorkerContext.alone { $0.policy.onFailure = action }, job())
+      let planner = WorkerFixture { $0.policy.onFailure = action }.settler.planner
+      let job = job()
       job.cancellers.append(("caller", .localDefault))
       let result = JobResult(job, .exited(1))
-      _ = context.judge(result, isProbe: false)
-      #expect(result.settlement == .park)
+      #expect(planner.verdict(on: result, isProbe: false, at: .now).settlement == .park)
     }
   }
 
@@ -161,7 +165,8 @@ import Testing
     var random: SeededRandom
     let habit: Habit
     let isQuorum: Bool
-    let context: WorkerContext
+    let options: Worker.Options
+    let planner: Planner
     var suspects: Suspects
     var copies: [(message: Message, returns: Int)] = [(Message(body: [1]), 0)]
     var (runs, deaths, done, parked, faults) = (0, 0, 0, 0, 0)
@@ -176,8 +181,11 @@ import Testing
       var policy = RetryPolicy()
       policy.maxAttempts = pick([1, 5, 0])
       policy.onFailure = pick([.retry, .requeue, .park])
-      context = .alone { $0.policy = policy }
-      suspects = Suspects(context.options)
+      var options = Worker.Options()
+      options.policy = policy
+      self.options = options
+      planner = Planner(policy: policy, outputOptions: options.answers)
+      suspects = Suspects(options, clock: Clock())
       self.random = random
     }
 
@@ -196,16 +204,16 @@ import Testing
       }
       let job = deliver(message, returns > 0)
       defer { job.result = nil }
-      let mayKill = suspects.isSuspicious(job, running: 0)
+      let mayKill = suspects.screen(job, running: 0) == .mayBePoison
       let starts = mayKill ? suspects.recordStart(of: job.history, running: 0) : nil
-      var plan = context.planRun(of: job, recording: starts)
+      var plan = planner.planRun(of: job, recording: starts)
       while true {
         plans.append(plan)
         switch plan {
         case .start:
           runs += 1
           if habit == .kills || isHit(trouble / 10) {
-            suspects = Suspects(context.options)
+            suspects = Suspects(options, clock: Clock())
             deaths += 1
             return copies.insert((message, returns + 1), at: 0)
           }
@@ -218,7 +226,7 @@ import Testing
           let isConfirmed = !isHit(trouble)
           // It may arrive all the same.
           if isConfirmed || Bool.random(using: &random) {
-            let copy = Outgoing(for: job, to: destination, context.options).message
+            let copy = Outgoing(for: job, to: destination, options, at: .now).message
             if destination == .failedQueue { parked += 1 } else { copies.append((copy, 0)) }
           }
           plan = isConfirmed ? then : Bool.random(using: &random) ? refused : late ?? .hold
@@ -227,12 +235,12 @@ import Testing
     }
 
     private mutating func end(_ job: Job, _ outcome: Outcome) -> Plan {
-      job.start(number: runs, attempt: context.options.policy.attempt(of: job.delivery), at: .now)
+      job.start(number: runs, attempt: options.policy.attempt(of: job.delivery), at: .now)
       let result = JobResult(job, outcome)
-      _ = context.judge(result, isProbe: false)
+      result.apply(planner.verdict(on: result, isProbe: false, at: .now))
       if result.settlement == .acknowledge { done += 1 }
       job.result = result
-      return context.plan(after: result)
+      return planner.plan(after: result, on: nil)
     }
   }
 
@@ -246,7 +254,7 @@ import Testing
         steps += 1
         if life.copies.isEmpty, life.done + life.parked == 0 { break }
       }
-      let policy = life.context.options.policy
+      let policy = life.options.policy
       let attempts = policy.onFailure == .park ? 1 : policy.maxAttempts
       let isRight =
         switch life.habit {

@@ -15,17 +15,17 @@ import Testing
   private func suspects(jobs: Int = 1) -> Suspects {
     var options = Worker.Options()
     options.jobs = jobs
-    return Suspects(options)
+    return Suspects(options, clock: Clock())
   }
 
   @Test func `records the starts of as many returned tasks as a worker runs at a time`() {
     var suspects = suspects(jobs: 3)
     var starts: [Int] = []
-    for running in 0..<3 where suspects.isSuspicious(unmarked, running: 0) {
+    for running in 0..<3 where suspects.screen(unmarked, running: 0) == .mayBePoison {
       _ = running
       starts.append(suspects.recordStart(of: Self.unmarked, running: 0))
     }
-    let isFourth = suspects.isSuspicious(unmarked, running: 0)
+    let isFourth = suspects.screen(unmarked, running: 0) == .mayBePoison
     #expect(starts == [1, 1, 1])
     #expect(!isFourth, "the others pass")
   }

@@ -13,8 +13,8 @@ struct Responder: ~Copyable {
   /// When the connection is closed, and how long its reply is waited for then.
   private var end = Deadline.never
 
-  init(_ context: WorkerContext) {
-    var options = context.connection
+  init(connectionOptions: Connection.Options) {
+    var options = connectionOptions
     options.name += " answers"
     self.options = options
   }

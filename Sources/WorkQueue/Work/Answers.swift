@@ -58,8 +58,8 @@ extension Delivery {
 
 extension Job {
   /// How long the task's caller still waits after another delay; nil when the task is no call.
-  func callTimeout(after delay: Duration) -> Duration? {
-    delivery.callTimeout.map { max(.zero, $0 - (.now - received) - delay) }
+  func callTimeout(after delay: Duration, from now: Deadline) -> Duration? {
+    delivery.callTimeout.map { max(.zero, $0 - (now - received) - delay) }
   }
 
   /// Whether who waits for its end waits for that of its output in the next queue; a batch has one output for many tasks.
@@ -68,7 +68,9 @@ extension Job {
   /// The output of its command as an answer, or as a task of the next queue.
   ///
   /// Repeated ones have the same message id.
-  func answer(to destination: Outgoing.Destination, _ queue: String, _ answers: AnswerOptions) -> Message {
+  func answer(
+    to destination: Outgoing.Destination, _ queue: String, _ answers: AnswerOptions, at now: Deadline
+  ) -> Message {
     let task = delivery.message.properties
     var properties = Message.Properties(deliveryMode: .persistent)
     properties.correlationID = task.correlationID ?? task.messageID
@@ -87,7 +89,7 @@ extension Job {
       // Without an answer from here, the last queue's worker gives it, as long as the caller waits.
       if !answers.replies {
         properties.replyTo = delivery.replyTo
-        properties.expiration = callTimeout(after: .zero).map { "\(max(1, $0.milliseconds))" }
+        properties.expiration = callTimeout(after: .zero, from: now).map { "\(max(1, $0.milliseconds))" }
       }
       headers = task.headers ?? headers
       headers.entries.removeAll {

@@ -1,326 +1,448 @@
 internal import AMQP
 
-/// The consumer of one queue, on a connection of its own.
+/// Consumes one queue, on a connection of its own, and knows of no other queue.
 ///
-/// It knows of no other queue: a worker of several has as many of these.
-///
-/// 1. `beginOrEnd(wanted:)` compares what is wanted with what is, in each turn.
-/// 2. A session ends with the connection, with its channel, and when the broker ends the consumer, because the queue was deleted or
-///    has moved. In each case the broker delivers its tasks again.
-/// 3. What it learns is in its properties. Only tasks, requests and the ends of sessions are events.
-final class Consumer: WorkerPart {
+/// 1. In each turn, `reconcile(demand:lastConfirmTime:)` sends the `basic.consume` or `basic.cancel` that makes the subscription
+///    match what the worker wants.
+/// 2. A session is the life of the channel on which delivery tags are valid. It ends with the connection, when the broker closes
+///    the channel, and when the broker cancels the subscription because the queue was deleted or has moved. The broker then
+///    redelivers the session's unacked tasks.
+/// 3. Only deliveries, control requests, the end of a session and a deleted queue are events. The rest is read from properties.
+final class Consumer: MonitoredConsumer {
   enum Event {
     case delivered(Delivery)
-    /// A message of `ps`, `cancel` or `pause`.
+    /// A control request from `ps`, `cancel` or `pause`.
     case requested(Delivery)
     case sessionEnded
     /// The queue is gone, and its tasks with it.
     case deleted
   }
 
-  enum State { case off, starting, on, ending }
-
-  /// What starts again with each session.
-  struct Session {
-    var state = State.off
-    /// Whether the queue was there when it was last looked for.
-    var isFound = false
-    /// How many tasks the consumer may hold, 0 for no limit, and how many it has got.
-    var (prefetch, taken) = (UInt16(0), 0)
-    /// Since when half of what it may hold only waits for copies.
-    var blockedSince: Deadline?
-    /// Until when stale tasks may come back: afterwards, another worker has them; `never` before the queue was looked for.
-    var returnEnd = Deadline.never
+  private enum Subscription {
+    case inactive
+    /// `basic.consume` was sent.
+    case starting
+    case active
+    /// `basic.cancel` was sent, and deliveries may still arrive.
+    case cancelling
   }
 
-  /// What starts again with each connection.
-  struct Link {
-    /// When the queue was found.
-    var since: Deadline?
-    /// The queue's state in the last answer; nil when there was no such queue.
-    var status: Queue.Status?
-    var isLookedAt = false
-    /// The connection's `readCount` when an ack or nack was last sent; nil before the first.
-    var readCountAtLastAck: Int?
-    /// Whether the queue accepts a consumer that requests a timeout, as far as is known.
-    var takesTimeouts = true
-    /// Whether it was reported that the queue is consumed, and that it is not for now.
-    var (isReported, isInterrupted) = (false, false)
+  /// The state that starts afresh with each session.
+  private struct Session {
+    var subscription: Subscription = .inactive
+    var hasFoundQueue: Bool = false
+    /// The prefetch count of the last subscription, where zero means no limit.
+    var prefetch: UInt16 = 0
+    var deliveryCount: Int = 0
+    /// Until when orphaned tasks may be redelivered here, after which other workers have them; `never` until connected.
+    var redeliveryDeadline: Deadline = .never
   }
 
-  /// How long the broker may take to deliver stale tasks again once there is a connection, and once it is consumed.
-  static let (searchTime, returnTime) = (Duration.seconds(2), Duration.milliseconds(500))
-  /// How long the broker may take to act on the last settlements, and after which time that is reported.
-  private static let (closeTimeout, quickClose) = (Duration.seconds(30), Duration.seconds(1))
+  /// How long redeliveries are awaited after connecting, and how long after subscribing.
+  private static let redeliveryTimeoutAfterConnect: Duration = .seconds(2)
+  private static let redeliveryTimeoutAfterSubscribe: Duration = .milliseconds(500)
+  /// How long a subscription may get no delivery before a passive declare checks that the queue still knows it.
+  private static let maxSilence: Duration = .seconds(60)
+  /// The interval of the passive declares that keep a classic queue with `x-expires` alive while it is not consumed.
+  private static let keepAliveInterval: Duration = .seconds(1)
 
   let queue: TaskQueue
-  let context: WorkerContext
-  var uplink: Uplink
-  var listener: Listener
-  var session = Session() { didSet { queue.isConsumed = isOn } }
-  var link = Link()
+  let link: ConsumerConnection
+  private let environment: WorkerEnvironment
+  private let tasks: Tasks
+  private let shutdown: Stop
+  private let gates: Gates
+  private let sourceBroker: SourceBroker
+  private var listener: Listener
+  private var session: Session = Session() { didSet { queue.isConsumed = isOn } }
+  private var clogDetector: ClogDetector = ClogDetector()
+  /// False once the queue has refused `x-consumer-timeout` on this connection, as classic queues do.
+  private var acceptsConsumerTimeout: Bool = true
+  /// Whether the user was told that consuming on this connection is interrupted, and so must be told when it resumes.
+  private var isInterruptionReported: Bool = false
+  /// The demand of the last `reconcile(demand:lastConfirmTime:)`.
+  private var demand: Demand = .nothing
+  /// The number of subscriptions so far; each gets a new consumer tag, because the broker may still know the previous tag.
+  private var subscriptionCount: Int = 0
+  private(set) var lastTask: Deadline
+  /// Whether the broker has refused the first `basic.consume` for a lasting reason, such as a missing permission.
+  private(set) var isRefused: Bool = false
+  /// Whether the queue was found missing since the last subscription, which is reported once.
+  private var isQueueMissing: Bool = false
 
-  /// How many tasks the next consumer may hold; nil for none.
-  var wanted: UInt16?
-  /// How many it may deliver, as `Selection` says; nil for none.
-  var grant: UInt16?
-  /// Number of consumers so far, each of which has a new tag: the broker may keep an old one.
-  var begun = 0
-  var tag: String { begun == 1 ? options.consumer : "\(options.consumer)-\(begun)" }
-  /// When a consumer last began, or got a task, and when its state was last asked for.
-  private(set) var lastTask = Deadline.now
-  var lastLook = Deadline.now
-
-  /// Whether the queue was ever found, and consumed.
-  private(set) var (wasConnected, hasConsumed) = (false, false)
-  /// Whether the broker does not permit to consume it: the first consumer shows that.
-  private(set) var isRefused = false
-  /// Whether it was reported that the queue is missing.
-  var isMissing = false
-  /// Why the last attempt failed: after the first connection, the same reason is reported once in an hour.
-  private(set) var lastError: AMQPError?
-  private var nextReport = Deadline.now
-
-  init(_ queue: TaskQueue, _ context: WorkerContext) {
-    (self.queue, self.context) = (queue, context)
-    // The first connection fails at once, unless a time is given.
-    uplink = Uplink(context.brokers, context.connection, retryFor: context.options.reconnectsFor ?? .zero)
-    uplink.queues.report = { context.report(.waitingQueue($0)) }
-    listener = Listener(context, queue.name)
+  init(
+    queue: TaskQueue, environment: WorkerEnvironment, tasks: Tasks, shutdown: Stop, gates: Gates,
+    sourceBroker: SourceBroker
+  ) {
+    self.queue = queue
+    self.environment = environment
+    self.tasks = tasks
+    self.shutdown = shutdown
+    self.gates = gates
+    self.sourceBroker = sourceBroker
+    link = ConsumerConnection(
+      queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker)
+    listener = Listener(
+      queue: queue.name, isEnabled: environment.options.isListening, report: environment.report)
+    lastTask = environment.clock.currentTime()
   }
 
   // MARK: State
 
-  var connection: Connection? { uplink.connection }
+  var connection: Connection? { link.current }
+  /// The broker on which the queue was found; nil while it is not connected.
   var address: Address? { isConnected ? connection?.address : nil }
-  /// Whether the queue was found on this connection.
-  var isConnected: Bool { link.since != nil }
-  var isOn: Bool { session.state == .on }
-  /// Whether there is no consumer, and no task is on the way to one.
-  var isOff: Bool { session.state == .off }
-  var taken: Int { session.taken }
-  /// Whether it has got all tasks that it may hold.
-  var isFull: Bool { session.prefetch > 0 && taken >= session.prefetch }
+  var isConnected: Bool { link.isConnected }
+  var wasConnected: Bool { link.wasConnected }
+  var awaitsDefinitionFlush: Bool { link.uplink.isUnflushed(queue.name) }
+  var awaitsStale: Bool { queue.stale > 0 && !environment.clock.hasReached(session.redeliveryDeadline) }
+  var isOn: Bool { session.subscription == .active }
+  var isOff: Bool { session.subscription == .inactive }
+  var taken: Int { session.deliveryCount }
+  var isFull: Bool { session.prefetch > 0 && session.deliveryCount >= session.prefetch }
   var status: Queue.Status? { link.status }
-  /// Number of tasks that wait in the queue, as far as is known.
-  var waiting: Int { Int(status?.waiting ?? 0) }
-  var isLookedAt: Bool { link.isLookedAt }
-  /// Whether stale tasks may come back: they come before others, and even to a worker that stops.
-  var awaitsStale: Bool { queue.stale > 0 && !clock.hasReached(session.returnEnd) }
-  var hasTimeouts: Bool { BrokerVersion(broker: uplink.broker)?.hasTimeoutsOfConsumers == true }
+  var isLookedAt: Bool { link.isStatusPending }
 
-  // MARK: Connections
-
-  /// When to ask for the next event at the latest.
-  func nextService(mayConnect: Bool) -> Deadline {
-    let next = connection?.nextService ?? (mayConnect ? uplink.nextAttempt : .never)
-    return min(next, uplink.newQueues?.nextDeadline ?? .never)
+  private var consumerTag: String {
+    subscriptionCount == 1
+      ? environment.options.consumer : "\(environment.options.consumer)-\(subscriptionCount)"
   }
 
-  /// The next event.
+  /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
+  func staleAreElsewhere() { session.redeliveryDeadline = .past }
+
+  // MARK: The connection
+
+  /// Returns when `next(mayConnect:)` must be called at the latest.
+  func nextService(mayConnect: Bool) -> Deadline {
+    let deadline = connection?.nextService ?? (mayConnect ? link.uplink.nextAttempt : .never)
+    return min(deadline, link.uplink.newQueues?.nextDeadline ?? .never)
+  }
+
+  /// Connects if an attempt is due, and returns the next event that has arrived.
   ///
-  /// - Throws: why the connection is lost, or why no broker lets us consume.
+  /// - Throws: Why the connection was lost, or why no broker lets the worker consume.
   func next(mayConnect: Bool) throws(AMQPError) -> Event? {
-    if mayConnect, connection == nil, uplink.nextAttempt <= clock.now { try uplink.connect() }
+    if mayConnect, connection == nil, link.uplink.nextAttempt <= environment.clock.now {
+      try link.uplink.connect()
+    }
     while true {
       do throws(AMQPError) {
-        guard let event = try connection?.nextEvent(within: .zero) else { return nil }
-        if let event = try handle(event) { return event }
+        guard let connectionEvent = try connection?.nextEvent(within: .zero) else { return nil }
+        if let event = try handle(connectionEvent) { return event }
       } catch {
-        guard !isConnected, !uplink.isOpen || error.kind.isRecoverable else { throw error }
-        forget()
-        try uplink.tryNext(after: error)
+        // Until the queue is found, the next broker may do better, unless this broker has given a final refusal.
+        let mayFailOver = !isConnected && (!link.uplink.isOpen || error.kind.isRecoverable)
+        guard mayFailOver else { throw error }
+        resetConnectionState()
+        try link.uplink.tryNext(after: error)
       }
     }
   }
 
-  /// Handles a lost connection, or a failed attempt to connect.
-  ///
-  /// - Returns: whether there is no further attempt.
-  func lose(_ error: AMQPError) -> Bool {
-    let (isLost, results) = (link.isReported, queue.news.results)
-    if results > 0 || mayHaveLostAcks(to: error) { queue.hasUnreportedResults = true }
-    // A broker may end each connection after it has let us consume.
-    let wasGood = link.since.map { $0 + .seconds(1) <= clock.now } == true
-    if wasGood { uplink.succeeded() }
-    // With --no-reconnect, other brokers count only until one has let us consume.
-    let hasFailedOver = isConnected && context.isWaiting
-    let next = uplink.lose(error)
-    var delay = hasFailedOver ? uplink.scheduleRetry() : next
-    // A running task can only be settled by a new delivery.
-    if delay == nil, options.acknowledges, uplink.retryFor != .zero, held.running > 0 {
-      delay = uplink.scheduleRetry(isLimited: false)
-    }
-    // An idle worker would get our tasks.
-    if delay != nil, isLost, wasGood {
-      uplink.retryAtOnce()
-      delay = .zero
-    }
+  /// Drops a connection that has failed, schedules the next attempt if there is one, and reports that.
+  func lose(_ error: AMQPError) -> ConsumerConnection.Disconnect {
+    let disconnect = link.scheduleReconnect(after: error)
     drop(error)
-    let retry = context.stop.isUnderway ? nil : delay
-    if isLost {
-      report(.lost(error, running: held.count(.running, of: queue), results: results, retry: retry))
-    } else if delay != nil, !hasConsumed && error.isTransient || error != lastError || nextReport <= clock.now
-    {
-      report(.unreachable(error, retry: retry))
-      nextReport = clock.now + .seconds(3600)
-    }
-    lastError = error
-    return delay == nil
+    link.report(disconnect)
+    return disconnect
   }
 
-  /// Whether the broker has been silent since the last acks were sent, up to the error that ends the connection.
-  ///
-  /// AMQP has no reply to an ack, so an idle broker is silent, too. For a service, which is often stopped during an outage,
-  /// silence therefore counts only if the broker owed a reply or a heartbeat. The exit code of a bounded run vouches for its
-  /// tasks, so there any doubt counts.
-  private func mayHaveLostAcks(to error: AMQPError) -> Bool {
-    guard let connection, queue.news.toldResults, link.readCountAtLastAck == connection.readCount else {
-      return false
-    }
-    if options.bounds.isBounded { return true }
-    return isLookedAt || error.kind == .timedOut || connection.hasMissedHeartbeats
-  }
-
-  /// Closes the socket only; the broker redelivers unacknowledged tasks.
+  /// Closes the socket without `connection.close`; the broker requeues the unacked tasks.
   func drop(_ error: AMQPError? = nil) {
-    uplink.drop()
+    link.uplink.drop()
     listener.disconnected(error)
-    forget()
+    resetConnectionState()
   }
 
-  private func forget() {
-    discardReadyCountIfConsuming()
-    (session, link) = (Session(), Link())
+  /// Closes the connection once the broker has processed all acks.
+  ///
+  /// - Returns: False if the broker may redeliver tasks that are done.
+  func close() -> Bool { link.close(prefetch: session.prefetch) }
+
+  private func resetConnectionState() {
+    resetSession()
+    acceptsConsumerTimeout = true
+    isInterruptionReported = false
+    link.reset()
     queue.pauses.connectionLost()
   }
 
-  /// Closes the connection when the broker has acted on all settlements, after `closeTimeout`, or at a second signal.
+  private func resetSession() {
+    // A subscribed worker sends no passive declares, so its count may be hours old, and other workers may have run the tasks.
+    if isOn { queue.lastSeenReadyCount = 0 }
+    session = Session()
+    clogDetector = ClogDetector()
+  }
+
+  // MARK: Subscribing and cancelling
+
+  /// Sends what makes the subscription match `demand`, and the requests to the broker that are due.
   ///
-  /// - Returns: whether it has; otherwise, it may redeliver tasks that are done.
-  func close() -> Bool {
-    defer { uplink.drop() }
-    guard let connection else { return true }
-    // With a small prefetch, the broker acts on earlier acknowledgements before it delivers more.
-    let prefetch = session.prefetch == 0 ? .max : Int(session.prefetch)
-    var isSettled = min(queue.news.total, prefetch) <= Connection.fewSettlements
-    func end(by deadline: Deadline) -> Bool {
-      if !isSettled { isSettled = connection.settle(queue: queue.name, by: deadline) }
-      guard isSettled else { return false }
-      // The reply to the close also waits for those about queues, which a dead node owes for half a minute.
-      guard isLookedAt || uplink.queues.question != nil else {
-        return connection.close(within: deadline.remaining ?? .zero)
+  /// `lastConfirmTime` is when the broker last confirmed a copy or an output of this worker.
+  func reconcile(demand: Demand, lastConfirmTime: Deadline) throws(AMQPError) {
+    self.demand = demand
+    let hasFlushedQueue = link.uplink.newQueues?.advance() == true
+    if hasFlushedQueue { environment.clock.noteChange() }
+    let openConnection = link.uplink.isOpen ? connection : nil
+    try queue.pauses.step(environment.clock, on: openConnection).map(environment.report)
+    guard let openConnection else { return }
+    if session.redeliveryDeadline == .never {
+      session.redeliveryDeadline = environment.clock.now + Self.redeliveryTimeoutAfterConnect
+    }
+    if environment.clock.hasReached(listener.start) { listener.step(on: openConnection) }
+
+    switch session.subscription {
+    case .inactive:
+      // The queue is looked for even without demand, because that establishes the connection.
+      let needsQueue = demand != .nothing || !isConnected
+      guard needsQueue, queue.pauses.areKnown, link.uplink.queues.question == nil else { break }
+      if session.hasFoundQueue { return try subscribe() }
+      if environment.clock.hasReached(link.uplink.nextAttempt) { try findQueue() }
+    case .active where demand == .nothing && !postponesCancel:
+      try cancelSubscription()
+    case .active:
+      try renewSubscriptionIfClogged(lastConfirmTime: lastConfirmTime)
+    case .starting, .cancelling:
+      break
+    }
+    requestStatusIfDue()
+  }
+
+  /// Whether to postpone `basic.cancel` during a shutdown.
+  ///
+  /// Cancelling promotes the next consumer of a queue with a single active consumer, which would start a task while this worker's
+  /// task is still running. Staying subscribed is safe while the prefetch is used up and no ack is buffered, because the broker
+  /// cannot deliver anything.
+  private var postponesCancel: Bool {
+    guard shutdown.isUnderway, queue.news.isEmpty, session.prefetch > 0 else { return false }
+    return tasks.all { $0.claim == .open && $0.queue === queue }.count >= session.prefetch
+  }
+
+  /// Cancels a subscription whose prefetch is clogged, so that the next `reconcile(demand:lastConfirmTime:)` makes a new one.
+  private func renewSubscriptionIfClogged(lastConfirmTime: Deadline) throws(AMQPError) {
+    guard !shutdown.isUnderway else { return }
+    let cloggingTasks = clogDetector.observe(
+      tasks.blocking(queue), prefetch: session.prefetch, lastConfirmTime: lastConfirmTime,
+      clock: environment.clock)
+    guard !cloggingTasks.isEmpty else { return }
+    tasks.releasePrefetchSlots(of: cloggingTasks)
+    try cancelSubscription()
+  }
+
+  private func subscribe() throws(AMQPError) {
+    assert(isOff, "a consumer has one subscription at a time")
+    // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for systemd or
+    // for a script, until the queue is on disk.
+    guard !awaitsDefinitionFlush else { return }
+    let prefetch: UInt16 =
+      switch demand {
+      case .nothing: 1
+      case .upTo(let count): count
+      case .unlimited: 0
       }
-      guard connection.hasReadSettlements(by: deadline) else { return false }
-      connection.close()
-      return true
+    session.subscription = .starting
+    session.prefetch = prefetch
+    session.deliveryCount = 0
+    subscriptionCount += 1
+    // Even the default priority is sent, because RabbitMQ refuses it for a stream, which cannot be a work queue.
+    var arguments: FieldTable = ["x-priority": .int32(environment.options.priority)]
+    if link.supportsConsumerTimeouts, acceptsConsumerTimeout {
+      arguments["x-consumer-timeout"] = .int64(ConsumerTimeout.longest.milliseconds)
     }
-    // The next signal ends the wait, whether or not one has begun the shutdown.
-    Signals.endRequests(after: 1)
-    if end(by: .after(Self.quickClose)) || !queue.news.toldResults { return true }
-    report(.closing(timeout: Self.closeTimeout))
-    return end(by: .after(Self.closeTimeout))
+    try connection?.consume(
+      queue: queue.name, consumer: consumerTag, prefetch: prefetch, acknowledges: true, arguments: arguments)
   }
 
-  /// The queue was found.
-  func connected() {
-    queue.hasUnreportedResults = false
-    guard !isConnected else { return }
-    takeCopies()
-    if hasTimeouts { context.timeLimit.limit = ConsumerTimeout.longest }
-    (link.since, wasConnected) = (clock.now, true)
-    if context.isSelective { uplink.retryFor = options.reconnectsFor }
-    queue.pauses.connected()
-    listener.connected()
-    clock.noteChange()
+  private func cancelSubscription() throws(AMQPError) {
+    assert(isOn, "only an active subscription is cancelled")
+    session.subscription = .cancelling
+    try connection?.cancel(consumer: consumerTag)
   }
 
-  /// Copies and answers go to this broker from now on.
-  func takeCopies() {
-    (context.broker, context.version) = (connection?.exactAddress, BrokerVersion(broker: uplink.broker))
-  }
-
-  /// Reports the connection when it is used.
-  func reportConnection() {
-    guard !link.isReported, let address = connection?.address else { return }
-    let broker = uplink.broker
-    if !context.isWaiting {
-      report(.waiting(broker: broker, address: address))
-      options.warnings(for: broker).forEach(report)
-    } else if hasConsumed {
-      report(.reconnected(broker: broker, address: address))
-    }
-    (link.isReported, context.isWaiting) = (true, true)
-    uplink.retryFor = options.reconnectsFor
-  }
-
-  // MARK: Events
+  // MARK: Events of the connection
 
   private func handle(_ event: AMQP.Event) throws(AMQPError) -> Event? {
     switch event {
     case .delivered(let delivery):
-      (session.taken, lastTask) = (taken + 1, clock.now)
-      if let waiting = status?.waiting, waiting > 0 { link.status?.waiting = waiting - 1 }
-      if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
+      session.deliveryCount += 1
+      lastTask = environment.clock.now
+      link.recordDelivery()
       return .delivered(delivery)
-    case .requested(let request): return .requested(request)
-    case .listenerEnded(let error): listener.ended(error)
-    case .answered(let question, let answer): return try answered(question, answer)
-    case .consuming: began()
+    case .requested(let request):
+      return .requested(request)
+    case .listenerEnded(let error):
+      listener.ended(error)
+    case .answered(let request, let response):
+      return try handle(response, to: request)
+    case .consuming:
+      didSubscribe()
+    case .cancelled where !isOn:
+      // This is the `basic.cancel-ok` for the worker's own `basic.cancel`. The session and its delivery tags live on.
+      session.subscription = .inactive
+      session.deliveryCount = 0
     case .cancelled:
-      guard isOn else {
-        (session.state, session.taken) = (.off, 0)
-        break
-      }
-      link.isInterrupted = true
-      report(.cancelled(queue: queue.name))
-      // A new queue of the same name would take the end of a task for that of one of its own.
+      reportInterruption(.cancelled(queue: queue.name))
+      // A new queue of the same name would take an ack of an old delivery for an ack of one of its own.
       try connection?.closeChannel()
-      return sessionEnded()
+      resetSession()
+      return .sessionEnded
     case .channelClosed(let error, refusesConsume: true):
-      let end = sessionEnded()
-      if link.takesTimeouts, hasTimeouts, ConsumerTimeout.isRefused(by: error) {
-        link.takesTimeouts = false
-      } else if error.kind != .notFound {
-        let isStream = error.kind == .unsupported
-        isRefused = !hasConsumed && !error.isTransient
-        throw AMQPError(
-          error.kind, "consume from queue '\(queue.name)'",
-          isStream ? "it is a stream, which keeps tasks that are done" : error.detail)
-      }
-      return end
+      resetSession()
+      try handleRefusedSubscription(error)
+      return .sessionEnded
     case .channelClosed(let error, _):
-      let timeout = context.timeLimit.learn(from: error)
-      report(.channelClosed(error, running: held.count(.running, of: queue), timeout: timeout))
-      link.isInterrupted = true
-      return sessionEnded()
-    case .opened, .got, .settlementsRead, .confirmed, .returned, .blocked, .unblocked: break
+      let timeout = sourceBroker.learnConsumerTimeout(from: error)
+      reportInterruption(.channelClosed(error, running: tasks.count(.running, of: queue), timeout: timeout))
+      resetSession()
+      return .sessionEnded
+    case .opened, .got, .settlementsRead, .confirmed, .returned, .blocked, .unblocked:
+      break
     }
     return nil
   }
 
-  /// Discards the count of ready tasks when a subscription ends without our `basic.cancel`.
-  ///
-  /// A subscribed worker sends no passive declares, so its count may be hours old, and other workers may have run the tasks.
-  private func discardReadyCountIfConsuming() {
-    if isOn { queue.lastSeenReadyCount = 0 }
+  private func reportInterruption(_ event: WorkerEvent) {
+    isInterruptionReported = true
+    environment.report(event)
   }
 
-  private func sessionEnded() -> Event {
-    discardReadyCountIfConsuming()
-    session = Session()
-    return .sessionEnded
+  private func didSubscribe() {
+    if isInterruptionReported { environment.report(.resumed(queue: queue.name)) }
+    isInterruptionReported = false
+    link.didSubscribe()
+    session.subscription = .active
+    lastTask = environment.clock.now
+    isRefused = false
+    isQueueMissing = false
+    session.redeliveryDeadline = min(
+      session.redeliveryDeadline, environment.clock.now + Self.redeliveryTimeoutAfterSubscribe)
   }
 
-  private func began() {
-    uplink.succeeded()
-    if link.isInterrupted { report(.resumed(queue: queue.name)) }
-    reportConnection()
-    (session.state, lastTask) = (.on, clock.now)
-    (hasConsumed, isRefused, link.isInterrupted, isMissing, lastError) = (true, false, false, false, nil)
-    session.returnEnd = min(session.returnEnd, clock.now + Self.returnTime)
+  /// Throws the reason for a refused `basic.consume`, unless the next session can succeed on this connection.
+  private func handleRefusedSubscription(_ error: AMQPError) throws(AMQPError) {
+    let hasRequestedTimeout = acceptsConsumerTimeout && link.supportsConsumerTimeouts
+    if hasRequestedTimeout, ConsumerTimeout.isRefused(by: error) {
+      acceptsConsumerTimeout = false
+      return
+    }
+    // The next session looks for a missing queue, and creates it.
+    guard error.kind != .notFound else { return }
+    isRefused = !link.hasConsumed && !error.isTransient
+    let isStream = error.kind == .unsupported
+    let detail = isStream ? "it is a stream, which keeps tasks that are done" : error.detail
+    throw AMQPError(error.kind, "consume from queue '\(queue.name)'", detail)
   }
 
-  /// No stale task comes back any more.
-  func staleAreElsewhere() { session.returnEnd = .past }
+  /// Passes the response to a queue method to the part that has sent the request.
+  private func handle(
+    _ response: Result<Queue.Status, AMQPError>, to request: Question
+  ) throws(AMQPError) -> Event? {
+    switch request {
+    // This may also be an equal passive declare for the queue's status, whose response says the same.
+    case link.uplink.queues.question:
+      return try handleSetupResponse(response)
+    case _ where listener.awaits(request):
+      listener.answered(response, on: connection)
+    case .look(queue.name):
+      return try handleStatusResponse(response)
+    case PauseQueue.question(about: queue.name), .look(PauseQueue.name(for: queue.name)):
+      try queue.pauses.answered(request, response, on: connection).map(environment.report)
+    default:
+      break
+    }
+    return nil
+  }
+
+  // MARK: Finding the queue
+
+  /// Begins to check that the queue exists, and to create it if it does not.
+  private func findQueue() throws(AMQPError) {
+    link.uplink.queues.forget(queue.target)
+    link.uplink.find(queue.target)
+    try subscribeIfFound()
+  }
+
+  private func handleSetupResponse(_ response: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
+    queue.recordReadyCount(from: response).map(environment.report)
+    var event: Event?
+    if case .failure(let error) = response, error.kind == .notFound {
+      if environment.options.declares, !isQueueMissing {
+        environment.report(.creating(queue: queue.name, isAgain: wasConnected))
+      }
+      isQueueMissing = true
+      event = .deleted
+    }
+    link.uplink.answered(response)
+    try subscribeIfFound()
+    return event
+  }
+
+  private func subscribeIfFound() throws(AMQPError) {
+    switch link.uplink.queues.answer(for: queue.target) {
+    case nil:
+      break  // The setup awaits another response.
+    case .success:
+      didFindQueue()
+      if demand != .nothing { return try subscribe() }
+      // Behind a closed gate it may be long until the worker subscribes, and the user should see that it is connected.
+      if !gates.gate(of: queue).admitsDeliveries { link.announce() }
+    case .failure(let error):
+      guard error.isTransient || error.kind == .notFound else { throw error }
+      guard queue.stale > 0 else {
+        guard error.kind == .notFound else { throw error }
+        throw AMQPError(.notFound, "consume from queue '\(queue.name)'", "there is no such queue")
+      }
+      // Orphaned tasks are still running, and their results count if the queue comes back. So keep trying on this connection.
+      let delay = link.uplink.scheduleRetry(isLimited: false)
+      if !isInterruptionReported { reportInterruption(.unreachable(error, retry: delay)) }
+    }
+  }
+
+  private func didFindQueue() {
+    session.hasFoundQueue = true
+    queue.hasUnreportedResults = false
+    guard !isConnected else { return }
+    link.didFindQueue()
+    queue.pauses.connected()
+    listener.connected()
+    environment.clock.noteChange()
+  }
+
+  // MARK: The queue's status
+
+  func look() { link.requestStatus() }
+
+  private func requestStatusIfDue() {
+    if isUnusedByChoice, environment.clock.hasReached(link.lastStatusRequestTime + Self.keepAliveInterval) {
+      look()
+    }
+    guard isOn, tasks.isEmpty else { return }
+    if environment.clock.hasReached(max(lastTask, link.lastStatusRequestTime) + Self.maxSilence) { look() }
+  }
+
+  /// Whether the worker leaves the queue alone only because its gate is closed, or another queue comes first.
+  private var isUnusedByChoice: Bool {
+    guard demand == .nothing, isOff, isConnected, !shutdown.isUnderway else { return false }
+    let isHeldBack = !gates.gate(of: queue).admitsDeliveries || environment.hasMultipleQueues
+    return isHeldBack && tasks.firstOpen(of: queue) == nil
+  }
+
+  private func handleStatusResponse(_ response: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
+    link.recordStatus(try? response.get())
+    queue.recordReadyCount(from: response).map(environment.report)
+    switch response {
+    case .success(let status):
+      // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`.
+      let hasBeenSilent = isOn && tasks.isEmpty && lastTask + Self.maxSilence <= environment.clock.now
+      guard hasBeenSilent, status.waiting > 0, status.consumers == 0 else { break }
+      reportInterruption(.cancelled(queue: queue.name))
+      try cancelSubscription()
+    case .failure(let error):
+      if error.kind == .notFound { return .deleted }
+      // Only an idle drain depends on the response. Otherwise the tasks keep running, and the request is repeated.
+      if environment.options.bounds.drains, tasks.isEmpty { throw error }
+    }
+    return nil
+  }
 }

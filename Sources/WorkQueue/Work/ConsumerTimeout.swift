@@ -16,6 +16,9 @@ struct ConsumerTimeout {
   /// How long a task may wait for its start: it needs the rest of the time to run.
   var longestWait: Duration { limit / 2 }
 
+  /// How long a task may stay unacked while its copy cannot be published.
+  var maxPublishWait: Duration { limit * 19 / 20 }
+
   /// Whether the broker has refused to let us consume because of the request, as it does for classic queues.
   static func isRefused(by error: AMQPError) -> Bool {
     error.reason == .invalidProperty("x-consumer-timeout")

@@ -16,7 +16,7 @@ package final class JobResult {
   let shared: SharedAnswer?
   /// What becomes of the task.
   ///
-  /// `decide(_:isProbe:)` sets this before the result is reported. Afterwards it changes only if a publish fails, through
+  /// This is set before the result is reported. Afterwards it changes only if a publish fails, through
   /// `revertToRelease()` or `parkForRefusedOutput(reason:)`.
   package private(set) var settlement: Settlement = .release
   /// Whether the task was the probe during a pause of `--pause-after`, whose failure uses no attempt.
@@ -40,12 +40,15 @@ package final class JobResult {
   }
 
   /// The number of attempts that the task has used up, including this attempt if it counts.
-  var attempts: Int {
+  var attempts: Int { attempts(includingThisOne: !isProbe || settlement == .park) }
+
+  /// Returns the number of attempts that the task has used up, if this attempt counts or if it does not.
+  func attempts(includingThisOne: Bool) -> Int {
     switch outcome {
     case .attemptsExceeded(let times): times
     case .workersDied(let starts): job.attempt - 1 + starts
     case .cancelled where !job.isStarted: job.attempt - 1
-    default: isProbe && settlement != .park ? job.attempt - 1 : job.attempt
+    default: includingThisOne ? job.attempt : job.attempt - 1
     }
   }
 
@@ -56,16 +59,19 @@ package final class JobResult {
   /// Why the attempt failed: in the command's words if it gave a reason, otherwise in the worker's.
   var failureReason: String { reason ?? outcome.description }
 
+  var hasOversizedOutput: Bool { answer.count > CommandOutput.largestAnswer }
+
   /// Records what becomes of the task.
   func decide(_ settlement: Settlement, isProbe: Bool) {
     self.settlement = settlement
     self.isProbe = isProbe
   }
 
-  /// Drops an output that is too large to publish; a success thereby becomes a failure with `reason`.
-  func discardOutput(failingWith reason: String?) {
-    answer = []
-    if let reason { outcome = .invalidTask(reason) }
+  /// Records the planner's verdict, and drops an output that is too large to publish.
+  func apply(_ verdict: Planner.Verdict) {
+    if hasOversizedOutput { answer = [] }
+    outcome = verdict.outcome
+    decide(verdict.settlement, isProbe: verdict.isProbe)
   }
 
   /// Gives up the decision, because the worker requeues the original without waiting for its publishes.

@@ -26,8 +26,7 @@ struct RetryCalendar {
 
   private var moments: some Sequence<Deadline> { dueTimes.values.lazy.joined() }
 
-  mutating func add(_ task: Message, after delay: Duration) {
-    let now = Deadline.now
+  mutating func add(_ task: Message, after delay: Duration, from now: Deadline = .now) {
     dueTimes[Self.key(task), default: []].append(now + delay)
     count += 1
     guard count > cleanUpAt else { return }

@@ -9,12 +9,19 @@ internal import Glibc
 /// 2. Tasks with one recorded start run side by side, because most of them are innocent. For a minute after one has come
 ///    back with its record, each of them runs alone, so that others are not taken for such a task, too.
 struct Suspects: ~Copyable {
+  enum Finding {
+    case harmless
+    /// The task's start must be recorded in a copy before the task runs.
+    case mayBePoison
+  }
+
   /// Tasks that start within this time of one another may have been running in the same dead worker.
   private static let closeTogether = Duration.seconds(1)
   /// After this time, the next task that came back with its record may run: one that kills its worker mostly does so at
   /// once.
   private static let trialTime = Duration.seconds(10)
 
+  private let clock: Clock
   private let jobs: Int
   /// How many tasks one process may have.
   private let size: Int
@@ -27,7 +34,8 @@ struct Suspects: ~Copyable {
   /// The last task that was started of those that may have killed a worker.
   private weak var suspect: Job?
 
-  init(_ options: Worker.Options) {
+  init(_ options: Worker.Options, clock: Clock) {
+    self.clock = clock
     jobs = options.jobs
     size =
       switch options.command?.mode {
@@ -41,17 +49,19 @@ struct Suspects: ~Copyable {
   ///
   /// Where the queue counts nothing, every returned task is suspicious while workers die, but in a second no more of
   /// them than a worker runs at a time.
-  mutating func isSuspicious(_ job: Job, running: Int) -> Bool {
-    recordedStarts.removeAll { ($0.time + Self.closeTogether).hasPassed }
+  mutating func screen(_ job: Job, running: Int) -> Finding {
+    recordedStarts.removeAll { [clock] in $0.time + Self.closeTogether <= clock.currentTime() }
     let history = job.history
-    if history.starts > 0, history.isReturned { alarmEnd = .after(DeathTrace.concern) }
-    guard !history.hasKilledWorkers else { return false }
-    guard history.isUncounted else { return history.isSuspicious }
+    if history.starts > 0, history.isReturned { alarmEnd = clock.currentTime() + DeathTrace.concern }
+    guard !history.hasKilledWorkers else { return .harmless }
+    guard history.isUncounted else { return history.isSuspicious ? .mayBePoison : .harmless }
     // If one that has just started killed this worker now, the copy would be there beside its original.
-    if let suspect, suspect.state == .running, !(suspect.started + Self.closeTogether).hasPassed {
-      return false
+    if let suspect, suspect.state == .running, clock.currentTime() < suspect.started + Self.closeTogether {
+      return .harmless
     }
-    return running + recordedStarts.count < jobs * size && job.queue.deaths.search()
+    guard running + recordedStarts.count < jobs * size else { return .harmless }
+    let hasWorkerCrashed = job.queue.deaths.search()
+    return hasWorkerCrashed ? .mayBePoison : .harmless
   }
 
   /// Records that a suspicious task starts, which is to be replaced, while others are running.
@@ -69,12 +79,15 @@ struct Suspects: ~Copyable {
       case (true, _): alike < jobs * size
       }
     guard mayHaveRun else { return history.starts }
-    recordedStarts.append((.now, isFirst))
+    recordedStarts.append((clock.currentTime(), isFirst))
     return history.starts + 1
   }
 
   /// Whether a task must run alone.
-  func isTrial(_ job: Job) -> Bool { job.history.starts > (alarmEnd.hasPassed ? 1 : 0) }
+  func isTrial(_ job: Job) -> Bool {
+    let starts = job.history.starts
+    return starts > 1 || (starts == 1 && clock.currentTime() < alarmEnd)
+  }
 
   /// Notes a task that starts.
   mutating func started(_ job: Job) {

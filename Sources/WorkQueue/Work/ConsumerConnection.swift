@@ -1,0 +1,244 @@
+internal import AMQP
+
+/// The connection on which one queue is consumed: its acks and passive declares, its reconnects, and its close.
+///
+/// `Consumer` owns it, and keeps the subscription that runs over it.
+final class ConsumerConnection {
+  /// What follows a lost connection or a failed attempt to connect.
+  struct Disconnect {
+    let error: AMQPError
+    /// The time until the next attempt; nil if there is none.
+    let retryDelay: Duration?
+    /// Whether the user was told about the connection, and so must be told about its loss.
+    fileprivate let wasAnnounced: Bool
+    /// The number of finished tasks whose acks were still buffered.
+    fileprivate let unsentResultCount: Int
+  }
+
+  /// A connection that has lasted this long counts as a success, which resets the back-off.
+  ///
+  /// A broker may accept each connection and end it right after `basic.consume`.
+  private static let minStableDuration: Duration = .seconds(1)
+  /// How long an unreachable broker with the same error goes unreported.
+  private static let repeatedErrorInterval: Duration = .seconds(3600)
+  /// How long the broker may take to process the last acks before the worker reports that it is waiting.
+  private static let quietCloseTimeout: Duration = .seconds(1)
+  private static let closeTimeout: Duration = .seconds(30)
+
+  private let queue: TaskQueue
+  private let environment: WorkerEnvironment
+  private let tasks: Tasks
+  private let shutdown: Stop
+  private let sourceBroker: SourceBroker
+  var uplink: Uplink
+
+  /// When the queue was found on the current connection; nil before.
+  private var connectedSince: Deadline?
+  /// Whether the user was told about the current connection.
+  private var isAnnounced: Bool = false
+  /// The connection's `readCount` when an ack or nack was last sent; nil before the first.
+  private var readCountAtLastAck: Int?
+  /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
+  private(set) var status: Queue.Status?
+  private(set) var isStatusPending: Bool = false
+
+  /// Whether the queue was found on any connection so far.
+  private(set) var wasConnected: Bool = false
+  /// Whether the broker has accepted a `basic.consume` on any connection so far.
+  private(set) var hasConsumed: Bool = false
+  /// Why the last connection ended or the last attempt failed; nil while the queue is consumed.
+  private(set) var lastError: AMQPError?
+  private var nextErrorReportTime: Deadline = .past
+  private(set) var lastStatusRequestTime: Deadline
+
+  init(
+    queue: TaskQueue, environment: WorkerEnvironment, tasks: Tasks, shutdown: Stop, sourceBroker: SourceBroker
+  ) {
+    self.queue = queue
+    self.environment = environment
+    self.tasks = tasks
+    self.shutdown = shutdown
+    self.sourceBroker = sourceBroker
+    lastStatusRequestTime = environment.clock.currentTime()
+    // The first connection is tried only once, unless the options give a time for reconnecting.
+    let retryTimeout = environment.options.reconnectsFor ?? .zero
+    uplink = Uplink(environment.brokers, environment.connectionOptions, retryFor: retryTimeout)
+    uplink.queues.report = { [report = environment.report] in report(.waitingQueue($0)) }
+  }
+
+  /// The AMQP connection, even before the log-in is complete.
+  var current: Connection? { uplink.connection }
+  /// Whether the queue was found on the current connection.
+  var isConnected: Bool { connectedSince != nil }
+  /// Whether the broker accepts `x-consumer-timeout` as an argument of `basic.consume`.
+  var supportsConsumerTimeouts: Bool { BrokerVersion(broker: uplink.broker)?.hasTimeoutsOfConsumers == true }
+
+  // MARK: Connecting
+
+  /// Records that the queue was found on the current connection.
+  func didFindQueue() {
+    assert(!isConnected, "a connection is established once")
+    useForPublishing()
+    if supportsConsumerTimeouts { sourceBroker.recordRequestedTimeout() }
+    connectedSince = environment.clock.now
+    wasConnected = true
+    // One of several queues may not be consumed for a long time, so finding it must count as the first success.
+    if environment.hasMultipleQueues { uplink.retryFor = environment.options.reconnectsFor }
+  }
+
+  /// Records that the broker has accepted a `basic.consume`.
+  func didSubscribe() {
+    uplink.succeeded()
+    announce()
+    hasConsumed = true
+    lastError = nil
+  }
+
+  /// Makes this connection's broker the one to which copies and outputs are published.
+  func useForPublishing() {
+    sourceBroker.select(address: current?.exactAddress, version: BrokerVersion(broker: uplink.broker))
+  }
+
+  /// Reports the connection once; from then on, a lost connection is retried as the options say.
+  func announce() {
+    guard !isAnnounced, let address = current?.address else { return }
+    let serverVersion = uplink.broker
+    if !sourceBroker.hasBeenAnnounced {
+      environment.report(.waiting(broker: serverVersion, address: address))
+      environment.options.warnings(for: serverVersion).forEach(environment.report)
+    } else if hasConsumed {
+      environment.report(.reconnected(broker: serverVersion, address: address))
+    }
+    isAnnounced = true
+    sourceBroker.recordAnnouncement()
+    uplink.retryFor = environment.options.reconnectsFor
+  }
+
+  // MARK: Acks and the queue's status
+
+  /// Sends a passive declare to update `status`, unless one is pending.
+  func requestStatus() {
+    guard !isStatusPending, uplink.isOpen else { return }
+    isStatusPending = true
+    lastStatusRequestTime = environment.clock.now
+    // Sending fails only for a name that is too long, and a queue of this name was found.
+    try? current?.ask(.look(queue.name))
+  }
+
+  /// Records the response to `requestStatus()`, which is nil if the request has failed.
+  func recordStatus(_ newStatus: Queue.Status?) {
+    isStatusPending = false
+    status = newStatus
+  }
+
+  /// Subtracts a delivered task from the known ready counts.
+  func recordDelivery() {
+    if let readyCount = status?.waiting, readyCount > 0 { status?.waiting = readyCount - 1 }
+    if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
+  }
+
+  /// Sends the queue's buffered acks, nacks and rejects.
+  func flushAcks() {
+    guard !queue.news.isEmpty, let current else { return }
+    queue.news.tell(current, before: tasks.firstOpen(of: queue)?.delivery.tag.number)
+    readCountAtLastAck = current.readCount
+  }
+
+  // MARK: Disconnecting
+
+  /// Forgets the state that belongs to the current connection.
+  func reset() {
+    connectedSince = nil
+    isAnnounced = false
+    readCountAtLastAck = nil
+    status = nil
+    isStatusPending = false
+  }
+
+  /// Drops the connection after an error, and schedules the next attempt; the caller then reports the result.
+  func scheduleReconnect(after error: AMQPError) -> Disconnect {
+    let unsentResultCount = queue.news.results
+    if unsentResultCount > 0 || mayHaveLostAcks(to: error) {
+      queue.hasUnreportedResults = true
+    }
+    let wasStable = connectedSince.map { $0 + Self.minStableDuration <= environment.clock.now } ?? false
+    if wasStable { uplink.succeeded() }
+
+    // Once the worker has consumed, trying another broker is a reconnect, which `--no-reconnect` forbids.
+    let isReconnect = isConnected && sourceBroker.hasBeenAnnounced
+    let failoverDelay = uplink.lose(error)
+    var delay = isReconnect ? uplink.scheduleRetry() : failoverDelay
+    // The time for reconnecting does not run out while tasks are running, because only their redeliveries can be acked.
+    let needsRedeliveries = environment.options.acknowledges && tasks.running > 0
+    if delay == nil, needsRedeliveries, uplink.retryFor != .zero {
+      delay = uplink.scheduleRetry(isLimited: false)
+    }
+    // Reconnect at once, before the broker gives this worker's orphaned tasks to an idle worker.
+    if delay != nil, isAnnounced, wasStable {
+      uplink.retryAtOnce()
+      delay = .zero
+    }
+    return Disconnect(
+      error: error, retryDelay: delay, wasAnnounced: isAnnounced, unsentResultCount: unsentResultCount)
+  }
+
+  /// Reports a lost connection, or a failed attempt unless that only repeats the last report.
+  func report(_ disconnect: Disconnect) {
+    let error = disconnect.error
+    let retryDelay = shutdown.isUnderway ? nil : disconnect.retryDelay
+    let isWaitingForFirstBroker = !hasConsumed && error.isTransient
+    let isNews = isWaitingForFirstBroker || error != lastError || nextErrorReportTime <= environment.clock.now
+    if disconnect.wasAnnounced {
+      let runningCount = tasks.count(.running, of: queue)
+      environment.report(
+        .lost(error, running: runningCount, results: disconnect.unsentResultCount, retry: retryDelay))
+    } else if disconnect.retryDelay != nil, isNews {
+      environment.report(.unreachable(error, retry: retryDelay))
+      nextErrorReportTime = environment.clock.now + Self.repeatedErrorInterval
+    }
+    lastError = error
+  }
+
+  /// Returns whether the broker has been silent since the last acks were sent, up to the error that ends the connection.
+  ///
+  /// AMQP has no response to an ack, so an idle broker is silent, too. For a service, which is often stopped during an outage,
+  /// silence therefore counts only if the broker owed a response or a heartbeat. The exit code of a bounded run vouches for its
+  /// tasks, so there any doubt counts.
+  private func mayHaveLostAcks(to error: AMQPError) -> Bool {
+    guard let current, queue.news.toldResults, readCountAtLastAck == current.readCount else { return false }
+    if environment.options.bounds.isBounded { return true }
+    return isStatusPending || error.kind == .timedOut || current.hasMissedHeartbeats
+  }
+
+  /// Closes the connection when the broker has processed all acks, after `closeTimeout`, or at the next signal.
+  ///
+  /// - Parameter prefetch: The prefetch count of the last subscription, where zero means no limit.
+  /// - Returns: False if the broker may redeliver tasks that are done.
+  func close(prefetch: UInt16) -> Bool {
+    defer { uplink.drop() }
+    guard let connection = current else { return true }
+    // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be outstanding.
+    let maxOutstandingAcks = min(queue.news.total, prefetch == 0 ? .max : Int(prefetch))
+    var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.fewSettlements
+
+    func attemptClose(by deadline: Deadline) -> Bool {
+      if !hasQueueProcessedAcks { hasQueueProcessedAcks = connection.settle(queue: queue.name, by: deadline) }
+      guard hasQueueProcessedAcks else { return false }
+      guard isStatusPending || uplink.queues.question != nil else {
+        return connection.close(within: deadline.remaining ?? .zero)
+      }
+      // `connection.close-ok` would wait for the pending queue method, which takes half a minute if the queue's node is dead.
+      guard connection.hasReadSettlements(by: deadline) else { return false }
+      connection.close()
+      return true
+    }
+
+    // The next signal ends the wait, whether or not a signal has begun the shutdown.
+    Signals.endRequests(after: 1)
+    let isClosed = attemptClose(by: .after(Self.quietCloseTimeout))
+    // Lost nacks do no harm, because the broker requeues unacked tasks anyway.
+    if isClosed || !queue.news.toldResults { return true }
+    environment.report(.closing(timeout: Self.closeTimeout))
+    return attemptClose(by: .after(Self.closeTimeout))
+  }
+}

@@ -1,0 +1,228 @@
+internal import AMQP
+
+/// Publishes the copies and outputs of held tasks, and retries a publish for as long as it may still succeed.
+///
+/// 1. It has a connection of its own. During a memory or disk alarm, RabbitMQ stops reading from connections that publish, and
+///    the acks on the consumer's connection must still get through.
+/// 2. A publish that fails for now is retried with back-off, and holds up no publish to another queue.
+/// 3. It does not change tasks. The settler gets an event for each publish that has ended, and follows the task's plan.
+final class CopyPublisher {
+  enum Event {
+    case confirmed(Outgoing)
+    /// The publish will not be tried again.
+    case failed(Outgoing, Failure, reason: String)
+    /// The broker has refused a publish, and may accept this version, which lacks the optional headers.
+    case shrunk(Outgoing)
+    /// The publish has failed for now, and is not retried because its task is orphaned, and another worker may have it.
+    case orphaned(Outgoing)
+    /// A bounded run has met an error that only a person can correct, and publishes nothing more.
+    case fatal(AMQPError)
+  }
+
+  /// Which branch of `Plan.publish` follows a failed publish.
+  enum Failure {
+    case refused
+    case late
+  }
+
+  /// The last report that publishes are delayed.
+  private struct DelayReport {
+    let reason: String
+    let taskCount: Int
+    /// Whether a publish was confirmed since the report.
+    var hasRecovered: Bool = false
+  }
+
+  /// How long the broker may take to confirm a publish.
+  private static let confirmTimeout: Duration = .seconds(30)
+  /// A delay with the same reason is reported again when it holds up this many times as many tasks.
+  private static let repeatedReportFactor: Int = 10
+
+  private let environment: WorkerEnvironment
+  private let tasks: Tasks
+  private let sourceBroker: SourceBroker
+  private var outbox: Outbox<Outgoing>
+  /// Adds the queues that receive copies to the registry, where `status` and `failed` find them.
+  private let recorder: QueueRecorder
+  /// The broker that the pending publishes go to.
+  private var brokerAddress: Address?
+  private var delayReport: DelayReport?
+  /// Whether the event `fatal` was emitted.
+  private(set) var hasFailed: Bool = false
+  /// When the broker last confirmed a publish other than a reply.
+  private(set) var lastConfirmTime: Deadline
+
+  init(environment: WorkerEnvironment, tasks: Tasks, sourceBroker: SourceBroker) {
+    self.environment = environment
+    self.tasks = tasks
+    self.sourceBroker = sourceBroker
+    lastConfirmTime = environment.clock.currentTime()
+    recorder = QueueRecorder(environment.connectionOptions)
+    let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
+    outbox = Outbox(options) { [report = environment.report] event in
+      switch event {
+      case .waitingQueue(let event): report(.waitingQueue(event))
+      case .blocked(let reason, _): report(.copiesBlocked(reason: reason))
+      case .unblocked: report(.copiesUnblocked)
+      // The worker reports failed publishes itself, with the number of tasks that they hold up.
+      case .connected, .declaring, .declined, .lost: break
+      }
+    }
+  }
+
+  /// Returns the options of an outbox through which a worker publishes.
+  static func outboxOptions(environment: WorkerEnvironment, sourceBroker: SourceBroker) -> OutboxOptions {
+    var options = OutboxOptions(sourceBroker.publishingTargets, environment.connectionOptions)
+    options.connection.name += " retries"
+    options.operation = "publish copies"
+    options.areCopies = true
+    options.confirmTimeout = confirmTimeout
+    options.newQueueType = environment.options.newQueueType
+    return options
+  }
+
+  // MARK: The event loop
+
+  var nextDeadline: Deadline {
+    guard hasFailed else { return min(outbox.nextDeadline, recorder.nextDeadline) }
+    // The settler must requeue a task that has begun to publish after the failure.
+    return tasks.publishing > 0 ? .past : recorder.nextDeadline
+  }
+
+  func watch(on loop: inout EventLoop) {
+    loop.watch(recorder.connection)
+    // After a fatal error nothing reads the outbox's connection, so it would be readable for ever.
+    if !hasFailed { outbox.watch(on: &loop) }
+  }
+
+  /// Closes the connections; with `flushesRegistry`, this first waits until the registry has the names of the queues.
+  func close(flushesRegistry: Bool) {
+    outbox.disconnect()
+    if flushesRegistry { recorder.finish() }
+  }
+
+  // MARK: Publishing
+
+  /// Adds a publish, which the next `advance(emit:)` sends.
+  func add(_ publish: Outgoing) {
+    assert(publish.isWanted, "the task waits for its publish")
+    // After a fail-over, the tasks come from another broker than the one that this outbox is connected to.
+    if outbox.pending == 0, sourceBroker.address != brokerAddress {
+      brokerAddress = sourceBroker.address
+      outbox.uplink.dropIfOutdated()
+    }
+    outbox.add(publish)
+  }
+
+  /// Sends what can be sent, and emits an event for each publish that has ended; `emit` may add further publishes.
+  func advance(emit: (Event) -> Void) {
+    recorder.step()
+    guard !hasFailed else { return }
+    do throws(AMQPError) {
+      try outbox.flush()
+      while let (publish, error) = try outbox.next() { handleResponse(error, to: publish, emit: emit) }
+      try outbox.flush()
+    } catch {
+      handleDisconnect(error, emit: emit)
+    }
+    if let delayReport, outbox.pending == 0 {
+      self.delayReport = nil
+      // Without a confirm, the delayed publishes were only cancelled.
+      if delayReport.hasRecovered { environment.report(.copiesPublished) }
+    }
+  }
+
+  /// Forgets that publishes were reported as delayed, because their tasks are requeued and no recovery will follow.
+  func forgetReportedDelay() { delayReport = nil }
+
+  private func handleResponse(_ error: AMQPError?, to publish: Outgoing, emit: (Event) -> Void) {
+    if publish.destination == .question {
+      // The caller has gone only if its reply queue is reported as NOT_FOUND. After any other response, the task runs.
+      return emit(.failed(publish, error?.kind == .notFound ? .refused : .late, reason: ""))
+    }
+    guard let error else {
+      recordConfirm(of: publish)
+      return emit(.confirmed(publish))
+    }
+    switch error.kind {
+    // The broker or the protocol refuses the message itself, so sending the same message again would not help.
+    case .invalid, .tooLarge:
+      if publish.waits, publish.isWanted, let smaller = publish.withoutDetails {
+        return emit(.shrunk(smaller))
+      }
+      emit(.failed(publish, .refused, reason: error.detail))
+    // The reply queue is gone, and with it the caller.
+    case .unroutable where publish.destination == .caller:
+      emit(.failed(publish, .late, reason: error.detail))
+    case _ where !publish.waits:
+      emit(.failed(publish, .refused, reason: error.detail))
+    default:
+      retry(publish, after: error, emit: emit)
+    }
+  }
+
+  private func recordConfirm(of publish: Outgoing) {
+    delayReport?.hasRecovered = true
+    // A reply bypasses the queues, so its confirm does not show that the broker accepts copies.
+    if publish.destination != .caller { lastConfirmTime = environment.clock.currentTime() }
+    let isInRegisteredQueue = publish.destination.delay != nil || publish.destination == .failedQueue
+    if isInRegisteredQueue, let brokerAddress {
+      recorder.note(publish.routingKey, of: publish.job.queue.name, at: brokerAddress)
+    }
+  }
+
+  /// Schedules another try at a publish whose queue was deleted, is full, has no leader, or is not permitted.
+  private func retry(_ publish: Outgoing, after error: AMQPError, emit: (Event) -> Void) {
+    guard publish.isWanted else { return }
+    if isFatal(error) { return fail(with: error, emit: emit) }
+    if publish.job.isStale { return emit(.orphaned(publish)) }
+    // The file with the URL may name a user with more permissions by now.
+    if error.kind == .accessRefused, outbox.unconfirmed == 0 { outbox.uplink.dropIfOutdated() }
+    let delay = outbox.keep(publish, after: error)
+    let operation = "publish the copy of task \(publish.job.number) to '\(publish.routingKey)'"
+    reportDelay(AMQPError(.preconditionFailed, operation, error.detail), retryDelay: delay)
+  }
+
+  /// Schedules a reconnect after an error of the connection, and ends the publishes that are not sent again.
+  func handleDisconnect(_ error: AMQPError, emit: (Event) -> Void) {
+    let wasOpen = outbox.uplink.isOpen
+    let delay = outbox.lose(error)
+    let orphanedPublishes = outbox.backlog.remove { $0.isWanted && $0.job.isStale }
+    for publish in orphanedPublishes { emit(.orphaned(publish)) }
+
+    // A malformed direct reply-to token crashes RabbitMQ's channel, and would do so again. Dropping the valid replies with it
+    // loses nothing, because their callers send their calls again.
+    let hasChannelCrashed = error.reason == .crash
+    let abandonedPublishes = outbox.backlog.remove { publish in
+      !publish.waits || (hasChannelCrashed && DirectReply.isToken(publish.queue))
+    }
+    for publish in abandonedPublishes {
+      let isLate = wasOpen || publish.destination == .question
+      emit(.failed(publish, isLate ? .late : .refused, reason: error.detail))
+    }
+
+    guard outbox.pending > 0, tasks.publishing > 0 else { return }
+    if isFatal(error) { fail(with: error, emit: emit) } else { reportDelay(error, retryDelay: delay) }
+  }
+
+  /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a permission.
+  private func isFatal(_ error: AMQPError) -> Bool {
+    error.kind.needsCorrection && environment.options.bounds.isBounded
+  }
+
+  private func fail(with error: AMQPError, emit: (Event) -> Void) {
+    hasFailed = true
+    emit(.fatal(error))
+  }
+
+  private func reportDelay(_ error: AMQPError, retryDelay: Duration?) {
+    let taskCount = tasks.publishing
+    if let delayReport, delayReport.reason == error.detail,
+      taskCount < Self.repeatedReportFactor * delayReport.taskCount
+    {
+      return
+    }
+    delayReport = DelayReport(reason: error.detail, taskCount: taskCount)
+    environment.report(.copiesWait(error, tasks: taskCount, retry: retryDelay ?? .zero))
+  }
+}

@@ -1,0 +1,39 @@
+internal import AMQP
+
+/// What `Selection` and `Drain` know about the consumer of a queue.
+///
+/// `Consumer` implements this over a connection, and unit tests implement it without one.
+protocol MonitoredConsumer: AnyObject {
+  var queue: TaskQueue { get }
+  /// Whether the queue was found on the current connection.
+  var isConnected: Bool { get }
+  /// Whether the queue was found on any connection so far.
+  var wasConnected: Bool { get }
+  /// Whether the worker has just created the queue, and does not consume it until the broker has written it to disk.
+  var awaitsDefinitionFlush: Bool { get }
+  /// Whether the queue has orphaned tasks whose redeliveries may still come to this worker.
+  var awaitsStale: Bool { get }
+
+  /// Whether `basic.consume-ok` has arrived, and `basic.cancel` was not sent.
+  var isOn: Bool { get }
+  /// Whether there is no subscription, not even one that is starting or ending, so that no delivery is on its way.
+  var isOff: Bool { get }
+  /// The number of deliveries to the current subscription.
+  var taken: Int { get }
+  /// Whether the current subscription has received as many deliveries as its prefetch.
+  var isFull: Bool { get }
+  /// When the last subscription began or the last delivery arrived, whichever is later.
+  var lastTask: Deadline { get }
+
+  /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
+  var status: Queue.Status? { get }
+  /// Whether a passive declare awaits its response.
+  var isLookedAt: Bool { get }
+  /// Sends a passive declare to update `status`, unless one is pending.
+  func look()
+}
+
+extension MonitoredConsumer {
+  /// The number of ready tasks in the queue, or zero if that is unknown.
+  var waiting: Int { Int(status?.waiting ?? 0) }
+}

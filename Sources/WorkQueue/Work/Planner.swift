@@ -1,0 +1,157 @@
+internal import AMQP
+
+/// Decides what becomes of a task, and which steps bring that about.
+///
+/// The planner changes nothing and reads no clock. How a task ends is described by one type for each stage:
+///
+/// 1. `Outcome` is what happened to the attempt, such as an exit status.
+/// 2. `RetryPolicy.Action` is what the user has configured for that, such as `--on-exit 3=park`.
+/// 3. `Settlement` is the decision for this attempt: a retry becomes parking when the attempts are used up.
+/// 4. `Plan` has the steps. Its last step names a `Delivery.End`, which is the AMQP method for the original, and a
+///    `TaskCounts.Group`, under which the task is counted.
+/// 5. `TaskEnd.Fate` is what `publish --wait` is told, if the task will not run again.
+struct Planner {
+  /// The planner's judgement of a finished attempt.
+  struct Verdict: Equatable {
+    /// The attempt's result, or a failure if the attempt has succeeded with an output that is too large to publish.
+    let outcome: Outcome
+    /// What the retry policy alone decides, which says whether the command works.
+    let policySettlement: Settlement
+    /// What becomes of the task, which also depends on its caller, on `workq cancel` and on whether its queue still exists.
+    let settlement: Settlement
+    let isProbe: Bool
+  }
+
+  private let policy: RetryPolicy
+  private let outputOptions: AnswerOptions
+
+  init(policy: RetryPolicy, outputOptions: AnswerOptions) {
+    self.policy = policy
+    self.outputOptions = outputOptions
+  }
+
+  // MARK: Before a run
+
+  /// Returns the plan for a task that is about to start.
+  ///
+  /// `starts` is given for a possible poison message. That task is first replaced by a copy whose header records this number of
+  /// starts, so that the count survives a crash of the worker.
+  func planRun(of task: Job, recording starts: Int?) -> Plan {
+    if task.history.hasKilledWorkers { return .endWithoutRun(.workersDied(starts: task.history.starts)) }
+    let attempt = policy.attempt(of: task.delivery)
+    let run: Plan =
+      policy.isExhausted(before: attempt) ? .endWithoutRun(.attemptsExceeded(times: attempt - 1)) : .start
+    if let starts { return Self.replace(recording: starts, countingAs: .uncounted, otherwise: run) }
+
+    let isRetriedCall =
+      outputOptions.servesCallers && task.delivery.attempt > 1 && task.delivery.callTimeout != nil
+    guard isRetriedCall else { return run }
+    // The caller may have gone while the task waited for its retry.
+    return .publish(.question, then: run, refused: .endWithoutRun(.abandoned), late: run)
+  }
+
+  /// Returns the plan that puts a task back into its queue because it was not run, or was interrupted.
+  ///
+  /// Usually that is a nack. The task is replaced by a copy instead if it was acked at its start, or if one more requeue could
+  /// exceed a quorum queue's delivery limit or make the task look like a poison message.
+  func planRelease(of task: Job, on brokerVersion: BrokerVersion?) -> Plan {
+    let isAcked = task.claim == .acknowledged
+    let isUnacked = task.claim == .open
+    let isRequeueRisky = task.history.mustNotReturn || task.history.mustBeReplaced(on: brokerVersion)
+    let needsReplacement = isAcked || (isUnacked && isRequeueRisky && !policy.retriesByBroker)
+    // A task has a plan at this point only if an earlier replacement has failed.
+    guard needsReplacement, task.plan == nil else {
+      // An orphaned task is not counted, because its queue may be gone.
+      return .settle(.released, as: isAcked || isUnacked ? .released : .uncounted)
+    }
+    // The last recorded start has not crashed a worker, so it is taken back.
+    return Self.replace(recording: max(0, task.history.starts - 1), countingAs: .released, otherwise: .start)
+  }
+
+  // MARK: After a run
+
+  /// Judges a finished attempt; `isProbe` if the task was the probe during a pause of `--pause-after`.
+  ///
+  /// `now` is read only for a call that would be retried.
+  func verdict(on result: JobResult, isProbe: Bool, at now: @autoclosure () -> Deadline) -> Verdict {
+    let task = result.job
+    func policySettlement(of outcome: Outcome) -> Settlement {
+      policy.settlement(
+        of: outcome, attempt: result.attempts(includingThisOne: !isProbe), retryIn: result.retryIn,
+        isProbe: isProbe)
+    }
+    var outcome = result.outcome
+    if result.hasOversizedOutput, policySettlement(of: outcome) == .acknowledge {
+      outcome = .invalidTask("its output has more than \(CommandOutput.largestAnswer >> 20) MiB")
+    }
+    let byPolicy = policySettlement(of: outcome)
+
+    var settlement = byPolicy
+    // A retry is useless if the caller stops waiting before it is due.
+    if let delay = byPolicy.delay, outputOptions.servesCallers,
+      task.callTimeout(after: delay, from: now()) == .zero
+    {
+      settlement = .park
+    }
+    // A cancelled task must not run again, even if it failed by itself before the signal reached it.
+    if task.isCancelled, settlement != .acknowledge, settlement != .release { settlement = .park }
+    // Deleting a queue deletes its tasks, and a copy would bring this task back.
+    if task.claim == .queueDeleted, settlement != .acknowledge { settlement = .drop }
+    return Verdict(outcome: outcome, policySettlement: byPolicy, settlement: settlement, isProbe: isProbe)
+  }
+
+  /// Returns the plan that carries out the decision about a finished attempt: first its outputs, then the task itself.
+  func plan(after result: JobResult, on brokerVersion: BrokerVersion?) -> Plan {
+    let task = result.job
+    var plan: Plan =
+      switch result.settlement {
+      case .acknowledge: .settle(.done, as: .done)
+      case .drop: .settle(.dropped, as: .dropped)
+      case .park: Self.republish(to: .failedQueue, countingAs: .parked)
+      case .retry where policy.isRetriedByBroker(task.history): .settle(.failed, as: .retried)
+      case .retry(let delay): Self.republish(to: .delay(delay), countingAs: .retried)
+      case .requeue: planRequeue(of: task)
+      case .release where result.isLost: .settle(.released, as: .released)
+      case .release: planRelease(of: task, on: brokerVersion)
+      }
+    for destination in outputOptions.destinations(for: result).reversed() {
+      // A task whose output is refused is not done, so it is parked.
+      let isDone = result.settlement == .acknowledge
+      let refused = isDone ? Self.republish(to: .failedQueue, countingAs: .parked) : plan
+      plan = .publish(destination, then: plan, refused: refused, late: nil)
+    }
+    return plan
+  }
+
+  /// Returns the plan that puts a failed task back into its queue without a delay.
+  private func planRequeue(of task: Job) -> Plan {
+    // With `--retry-by broker`, only a failed probe is requeued, and a reject would make the queue count that as an attempt.
+    let requeueOriginal = Plan.settle(policy.retriesByBroker ? .released : .failed, as: .requeued)
+    // A requeued original cannot carry a count of attempts, and gets closer to a quorum queue's delivery limit.
+    let needsCopy = policy.maxAttempts > 0 || task.history.mustNotReturn
+    guard needsCopy else { return requeueOriginal }
+    // If the copy keeps failing, the original would be requeued for ever or dropped by its queue, so it waits like a retry.
+    let retry = Self.republish(to: .delay(policy.delay(after: task.attempt)), countingAs: .retried)
+    let isNearLimit = task.history.isNearLimit
+    return .publish(
+      .workQueue, then: .settle(.done, as: .requeued),
+      refused: isNearLimit || task.history.isReturned ? retry : requeueOriginal,
+      late: isNearLimit ? retry : requeueOriginal)
+  }
+
+  // MARK: Building blocks
+
+  /// Returns a plan that publishes a copy to the tail of the task's own queue, and then acks the original.
+  private static func replace(recording starts: Int, countingAs key: TaskCounts.Group, otherwise: Plan)
+    -> Plan
+  {
+    .publish(.replacement(starts: starts), then: .settle(.done, as: key), refused: otherwise, late: otherwise)
+  }
+
+  /// Returns a plan that acks the original only when its copy is confirmed, so that a crash leaves both and never neither.
+  private static func republish(to destination: Outgoing.Destination, countingAs key: TaskCounts.Group)
+    -> Plan
+  {
+    .publish(destination, then: .settle(.done, as: key), refused: .hold, late: nil)
+  }
+}

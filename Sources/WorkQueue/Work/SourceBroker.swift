@@ -1,0 +1,45 @@
+internal import AMQP
+
+/// What the worker knows about the broker that delivers its tasks.
+///
+/// The consumers record what they learn here, and the other parts only read it.
+final class SourceBroker {
+  private let configuredBrokers: Brokers
+  /// The broker of the consumer that was selected last; nil before the first connection.
+  private(set) var address: Address?
+  private(set) var version: BrokerVersion?
+  /// How long the broker lets the worker hold an unacked task.
+  private(set) var consumerTimeout: ConsumerTimeout = ConsumerTimeout()
+  /// Whether the worker has reported that it is consuming, which it does once for all its queues.
+  private(set) var hasBeenAnnounced: Bool = false
+
+  init(configuredBrokers: Brokers) { self.configuredBrokers = configuredBrokers }
+
+  /// The brokers to which copies, outputs and completions are published: only this broker, with the current credentials.
+  ///
+  /// New connections may go to another of the configured brokers by now. If that is not a node of the same cluster, a copy
+  /// published there would never reach this worker's queue.
+  var publishingTargets: Brokers {
+    Brokers(configuredBrokers.addresses) { [self] in
+      let currentAddresses = configuredBrokers.refresh()
+      guard let address else { return currentAddresses }
+      return [currentAddresses.lazy.compactMap { address.with(loginOf: $0) }.first ?? address]
+    }
+  }
+
+  /// Makes the broker of a consumer's connection the one to publish to.
+  func select(address: Address?, version: BrokerVersion?) {
+    self.address = address
+    self.version = version
+  }
+
+  func recordAnnouncement() { hasBeenAnnounced = true }
+
+  /// Records that the consumers request their own consumer timeout, as RabbitMQ 4.3 allows.
+  func recordRequestedTimeout() { consumerTimeout.limit = ConsumerTimeout.longest }
+
+  /// Records the broker's consumer timeout if that is why it has closed a channel.
+  ///
+  /// - Returns: The timeout, or nil if the channel was closed for another reason.
+  func learnConsumerTimeout(from error: AMQPError) -> Duration? { consumerTimeout.learn(from: error) }
+}

@@ -1,0 +1,126 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) struct DrainTests {
+  /// The monitor of a worker that is subscribed to one queue.
+  private final class Scene {
+    let worker: WorkerFixture
+    let consumer: FakeConsumer
+    var monitor: Drain<FakeConsumer>
+    var retries = RetryCalendar()
+    var requeueDeadline = Deadline.past
+
+    init(_ setLimits: (inout Bounds) -> Void) {
+      worker = WorkerFixture { setLimits(&$0.bounds) }
+      consumer = FakeConsumer(worker.queues[0])
+      consumer.isOn = true
+      monitor = Drain(
+        consumers: [consumer], limits: worker.environment.options.bounds, tasks: worker.tasks,
+        gates: worker.gates, clock: worker.clock)
+      evaluate()
+    }
+
+    @discardableResult
+    func evaluate(after duration: Duration = .zero) -> Drain<FakeConsumer>.Verdict {
+      worker.runTurn(after: duration)
+      return monitor.evaluate(retries: retries, requeueDeadline: requeueDeadline)
+    }
+
+    /// Waits for the next passive declare, responds to it, and returns the verdict on that response.
+    @discardableResult
+    func count(ready: UInt32, consumers: UInt32 = 1) throws -> Drain<FakeConsumer>.Verdict {
+      evaluate(after: .milliseconds(250))
+      try #require(consumer.isLookedAt)
+      consumer.respond(ready: ready, consumers: consumers)
+      return evaluate()
+    }
+  }
+
+  @Test func `a drain ends only at a second count of zero, after the subscription was cancelled`() throws {
+    let scene = Scene { $0.drains = true }
+    try expect(scene.count(ready: 0), equals: .keepRunning)
+    #expect(!scene.monitor.wantsTasks)
+    scene.evaluate(after: .seconds(1))
+    #expect(!scene.consumer.isLookedAt, "deliveries may arrive until basic.cancel-ok")
+    scene.consumer.isOn = false
+    try expect(scene.count(ready: 0, consumers: 0), equals: .limitReached)
+  }
+
+  @Test func `a drain subscribes again when the second count finds a task`() throws {
+    let scene = Scene { $0.drains = true }
+    try scene.count(ready: 0)
+    scene.consumer.isOn = false
+    try expect(scene.count(ready: 1), equals: .keepRunning)
+    #expect(scene.monitor.wantsTasks)
+  }
+
+  @Test func `a task that arrives and finishes between the two counts starts the drain again`() throws {
+    let scene = Scene { $0.drains = true }
+    try scene.count(ready: 0)
+    scene.worker.deliver("no dots")
+    scene.evaluate()
+    #expect(scene.worker.tasks.isEmpty)
+    #expect(scene.monitor.wantsTasks)
+  }
+
+  @Test func `a count of zero without the worker's own consumer is doubted 40 times`() throws {
+    let scene = Scene { $0.drains = true }
+    for _ in 1...40 { try scene.count(ready: 0, consumers: 0) }
+    #expect(scene.monitor.wantsTasks)
+    try scene.count(ready: 0, consumers: 0)
+    #expect(!scene.monitor.wantsTasks)
+  }
+
+  @Test func `a count of zero is doubted while a requeued task may be missing from it`() throws {
+    let scene = Scene { $0.drains = true }
+    scene.requeueDeadline = scene.worker.clock.now + .milliseconds(400)
+    try scene.count(ready: 0)
+    #expect(scene.monitor.wantsTasks)
+    try scene.count(ready: 0)
+    #expect(!scene.monitor.wantsTasks)
+  }
+
+  @Test(arguments: [true, false])
+  func `a drain waits for a scheduled retry only if it was asked to`(waitsForRetries: Bool) {
+    let scene = Scene { limits in
+      limits.drains = true
+      limits.waitsForRetries = waitsForRetries
+    }
+    scene.retries.add(Message(body: []), after: .seconds(60), from: scene.worker.clock.now)
+    scene.evaluate(after: .seconds(59))
+    #expect(scene.consumer.isLookedAt == !waitsForRetries)
+  }
+
+  @Test func `the idle timeout starts again with each task, and does not run without a connection`() {
+    let scene = Scene { $0.idleTimeout = .seconds(10) }
+    scene.evaluate(after: .seconds(9))
+    scene.worker.deliver("no dots")
+    scene.evaluate()
+    #expect(scene.evaluate(after: .seconds(9)) == .keepRunning)
+    scene.consumer.isConnected = false
+    #expect(scene.evaluate(after: .seconds(60)) == .keepRunning)
+    scene.consumer.isConnected = true
+    scene.evaluate()
+    #expect(scene.worker.clock.next == scene.worker.clock.now + .seconds(10))
+    #expect(scene.evaluate(after: .seconds(10)) == .limitReached)
+  }
+
+  @Test func `the maximum time ends a run even while a task is running`() {
+    let scene = Scene { $0.maxTime = .seconds(2) }
+    scene.worker.deliver("long.....")
+    #expect(scene.evaluate(after: .seconds(1)) == .keepRunning)
+    #expect(scene.evaluate(after: .seconds(1)) == .limitReached)
+  }
+
+  @Test func `a drain gives up after 30 s in which only an unconfirmed copy is left`() {
+    let scene = Scene { $0.drains = true }
+    scene.worker.deliver("a.")
+    scene.worker.scheduler.cancel(scene.worker.tasks.all(.prefetched))
+    scene.evaluate()
+    #expect(scene.evaluate(after: .seconds(29)) == .keepRunning)
+    #expect(scene.evaluate(after: .seconds(1)) == .publishesTimedOut)
+  }
+}

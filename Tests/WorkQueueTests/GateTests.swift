@@ -1,0 +1,17 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) struct GateTests {
+  @Test func `a paused queue returns its tasks, and the worker takes others until it stops`() {
+    let worker = WorkerFixture { $0.queues = ["a", "b"] }
+    _ = worker.queues[0].pauses.begin(by: "process")
+    #expect(worker.queues.map { worker.gates.gate(of: $0) } == [.returnsAll, .open])
+    #expect(worker.gates.admitAnyDeliveries)
+    worker.shutdown.begin(.bound)
+    #expect(worker.queues.map { worker.gates.gate(of: $0) } == [.returns, .returns])
+    #expect(!worker.gates.admitAnyDeliveries)
+  }
+}

@@ -1,0 +1,108 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) final class SelectionTests {
+  private let worker = WorkerFixture { $0.queues = ["urgent", "bulk"] }
+  private let urgent: FakeConsumer
+  private let bulk: FakeConsumer
+  private var prioritizer: Selection<FakeConsumer>
+
+  init() {
+    urgent = FakeConsumer(worker.queues[0])
+    bulk = FakeConsumer(worker.queues[1])
+    prioritizer = Selection(consumers: [urgent, bulk], gates: worker.gates, clock: worker.clock)
+  }
+
+  /// Runs a turn, and returns what the urgent queue and the bulk queue may deliver.
+  @discardableResult
+  private func turn(freeSlots: Int = 4, after duration: Duration = .zero) -> [Demand] {
+    worker.advanceTime(by: duration)
+    prioritizer.step(places: freeSlots, wantsTasks: true)
+    return [urgent, bulk].map(prioritizer.demand)
+  }
+
+  /// Lets the prioritizer decide on these ready counts.
+  @discardableResult
+  private func decide(urgent urgentCount: UInt32, bulk bulkCount: UInt32) -> [Demand] {
+    turn()
+    urgent.respond(ready: urgentCount)
+    bulk.respond(ready: bulkCount)
+    return turn()
+  }
+
+  private func subscribe(_ consumer: FakeConsumer) {
+    consumer.isOn = true
+    consumer.lastTask = worker.clock.now
+  }
+
+  @Test(
+    arguments: [
+      (9, 9, [.upTo(4), .nothing]), (2, 9, [.upTo(2), .nothing]), (0, 9, [.nothing, .upTo(4)]),
+      (0, 0, [.upTo(1), .upTo(1)]),
+    ] as [(UInt32, UInt32, [Demand])])
+  func `the first queue with tasks fills the free slots, and empty queues may deliver one task each`(
+    urgentCount: UInt32, bulkCount: UInt32, demands: [Demand]
+  ) {
+    #expect(decide(urgent: urgentCount, bulk: bulkCount) == demands)
+  }
+
+  @Test func `no queue is counted or consumed without a free slot`() {
+    #expect(turn(freeSlots: 0) == [.nothing, .nothing])
+    #expect(!urgent.isLookedAt)
+  }
+
+  @Test func `no queue is counted before the first queue was reached`() {
+    urgent.isConnected = false
+    urgent.wasConnected = false
+    turn()
+    #expect(!bulk.isLookedAt)
+  }
+
+  @Test func `a later queue waits 3 s for the count of an earlier queue`() {
+    turn()
+    bulk.respond(ready: 9)
+    #expect(turn(after: .seconds(2)) == [.nothing, .nothing])
+    #expect(turn(after: .seconds(1)) == [.nothing, .upTo(4)])
+  }
+
+  @Test func `a queue that does not deliver the tasks that it has counted is passed over`() {
+    decide(urgent: 9, bulk: 9)
+    subscribe(urgent)
+    #expect(turn(after: .milliseconds(149)) == [.upTo(4), .nothing])
+    #expect(turn(after: .milliseconds(1)) == [.nothing, .nothing])
+    urgent.isOn = false
+    urgent.respond(ready: 9)
+    turn()
+    bulk.respond(ready: 9)
+    #expect(turn() == [.nothing, .upTo(4)])
+  }
+
+  @Test func `a subscription stays while its tasks run, and is cancelled before one is acked`() {
+    decide(urgent: 0, bulk: 9)
+    subscribe(bulk)
+    bulk.isFull = true
+    #expect(turn(freeSlots: 0, after: .seconds(60)) == [.nothing, .upTo(4)])
+    bulk.queue.news.add(Delivery().tag, .done, isResult: false)
+    #expect(turn(freeSlots: 0) == [.nothing, .nothing])
+  }
+
+  @Test func `the first delivery to an idle worker cancels the subscriptions of the other queues`() {
+    decide(urgent: 0, bulk: 0)
+    subscribe(urgent)
+    subscribe(bulk)
+    bulk.taken = 1
+    bulk.isFull = true
+    #expect(turn(freeSlots: 0) == [.nothing, .upTo(1)])
+  }
+
+  @Test func `a paused queue is neither counted nor consumed`() {
+    _ = urgent.queue.pauses.begin(by: "process")
+    turn()
+    #expect(!urgent.isLookedAt)
+    bulk.respond(ready: 9)
+    #expect(turn() == [.nothing, .upTo(4)])
+  }
+}

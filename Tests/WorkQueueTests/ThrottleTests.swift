@@ -1,0 +1,115 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) struct ThrottleTests {
+  /// What a worker reports of a pause; without failures, its end.
+  private struct Pause: Equatable {
+    var (failures, delay) = (0, Duration.zero)
+
+    init(failures: Int = 0, delay: Duration = .zero) { (self.failures, self.delay) = (failures, delay) }
+
+    init?(_ event: WorkerEvent?) {
+      switch event {
+      case .paused(let failures, let delay, _): (self.failures, self.delay) = (failures, delay)
+      case .unpaused: break
+      default: return nil
+      }
+    }
+  }
+
+  private let clock = Clock()
+
+  private func throttle(_ rate: Throttle.Rate? = nil, pauseAfter: Int? = nil) -> Throttle {
+    var policy = RetryPolicy()
+    (policy.delay, policy.maxDelay) = (.seconds(100), .seconds(300))
+    return Throttle(rate: rate, pauseAfter: pauseAfter, policy: policy, clock: clock)
+  }
+
+  @Test(arguments: [(10, 1, 10), (600, 60, 10), (1, 1, 1), (5, 3600, 1)])
+  func `starts at most the tasks of one second at once`(tasks: Int, seconds: Int, burst: Int) throws {
+    let throttle = throttle(Throttle.Rate(tasks, in: .seconds(seconds)))
+    let first = Deadline.now
+    var count = 0
+    while throttle.gate == .open, count < 1000 {
+      count += 1
+      throttle.began(count)
+    }
+    #expect(count == burst)
+    #expect(clock.next != .never, "it is known when the next one may start")
+    #expect(clock.next >= first + .seconds(1))
+  }
+
+  @Test func `limits the prefetch to 60 s of tasks, and stops consuming before a longer wait`() {
+    let slow = throttle(Throttle.Rate(1, in: .seconds(3600)))
+    let first = slow.gate
+    #expect(first == .open)
+    slow.began(1)
+    let gate = slow.gate
+    #expect(gate == .returns)
+    let quick = throttle(Throttle.Rate(2, in: .seconds(60)))
+    quick.began(1)
+    let other = quick.gate
+    #expect(other == .waits)
+    #expect(Throttle.Rate(2, in: .seconds(60)).prefetch == 2)
+    #expect(Throttle.Rate(1, in: .seconds(3600)).prefetch == 1)
+    #expect(Throttle.Rate(100, in: .seconds(1)).prefetch == 6000)
+  }
+
+  @Test func `an outage of the command ends with a run that began after it`() {
+    let throttle = throttle()
+    let running = Deadline.now
+    let news = (1...2).map { _ -> Bool? in
+      guard case .retry(_, let isNewReason) = throttle.commandFailed("no such file", atStart: true) else {
+        return nil
+      }
+      return isNewReason
+    }
+    #expect(news == [true, false])
+    let ends = [throttle.commandRan(at: running) != nil, throttle.commandRan(at: .now) != nil]
+    #expect(ends == [false, true], "the first run began before")
+    let rest = throttle.gate
+    #expect(rest == .open)
+  }
+
+  @Test func `pauses after failures in a row, then tries a single task and doubles the delay`() {
+    let throttle = throttle(pauseAfter: 3)
+    func ended(_ number: Int, isSuccess: Bool) -> Pause? {
+      Pause(
+        throttle.ended(
+          number, isFirst: true, of: Message(body: Array("\(number)".utf8)), isSuccess: isSuccess))
+    }
+    let first = [false, false, true, false, false].enumerated().map {
+      ended($0.offset, isSuccess: $0.element)
+    }
+    #expect(first == [nil, nil, nil, nil, nil])
+    let third = ended(6, isSuccess: false)
+    #expect(third == Pause(failures: 3, delay: .seconds(100)))
+    let pause = throttle.gate
+    #expect(pause == .returnsAll)
+    let other = ended(7, isSuccess: false)
+    #expect(other == nil, "one that ran already changes nothing")
+    throttle.began(8)
+    let isProbe = throttle.isProbe(8)
+    #expect(isProbe)
+    let probe = ended(8, isSuccess: false)
+    #expect(probe == Pause(failures: 5, delay: .seconds(200)))
+    throttle.began(9)
+    let success = ended(9, isSuccess: true)
+    #expect(success == Pause())
+    let end = throttle.gate
+    #expect(end == .open)
+  }
+
+  @Test func `one task that fails again and again causes no pause`() {
+    let throttle = throttle(pauseAfter: 2)
+    let changes = (1...9).map {
+      Pause(throttle.ended($0, isFirst: $0 == 1, of: Message(body: [1]), isSuccess: false))
+    }
+    #expect(changes.allSatisfy { $0 == nil })
+    let equal = Pause(throttle.ended(10, isFirst: true, of: Message(body: [1]), isSuccess: false))
+    #expect(equal == Pause(failures: 2, delay: .seconds(100)))
+  }
+}

@@ -1,0 +1,83 @@
+import AMQP
+
+@testable import WorkQueue
+
+/// The parts of a worker for the queue "q", without its consumers and its loop, and with a clock that the test sets.
+final class WorkerFixture {
+  /// What the closures of the parts share with the fixture.
+  private final class Recording {
+    /// Nil for the real time.
+    var time: Deadline?
+    var events: [WorkerEvent] = []
+  }
+
+  let environment: WorkerEnvironment
+  let tasks: Tasks
+  let shutdown: Stop
+  let gates: Gates
+  let sourceBroker: SourceBroker
+  let settler: Settler
+  let scheduler: Workbench
+  private let recording = Recording()
+  private var deliveryCount = 0
+
+  /// Creates the parts with the default options, changed by `configure`; with `time` nil, they read the real clock.
+  init(
+    at address: Address = .localDefault, time: Deadline? = .past + .seconds(1000),
+    configure: (inout Worker.Options) -> Void = { _ in }
+  ) {
+    var options = Worker.Options()
+    options.queues = ["q"]
+    configure(&options)
+    recording.time = time
+    let clock = Clock { [recording] in recording.time ?? .now }
+    let brokers = Brokers([address])
+    environment = WorkerEnvironment(
+      options: options, brokers: brokers, connectionOptions: Connection.Options(), clock: clock
+    ) { [recording] in recording.events.append($0) }
+    tasks = Tasks(clock)
+    shutdown = Stop(gracePeriod: options.grace, clock: clock)
+    let throttle = Throttle(
+      rate: options.rate, pauseAfter: options.pauseAfter, policy: options.policy, clock: clock)
+    gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
+    sourceBroker = SourceBroker(configuredBrokers: brokers)
+    settler = Settler(
+      environment: environment, tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker)
+    scheduler = Workbench(
+      environment: environment, tasks: tasks, shutdown: shutdown, throttle: throttle,
+      sourceBroker: sourceBroker,
+      settler: settler)
+  }
+
+  var clock: Clock { environment.clock }
+  var queues: [TaskQueue] { environment.queues }
+  /// All events that the parts have reported.
+  var events: [WorkerEvent] { recording.events }
+
+  /// Moves the clock forward, and begins a turn.
+  func advanceTime(by duration: Duration) {
+    recording.time = recording.time.map { $0 + duration }
+    clock.tick()
+  }
+
+  /// Gives the scheduler a delivery whose message id is its body; the tags count from 1.
+  @discardableResult
+  func deliver(_ body: String, from queueIndex: Int = 0, isRedelivered: Bool = false) -> Workbench.Arrival {
+    var message = Message(body: Array(body.utf8))
+    message.properties.messageID = body
+    message.properties.timestamp = 1
+    deliveryCount += 1
+    let delivery = Delivery(message, number: deliveryCount, isRedelivered: isRedelivered)
+    return scheduler.receive(delivery, from: queues[queueIndex])
+  }
+
+  /// Lets time pass, and then lets the scheduler finish and start simulated tasks as one turn of the loop would.
+  func runTurn(after duration: Duration = .zero) {
+    advanceTime(by: duration)
+    scheduler.advance()
+    scheduler.checkAges()
+    for queue in queues { scheduler.heedGate(of: queue) }
+    scheduler.start(awaitsReceipt: false)
+    tasks.assertConsistency(of: queues)
+  }
+}
