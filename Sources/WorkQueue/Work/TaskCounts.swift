@@ -1,7 +1,7 @@
 /// The results of a worker's tasks, in numbers.
 package struct TaskCounts: Equatable, Sendable {
   /// What becomes of a task that the worker does not hold any more.
-  package enum Group: String, Sendable {
+  package enum Group: String, CaseIterable, Sendable {
     case done, retried, requeued, parked, dropped
     /// Requeued without a failure.
     case released
@@ -15,7 +15,20 @@ package struct TaskCounts: Equatable, Sendable {
     case uncounted
 
     /// Whether it is in its queue again at once.
-    var returns: Bool { self == .requeued || self == .released || self == .uncounted }
+    var returns: Bool {
+      switch self {
+      case .requeued, .released, .uncounted: true
+      case .done, .retried, .parked, .dropped, .held, .stale, .unsettled: false
+      }
+    }
+
+    /// Whether such a task adds to the worker's throughput, because its attempt has come to a result.
+    fileprivate var isFinishedAttempt: Bool {
+      switch self {
+      case .done, .retried, .requeued, .parked, .dropped, .stale: true
+      case .released, .held, .unsettled, .uncounted: false
+      }
+    }
   }
 
   private var numbers: [Group: Int] = [:]
@@ -49,7 +62,7 @@ package struct TaskCounts: Equatable, Sendable {
 
   /// Tasks that ended in this worker.
   package var ended: Int {
-    [Group.done, .retried, .requeued, .parked, .dropped, .stale].reduce(0) { $0 + self[$1] }
+    Group.allCases.filter(\.isFinishedAttempt).reduce(0) { $0 + self[$1] }
   }
 
   /// Counts a task; `isLost` if it was acknowledged before and is not done.

@@ -35,7 +35,7 @@ final class LiveLine: WorkerListener {
   /// wrap.
   func line(_ state: WorkerState, columns: Int) -> String {
     let counts = state.counts
-    let failed = counts[.parked] + counts[.dropped]
+    let failed = counts.finalFailureCount
     let waiting = isStopping ? nil : state.waiting.map { $0 + state.prefetched }
     let left = waiting.map { $0 + state.running }
     ended.add(UInt32(clamping: counts.ended), at: state.uptime)
@@ -90,11 +90,8 @@ extension WorkerState {
 
   /// "3 running, 120 done, 2 parked".
   var tasks: String {
-    let others = [
-      (prefetched, "prefetched"), (counts.scheduled, "scheduled for retry"), (counts[.parked], "parked"),
-      (counts[.dropped], "dropped"), (counts[.requeued], "requeued"),
-    ]
-    return "\(running) running, \(counts[.done]) done"
-      + others.filter { $0.0 > 0 }.map { ", \($0.0) \($0.1)" }.joined()
+    var phrases = ["\(running) running", "\(counts[.done]) done"]
+    if prefetched > 0 { phrases.append("\(prefetched) prefetched") }
+    return (phrases + counts.statePhrases).joined(separator: ", ")
   }
 }

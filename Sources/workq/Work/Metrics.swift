@@ -116,7 +116,7 @@ final class Metrics: WorkerListener {
       add(name, type, help) { [("", [], "\(value($0))")] }
     }
     add("tasks_total", "counter", "Tasks by outcome.") { queue in
-      let outcomes: [TaskCounts.Group] = [.done, .retried, .requeued, .parked, .dropped, .released, .stale]
+      let outcomes = TaskCounts.Group.allCases.filter(\.isMetricOutcome)
       return outcomes.map { ("", [("outcome", $0.rawValue)], "\(queue.results.tally[$0])") }
     }
     add("attempts_total", "counter", "Attempts started.") { $0.results.attempts.started }

@@ -138,12 +138,14 @@ extension WorkReport {
   private static func counted(
     _ event: String, _ tally: TaskCounts, _ duration: Duration, running: Int? = nil, _ address: Address? = nil
   ) -> JSONObject {
-    [
-      .event: event, .tasks: running, .broker: address?.location, .seconds: duration, .done: tally[.done],
-      .retried: tally[.retried], .requeued: tally[.requeued], .parked: tally[.parked],
-      .dropped: tally[.dropped], .released: tally[.released], .stale: tally[.stale],
-      .scheduled: tally.scheduled, .held: tally[.held],
+    var object: JSONObject = [
+      .event: event, .tasks: running, .broker: address?.location, .seconds: duration,
+      .scheduled: tally.scheduled,
     ]
+    for counter in TaskCounts.Group.allCases {
+      if let key = counter.jsonKey { object[key] = tally[counter] }
+    }
+    return object
   }
 
   private static func stopping(_ reason: StopReason, _ running: Int, _ released: Int) -> JSONObject {

@@ -1,0 +1,101 @@
+internal import WorkQueue
+
+/// Says for each counter of tasks where the worker shows it.
+///
+/// Every output has an exhaustive switch here, so a new counter does not compile until each output has a decision about it.
+extension TaskCounts.Group {
+  /// The key in the events `state` and `stopped`; nil if the counter has none.
+  var jsonKey: JSONKey? {
+    switch self {
+    case .done: .done
+    case .retried: .retried
+    case .requeued: .requeued
+    case .parked: .parked
+    case .dropped: .dropped
+    case .released: .released
+    case .held: .held
+    case .stale: .stale
+    case .unsettled, .uncounted: nil
+    }
+  }
+
+  /// Whether the raw value is an `outcome` label of the Prometheus counter `workq_tasks_total`.
+  var isMetricOutcome: Bool {
+    switch self {
+    case .done, .retried, .requeued, .parked, .dropped, .released, .stale: true
+    // The number of held tasks can decrease, which a Prometheus counter must not.
+    case .held, .unsettled, .uncounted: false
+    }
+  }
+
+  /// Whether the status line at a terminal counts these tasks as "failed".
+  fileprivate var isFinalFailure: Bool {
+    switch self {
+    case .parked, .dropped: true
+    case .done, .retried, .requeued, .released, .held, .stale, .unsettled, .uncounted: false
+    }
+  }
+}
+
+extension TaskCounts {
+  /// A part of a message, such as "2 parked", which is left out if the count is zero.
+  private struct Phrase {
+    /// Phrases are sorted by this.
+    let position: Int
+    let count: Int
+    let label: String
+  }
+
+  /// The number of tasks that have failed for good.
+  var finalFailureCount: Int { Group.allCases.filter(\.isFinalFailure).reduce(0) { $0 + self[$1] } }
+
+  /// What the worker's last line lists after the tasks that are done.
+  var summaryPhrases: [String] {
+    phrases { key in
+      switch key {
+      case .retried: Phrase(position: 1, count: scheduled, label: "scheduled for retry")
+      case .requeued: Phrase(position: 2, count: self[.requeued] + self[.released] - lost, label: "requeued")
+      case .released: Phrase(position: 3, count: lost, label: "lost")
+      case .parked: Phrase(position: 4, count: self[key], label: "parked")
+      case .dropped: Phrase(position: 5, count: self[key], label: "dropped")
+      case .held: Phrase(position: 6, count: self[key], label: "held")
+      case .stale: Phrase(position: 7, count: self[key] - settledAfterRedelivery, label: "to be redelivered")
+      case .done, .unsettled, .uncounted: nil
+      }
+    }
+  }
+
+  /// What the worker's state lists after the tasks that are running, done and prefetched.
+  var statePhrases: [String] {
+    phrases { key in
+      switch key {
+      case .retried: Phrase(position: 1, count: scheduled, label: "scheduled for retry")
+      case .parked: Phrase(position: 2, count: self[key], label: "parked")
+      case .dropped: Phrase(position: 3, count: self[key], label: "dropped")
+      case .requeued: Phrase(position: 4, count: self[key], label: "requeued")
+      case .done, .released, .held, .stale, .unsettled, .uncounted: nil
+      }
+    }
+  }
+
+  /// Returns the counts that make a bounded run exit with 1; none if the run has succeeded.
+  func failurePhrases(options: Worker.Options, failsOnRetry: Bool) -> [String] {
+    let failedQueues = Set(options.queues.map { "'\(options.failedQueue(of: $0))'" }).sorted()
+    let unpublishedLabel = options.acknowledges ? "requeued" : "lost (--no-ack)"
+    return phrases { key in
+      switch key {
+      case .parked:
+        Phrase(position: 1, count: self[key], label: "parked in \(failedQueues.joined(separator: " or "))")
+      case .dropped: Phrase(position: 2, count: self[key], label: "dropped")
+      case .retried: Phrase(position: 3, count: failsOnRetry ? scheduled : 0, label: "scheduled for retry")
+      case .held: Phrase(position: 4, count: self[.held] + self[.unsettled], label: unpublishedLabel)
+      case .done, .requeued, .released, .stale, .unsettled, .uncounted: nil
+      }
+    }
+  }
+
+  private func phrases(_ phrase: (Group) -> Phrase?) -> [String] {
+    let nonZero = Group.allCases.compactMap(phrase).filter { $0.count > 0 }
+    return nonZero.sorted { $0.position < $1.position }.map { "\($0.count) \($0.label)" }
+  }
+}
