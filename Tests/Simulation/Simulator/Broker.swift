@@ -35,6 +35,8 @@ final class Broker {
   /// When it has started, or will.
   private(set) var lastStart = Time.zero
   private(set) var hasAlarm = false
+  /// The setting `max_message_size`, which limits the body of a publish, in bytes; `nil` if the story has not lowered it.
+  var maxMessageSize: Int?
   /// Whether the network can take longer than a client waits.
   var isSlow: Bool { conditions.spikes > 0 && conditions.spike > .seconds(1) }
   /// Called before a client's settlement takes effect.
@@ -201,6 +203,7 @@ final class Broker {
   /// All is well from now on.
   func recover() {
     downUntil = .zero
+    maxMessageSize = nil
     if hasAlarm { setAlarm(false) }
     for queue in queuesInOrder where !queue.hasLeader {
       queue.outageEnd = world.now

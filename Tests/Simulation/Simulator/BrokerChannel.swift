@@ -27,12 +27,15 @@ final class BrokerChannel: CustomStringConvertible {
 
   // Messages that the client publishes.
   private var confirms = PublisherConfirms()
+  /// The broker's `max_message_size` at the time when this channel was opened, because RabbitMQ reads the setting only then.
+  private let maxMessageSize: Int?
   private var publish: (exchange: String, key: String, isMandatory: Bool)?
   private var (properties, body, size) = (Properties([0, 0]), [UInt8](), 0)
 
   init(_ number: UInt16, _ link: BrokerLink) {
     (self.number, self.link) = (number, link)
     chance = Chance(link.broker.seed, 2, link.number << 16 | Int(number))
+    maxMessageSize = link.broker.maxMessageSize
   }
 
   var description: String { "\(link)/\(number)" }
@@ -300,6 +303,13 @@ final class BrokerChannel: CustomStringConvertible {
       return world.violated("\(self) sends a content without a method")
     }
     let task = exchange.isEmpty ? broker.ledger.task(of: body) : nil
+    // The client knows that a refused message has not arrived, so it must not be recorded as an unconfirmed publish, which
+    // would excuse another run of its task.
+    if let maxMessageSize, body.count > maxMessageSize {
+      task?.refusedPublisher = link.program
+      let reason = "message size \(body.count) is larger than configured max size \(maxMessageSize)"
+      return close(406, "PRECONDITION_FAILED - \(reason)", .publish)
+    }
     if properties.replyTo == "amq.rabbitmq.reply-to" {
       properties.setReplyTo(replyName)
       if let task {

@@ -101,6 +101,12 @@ final class Unacknowledged {
   init(_ message: QueuedMessage, _ queue: BrokerQueue, _ consumer: Subscription?, tag: UInt64, since: Time) {
     (self.message, self.queue, self.consumer, self.tag, self.since) = (message, queue, consumer, tag, since)
   }
+
+  /// Whether the broker has refused a copy of this task from the worker that has the delivery.
+  var isUnpublishable: Bool {
+    guard let publisher = message.task?.refusedPublisher else { return false }
+    return publisher === consumer?.channel.link.program
+  }
 }
 
 extension DefaultStringInterpolation {

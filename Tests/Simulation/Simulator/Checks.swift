@@ -72,7 +72,10 @@ final class Checks {
       let queues = player.broker.queuesInOrder.filter { queue in
         queue.hasLeader && workers.contains { $0.program.takesTasks(of: queue) }
       }
-      let waiting = queues.reduce(0) { $0 + $1.ready.count + $1.unacknowledged.count }
+      // A worker holds an unpublishable task on purpose. `timedOut(_:)` checks that it does not hold the task for too long.
+      let waiting = queues.reduce(0) { count, queue in
+        count + queue.ready.count + queue.unacknowledged.values.count { !$0.isUnpublishable }
+      }
       let isIdle = !workers.isEmpty && waiting > 0 && player.commands.runningTasks == 0 && !mayWait
       idleMinutes = isIdle ? idleMinutes + 1 : 0
       if idleMinutes == 20 { world.violated("\(waiting) tasks wait, and none runs for 20 minutes") }

@@ -101,6 +101,8 @@ final class TaskRecord {
   private(set) var excuse: DeliveryEnd?
   /// The worker that has acknowledged it when it started: nobody else gets it.
   var owner: Program?
+  /// The last program whose publish of this task the broker has refused as too large.
+  var refusedPublisher: Program?
   /// Whether the queue has taken a settlement for its own.
   var isConfused = false
   /// How often a fault has hit it: each time it may run once more.

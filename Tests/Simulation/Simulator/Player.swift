@@ -229,6 +229,8 @@ final class Player {
         guard !(1...maxSuccesses).contains(successes) || copies > 0 else { continue }
         world.violated("task \(id) was done \(successes) times, and \(copies) queues have it")
       }
+    case .holdsUnpublishable(let id, let name, let runCount):
+      checkHold(ofTask: id, by: name, expectedRunCount: runCount)
     case .signal(let number, let name): if let run = running(name) { signal(run, number) }
     case .kill(let name, withinCalls: 0): running(name)?.program.kill()
     case .kill(let name, let calls):
@@ -244,6 +246,9 @@ final class Player {
       guard !broker.hasAlarm else { return }
       broker.setAlarm(true)
       world.after(time) { [broker] in if broker.hasAlarm { broker.setAlarm(false) } }
+    case .limitMessageSize(let bytes, let duration):
+      broker.maxMessageSize = bytes
+      world.after(duration) { [broker] in broker.maxMessageSize = nil }
     case .delete(let name): if let queue = broker.queues[name] { broker.delete(queue) }
     case .move(let name): broker.queues[name]?.endConsumers()
     case .stop(let name, let time): if let queue = broker.queues[name] { broker.stopQueue(queue, for: time) }
@@ -259,6 +264,21 @@ final class Player {
     case .take(let count, let name, let time): broker.queues[name]?.borrow(count, for: time)
     case .refuseCommands(let count, let name):
       if let run = running(name) { program_refuse_commands(run.program.pointer, Int32(count)) }
+    }
+  }
+
+  /// Checks that a worker holds a task whose copy the broker has refused, and that the worker has reported this.
+  private func checkHold(ofTask id: Int, by name: String, expectedRunCount: Int) {
+    let deliveries = links(of: name).flatMap(\.openChannels).flatMap(\.unacknowledged)
+    guard let program = running(name)?.program,
+      let delivery = deliveries.first(where: { $0.message.task?.id == id }), delivery.isUnpublishable
+    else { return world.violated("\(name) does not hold task \(id) as unpublishable") }
+    if !String(decoding: program.errors, as: UTF8.self).contains("cannot retry or park task") {
+      world.violated("\(name) holds task \(id), and has not reported why")
+    }
+    let runCount = ledger.tasks[id]?.runs.count ?? 0
+    if runCount != expectedRunCount {
+      world.violated("task \(id) has run \(runCount) times instead of \(expectedRunCount)")
     }
   }
 

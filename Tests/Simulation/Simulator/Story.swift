@@ -21,6 +21,9 @@ struct Story: Equatable {
     case signal(Int32, program: String)
     /// A check rather than an event: by then, each of these tasks is in no queue, and has succeeded at least once.
     case areDone(ClosedRange<Int>, maxSuccesses: Int)
+    /// A check rather than an event: the worker has reported that it can neither retry nor park this task, and still has it
+    /// unacknowledged. The task has been run `runCount` times in all.
+    case holdsUnpublishable(task: Int, program: String, runCount: Int)
     /// Kills a program in one of its next system calls that others notice.
     case kill(String, withinCalls: Int)
 
@@ -29,6 +32,8 @@ struct Story: Equatable {
     case silence(String, Time)
     case restart(Time)
     case alarm(Time)
+    /// Lowers the broker's `max_message_size` for a while. Larger messages that are already in a queue are still delivered.
+    case limitMessageSize(bytes: Int, duration: Time)
     case delete(String)
     /// Its leader moves, and the consumers end.
     case move(String)
@@ -49,7 +54,7 @@ struct Story: Equatable {
     /// Whether it excuses that tasks run twice, or that a program fails.
     var isFault: Bool {
       switch self {
-      case .queue, .run, .tasks, .signal, .areDone: false
+      case .queue, .run, .tasks, .signal, .areDone, .holdsUnpublishable: false
       default: true
       }
     }
@@ -156,6 +161,8 @@ extension Story.Action {
     case .areDone(let tasks, let maxSuccesses):
       "tasks \(tasks.lowerBound)-\(tasks.upperBound) are done "
         + (maxSuccesses == 1 ? "once" : "at most \(maxSuccesses) times")
+    case .holdsUnpublishable(let task, let program, let runCount):
+      "\(program) holds task \(task) after \(runCount) \(runCount == 1 ? "run" : "runs")"
     case .signal(let number, let program):
       "signal \(Self.signals.first { $0.1 == number }?.0 ?? "\(number)") to \(program)"
     case .kill(let program, let calls): "kill \(program) within \(calls) calls"
@@ -163,6 +170,7 @@ extension Story.Action {
     case .silence(let program, let time): "silence \(program) for \(time.text)"
     case .restart(let time): "restart for \(time.text)"
     case .alarm(let time): "alarm for \(time.text)"
+    case .limitMessageSize(let bytes, let duration): "limit messages to \(bytes) bytes for \(duration.text)"
     case .delete(let queue): "delete \(queue)"
     case .move(let queue): "move \(queue)"
     case .stop(let queue, let time): "stop \(queue) for \(time.text)"
@@ -201,6 +209,12 @@ extension Story.Action {
     } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) are done (?:once|at most (\d+) times)/#) {
       guard let first = Int(match.1), let last = Int(match.2), first <= last else { return nil }
       self = .areDone(first...last, maxSuccesses: match.3.flatMap { Int($0) } ?? 1)
+    } else if let match = text.wholeMatch(of: #/(\S+) holds task (\d+) after (\d+) runs?/#) {
+      guard let task = Int(match.2), let runCount = Int(match.3) else { return nil }
+      self = .holdsUnpublishable(task: task, program: String(match.1), runCount: runCount)
+    } else if let match = text.wholeMatch(of: #/limit messages to (\d+) bytes for (\S+)/#) {
+      guard let bytes = Int(match.1), let duration = Time(match.2) else { return nil }
+      self = .limitMessageSize(bytes: bytes, duration: duration)
     } else if let match = text.wholeMatch(of: #/signal (\w+) to (\S+)/#) {
       guard let number = Self.signals.first(where: { $0.0 == match.1 })?.1 else { return nil }
       self = .signal(number, program: String(match.2))
