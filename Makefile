@@ -31,6 +31,8 @@ export ASAN_OPTIONS ?= detect_leaks=0
 OPENSSL_LIBRARIES = $(filter -l%,$(shell pkg-config --static --libs openssl))
 LINK_FLAGS_static = --static-swift-stdlib -Xswiftc -static-executable $(addprefix -Xlinker ,$(OPENSSL_LIBRARIES))
 LINK_FLAGS_dynamic = --static-swift-stdlib
+# An optimised build leaves out `assert` unless it has these flags.
+KEEP_ASSERTIONS = -Xswiftc -assert-config -Xswiftc Debug
 RELEASE = .build/release/workq
 PACKAGES = .build/packages
 BROKERS = $(CURDIR)/.build/brokers
@@ -90,7 +92,7 @@ needs-root:
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)
 	@for product in workq simulate SimulatedCalls; do \
-	  swift build -c release --scratch-path .build/simulation --product $$product || exit 1; done
+	  swift build -c release $(KEEP_ASSERTIONS) --scratch-path .build/simulation --product $$product || exit 1; done
 	@.build/simulation/release/simulate $(if $(SEED),seed $(SEED),$(if $(SHORTEN),shorten $(SHORTEN),$(or $(SECONDS),60)))
 
 test-unit: export UNITS = 1

@@ -242,6 +242,7 @@ struct program *machine_start(struct machine *machine, const char *words, size_t
   int index = 0;
   while (index < MACHINE_PROGRAMS && machine->programs[index].is_used) index++;
   if (index == MACHINE_PROGRAMS || size > WORDS_SIZE) return NULL;
+  if (waitpid(machine->original, NULL, WNOHANG) != 0) return NULL;  // it has crashed while it warmed up
   struct program *program = &machine->programs[index];
   memset(program, 0, sizeof *program);
   *program = (struct program){.machine = machine, .is_used = true, .pid = ++machine->last_pid, .chance = seed};
@@ -286,7 +287,8 @@ enum program_state program_run(struct program *program) {
   if (__atomic_load_n(&program->has_turn, __ATOMIC_ACQUIRE) == 0) futex_set(&program->has_turn, 1);
   for (int waits = 0; !futex_await(&program->has_turn, 0); waits++) {
     // One that crashes does not give the turn back.
-    if (program->process != 0 && waitpid(program->process, &status, WNOHANG) == program->process) {
+    pid_t process = program->process != 0 ? program->process : program->machine->original;
+    if (waitpid(process, &status, WNOHANG) == process) {
       note_end(program, status);
       return PROGRAM_HAS_ENDED;
     }

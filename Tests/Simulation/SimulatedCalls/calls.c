@@ -11,6 +11,7 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -170,10 +171,23 @@ static int live(void) {
   return real_main(argument_count, pointers, environ);
 }
 
+static ssize_t write_to_stderr(void *cookie, const char *bytes, size_t size) {
+  (void)cookie;
+  return write(STDERR_FILENO, bytes, size);
+}
+
+// Swift prints a failed assertion to the C library's `stderr`, which does not call our `write`. Without this replacement, the
+// message would go to the real stderr of the simulator, and not to the simulated one of the program.
+static void redirect_stderr(void) {
+  stderr = fopencookie(NULL, "w", (cookie_io_functions_t){.write = write_to_stderr});
+  setvbuf(stderr, NULL, _IONBF, 0);
+}
+
 static int copy(int count, char **arguments, char **environment) {
   (void)count, (void)arguments, (void)environment;
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   atexit(note_end);
+  redirect_stderr();
   futex_set(&machine->copies, 0);
   while (true) {
     while (!futex_await(&machine->copies, 1)) {}

@@ -128,8 +128,20 @@ final class Program {
     closeInput()
     world.log(
       "\(name) has ended: \(status & 0x7f == 0 ? "exit code \(exitCode)" : "signal \(status & 0x7f)")")
+    checkForCrash()
     ended()
     program_release(pointer)
+  }
+
+  /// Reports a crash, with the message of the failed assertion if there is one.
+  ///
+  /// No fault of a story excuses a crash.
+  private func checkForCrash() {
+    let signal = status & 0x7f
+    guard [SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV].contains(signal) else { return }
+    let lines = String(decoding: errors, as: UTF8.self).split(separator: "\n")
+    let message = lines.last { $0.contains(#/Assertion failed|Precondition failed|Fatal error/#) }
+    world.violated("\(name) has crashed: \(message ?? "signal \(signal)")")
   }
 
   /// Sends it a signal.

@@ -77,10 +77,10 @@ extension Story {
       let line = line.split(separator: " ").joined(separator: " ")
       guard !line.isEmpty else { continue }
       if line.hasPrefix("RabbitMQ ") {
-        guard let (conditions, seed) = Conditions.read(line) else { throw StoryError(line) }
+        guard let (conditions, seed) = Conditions.read(line) else { throw StoryError(unknownLine: line) }
         (self.conditions, self.seed) = (conditions, seed)
       } else {
-        guard let event = Event(line) else { throw StoryError(line) }
+        guard let event = Event(line) else { throw StoryError(unknownLine: line) }
         events.append(event)
       }
     }
@@ -89,7 +89,8 @@ extension Story {
 
 struct StoryError: Error, CustomStringConvertible {
   let description: String
-  init(_ line: String) { description = "this line is not understood: \(line)" }
+  init(_ description: String) { self.description = description }
+  init(unknownLine line: String) { description = "this line is not understood: \(line)" }
 }
 
 extension Time {
