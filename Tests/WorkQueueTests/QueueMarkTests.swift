@@ -4,7 +4,7 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct FormerMarkTests {
+@Suite(.units) struct QueueMarkTests {
   @Test func `reads what the mark of an earlier version reports`() throws {
     let usual = try #require(QueueMark(name: "mail.worker.00000002710000036ee80"))
     #expect(usual.workQueue == "mail")

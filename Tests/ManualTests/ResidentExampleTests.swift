@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Runs the resident commands that the manual and the recipes show, each of at most ten lines.
-@Suite(.live) struct HelperTests {
+@Suite(.live) struct ResidentExampleTests {
   static let helpers = Example.shown(marked: "helper")
 
   @Test func `the docs have a resident command of at most ten lines for each of five languages`() {

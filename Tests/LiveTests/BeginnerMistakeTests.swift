@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// What people type on their first day does what they mean, or says what it did.
-@Suite(.live) struct HabitTests {
+@Suite(.live) struct BeginnerMistakeTests {
   private let queue = freshQueue("habit")
 
   private func publish(_ arguments: String..., input: String? = nil) throws -> Program.Result {

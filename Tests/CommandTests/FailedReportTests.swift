@@ -1,0 +1,50 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+@testable import workq
+
+@Suite(.units) struct FailedReportTests {
+  private func report(
+    in queue: QueueFamily.Member = QueueFamily.Member(name: "q.failed", role: .failed)
+  ) -> FailureSummary {
+    var summary = FailureSummary()
+    let failed = task(Array("cat.jpg".utf8)) {
+      $0.headers = [
+        "x-workq-exit-status": .int64(2), "x-workq-last-failure": .timestamp(1_700_000_000),
+        "x-workq-stderr": .text("warning\nno such file\n"),
+      ]
+    }
+    summary.add(failed, in: queue)
+    return summary
+  }
+
+  @Test func `prints a row for a failure reason, with a sample task below it`() {
+    #expect(
+      FailureSummary.lines([("q", report())], width: nil) == [
+        "TASKS  REASON         FIRST                 LAST",
+        "    1  exit status 2  2023-11-14T22:13:20Z  2023-11-14T22:13:20Z", "       'cat.jpg': no such file",
+      ])
+  }
+
+  @Test func `says when a failed task is retried`() {
+    let queue = QueueFamily.Member(name: "q.retry.10000ms", role: .retry, delay: .seconds(10))
+    #expect(
+      FailureSummary.lines([("q", report(in: queue))], width: nil)[1].hasPrefix(
+        "    1  exit status 2 (retry within 10 s)  "))
+  }
+
+  @Test func `omits the FIRST column when the terminal is narrow`() {
+    #expect(FailureSummary.lines([("q", report())], width: 50)[0] == "TASKS  REASON         LAST")
+  }
+
+  @Test func `prints a failure reason as a JSON object with its times, number of tasks and a sample`() {
+    #expect(
+      report().json(of: "q.failed").map(\.line) == [
+        #"{"error":"exit status 2","exit_status":2,"first_time":"2023-11-14T22:13:20Z","#
+          + #""last_time":"2023-11-14T22:13:20Z","queue":"q.failed","sample":{"attempt":0,"body":"cat.jpg","#
+          + #""stderr":"warning\nno such file\n"},"tasks":1}"#
+      ])
+  }
+}

@@ -1,0 +1,24 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+@testable import workq
+
+@Suite(.units) struct WorkEventTests {
+  @Test func `an event about a task names the queue that it came from`() {
+    var options = Worker.Options()
+    options.queues = ["first", "second"]
+    let report = WorkReport(OutputSettings(), options)
+    let job = Job(task([]), from: TaskQueue("second"), at: .now)
+    let events: [WorkerEvent] = [
+      .started(job), .copiedInVain(job), .replaced(job, starts: 1), .notReplaced(job, reason: ""),
+      .unpublishable(job, reason: ""), .unanswered(job, queue: "answers", reason: ""),
+      .commandStopped(job, signal: 21), .longTask(job, limit: .zero),
+    ]
+    for event in events {
+      let line = report.object(event)?.line ?? ""
+      #expect(line.contains(#""queue":"second""#), "\(line)")
+    }
+  }
+}

@@ -1,0 +1,102 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// What a worker tells systemd and its journal.
+@Suite(.live) struct SystemdNotificationTests {
+  private let queue = freshQueue("systemd")
+
+  /// The notification socket of a service manager, and the messages that it received.
+  private final class ServiceSocket {
+    private let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
+    private let lock = NSLock()
+    private var messages: [String] = []
+
+    init(at path: String) throws {
+      var address = sockaddr_un()
+      address.sun_family = sa_family_t(AF_UNIX)
+      withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
+      let result = withUnsafePointer(to: &address) { pointer in
+        pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+          bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
+        }
+      }
+      try #require(result == 0)
+    }
+
+    deinit { close(descriptor) }
+
+    /// All messages so far.
+    var told: [String] {
+      lock.withLock {
+        var buffer = [UInt8](repeating: 0, count: 4096)
+        while true {
+          let count = recv(descriptor, &buffer, buffer.count, Int32(MSG_DONTWAIT))
+          guard count > 0 else { return messages }
+          messages += String(decoding: buffer[..<count], as: UTF8.self).split(separator: "\n").map(
+            String.init)
+        }
+      }
+    }
+  }
+
+  @Test func `the worker notifies systemd of readiness, status, watchdog and stopping`() throws {
+    let directory = try ScratchDirectory()
+    let socket = try ServiceSocket(at: "\(directory.path)/notify")
+    try publish(["good", "bad"], to: queue)
+    var program = worker(
+      queue, ["--on-failure", "park"],
+      script: "[ -z \"$NOTIFY_SOCKET$WATCHDOG_USEC\" ] || exit 9; read -r t; [ $t = good ]")
+    program.environment["NOTIFY_SOCKET"] = "\(directory.path)/notify"
+    program.environment["WATCHDOG_USEC"] = "400000"
+    let running = try program.start()
+    let status = "STATUS=connected to 127.0.0.1:\(Broker.shared.port)/, 0 running, 1 done, 1 parked"
+    try waitUntil("the status has the counters, not \(socket.told)") { socket.told.contains(status) }
+    #expect(socket.told.first == "READY=1")
+    let before = socket.told.count { $0 == "WATCHDOG=1" }
+    try waitUntil("the idle worker notifies the watchdog") {
+      socket.told.count { $0 == "WATCHDOG=1" } >= before + 5
+    }
+    running.signal(SIGTERM)
+    try expect(running.end().status, equals: 0)
+    #expect(socket.told.contains("STOPPING=1"))
+  }
+
+  /// After that, systemd would kill it.
+  @Test func `a worker that stops by itself does not tell systemd so while a task runs, but that it lives`()
+    throws
+  {
+    let (directory, gate) = (try ScratchDirectory(), try NamedPipe())
+    let socket = try ServiceSocket(at: "\(directory.path)/notify")
+    try publish(["long"], to: queue)
+    var program = worker(queue, ["-v", "--count", "1"], script: "read x <'\(gate.path)'")
+    program.environment["NOTIFY_SOCKET"] = "\(directory.path)/notify"
+    program.environment["WATCHDOG_USEC"] = "200000"
+    let running = try program.start()
+    try running.wait(for: .finishing(1))
+    try waitUntil("the status is told") { socket.told.contains { $0.contains("1 running") } }
+    try waitUntil("the worker notifies the watchdog") { socket.told.count { $0 == "WATCHDOG=1" } >= 10 }
+    #expect(!socket.told.contains("STOPPING=1"))
+    try gate.write("\n")
+    try expect(running.end().status, equals: 0)
+  }
+
+  @Test func `prefixes messages with syslog priorities only when stderr is the journal`() throws {
+    let file = FileManager.default.temporaryDirectory.appending(path: "workq-journal-\(UUID().uuidString)")
+      .path
+    defer { try? FileManager.default.removeItem(atPath: file) }
+    try publish(["a"], to: queue)
+    // JOURNAL_STREAM identifies the file on stderr, as systemd identifies the journal's socket.
+    let script = """
+      exec 2>"$2"; JOURNAL_STREAM=$(stat -L -c %d:%i /proc/self/fd/2) "$0" work -q "$1" --drain -v -- false; exit 0
+      """
+    try expect(
+      Program("/bin/sh", ["-c", script, TestEnvironment.binary, queue, file]).run().status, equals: 0)
+    let lines = try String(contentsOfFile: file, encoding: .utf8).split(separator: "\n")
+    #expect(lines.contains { $0.hasPrefix("<7>workq: [1] a: started") }, "\(lines)")
+    #expect(lines.contains { $0.hasPrefix("<4>workq: [1] a: attempt 1 of 5 failed") }, "\(lines)")
+    #expect(lines.allSatisfy { $0.wholeMatch(of: /<[3467]>workq: .*/) != nil }, "\(lines)")
+    let plain = try worker(queue, ["--drain", "--idle-timeout", "1s"], script: "true").run()
+    #expect(!plain.error.contains("<"))
+  }
+}

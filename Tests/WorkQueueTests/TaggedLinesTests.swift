@@ -1,0 +1,32 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) struct TaggedLinesTests {
+  private func bytes(_ text: String) -> ArraySlice<UInt8> { Array(text.utf8)[...] }
+
+  @Test func `tags each line when its bytes arrive in pieces of any size`() {
+    let text = "one\ntwo\n\nfour"
+    for size in 1...text.utf8.count {
+      var (lines, result) = (TaggedLines(7), [UInt8]())
+      var rest = bytes(text)
+      while !rest.isEmpty {
+        result += lines.add(rest.prefix(size))
+        rest = rest.dropFirst(size)
+      }
+      result += lines.finish()
+      #expect(String(decoding: result, as: UTF8.self) == "[7] one\n[7] two\n[7] \n[7] four\n")
+      #expect(lines.finish() == [])
+    }
+  }
+
+  @Test func `passes on a long line before its newline arrives`() {
+    var lines = TaggedLines(1)
+    let chunk = [UInt8](repeating: 0x41, count: 40_000)
+    #expect(lines.add(chunk[...]).isEmpty)
+    #expect(lines.add(chunk[...]).count == 80_000 + 5)
+    #expect(lines.finish().isEmpty)
+  }
+}
