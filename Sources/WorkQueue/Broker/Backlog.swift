@@ -28,13 +28,18 @@ struct Backlog<Item: Parcel> {
   mutating func add(_ parcel: Item) {
     added += 1
     (parcel.place, parcel.sent, parcel.returns) = (added, .never, 0)
-    parcel.lane = lane(of: parcel)
+    if let lane, lane.leads(to: parcel) {
+      parcel.lane = lane
+    } else {
+      parcel.lane = switchLane(for: parcel)
+    }
+    assert(parcel.lane.leads(to: parcel), "a message must be in the lane of its own destination")
     waiting.append(parcel)
   }
 
-  private mutating func lane(of parcel: Item) -> Lane {
+  /// Makes the lane of a message the current lane, creating it if necessary, and returns it.
+  private mutating func switchLane(for parcel: Item) -> Lane {
     if let lane {
-      if lane.leads(to: parcel) { return lane }
       let others = others ?? Lanes()
       self.others = others
       if others.all.count > Self.manyLanes, waiting.isEmpty {
@@ -49,6 +54,7 @@ struct Backlog<Item: Parcel> {
 
   /// Lets a message wait at its place.
   mutating func putBack(_ parcel: Item) {
+    assert(parcel.place > 0 && parcel.place <= added, "only a message that was added can be put back")
     let index = waiting.lastIndex { $0.place < parcel.place }
     waiting.insert(parcel, at: index.map { $0 + 1 } ?? 0)
   }
@@ -56,6 +62,9 @@ struct Backlog<Item: Parcel> {
   /// The channel has ended: what is in flight waits again.
   mutating func takeBack() {
     waiting = (window.removeAll() + waiting).sorted { $0.place < $1.place }
+    assert(
+      zip(waiting, waiting.dropFirst()).allSatisfy { $0.place < $1.place },
+      "a message must be either unsent or in flight, and only once")
   }
 
   /// Removes messages that wait.

@@ -57,6 +57,13 @@ struct ConfirmWindow<Item: Parcel> {
     parcels.append(parcel, tag: tag)
     weight += parcel.weight
     parcel.lane.inFlight += parcel.weight
+    assertInvariants(for: parcel.lane)
+  }
+
+  private func assertInvariants(for lane: Lane) {
+    assert(weight >= 0, "the window cannot release more weight than it has in flight")
+    assert((weight == 0) == parcels.isEmpty, "the window must have weight exactly while it has messages")
+    assert(lane.inFlight <= weight, "the weight of a lane must be a part of the window's weight")
   }
 
   private mutating func release(_ parcel: Item) {
@@ -68,6 +75,8 @@ struct ConfirmWindow<Item: Parcel> {
   mutating func remove(_ lane: Lane) -> [Item] {
     let late = parcels.slots.filter { $0.element?.lane === lane }.compactMap { parcels.remove($0.tag) }
     for parcel in late { release(parcel) }
+    assert(lane.inFlight == 0, "a lane without messages in the window must have no weight in flight")
+    assertInvariants(for: lane)
     return late
   }
 
@@ -89,26 +98,32 @@ struct ConfirmWindow<Item: Parcel> {
       if !returns.isEmpty, parcels.isEmpty { returns = [:] }
       return nil
     }
-    return (parcel, error(of: parcel, accepted: accepted))
-  }
-
-  private mutating func error(of parcel: Item, accepted: Bool) -> AMQPError? {
     release(parcel)
+    assertInvariants(for: parcel.lane)
     if let oldest, oldest.sent < parcel.sent { overtaker = max(overtaker, parcel.sent) }
     guard accepted else {
-      return AMQPError(.unavailable, "publish", "the queue is full or temporarily unavailable")
+      return (parcel, AMQPError(.unavailable, "publish", "the queue is full or temporarily unavailable"))
     }
     if let risk = parcel.risk { known.insert(risk) }
+    guard let reason = takeReturn(matching: parcel) else { return (parcel, nil) }
+    return (parcel, AMQPError(.unroutable, "publish", "unroutable: \(reason)"))
+  }
+
+  /// Removes a `basic.return` of a message that equals this one, and returns its reason.
+  private mutating func takeReturn(matching parcel: Item) -> String? {
     guard !returns.isEmpty else { return nil }
     let envelope = parcel.envelope
     let kind = kind(envelope.message, envelope.exchange, parcel.routingKey)
     guard let reason = returns[kind]?.popLast() else { return nil }
     if returns[kind]?.isEmpty == true { returns[kind] = nil }
-    return AMQPError(.unroutable, "publish", "unroutable: \(reason)")
+    return reason
   }
 
   /// Takes all unconfirmed parcels out of the window, in order: their result on this channel is unknown.
   mutating func removeAll() -> [Item] {
+    assert(
+      weight == parcels.elements.reduce(0) { $0 + $1.weight },
+      "the window's weight must be the sum of the weights of its messages")
     defer { self = ConfirmWindow() }
     for parcel in parcels.elements { parcel.lane.inFlight = 0 }
     return parcels.removeAll()

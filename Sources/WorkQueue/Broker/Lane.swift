@@ -30,7 +30,9 @@ final class Lane {
 
   let target: Target
   /// How much is in flight, by `Parcel.weight`.
-  var inFlight = 0
+  var inFlight: Int = 0 {
+    didSet { assert(inFlight >= 0, "a lane cannot release more weight than it has in flight") }
+  }
   private var current: Trial?
 
   init(_ target: Target) { self.target = target }

@@ -39,27 +39,42 @@ extension Outbox {
     }
     try uplink.connect()
     guard maySend else { return .allWait }
-    if parcel.needs != nil || lane.isOnTrial, let (target, refusal) = obstacle(to: parcel) {
-      guard let refusal else { return find(target, for: parcel) ? try send(parcel) : .laneWaits }
-      if mayRenew(lane, after: refusal) {
+    if parcel.needs != nil || lane.isOnTrial {
+      let route = route(of: parcel)
+      parcel.routingKey = route.routingKey
+      switch route.state {
+      case .ready: break
+      case .unknown(let target):
+        guard mayRequestQueue else { return .laneWaits }
+        find(target, for: parcel)
+        return try send(parcel)
+      case .failed(let error) where mayRenew(lane, after: error):
         // What is in flight would be sent again; a silent queue need not hold this up.
         guard backlog.window.isClear else { return .allWait }
         lane.trial.brokersLeft += 1
-        throw refusal
+        throw error
+      case .failed(let error):
+        settled.append((parcel, error))
+        return .isDone
       }
-      settled.append((parcel, refusal))
-      return .isDone
     }
     // A delayed task needs both its delay queue and its work queue.
     if uplink.isUnflushed(parcel.routingKey) || uplink.isUnflushed(parcel.queue) { return .laneWaits }
-    guard backlog.window.takes(parcel, besideAnswers: awaitsAnswers), try renewChannel(for: lane) else {
-      return .allWait
+    guard backlog.window.takes(parcel, besideAnswers: awaitsAnswers) else { return .allWait }
+    if needsNewChannel {
+      if unconfirmed == 0 {
+        try renewChannel()
+      } else if mustWaitForNewChannel(lane) {
+        return .allWait
+      }
     }
     publish(parcel)
     return .isDone
   }
 
   private mutating func publish(_ parcel: Item) {
+    assert(settled.isEmpty, "the owner must see all results before another message is sent")
+    assert(!backlog.window.isAlone, "no message may be sent while an isolated message is in flight")
     // Only whether it exists is of interest.
     if case .existing = parcel.needs { return settled.append((parcel, nil)) }
     guard let connection = uplink.connection else { return }
@@ -80,22 +95,23 @@ extension Outbox {
 
   // MARK: Queues
 
-  /// Changes the channel after a message that was declined, if nothing else is in flight.
-  ///
-  /// - Returns: whether to send the next one now; no on a broker that may decline it on this channel whatever happens.
-  private mutating func renewChannel(for lane: Lane) throws(AMQPError) -> Bool {
+  /// Whether the channel should be replaced, because the broker has nacked a message on it.
+  private var needsNewChannel: Bool {
     // A question may have the connection's other channel.
-    guard hasDeclined, !options.receivesAnswers, uplink.connection?.hasFreeChannel == true else {
-      return true
-    }
-    guard unconfirmed == 0 else {
-      // A silent queue need not hold this up.
-      return !lane.isOnTrial || backlog.window.isClear
-        || BrokerVersion(broker: uplink.broker)?.refusesForEver != true
-    }
+    hasDeclined && !options.receivesAnswers && uplink.connection?.hasFreeChannel == true
+  }
+
+  /// Returns whether a lane must wait for the new channel, because this broker may nack everything on the old one.
+  private func mustWaitForNewChannel(_ lane: Lane) -> Bool {
+    // A silent queue need not hold this up.
+    lane.isOnTrial && !backlog.window.isClear && BrokerVersion(broker: uplink.broker)?.refusesForEver == true
+  }
+
+  /// Closes the channel, so that the next message is sent on a new one.
+  private mutating func renewChannel() throws(AMQPError) {
+    assert(unconfirmed == 0, "the confirms of messages in flight would be lost with the channel")
     hasDeclined = false
     try uplink.connection?.closeChannel()
-    return true
   }
 
   /// Whether another connection is tried because of a queue: another broker may reach it, and this one may be dead.
@@ -105,27 +121,41 @@ extension Outbox {
       || refusal.kind == .timedOut && unconfirmed == 0 && !hasConfirmed
   }
 
-  /// The first queue that a message needs and that is not known to be there, and why not if that is known.
-  private func obstacle(to parcel: Item) -> (target: QueueSetup.Target, refusal: AMQPError?)? {
-    for target in targets(of: parcel) {
-      switch uplink.queues.answer(for: target) {
-      case .success(let name): parcel.routingKey = name
-      case .failure(let error): return (target, error)
-      case nil: return (target, nil)
-      }
-    }
-    return nil
+  /// What is known about the queues that a message needs.
+  private enum RouteState {
+    /// All of the queues exist.
+    case ready
+    /// The broker must be asked for this queue first.
+    case unknown(QueueSetup.Target)
+    /// One of the queues cannot be used.
+    case failed(AMQPError)
   }
 
-  /// Asks for a queue, if no other question is open; otherwise, its answer lets this one follow.
+  /// Looks up the queues that a message needs, in order, up to the first one that is not known to exist.
   ///
-  /// - Returns: whether it has asked.
-  private mutating func find(_ target: QueueSetup.Target, for parcel: Item) -> Bool {
-    guard uplink.isOpen, uplink.queues.question == nil else { return false }
+  /// The routing key is the name of the last queue that was found, or the message's current key if none was.
+  private func route(of parcel: Item) -> (routingKey: String, state: RouteState) {
+    var routingKey = parcel.routingKey
+    for target in targets(of: parcel) {
+      switch uplink.queues.answer(for: target) {
+      case .success(let name): routingKey = name
+      case .failure(let error): return (routingKey, .failed(error))
+      case nil: return (routingKey, .unknown(target))
+      }
+    }
+    return (routingKey, .ready)
+  }
+
+  /// Whether a queue request may be sent now.
+  ///
+  /// If another request is pending, its response causes another flush.
+  private var mayRequestQueue: Bool { uplink.isOpen && uplink.queues.question == nil }
+
+  /// Asks the broker for a queue that a message needs.
+  private mutating func find(_ target: QueueSetup.Target, for parcel: Item) {
     if parcel.returns > 0, case .queue(let name, _, _) = target { report(.declaring(queue: name)) }
     hasConfirmed = false
     uplink.find(target)
-    return true
   }
 
   /// The queues that must be found before a message is sent.

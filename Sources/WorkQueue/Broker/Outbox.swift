@@ -136,6 +136,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
       return nil
     }
     guard let silent = backlog.removeSilent() else { throw error }
+    assert(!silent.isEmpty, "an unresponsive queue must have at least the message whose confirm is late")
     let doubtful = AMQPError(error.kind, error.operation, error.detail + "; the task may have arrived")
     for parcel in silent { settled.append((parcel, parcel.sent == .never ? error : doubtful)) }
     nextFlush = .past
@@ -180,6 +181,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
     switch error.kind {
     case .unroutable where mayCreateQueue(of: parcel):
       parcel.returns += 1
+      assert(parcel.returns <= Self.mostReturns, "a returned message is sent again only a few times")
       parcel.lane.trial.isMissing = true
       for target in targets(of: parcel) { uplink.queues.forget(target) }
       return backlog.putBack(parcel)
@@ -207,12 +209,51 @@ struct Outbox<Item: Parcel>: ~Copyable {
     // All queues are behind the default exchange.
     if error.kind == .accessRefused, parcel.envelope.exchange.isEmpty { throw error }
     backlog.takeBack()
-    _ = backlog.remove { $0 === parcel }
+    let removed = backlog.remove { $0 === parcel }
+    assert(removed.count == 1, "the message that closed the channel must have been in the backlog once")
     let kind = error.kind == .preconditionFailed ? .invalid : error.kind
     settle((parcel, AMQPError(kind, error.operation, error.detail)))
   }
 
   // MARK: Connections
+
+  /// The current connection, even if its log-in is not complete.
+  var connection: Connection? { uplink.connection }
+  /// Whether there is a connection whose log-in is complete.
+  var isOpen: Bool { uplink.isOpen }
+  /// Whether the broker has sent `connection.blocked`, and has not unblocked the connection since.
+  var isBlocked: Bool { uplink.connection?.blockedReason != nil }
+  /// The earliest time of the next attempt to connect.
+  var nextConnectionAttempt: Deadline { uplink.nextAttempt }
+  /// Whether there is another broker that has not failed since the last success.
+  var hasUntriedBroker: Bool { uplink.hasNextBroker(after: 0) }
+
+  /// Starts to connect without blocking, if there is no connection and the next attempt is due.
+  mutating func connectIfDue() throws(AMQPError) { try uplink.connectIfDue() }
+
+  /// Returns an open connection for synchronous requests, and blocks until a broker has accepted it.
+  ///
+  /// If this method or a request fails, call `handleRequestFailure(_:)`.
+  mutating func openConnection() throws(AMQPError) -> Connection { try uplink.open() }
+
+  /// Drops the connection after `openConnection()` or a request on that connection has failed.
+  ///
+  /// Unlike `lose(_:)`, this method does not count an idle connection as a success, so the back-off continues.
+  /// It also leaves the unconfirmed messages as they are.
+  ///
+  /// - Returns: The time until the next attempt, or nil if the time for retries is over.
+  mutating func handleRequestFailure(_ error: AMQPError) -> Duration? { uplink.lose(error) }
+
+  /// Sets how long to reconnect after a failure, in place of `OutboxOptions.retryFor`.
+  ///
+  /// Nil means no limit.
+  mutating func setReconnectTimeout(_ timeout: Duration?) { uplink.retryFor = timeout }
+
+  /// Forgets the connection without sending `connection.close`.
+  mutating func dropConnection() {
+    assert(unconfirmed == 0, "the confirms of messages in flight would be lost with the connection")
+    uplink.drop()
+  }
 
   /// Closes the connection; nothing may be unconfirmed on it.
   mutating func disconnect() {

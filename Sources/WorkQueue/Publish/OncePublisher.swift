@@ -54,7 +54,7 @@ package struct OncePublisher: ~Copyable {
     while true {
       var ownsLock = false
       do throws(AMQPError) {
-        let connection = try outbox.uplink.open()
+        let connection = try outbox.openConnection()
         report(.connected(broker: connection.broker, address: connection.address))
         defer { connection.close() }
         ownsLock = try lock(slot, on: connection)
@@ -64,13 +64,13 @@ package struct OncePublisher: ~Copyable {
       } catch {
         let next = Next(after: error, ownsLock: ownsLock, slot: slot, retries: retryFor != .zero)
         // What was sent during an alarm arrives when that is over.
-        let isSent = ownsLock && error.kind == .timedOut && outbox.uplink.connection?.blockedReason != nil
+        let isSent = ownsLock && error.kind == .timedOut && outbox.isBlocked
         guard next != .fail, !isSent else { throw error }
         // A broker that was connected, and has nothing of the task, is tried again in any case.
         let least = !ownsLock && error.isOfOpenConnection ? Self.reconnectTime : .zero
-        outbox.uplink.retryFor = retryFor.map { max($0, least) }
+        outbox.setReconnectTimeout(retryFor.map { max($0, least) })
         // Another broker, if there is one, may reach what this one does not.
-        let pause = outbox.uplink.lose(error)
+        let pause = outbox.handleRequestFailure(error)
         // The task is sent again only with the lock.
         _ = outbox.shutDownNow()
         if next == .otherQueues {
@@ -81,7 +81,7 @@ package struct OncePublisher: ~Copyable {
           guard let pause else { throw error }
           slot = OnceMark.slots.lowerBound
           report(.lost(error, unconfirmed: 0, retry: pause))
-          EventLoop.wait(until: outbox.uplink.nextAttempt)
+          EventLoop.wait(until: outbox.nextConnectionAttempt)
         }
       }
     }
@@ -138,7 +138,7 @@ package struct OncePublisher: ~Copyable {
     outbox.add(task)
     do throws(AMQPError) {
       // The outbox may connect again by itself.
-      while outbox.uplink.connection === connection {
+      while outbox.connection === connection {
         try outbox.flush()
         if let (_, error) = try outbox.next() {
           guard let error, error.kind.isRecoverable else { return error }

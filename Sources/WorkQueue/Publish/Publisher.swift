@@ -41,23 +41,23 @@ package struct Publisher: ~Copyable {
   private mutating func ask<Answer>(
     _ body: (inout Connection) throws(AMQPError) -> Answer
   ) throws(AMQPError) -> Answer {
+    assert(outbox.unconfirmed == 0, "a synchronous request would discard the confirms of tasks in flight")
     // Nothing is published yet that the first signal would have to wait for.
     Signals.endRequests(after: 1)
     defer { Signals.endRequests(after: 2) }
     while true {
       do throws(AMQPError) {
-        var connection = try outbox.uplink.open()
+        var connection = try outbox.openConnection()
         let answer = try body(&connection)
         connection.close()
-        outbox.uplink.drop()
+        outbox.dropConnection()
         return answer
       } catch {
         // No message says that this broker was good until now.
-        guard Signals.stop == nil, error.isTransient, let delay = outbox.uplink.lose(error) else {
-          throw error
-        }
+        guard Signals.stop == nil, error.isTransient else { throw error }
+        guard let delay = outbox.handleRequestFailure(error) else { throw error }
         report(.lost(error, unconfirmed: 0, retry: delay))
-        EventLoop.wait(for: [Interruption.attempt], until: outbox.uplink.nextAttempt)
+        EventLoop.wait(for: [Interruption.attempt], until: outbox.nextConnectionAttempt)
       }
     }
   }
@@ -96,12 +96,13 @@ package struct Publisher: ~Copyable {
         let doubt = doubt(after: error)
         do throws(AMQPError) {
           // Perhaps only one queue is silent: the source finds that out when no other broker is left.
-          guard source.waitsForQueues || error.kind != .timedOut || outbox.uplink.hasNextBroker(after: 0)
+          guard source.waitsForQueues || error.kind != .timedOut || outbox.hasUntriedBroker
           else { throw error }
           try retry(after: error)
         } catch {
           let reason = AMQPError(error.kind, error.operation, error.detail + doubt)
           for task in outbox.shutDownNow() { source.abandoned(task, by: reason) }
+          assert(outbox.uncertain == 0, "no task may stay in flight after the publisher has given up")
           throw error
         }
         source.disconnected()
@@ -119,7 +120,7 @@ package struct Publisher: ~Copyable {
   private func doubt(after error: AMQPError) -> String {
     // The broker's answer on an open connection leaves none uncertain; without a channel it has read none over this one.
     let isUnread = error.reason == .channelLimit && lastError == nil
-    let isAnswer = outbox.uplink.isOpen && (isUnread || !error.isTransient)
+    let isAnswer = outbox.isOpen && (isUnread || !error.isTransient)
     let uncertain = options.receivesAnswers || isAnswer ? 0 : outbox.uncertain
     guard uncertain > 1 else { return uncertain == 0 ? "" : "; the task may have arrived" }
     return "; up to \(uncertain) of these may have arrived"
@@ -133,8 +134,9 @@ package struct Publisher: ~Copyable {
   ///
   /// - Returns: whether everything is done.
   private mutating func serve(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) -> Bool {
-    try outbox.uplink.connectIfDue()
+    try outbox.connectIfDue()
     outbox.awaitsAnswers = source.awaitsAnswers
+    assert(options.receivesAnswers || !outbox.awaitsAnswers, "only a publisher of calls can await replies")
     let item = try fill(&source)
     while let (task, error) = try outbox.next() { try settle(task, error, &source) }
     while let answer = outbox.answers.popFirst() { source.answered(answer) }
@@ -142,19 +144,20 @@ package struct Publisher: ~Copyable {
     if source.isAnswered { return true }
     if case .end = item, outbox.isIdle, !options.receivesAnswers { return true }
     if item == nil, outbox.hasRoom { return false }
+    startStopTimeoutIfSignalled()
     let stopEnd = try stopDeadline()
     var loop = EventLoop()
     outbox.watch(on: &loop)
     if case .wait(let input) = item { loop.watch(input) }
     if stopEnd == .never { loop.watch(Interruption.attempt) }
-    let nextAttempt = outbox.uplink.connection == nil ? outbox.uplink.nextAttempt : .never
+    let nextAttempt = outbox.connection == nil ? outbox.nextConnectionAttempt : .never
     loop.wait(until: min(stopEnd, nextAttempt, outbox.nextDeadline, answersEnd))
     return false
   }
 
   /// Why the broker has not confirmed a task yet.
   private var obstacle: AMQPError {
-    guard let connection = outbox.uplink.connection, connection.isOpen else {
+    guard let connection = outbox.connection, connection.isOpen else {
       return lastError ?? AMQPError(.unreachable, "connect", "no answer in time")
     }
     if let declined, outbox.unconfirmed == 0 { return AMQPError(.unavailable, options.operation, declined) }
@@ -183,10 +186,11 @@ package struct Publisher: ~Copyable {
       outbox.putBack(task)
       throw error
     }
-    guard let error, error.kind.isRecoverable, source.waitsForQueues, outbox.keep(task, after: error) != nil
-    else {
+    guard let error, error.kind.isRecoverable, source.waitsForQueues else {
       return source.settled(task, error)
     }
+    let retryDelay = outbox.keep(task, after: error)
+    guard retryDelay != nil else { return source.settled(task, error) }
     if declined == nil, options.retryFor != .zero {
       report(.declined(reason: error.detail, timeout: options.retryFor ?? .zero))
     }
@@ -202,20 +206,26 @@ package struct Publisher: ~Copyable {
     guard Signals.stop == nil else { throw error }
     let unconfirmed = outbox.uncertain
     lastError = error
-    guard error.kind.isRecoverable, let delay = outbox.lose(error) else { throw error }
+    guard error.kind.isRecoverable else { throw error }
+    guard let delay = outbox.lose(error) else { throw error }
+    assert(outbox.unconfirmed == 0, "no task can be in flight without a connection")
     report(.lost(error, unconfirmed: unconfirmed, retry: delay))
+  }
+
+  /// Starts the time limit for the outstanding confirms, the first time that a signal to stop is seen.
+  private mutating func startStopTimeoutIfSignalled() {
+    guard stopEnd == nil, Signals.stop != nil else { return }
+    stopEnd = .after(options.confirmTimeout)
   }
 
   /// When to check again whether stopping has taken too long; `never` before a signal.
   ///
   /// - Throws: `interrupted` when it has, after a second signal, or when nothing is in flight.
-  private mutating func stopDeadline() throws(AMQPError) -> Deadline {
-    guard let signal = Signals.stop else { return .never }
-    let end = stopEnd ?? .after(options.confirmTimeout)
-    stopEnd = end
+  private func stopDeadline() throws(AMQPError) -> Deadline {
+    guard let signal = Signals.stop, let end = stopEnd else { return .never }
     // Not for the next attempt of a queue that has refused its tasks.
     let maySend = options.receivesAnswers || outbox.refused == 0 || outbox.pending > outbox.refused
-    let isWaiting = outbox.unconfirmed > 0 || outbox.uplink.isOpen && maySend
+    let isWaiting = outbox.unconfirmed > 0 || (outbox.isOpen && maySend)
     guard !end.hasPassed, !Interruption.hasEndedRequests, isWaiting else { throw Self.stopped(by: signal) }
     return min(end, .after(.milliseconds(100)))
   }
