@@ -1,4 +1,5 @@
 internal import AMQP
+internal import CSystem
 internal import Glibc
 
 /// All system calls of a spool, in one place, so that a test can intercept each of them.
@@ -14,10 +15,12 @@ struct Disk {
     var target: FilePath?
   }
 
-  /// Called before each system call, which fails without effect if there is an errno; set only by tests.
+  /// A hook that tests set, and that is called before each system call.
+  ///
+  /// If the hook returns an errno, the system call is not made, and fails with that errno.
   var intercept: (Call) -> Int32? = { _ in nil }
 
-  /// Nanoseconds since 1970.
+  /// Returns the time of the wall clock, in nanoseconds since 1970.
   var clock: () -> UInt64 = {
     var time = timespec()
     unsafe clock_gettime(CLOCK_REALTIME, &time)
@@ -32,7 +35,9 @@ struct Disk {
     deinit { close(descriptor) }
   }
 
-  /// Opens a file, without following a symbolic link; a new file has mode 0600.
+  /// Opens a file, and follows a symbolic link only to a directory.
+  ///
+  /// A new file has mode 0600.
   func open(_ path: FilePath, _ flags: Int32) throws(SpoolError) -> OpenFile {
     let flags = flags | O_CLOEXEC | (flags & O_DIRECTORY == 0 ? O_NOFOLLOW : 0)
     let descriptor = try run(.open, path) { unsafe Glibc.open(path.cString, flags, 0o600) }
@@ -49,7 +54,7 @@ struct Disk {
     }
   }
 
-  /// Reads this number of bytes; fewer only at the end of the file.
+  /// Reads `count` bytes, or fewer if the file ends before that.
   func read(_ count: Int, from file: borrowing OpenFile) throws(SpoolError) -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: count)
     var filled = 0
@@ -71,12 +76,14 @@ struct Disk {
     try run(.sync, file.path) { fsync(file.descriptor) }
   }
 
-  /// Locks the file if no other process has the lock; closing the file releases it.
+  /// Tries to lock the file with flock(2), and returns whether that has succeeded.
+  ///
+  /// Closing the file releases the lock.
   func lock(_ file: borrowing OpenFile) throws(SpoolError) -> Bool {
     try run(.lock, file.path, expecting: EWOULDBLOCK) { flock(file.descriptor, LOCK_EX | LOCK_NB) } == 0
   }
 
-  /// The size, if it is a regular file, and its number of hard links.
+  /// Returns the file's size, which is nil unless it is a regular file, and its number of hard links.
   func status(_ file: borrowing OpenFile) throws(SpoolError) -> (size: Int?, names: Int) {
     var status = stat()
     try run(.status, file.path) { unsafe fstat(file.descriptor, &status) }
@@ -95,13 +102,15 @@ struct Disk {
     try run(.access, path, expecting: ENOENT) { unsafe access(path.cString, F_OK) } == 0
   }
 
-  /// Creates a directory and its parents with mode 0700; existing ones do not change.
+  /// Creates a directory and its parents with mode 0700.
+  ///
+  /// Directories that exist are not changed.
   func makeDirectories(_ path: FilePath) throws(SpoolError) {
     if let parent = Self.parent(of: path), try !exists(parent) { try makeDirectories(parent) }
     try run(.makeDirectory, path, expecting: EEXIST) { unsafe mkdir(path.cString, 0o700) }
   }
 
-  /// The parent directory, by the path's text; nil for "/" and ".".
+  /// Returns the parent directory according to the path's text, or nil for "/" and ".".
   static func parent(of path: FilePath) -> FilePath? {
     let slash = UInt8(ascii: "/")
     guard path != ".", let end = path.bytes.lastIndex(where: { $0 != slash }) else { return nil }
@@ -109,7 +118,7 @@ struct Disk {
     return last == 0 ? "/" : FilePath(bytes: Array(path.bytes[..<last]))
   }
 
-  /// Throws if files there cannot be created, found and removed.
+  /// Throws unless files can be listed, created and removed in the directory.
   func checkIsWritable(directory: FilePath) throws(SpoolError) {
     try run(.access, directory) { unsafe access(directory.cString, R_OK | W_OK | X_OK) }
   }
@@ -119,7 +128,7 @@ struct Disk {
     try sync(try open(directory, O_RDONLY | O_DIRECTORY))
   }
 
-  /// The names in a directory, in no order.
+  /// Returns the names in a directory, in no particular order.
   func list(_ directory: FilePath) throws(SpoolError) -> [String] {
     var names: [String] = []
     try run(.list, directory) {
@@ -138,9 +147,11 @@ struct Disk {
     return names
   }
 
-  /// Makes a call, and repeats it on EINTR; `body` returns a negative number when errno has the reason.
+  /// Makes a system call, and repeats it after EINTR.
   ///
-  /// - Returns: what `body` returns; -1 when it fails with the errno `expected`.
+  /// The closure `body` makes the call, and returns a negative number if it has failed and has set errno.
+  ///
+  /// - Returns: The result of `body`, or -1 if it has failed with the errno `expected`.
   @discardableResult
   private func run<Result: SignedInteger>(
     _ name: Call.Name, _ path: FilePath, to target: FilePath? = nil, expecting expected: Int32? = nil,

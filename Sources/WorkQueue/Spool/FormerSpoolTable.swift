@@ -3,7 +3,7 @@ internal import AMQP
 extension Envelope {
   /// The envelope that 1.0 encoded in these bytes, without its body.
   ///
-  /// - Returns: nil when 1.0 cannot have written them.
+  /// The initializer fails if workq 1.0 cannot have written the bytes.
   init?(former bytes: [UInt8], body: [UInt8]) {
     guard let table = try? FormerSpoolTable.decode(bytes), let exchange = table["exchange"]?.text,
       let routingKey = table["routing_key"]?.text
@@ -28,8 +28,8 @@ extension Envelope {
 /// 1.0's encoding of field tables: a type's letter, then the value; numbers in network byte order, and
 /// variable-length values after their length.
 ///
-/// The letters are RabbitMQ's, and "O" for a long string that is not UTF-8; of them, these are what its `publish` could
-/// write. No length is trusted.
+/// The letters are those of RabbitMQ, and "O" stands for a long string that is not UTF-8. Only the types that the
+/// `publish` of workq 1.0 could write are decoded. No length is trusted.
 struct FormerSpoolTable {
   struct Malformed: Error {}
 

@@ -19,7 +19,8 @@ package struct Spool: ~Copyable {
   }
 
   init(directory: FilePath, disk: Disk) throws(SpoolError) {
-    (self.directory, self.disk) = (directory, disk)
+    self.directory = directory
+    self.disk = disk
     guard !directory.bytes.isEmpty else { throw SpoolError(directory, "its name is empty") }
     // The lock file is created last: its existence means that the directory itself is on the disk.
     let path = directory + "/\(SpoolName.lock)"
@@ -37,7 +38,7 @@ package struct Spool: ~Copyable {
       do throws(SpoolError) {
         try disk.sync(directory: parent)
       } catch let error where error.code == EACCES || error.code == EINVAL {
-        // It belongs to another user, or its file system does not support this: it existed before us.
+        // The parent belongs to another user, so we have not created it, or its file system cannot sync it.
       }
       path = parent
     }
@@ -49,7 +50,8 @@ package struct Spool: ~Copyable {
 
   /// Takes the lock, which is held as long as this value lives, and cleans up.
   ///
-  /// - Returns: false when another process held it until the deadline, or a signal asked to stop.
+  /// - Returns: Whether the lock was taken. It is not if another process holds it until the deadline, or until
+  ///   a signal asks to stop.
   package func lock(until deadline: Deadline) throws(SpoolError) -> Bool {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
     while try !disk.lock(lockFile) {
@@ -60,7 +62,7 @@ package struct Spool: ~Copyable {
     return true
   }
 
-  /// Removes what dead processes have left: drafts, and segments with a replacement.
+  /// Removes the drafts of dead processes, and the segments whose replacement has already been written.
   private func removeLeftovers() throws(SpoolError) {
     let names = try disk.list(directory)
     for name in names where SpoolName.isTemporary(name) {
@@ -68,7 +70,7 @@ package struct Spool: ~Copyable {
         let draft = try disk.open(path(name), O_WRONLY)
         if try disk.lock(draft) { try disk.remove(draft.path) }
       } catch let error where error.code == ENOENT {
-        // Its writer is alive, and has just completed it.
+        // The draft's writer is alive, and has just renamed the draft.
       }
     }
     for name in names {
@@ -87,9 +89,9 @@ package struct Spool: ~Copyable {
 
   /// The tasks of a segment, in the order in which they were added.
   ///
-  /// - Throws: an error that `isCorrupt` when a byte differs from what was written.
+  /// - Throws: An error whose `isCorrupt` is true if any byte differs from what was written.
   package func read(_ segment: String) throws(SpoolError) -> [Envelope] {
-    // It may be a FIFO, which must not block us, and has no size.
+    // The file may be a FIFO, which has no size, and which would block us without O_NONBLOCK.
     let file = try disk.open(path(segment), O_RDONLY | O_NONBLOCK)
     let size = try disk.status(file).size ?? 0
     return try SpoolFile.decode(file.path, size: size) { count throws(SpoolError) in
@@ -97,15 +99,18 @@ package struct Spool: ~Copyable {
     }
   }
 
-  /// Stores tasks in a new segment after all others; they are on the disk when this returns.
+  /// Stores tasks in a new segment after all others.
   ///
-  /// - Throws: when none of them is stored.
+  /// The tasks are on the disk when this method returns.
+  ///
+  /// - Throws: An error of the disk or of the encoding, after which none of the tasks is stored.
   package func add(_ envelopes: [Envelope]) throws(SpoolError) {
     guard !envelopes.isEmpty else { return }
     var last = try disk.list(directory).compactMap { SpoolName.number(of: $0) }.max() ?? 0
     while last < .max {
       let number = max(disk.clock(), last + 1)
       let segment = SpoolName.segment(number)
+      assert(SpoolName.isSegment(segment), "new tasks must get a name under which they are replayed")
       if let draft = try claim(segment) {
         return try store(envelopes, in: draft, as: path(segment), isNew: true)
       }
@@ -114,17 +119,24 @@ package struct Spool: ~Copyable {
     throw SpoolError(directory, "it has no file name left: one of its files has the highest number")
   }
 
+  /// Removes a segment.
+  ///
+  /// It may reappear after a crash, until `sync()` has been called.
   package func remove(_ segment: String) throws(SpoolError) {
+    assert(SpoolName.isSegment(segment), "only a segment may be removed, never a file that was set aside")
     try disk.remove(path(segment))
   }
 
   /// Waits until the removals have reached the disk.
   package func sync() throws(SpoolError) { try disk.sync(directory: directory) }
 
-  /// Replaces a segment by `rest`, at the same place in the order; at no time is less on the disk.
+  /// Replaces a segment by `rest`, at the same place in the order.
+  ///
+  /// The tasks of `rest` are on the disk at all times, in the old file or in the new one.
   package func replace(_ segment: String, with rest: [Envelope]) throws(SpoolError) {
     guard !rest.isEmpty else { return try remove(segment) }
     let replacement = SpoolName.replacement(of: segment)
+    assert(SpoolName.isSegment(replacement), "remaining tasks must get a name under which they are replayed")
     try store(rest, besides: replacement, as: path(replacement))
     if replacement != segment { try remove(segment) }
   }
@@ -143,11 +155,16 @@ package struct Spool: ~Copyable {
     return target
   }
 
-  /// A free name that is that of a segment without its ending: so a file can be renamed to be sent again.
+  /// Returns an unused path for tasks that are set aside.
   ///
-  /// The rest of a segment keeps the segment's name, and a part of it gets the next one.
+  /// Without its ending, the path is a free name for a segment, so that the user can rename the file to have it
+  /// replayed. If only a part of a segment is set aside, the remaining tasks keep the segment's name, and the
+  /// part gets the next free number.
   private func pathAside(of segment: String, isPart: Bool) throws(SpoolError) -> FilePath {
-    var (name, number, isTaken) = (segment, SpoolName.number(of: segment) ?? 0, isPart)
+    assert(SpoolName.isSegment(segment), "only the tasks of a segment can be set aside")
+    var name = segment
+    var number = SpoolName.number(of: segment) ?? 0
+    var isTaken = isPart
     while true {
       let target = path(SpoolName.setAside(name))
       if !isTaken, try !disk.exists(target) { return target }
@@ -172,9 +189,9 @@ package struct Spool: ~Copyable {
     }
   }
 
-  /// A new draft for a segment; it reserves the segment's name.
+  /// Creates and locks the draft of a new segment, which reserves the segment's name.
   ///
-  /// - Returns: nil when another process has the name.
+  /// - Returns: The draft, or nil if another process has taken the name.
   private func claim(_ segment: String) throws(SpoolError) -> Disk.OpenFile? {
     let draft: Disk.OpenFile
     do throws(SpoolError) {
@@ -183,7 +200,8 @@ package struct Spool: ~Copyable {
       return nil
     }
     do throws(SpoolError) {
-      // Its lock shows that its writer is alive. A process that saw it before it was locked may have removed it.
+      // The lock on a draft shows that its writer is alive. Another process that has seen this draft before it
+      // was locked may have removed it as a leftover.
       guard try disk.lock(draft), try disk.status(draft).names > 0 else { return nil }
       guard try disk.exists(path(segment)) else { return draft }
     } catch {
@@ -194,7 +212,9 @@ package struct Spool: ~Copyable {
     return nil
   }
 
-  /// Stores tasks of a segment under the lock.
+  /// Stores some tasks of an existing segment in `target`.
+  ///
+  /// The caller must hold the spool's lock.
   private func store(
     _ envelopes: [Envelope], besides segment: String, as target: FilePath
   ) throws(SpoolError) {
@@ -206,16 +226,19 @@ package struct Spool: ~Copyable {
   private func store(
     _ envelopes: [Envelope], in draft: borrowing Disk.OpenFile, as target: FilePath, isNew: Bool
   ) throws(SpoolError) {
+    assert(!envelopes.isEmpty, "a file without tasks must not be written")
+    assert(draft.path != target, "a file must get its name only when it is complete")
     var leftover: FilePath? = draft.path
     do throws(SpoolError) {
       for piece in try encode(envelopes) { try disk.write(piece, to: draft) }
       try disk.sync(draft)
       try disk.rename(draft.path, to: target)
-      // The tasks of an older segment remain in one of the two files; those of a new one were not stored.
+      // If the next step fails, a new segment is removed, because its tasks are reported as not stored. A file
+      // with the tasks of an existing segment stays, because it may be their only copy.
       leftover = isNew ? target : nil
       try disk.sync(directory: directory)
     } catch {
-      // A draft that cannot be removed is cleaned up later; the first error is the one to report.
+      // A draft that cannot be removed is cleaned up later, so only the first error is reported.
       if let leftover { try? disk.remove(leftover) }
       throw error
     }

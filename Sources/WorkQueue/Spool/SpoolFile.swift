@@ -8,7 +8,7 @@ internal import AMQP
 enum SpoolFile {
   /// The contents of a file for `envelopes`, in two pieces.
   ///
-  /// - Throws: `tooLarge` when AMQP cannot encode one of them.
+  /// - Throws: An error of the kind `tooLarge` if AMQP cannot encode one of the envelopes.
   static func encode(_ envelopes: [Envelope]) throws(AMQPError) -> [[UInt8]] {
     var tasks: [UInt8] = []
     for envelope in envelopes {
@@ -34,9 +34,10 @@ enum SpoolFile {
     return Array("workq spool \(version), bytes: \(zeros)\(digits)\n".utf8)
   }
 
-  /// Reads the envelopes from a file of `size` bytes, and never more than these.
+  /// Decodes the envelopes in a file of `size` bytes.
   ///
-  /// `read` returns this number of the file's next bytes, fewer at its end.
+  /// No length in the file is trusted beyond that size. The closure `read` returns the given number of the
+  /// file's next bytes, or fewer at the end of the file.
   static func decode(
     _ path: FilePath, size: Int, read: (Int) throws(SpoolError) -> [UInt8]
   ) throws(SpoolError) -> [Envelope] {
@@ -72,7 +73,7 @@ enum SpoolFile {
     return envelopes
   }
 
-  /// nil when the parts are malformed.
+  /// Decodes the method, the content header and the body of a record, or returns nil if they are malformed.
   private static func envelope(_ parts: [[UInt8]], delay: Int64) -> Envelope? {
     let encoded = EncodedMessage(method: parts[0], header: parts[1])
     guard let it = encoded.decode(body: parts[2]) else { return nil }
@@ -81,7 +82,9 @@ enum SpoolFile {
       delay: delay < 0 ? nil : .milliseconds(delay))
   }
 
-  /// The CRC-32 of gzip: detects every burst of up to 32 bits, and all but one in four billion other changes.
+  /// Returns the CRC-32 that gzip uses.
+  ///
+  /// It detects every burst of up to 32 changed bits, and all but one in four billion other changes.
   static func checksum(_ parts: [[UInt8]]) -> UInt32 {
     let table = checksumTable
     var state = UInt32.max

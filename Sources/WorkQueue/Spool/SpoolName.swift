@@ -7,25 +7,25 @@ package import AMQP
 /// version have a mark of the tasks' destination, too: "01700000000000000000.tasks-1f0a9b3c.tasks2".
 enum SpoolName {
   /// The file whose lock is the spool's.
-  static let lock = "lock"
+  static let lock: String = "lock"
 
-  private static let width = 20
-  private static let ending = ".tasks2"
-  private static let formerEnding = ".tasks"
-  private static let temporary = ".tmp"
-  private static let corrupt = ".corrupt"
+  private static let width: Int = 20
+  private static let ending: String = ".tasks2"
+  private static let formerEnding: String = ".tasks"
+  private static let temporary: String = ".tmp"
+  private static let corrupt: String = ".corrupt"
 
   static func segment(_ number: UInt64) -> String {
     let digits = String(number)
     return String(repeating: "0", count: width - digits.count) + digits + ending
   }
 
-  /// Where the rest of a segment is stored: under its name, or, if 1.0 wrote it, next to it.
+  /// Returns the name for the remaining tasks of a segment, which is its own name unless workq 1.0 wrote it.
   static func replacement(of segment: String) -> String {
     segment.hasSuffix(ending) ? segment : segment + ending
   }
 
-  /// The segment of 1.0 whose rest has this name; nil for other names.
+  /// Returns the segment of workq 1.0 whose remaining tasks have this name, or nil for any other name.
   static func replaced(by name: String) -> String? {
     name.hasSuffix(formerEnding + ending) && isSegment(name) ? String(name.dropLast(ending.count)) : nil
   }
@@ -52,7 +52,7 @@ enum SpoolName {
     name.hasSuffix(temporary) && number(of: name) != nil
   }
 
-  /// The number of a segment, or of the one that a name is derived from; nil for other names.
+  /// Returns the number in a segment's name or in a name derived from it, or nil for any other name.
   static func number(of name: String) -> UInt64? {
     let digits = name.utf8.prefix(width)
     guard name.utf8.dropFirst(width).starts(with: formerEnding.utf8),
