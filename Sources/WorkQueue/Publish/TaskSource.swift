@@ -66,4 +66,7 @@ package enum SourceItem {
   /// None yet: this descriptor becomes readable when there may be one.
   case wait(descriptor: Int32)
   case end
+
+  /// The source has no task until the broker responds or a deadline passes, and no descriptor to watch.
+  static var waitForBroker: SourceItem { .wait(descriptor: -1) }
 }

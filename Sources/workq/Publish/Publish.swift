@@ -43,7 +43,7 @@ struct Publish {
       PublishWait(settings: settings, waiter: TaskWaiter(queue, on: brokers, options.connection))
     }
     template.ends = wait?.waiter.queue
-    let spooled = publish.spool.isUsed ? SpooledPublish(settings, for: brokers.addresses[0]) : nil
+    let spool = publish.spool.isUsed ? publish.spool.location(for: brokers.addresses[0]) : nil
     // The last that can fail before the start, because it reads stdin.
     var source = try source(template)
     source.waiter = wait?.waiter
@@ -52,8 +52,8 @@ struct Publish {
       let delays = publish.hasDelay ? [publish.delay ?? .zero] : []
       return QueueFamily(queue: queue, delays: delays, now: WallClock.seconds).only(.work, .delay)
     }
-    if let spooled {
-      try send(&source, &publisher, spooled, counted)
+    if let spool {
+      try send(&source, &publisher, spool, counted)
     } else {
       send(&source, &publisher, counted)
     }
@@ -93,7 +93,12 @@ struct Publish {
   /// Publishes all tasks, or nothing when too many are waiting in the counted queues.
   private func send(_ source: inout PublishInput, _ publisher: inout Publisher, _ counted: QueueFamily?) {
     do throws(AMQPError) {
-      if let counted, source.report.isSkipped(counted.queue, try publisher.waiting(in: counted)) { return }
+      if let counted {
+        let waitingCount = try publisher.waiting(in: counted)
+        guard waitingCount < publish.waitingLimit else {
+          return source.report.reportSkip(queue: counted.queue, waitingCount: waitingCount)
+        }
+      }
       if let queue = source.waiter?.queue { try publisher.declareEnds(queue) }
     } catch {
       if Signals.stop == nil { source.ended(by: error) }
@@ -107,6 +112,7 @@ struct Publish {
         // What was not confirmed is in the file of --failed-to; the rest of the input need not get there.
         guard let failedTo = publish.input.failedTo, !source.isAtEnd, source.mayConnectAgain(after: error)
         else { return source.ended(by: error) }
+        source.recordReconnect()
         console.warning(
           "\(error.sentence); writing unconfirmed records to '\(failedTo)', and reconnecting for the rest")
       }
@@ -114,17 +120,24 @@ struct Publish {
   }
 
   private func send(
-    _ source: inout PublishInput, _ publisher: inout Publisher, _ spooled: consuming SpooledPublish,
+    _ source: inout PublishInput, _ publisher: inout Publisher, _ spool: SpoolLocation,
     _ counted: QueueFamily?
   ) throws {
-    do throws(Failure) {
-      try spooled.run(&publisher, &source, counted)
+    let report = SpoolReport(settings: settings, spool: spool)
+    var spooled = SpooledPublish(options: spoolOptions(for: spool), report: report.print)
+    let limit = counted.map { SpooledPublish.WaitingLimit(queues: $0, count: publish.waitingLimit) }
+    do throws(SpoolingError) {
+      let result = try spooled.run(&source, using: &publisher, unless: limit)
+      if case .skipped(let queue, let waitingCount) = result {
+        source.report.reportSkip(queue: queue, waitingCount: waitingCount)
+      }
     } catch {
-      source.ended(by: AMQPError(.preconditionFailed, "use the spool", error.message))
+      let failure = Failure(error)
+      source.ended(by: AMQPError(.preconditionFailed, "use the spool", failure.message))
       try source.finish()
       let accepted = source.tally.published + source.tally.spooled
       let note = accepted > 0 ? "; published or spooled before that: \(NumberFormat.tasks(accepted))" : ""
-      throw Failure(error.status, error.message + note)
+      throw Failure(failure.status, failure.message + note)
     }
   }
 
@@ -136,8 +149,21 @@ struct Publish {
       // Cron stays silent.
       return console.isVerbose ? console.debug(message) : console.note(message)
     }
-    var spooled = SpooledPublish(settings, for: brokers.addresses[0])
-    try spooled.flushOnly(&publisher, at: brokers.locations)
+    let report = SpoolReport(settings: settings, spool: spool)
+    let summary: SpoolReplay.Summary
+    do throws(SpoolError) {
+      summary = try SpoolReplay.flush(spoolOptions(for: spool), using: &publisher, report: report.print)
+    } catch {
+      throw Failure(error)
+    }
+    try report.finishFlush(summary, at: brokers.locations)
+  }
+
+  private func spoolOptions(for spool: SpoolLocation) -> SpoolOptions {
+    // A process that holds the lock and has the same options waits no longer than this for the broker.
+    let lockTimeout = settings.connection.connectTimeout + publish.confirmTimeout
+    return SpoolOptions(
+      directory: spool.directory, replayedDirectories: spool.directories, lockTimeout: lockTimeout)
   }
 
   /// Prints the result of a command that a signal has stopped, and ends it by the signal.

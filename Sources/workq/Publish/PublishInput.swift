@@ -7,7 +7,7 @@ internal import WorkQueue
 /// 2. It counts results, and prints for each task what the options request: its id, a line, JSON.
 /// 3. Failed records are written to the file of `--failed-to`, ready to be published again.
 /// 4. After a signal to stop nothing more is read or published.
-struct PublishInput: ~Copyable, TaskSource {
+struct PublishInput: ~Copyable, SpoolableSource {
   /// Maximum number of tasks that wait for the spool, and the size in bytes from which on no other one waits.
   private static let (largestRest, mostBytes) = (1000, 8 << 20)
 
@@ -23,7 +23,7 @@ struct PublishInput: ~Copyable, TaskSource {
   var obstacle: AMQPError?
   /// When failures are reported although the input goes on.
   private var noticeAt = Deadline.after(.seconds(1))
-  var refusals = Refusals()
+  var refusals: ReplaySchedule = ReplaySchedule()
   /// Whether nothing more can be read: the input has ended, or the command was asked to stop.
   private(set) var isAtEnd = false
   private var hasReadAll = false
@@ -48,6 +48,7 @@ struct PublishInput: ~Copyable, TaskSource {
 
   /// Why stdout cannot be written; nothing more is published then.
   var outputError: Int32? { report.console.outputError }
+  var hasOutputFailed: Bool { outputError != nil }
 
   /// Whether another task may wait for the spool.
   private var hasRoom: Bool { toSpool.count < Self.largestRest && bytesToSpool < Self.mostBytes }
@@ -61,7 +62,7 @@ struct PublishInput: ~Copyable, TaskSource {
   mutating func next() -> SourceItem {
     while Signals.stop == nil, outputError == nil, hasRoom, !isFlushDue {
       switch nextRead() {
-      case .task(let task) where refusals.destinations.contains(task.envelope.destination): keep(task)
+      case .task(let task) where refusals.blockedDestinations.contains(task.envelope.destination): keep(task)
       case .task(let task):
         open += 1
         return .task(task)
@@ -74,7 +75,7 @@ struct PublishInput: ~Copyable, TaskSource {
 
   /// Whether the publisher is needed for the spool; a queue that is tried for long would keep it from the input.
   private var isFlushDue: Bool {
-    refusals.retry.hasPassed && (open == 0 || report.settings.publish.retryFor == .zero)
+    refusals.nextReplay.hasPassed && (open == 0 || report.settings.publish.retryFor == .zero)
   }
 
   mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Deadline {
@@ -85,7 +86,8 @@ struct PublishInput: ~Copyable, TaskSource {
         report.console.warning("not published so far: \(tally.failures)")
       }
     }
-    return min(refusals.retry.hasPassed ? .never : refusals.retry, tally.failed > 0 ? noticeAt : .never)
+    let nextReplay = refusals.nextReplay
+    return min(nextReplay.hasPassed ? .never : nextReplay, tally.failed > 0 ? noticeAt : .never)
   }
 
   /// The next task; after a signal to stop, only from what was read already.
@@ -113,7 +115,7 @@ struct PublishInput: ~Copyable, TaskSource {
   mutating func settled(_ task: PublishTask, _ error: AMQPError?) {
     if let error {
       abandoned(task, by: error)
-      if toSpool.last === task { refusals.add(task.envelope.destination) }
+      if toSpool.last === task { refusals.block(task.envelope.destination, at: .now) }
     } else {
       open -= 1
       tally.published += 1
@@ -162,10 +164,17 @@ struct PublishInput: ~Copyable, TaskSource {
   }
 
   /// Whether to connect again at once: after a lost connection, once in a second.
-  mutating func mayConnectAgain(after error: AMQPError) -> Bool {
-    guard error.kind == .lost, Signals.stop == nil, nextConnection.hasPassed else { return false }
+  func mayConnectAgain(after error: AMQPError) -> Bool {
+    error.kind == .lost && Signals.stop == nil && nextConnection.hasPassed
+  }
+
+  mutating func recordReconnect() {
     nextConnection = .after(.seconds(1))
-    return true
+  }
+
+  /// Restarts the progress line, so that its rate does not include the time of the replay.
+  mutating func didFinishFirstReplay() {
+    progress = progress.map { PublishProgress(totalBytes: $0.totalBytes) }
   }
 
   /// The tasks for the spool: those that could not be published, and those that arrive until the deadline, if there is one.
@@ -189,6 +198,11 @@ struct PublishInput: ~Copyable, TaskSource {
       tally.spooled += 1
       report.spooled(task)
     }
+  }
+
+  mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError) {
+    let reason = AMQPError(.lost, "publish", Failure(error).message)
+    for task in tasks { failed(task, reason) }
   }
 
   /// Completes the file of failed records.

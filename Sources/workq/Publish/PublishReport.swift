@@ -30,13 +30,11 @@ struct PublishReport {
     if settings.output.isJSON { print("failed", number, envelope, reason) }
   }
 
-  /// Whether nothing is published because of the waiting tasks (`--unless-waiting`), which is reported.
-  func isSkipped(_ queue: String, _ waiting: Int) -> Bool {
-    guard waiting >= max(1, settings.publish.unlessWaiting ?? 1) else { return false }
+  /// Reports that nothing is published, because the limit of `--unless-waiting` is reached.
+  func reportSkip(queue: String, waitingCount: Int) {
     reportSkip(
-      "'\(queue)' already has \(NumberFormat.tasks(waiting)) waiting",
-      [.event: "skipped", .queue: queue, .waiting: waiting])
-    return true
+      "'\(queue)' already has \(NumberFormat.tasks(waitingCount)) waiting",
+      [.event: "skipped", .queue: queue, .waiting: waitingCount])
   }
 
   /// Nothing is published, because of `--once-per`.

@@ -18,6 +18,10 @@ struct PublishSettings: Equatable {
   var retryFor: Duration { givenRetryFor ?? wait.map { min($0 ?? .seconds(60), .seconds(60)) } ?? .zero }
   /// If this number of tasks are waiting, nothing is published.
   var unlessWaiting: UInt32?
+  /// The limit of `--unless-waiting` as it is applied.
+  ///
+  /// A limit of 0 counts as 1, or nothing would be published.
+  var waitingLimit: Int { Int(max(1, unlessWaiting ?? 1)) }
   /// A task is skipped if the same one was published in this time.
   var oncePeriod: Duration?
   /// What is compared instead of the body.

@@ -1,9 +1,8 @@
 import AMQP
 import TestSupport
 import Testing
-import WorkQueue
 
-@testable import workq
+@testable import WorkQueue
 
 @Suite(.units) struct SpooledTasksTests {
   private func task(_ queue: String, delay: Duration? = nil) -> Envelope {
@@ -21,21 +20,22 @@ import WorkQueue
 
   @Test func `the first file is sent alone, and then a hundred together`() {
     var tasks = SpooledTasks()
-    #expect(!tasks.isFull)
+    #expect(!tasks.isGroupFull)
     for size in [1, 100, 100] {
       for number in 1...size {
-        #expect(!tasks.isFull)
+        #expect(!tasks.isGroupFull)
         tasks.add([task("q")], of: "\(number)")
       }
-      #expect(tasks.isFull)
+      #expect(tasks.isGroupFull)
       let flight = flight(&tasks)
       #expect(flight.count == size)
       for task in flight { tasks.settled(task, nil) }
-      #expect(tasks.endGroup().map(\.segment) == (1...size).map { "\($0)" })
+      #expect(tasks.changedSegments.map(\.segment) == (1...size).map { "\($0)" })
+      tasks.beginNextGroup()
     }
-    #expect(tasks.published == 201)
+    #expect(tasks.publishedCount == 201)
     tasks.add([Envelope(Message(body: [UInt8](repeating: 0, count: 8 << 20)), routingKey: "q")], of: "large")
-    #expect(tasks.isFull)
+    #expect(tasks.isGroupFull)
   }
 
   @Test func `each file keeps the tasks that are still to be sent`() {
@@ -55,22 +55,23 @@ import WorkQueue
     tasks.settled(flight[4], nil)
     // Whatever the error: the task is not refused.
     tasks.abandoned(flight[5], by: AMQPError(.protocolViolation, "publish", "?"))
-    let results = tasks.endGroup()
+    let results = tasks.changedSegments
+    tasks.beginNextGroup()
     #expect(results.map(\.segment) == ["1", "3"])
-    #expect(results.map { queues($0.rest) } == [["full"], []])
-    #expect(results.map { queues($0.refused) } == [["bad"], []])
-    #expect(results[0].reasons.failures == "record 1 (too large)")
-    #expect(tasks.declined == [["", "full"]: "the queue is full"])
+    #expect(results.map { queues($0.remaining) } == [["full"], []])
+    #expect(results.map { queues($0.rejected.map(\.envelope)) } == [["bad"], []])
+    #expect(results[0].rejected.map(\.error.detail) == ["too large"])
+    #expect(tasks.blockedDestinations == [["", "full"]: "the queue is full"])
     // The next group does not try them.
     tasks.add([task("full"), task("d")], of: "5")
     #expect(queues(self.flight(&tasks).map(\.envelope)) == ["d"])
     // Somebody must hear of what does not pass by itself.
-    #expect(tasks.obstacle == nil)
+    #expect(tasks.persistentError == nil)
     tasks.add([task("forbidden")], of: "6")
     let forbidden = AMQPError(.accessRefused, "declare", "no")
     for task in self.flight(&tasks) { tasks.settled(task, forbidden) }
-    #expect(tasks.obstacle == forbidden)
-    #expect(tasks.declined[["", "forbidden"]] == "no")
+    #expect(tasks.persistentError == forbidden)
+    #expect(tasks.blockedDestinations[["", "forbidden"]] == "no")
   }
 
   /// Nothing would be in flight whose reply could end that.
@@ -78,9 +79,10 @@ import WorkQueue
     var tasks = SpooledTasks()
     tasks.add([task("q"), task("q")], of: "1")
     #expect(flight(&tasks).count == 1)
-    let isDeclined = tasks.decline(because: AMQPError(.timedOut, "publish", "no answer"))
-    #expect(isDeclined)
-    #expect(tasks.endGroup().isEmpty)
+    #expect(tasks.onlyUnconfirmedDestination == ["", "q"])
+    tasks.block(["", "q"], because: AMQPError(.timedOut, "publish", "no answer"))
+    #expect(tasks.changedSegments.isEmpty)
+    tasks.beginNextGroup()
     for segment in ["2", "3"] { tasks.add([task("q")], of: segment) }
     guard case .end = tasks.next() else {
       Issue.record("it waits")

@@ -1,0 +1,44 @@
+package import AMQP
+
+/// A source of new tasks that holds back the tasks that cannot be published now, so that they can be spooled.
+package protocol SpoolableSource: TaskSource, ~Copyable {
+  /// Whether nothing more can be read, because the input has ended or the command was asked to stop.
+  var isAtEnd: Bool { get }
+  /// Whether results can no longer be written, which stops the command as a signal does.
+  var hasOutputFailed: Bool { get }
+  /// The schedule of replays, which the source and `SpooledPublish` share.
+  ///
+  /// The source blocks a destination that does not accept a task, and holds back the tasks of blocked
+  /// destinations. When a replay is due, its `next()` returns `.end`, so that the publisher becomes free.
+  var refusals: ReplaySchedule { get set }
+  /// An error that has held back a task and lasts until somebody corrects its cause, if it is still unreported.
+  var obstacle: AMQPError? { get set }
+
+  /// Returns whether a new connection may follow this error at once.
+  func mayConnectAgain(after error: AMQPError) -> Bool
+  /// Records that a new connection is made at once, which limits how soon the next one may follow.
+  mutating func recordReconnect()
+
+  /// Removes and returns the tasks that were held back, in the order of the input.
+  ///
+  /// - Parameter deadline: If this is not nil, the source also reads more tasks. It waits for input until the
+  ///   deadline as long as it has no task to return.
+  /// - Returns: The tasks for one segment of the spool, which may be none.
+  mutating func rest(until deadline: Deadline?) -> [PublishTask]
+
+  /// Tells the source that the replay before its first task is over.
+  mutating func didFinishFirstReplay()
+  /// Tells the source that these tasks are on the disk.
+  mutating func spooled(_ tasks: [PublishTask])
+  /// Tells the source that these tasks could be neither published nor spooled.
+  mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError)
+  /// Tells the source that the publish ends early, because of an error that spooling cannot bridge.
+  mutating func ended(by error: AMQPError)
+}
+
+/// The reasons why tasks could be neither published nor spooled.
+package struct SpoolingError: Error, Equatable {
+  package let spoolError: SpoolError
+  /// The error of the broker, or nil if the tasks were held back by their queue or by the spool's lock.
+  package let brokerError: AMQPError?
+}

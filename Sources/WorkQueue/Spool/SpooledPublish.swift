@@ -1,0 +1,259 @@
+internal import AMQP
+
+/// A publish that stores tasks in a spool while the broker does not accept them.
+///
+/// 1. The spool is replayed before the first new task is published, so that tasks keep their order. While
+///    another process is replaying it, new tasks are spooled, and that process publishes them.
+/// 2. A task is spooled unless the error is about the task itself, or its queue has other properties.
+/// 3. While the input lasts, the spool is replayed again as `ReplaySchedule` decides, and at once after a lost
+///    connection.
+/// 4. The limit of `--unless-waiting` also counts the tasks that the first replay leaves in the spool.
+/// 5. A spool that cannot be used is reported, and keeps no task from the broker.
+package struct SpooledPublish: ~Copyable {
+  /// The condition under which nothing is published, as `--unless-waiting` sets it.
+  package struct WaitingLimit {
+    /// The queues whose ready tasks are counted.
+    package let queues: QueueFamily
+    /// The number of ready and spooled tasks from which the publish is skipped.
+    package let count: Int
+
+    package init(queues: QueueFamily, count: Int) {
+      self.queues = queues
+      self.count = count
+    }
+  }
+
+  /// How a publish has ended.
+  package enum Result: Equatable {
+    /// The source has been told what became of each task that was read.
+    case finished
+    /// No task was read, because the `WaitingLimit` was reached.
+    case skipped(queue: String, waitingCount: Int)
+  }
+
+  /// Which tasks are spooled.
+  private enum Scope {
+    /// Only the tasks that the source has held back are spooled.
+    case heldBackTasks
+    /// The tasks that the source can read until the deadline are spooled, too.
+    case input(until: Deadline)
+  }
+
+  private let options: SpoolOptions
+  private let environment: PublishEnvironment
+  private let report: (SpoolEvent) -> Void
+  /// The reason why the broker accepts no tasks at present.
+  ///
+  /// Each replay finds this out anew.
+  private var brokerError: AMQPError?
+  /// Whether new tasks must be spooled because another process is still publishing older tasks.
+  private var isBehindAnotherProcess: Bool = false
+
+  package init(
+    options: SpoolOptions, environment: PublishEnvironment = PublishEnvironment(),
+    report: @escaping (SpoolEvent) -> Void
+  ) {
+    self.options = options
+    self.environment = environment
+    self.report = report
+  }
+
+  /// Whether new tasks go to the broker rather than to the spool.
+  private var canPublish: Bool { !isBehindAnotherProcess && brokerError == nil }
+
+  /// The error of the broker, if it is one that no later attempt can overcome.
+  private var fatalBrokerError: AMQPError? {
+    guard let brokerError, !brokerError.kind.isRecoverable else { return nil }
+    return brokerError
+  }
+
+  /// Publishes or spools all tasks of the source, unless the limit is reached.
+  ///
+  /// - Throws: The first error that kept tasks from being spooled. While the broker accepts tasks, the rest of
+  ///   the input is published before the error is thrown.
+  package mutating func run(
+    _ source: inout some SpoolableSource & ~Copyable, using publisher: inout some SpoolPublisher & ~Copyable,
+    unless limit: WaitingLimit? = nil
+  ) throws(SpoolingError) -> Result {
+    let lock = replay(for: &source, using: &publisher, lockDeadline: environment.now() + options.lockTimeout)
+    isBehindAnotherProcess = lock == .unavailable
+    source.didFinishFirstReplay()
+    if let limit {
+      let spooledCount = spooledTaskCount(for: limit.queues.queue)
+      let readyCount = requestReadyCount(of: limit.queues, using: &publisher)
+      let waitingCount = spooledCount + readyCount
+      // A fatal error must end the command with a failure, however many tasks are waiting.
+      if fatalBrokerError == nil, waitingCount >= limit.count {
+        return .skipped(queue: limit.queues.queue, waitingCount: waitingCount)
+      }
+    }
+    try publishOrSpool(&source, using: &publisher)
+    return .finished
+  }
+
+  // MARK: New tasks
+
+  /// Publishes, spools and replays in turn, until the input ends.
+  private mutating func publishOrSpool(
+    _ source: inout some SpoolableSource & ~Copyable, using publisher: inout some SpoolPublisher & ~Copyable
+  ) throws(SpoolingError) {
+    var firstError: SpoolingError?
+    repeat {
+      if canPublish { publish(&source, using: &publisher) }
+      if let error = fatalBrokerError {
+        try spool(.heldBackTasks, of: &source)
+        source.ended(by: error)
+        return
+      }
+      if !canPublish { scheduleReplayAfterOutage(for: &source) }
+      let isStopping = environment.isStopRequested() || source.hasOutputFailed
+      do throws(SpoolingError) {
+        try spool(scope(isStopping: isStopping, nextReplay: source.refusals.nextReplay), of: &source)
+      } catch {
+        // As long as the broker accepts tasks, the rest of the input can be published without the spool.
+        guard canPublish else { throw error }
+        firstError = firstError ?? error
+      }
+      // A signal may also have arrived while the source was waiting for input.
+      if !isStopping, !environment.isStopRequested() { replayIfDue(for: &source, using: &publisher) }
+    } while !source.isAtEnd
+    if let firstError { throw firstError }
+  }
+
+  /// Publishes new tasks until the input ends, the source has tasks for the spool, or the broker fails.
+  private mutating func publish(
+    _ source: inout some SpoolableSource & ~Copyable, using publisher: inout some SpoolPublisher & ~Copyable
+  ) {
+    do throws(AMQPError) {
+      try publisher.publish(&source)
+    } catch {
+      brokerError = error
+    }
+  }
+
+  private func scope(isStopping: Bool, nextReplay: Deadline) -> Scope {
+    // The records that have been read already would be lost with the process, so they are spooled, too.
+    if isStopping { return .input(until: .past) }
+    return canPublish ? .heldBackTasks : .input(until: nextReplay)
+  }
+
+  /// Stores tasks of the source in the spool, and tells the source whether that has succeeded.
+  private func spool(
+    _ scope: Scope, of source: inout some SpoolableSource & ~Copyable
+  ) throws(SpoolingError) {
+    let deadline: Deadline? =
+      switch scope {
+      case .heldBackTasks: nil
+      case .input(let deadline): deadline
+      }
+    var unreportedError = brokerError ?? source.obstacle
+    source.obstacle = nil
+    while true {
+      let tasks = source.rest(until: deadline)
+      if !tasks.isEmpty {
+        try store(tasks, of: &source)
+        if let error = unreportedError { report(.keepingTasks(because: error)) }
+        unreportedError = nil
+        source.spooled(tasks)
+      }
+      guard !source.isAtEnd, let deadline, environment.now() < deadline else { return }
+    }
+  }
+
+  /// Stores tasks as one new segment, or tells the source that they have failed.
+  private func store(
+    _ tasks: [PublishTask], of source: inout some SpoolableSource & ~Copyable
+  ) throws(SpoolingError) {
+    do throws(SpoolError) {
+      try Spool(directory: options.directory, disk: options.disk).add(tasks.map(\.envelope))
+    } catch {
+      let failure = SpoolingError(spoolError: error, brokerError: brokerError)
+      source.didFailToSpool(tasks, because: failure)
+      throw failure
+    }
+  }
+
+  // MARK: Replays
+
+  private func scheduleReplayAfterOutage(for source: inout some SpoolableSource & ~Copyable) {
+    source.refusals.recordOutage(at: environment.now())
+    guard let brokerError, source.mayConnectAgain(after: brokerError) else { return }
+    source.recordReconnect()
+    source.refusals.scheduleImmediateReplay()
+  }
+
+  private mutating func replayIfDue(
+    for source: inout some SpoolableSource & ~Copyable,
+    using publisher: inout some SpoolPublisher & ~Copyable
+  ) {
+    // The other process may have ended its replay before our last tasks were in the spool.
+    let mayLeaveTasksBehind = source.isAtEnd && isBehindAnotherProcess
+    let isScheduled = source.refusals.isReplayDue(at: environment.now(), isAtEndOfInput: source.isAtEnd)
+    guard mayLeaveTasksBehind || isScheduled else { return }
+    let wasPublishing = canPublish
+    let lock = replay(for: &source, using: &publisher, lockDeadline: .past)
+    // If we were publishing, our only spooled tasks are those of blocked destinations, which stay blocked.
+    isBehindAnotherProcess = lock == .unavailable && !wasPublishing
+  }
+
+  /// Replays the spool, and updates `brokerError` and the source's schedule.
+  ///
+  /// - Returns: Whether the lock was acquired. A spool that cannot be used counts as acquired, so that it keeps
+  ///   no new task from the broker.
+  private mutating func replay(
+    for source: inout some SpoolableSource & ~Copyable,
+    using publisher: inout some SpoolPublisher & ~Copyable, lockDeadline: Deadline
+  ) -> SpoolReplay.LockResult {
+    var replay = SpoolReplay(for: .beforeNewTasks, options: options, environment: environment, report: report)
+    var lock = SpoolReplay.LockResult.acquired
+    do throws(SpoolError) {
+      lock = try replay.run(using: &publisher, lockDeadline: lockDeadline)
+    } catch {
+      report(.replayFailed(error))
+    }
+    brokerError = replay.brokerError
+    let blockedDestinations: Set<[String]>
+    switch lock {
+    case .acquired:
+      blockedDestinations = replay.blockedDestinations
+    case .unavailable:
+      assert(brokerError == nil, "a replay must not wait for a lock after an error of the broker")
+      report(.lockedByAnotherProcess)
+      blockedDestinations = source.refusals.blockedDestinations
+    }
+    source.refusals.recordReplay(leavingBlocked: blockedDestinations, at: environment.now())
+    return lock
+  }
+
+  // MARK: The waiting limit
+
+  /// Counts the tasks in the spool that go to a queue.
+  private func spooledTaskCount(for queue: String) -> Int {
+    var count = 0
+    for directory in options.replayedDirectories {
+      // The replay has just reported a directory that cannot be used.
+      guard let spool = try? Spool(directory: directory, disk: options.disk) else { continue }
+      for segment in (try? spool.segments()) ?? [] {
+        // The process that replays the spool reports a segment that cannot be read, or has just removed it.
+        let tasks = (try? spool.read(segment)) ?? []
+        count += tasks.count { $0.exchange.isEmpty && $0.routingKey == queue }
+      }
+    }
+    return count
+  }
+
+  /// Asks the broker for the ready count of the queues.
+  ///
+  /// - Returns: The count, or zero if the broker has failed, in which case `brokerError` has the reason.
+  private mutating func requestReadyCount(
+    of queues: QueueFamily, using publisher: inout some SpoolPublisher & ~Copyable
+  ) -> Int {
+    guard brokerError == nil else { return 0 }
+    do throws(AMQPError) {
+      return try publisher.waiting(in: queues)
+    } catch {
+      brokerError = error
+      return 0
+    }
+  }
+}

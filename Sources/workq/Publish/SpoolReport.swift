@@ -1,0 +1,97 @@
+internal import AMQP
+internal import WorkQueue
+
+/// Prints the events of a spool, and turns the result of `--flush-spool` into messages and an exit code.
+struct SpoolReport {
+  let settings: Settings
+  let spool: SpoolLocation
+
+  private var console: Console { settings.output.console }
+
+  func print(_ event: SpoolEvent) {
+    switch event {
+    case .keepingTasks(let error):
+      printReasonForKeepingTasks(error)
+    case .lockedByAnotherProcess:
+      console.debug("another publish is using the spool '\(spool.directory)'; storing the tasks there, too")
+    case .replayFailed(let error):
+      console.alwaysWarn(Failure(error).message)
+    case .corruptSegmentSetAside(let path, let reason):
+      console.alwaysWarn("cannot publish the tasks in '\(path)': \(reason)")
+    case .rejectedTasksSetAside(let path, let errors):
+      console.alwaysWarn("cannot publish the tasks in '\(path)': \(Self.describeRejections(errors))")
+    }
+  }
+
+  /// Describes the errors of the tasks in a file, and numbers the tasks by their position in that file.
+  static func describeRejections(_ errors: [AMQPError]) -> String {
+    var tally = PublishTally()
+    for (index, error) in errors.enumerated() { tally.failed(index + 1, error) }
+    return "the broker refused \(NumberFormat.tasks(errors.count)): \(tally.failures)"
+  }
+
+  private func printReasonForKeepingTasks(_ error: AMQPError) {
+    let line = "\(error.sentence); keeping the tasks in '\(spool.directory)'"
+    if !error.isTransient {
+      // An error that somebody has to correct must not stay unnoticed, even with `--quiet`.
+      console.alwaysWarn(line)
+    } else if settings.connection.namesBroker {
+      console.debug(line)
+    } else {
+      console.warning("\(line) (to choose a broker, set --url or WORKQ_URL)")
+    }
+  }
+
+  /// Reports the result of `--flush-spool`, and ends the process if a signal has stopped the replay.
+  ///
+  /// - Throws: The reason why tasks stay in the spool, or why files are set aside, whether now or earlier.
+  func finishFlush(_ summary: SpoolReplay.Summary, at location: String) throws(Failure) {
+    let directories = spool.quotedDirectories
+    if let signal = Signals.stop {
+      let counts =
+        "\(NumberFormat.tasks(summary.publishedCount)) published; the others stay in \(directories)"
+      Publish.end(by: signal, at: location, counts, settings.output)
+    }
+    guard summary.lock == .acquired else {
+      throw Failure(.temporary, "another publish is using the spool \(directories)")
+    }
+    for path in summary.filesSetAsideEarlier {
+      console.alwaysWarn(
+        "'\(path)' has tasks that could not be published before "
+          + "(remove the file; or, to try again, remove .corrupt from its name)")
+    }
+    if let error = summary.brokerError { throw Failure(error, at: location) }
+    let kept = Self.describeBlockedDestinations(summary.blockedDestinations)
+    guard summary.filesSetAside.isEmpty else {
+      let setAside = "some spooled tasks could not be published; their files are listed above"
+      throw Failure(.dataError, [setAside, kept].compactMap { $0 }.joined(separator: "; other "))
+    }
+    if let kept { throw Failure(.temporary, "\(location): \(kept)") }
+  }
+
+  /// Says why the tasks of each destination stay in the spool, or returns nil if no destination is blocked.
+  private static func describeBlockedDestinations(_ destinations: [[String]: String]) -> String? {
+    guard !destinations.isEmpty else { return nil }
+    let reasons = destinations.map { destination, reason in
+      // A destination consists of the exchange, the routing key and, for delayed tasks, a third element.
+      let name = destination.prefix(2).joined(separator: "/").drop { $0 == "/" }
+      return "'\(name)'\(destination.count > 2 ? " with a delay" : ""): \(reason)"
+    }
+    return "tasks stay in the spool: \(reasons.sorted().joined(separator: "; "))"
+  }
+}
+
+extension Failure {
+  init(_ error: SpoolError) {
+    self.init(
+      .cannotCreate,
+      error.path == ""
+        ? "cannot choose a directory for the spool: HOME is not set (use --spool=DIR)"
+        : "cannot use the spool: '\(error.path)': \(error.detail)")
+  }
+
+  init(_ error: SpoolingError) {
+    let brokerReason = error.brokerError.map { "\($0.sentence); " } ?? ""
+    self.init(.cannotCreate, brokerReason + Failure(error.spoolError).message)
+  }
+}
