@@ -23,8 +23,10 @@ struct Call {
     var connection = settings.connection
     connection.connectLimit = settings.call.timeout
     let brokers = try connection.brokers(console)
-    let report = CallReport(settings, held, queue: queue)
-    var calls = CallInput(reader, report)
+    let report = CallReport(settings, held)
+    let callOptions = CallOptions(
+      queue: queue, concurrency: settings.call.jobs, timeout: settings.call.timeout, isBatch: input.isBatch)
+    var calls = CallTracker(source: reader, options: callOptions, report: report.handle)
     var publisher = Publisher(options(brokers, console)) { event in
       guard case .blocked(let reason, _) = event else { return Publish.report(event, console) }
       Publish.report(.blocked(reason: reason, timeout: settings.call.timeout), console)
@@ -32,11 +34,11 @@ struct Call {
     do throws(AMQPError) {
       try publisher.publish(&calls)
     } catch {
-      calls.ended(by: error)
+      calls.abandonOpenCalls(because: error)
     }
     held.showHeld()
     if let signal = Signals.stop {
-      Publish.end(by: signal, at: brokers.locations, calls.result, settings.output)
+      Publish.end(by: signal, at: brokers.locations, report.resultAfterSignal(of: calls), settings.output)
     }
     publisher.close()
     if let failure = report.failure(calls, at: brokers.locations) { throw failure }
@@ -52,6 +54,24 @@ struct Call {
     options.confirmTimeout = settings.call.timeout + .seconds(1)
     options.connection.rpcTimeout = options.confirmTimeout
     return options
+  }
+}
+
+extension TaskReader: CallSource {
+  var lastRecordNumber: Int { number }
+
+  mutating func readRequest() -> CallRequest {
+    switch next() {
+    case .end: return .end
+    case .wait(let descriptor): return .wait(descriptor: descriptor)
+    case .unreadable(_, let error): return .unreadableInput(error)
+    case .record(let record):
+      do throws(JSONRecord.Invalid) {
+        return .task(try task(record))
+      } catch {
+        return .invalidRecord(reason: error.reason)
+      }
+    }
   }
 }
 

@@ -5,16 +5,23 @@ internal import WorkQueue
 final class CallReport {
   let settings: Settings
   let console: Console
-  let queue: String
   /// The last record whose answer was printed.
   private var lastRecord = 0
   private var hasWarned = false
 
-  init(_ settings: Settings, _ console: Console, queue: String) {
-    (self.settings, self.console, self.queue) = (settings, console, queue)
+  init(_ settings: Settings, _ console: Console) {
+    self.settings = settings
+    self.console = console
   }
 
   var isBatch: Bool { settings.publish.input.isBatch }
+
+  func handle(_ event: CallEvent) {
+    switch event {
+    case .ended(let call, let end): ended(call, end)
+    case .endedInOrder(let call, let end): print(call, end)
+    }
+  }
 
   /// A call has ended: JSON is printed at once.
   func ended(_ call: PendingCall, _ end: PendingCall.End) {
@@ -63,25 +70,31 @@ final class CallReport {
     console.print(bytes: body)
   }
 
+  /// Says how far the calls had come when a signal stopped the command.
+  func resultAfterSignal(of calls: borrowing CallTracker<TaskReader>) -> String {
+    let unread = calls.firstUnreadRecord.map { ": \(PublishTally.unread(from: $0))" } ?? ""
+    return "\(calls.endedCount - calls.failedCount) of \(calls.endedCount) calls succeeded\(unread)"
+  }
+
   /// The result of the command; nil when all calls have succeeded.
-  func failure(_ calls: borrowing CallInput, at location: String) -> Failure? {
+  func failure(_ calls: borrowing CallTracker<TaskReader>, at location: String) -> Failure? {
     if isBatch {
-      guard calls.counts.failed > 0 || calls.end != nil else { return nil }
-      let counts = "\(location): \(calls.counts.failed) of \(calls.counts.all) calls failed"
-      guard let end = calls.end else { return Failure(.tasksFailed, counts) }
+      guard calls.failedCount > 0 || calls.publisherError != nil else { return nil }
+      let counts = "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed"
+      guard let end = calls.publisherError else { return Failure(.tasksFailed, counts) }
       let failure = Failure(end, at: location)
-      let unread = calls.unread.map { "; \($0)" } ?? ""
-      let noun = calls.counts.failed == 1 ? "call" : "calls"
-      return Failure(failure.status, "\(failure.message); \(calls.counts.failed) \(noun) failed\(unread)")
+      let unread = calls.firstUnreadRecord.map { "; \(PublishTally.unread(from: $0))" } ?? ""
+      let noun = calls.failedCount == 1 ? "call" : "calls"
+      return Failure(failure.status, "\(failure.message); \(calls.failedCount) \(noun) failed\(unread)")
     }
-    guard let last = calls.last, let end = last.end, let reason = end.failure else { return nil }
+    guard let last = calls.lastEndedCall, let end = last.end, let reason = end.failure else { return nil }
     switch end {
     case .answered:
       // With `--on-exit 0=park`, a status of 0 is a failure, too.
       return Failure(
         .tasksFailed, code: end.status == 0 ? 1 : end.status,
         "\(location): the task failed: \(reason)\(end.lastLine)")
-    case .refused(_, let status): return Failure(status, "\(location): \(reason)")
+    case .refused(let cause): return Failure(cause.exitStatus, "\(location): \(reason)")
     case .late:
       let time = settings.call.timeout.formatted
       return Failure(
@@ -92,6 +105,49 @@ final class CallReport {
       return Failure(
         error.kind == .lost ? .temporary : failure.status,
         mayRun ? "\(failure.message); the task may still run" : failure.message)
+    }
+  }
+}
+
+extension PendingCall.End {
+  /// The reason why the call has failed, or nil if it has succeeded.
+  var failure: String? {
+    guard isFailure else { return nil }
+    switch self {
+    case .answered(let reply):
+      return reply.properties.headers?[TaskHeaders.reason]?.plain ?? "exit status \(status ?? 1)"
+    case .refused(let cause): return cause.message
+    case .late: return "no reply in time"
+    case .lost(let error, let mayRun):
+      return mayRun ? "\(error.detail); the task may still run" : error.detail
+    }
+  }
+
+  /// The last line that the worker's command wrote to stderr, ready to be appended to `failure`.
+  var lastLine: String {
+    guard case .answered(let reply) = self, let line = TaskHeaders.lastLine(reply.properties.headers)
+    else { return "" }
+    return ": \(Quoted.plain(String(line)))"
+  }
+}
+
+extension PendingCall.UnpublishedReason {
+  var message: String {
+    switch self {
+    case .unreadableInput(let error): error.sentence
+    case .invalidRecord(let reason): reason
+    case .delayTooLong: "its delay must be shorter than --timeout"
+    case .missingQueue(let queue): "there is no queue '\(queue)', so no worker could reply"
+    case .publishFailed(let error): "not published: \(error.detail)"
+    }
+  }
+
+  /// The exit status of a command whose only call has failed for this reason.
+  var exitStatus: ExitStatus {
+    switch self {
+    case .unreadableInput(let error): ExitStatus(error.kind)
+    case .publishFailed(let error): error.kind.isRecoverable ? ExitStatus(error.kind) : .dataError
+    case .invalidRecord, .delayTooLong, .missingQueue: .dataError
     }
   }
 }
