@@ -101,27 +101,6 @@ extension AMQPError.Kind {
   package var needsCorrection: Bool { [.accessRefused, .preconditionFailed, .unsupported].contains(self) }
 }
 
-// MARK: Untrusted text
-
-extension String {
-  /// The text without control characters and newlines, for messages that contain untrusted text.
-  package var sanitized: String { isPrintableASCII ? self : replacingControls { _ in "?" } }
-
-  /// Whether it is one line of printable characters only.
-  package var isPrintableASCII: Bool { utf8.allSatisfy { (0x20..<0x7f).contains($0) } }
-
-  /// The text with a replacement for each character that moves a cursor or ends a line.
-  func replacingControls(_ replacement: (UInt32) -> String) -> String {
-    unicodeScalars.reduce(into: "") { result, scalar in
-      switch scalar.value {
-      case 0..<0x20, 0x7f...0x9f, 0x2028...0x2029: result += replacement(scalar.value)
-      case _ where scalar.octet != nil: result += "\u{fffd}"
-      default: result.unicodeScalars.append(scalar)
-      }
-    }
-  }
-}
-
 extension AMQPError {
   /// Why none of several nodes accepted a connection: the kind is that of the last transient error, or else of the last
   /// error, because a permanent error of one node does not make the others useless.

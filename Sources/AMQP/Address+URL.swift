@@ -1,3 +1,5 @@
+internal import SystemSupport
+
 /// Parses broker URLs, by RabbitMQ's URI and URI query specifications with two additions: "amqp://host/" means the
 /// virtual host "/", and a password may contain a raw "@".
 ///

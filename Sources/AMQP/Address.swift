@@ -1,3 +1,5 @@
+package import SystemSupport
+
 /// A broker's host, port and virtual host, and how to log in.
 package struct Address: Equatable, Sendable {
   /// How TLS is to be used; a plain connection has none.

@@ -1,5 +1,6 @@
 internal import COpenSSL
 internal import Glibc
+internal import SystemSupport
 
 /// The CA certificates of the system, and what is wrong with a broker's certificate.
 enum Certificates {

@@ -1,5 +1,6 @@
 internal import CRabbitMQ
 internal import Synchronization
+internal import SystemSupport
 
 /// Sessions are counted over all connections of the process, so that no two have the same number.
 private let sessions = Atomic<Int>(0)

@@ -1,4 +1,5 @@
 internal import CRabbitMQ
+package import SystemSupport
 
 package enum Question: Equatable, Sendable {
   /// Declares a queue (`queue.declare`); an existing one must have the same properties, unless it is only looked up.

@@ -1,4 +1,5 @@
 internal import CRabbitMQ
+internal import SystemSupport
 
 extension amqp_method_t {
   func decoded<Method>(as type: Method.Type) -> Method {

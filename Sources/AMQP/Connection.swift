@@ -1,5 +1,6 @@
 internal import CRabbitMQ
 internal import Glibc
+package import SystemSupport
 
 /// A connection to a broker, with a channel for tasks, and others for questions about queues.
 ///

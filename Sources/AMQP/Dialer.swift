@@ -1,4 +1,5 @@
 internal import Glibc
+internal import SystemSupport
 
 /// Opens a TCP connection to the first of a host's addresses that answers (RFC 8305), and performs the TLS handshake.
 ///

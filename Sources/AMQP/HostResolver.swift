@@ -1,5 +1,6 @@
 internal import CSystem
 internal import Glibc
+internal import SystemSupport
 
 /// Resolves a host name without blocking: if a name server is needed, getaddrinfo(3) runs on a thread of its own,
 /// which is abandoned when it takes too long.
@@ -93,10 +94,4 @@ internal import Glibc
     }
     unsafe freeaddrinfo(first)
   }
-}
-
-/// Whether a descriptor is ready for `events` (POLLIN, POLLOUT) now.
-package func isReady(_ descriptor: Int32, _ events: Int32) -> Bool {
-  var entry = pollfd(fd: descriptor, events: Int16(events), revents: 0)
-  return unsafe poll(&entry, 1, 0) > 0
 }

@@ -1,5 +1,6 @@
 internal import Glibc
 internal import Synchronization
+package import SystemSupport
 
 /// Descriptors that end the waits of all connections early; -1 means none.
 ///

@@ -1,4 +1,5 @@
 internal import CRabbitMQ
+internal import SystemSupport
 
 /// The log-in, from the protocol header to `connection.open-ok`, as a state machine without a socket.
 ///

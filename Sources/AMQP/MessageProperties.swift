@@ -1,4 +1,5 @@
 internal import CRabbitMQ
+internal import SystemSupport
 
 extension Message.Properties {
   /// The properties as AMQP spells them, in its order, for code that lists, prints or stores them.

@@ -1,5 +1,6 @@
 internal import CRabbitMQ
 internal import Glibc
+internal import SystemSupport
 
 /// Memory for the C structures of one call: everything taken from it lives until `recycle()`.
 ///

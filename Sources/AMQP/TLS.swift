@@ -1,5 +1,6 @@
 internal import COpenSSL
 internal import Glibc
+internal import SystemSupport
 
 /// TLS for one connection, by OpenSSL on our own socket: certificates, and the reasons of failures.
 ///
@@ -263,5 +264,13 @@ final class TLS {
     if unsafe X509_verify_cert(store) == 1 { return true }
     problem = unsafe Certificates.problem(in: store, for: serverName, hasAuthorities: hasAuthorities)
     return false
+  }
+}
+
+extension FilePath {
+  /// Throws `badFile` if this process may not read the file.
+  fileprivate func checkReadable() throws(AMQPError) {
+    guard unsafe access(cString, R_OK) != 0 else { return }
+    throw AMQPError(.badFile, "connect", "cannot read '\(self)': \(unsafe String(cString: strerror(errno)))")
   }
 }

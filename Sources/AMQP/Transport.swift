@@ -1,4 +1,5 @@
 internal import Glibc
+internal import SystemSupport
 
 /// The bytes of a connection, plain or over TLS; it never blocks.
 struct Transport: ~Copyable {

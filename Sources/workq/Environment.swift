@@ -1,5 +1,5 @@
-internal import AMQP
 @unsafe @preconcurrency internal import Glibc
+internal import SystemSupport
 
 /// The process's environment.
 enum Environment {

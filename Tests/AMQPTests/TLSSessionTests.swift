@@ -1,5 +1,6 @@
 import COpenSSL
 import Foundation
+import SystemSupport
 import TestSupport
 import Testing
 

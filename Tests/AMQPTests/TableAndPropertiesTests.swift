@@ -1,4 +1,5 @@
 import CRabbitMQ
+import SystemSupport
 import TestSupport
 import Testing
 

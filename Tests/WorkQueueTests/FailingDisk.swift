@@ -1,5 +1,6 @@
 import AMQP
 import Foundation
+import SystemSupport
 
 @testable import WorkQueue
 

@@ -1,3 +1,5 @@
+import SystemSupport
+
 @testable import AMQP
 @testable import WorkQueue
 

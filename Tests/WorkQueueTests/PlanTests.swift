@@ -1,6 +1,7 @@
 import AMQP
 import Dispatch
 import Synchronization
+import SystemSupport
 import TestSupport
 import Testing
 

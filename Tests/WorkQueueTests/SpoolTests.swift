@@ -1,5 +1,6 @@
 import AMQP
 import Foundation
+import SystemSupport
 import TestSupport
 import Testing
 

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// The messages of an outbox that have no reply: each waits, or is in flight.
 struct Backlog<Item: Parcel> {

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// The same for messages that are equal in what a broker does not change: it may add headers.
 private func kind(_ message: Message, _ exchange: String, _ routingKey: String) -> Int {

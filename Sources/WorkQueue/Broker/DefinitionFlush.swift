@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Makes RabbitMQ write the definitions of new queues to disk, by declaring and deleting one quorum queue.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// A fact about a queue that was set up, to report to users.
 package enum WaitingQueueEvent: Equatable, Sendable {

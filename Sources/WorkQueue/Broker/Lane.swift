@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// Whether the next message for a queue may be sent.
 ///

@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// Tracks the queues that this process has created, until they would survive a crash of the broker.
 ///

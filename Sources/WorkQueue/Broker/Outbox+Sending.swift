@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// How an outbox sends its messages, and what it does about their queues.
 extension Outbox {

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Publishes messages and reports the broker's reply to each; `publish`, the worker's copies and `move` use it.
 ///

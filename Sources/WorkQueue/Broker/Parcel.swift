@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// A message in flight to a queue, until the broker's reply is known.
 ///

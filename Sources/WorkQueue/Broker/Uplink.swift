@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// A connection that is made again after it was lost, to the first broker that accepts it; connecting never blocks.
 ///

@@ -1,5 +1,6 @@
 package import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// A queue in which tasks of a work queue wait, all for the same time, until the broker dead-letters them to it.
 ///

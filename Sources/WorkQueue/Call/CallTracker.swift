@@ -1,4 +1,5 @@
 package import AMQP
+package import SystemSupport
 
 /// How calls are made.
 package struct CallOptions {

@@ -1,4 +1,5 @@
 package import AMQP
+package import SystemSupport
 
 /// One call, from reading its record until its end has been reported in the order of the input.
 package final class PendingCall {

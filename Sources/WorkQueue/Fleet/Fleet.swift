@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// The workers of a queue, as `ps`, `cancel` and `pause` see them: by their answers to a request.
 package struct Fleet: Sendable {

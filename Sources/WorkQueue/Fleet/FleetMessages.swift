@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// What the workers of a queue are asked by `ps`, `cancel` and `pause`.
 ///

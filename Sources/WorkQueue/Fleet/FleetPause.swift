@@ -1,5 +1,6 @@
 package import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// Pauses the workers of one or more queues until a command has ended, or a signal comes.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// A queue that exists while `workq pause` holds the workers of another one, for those who start or connect again meanwhile.
 ///

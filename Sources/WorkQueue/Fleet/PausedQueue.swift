@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// One of the queues that `workq pause` holds, and what is known of its consumers.
 struct PausedQueue {

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Who has paused a queue, as far as this worker knows.
 ///

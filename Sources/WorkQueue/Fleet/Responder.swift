@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Sends answers to `ps`, `cancel` and `pause` over a connection that is opened for them, and closed after ten idle seconds.
 ///

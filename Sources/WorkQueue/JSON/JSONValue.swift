@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// A JSON value.
 package enum JSONValue: Equatable, Sendable {

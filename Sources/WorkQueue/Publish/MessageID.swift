@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// Makes message ids: random UUIDs (version 4) as text.
 ///

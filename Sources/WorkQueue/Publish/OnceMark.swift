@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// What `publish --once-per` takes for the same task, and the queues by which all machines know that it was published.
 ///

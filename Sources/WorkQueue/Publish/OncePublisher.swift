@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// Publishes a task, unless the same one was published in the period, by whichever machine.
 ///

@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// The clock and the stop signal, as the spool and the calls see them.
 ///

@@ -1,5 +1,6 @@
 package import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// Publishes the tasks of a source, and reports the result of each.
 ///

@@ -1,5 +1,6 @@
 package import AMQP
 internal import Glibc
+package import SystemSupport
 
 /// Reads records from files, one after the other, without blocking.
 package struct RecordReader: ~Copyable {

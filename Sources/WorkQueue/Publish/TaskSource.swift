@@ -1,5 +1,6 @@
 package import AMQP
 internal import Glibc
+package import SystemSupport
 
 /// Where a publisher's tasks come from, and where their results are reported.
 package protocol TaskSource: ~Copyable {

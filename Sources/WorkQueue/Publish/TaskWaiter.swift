@@ -1,4 +1,5 @@
 package import AMQP
+package import SystemSupport
 
 /// Waits until workers have ended the tasks of a publish (`--wait`).
 ///

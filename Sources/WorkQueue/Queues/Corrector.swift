@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Runs a command for one parked task after the other, which corrects the body: that is its stdin, and the new one its stdout.
 ///

@@ -1,3 +1,5 @@
+internal import SystemSupport
+
 /// A work queue with the queues for its waiting tasks: those to be retried, delayed and failed ones.
 package struct QueueFamily: Equatable, Sendable {
   /// What the tasks in a queue wait for.

@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// Reads the list of the queues that have had failed tasks: AMQP cannot list queues, and people do not know all names.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// An empty queue with which a worker has reported a work queue before there was the list: see `QueueList`.
 ///

@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// The state of a queue.
 package struct QueueReading: Equatable, Sendable {

@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// Records in the list which waiting and failed queues a worker uses; see `QueueList`.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Receives the first tasks of a queue in their order, and returns those that stay to their places.
 ///

@@ -1,5 +1,6 @@
 package import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// Looks at something periodically, until a signal stops it.
 ///

@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// The process groups of commands that have exited and left other processes running.
 ///

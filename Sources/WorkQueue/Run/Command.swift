@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// The command for the tasks, ready to be run any number of times.
 package final class Command {

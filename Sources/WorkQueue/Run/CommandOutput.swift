@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// How the output of parallel commands is kept apart.
 package enum OutputMode: Sendable {
@@ -224,7 +224,7 @@ final class CommandOutput {
     let size = isWritten ? sources[index].lines?.largestPiece ?? OutputRelay.pieceSize : 65_536
     if mode == .passthrough { relay.resize(descriptor) }
     while room > 0 {
-      sources[index].isBlocked = isWritten && !AMQP.isReady(stream.rawValue, POLLOUT)
+      sources[index].isBlocked = isWritten && !SystemSupport.isReady(stream.rawValue, POLLOUT)
       if sources[index].isBlocked { return false }
       let bytes = sources[index].kept?.part(from: offset, size) ?? Files.read(size, from: descriptor)
       guard !bytes.isEmpty else { return true }

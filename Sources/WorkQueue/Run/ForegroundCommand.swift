@@ -1,4 +1,5 @@
 internal import Glibc
+internal import SystemSupport
 
 /// A command that has the terminal, in our process group, as a shell runs it.
 final class ForegroundCommand {

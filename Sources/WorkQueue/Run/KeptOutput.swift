@@ -1,4 +1,5 @@
 internal import Glibc
+internal import SystemSupport
 
 /// What a command has written, until its task has ended: in memory, and from 64 KiB on in a file without a name.
 ///

@@ -1,5 +1,6 @@
 internal import CSystem
 internal import Glibc
+internal import SystemSupport
 
 /// Passes a command's stderr on to ours (`OutputMode.passthrough`), so that its last bytes can be kept for a failed
 /// task.

@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// One line that a command has written to its result channel: `[#TASK ]STATUS[ retry-in=DURATION][ REASON…]`, or an
 /// object of JSON with `exit_status` and any of `task`, `retry_in_seconds`, `error` and `body`.

@@ -1,18 +1,6 @@
-internal import AMQP
 internal import CSystem
 internal import Glibc
-
-/// An error of the operating system.
-package struct SystemError: Error, Equatable, Sendable {
-  let code: Int32
-
-  /// The system's message.
-  package var description: String { unsafe String(cString: strerror(code)) }
-
-  /// Whether it is temporary: memory, processes, descriptors or disk space are short, or the program's file is being
-  /// written.
-  var isTransient: Bool { [EAGAIN, ENOMEM, EMFILE, ENFILE, ENOSPC, ETXTBSY].contains(code) }
-}
+package import SystemSupport
 
 /// Starts programs in a clean state, as a shell does, without anything of ours.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// A task's properties as environment variables.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// The format of several tasks on a command's stdin.
 package enum TaskFormat: String, Sendable {

@@ -1,6 +1,7 @@
 internal import AMQP
 internal import CSystem
 internal import Glibc
+internal import SystemSupport
 
 /// All system calls of a spool, in one place, so that a test can intercept each of them.
 struct Disk {

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 extension Envelope {
   /// The envelope that 1.0 encoded in these bytes, without its body.

@@ -1,4 +1,4 @@
-package import AMQP
+package import SystemSupport
 
 /// Decides when a publish that is still reading its input replays the spool again.
 ///

@@ -1,5 +1,6 @@
-package import AMQP
+internal import AMQP
 internal import Glibc
+package import SystemSupport
 
 /// A directory that stores tasks while the broker is unreachable.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// A segment's file format, which detects any changed byte.
 ///

@@ -1,4 +1,5 @@
 package import AMQP
+package import SystemSupport
 
 /// Where a spool is, and how long to wait for its lock.
 package struct SpoolOptions {

@@ -1,4 +1,5 @@
 package import AMQP
+package import SystemSupport
 
 /// One attempt to publish the tasks in a spool, oldest first.
 ///

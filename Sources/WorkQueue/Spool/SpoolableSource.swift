@@ -1,4 +1,5 @@
 package import AMQP
+package import SystemSupport
 
 /// A source of new tasks that holds back the tasks that cannot be published now, so that they can be spooled.
 package protocol SpoolableSource: TaskSource, ~Copyable {

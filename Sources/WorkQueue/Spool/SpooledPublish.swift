@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// A publish that stores tasks in a spool while the broker does not accept them.
 ///

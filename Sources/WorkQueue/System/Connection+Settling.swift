@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 extension Connection {
   /// The broker acts on this number of settlements at once, for every type of queue: see `getTask(of:within:)`.

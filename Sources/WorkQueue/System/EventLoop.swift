@@ -1,6 +1,7 @@
 internal import AMQP
 internal import CSystem
 internal import Glibc
+internal import SystemSupport
 
 /// The only place that waits: for descriptors, including those for signals and children, and for deadlines.
 ///

@@ -2,6 +2,7 @@ package import AMQP
 internal import CSystem
 internal import Glibc
 internal import Synchronization
+internal import SystemSupport
 
 /// Where the handler writes the numbers of signals; -1 means nowhere.
 private let stopEnd = Atomic<Int32>(-1)

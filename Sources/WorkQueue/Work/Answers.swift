@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// Where the output of a command goes when its task has ended.
 package struct AnswerOptions: Equatable, Sendable {

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// The tasks that no process has, in the order of their runs: neighbours run together.
 ///

@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// Notices when a subscription's prefetch is clogged by tasks that only wait for a publish.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Consumes one queue, on a connection of its own, and knows of no other queue.
 ///

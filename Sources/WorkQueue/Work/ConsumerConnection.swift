@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// The connection on which one queue is consumed: its acks and passive declares, its reconnects, and its close.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Publishes the copies and outputs of held tasks, and retries a publish for as long as it may still succeed.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// What `Selection` and `Drain` know about the consumer of a queue.
 ///

@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// Announces the first task whose last line the command would skip, and delays the start of that task.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Tells `publish --wait` how its tasks have ended, with many completions in one message.
 ///

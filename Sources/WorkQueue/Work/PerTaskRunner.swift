@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// Starts the command once for each task; its exit status is the task's result.
 final class PerTaskRunner: CommandRunner {

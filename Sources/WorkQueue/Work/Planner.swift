@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// Decides what becomes of a task, and which steps bring that about.
 ///

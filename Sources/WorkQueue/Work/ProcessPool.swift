@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// The processes of a command runner, and what all modes do alike: time limits, result lines and background processes.
 final class ProcessPool {

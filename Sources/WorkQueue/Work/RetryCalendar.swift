@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// The retries that this worker has scheduled, and when they are due.
 ///

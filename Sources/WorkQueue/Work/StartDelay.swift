@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// The back-off for a resident command whose processes exit before their first result, and the limit on such exits in a row.
 struct StartDelay {

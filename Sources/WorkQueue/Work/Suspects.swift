@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// Tasks that may kill their workers: a copy that records the start takes the place of such a task before it runs.
 ///

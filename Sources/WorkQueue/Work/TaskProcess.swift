@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// A running command and its tasks: one, a batch, or with a pipe to its stdin a stream of them.
 final class TaskProcess: Run {

@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// Does the work of tasks, without ever blocking.
 ///

@@ -1,5 +1,5 @@
-package import AMQP
 internal import CSystem
+package import SystemSupport
 
 extension Worker {
   /// Whether this machine is a container, by its root directory, which is an overlay.

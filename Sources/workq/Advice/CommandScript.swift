@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// The script that a worker's command runs.

@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// Explains how the word after an option with an optional value was read, where it has two plausible meanings.

@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// Finds out whether a task that was typed as words differs from what the user meant to publish.
 enum TaskWordAdvice {

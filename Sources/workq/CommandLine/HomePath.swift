@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 extension FilePath {
   /// The path with the home directory in place of a leading `~`, or nil if there is none or HOME is not set.

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// A parsed command line.
 enum Invocation {

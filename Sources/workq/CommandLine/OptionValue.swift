@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// Parsers of options' values; their errors say what is accepted.

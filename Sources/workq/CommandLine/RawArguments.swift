@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// The command line, whose arguments need not be UTF-8.
 enum RawArguments {

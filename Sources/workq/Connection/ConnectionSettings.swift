@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// The broker and the queue, from options and the environment.

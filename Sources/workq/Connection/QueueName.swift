@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// Names that a queue can have.
 enum QueueName {

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// `workq pause`: lets no worker start a task until a command has ended.

@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// An object that `--json` prints in one line, sorted by key; nil values are omitted.

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// One line of `--jsonl`: a body, and any of publish's properties by its long name.

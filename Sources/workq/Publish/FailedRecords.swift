@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// The file of `--failed-to`: records that were not published, ready to be published again.
 ///

@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// The inputs for tasks that are not given as words.

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// The output for each task on stdout: nothing, unless requested or on a terminal.

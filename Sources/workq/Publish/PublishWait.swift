@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// `publish --wait`: waits until workers have ended all tasks, and says how.

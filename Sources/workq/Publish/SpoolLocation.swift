@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 
 /// The directories that the path of a spool stands for.
 ///

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// Prints the events of a spool, and turns the result of `--flush-spool` into messages and an exit code.

@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// What the tasks of one publish have in common.

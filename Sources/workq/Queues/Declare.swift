@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// What `workq declare` does, besides creating the queue or instead of it.

@@ -1,6 +1,6 @@
-internal import AMQP
 internal import Glibc
 internal import Synchronization
+internal import SystemSupport
 internal import WorkQueue
 
 /// A line at the bottom of a terminal on stderr, redrawn in place, and erased before anything else is written.

@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// The program's two outputs: data on stdout, diagnostics on stderr; unbuffered, unless data is held.

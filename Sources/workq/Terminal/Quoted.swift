@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 
 /// A body as text: Python's repr(), as in the tutorial.
 ///

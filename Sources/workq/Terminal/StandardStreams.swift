@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// stdin, stdout and stderr, which the parent may have closed.

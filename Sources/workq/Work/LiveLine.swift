@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// The status line of a worker at a terminal: "12 done, 1 failed, 4 running, 230 waiting, 4.1/s, 56 s left".

@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// Counters and gauges of a worker in a file for Prometheus (text format 0.0.4, read by the textfile collector of its

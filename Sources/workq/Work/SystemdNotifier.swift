@@ -1,5 +1,5 @@
-internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// Reports the worker's state to systemd (sd_notify(3)): ready, counters, stopping, and the watchdog's keep-alive

@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// Prints a worker's events: the tutorial's lines on stdout, the rest on stderr; or JSON on either.

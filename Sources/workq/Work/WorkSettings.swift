@@ -1,4 +1,4 @@
-internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// Which tasks `workq work` takes, how the command gets them, and when the worker exits.

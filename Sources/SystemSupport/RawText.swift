@@ -22,7 +22,7 @@ extension String {
   package var holdsOctets: Bool { unicodeScalars.contains { $0.octet != nil } }
 
   /// The first byte of each of these characters.
-  static let octetMark: UInt8 = 0xf4
+  @inlinable package static var octetMark: UInt8 { 0xf4 }
 }
 
 extension Unicode.Scalar {

@@ -2,9 +2,9 @@ internal import CSystem
 internal import Glibc
 
 /// Files without a name, which leave nothing behind.
-enum Files {
+package enum Files {
   /// A sealed file in memory with these bytes: safe as a program's stdin, because nobody can change it.
-  static func holding(_ bytes: [UInt8]) throws(SystemError) -> Int32 {
+  package static func holding(_ bytes: [UInt8]) throws(SystemError) -> Int32 {
     let file = unsafe csystem_memory_file("workq task")
     guard file >= 0 else { throw SystemError(code: errno) }
     do throws(SystemError) { try write(bytes, to: file, at: 0) } catch {
@@ -16,7 +16,7 @@ enum Files {
   }
 
   /// Writes all bytes at this place; the file's own offset stays.
-  static func write(_ bytes: [UInt8], to file: Int32, at offset: Int) throws(SystemError) {
+  package static func write(_ bytes: [UInt8], to file: Int32, at offset: Int) throws(SystemError) {
     var written = 0
     while written < bytes.count {
       let count = unsafe bytes[written...].withUnsafeBytes {
@@ -28,7 +28,7 @@ enum Files {
     }
   }
 
-  static func isDiskFull(_ directory: String) -> Bool {
+  package static func isDiskFull(_ directory: String) -> Bool {
     var disk = statvfs()
     // One that can only be read has no space, and memory is used instead.
     guard unsafe statvfs(directory, &disk) == 0, disk.f_blocks > 0, disk.f_flag & UInt(ST_RDONLY) == 0
@@ -37,7 +37,7 @@ enum Files {
   }
 
   /// An empty file, on the disk below `directory` if possible, else in memory.
-  static func empty(in directory: String) throws(SystemError) -> Int32 {
+  package static func empty(in directory: String) throws(SystemError) -> Int32 {
     let file = unsafe csystem_unnamed_file(directory)
     if file >= 0 { return file }
     let memory = unsafe csystem_memory_file("workq output")
@@ -46,7 +46,7 @@ enum Files {
   }
 
   /// Reads what is available, up to `count` bytes.
-  static func read(_ count: Int, from descriptor: Int32) -> [UInt8] {
+  package static func read(_ count: Int, from descriptor: Int32) -> [UInt8] {
     unsafe withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count) { buffer in
       var count: Int
       repeat {
@@ -57,7 +57,7 @@ enum Files {
   }
 
   /// Raises the limit on open descriptors for this number of them, up to the hard limit; commands inherit it.
-  static func raiseLimit(toHold count: Int) {
+  package static func raiseLimit(toHold count: Int) {
     var limit = rlimit()
     let needed = rlim_t(count + 64)
     guard unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0, limit.rlim_cur < needed
@@ -67,7 +67,7 @@ enum Files {
   }
 
   /// A pipe whose read end, or with `isInput` its write end, is non-blocking.
-  static func pipe(isInput: Bool = false) throws(SystemError) -> (read: Int32, write: Int32) {
+  package static func pipe(isInput: Bool = false) throws(SystemError) -> (read: Int32, write: Int32) {
     var ends: [Int32] = [-1, -1]
     guard unsafe csystem_pipe(&ends) == 0 else { throw SystemError(code: errno) }
     _ = fcntl(ends[isInput ? 1 : 0], F_SETFL, O_NONBLOCK)

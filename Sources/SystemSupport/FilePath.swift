@@ -33,11 +33,6 @@ package struct FilePath: Hashable, Sendable, CustomStringConvertible, Expressibl
 
   package var cString: [CChar] { bytes.map(CChar.init(bitPattern:)) + [0] }
 
-  func checkReadable() throws(AMQPError) {
-    guard unsafe access(cString, R_OK) != 0 else { return }
-    throw AMQPError(.badFile, "connect", "cannot read '\(self)': \(unsafe String(cString: strerror(errno)))")
-  }
-
   package static func + (path: FilePath, text: String) -> FilePath {
     FilePath(bytes: path.bytes + Array(text.utf8))
   }
