@@ -141,7 +141,8 @@ package final class Connection {
   package func close(within timeout: Duration = farewell, isInterruptible: Bool = true) -> Bool {
     guard !isClosed else { return true }
     let timeout = isOpen ? timeout : .zero
-    let (end, interrupt) = (Deadline.after(timeout), isInterruptible ? Interruption.request : -1)
+    let end = Deadline.after(timeout)
+    let interrupt = isInterruptible ? Interruption.request : nil
     do throws(AMQPError) {
       if !isClosing {
         isClosing = true
@@ -172,7 +173,7 @@ package final class Connection {
   }
 
   func nextEvent(
-    by deadline: Deadline, _ operation: String, or interrupt: Int32 = Interruption.request
+    by deadline: Deadline, _ operation: String, or interrupt: Int32? = Interruption.request
   ) throws(AMQPError) -> Event? {
     while true {
       do throws(AMQPError) {
@@ -249,7 +250,8 @@ package final class Connection {
 
   // MARK: Waiting
 
-  package var descriptor: Int32 { transport.descriptor }
+  /// The descriptor to wait for; nil while the connection is being made and has neither a socket nor a name look-up.
+  package var descriptor: Int32? { transport.descriptor }
   package var hasUnsent: Bool { !writer.isEmpty || transport.holdsOutput }
   package var waitsForWriting: Bool { transport.waitsForWriting ?? hasUnsent }
   package var unsentBytes: Int { writer.count }

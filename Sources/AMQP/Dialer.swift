@@ -35,7 +35,7 @@ final class Dialer {
 
   deinit { for attempt in attempts { close(attempt.socket) } }
 
-  var descriptor: Int32 { (step == .resolving ? resolver?.descriptor : attempts.last?.socket) ?? -1 }
+  var descriptor: Int32? { step == .resolving ? resolver?.descriptor : attempts.last?.socket }
   /// Whether it waits until `descriptor` is writable, instead of readable.
   var waitsForWriting: Bool { step == .connecting || step == .handshaking && tls?.holdsOutput == true }
   var nextDeadline: Deadline { step == .connecting ? min(nextLook, deadline) : deadline }

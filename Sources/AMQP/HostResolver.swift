@@ -20,8 +20,8 @@ internal import SystemSupport
   private var code = EAI_AGAIN
   private var found: [Endpoint] = []
   private var isDone = false
-  /// Readable when the name is resolved; -1 when that took no thread.
-  private(set) var descriptor: Int32 = -1
+  /// Readable when the name is resolved; nil when that took no thread.
+  private(set) var descriptor: Int32?
 
   init(host: String, port: UInt16) {
     (self.host, self.port) = (host, port)
@@ -30,13 +30,13 @@ internal import SystemSupport
     isDone = isLocal || code == 0 || !startThread()
   }
 
-  deinit { if descriptor >= 0 { close(descriptor) } }
+  deinit { if let descriptor { close(descriptor) } }
 
   /// The host's addresses; nil while it is being resolved, until `deadline`.
   ///
   /// - Throws: `unresolvable`, `shortage`.
   func endpoints(by deadline: Deadline) throws(AMQPError) -> [Endpoint]? {
-    isDone = isDone || isReady(descriptor, POLLIN)
+    if !isDone, let descriptor { isDone = isReady(descriptor, POLLIN) }
     guard isDone || deadline.hasPassed else { return nil }
     switch isDone ? code : EAI_AGAIN {
     case 0: return found
@@ -51,8 +51,9 @@ internal import SystemSupport
   /// - Returns: false when no thread could be created, so that there will be no result.
   private func startThread() -> Bool {
     code = EAI_MEMORY
-    descriptor = csystem_event_counter()
-    guard descriptor >= 0 else { return false }
+    let counter = csystem_event_counter()
+    guard counter >= 0 else { return false }
+    descriptor = counter
     let shared = unsafe Unmanaged.passRetained(self).toOpaque()
     var thread = pthread_t()
     let failure = unsafe pthread_create(
@@ -77,7 +78,7 @@ internal import SystemSupport
     unsafe sigfillset(&all)
     unsafe pthread_sigmask(SIG_BLOCK, &all, nil)
     look(flags: 0)
-    _ = unsafe write(descriptor, [1 as UInt64], 8)
+    if let descriptor { _ = unsafe write(descriptor, [1 as UInt64], 8) }
   }
 
   private func look(flags: Int32) {

@@ -2,7 +2,7 @@ internal import Glibc
 internal import Synchronization
 package import SystemSupport
 
-/// Descriptors that end the waits of all connections early; -1 means none.
+/// Descriptors that end the waits of all connections early; nil means none.
 ///
 /// They are global because signals are. The signal handler's owner sets them: `attempt` becomes readable when a
 /// signal has arrived, `request`, an eventfd(2), by `endRequests()`.
@@ -14,26 +14,35 @@ package enum Interruption {
   /// How long to wait for a reply after the signal that ends requests: a broker that answers needs only a moment.
   private static let grace = Duration.milliseconds(500)
 
+  /// Stands for nil in the atomic variables, and in a `pollfd`, which poll(2) then ignores.
+  private static var noDescriptor: Int32 { -1 }
+
   private static let attemptDescriptor = Atomic<Int32>(-1)
   private static let requestDescriptor = Atomic<Int32>(-1)
   /// Of `requestsEnd`.
   private static let endNanoseconds = Atomic<Int64>(.max)
 
   /// Ends attempts to connect and log in.
-  package static var attempt: Int32 { attemptDescriptor.load(ordering: .relaxed) }
+  package static var attempt: Int32? { load(attemptDescriptor) }
 
   /// Ends requests on an open connection.
-  static var request: Int32 { requestDescriptor.load(ordering: .relaxed) }
+  static var request: Int32? { load(requestDescriptor) }
 
-  package static func begin(attempt: Int32, request: Int32) {
-    attemptDescriptor.store(attempt, ordering: .relaxed)
-    requestDescriptor.store(request, ordering: .relaxed)
+  private static func load(_ variable: borrowing Atomic<Int32>) -> Int32? {
+    let descriptor = variable.load(ordering: .relaxed)
+    return descriptor == noDescriptor ? nil : descriptor
+  }
+
+  package static func begin(attempt: Int32?, request: Int32?) {
+    attemptDescriptor.store(attempt ?? noDescriptor, ordering: .relaxed)
+    requestDescriptor.store(request ?? noDescriptor, ordering: .relaxed)
     endNanoseconds.store(.max, ordering: .relaxed)
   }
 
   /// Ends requests after the grace period; async-signal-safe.
   package static func endRequests() {
     endNanoseconds.store(Deadline.after(grace).nanoseconds, ordering: .relaxed)
+    guard let request else { return }
     var one: UInt64 = 1
     _ = unsafe write(request, &one, 8)
   }
@@ -74,12 +83,12 @@ package enum Interruption {
   ///
   /// - Throws: `interrupted` when `interrupt` is readable.
   static func wait(
-    for descriptor: Int32, _ events: Int32, orInterrupt interrupt: Int32, until deadline: Deadline,
+    for descriptor: Int32?, _ events: Int32, orInterrupt interrupt: Int32?, until deadline: Deadline,
     _ operation: String
   ) throws(AMQPError) {
     try unsafe withUnsafeTemporaryAllocation(of: pollfd.self, capacity: 2) { entries throws(AMQPError) in
-      unsafe entries[0] = pollfd(fd: descriptor, events: Int16(events), revents: 0)
-      unsafe entries[1] = pollfd(fd: interrupt, events: Int16(POLLIN), revents: 0)
+      unsafe entries[0] = pollfd(fd: descriptor ?? noDescriptor, events: Int16(events), revents: 0)
+      unsafe entries[1] = pollfd(fd: interrupt ?? noDescriptor, events: Int16(POLLIN), revents: 0)
       while true {
         let count = unsafe poll(entries.baseAddress, 2, deadline.pollMilliseconds)
         if count < 0 && errno == EINTR { continue }

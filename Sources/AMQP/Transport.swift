@@ -15,6 +15,7 @@ struct Transport: ~Copyable {
 
   /// Until the connection is open.
   private var dialer: Dialer?
+  /// The connected socket; -1 until `isOpen`, and not used before.
   private var socket: Int32
   /// The address that has accepted the connection; nil until it is open.
   private(set) var endpoint: HostResolver.Endpoint?
@@ -40,7 +41,7 @@ struct Transport: ~Copyable {
     close(socket)
   }
 
-  var descriptor: Int32 { dialer?.descriptor ?? socket }
+  var descriptor: Int32? { isOpen ? socket : dialer?.descriptor }
   var isOpen: Bool { dialer == nil }
   /// Whether it waits until `descriptor` is writable; nil when the connection is open.
   var waitsForWriting: Bool? { dialer?.waitsForWriting }

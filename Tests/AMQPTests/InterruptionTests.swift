@@ -18,10 +18,10 @@ import Testing
     var silent: [Int32] = [-1, -1]
     try #require(pipe(&silent) == 0)
     defer {
-      Interruption.begin(attempt: -1, request: -1)
+      Interruption.begin(attempt: nil, request: nil)
       for descriptor in silent + [request] { close(descriptor) }
     }
-    Interruption.begin(attempt: -1, request: request)
+    Interruption.begin(attempt: nil, request: request)
     Interruption.endRequests()
     try Interruption.wait(
       for: silent[0], POLLIN, orInterrupt: request, until: .after(.milliseconds(10)), "test")

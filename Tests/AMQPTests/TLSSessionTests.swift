@@ -104,8 +104,8 @@ import Testing
     return Transport(descriptor: ours, tls: tls)
   }
 
-  private func wait(for descriptor: Int32, _ events: Int32) {
-    var entry = pollfd(fd: descriptor, events: Int16(events), revents: 0)
+  private func wait(for descriptor: Int32?, _ events: Int32) {
+    var entry = pollfd(fd: descriptor ?? -1, events: Int16(events), revents: 0)
     poll(&entry, 1, 60_000)
   }
 

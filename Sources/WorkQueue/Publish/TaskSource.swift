@@ -65,7 +65,9 @@ package final class PublishTask: Parcel {
 package enum SourceItem {
   case task(PublishTask)
   /// None yet: this descriptor becomes readable when there may be one.
-  case wait(descriptor: Int32)
+  ///
+  /// The descriptor is nil if the source waits for the results of earlier tasks, not for input.
+  case wait(descriptor: Int32?)
   case end
 
   /// The source has no task until the broker responds or a deadline passes, and no descriptor to watch.

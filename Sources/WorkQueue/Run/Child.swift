@@ -11,14 +11,17 @@ final class Child {
   let results: ResultChannel
   /// Its stdin, if it gets task after task.
   let pipe: TaskPipe?
-  /// The file on its stdin; -1 if nobody wants to know whether it is read.
-  var input: Int32 = -1
+  /// The file on its stdin; nil if nobody wants to know whether it is read.
+  var input: Int32?
   /// A signal to our process group that arrived while it was started, and may have reached it, too; 0 means none.
   ///
   /// It gets its own group a moment after it exists.
   var earlySignal: Int32 = 0
   /// Whether its stdin is where it was at the start.
-  var hasReadNothing: Bool { input >= 0 && lseek(input, 0, SEEK_CUR) == 0 }
+  var hasReadNothing: Bool {
+    guard let input else { return false }
+    return lseek(input, 0, SEEK_CUR) == 0
+  }
   /// The command's process group; nil once the command has been reaped.
   private var group: ProcessGroup?
   private var hasEnded: Bool { group == nil }
@@ -33,7 +36,7 @@ final class Child {
   }
 
   deinit {
-    if input >= 0 { close(input) }
+    if let input { close(input) }
     if !hasEnded { reap() }
   }
 

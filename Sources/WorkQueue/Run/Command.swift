@@ -140,12 +140,14 @@ package final class Command {
     _ arguments: [UInt8], _ variables: [UInt8], input: [UInt8]?, number: Int, isAnswered: Bool = false
   ) throws(Outcome) -> Child {
     do throws(SystemError) {
-      var (stdin, pipe) = (Int32(-1), nil as TaskPipe?)
+      let stdin: Int32
+      var pipe: TaskPipe?
       if let input {
         stdin = try Files.holding(input)
       } else {
         let ends = try Files.pipe(isInput: true)
-        (stdin, pipe) = (ends.read, TaskPipe(ends.write))
+        stdin = ends.read
+        pipe = TaskPipe(ends.write)
       }
       defer { close(stdin) }
       let results = try ResultChannel()
@@ -158,7 +160,10 @@ package final class Command {
       hasStarted = true
       let child = Child(pid: pid, output: output, results: results, pipe: pipe)
       child.earlySignal = Signals.takeLast()
-      if options.watchesInput, input?.isEmpty == false { child.input = fcntl(stdin, F_DUPFD_CLOEXEC, 0) }
+      if options.watchesInput, input?.isEmpty == false {
+        let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)
+        if duplicate >= 0 { child.input = duplicate }
+      }
       return child
     } catch {
       throw outcome(of: error)

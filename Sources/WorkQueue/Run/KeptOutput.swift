@@ -10,7 +10,7 @@ final class KeptOutput {
   private let directory: String
   private var bytes: [UInt8] = []
   /// Used when `bytes` is empty.
-  private var file: Int32 = -1
+  private var file: Int32?
   private var size = 0
   /// Whether the rest was lost: the disk is full.
   private(set) var isCut = false
@@ -18,24 +18,30 @@ final class KeptOutput {
   /// For a disk, that of `directory`.
   init(in directory: String) { self.directory = directory }
 
-  deinit { if file >= 0 { close(file) } }
+  deinit { if let file { close(file) } }
 
   func append(_ more: [UInt8]) {
     guard !isCut else { return }
-    if file < 0, size + more.count <= Self.largestInMemory {
+    if file == nil, size + more.count <= Self.largestInMemory {
       bytes += more
       size += more.count
       return
     }
     do throws(SystemError) {
-      if file < 0 {
-        file = try Files.empty(in: directory)
-        try Files.write(bytes, to: file, at: 0)
-        bytes = []
-      }
+      let file = try fileForAppending()
       try Files.write(more, to: file, at: size)
       size += more.count
     } catch { isCut = true }
+  }
+
+  /// Returns the file, which the first call creates and fills with the bytes in memory.
+  private func fileForAppending() throws(SystemError) -> Int32 {
+    if let file { return file }
+    let newFile = try Files.empty(in: directory)
+    file = newFile
+    try Files.write(bytes, to: newFile, at: 0)
+    bytes = []
+    return newFile
   }
 
   /// Whether it is text, by its beginning, and its last line has no newline.
@@ -45,7 +51,7 @@ final class KeptOutput {
 
   /// At most `count` bytes, fewer at the end.
   func part(from offset: Int, _ count: Int) -> [UInt8] {
-    guard bytes.isEmpty else { return Array(bytes.dropFirst(offset).prefix(count)) }
+    guard bytes.isEmpty, let file else { return Array(bytes.dropFirst(offset).prefix(count)) }
     return unsafe Array(unsafeUninitializedCapacity: min(count, max(0, size - offset))) { buffer, filled in
       while filled < buffer.count {
         let read = unsafe pread(

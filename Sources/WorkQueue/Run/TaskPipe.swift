@@ -8,8 +8,8 @@ final class TaskPipe {
   /// A larger buffer is released when it is empty; in bytes.
   private static let largestKept = 1 << 20
 
-  /// The write end; -1 when it is closed.
-  private(set) var writeEnd: Int32
+  /// The write end; nil when it is closed.
+  private(set) var writeEnd: Int32?
   private var bytes: [UInt8] = []
   /// How many of these bytes are written.
   private var sent = 0
@@ -27,7 +27,7 @@ final class TaskPipe {
     close()
   }
 
-  private var isOpen: Bool { writeEnd >= 0 }
+  private var isOpen: Bool { writeEnd != nil }
   /// Whether bytes wait to be written.
   var hasUnsent: Bool { sent < bytes.count }
 
@@ -38,7 +38,10 @@ final class TaskPipe {
   }
 
   /// Number of bytes that the command has read.
-  var consumed: Int { added - (bytes.count - sent) - (isOpen ? max(0, Int(csystem_unread(writeEnd))) : 0) }
+  var consumed: Int {
+    let unreadCount = writeEnd.map { max(0, Int(csystem_unread($0))) } ?? 0
+    return added - (bytes.count - sent) - unreadCount
+  }
 
   /// Adds the bytes that `body` appends.
   func append(_ body: (inout [UInt8]) -> Void) {
@@ -49,7 +52,7 @@ final class TaskPipe {
 
   /// Writes as many bytes as the pipe accepts.
   func flush() {
-    while hasUnsent && isOpen && !hasNoReader {
+    while hasUnsent, !hasNoReader, let writeEnd {
       let count = unsafe bytes[sent...].withUnsafeBytes {
         unsafe write(writeEnd, $0.baseAddress, $0.count)
       }
@@ -69,14 +72,14 @@ final class TaskPipe {
 
   /// Whether the command reads no more, now that these are ready.
   func hasLostReader(_ ready: DescriptorSet) -> Bool {
+    guard let writeEnd else { return hasNoReader }
     // What is ready and waits for nothing has ended.
-    hasNoReader || !hasUnsent && ready.contains(writeEnd)
+    return hasNoReader || (!hasUnsent && ready.contains(writeEnd))
   }
 
   /// The command sees the end of its stdin when it has read everything.
   func close() {
-    guard isOpen else { return }
-    _ = Glibc.close(writeEnd)
-    writeEnd = -1
+    guard let descriptor = writeEnd.take() else { return }
+    _ = Glibc.close(descriptor)
   }
 }

@@ -50,12 +50,12 @@ struct EventLoop {
   }
 
   /// Whether the other side had closed the connection at the last wait, or there was an error.
-  func hasEnded(_ descriptor: Int32) -> Bool {
+  func hasEnded(_ descriptor: Int32?) -> Bool {
     entries.contains { $0.fd == descriptor && Int32($0.revents) & ~(POLLIN | POLLOUT) != 0 }
   }
 
   /// Waits until one of the descriptors is readable or `deadline` passes.
-  static func wait(for descriptors: [Int32] = [], until deadline: Deadline) {
+  static func wait(for descriptors: [Int32?] = [], until deadline: Deadline) {
     var loop = EventLoop()
     for descriptor in descriptors { loop.watch(descriptor) }
     loop.wait(until: deadline)

@@ -84,7 +84,7 @@ package struct Signals: ~Copyable {
     for number in handled { signal(number, SIG_DFL) }
     stopEnd.store(-1, ordering: .relaxed)
     childCounter.store(-1, ordering: .relaxed)
-    Interruption.begin(attempt: -1, request: -1)
+    Interruption.begin(attempt: nil, request: nil)
     for end in [descriptor, writeEnd, childDescriptor, interrupts] { close(end) }
   }
 
