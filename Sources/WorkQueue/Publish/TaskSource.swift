@@ -71,5 +71,5 @@ package enum SourceItem {
   case end
 
   /// The source has no task until the broker responds or a deadline passes, and no descriptor to watch.
-  static var waitForBroker: SourceItem { .wait(descriptor: -1) }
+  static var waitForBroker: SourceItem { .wait(descriptor: nil) }
 }

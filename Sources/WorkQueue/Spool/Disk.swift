@@ -38,13 +38,13 @@ struct Disk {
   /// Opens a file, and follows a symbolic link only to a directory.
   ///
   /// A new file has mode 0600.
-  func open(_ path: FilePath, _ flags: Int32) throws(SpoolError) -> OpenFile {
+  func open(_ path: FilePath, _ flags: Int32) throws(FileError) -> OpenFile {
     let flags = flags | O_CLOEXEC | (flags & O_DIRECTORY == 0 ? O_NOFOLLOW : 0)
     let descriptor = try run(.open, path) { unsafe Glibc.open(path.cString, flags, 0o600) }
     return OpenFile(path: path, descriptor: Int32(descriptor))
   }
 
-  func write(_ bytes: [UInt8], to file: borrowing OpenFile) throws(SpoolError) {
+  func write(_ bytes: [UInt8], to file: borrowing OpenFile) throws(FileError) {
     var rest = bytes[...]
     while !rest.isEmpty {
       let count = try run(.write, file.path) {
@@ -55,7 +55,7 @@ struct Disk {
   }
 
   /// Reads `count` bytes, or fewer if the file ends before that.
-  func read(_ count: Int, from file: borrowing OpenFile) throws(SpoolError) -> [UInt8] {
+  func read(_ count: Int, from file: borrowing OpenFile) throws(FileError) -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: count)
     var filled = 0
     while filled < count {
@@ -72,40 +72,40 @@ struct Disk {
   }
 
   /// Waits until everything written has reached the disk (fsync).
-  func sync(_ file: borrowing OpenFile) throws(SpoolError) {
+  func sync(_ file: borrowing OpenFile) throws(FileError) {
     try run(.sync, file.path) { fsync(file.descriptor) }
   }
 
   /// Tries to lock the file with flock(2), and returns whether that has succeeded.
   ///
   /// Closing the file releases the lock.
-  func lock(_ file: borrowing OpenFile) throws(SpoolError) -> Bool {
+  func lock(_ file: borrowing OpenFile) throws(FileError) -> Bool {
     try run(.lock, file.path, expecting: EWOULDBLOCK) { flock(file.descriptor, LOCK_EX | LOCK_NB) } == 0
   }
 
   /// Returns the file's size, which is nil unless it is a regular file, and its number of hard links.
-  func status(_ file: borrowing OpenFile) throws(SpoolError) -> (size: Int?, names: Int) {
+  func status(_ file: borrowing OpenFile) throws(FileError) -> (size: Int?, names: Int) {
     var status = stat()
     try run(.status, file.path) { unsafe fstat(file.descriptor, &status) }
     return (status.st_mode & S_IFMT == S_IFREG ? Int(status.st_size) : nil, Int(status.st_nlink))
   }
 
-  func rename(_ path: FilePath, to target: FilePath) throws(SpoolError) {
+  func rename(_ path: FilePath, to target: FilePath) throws(FileError) {
     try run(.rename, path, to: target) { unsafe Glibc.rename(path.cString, target.cString) }
   }
 
-  func remove(_ path: FilePath) throws(SpoolError) {
+  func remove(_ path: FilePath) throws(FileError) {
     try run(.remove, path) { unsafe unlink(path.cString) }
   }
 
-  func exists(_ path: FilePath) throws(SpoolError) -> Bool {
+  func exists(_ path: FilePath) throws(FileError) -> Bool {
     try run(.access, path, expecting: ENOENT) { unsafe access(path.cString, F_OK) } == 0
   }
 
   /// Creates a directory and its parents with mode 0700.
   ///
   /// Directories that exist are not changed.
-  func makeDirectories(_ path: FilePath) throws(SpoolError) {
+  func makeDirectories(_ path: FilePath) throws(FileError) {
     if let parent = Self.parent(of: path), try !exists(parent) { try makeDirectories(parent) }
     try run(.makeDirectory, path, expecting: EEXIST) { unsafe mkdir(path.cString, 0o700) }
   }
@@ -119,17 +119,17 @@ struct Disk {
   }
 
   /// Throws unless files can be listed, created and removed in the directory.
-  func checkIsWritable(directory: FilePath) throws(SpoolError) {
+  func checkIsWritable(directory: FilePath) throws(FileError) {
     try run(.access, directory) { unsafe access(directory.cString, R_OK | W_OK | X_OK) }
   }
 
   /// Waits until the directory's entries have reached the disk (fsync).
-  func sync(directory: FilePath) throws(SpoolError) {
+  func sync(directory: FilePath) throws(FileError) {
     try sync(try open(directory, O_RDONLY | O_DIRECTORY))
   }
 
   /// Returns the names in a directory, in no particular order.
-  func list(_ directory: FilePath) throws(SpoolError) -> [String] {
+  func list(_ directory: FilePath) throws(FileError) -> [String] {
     var names: [String] = []
     try run(.list, directory) {
       guard let stream = unsafe opendir(directory.cString) else { return -1 }
@@ -156,7 +156,7 @@ struct Disk {
   private func run<Result: SignedInteger>(
     _ name: Call.Name, _ path: FilePath, to target: FilePath? = nil, expecting expected: Int32? = nil,
     _ body: () -> Result
-  ) throws(SpoolError) -> Int {
+  ) throws(FileError) -> Int {
     while true {
       var code = intercept(Call(name: name, path: path, target: target)) ?? 0
       if code == 0 {
@@ -165,7 +165,7 @@ struct Disk {
         code = errno
       }
       if code == expected { return -1 }
-      guard code == EINTR else { throw SpoolError(path, SystemError(code: code).description, code: code) }
+      guard code == EINTR else { throw FileError(path: path, code: code) }
     }
   }
 }

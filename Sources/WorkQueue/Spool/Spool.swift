@@ -23,6 +23,11 @@ package struct Spool: ~Copyable {
     self.directory = directory
     self.disk = disk
     guard !directory.bytes.isEmpty else { throw SpoolError(directory, "its name is empty") }
+    lockFile = try inSpool(Self.openLockFile(in: directory, on: disk))
+  }
+
+  /// Opens the lock file of a spool, and creates the spool's directory first if it is missing.
+  private static func openLockFile(in directory: FilePath, on disk: Disk) throws(FileError) -> Disk.OpenFile {
     // The lock file is created last: its existence means that the directory itself is on the disk.
     let path = directory + "/\(SpoolName.lock)"
     if try !disk.exists(path) {
@@ -30,13 +35,13 @@ package struct Spool: ~Copyable {
       try Self.syncAncestors(of: directory, disk)
     }
     try disk.checkIsWritable(directory: directory)
-    lockFile = try disk.open(path, O_RDWR | O_CREAT)
+    return try disk.open(path, O_RDWR | O_CREAT)
   }
 
-  private static func syncAncestors(of directory: FilePath, _ disk: Disk) throws(SpoolError) {
+  private static func syncAncestors(of directory: FilePath, _ disk: Disk) throws(FileError) {
     var path = directory
     while let parent = Disk.parent(of: path) {
-      do throws(SpoolError) {
+      do throws(FileError) {
         try disk.sync(directory: parent)
       } catch let error where error.code == EACCES || error.code == EINVAL {
         // The parent belongs to another user, so we have not created it, or its file system cannot sync it.
@@ -55,19 +60,19 @@ package struct Spool: ~Copyable {
   ///   a signal asks to stop.
   package func lock(until deadline: Deadline) throws(SpoolError) -> Bool {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
-    while try !disk.lock(lockFile) {
+    while try !inSpool(disk.lock(lockFile)) {
       guard !deadline.hasPassed, Signals.stop == nil else { return false }
       EventLoop.wait(until: min(deadline, .after(backoff.delay())))
     }
-    try removeLeftovers()
+    try inSpool(removeLeftovers())
     return true
   }
 
   /// Removes the drafts of dead processes, and the segments whose replacement has already been written.
-  private func removeLeftovers() throws(SpoolError) {
+  private func removeLeftovers() throws(FileError) {
     let names = try disk.list(directory)
     for name in names where SpoolName.isTemporary(name) {
-      do throws(SpoolError) {
+      do throws(FileError) {
         let draft = try disk.open(path(name), O_WRONLY)
         if try disk.lock(draft) { try disk.remove(draft.path) }
       } catch let error where error.code == ENOENT {
@@ -85,7 +90,7 @@ package struct Spool: ~Copyable {
 
   /// The names of the segments, oldest first.
   package func segments() throws(SpoolError) -> [String] {
-    try disk.list(directory).filter { SpoolName.isSegment($0) }.sorted()
+    try inSpool(disk.list(directory)).filter { SpoolName.isSegment($0) }.sorted()
   }
 
   /// The tasks of a segment, in the order in which they were added.
@@ -93,10 +98,10 @@ package struct Spool: ~Copyable {
   /// - Throws: An error whose `isCorrupt` is true if any byte differs from what was written.
   package func read(_ segment: String) throws(SpoolError) -> [Envelope] {
     // The file may be a FIFO, which has no size, and which would block us without O_NONBLOCK.
-    let file = try disk.open(path(segment), O_RDONLY | O_NONBLOCK)
-    let size = try disk.status(file).size ?? 0
+    let file = try inSpool(disk.open(path(segment), O_RDONLY | O_NONBLOCK))
+    let size = try inSpool(disk.status(file)).size ?? 0
     return try SpoolFile.decode(file.path, size: size) { count throws(SpoolError) in
-      try disk.read(count, from: file)
+      try inSpool(disk.read(count, from: file))
     }
   }
 
@@ -107,12 +112,12 @@ package struct Spool: ~Copyable {
   /// - Throws: An error of the disk or of the encoding, after which none of the tasks is stored.
   package func add(_ envelopes: [Envelope]) throws(SpoolError) {
     guard !envelopes.isEmpty else { return }
-    var last = try disk.list(directory).compactMap { SpoolName.number(of: $0) }.max() ?? 0
+    var last = try inSpool(disk.list(directory)).compactMap { SpoolName.number(of: $0) }.max() ?? 0
     while last < .max {
       let number = max(disk.clock(), last + 1)
       let segment = SpoolName.segment(number)
       assert(SpoolName.isSegment(segment), "new tasks must get a name under which they are replayed")
-      if let draft = try claim(segment) {
+      if let draft = try inSpool(claim(segment)) {
         return try store(envelopes, in: draft, as: path(segment), isNew: true)
       }
       last = number
@@ -125,11 +130,11 @@ package struct Spool: ~Copyable {
   /// It may reappear after a crash, until `sync()` has been called.
   package func remove(_ segment: String) throws(SpoolError) {
     assert(SpoolName.isSegment(segment), "only a segment may be removed, never a file that was set aside")
-    try disk.remove(path(segment))
+    try inSpool(disk.remove(path(segment)))
   }
 
   /// Waits until the removals have reached the disk.
-  package func sync() throws(SpoolError) { try disk.sync(directory: directory) }
+  package func sync() throws(SpoolError) { try inSpool(disk.sync(directory: directory)) }
 
   /// Replaces a segment by `rest`, at the same place in the order.
   ///
@@ -144,14 +149,14 @@ package struct Spool: ~Copyable {
 
   /// Renames a corrupt segment, so that it is ignored and can be inspected.
   package func setAside(_ segment: String) throws(SpoolError) -> FilePath {
-    let target = try pathAside(of: segment, isPart: false)
-    try disk.rename(path(segment), to: target)
+    let target = try inSpool(pathAside(of: segment, isPart: false))
+    try inSpool(disk.rename(path(segment), to: target))
     return target
   }
 
   /// Stores tasks of a segment apart from it, so that they are ignored and can be inspected.
   package func setAside(_ envelopes: [Envelope], of segment: String) throws(SpoolError) -> FilePath {
-    let target = try pathAside(of: segment, isPart: true)
+    let target = try inSpool(pathAside(of: segment, isPart: true))
     try store(envelopes, besides: segment, as: target)
     return target
   }
@@ -161,7 +166,7 @@ package struct Spool: ~Copyable {
   /// Without its ending, the path is a free name for a segment, so that the user can rename the file to have it
   /// replayed. If only a part of a segment is set aside, the remaining tasks keep the segment's name, and the
   /// part gets the next free number.
-  private func pathAside(of segment: String, isPart: Bool) throws(SpoolError) -> FilePath {
+  private func pathAside(of segment: String, isPart: Bool) throws(FileError) -> FilePath {
     assert(SpoolName.isSegment(segment), "only the tasks of a segment can be set aside")
     var name = segment
     var number = SpoolName.number(of: segment) ?? 0
@@ -177,7 +182,7 @@ package struct Spool: ~Copyable {
 
   /// The files that were set aside, oldest first.
   package func filesSetAside() throws(SpoolError) -> [FilePath] {
-    try disk.list(directory).filter { SpoolName.isSetAside($0) }.sorted().map { path($0) }
+    try inSpool(disk.list(directory)).filter { SpoolName.isSetAside($0) }.sorted().map { path($0) }
   }
 
   // MARK: Writing
@@ -193,14 +198,14 @@ package struct Spool: ~Copyable {
   /// Creates and locks the draft of a new segment, which reserves the segment's name.
   ///
   /// - Returns: The draft, or nil if another process has taken the name.
-  private func claim(_ segment: String) throws(SpoolError) -> Disk.OpenFile? {
+  private func claim(_ segment: String) throws(FileError) -> Disk.OpenFile? {
     let draft: Disk.OpenFile
-    do throws(SpoolError) {
+    do throws(FileError) {
       draft = try disk.open(path(SpoolName.draft(of: segment)), O_WRONLY | O_CREAT | O_EXCL)
     } catch let error where error.code == EEXIST {
       return nil
     }
-    do throws(SpoolError) {
+    do throws(FileError) {
       // The lock on a draft shows that its writer is alive. Another process that has seen this draft before it
       // was locked may have removed it as a leftover.
       guard try disk.lock(draft), try disk.status(draft).names > 0 else { return nil }
@@ -219,7 +224,7 @@ package struct Spool: ~Copyable {
   private func store(
     _ envelopes: [Envelope], besides segment: String, as target: FilePath
   ) throws(SpoolError) {
-    let draft = try disk.open(path(SpoolName.rest(of: segment)), O_WRONLY | O_CREAT | O_TRUNC)
+    let draft = try inSpool(disk.open(path(SpoolName.rest(of: segment)), O_WRONLY | O_CREAT | O_TRUNC))
     try store(envelopes, in: draft, as: target, isNew: false)
   }
 
@@ -231,18 +236,29 @@ package struct Spool: ~Copyable {
     assert(draft.path != target, "a file must get its name only when it is complete")
     var leftover: FilePath? = draft.path
     do throws(SpoolError) {
-      for piece in try encode(envelopes) { try disk.write(piece, to: draft) }
-      try disk.sync(draft)
-      try disk.rename(draft.path, to: target)
+      for piece in try encode(envelopes) { try inSpool(disk.write(piece, to: draft)) }
+      try inSpool(disk.sync(draft))
+      try inSpool(disk.rename(draft.path, to: target))
       // If the next step fails, a new segment is removed, because its tasks are reported as not stored. A file
       // with the tasks of an existing segment stays, because it may be their only copy.
       leftover = isNew ? target : nil
-      try disk.sync(directory: directory)
+      try inSpool(disk.sync(directory: directory))
     } catch {
       // A draft that cannot be removed is cleaned up later, so only the first error is reported.
       if let leftover { try? disk.remove(leftover) }
       throw error
     }
+  }
+}
+
+/// Performs an operation on the files of a spool, and reports its failure as a `SpoolError`.
+private func inSpool<Value: ~Copyable>(
+  _ operation: @autoclosure () throws(FileError) -> Value
+) throws(SpoolError) -> Value {
+  do {
+    return try operation()
+  } catch {
+    throw SpoolError(error)
   }
 }
 
@@ -256,6 +272,10 @@ package struct SpoolError: Error, Equatable, Sendable {
   let code: Int32
   /// Whether a file's contents are not those that were written, or it is no spool file.
   package let isCorrupt: Bool
+
+  init(_ error: FileError) {
+    self.init(error.path, SystemError(code: error.code).description, code: error.code)
+  }
 
   init(_ path: FilePath, _ detail: String, code: Int32 = 0, isCorrupt: Bool = false) {
     (self.path, self.detail, self.code, self.isCorrupt) = (path, detail, code, isCorrupt)

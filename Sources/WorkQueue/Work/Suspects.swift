@@ -130,7 +130,7 @@ struct DeathTrace: ~Copyable {
   mutating func search() -> Bool {
     if let answer, !answer.end.hasPassed { return answer.isFound }
     var isFound = true
-    do throws(SpoolError) {
+    do throws(FileError) {
       isFound = try look()
     } catch {
       // Without descriptors or memory, tasks cannot be replaced, either.
@@ -140,12 +140,12 @@ struct DeathTrace: ~Copyable {
     return isFound
   }
 
-  private mutating func look() throws(SpoolError) -> Bool {
+  private mutating func look() throws(FileError) -> Bool {
     guard let directory else { return true }
     try disk.makeDirectories(directory)
     var isFound = false
     for name in try disk.list(directory) where !name.hasPrefix(".") {
-      do throws(SpoolError) {
+      do throws(FileError) {
         if try isDeath(name, directory + "/\(name)") { isFound = true }
       } catch let error where error.code == ENOENT {
         // Another worker has removed or renamed it.
@@ -159,7 +159,7 @@ struct DeathTrace: ~Copyable {
     return isFound
   }
 
-  private func isDeath(_ name: String, _ path: FilePath) throws(SpoolError) -> Bool {
+  private func isDeath(_ name: String, _ path: FilePath) throws(FileError) -> Bool {
     let now = disk.clock()
     if name.hasPrefix(Self.mark), let time = UInt64(name.dropFirst(Self.mark.count)) {
       // Also after the clock was set back.

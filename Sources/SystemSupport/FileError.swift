@@ -1,0 +1,11 @@
+/// A system call on a file or a directory has failed.
+package struct FileError: Error, Equatable, Sendable {
+  package let path: FilePath
+  /// The value of `errno`.
+  package let code: Int32
+
+  package init(path: FilePath, code: Int32) {
+    self.path = path
+    self.code = code
+  }
+}
