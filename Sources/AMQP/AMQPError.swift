@@ -1,5 +1,5 @@
 internal import CRabbitMQ
-internal import Glibc
+internal import SystemSupport
 
 /// What went wrong between us and the broker: the kind of error, the operation, and the reason.
 package struct AMQPError: Error, Equatable, Sendable {
@@ -13,6 +13,8 @@ package struct AMQPError: Error, Equatable, Sendable {
     case unreachable
     /// This machine is short of descriptors or memory.
     case shortage
+    /// A system call that should not fail has failed, and not because of a shortage.
+    case systemCall
     /// The peer is not an AMQP broker, or not ready yet.
     case noBroker
     /// TLS could not be set up, or one side does not trust the other.
@@ -67,8 +69,8 @@ package struct AMQPError: Error, Equatable, Sendable {
 
   /// A system call failed with the errno `code`; `kind` is used unless the reason is a shortage.
   package init(code: Int32, _ kind: Kind, _ operation: String) {
-    let isShortage = [EMFILE, ENFILE, ENOMEM, ENOBUFS].contains(code)
-    self.init(isShortage ? .shortage : kind, operation, unsafe String(cString: strerror(code)))
+    let cause = SystemError(code: code)
+    self.init(cause.isShortage ? .shortage : kind, operation, cause.description)
   }
 
   /// A status below zero, as rabbitmq-c's functions return it.

@@ -1,4 +1,6 @@
 internal import AMQP
+internal import SystemSupport
+internal import WorkQueue
 
 /// Why a command fails: an exit code, and a message of one line.
 struct Failure: Error {
@@ -17,11 +19,23 @@ struct Failure: Error {
     self.init(ExitStatus(error.kind), "\(location): \(error.sentence)\(hint)")
   }
 
+  /// Signals cannot be caught; like other messages, this one begins with the broker's address.
+  init(_ error: SignalSetupError, at location: String) {
+    let message = "\(location): cannot \(SignalSetupError.operation): \(error.cause.description)"
+    if error.cause.isShortage {
+      self.init(.temporary, "\(message) (\(Self.shortageHint))")
+    } else {
+      self.init(.software, message)
+    }
+  }
+
+  private static let shortageHint = "try again later, or raise the limit: ulimit -n"
+
   /// What to do.
   static func hint(_ error: AMQPError) -> String? {
     switch error.kind {
     case .unreachable: "is RabbitMQ running there? to use another broker, set --url or WORKQ_URL"
-    case .shortage: "try again later, or raise the limit: ulimit -n"
+    case .shortage: shortageHint
     case .noBroker:
       "is this the AMQP port, usually 5672, or 5671 for amqps? to use another broker, set --url or WORKQ_URL"
     case .unresolvable: "check the host in --url or WORKQ_URL"
@@ -41,7 +55,7 @@ struct Failure: Error {
       default: error.detail.hasPrefix("it is a stream") ? nil : "this type of queue does not support it"
       }
     case .invalid, .tooLarge: messageLimit(error)
-    case .badAddress, .badFile, .tls, .interrupted, .protocolViolation: nil
+    case .badAddress, .badFile, .tls, .interrupted, .protocolViolation, .systemCall: nil
     }
   }
 
@@ -97,7 +111,7 @@ enum ExitStatus: Int32 {
       case .accessRefused: .accessRefused
       case .notFound, .preconditionFailed, .unsupported: .configuration
       case .unroutable, .invalid, .tooLarge: .dataError
-      case .protocolViolation: .software
+      case .protocolViolation, .systemCall: .software
       }
   }
 }

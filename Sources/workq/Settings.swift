@@ -42,6 +42,8 @@ extension Settings {
       try body()
     } catch let error as AMQPError {
       throw Failure(error, at: brokers.locations)
+    } catch let error as SignalSetupError {
+      throw Failure(error, at: brokers.locations)
     }
   }
 

@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import WorkQueue
 
 /// The program.
 enum Workq {
@@ -26,6 +27,8 @@ enum Workq {
     } catch let failure as Failure {
       exit(failure, output)
     } catch let error as AMQPError {
+      exit(Failure(error, at: ConnectionSettings.hostName), output)
+    } catch let error as SignalSetupError {
       exit(Failure(error, at: ConnectionSettings.hostName), output)
     } catch {
       exit(Failure(.software, "\(error)"), output)

@@ -72,9 +72,13 @@ package struct FleetPause: ~Copyable {
     queues = options.queues.map(PausedQueue.init)
   }
 
+  /// Starts to catch the signals that `run(signals:)` handles.
+  package func catchSignals() throws(SignalSetupError) -> Signals {
+    try Signals([SIGINT, SIGTERM, SIGHUP, SIGQUIT], requestsEndAfter: 2)
+  }
+
   /// - Throws: why the first connection failed or the workers cannot be asked.
-  package mutating func run() throws(AMQPError) -> ExitReason {
-    let signals = try Signals([SIGINT, SIGTERM, SIGHUP, SIGQUIT], requestsEndAfter: 2)
+  package mutating func run(signals: borrowing Signals) throws(AMQPError) -> ExitReason {
     defer { resume() }
     var hasStopped = false
     while true {

@@ -27,13 +27,22 @@ package struct Watch<Reading>: ~Copyable {
     uplink = Uplink(brokers, options, retryFor: nil)
   }
 
+  /// Opens the first connection.
+  ///
+  /// Call this before `catchSignals()`, so that signals have their default effect while the broker does not respond.
+  package mutating func connect() throws(AMQPError) {
+    _ = try uplink.open()
+  }
+
+  /// Starts to catch the signals that `run(signals:)` handles.
+  package func catchSignals() throws(SignalSetupError) -> Signals {
+    try Signals([SIGINT, SIGTERM, SIGHUP], others: [SIGTSTP, SIGWINCH], requestsEndAfter: 1)
+  }
+
   /// Watches until a signal asks it to stop.
   ///
-  /// - Throws: why the first connection failed, or why the first look failed.
-  package mutating func run() throws(AMQPError) {
-    _ = try uplink.open()
-    // Before this point, signals have their default effect.
-    let signals = try Signals([SIGINT, SIGTERM, SIGHUP], others: [SIGTSTP, SIGWINCH], requestsEndAfter: 1)
+  /// - Throws: why the first look failed.
+  package mutating func run(signals: borrowing Signals) throws(AMQPError) {
     report(.started)
     while true {
       try turn()

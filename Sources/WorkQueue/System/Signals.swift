@@ -1,8 +1,8 @@
-package import AMQP
+internal import AMQP
 internal import CSystem
 internal import Glibc
 internal import Synchronization
-internal import SystemSupport
+package import SystemSupport
 
 /// Where the handler writes the numbers of signals; -1 means nowhere.
 private let stopEnd = Atomic<Int32>(-1)
@@ -47,14 +47,14 @@ package struct Signals: ~Copyable {
 
   /// Starts to catch the signals that ask to stop, the others, and SIGCHLD; only one of these may exist at a time.
   ///
-  /// - Throws: `shortage`, when there are no descriptors left.
-  package init(_ stops: [Int32], others: [Int32] = [], requestsEndAfter count: Int) throws(AMQPError) {
+  /// - Throws: `SignalSetupError`, when there are no descriptors left.
+  package init(_ stops: [Int32], others: [Int32] = [], requestsEndAfter count: Int) throws(SignalSetupError) {
     var ends: [Int32] = [-1, -1]
     let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
     unsafe socketpair(AF_UNIX, type, 0, &ends)
     ends += [csystem_event_counter(), csystem_event_counter()]
     guard ends.allSatisfy({ $0 >= 0 }) else {
-      let error = AMQPError(code: errno, .protocolViolation, "listen for signals")
+      let error = SignalSetupError(cause: SystemError(code: errno))
       for end in ends where end >= 0 { close(end) }
       throw error
     }
@@ -132,6 +132,14 @@ package struct Signals: ~Copyable {
     }
     return unsafe sigaction(number, &action, nil) == 0
   }
+}
+
+/// The descriptors on which signals are received could not be created.
+package struct SignalSetupError: Error {
+  /// What has failed, as a phrase that follows "cannot".
+  package static let operation = "listen for signals"
+
+  package let cause: SystemError
 }
 
 /// What the handler does; async-signal-safe.

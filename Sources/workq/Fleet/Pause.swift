@@ -24,7 +24,7 @@ struct Pause {
     try settings.locatingErrors(at: brokers) {
       var pause = FleetPause(
         options, on: brokers, settings.connection.options(for: "pause", console), report: report)
-      let reason = try pause.run()
+      let reason = try pause.run(signals: pause.catchSignals())
       BottomLine.end()
       switch reason {
       case .ended(let status):

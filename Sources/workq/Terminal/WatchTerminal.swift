@@ -52,7 +52,8 @@ extension Settings {
         }
         terminal.draw(report.lines)
       }
-      try watch.run()
+      try watch.connect()
+      try watch.run(signals: watch.catchSignals())
     }
   }
 }
