@@ -42,7 +42,7 @@ import Testing
 
   @Test func `the summary names the cause, the remedy and the first record that was not read`() {
     let ended = failure {
-      $0.end = lost
+      $0.end = .broker(lost)
       $0.failed(1, AMQPError(.lost, "publish", "gone"))
       $0.firstUnread = 2
     }
@@ -52,7 +52,7 @@ import Testing
         h:1/v: 0 published, 1 not: cannot read from the broker: the broker closed the connection (try \
         again later): record 1 (gone): the input was not read from record 2 on
         """)
-    let single = failure(isBatch: false) { $0.end = lost }
+    let single = failure(isBatch: false) { $0.end = .broker(lost) }
     #expect(single?.status == .unavailable)
   }
 

@@ -29,7 +29,7 @@ import Testing
   @Test func `lists failed records by reason`() {
     let tally = tally([(1, full), (2, AMQPError(.invalid, "publish", "bad")), (3, full)])
     #expect(tally.failures == "records 1, 3 (full); record 2 (bad)")
-    #expect(tally.first == full)
+    #expect(tally.first == .broker(full))
   }
 
   @Test func `lists ten reasons, and counts the failures with other reasons`() {

@@ -1,5 +1,6 @@
 internal import AMQP
 internal import Glibc
+internal import SystemSupport
 internal import WorkQueue
 
 /// `workq publish`: sends tasks to a queue or an exchange.
@@ -133,7 +134,7 @@ struct Publish {
       }
     } catch {
       let failure = Failure(error)
-      source.ended(by: AMQPError(.preconditionFailed, "use the spool", failure.message))
+      source.ended(by: .spool(message: failure.message))
       try source.finish()
       let accepted = source.tally.published + source.tally.spooled
       let note = accepted > 0 ? "; published or spooled before that: \(NumberFormat.tasks(accepted))" : ""
@@ -178,7 +179,7 @@ struct Publish {
 
   /// Ends the command when stdout cannot be written; silently when its reader is gone.
   private func end(_ source: inout PublishInput, byOutput code: Int32, _ brokers: Brokers) throws -> Never {
-    let error = AMQPError(.badFile, "write to stdout", unsafe String(cString: strerror(code)))
+    let error = PublishError.output(SystemError(code: code))
     if isBatch { source.ended(by: error) }
     try source.finish()
     if code == EPIPE { Signals.die(by: SIGPIPE) }

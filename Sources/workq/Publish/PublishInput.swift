@@ -107,7 +107,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
         do throws(JSONRecord.Invalid) {
           return .task(try reader.task(record))
         } catch {
-          failed(reader.number, nil, record, AMQPError(.invalid, "publish", error.reason))
+          failed(reader.number, nil, record, .broker(AMQPError(.invalid, "publish", error.reason)))
         }
       }
     }
@@ -128,24 +128,29 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   mutating func abandoned(_ task: PublishTask, by error: AMQPError) {
     open -= 1
-    guard isSpooled, error.kind.isRecoverable else { return failed(task, error) }
+    guard isSpooled, error.kind.isRecoverable else { return failed(task, .broker(error)) }
     keep(task)
     if !error.isTransient { obstacle = error }
   }
 
   /// The task could be neither published nor spooled.
-  mutating func failed(_ task: PublishTask, _ error: AMQPError) {
+  mutating func failed(_ task: PublishTask, _ error: PublishError) {
     failed(task.number, task.envelope, task.record, error)
   }
 
-  private mutating func failed(_ number: Int, _ task: Envelope?, _ record: [UInt8], _ error: AMQPError) {
+  private mutating func failed(_ number: Int, _ task: Envelope?, _ record: [UInt8], _ error: PublishError) {
     report.failed(number, task, error.detail)
     tally.failed(number, error)
     failures?.write(record)
   }
 
-  /// The run ended before the input: with `--failed-to`, the rest of the input has failed, too.
+  /// Records that an error of the broker has ended the run before the end of the input.
   mutating func ended(by error: AMQPError) {
+    ended(by: .broker(error))
+  }
+
+  /// The run ended before the input: with `--failed-to`, the rest of the input has failed, too.
+  mutating func ended(by error: PublishError) {
     tally.end = error
     defer { if !hasReadAll { tally.firstUnread = reader.number + 1 } }
     guard failures != nil else { return }
@@ -202,7 +207,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   }
 
   mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError) {
-    let reason = AMQPError(.lost, "publish", Failure(error).message)
+    let reason = PublishError.spool(message: Failure(error).message)
     for task in tasks { failed(task, reason) }
   }
 

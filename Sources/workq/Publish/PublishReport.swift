@@ -66,7 +66,7 @@ struct PublishReport {
 struct PublishTally {
   /// Tasks that failed for the same reason.
   private struct Group {
-    let error: AMQPError
+    let error: PublishError
     var count = 0
     /// The first records, as ranges.
     var ranges: [ClosedRange<Int>] = []
@@ -80,16 +80,19 @@ struct PublishTally {
   /// Why the first input that could not be read completely could not.
   private(set) var unreadable: Failure?
   /// What ended the run before the end of the input.
-  var end: AMQPError?
+  var end: PublishError?
   /// The first record that was not read, because the run ended.
   var firstUnread: Int?
 
-  var first: AMQPError? { groups.first?.error }
+  var first: PublishError? { groups.first?.error }
 
   mutating func failed(_ number: Int, _ error: AMQPError) {
+    failed(number, .broker(error))
+  }
+
+  mutating func failed(_ number: Int, _ error: PublishError) {
     failed += 1
-    let index =
-      groups.firstIndex { $0.error.kind == error.kind && $0.error.detail == error.detail } ?? groups.count
+    let index = groups.firstIndex { $0.error.hasSameReason(as: error) } ?? groups.count
     if index == groups.count {
       guard index < 10 else { return }
       groups.append(Group(error: error))
@@ -134,8 +137,9 @@ extension PublishTally {
     guard isBatch else { return failureOfOnlyTask(at: location) }
     var why = unreadable?.message
     if let end {
-      let isLost = end.kind == .lost && !retries
-      let hint = (isLost ? "to reconnect, use --retry-for" : Failure.hint(end)).map { " (\($0))" } ?? ""
+      let isLost = end.brokerError?.kind == .lost && !retries
+      let advice = isLost ? "to reconnect, use --retry-for" : end.brokerError.flatMap(Failure.hint)
+      let hint = advice.map { " (\($0))" } ?? ""
       why = "\(end.sentence)\(hint)"
     }
     let counts = "\(published) published\(alsoSpooled), \(failed) not"
@@ -157,10 +161,11 @@ extension PublishTally {
   private var alsoSpooled: String { spooled > 0 ? ", \(spooled) spooled" : "" }
 
   private func failureOfOnlyTask(at location: String) -> Failure? {
-    if let end {
-      return Failure(AMQPError(end.kind, end.operation, first?.detail ?? end.detail), at: location)
+    guard let cause = end ?? first else { return unreadable }
+    guard let error = cause.brokerError else { return Failure(cause.exitStatus, cause.sentence) }
+    if end != nil {
+      return Failure(AMQPError(error.kind, error.operation, first?.detail ?? error.detail), at: location)
     }
-    guard let error = first else { return unreadable }
     let isAboutTask = error.operation == "publish"
     guard isAboutTask || error.kind == .notFound else { return Failure(error, at: location) }
     let advice =
@@ -173,7 +178,7 @@ extension PublishTally {
   }
 
   private var status: ExitStatus {
-    (end ?? first).map { ExitStatus($0.kind) } ?? unreadable?.status ?? .ok
+    (end ?? first)?.exitStatus ?? unreadable?.status ?? .ok
   }
 }
 
