@@ -89,6 +89,8 @@ extension AMQPError {
     /// The broker no longer permits this feature, or will not for long.
     case deprecated
     case singleActiveConsumer
+    /// The queue is a stream, from which a worker cannot consume.
+    case stream
     /// The queue's type does not have the argument or property, or not with this value.
     case invalidProperty(String)
     /// An existing queue differs from its declaration.
@@ -99,7 +101,13 @@ extension AMQPError {
     case crash
   }
 
+  /// The `detail` of an error whose `reason` is `stream`.
+  ///
+  /// It replaces the broker's text, which only names the consumer's argument that streams do not support.
+  package static let streamDetail = "it is a stream, which keeps tasks that are done"
+
   package var reason: Reason? {
+    if detail == Self.streamDetail { return .stream }
     let crash: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .crash : nil
     // The first regular expression takes a millisecond, and most errors are not the broker's.
     guard let text = Self.explanation(in: detail) else { return crash }

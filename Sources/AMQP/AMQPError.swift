@@ -61,6 +61,12 @@ package struct AMQPError: Error, Equatable, Sendable {
   /// "cannot connect: connection refused".
   package var sentence: String { "cannot \(operation): \(detail)" }
 
+  /// The `operation` of an error that `basic.publish` has caused.
+  package static var publishOperation: String { "publish" }
+
+  /// Whether `basic.publish` has caused the error, as opposed to a request about a queue or the connection.
+  package var isFromPublish: Bool { operation == Self.publishOperation }
+
   package init(_ kind: Kind, _ operation: String, _ detail: String) {
     self.kind = kind
     self.operation = operation

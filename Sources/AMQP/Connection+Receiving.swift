@@ -95,7 +95,7 @@ extension Connection {
     case AMQP_CHANNEL_CLOSE_METHOD:
       let close = unsafe method.decoded(as: amqp_channel_close_t.self)
       let cause = unsafe UInt32(close.class_id) << 16 | UInt32(close.method_id)
-      let operation = cause == AMQP_BASIC_PUBLISH_METHOD ? "publish" : "use the channel"
+      let operation = cause == AMQP_BASIC_PUBLISH_METHOD ? AMQPError.publishOperation : "use the channel"
       let error = try unsafe closed(channel.number, method, operation)
       channel = try newChannel(isForTasks: true)
       return unsafe .channelClosed(error, refusesConsume: cause == AMQP_BASIC_CONSUME_METHOD)

@@ -187,7 +187,7 @@ package final class Connection {
           return event
         }
         if isOpen, channel.answerDue.hasPassed {
-          throw timeout(blockedReason == nil ? "use the channel" : "publish")
+          throw timeout(blockedReason == nil ? "use the channel" : AMQPError.publishOperation)
         }
         if let event = try overdueAnswer() { return event }
       } catch {

@@ -19,7 +19,7 @@ package struct EncodedMessage: Equatable, Sendable {
     try message.properties.checkNames()
     try self.init(encoding: message, exchange, routingKey)
     guard decode(body: message.body) != nil else {
-      throw AMQPError(.tooLarge, "publish", "the headers are nested too deep")
+      throw AMQPError(.tooLarge, AMQPError.publishOperation, "the headers are nested too deep")
     }
   }
 
@@ -29,12 +29,12 @@ package struct EncodedMessage: Equatable, Sendable {
       ticket: 0, exchange: try pool.name(exchange, "the exchange's name"),
       routing_key: try pool.name(routingKey, "the routing key"), mandatory: 1, immediate: 0)
     var writer = FrameWriter()
-    var size = unsafe try writer.encode("publish") {
+    var size = unsafe try writer.encode(AMQPError.publishOperation) {
       unsafe amqp_encode_method(AMQP_BASIC_PUBLISH_METHOD, &publish, $0)
     }
     method = Array(writer.scratch[..<size])
     var properties = unsafe try pool.properties(message.properties)
-    size = unsafe try writer.encode("publish") {
+    size = unsafe try writer.encode(AMQPError.publishOperation) {
       unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
     }
     header = Self.headerStart(bodySize: message.body.count) + writer.scratch[..<size]

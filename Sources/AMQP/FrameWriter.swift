@@ -58,7 +58,7 @@ struct FrameWriter {
   ) throws(AMQPError) {
     let before = small.count
     do throws(AMQPError) {
-      try unsafe append(AMQP_BASIC_PUBLISH_METHOD, on: channel, &method, "publish")
+      try unsafe append(AMQP_BASIC_PUBLISH_METHOD, on: channel, &method, AMQPError.publishOperation)
       try unsafe append(&properties, bodySize: body.count, on: channel, frameMax: frameMax)
     } catch {
       small.removeLast(small.count - before)
@@ -78,10 +78,10 @@ struct FrameWriter {
   private mutating func append(
     _ properties: inout amqp_basic_properties_t, bodySize: Int, on channel: UInt16, frameMax: Int
   ) throws(AMQPError) {
-    let payload = unsafe try encode("publish") {
+    let payload = unsafe try encode(AMQPError.publishOperation) {
       unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
     }
-    guard 12 + payload <= frameMax - 8 else { throw Self.headersTooLarge("publish") }
+    guard 12 + payload <= frameMax - 8 else { throw Self.headersTooLarge(AMQPError.publishOperation) }
     beginFrame(UInt8(AMQP_FRAME_HEADER), channel, size: 12 + payload)
     append(number: UInt32(AMQP_BASIC_CLASS) << 16)  // the class and its weight, which is 0
     append(number: UInt64(bodySize))

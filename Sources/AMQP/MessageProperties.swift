@@ -91,7 +91,7 @@ extension Message.Properties {
     let size = try frameSize()
     guard size > most else { return }
     throw AMQPError(
-      .tooLarge, "publish",
+      .tooLarge, AMQPError.publishOperation,
       "the headers have \(size) bytes, but the maximum is \(most): a frame has \(frameMax) bytes, "
         + "and the broker needs \(frameMax - most) of them for headers that it adds")
   }
@@ -103,7 +103,7 @@ extension Message.Properties {
     var properties = unsafe try pool.properties(self)
     // 8 bytes for the frame's type, channel, size and end, and 12 for the class, its weight and the body's size.
     return unsafe try 20
-      + writer.encode("publish", atMost: 1 << 24) {
+      + writer.encode(AMQPError.publishOperation, atMost: 1 << 24) {
         unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
       }
   }

@@ -40,7 +40,7 @@ struct Failure: Error {
       "is this the AMQP port, usually 5672, or 5671 for amqps? to use another broker, set --url or WORKQ_URL"
     case .unresolvable: "check the host in --url or WORKQ_URL"
     case .accessRefused: accessHint(error.reason)
-    case .notFound where error.operation == "publish":
+    case .notFound where error.isFromPublish:
       "check the exchange's name; workq does not create exchanges"
     case .notFound: "check the name; to create a queue, use 'workq declare'"
     case .preconditionFailed: "use the queue as it is, or delete it and declare it again"
@@ -52,7 +52,8 @@ struct Failure: Error {
       switch error.reason {
       case .deprecated: "this broker no longer allows it"
       case .singleActiveConsumer: "a queue with a single active consumer cannot be inspected"
-      default: error.detail.hasPrefix("it is a stream") ? nil : "this type of queue does not support it"
+      case .stream: nil
+      default: "this type of queue does not support it"
       }
     case .invalid, .tooLarge: messageLimit(error)
     case .badAddress, .badFile, .tls, .interrupted, .protocolViolation, .systemCall: nil

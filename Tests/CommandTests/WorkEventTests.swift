@@ -14,7 +14,7 @@ import Testing
     let job = Job(task([]), from: TaskQueue("second"), at: .now)
     let events: [WorkerEvent] = [
       .started(job), .copiedInVain(job), .replaced(job, starts: 1), .notReplaced(job, reason: ""),
-      .unpublishable(job, reason: ""), .unanswered(job, queue: "answers", reason: ""),
+      .unpublishable(job, reason: ""), .unanswered(job, queue: "answers", reason: "", isUnroutable: false),
       .commandStopped(job, signal: 21), .longTask(job, limit: .zero),
     ]
     for event in events {

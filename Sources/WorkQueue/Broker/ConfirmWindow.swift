@@ -103,11 +103,14 @@ struct ConfirmWindow<Item: Parcel> {
     assertInvariants(for: parcel.lane)
     if let oldest, oldest.sent < parcel.sent { overtaker = max(overtaker, parcel.sent) }
     guard accepted else {
-      return (parcel, AMQPError(.unavailable, "publish", "the queue is full or temporarily unavailable"))
+      return (
+        parcel,
+        AMQPError(.unavailable, AMQPError.publishOperation, "the queue is full or temporarily unavailable")
+      )
     }
     if let risk = parcel.risk { known.insert(risk) }
     guard let reason = takeReturn(matching: parcel) else { return (parcel, nil) }
-    return (parcel, AMQPError(.unroutable, "publish", "unroutable: \(reason)"))
+    return (parcel, AMQPError(.unroutable, AMQPError.publishOperation, "unroutable: \(reason)"))
   }
 
   /// Removes a `basic.return` of a message that equals this one, and returns its reason.

@@ -13,7 +13,7 @@ package struct OutboxOptions {
   package var brokers: Brokers
   package var connection: Connection.Options
   /// The operation, for errors.
-  var operation = "publish"
+  var operation = AMQPError.publishOperation
   package var missingQueue = MissingQueue.report
   /// The type of work queues that are created; nil means the virtual host's default.
   package var newQueueType: WaitingQueue.Form?

@@ -149,10 +149,10 @@ package struct OncePublisher: ~Copyable {
         outbox.watch(on: &loop)
         loop.wait(until: outbox.nextDeadline)
       }
-      throw AMQPError(.lost, "publish", "the broker has closed the connection")
+      throw AMQPError(.lost, AMQPError.publishOperation, "the broker has closed the connection")
     } catch {
       guard [.lost, .timedOut].contains(error.kind) else { throw error }
-      throw AMQPError(error.kind, "publish", "\(error.detail); the task may have arrived")
+      throw AMQPError(error.kind, AMQPError.publishOperation, "\(error.detail); the task may have arrived")
     }
   }
 

@@ -233,6 +233,6 @@ package struct Publisher: ~Copyable {
 
   /// Why tasks are not published after a signal to stop.
   package static func stopped(by signal: Int32) -> AMQPError {
-    AMQPError(.interrupted, "publish", "stopped by \(Signals.name(of: signal))")
+    AMQPError(.interrupted, AMQPError.publishOperation, "stopped by \(Signals.name(of: signal))")
   }
 }

@@ -331,7 +331,7 @@ final class Consumer: MonitoredConsumer {
     guard error.kind != .notFound else { return }
     isRefused = !link.hasConsumed && !error.isTransient
     let isStream = error.kind == .unsupported
-    let detail = isStream ? "it is a stream, which keeps tasks that are done" : error.detail
+    let detail = isStream ? AMQPError.streamDetail : error.detail
     throw AMQPError(error.kind, "consume from queue '\(queue.name)'", detail)
   }
 

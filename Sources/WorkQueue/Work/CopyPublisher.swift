@@ -11,7 +11,7 @@ final class CopyPublisher {
   enum Event {
     case confirmed(Outgoing)
     /// The publish will not be tried again.
-    case failed(Outgoing, Failure, reason: String)
+    case failed(Outgoing, Failure)
     /// The broker has refused a publish, and may accept this version, which lacks the optional headers.
     case shrunk(Outgoing)
     /// The publish has failed for now, and is not retried because its task is orphaned, and another worker may have it.
@@ -20,10 +20,18 @@ final class CopyPublisher {
     case fatal(AMQPError)
   }
 
-  /// Which branch of `Plan.publish` follows a failed publish.
-  enum Failure {
-    case refused
-    case late
+  /// Why a publish has failed.
+  struct Failure {
+    /// The branch of `Plan.publish` that follows.
+    enum Branch {
+      case refused
+      case late
+    }
+
+    let branch: Branch
+    let reason: String
+    /// Whether the broker has sent the message back with `basic.return`, because its queue does not exist.
+    var isUnroutable: Bool = false
   }
 
   /// The last report that publishes are delayed.
@@ -139,7 +147,7 @@ final class CopyPublisher {
   private func handleResponse(_ error: AMQPError?, to publish: Outgoing, emit: (Event) -> Void) {
     if publish.destination == .question {
       // The caller has gone only if its reply queue is reported as NOT_FOUND. After any other response, the task runs.
-      return emit(.failed(publish, error?.kind == .notFound ? .refused : .late, reason: ""))
+      return emit(.failed(publish, Failure(branch: error?.kind == .notFound ? .refused : .late, reason: "")))
     }
     guard let error else {
       recordConfirm(of: publish)
@@ -151,12 +159,13 @@ final class CopyPublisher {
       if publish.waits, publish.isWanted, let smaller = publish.withoutDetails {
         return emit(.shrunk(smaller))
       }
-      emit(.failed(publish, .refused, reason: error.detail))
+      emit(.failed(publish, Failure(branch: .refused, reason: error.detail)))
     // The reply queue is gone, and with it the caller.
     case .unroutable where publish.destination == .caller:
-      emit(.failed(publish, .late, reason: error.detail))
+      emit(.failed(publish, Failure(branch: .late, reason: error.detail, isUnroutable: true)))
     case _ where !publish.waits:
-      emit(.failed(publish, .refused, reason: error.detail))
+      let isUnroutable = error.kind == .unroutable
+      emit(.failed(publish, Failure(branch: .refused, reason: error.detail, isUnroutable: isUnroutable)))
     default:
       retry(publish, after: error, emit: emit)
     }
@@ -199,7 +208,7 @@ final class CopyPublisher {
     }
     for publish in abandonedPublishes {
       let isLate = wasOpen || publish.destination == .question
-      emit(.failed(publish, isLate ? .late : .refused, reason: error.detail))
+      emit(.failed(publish, Failure(branch: isLate ? .late : .refused, reason: error.detail)))
     }
 
     guard outbox.pending > 0, tasks.publishing > 0 else { return }

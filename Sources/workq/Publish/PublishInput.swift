@@ -107,7 +107,9 @@ struct PublishInput: ~Copyable, SpoolableSource {
         do throws(JSONRecord.Invalid) {
           return .task(try reader.task(record))
         } catch {
-          failed(reader.number, nil, record, .broker(AMQPError(.invalid, "publish", error.reason)))
+          failed(
+            reader.number, nil, record, .broker(AMQPError(.invalid, AMQPError.publishOperation, error.reason))
+          )
         }
       }
     }

@@ -166,7 +166,7 @@ extension PublishTally {
     if end != nil {
       return Failure(AMQPError(error.kind, error.operation, first?.detail ?? error.detail), at: location)
     }
-    let isAboutTask = error.operation == "publish"
+    let isAboutTask = error.isFromPublish
     guard isAboutTask || error.kind == .notFound else { return Failure(error, at: location) }
     let advice =
       switch error.kind {

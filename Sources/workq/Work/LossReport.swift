@@ -29,10 +29,9 @@ final class LossReport {
       let shellHint = runsShellLines ? "; in sh, '&>log' starts one: write '>log 2>&1'" : ""
       return "\(subject)killed a background process that the command had left running (to wait for such "
         + "processes, end the command with 'wait'\(shellHint))"
-    case .unanswered(let job, let queue, let reason):
+    case .unanswered(let job, let queue, let reason, let isMissing):
       guard queue != lastUnreachableQueue else { return nil }
       lastUnreachableQueue = queue
-      let isMissing = reason.hasPrefix("unroutable")
       let cure =
         isMissing ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
       return Self.undeliveredOutput(of: job, to: queue, reason: reason) + cure

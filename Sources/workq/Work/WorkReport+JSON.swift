@@ -28,7 +28,7 @@ extension WorkReport {
     case .replaced(let job, _): [.event: "replaced", .queue: job.queue.name]
     case .notReplaced(let job, let reason): about(job, [.event: "not_replaced", .error: reason])
     case .unpublishable(let job, let reason): about(job, [.event: "unpublishable", .error: reason])
-    case .unanswered(let job, let queue, let reason):
+    case .unanswered(let job, let queue, let reason, _):
       about(job, [.event: "unanswered", .to: queue, .error: reason])
     case .commandStopped(let job, let signal):
       about(job, [.event: "command_stopped", .signal: signal, .messageID: job.messageID])

@@ -209,7 +209,7 @@ struct WorkReport {
       "cannot replace task \(job.number) with a copy: \(reason); requeueing the original"
     case .notReplaced(_, let reason):
       "cannot replace an often redelivered task with a copy: \(reason); using the original"
-    case .unanswered(let job, let queue, let reason):
+    case .unanswered(let job, let queue, let reason, _):
       LossReport.undeliveredOutput(of: job, to: queue, reason: reason)
     case .copiesWait(let error, let tasks, let retry):
       "cannot \(options.answers == AnswerOptions() ? "retry or park" : "reply to, retry or park") "
