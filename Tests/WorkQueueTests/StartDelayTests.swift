@@ -1,4 +1,5 @@
 import AMQP
+import SystemSupport
 import TestSupport
 import Testing
 

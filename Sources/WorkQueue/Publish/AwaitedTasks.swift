@@ -33,7 +33,7 @@ package struct AwaitedTasks {
     } else {
       failed += 1
       states[end.number] = UInt8(
-        Self.firstFailure + place(of: end.fate == .parked ? end.reason : "\(end.fate): \(end.reason)"))
+        Self.firstFailure + place(of: end.fate == .parked ? end.reason : "\(end.fate.rawValue): \(end.reason)"))
     }
     return true
   }

@@ -8,7 +8,8 @@ package import SystemSupport
 /// 3. If a queue does not accept tasks for now, because it is full or has no leader, its tasks stay in the
 ///    spool in their order. The tasks of other queues pass them.
 /// 4. A damaged segment, and a task that is rejected for its own properties, are set aside and reported.
-/// 5. An error in one segment or directory does not keep the tasks of the others from being published.
+/// 5. A segment that cannot be read, or a directory with any error, does not keep the tasks of the others
+///    from being published.
 package struct SpoolReplay {
   /// The reason for which the spool is replayed.
   enum Purpose {

@@ -14,15 +14,6 @@ struct Fifo<Element> {
   var isEmpty: Bool { count == 0 }
   var first: Element? { head < elements.count ? elements[head] : nil }
 
-  /// The first element for which `isWanted` holds; those before it are taken out.
-  mutating func next(where isWanted: (Element) -> Bool) -> Element? {
-    while let first {
-      if isWanted(first) { return first }
-      _ = popFirst()
-    }
-    return nil
-  }
-
   mutating func append(_ element: Element) { elements.append(element) }
 
   /// Inserts elements before all others, in their order.

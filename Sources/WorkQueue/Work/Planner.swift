@@ -60,7 +60,7 @@ struct Planner {
     let isUnacked = task.claim == .open
     let isRequeueRisky = task.history.mustNotReturn || task.history.mustBeReplaced(on: brokerVersion)
     let needsReplacement = isAcked || (isUnacked && isRequeueRisky && !policy.retriesByBroker)
-    // A task has a plan at this point only if an earlier replacement has failed.
+    // A task that has a plan was published before its run, and a failed replacement must not be tried again and again.
     guard needsReplacement, task.plan == nil else {
       // An orphaned task is not counted, because its queue may be gone.
       return .settle(.released, as: isAcked || isUnacked ? .released : .uncounted)

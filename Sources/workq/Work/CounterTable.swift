@@ -23,7 +23,6 @@ extension TaskCounts.Group {
   var isMetricOutcome: Bool {
     switch self {
     case .done, .retried, .requeued, .parked, .dropped, .released, .stale: true
-    // The number of held tasks can decrease, which a Prometheus counter must not.
     case .held, .unsettled, .uncounted: false
     }
   }
