@@ -24,7 +24,7 @@ struct Channel {
   var receivesAnswers = false
   var assembler = ContentAssembler()
   private var owed = 0
-  private(set) var answerDue = Deadline.never
+  private(set) var answerDue = Instant.never
 
   init(_ number: amqp_channel_t, within timeout: Duration) { (self.number, self.timeout) = (number, timeout) }
 

@@ -141,7 +141,7 @@ extension Connection {
   /// - Throws: why the broker refuses it, or has closed the tasks' channel; `interrupted`, or `timedOut` after
   ///   `deadline`: the connection cannot be used then.
   @discardableResult
-  package func answer(to question: Question, by deadline: Deadline = .never) throws(AMQPError) -> Queue.Status
+  package func answer(to question: Question, by deadline: Instant = .never) throws(AMQPError) -> Queue.Status
   {
     let operation = question.operation
     try ask(question)
@@ -176,7 +176,7 @@ extension Connection {
         if asked.insert(name).inserted { try ask(.look(name)) }
       }
       guard answers.count < asked.count else { return answers }
-      let deadline = isProbing ? Deadline.never : .after(min(options.rpcTimeout / 2, Self.slowAnswer))
+      let deadline = isProbing ? Instant.never : .after(min(options.rpcTimeout / 2, Self.slowAnswer))
       switch try nextEvent(by: deadline, "inspect the queues") {
       case .answered(.declare(let queue, isPassive: true), let answer) where asked.contains(queue.name):
         if case .failure(let error) = answer, error.kind == .timedOut { throw error }
@@ -204,9 +204,9 @@ extension Connection {
   package func status(
     ofQueue name: String, patience: Duration = .zero
   ) throws(AMQPError) -> Queue.Status? {
-    let end = Deadline.after(patience)
+    let end = Instant.after(patience)
     while true {
-      let slow = Deadline.after(roundTrip + .milliseconds(200))
+      let slow = Instant.after(roundTrip + .milliseconds(200))
       do throws(AMQPError) {
         let status = try look(at: [name])[name]?.get()
         if status?.waiting != 0 || status?.consumers != 0 || !slow.hasPassed || end.hasPassed {

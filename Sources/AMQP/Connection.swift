@@ -36,7 +36,7 @@ package final class Connection {
     return address
   }
   package let options: Options
-  private let openBy: Deadline
+  private let openBy: Instant
   private var transport: Transport
   private var reader = FrameReader()
   var login: Login
@@ -45,7 +45,7 @@ package final class Connection {
   var heartbeats: Heartbeats?
   /// When the transport last accepted a part of a backlog, or a backlog began, or the broker stopped blocking publishers;
   /// first, when the log-in was complete.
-  package internal(set) var lastProgress = Deadline.now
+  package internal(set) var lastProgress = Instant.now
   private var hasBacklog = false
   /// The number of reads that have returned data.
   ///
@@ -97,7 +97,7 @@ package final class Connection {
   package convenience init(
     _ address: Address, _ options: Options, isPipelined: Bool = false
   ) throws(AMQPError) {
-    let openBy = Deadline.after(address.connectTimeout ?? options.connectTimeout)
+    let openBy = Instant.after(address.connectTimeout ?? options.connectTimeout)
     let transport = try Transport(to: address, by: openBy)
     self.init(address, options, transport, openBy, isPipelined: isPipelined)
     try login.begin(&writer)
@@ -106,7 +106,7 @@ package final class Connection {
 
   /// Throws nothing: the optimizer would release the noncopyable properties that are not set yet.
   private init(
-    _ address: Address, _ options: Options, _ transport: consuming Transport, _ openBy: Deadline,
+    _ address: Address, _ options: Options, _ transport: consuming Transport, _ openBy: Instant,
     isPipelined: Bool
   ) {
     (self.address, self.options, self.openBy) = (address, options, openBy)
@@ -141,7 +141,7 @@ package final class Connection {
   package func close(within timeout: Duration = farewell, isInterruptible: Bool = true) -> Bool {
     guard !isClosed else { return true }
     let timeout = isOpen ? timeout : .zero
-    let end = Deadline.after(timeout)
+    let end = Instant.after(timeout)
     let interrupt = isInterruptible ? Interruption.request : nil
     do throws(AMQPError) {
       if !isClosing {
@@ -173,7 +173,7 @@ package final class Connection {
   }
 
   func nextEvent(
-    by deadline: Deadline, _ operation: String, or interrupt: Int32? = Interruption.request
+    by deadline: Instant, _ operation: String, or interrupt: Int32? = Interruption.request
   ) throws(AMQPError) -> Event? {
     while true {
       do throws(AMQPError) {
@@ -257,7 +257,7 @@ package final class Connection {
   package var unsentBytes: Int { writer.count }
 
   /// When `nextEvent(within:)` must be called at the latest, or `keepAlive()` while nothing is read.
-  package var nextService: Deadline {
+  package var nextService: Instant {
     // Before the log-in, nobody can answer.
     guard isOpen else { return min(openBy, transport.nextDeadline) }
     let answers = min(channel.answerDue, questions.first?.channel?.answerDue ?? .never)

@@ -12,22 +12,22 @@ final class Dialer {
 
   private let host: String
   private let tls: TLS?
-  private let deadline: Deadline
+  private let deadline: Instant
   /// nil when the address is known.
   private let resolver: HostResolver?
   private var step = Step.resolving
   private var rest: ArraySlice<HostResolver.Endpoint> = []
   /// When to try the next address, if there is one.
-  private var nextStart = Deadline.past
+  private var nextStart = Instant.past
   /// When to continue at the latest: of several sockets, a caller waits for the last one only.
-  private var nextLook = Deadline.past
+  private var nextLook = Instant.past
   /// The sockets that are being connected, and their addresses; when one is, the others are closed.
   private var attempts: [(socket: Int32, endpoint: HostResolver.Endpoint)] = []
   /// Why the last address refused the connection, or why none accepted it.
   private var failure: AMQPError?
   private var isOver = false
 
-  init(to address: Address, _ tls: TLS?, by deadline: Deadline) {
+  init(to address: Address, _ tls: TLS?, by deadline: Instant) {
     (host, self.tls, self.deadline) = (address.host, tls, deadline)
     resolver = address.endpoint == nil ? HostResolver(host: address.host, port: address.port) : nil
     if let endpoint = address.endpoint { (step, rest) = (.connecting, [endpoint]) }
@@ -38,7 +38,7 @@ final class Dialer {
   var descriptor: Int32? { step == .resolving ? resolver?.descriptor : attempts.last?.socket }
   /// Whether it waits until `descriptor` is writable, instead of readable.
   var waitsForWriting: Bool { step == .connecting || step == .handshaking && tls?.holdsOutput == true }
-  var nextDeadline: Deadline { step == .connecting ? min(nextLook, deadline) : deadline }
+  var nextDeadline: Instant { step == .connecting ? min(nextLook, deadline) : deadline }
 
   /// Continues as far as possible without blocking.
   ///

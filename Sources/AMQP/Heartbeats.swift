@@ -7,8 +7,8 @@ struct Heartbeats {
   /// In nanoseconds, because these are compared for every frame, and a `Duration` is converted slowly.
   private let interval: Int64
   private let sendingInterval: Int64
-  private var lastSent = Deadline.now
-  private var lastReceived = Deadline.now
+  private var lastSent = Instant.now
+  private var lastReceived = Instant.now
 
   /// Returns nil when heartbeats are off (an interval of 0 s).
   init?(every seconds: UInt16, sendingEvery wish: UInt16) {
@@ -21,9 +21,9 @@ struct Heartbeats {
   mutating func received() { lastReceived = .now }
 
   /// Whether it is time to send one: after half of the interval, so that a late one does no harm.
-  var isDue: Bool { lastSent.age >= sendingInterval / 2 }
+  var isDue: Bool { lastSent.elapsedNanoseconds >= sendingInterval / 2 }
   /// Whether the other side has sent nothing for two intervals.
-  var isLost: Bool { lastReceived.age >= 2 * interval }
+  var isLost: Bool { lastReceived.elapsedNanoseconds >= 2 * interval }
   /// When to check both at the latest.
-  var nextCheck: Deadline { Deadline(nanoseconds: Deadline.now.nanoseconds + sendingInterval / 3) }
+  var nextCheck: Instant { Instant(nanoseconds: Instant.now.nanoseconds + sendingInterval / 3) }
 }

@@ -35,7 +35,7 @@ internal import SystemSupport
   /// The host's addresses; nil while it is being resolved, until `deadline`.
   ///
   /// - Throws: `unresolvable`, `shortage`.
-  func endpoints(by deadline: Deadline) throws(AMQPError) -> [Endpoint]? {
+  func endpoints(by deadline: Instant) throws(AMQPError) -> [Endpoint]? {
     if !isDone, let descriptor { isDone = isReady(descriptor, POLLIN) }
     guard isDone || deadline.hasPassed else { return nil }
     switch isDone ? code : EAI_AGAIN {

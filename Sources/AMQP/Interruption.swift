@@ -41,7 +41,7 @@ package enum Interruption {
 
   /// Ends requests after the grace period; async-signal-safe.
   package static func endRequests() {
-    endNanoseconds.store(Deadline.after(grace).nanoseconds, ordering: .relaxed)
+    endNanoseconds.store(Instant.after(grace).nanoseconds, ordering: .relaxed)
     guard let request else { return }
     var one: UInt64 = 1
     _ = unsafe write(request, &one, 8)
@@ -50,7 +50,7 @@ package enum Interruption {
   package static var hasEndedRequests: Bool { requestsEnd.hasPassed }
 
   /// When requests end; `never` before the signal.
-  package static var requestsEnd: Deadline { Deadline(nanoseconds: endNanoseconds.load(ordering: .relaxed)) }
+  package static var requestsEnd: Instant { Instant(nanoseconds: endNanoseconds.load(ordering: .relaxed)) }
 
   /// From now on a connection sends heartbeats while the process waits for its user.
   static func keepsAlive(_ connection: Connection) {
@@ -83,14 +83,14 @@ package enum Interruption {
   ///
   /// - Throws: `interrupted` when `interrupt` is readable.
   static func wait(
-    for descriptor: Int32?, _ events: Int32, orInterrupt interrupt: Int32?, until deadline: Deadline,
+    for descriptor: Int32?, _ events: Int32, orInterrupt interrupt: Int32?, until deadline: Instant,
     _ operation: String
   ) throws(AMQPError) {
     try unsafe withUnsafeTemporaryAllocation(of: pollfd.self, capacity: 2) { entries throws(AMQPError) in
       unsafe entries[0] = pollfd(fd: descriptor ?? noDescriptor, events: Int16(events), revents: 0)
       unsafe entries[1] = pollfd(fd: interrupt ?? noDescriptor, events: Int16(POLLIN), revents: 0)
       while true {
-        let count = unsafe poll(entries.baseAddress, 2, deadline.pollMilliseconds)
+        let count = unsafe poll(entries.baseAddress, 2, deadline.pollTimeoutMilliseconds)
         if count < 0 && errno == EINTR { continue }
         guard count >= 0 else { throw AMQPError(code: errno, .lost, operation) }
         guard count > 0, unsafe entries[1].revents != 0 else { return }
@@ -98,7 +98,7 @@ package enum Interruption {
           throw AMQPError(.interrupted, operation, "a signal arrived")
         }
         // The grace period starts here.
-        let ready = unsafe poll(entries.baseAddress, 1, min(deadline, requestsEnd).pollMilliseconds)
+        let ready = unsafe poll(entries.baseAddress, 1, min(deadline, requestsEnd).pollTimeoutMilliseconds)
         if ready > 0 || deadline.hasPassed { return }
       }
     }

@@ -141,7 +141,7 @@ final class TLS {
 
   /// - Returns: whether the handshake is complete.
   /// - Throws: `tls` when verification fails on either side; `noBroker`.
-  func handshake(by deadline: Deadline) throws(AMQPError) -> Bool {
+  func handshake(by deadline: Instant) throws(AMQPError) -> Bool {
     switch perform("connect", { unsafe SSL_do_handshake(session) }) {
     case .done: return true
     case .blocked where !deadline.hasPassed: return false

@@ -24,7 +24,7 @@ struct Transport: ~Copyable {
   /// Begins to connect; reads and writes continue this, and return `blocked` until the connection is open.
   ///
   /// - Throws: `badFile`, `tls`.
-  init(to address: Address, by deadline: Deadline) throws(AMQPError) {
+  init(to address: Address, by deadline: Instant) throws(AMQPError) {
     // An unusable file is reported before a connection is attempted.
     if let settings = address.tls { tls = try TLS(for: address, settings) } else { tls = nil }
     (dialer, socket) = (Dialer(to: address, tls, by: deadline), -1)
@@ -46,7 +46,7 @@ struct Transport: ~Copyable {
   /// Whether it waits until `descriptor` is writable; nil when the connection is open.
   var waitsForWriting: Bool? { dialer?.waitsForWriting }
   /// When to continue, if `descriptor` is not ready before.
-  var nextDeadline: Deadline { dialer?.nextDeadline ?? .never }
+  var nextDeadline: Instant { dialer?.nextDeadline ?? .never }
 
   /// Continues to connect; nil when the connection is open.
   private mutating func dial(_ dialer: Dialer) -> Result? {

@@ -99,7 +99,7 @@ import WorkQueue
   @Test(arguments: [0, 951_782_400, 1_700_000_000, 253_402_300_799])
   func `formats ISO 8601 times like Foundation`(seconds: Int) {
     let expected = Date(timeIntervalSince1970: Double(seconds)).ISO8601Format()
-    #expect(WallClock.iso8601(seconds) == expected)
+    #expect(WallClock.iso8601(secondsSince1970: seconds) == expected)
   }
 
   @Test func `truncates a command's output at 16 MiB and sets the truncated flag`() {

@@ -6,7 +6,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct BatchQueueTests {
-  private let now = Deadline.now
+  private let now = Instant.now
   private let taskQueue = TaskQueue("q")
   private let other = TaskQueue("other")
 

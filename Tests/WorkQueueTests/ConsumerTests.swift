@@ -113,7 +113,7 @@ import Testing
     let end = Date(timeIntervalSinceNow: 60)
     while !isDone(consumer, events) {
       try #require(Date() < end)
-      worker.clock.tick()
+      worker.timer.beginTurn()
       while let event = try consumer.next(mayConnect: true) {
         if case .delivered(let task) = event { worker.tasks.add(Job(task, from: consumer.queue, at: .now)) }
         events.append(event)

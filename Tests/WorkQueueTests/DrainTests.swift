@@ -12,7 +12,7 @@ import Testing
     let consumer: FakeConsumer
     var monitor: Drain<FakeConsumer>
     var retries = RetryCalendar()
-    var requeueDeadline = Deadline.past
+    var requeueDeadline = Instant.past
 
     init(_ setLimits: (inout Bounds) -> Void) {
       worker = WorkerFixture { setLimits(&$0.bounds) }
@@ -20,7 +20,7 @@ import Testing
       consumer.isOn = true
       monitor = Drain(
         consumers: [consumer], limits: worker.environment.options.bounds, tasks: worker.tasks,
-        gates: worker.gates, clock: worker.clock)
+        gates: worker.gates, timer: worker.timer)
       evaluate()
     }
 
@@ -77,7 +77,7 @@ import Testing
 
   @Test func `a count of zero is doubted while a requeued task may be missing from it`() throws {
     let scene = Scene { $0.drains = true }
-    scene.requeueDeadline = scene.worker.clock.now + .milliseconds(400)
+    scene.requeueDeadline = scene.worker.timer.turnTime + .milliseconds(400)
     try scene.count(ready: 0)
     #expect(scene.monitor.wantsTasks)
     try scene.count(ready: 0)
@@ -90,7 +90,7 @@ import Testing
       limits.drains = true
       limits.waitsForRetries = waitsForRetries
     }
-    scene.retries.add(Message(body: []), after: .seconds(60), from: scene.worker.clock.now)
+    scene.retries.add(Message(body: []), after: .seconds(60), from: scene.worker.timer.turnTime)
     scene.evaluate(after: .seconds(59))
     #expect(scene.consumer.isLookedAt == !waitsForRetries)
   }
@@ -105,7 +105,7 @@ import Testing
     #expect(scene.evaluate(after: .seconds(60)) == .keepRunning)
     scene.consumer.isConnected = true
     scene.evaluate()
-    #expect(scene.worker.clock.next == scene.worker.clock.now + .seconds(10))
+    #expect(scene.worker.timer.nextWakeUp == scene.worker.timer.turnTime + .seconds(10))
     #expect(scene.evaluate(after: .seconds(10)) == .limitReached)
   }
 

@@ -13,7 +13,7 @@ final class FakeConsumer: MonitoredConsumer {
   var isOn = false
   var taken = 0
   var isFull = false
-  var lastTask = Deadline.past
+  var lastTask = Instant.past
   private(set) var status: Queue.Status?
   private(set) var isLookedAt = false
 

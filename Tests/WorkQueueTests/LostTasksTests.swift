@@ -8,7 +8,7 @@ import Testing
 /// Which run a task joins that the broker delivers again.
 @Suite(.units) struct LostTasksTests {
   private let queue = TaskQueue("q")
-  private let clock = Clock()
+  private let clock = LoopTimer()
   private let held: Tasks
 
   init() { held = Tasks(clock) }

@@ -186,7 +186,7 @@ import Testing
       options.policy = policy
       self.options = options
       planner = Planner(policy: policy, outputOptions: options.answers)
-      suspects = Suspects(options, clock: Clock())
+      suspects = Suspects(options, clock: LoopTimer())
       self.random = random
     }
 
@@ -214,7 +214,7 @@ import Testing
         case .start:
           runs += 1
           if habit == .kills || isHit(trouble / 10) {
-            suspects = Suspects(options, clock: Clock())
+            suspects = Suspects(options, clock: LoopTimer())
             deaths += 1
             return copies.insert((message, returns + 1), at: 0)
           }

@@ -29,7 +29,7 @@ import Testing
   }
 
   @Test func `expects an overdue task for 10 s, and does not count it as scheduled`() {
-    let now = Deadline.now
+    let now = Instant.now
     var calendar = RetryCalendar()
     calendar.add(failed("a", attempts: 1), after: .seconds(5))
     #expect(calendar.scheduled(after: now + .seconds(6)) == 0)
@@ -39,7 +39,7 @@ import Testing
 
   @Test func `expects scheduled retries when they are due within the given time`() throws {
     var calendar = RetryCalendar()
-    let now = Deadline.now
+    let now = Instant.now
     #expect(calendar.next(by: .after(.seconds(3600))) == nil)
     #expect(calendar.next() == nil)
     calendar.add(Message(body: [1]), after: .seconds(100))

@@ -6,7 +6,7 @@ import SystemSupport
 /// A clock and a stop signal that the test sets.
 final class ScriptedEnvironment {
   /// The time, which starts so early that a deadline computed from it has passed on the real clock.
-  var now: Deadline = .past + .nanoseconds(1)
+  var now: Instant = .past + .nanoseconds(1)
   var isStopRequested: Bool = false
 
   var environment: PublishEnvironment {

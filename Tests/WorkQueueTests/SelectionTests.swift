@@ -14,7 +14,7 @@ import Testing
   init() {
     urgent = FakeConsumer(worker.queues[0])
     bulk = FakeConsumer(worker.queues[1])
-    prioritizer = Selection(consumers: [urgent, bulk], gates: worker.gates, clock: worker.clock)
+    prioritizer = Selection(consumers: [urgent, bulk], gates: worker.gates, timer: worker.timer)
   }
 
   /// Runs a turn, and returns what the urgent queue and the bulk queue may deliver.
@@ -36,7 +36,7 @@ import Testing
 
   private func subscribe(_ consumer: FakeConsumer) {
     consumer.isOn = true
-    consumer.lastTask = worker.clock.now
+    consumer.lastTask = worker.timer.turnTime
   }
 
   @Test(

@@ -50,7 +50,7 @@ import Testing
       if error.kind.isRecoverable { heldBack.append(task) } else { failedCount += 1 }
     }
 
-    mutating func rest(until deadline: Deadline?) -> [PublishTask] {
+    mutating func rest(until deadline: Instant?) -> [PublishTask] {
       while let deadline, system.now < deadline, let task = read() {
         heldBack.append(task)
         system.advance(by: readTime)

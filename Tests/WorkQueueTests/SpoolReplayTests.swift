@@ -151,7 +151,7 @@ import Testing
 }
 
 @Suite(.units) struct SpoolReplayScheduleTests {
-  private let start: Deadline = .past + .seconds(1)
+  private let start: Instant = .past + .seconds(1)
 
   @Test func `the pause doubles up to ten minutes while a destination stays blocked`() {
     var schedule = ReplaySchedule()

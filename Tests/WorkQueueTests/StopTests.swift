@@ -17,7 +17,7 @@ import Testing
   func `keeps the most severe reason, and reports the first reason and the first signal`(
     reasons: [StopReason], reason: StopReason, news: Int
   ) {
-    let stop = Stop(gracePeriod: nil, clock: Clock())
+    let stop = Stop(gracePeriod: nil, timer: LoopTimer())
     var told = 0
     for reason in reasons {
       stop.begin(reason)
@@ -28,12 +28,12 @@ import Testing
   }
 
   @Test func `the grace period ends once after a signal, and never after a bound`() {
-    let clock = Clock()
-    let bound = Stop(gracePeriod: .zero, clock: clock)
-    let signal = Stop(gracePeriod: .zero, clock: clock)
+    let clock = LoopTimer()
+    let bound = Stop(gracePeriod: .zero, timer: clock)
+    let signal = Stop(gracePeriod: .zero, timer: clock)
     bound.begin(.bound)
     signal.begin(.signal(15))
-    clock.tick()
+    clock.beginTurn()
     #expect(!bound.isGracePeriodOver)
     #expect(signal.isGracePeriodOver)
     signal.endGracePeriod()

@@ -16,7 +16,7 @@ import Testing
   private func suspects(jobs: Int = 1) -> Suspects {
     var options = Worker.Options()
     options.jobs = jobs
-    return Suspects(options, clock: Clock())
+    return Suspects(options, clock: LoopTimer())
   }
 
   @Test func `records the starts of as many returned tasks as a worker runs at a time`() {

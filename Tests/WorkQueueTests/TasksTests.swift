@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.units) struct TasksTests {
   private let queue = TaskQueue("q")
-  private let held = Tasks(Clock())
+  private let held = Tasks(LoopTimer())
 
   private func takeNews() -> (returns: [(tag: Delivery.Tag, end: Delivery.End)], acks: [News.Acknowledgement])
   {

@@ -21,26 +21,26 @@ import Testing
     }
   }
 
-  private let clock = Clock()
+  private let clock = LoopTimer()
 
   private func throttle(_ rate: Throttle.Rate? = nil, pauseAfter: Int? = nil) -> Throttle {
     var policy = RetryPolicy()
     (policy.delay, policy.maxDelay) = (.seconds(100), .seconds(300))
-    return Throttle(rate: rate, pauseAfter: pauseAfter, policy: policy, clock: clock)
+    return Throttle(rate: rate, pauseAfter: pauseAfter, policy: policy, timer: clock)
   }
 
   @Test(arguments: [(10, 1, 10), (600, 60, 10), (1, 1, 1), (5, 3600, 1)])
   func `starts at most the tasks of one second at once`(tasks: Int, seconds: Int, burst: Int) throws {
     let throttle = throttle(Throttle.Rate(tasks, in: .seconds(seconds)))
-    let first = Deadline.now
+    let first = Instant.now
     var count = 0
     while throttle.gate == .open, count < 1000 {
       count += 1
       throttle.began(count)
     }
     #expect(count == burst)
-    #expect(clock.next != .never, "it is known when the next one may start")
-    #expect(clock.next >= first + .seconds(1))
+    #expect(clock.nextWakeUp != .never, "it is known when the next one may start")
+    #expect(clock.nextWakeUp >= first + .seconds(1))
   }
 
   @Test func `limits the prefetch to 60 s of tasks, and stops consuming before a longer wait`() {
@@ -61,7 +61,7 @@ import Testing
 
   @Test func `an outage of the command ends with a run that began after it`() {
     let throttle = throttle()
-    let running = Deadline.now
+    let running = Instant.now
     let news = (1...2).map { _ -> Bool? in
       guard case .retry(_, let isNewReason) = throttle.commandFailed("no such file", atStart: true) else {
         return nil

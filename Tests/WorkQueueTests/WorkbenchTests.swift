@@ -20,7 +20,7 @@ import Testing
     for body in ["a..", "b.", "c."] { worker.deliver(body) }
     worker.runTurn()
     #expect(running(in: worker) == ["a..", "b."])
-    #expect(worker.scheduler.nextDeadline == worker.clock.now + .seconds(1))
+    #expect(worker.scheduler.nextDeadline == worker.timer.turnTime + .seconds(1))
     #expect(takeDispositions(from: worker) == [])
     worker.runTurn(after: .seconds(1))
     #expect(running(in: worker) == ["a..", "c."])
@@ -54,7 +54,7 @@ import Testing
     let worker = WorkerFixture { $0.rate = Throttle.Rate(1, in: .seconds(10)) }
     for body in ["a", "b"] { worker.deliver(body) }
     worker.runTurn()
-    #expect(worker.clock.next == worker.clock.now + .seconds(10))
+    #expect(worker.timer.nextWakeUp == worker.timer.turnTime + .seconds(10))
     worker.runTurn(after: .seconds(9))
     #expect(takeDispositions(from: worker) == ["ack 1"])
     worker.runTurn(after: .seconds(1))

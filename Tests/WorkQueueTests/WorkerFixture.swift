@@ -8,7 +8,7 @@ final class WorkerFixture {
   /// What the closures of the parts share with the fixture.
   private final class Recording {
     /// Nil for the real time.
-    var time: Deadline?
+    var time: Instant?
     var events: [WorkerEvent] = []
   }
 
@@ -24,22 +24,22 @@ final class WorkerFixture {
 
   /// Creates the parts with the default options, changed by `configure`; with `time` nil, they read the real clock.
   init(
-    at address: Address = .localDefault, time: Deadline? = .past + .seconds(1000),
+    at address: Address = .localDefault, time: Instant? = .past + .seconds(1000),
     configure: (inout Worker.Options) -> Void = { _ in }
   ) {
     var options = Worker.Options()
     options.queues = ["q"]
     configure(&options)
     recording.time = time
-    let clock = Clock { [recording] in recording.time ?? .now }
+    let clock = LoopTimer { [recording] in recording.time ?? .now }
     let brokers = Brokers([address])
     environment = WorkerEnvironment(
-      options: options, brokers: brokers, connectionOptions: Connection.Options(), clock: clock
+      options: options, brokers: brokers, connectionOptions: Connection.Options(), timer: clock
     ) { [recording] in recording.events.append($0) }
     tasks = Tasks(clock)
-    shutdown = Stop(gracePeriod: options.grace, clock: clock)
+    shutdown = Stop(gracePeriod: options.grace, timer: clock)
     let throttle = Throttle(
-      rate: options.rate, pauseAfter: options.pauseAfter, policy: options.policy, clock: clock)
+      rate: options.rate, pauseAfter: options.pauseAfter, policy: options.policy, timer: clock)
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     sourceBroker = SourceBroker(configuredBrokers: brokers)
     settler = Settler(
@@ -50,7 +50,7 @@ final class WorkerFixture {
       settler: settler)
   }
 
-  var clock: Clock { environment.clock }
+  var timer: LoopTimer { environment.timer }
   var queues: [TaskQueue] { environment.queues }
   /// All events that the parts have reported.
   var events: [WorkerEvent] { recording.events }
@@ -58,7 +58,7 @@ final class WorkerFixture {
   /// Moves the clock forward, and begins a turn.
   func advanceTime(by duration: Duration) {
     recording.time = recording.time.map { $0 + duration }
-    clock.tick()
+    timer.beginTurn()
   }
 
   /// Gives the scheduler a delivery whose message id is its body; the tags count from 1.

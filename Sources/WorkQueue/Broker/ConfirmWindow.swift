@@ -22,7 +22,7 @@ struct ConfirmWindow<Item: Parcel> {
   /// The reasons of the returns whose confirms have not arrived.
   private var returns: [Int: [String]] = [:]
   /// When the last parcel was sent that was confirmed before an older one.
-  private var overtaker = Deadline.past
+  private var overtaker = Instant.past
   private(set) var weight = 0
   /// Whether the last one was sent alone.
   private var isLastSingle = false

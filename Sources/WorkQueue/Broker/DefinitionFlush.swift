@@ -23,7 +23,7 @@ final class DefinitionFlush {
 
   private let address: Address
   private let options: Connection.Options
-  private let deadline: Deadline
+  private let deadline: Instant
   private var names: FlushQueueNames
   private var state: State = .loggingIn
   private(set) var connection: Connection?
@@ -35,7 +35,7 @@ final class DefinitionFlush {
   ///   - options: The options of the connection that declared the new queues.
   ///   - workQueue: The work queue to which one of the new queues belongs; see `FlushQueueNames`.
   ///   - deadline: The time by which the broker writes the definitions without a flush.
-  init(at address: Address, options: Connection.Options, workQueue: String, deadline: Deadline) {
+  init(at address: Address, options: Connection.Options, workQueue: String, deadline: Instant) {
     var options = options
     options.name += " flush"
     self.address = address
@@ -49,7 +49,7 @@ final class DefinitionFlush {
   var isFinished: Bool { state == .finished }
 
   /// The latest time for the next call of `advance()`.
-  var nextDeadline: Deadline { min(deadline, connection?.nextService ?? .never) }
+  var nextDeadline: Instant { min(deadline, connection?.nextService ?? .never) }
 
   /// Handles the replies that have arrived, without blocking.
   func advance() {

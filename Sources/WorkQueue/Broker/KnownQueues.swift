@@ -38,7 +38,7 @@ struct KnownQueues {
   var report: (WaitingQueueEvent) -> Void = { _ in }
   /// An object, because most messages need no answers, and the runtime takes a tenth of a publish's time to make their type.
   private final class Known {
-    var answers: [Target: (answer: Answer, expiry: Deadline)] = [:]
+    var answers: [Target: (answer: Answer, expiry: Instant)] = [:]
   }
   private var known: Known?
   private var setup: QueueSetup?

@@ -54,7 +54,7 @@ final class Lane {
   func endTrial() { if isOnTrial { current = nil } }
 
   /// When the next message may be sent; `never` if a reply must come first.
-  var opening: Deadline {
+  var opening: Instant {
     guard isOnTrial else { return inFlight < Self.room ? .past : .never }
     return min(inFlight == 0 ? trial.retries.next : .never, trial.isSilent ? .never : trial.retries.end)
   }

@@ -16,7 +16,7 @@ package final class NewQueueGuard {
     let workQueue: String
     let address: Address
     let options: Connection.Options
-    let deadline: Deadline
+    let deadline: Instant
   }
 
   private var nextBatch: Batch?
@@ -30,7 +30,7 @@ package final class NewQueueGuard {
   var connection: Connection? { flush?.connection }
 
   /// The latest time for the next call of `advance()`.
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     if let flush { return flush.nextDeadline }
     return nextBatch == nil ? .never : .past
   }

@@ -40,7 +40,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
   /// Whether it has declined one on this channel.
   var hasDeclined = false
   /// When to send more, if no event arrives before.
-  var nextFlush = Deadline.never
+  var nextFlush = Instant.never
   /// How long the queues may decline at least, while none has accepted a message.
   private var electionTime: Duration
 
@@ -69,7 +69,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
   /// Whether the broker blocks copies: one that is sent arrives after the alarm, when its task may have run meanwhile.
   private var keepsCopies: Bool { options.areCopies && uplink.connection?.blockedReason != nil }
 
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     guard settled.isEmpty else { return .past }
     let nextService = min(uplink.connection?.nextService ?? .never, uplink.newQueues?.nextDeadline ?? .never)
     return min(nextFlush, min(nextService, confirmDeadline))
@@ -86,7 +86,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
   }
 
   /// When the broker must have confirmed the oldest message in flight, or read what was sent.
-  private var confirmDeadline: Deadline {
+  private var confirmDeadline: Instant {
     guard uplink.isOpen, !keepsCopies, let progress = uplink.connection?.lastProgress,
       let oldest = backlog.window.awaited?.sent ?? (uplink.connection?.hasUnsent == true ? progress : nil)
     else { return .never }
@@ -225,7 +225,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
   /// Whether the broker has sent `connection.blocked`, and has not unblocked the connection since.
   var isBlocked: Bool { uplink.connection?.blockedReason != nil }
   /// The earliest time of the next attempt to connect.
-  var nextConnectionAttempt: Deadline { uplink.nextAttempt }
+  var nextConnectionAttempt: Instant { uplink.nextAttempt }
   /// Whether there is another broker that has not failed since the last success.
   var hasUntriedBroker: Bool { uplink.hasNextBroker(after: 0) }
 

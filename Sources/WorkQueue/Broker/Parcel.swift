@@ -21,7 +21,7 @@ package class Parcel {
   /// The routing key that it is sent with: the name of a waiting queue, or its own.
   var routingKey: String
   /// When it was last sent; `never` again when it came back.
-  var sent = Deadline.never
+  var sent = Instant.never
   /// Number of times it was returned because its queue was missing.
   var returns = 0
   /// Whether it is sent only while nothing else is in flight: the broker may close the channel because of it.

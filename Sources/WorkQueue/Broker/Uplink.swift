@@ -26,10 +26,10 @@ package struct Uplink: ~Copyable {
   private var (turn, firstTurn) = (0, 0)
   /// Why brokers have refused the present connection, in this order.
   private var refusals: [(address: Address, error: AMQPError)] = []
-  private var attemptBegan = Deadline.now
+  private var attemptBegan = Instant.now
   private var retries = Retries()
   /// When to try again after a failure.
-  var nextAttempt: Deadline { retries.next }
+  var nextAttempt: Instant { retries.next }
 
   package init(
     _ brokers: Brokers, _ options: Connection.Options, pipelines: Bool = false, retryFor: Duration?
@@ -133,7 +133,7 @@ package struct Uplink: ~Copyable {
   /// Waits for the connection, for a descriptor, or until there is something to do, at `next`.
   ///
   /// While a connection is being made, that has to wait.
-  func wait(for descriptors: [Int32], until next: Deadline) {
+  func wait(for descriptors: [Int32], until next: Instant) {
     var loop = EventLoop()
     for descriptor in descriptors { loop.watch(descriptor) }
     loop.watch(connection)
@@ -225,13 +225,13 @@ package struct Uplink: ~Copyable {
 /// Attempts that are repeated after failures, less and less often, as long as there is time.
 struct Retries {
   /// When the next one may be made.
-  var next = Deadline.past
+  var next = Instant.past
   /// When the last one is made.
-  private(set) var end = Deadline.never
+  private(set) var end = Instant.never
   private var backoff = Backoff()
 
   /// There was a failure: the first one decides how long is tried again, nil for no limit.
-  mutating func begin(for limit: Duration?, since start: Deadline) {
+  mutating func begin(for limit: Duration?, since start: Instant) {
     if end == .never, let limit { end = start + limit }
   }
 

@@ -175,8 +175,8 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   ///
   /// - Parameter unconfirmedReason: Returns the reason why the broker has not confirmed a task.
   /// - Returns: The time of the next timeout, or `.past` if a call has ended, because another call may start.
-  package mutating func checkDeadlines(_ unconfirmedReason: () -> AMQPError) -> Deadline {
-    var nextCheck = Deadline.never
+  package mutating func checkDeadlines(_ unconfirmedReason: () -> AMQPError) -> Instant {
+    var nextCheck = Instant.never
     while let oldest = calls.first(where: { $0.end == nil }) {
       let deadline = oldest.started + options.timeout
       guard deadline <= environment.now() else { return min(nextCheck, deadline) }

@@ -55,7 +55,7 @@ package final class PendingCall {
   package let queue: String
   package let messageID: String?
   /// The time from which the timeout counts.
-  package let started: Deadline
+  package let started: Instant
   /// How the call has ended, or nil while it is open.
   package internal(set) var end: End?
   /// The request, which is kept while the call is open, so that it can be published again.
@@ -65,7 +65,7 @@ package final class PendingCall {
   /// Whether the broker has confirmed the task on an earlier connection, so that a worker may have it.
   var mayRun: Bool = false
 
-  init(number: Int, task: PublishTask?, queue: String, started: Deadline) {
+  init(number: Int, task: PublishTask?, queue: String, started: Instant) {
     self.number = number
     self.task = task
     self.queue = queue

@@ -23,9 +23,9 @@ package struct Fleet: Sendable {
   /// Whether the connection was lost: until the next one, nobody can answer.
   var wasCut = false
   /// When each worker has answered last.
-  private var times: [String: Deadline] = [:]
+  private var times: [String: Instant] = [:]
   /// When the last two requests were sent.
-  var asked = (last: Deadline.past, before: Deadline.past)
+  var asked = (last: Instant.past, before: Instant.past)
 
   package init(of queue: String) { self.queue = queue }
 
@@ -120,8 +120,8 @@ package struct Fleet: Sendable {
     try send(FleetRequest(.list, ids), to: [FleetRequest.routingKey(of: queue)], on: link)
     let quiet = (fleets.values.first ?? Fleet(of: "")).answerTime(on: link)
     let short = queue == nil ? allQuietTime + link.roundTrip * 6 : shortQuietTime
-    let end = Deadline.after(longestTime)
-    var (next, isUnheard) = (Deadline.after(quiet), false)
+    let end = Instant.after(longestTime)
+    var (next, isUnheard) = (Instant.after(quiet), false)
     while !isUnheard, let event = try link.nextEvent(within: min(next, end).remaining ?? .zero) {
       if case .returned = event { isUnheard = true }
       var source = queue
@@ -157,7 +157,7 @@ package struct Fleet: Sendable {
     try Self.renew(&link)
     isUnheard = false
     try Self.send(FleetRequest(.cancel, id), to: [FleetRequest.routingKey(of: queue)], on: link)
-    let end = Deadline.after(limit)
+    let end = Instant.after(limit)
     while !awaited.isEmpty, !isUnheard, let event = try link.nextEvent(within: end.remaining ?? .zero) {
       guard let answer = try take(event), answer.tasks.allSatisfy({ $0.state != .stopping }) else { continue }
       // Without the task, it had ended before the request came.

@@ -54,9 +54,9 @@ package struct FleetPause: ~Copyable {
   private let report: (Event) -> Void
   private var uplink: Uplink
   private var queues: [PausedQueue]
-  private let start = Deadline.now
+  private let start = Instant.now
   /// When the next request is sent; without a connection, when the next attempt to connect is made.
-  private var next = Deadline.now
+  private var next = Instant.now
   /// Whether to send a request when the answers about the queues are there.
   private var isDue = false
   private var command: ForegroundCommand?

@@ -36,9 +36,9 @@ struct PausedQueue {
   /// The questions whose answers are due.
   private var questions: [Question] = []
   /// The queue's consumers before the first request, and when that was sent.
-  private var first: (consumers: Int, time: Deadline)?
+  private var first: (consumers: Int, time: Instant)?
   /// Since when consumers do not answer: a worker that has just started needs a moment.
-  private var strangersSince: Deadline?
+  private var strangersSince: Instant?
 
   init(_ name: String) { (fleet, holder) = (Fleet(of: name), PauseQueue.queue(for: name)) }
 

@@ -6,7 +6,7 @@ internal import SystemSupport
 /// A pause is a lease, which its process renews each second. On each connection, and when nothing was heard of a pause for too long,
 /// the worker asks the broker, which knows it by a `PauseQueue`.
 struct Pauses {
-  private typealias Lease = (since: Deadline, end: Deadline)
+  private typealias Lease = (since: Instant, end: Instant)
 
   private let queue: String
   /// By the names of the processes; "" is a pause that the broker knows, and that has not said its name yet.
@@ -33,7 +33,7 @@ struct Pauses {
     if !process.isEmpty { isLost = false }
     // It is the one that had not said its name.
     let unnamed = leases.removeValue(forKey: "")
-    let (now, since) = (Deadline.now, leases[process]?.since ?? unnamed?.since ?? .now)
+    let (now, since) = (Instant.now, leases[process]?.since ?? unnamed?.since ?? .now)
     // Until its requests arrive, the broker is asked again, less and less often.
     let time = process.isEmpty ? max(.seconds(1), now - since) : PauseQueue.time
     leases[process] = (since, now + min(time, PauseQueue.time))
@@ -60,12 +60,12 @@ struct Pauses {
   // MARK: The broker
 
   /// Asks the broker if it is time; without a connection, a pause of which nothing is heard is over.
-  mutating func step(_ clock: Clock, on connection: Connection?) throws(AMQPError) -> WorkerEvent? {
-    if let end = leases.values.map(\.end).max(), clock.hasReached(end) {
+  mutating func step(_ clock: LoopTimer, on connection: Connection?) throws(AMQPError) -> WorkerEvent? {
+    if let end = leases.values.map(\.end).max(), clock.isDueOrSchedule(end) {
       guard inquiry == .answered, connection != nil else { return resumed(isLost: true) }
-      let since = leases.values.map(\.since).min() ?? clock.now
+      let since = leases.values.map(\.since).min() ?? clock.turnTime
       (isLost, inquiry) = (isLost || leases[""] == nil, .due)
-      leases = ["": (since, clock.now + PauseQueue.time)]
+      leases = ["": (since, clock.turnTime + PauseQueue.time)]
     }
     if inquiry == .due, let connection {
       inquiry = .sent

@@ -12,7 +12,7 @@ struct Responder: ~Copyable {
   private(set) var connection: Connection?
   private var unsent: [(answer: Message, caller: String)] = []
   /// When the connection is closed, and how long its reply is waited for then.
-  private var end = Deadline.never
+  private var end = Instant.never
 
   init(connectionOptions: Connection.Options) {
     var options = connectionOptions
@@ -56,5 +56,5 @@ struct Responder: ~Copyable {
     drop()
   }
 
-  var nextDeadline: Deadline { min(end, connection?.nextService ?? .never) }
+  var nextDeadline: Instant { min(end, connection?.nextService ?? .never) }
 }

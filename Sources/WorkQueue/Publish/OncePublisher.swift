@@ -114,7 +114,7 @@ package struct OncePublisher: ~Copyable {
   /// - Returns: false when there is the mark, so that nothing is to be published.
   private func lock(_ slot: Int, on connection: Connection) throws(AMQPError) -> Bool {
     let (queue, lock) = (mark.queue(slot), mark.lock(slot))
-    var (pause, end) = (Backoff(from: .milliseconds(60), to: .seconds(1)), nil as Deadline?)
+    var (pause, end) = (Backoff(from: .milliseconds(60), to: .seconds(1)), nil as Instant?)
     while try connection.answer(to: .declare(queue)).waiting == 0 {
       do throws(AMQPError) {
         try connection.answer(to: .declare(lock))

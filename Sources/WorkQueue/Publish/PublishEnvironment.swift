@@ -5,7 +5,7 @@ internal import SystemSupport
 /// The default values ask the system. A test replaces them to set the time, or to request a stop.
 package struct PublishEnvironment {
   /// Returns the current time on the monotonic clock.
-  var now: () -> Deadline = { .now }
+  var now: () -> Instant = { .now }
   /// Returns whether a signal has asked the process to stop.
   var isStopRequested: () -> Bool = { Signals.stop != nil }
 

@@ -13,7 +13,7 @@ package struct Publisher: ~Copyable {
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
   /// Until when to wait for confirms after a signal to stop.
-  private var stopEnd: Deadline?
+  private var stopEnd: Instant?
   private var lastError: AMQPError?
   /// Why a queue has declined the last task that it did not take.
   private var declined: String?
@@ -222,7 +222,7 @@ package struct Publisher: ~Copyable {
   /// When to check again whether stopping has taken too long; `never` before a signal.
   ///
   /// - Throws: `interrupted` when it has, after a second signal, or when nothing is in flight.
-  private func stopDeadline() throws(AMQPError) -> Deadline {
+  private func stopDeadline() throws(AMQPError) -> Instant {
     guard let signal = Signals.stop, let end = stopEnd else { return .never }
     // Not for the next attempt of a queue that has refused its tasks.
     let maySend = options.receivesAnswers || outbox.refused == 0 || outbox.pending > outbox.refused

@@ -88,7 +88,7 @@ package struct RecordReader: ~Copyable {
   }
 
   /// Waits until the descriptor from `next()` becomes readable, or a signal asks to stop.
-  package static func wait(for descriptor: Int32?, until deadline: Deadline = .never) {
+  package static func wait(for descriptor: Int32?, until deadline: Instant = .never) {
     EventLoop.wait(for: [descriptor, Interruption.attempt], until: deadline)
   }
 

@@ -20,7 +20,7 @@ package protocol TaskSource: ~Copyable {
   mutating func disconnected()
   /// When the first answer is too late, or `past` after it has ended the calls whose answers are. `obstacle` is why a task
   /// is unconfirmed.
-  mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Deadline
+  mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Instant
   /// Whether answers to published tasks are still to come.
   var awaitsAnswers: Bool { get }
   /// Whether every call has ended, and no other follows.
@@ -34,7 +34,7 @@ extension TaskSource where Self: ~Copyable {
   // For tasks without answers.
   package mutating func answered(_ answer: Message) {}
   package mutating func disconnected() {}
-  package mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Deadline { .never }
+  package mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Instant { .never }
   package var awaitsAnswers: Bool { false }
   package var isAnswered: Bool { false }
 }

@@ -44,7 +44,7 @@ package final class TaskWaiter {
 
   /// When to look for the rest, and whether the last look has found none.
   private var looks = Backoff(from: .seconds(6), to: .seconds(60))
-  private var (nextLook, wasEmpty) = (Deadline.never, false)
+  private var (nextLook, wasEmpty) = (Instant.never, false)
   /// How many looks have found consumers of a queue that do not say how tasks end.
   private var silentLooks: [String: Int] = [:]
   /// Queues without a worker, each of which is reported once.
@@ -71,7 +71,7 @@ package final class TaskWaiter {
   /// Waits until all tasks have ended, a signal arrives or the time is over.
   ///
   /// - Throws: why the ends cannot be read any more.
-  package func wait(until end: Deadline, _ report: Report) throws(AMQPError) {
+  package func wait(until end: Instant, _ report: Report) throws(AMQPError) {
     Signals.endRequests(after: 1)
     while tasks.left > 0, Signals.stop == nil, !end.hasPassed {
       do throws(AMQPError) {

@@ -24,7 +24,7 @@ final class Corrector {
 
   /// Whether the command runs: no other task is received meanwhile.
   var isBusy: Bool { task != nil }
-  var nextDeadline: Deadline { failure == nil ? runs.nextDeadline : .past }
+  var nextDeadline: Instant { failure == nil ? runs.nextDeadline : .past }
 
   func start(_ task: Delivery) {
     (self.task, mostTasks) = (task, 1)

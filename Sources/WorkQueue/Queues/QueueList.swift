@@ -28,7 +28,7 @@ package final class QueueList {
   private(set) var queues: [String: Set<String>] = [:]
   private(set) var isComplete = false
   private var (isConsuming, hasRecords) = (false, false)
-  private(set) var quietEnd: Deadline
+  private(set) var quietEnd: Instant
 
   /// Begins to read it.
   init(at address: Address, _ options: Connection.Options) throws(AMQPError) {

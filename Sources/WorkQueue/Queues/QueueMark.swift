@@ -56,7 +56,7 @@ final class MarkReader {
   private let answers: String
   private(set) var records: [QueueList.Record] = []
   /// When all answers have come.
-  private(set) var end = Deadline.never
+  private(set) var end = Instant.never
 
   /// Begins to ask; the name of its own queue is one that workers of `workQueue` may use.
   init(on connection: Connection, beside workQueue: String) throws(AMQPError) {

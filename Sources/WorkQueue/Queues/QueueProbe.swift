@@ -28,7 +28,7 @@ package struct QueueProbe {
 
   private let families: [QueueFamily]
   private let needsAccess: Bool
-  private var nextSearch = Deadline.past
+  private var nextSearch = Instant.past
   /// The members of each family that existed last, and its work queue.
   private var known: [[QueueFamily.Member]] = []
 

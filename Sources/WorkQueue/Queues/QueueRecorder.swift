@@ -25,7 +25,7 @@ package final class QueueRecorder {
   private var unwritten: [QueueList.Record] = []
   private var list: QueueList?
   private var phase = Phase.reading { didSet { writingEnd = .after(Self.pause) } }
-  private var (writingEnd, nextAttempt) = (Deadline.never, Deadline.past)
+  private var (writingEnd, nextAttempt) = (Instant.never, Instant.past)
   private var address = Address.localDefault
 
   package init(_ options: Connection.Options) {
@@ -35,8 +35,8 @@ package final class QueueRecorder {
   }
 
   var connection: Connection? { list?.connection }
-  var nextDeadline: Deadline { min(connection?.nextService ?? .never, phaseEnd) }
-  private var phaseEnd: Deadline {
+  var nextDeadline: Instant { min(connection?.nextService ?? .never, phaseEnd) }
+  private var phaseEnd: Instant {
     switch phase {
     case .reading: list?.quietEnd ?? .never
     case .asking(let marks): marks.end
@@ -63,13 +63,13 @@ package final class QueueRecorder {
 
   /// Waits until all is recorded, but not for long.
   package func finish() {
-    let end = Deadline.after(Self.longestEnd)
+    let end = Instant.after(Self.longestEnd)
     // An alarm may last for days.
     while let connection, connection.blockedReason == nil, !end.hasPassed { _ = advance(until: end) }
   }
 
   /// - Returns: whether there was an event.
-  private func advance(until end: Deadline) -> Bool {
+  private func advance(until end: Instant) -> Bool {
     guard let list else { return false }
     do throws(AMQPError) {
       let event = try list.connection.nextEvent(within: min(end, nextDeadline).remaining ?? .zero)

@@ -43,7 +43,7 @@ struct QueueScan {
   /// How often the last task was returned before; classic queues count nothing, and return each task to its place.
   private var returns = 0
   /// When the last task arrived, or the last question was asked; and how many were asked since.
-  private var (lastEvent, questions) = (Deadline.now, 0)
+  private var (lastEvent, questions) = (Instant.now, 0)
   /// Whether to wait for tasks that others have.
   private let isPatient: Bool
 
@@ -56,7 +56,7 @@ struct QueueScan {
   var isIdle: Bool { phase == .idle || isAtEnd }
 
   /// When to call `next(upTo:atMost:)` if no event arrives before.
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     switch phase {
     // A large body arrives in many parts.
     case .receiving: seen >= waiting ? .past : max(lastEvent, connection.lastProgress) + Self.quietTime
@@ -243,7 +243,7 @@ struct QueueScan {
         connection.settle(.init(session: session, number: tag), .released, multiple: true)
       }
     }
-    let start = Deadline.now
+    let start = Instant.now
     var (most, end) = (0, start + Self.returnTime)
     // Consumers take them at once.
     while let status = try status(), status.waiting < expected, !end.hasPassed,

@@ -14,8 +14,8 @@ package struct Watch<Reading>: ~Copyable {
   private let report: (WatchEvent<Reading>) -> Void
   private var uplink: Uplink
   private var hasReadings = false
-  private let start = Deadline.now
-  private var next = Deadline.now
+  private let start = Instant.now
+  private var next = Instant.now
 
   /// `report` is called for each event, when it happens.
   package init(
@@ -89,7 +89,7 @@ package struct Watch<Reading>: ~Copyable {
     next = next + interval
     // After a stall, rates need the whole interval again.
     if next.hasPassed { next = .after(interval) }
-    report(.reading(reading, time: Deadline.now - start, address))
+    report(.reading(reading, time: Instant.now - start, address))
   }
 }
 

@@ -9,22 +9,22 @@ struct BackgroundProcesses<Owner> {
   static var gracePeriod: Duration { .milliseconds(200) }
 
   /// The groups in the order of their deadlines, which is the order in which their commands exited.
-  private var groups: [(group: ProcessGroup, owner: Owner, deadline: Deadline)] = []
+  private var groups: [(group: ProcessGroup, owner: Owner, deadline: Instant)] = []
 
   var isEmpty: Bool { groups.isEmpty }
 
   /// The latest time for the next call of `removeFinished(at:)`.
-  var nextDeadline: Deadline { groups.first?.deadline ?? .never }
+  var nextDeadline: Instant { groups.first?.deadline ?? .never }
 
   /// Starts the grace period of a group whose leader has been reaped.
-  mutating func add(_ group: ProcessGroup, of owner: Owner, at now: Deadline) {
+  mutating func add(_ group: ProcessGroup, of owner: Owner, at now: Instant) {
     groups.append((group, owner, now + Self.gracePeriod))
   }
 
   /// Removes the groups that have ended, and kills and removes those whose grace period is over.
   ///
   /// Reap all children first, because a zombie counts as a process of its group.
-  mutating func removeFinished(at now: Deadline) -> [(owner: Owner, wasKilled: Bool)] {
+  mutating func removeFinished(at now: Instant) -> [(owner: Owner, wasKilled: Bool)] {
     var finished: [(owner: Owner, wasKilled: Bool)] = []
     groups.removeAll { entry in
       let hasProcesses = entry.group.hasProcesses

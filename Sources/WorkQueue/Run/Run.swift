@@ -7,16 +7,16 @@ internal import SystemSupport
 class Run {
   let child: Child
   /// When its runner has to check it; if it was asked to end, when it is killed, or its group is looked at again.
-  fileprivate var due = Deadline.never
+  fileprivate var due = Instant.never
   /// Whether it was asked to end, for the reason that is its outcome.
   fileprivate(set) var isEnding = false
   /// How it has ended; `interrupted` while it runs.
   fileprivate(set) var outcome = Outcome.interrupted
   /// Whether it has ended by itself, with an exit status.
   var hasExited: Bool { if case .exited = outcome { true } else { false } }
-  let started = Deadline.now
+  let started = Instant.now
   /// When it was reaped; `never` while it runs.
-  fileprivate(set) var ended = Deadline.never
+  fileprivate(set) var ended = Instant.never
   /// Whether a process that nobody here may stop was reported.
   fileprivate var isReported = false
   /// Whether the group of those that are seldom ready watches it.
@@ -52,7 +52,7 @@ class Run {
   func endInput() {}
 
   /// Sets when its runner has to check it, unless it was asked to end.
-  func setLimit(_ limit: Deadline) {
+  func setLimit(_ limit: Instant) {
     if !isEnding { due = limit }
   }
 }
@@ -98,7 +98,7 @@ final class Runs<Member: Run> {
 
   var count: Int { running.count + lingering.count + ended.count }
 
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     if let first = ended.first, !first.child.output.isBlocked { return .past }
     return running.reduce(.never) { min($0, $1.due) }
   }
@@ -114,7 +114,7 @@ final class Runs<Member: Run> {
   // MARK: Time limits
 
   /// Kills commands that have not exited in time, and returns those whose limit has passed; it is then no limit.
-  func takeDue(_ now: Deadline) -> [Member] {
+  func takeDue(_ now: Instant) -> [Member] {
     let due = running.filter { $0.due <= now }
     for run in due {
       run.due = .never
@@ -143,7 +143,7 @@ final class Runs<Member: Run> {
   }
 
   /// A command that was asked to end has exited: it has ended when nothing is left of its group.
-  private func checkGroup(of run: Member, _ now: Deadline) {
+  private func checkGroup(of run: Member, _ now: Instant) {
     switch run.child.groupError {
     // What was killed has not ended yet.
     case 0 where now < run.ended + Self.deathTime: run.due = now + Self.intervals.short

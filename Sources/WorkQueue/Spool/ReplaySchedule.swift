@@ -15,9 +15,9 @@ package struct ReplaySchedule {
   /// Each element is an `Envelope.destination`.
   package private(set) var blockedDestinations: Set<[String]> = []
   /// The time of the next replay, which is `.never` while the broker accepts every task.
-  package private(set) var nextReplay: Deadline = .never
+  package private(set) var nextReplay: Instant = .never
   /// The time at which a task was last left for the spool, or a replay last ended.
-  private var lastAttempt: Deadline = .past
+  private var lastAttempt: Instant = .past
   /// The pause after the last replay, which doubles with each replay that leaves a destination blocked.
   private var backoff: Duration = .zero
 
@@ -27,21 +27,21 @@ package struct ReplaySchedule {
   ///
   /// At the end of the input there is no later chance, so a scheduled replay is brought forward, unless the
   /// last attempt has only just failed.
-  func isReplayDue(at now: Deadline, isAtEndOfInput: Bool) -> Bool {
+  func isReplayDue(at now: Instant, isAtEndOfInput: Bool) -> Bool {
     if nextReplay <= now { return true }
     guard isAtEndOfInput, nextReplay != .never else { return false }
     return lastAttempt + Self.minPauseAtEndOfInput <= now
   }
 
   /// Records that a destination has not accepted a task, and schedules a replay unless one is scheduled.
-  package mutating func block(_ destination: [String], at now: Deadline) {
+  package mutating func block(_ destination: [String], at now: Instant) {
     blockedDestinations.insert(destination)
     if nextReplay == .never { nextReplay = now + Self.minBackoff }
     lastAttempt = now
   }
 
   /// Records that no task can be published at present, and schedules the next replay.
-  mutating func recordOutage(at now: Deadline) {
+  mutating func recordOutage(at now: Instant) {
     nextReplay = now + Self.minBackoff
     lastAttempt = now
   }
@@ -52,7 +52,7 @@ package struct ReplaySchedule {
   }
 
   /// Records the end of a replay, and schedules another one if a destination is still blocked.
-  mutating func recordReplay(leavingBlocked destinations: Set<[String]>, at now: Deadline) {
+  mutating func recordReplay(leavingBlocked destinations: Set<[String]>, at now: Instant) {
     blockedDestinations = destinations
     lastAttempt = now
     if destinations.isEmpty {

@@ -58,7 +58,7 @@ package struct Spool: ~Copyable {
   ///
   /// - Returns: Whether the lock was taken. It is not if another process holds it until the deadline, or until
   ///   a signal asks to stop.
-  package func lock(until deadline: Deadline) throws(SpoolError) -> Bool {
+  package func lock(until deadline: Instant) throws(SpoolError) -> Bool {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
     while try !inSpool(disk.lock(lockFile)) {
       guard !deadline.hasPassed, Signals.stop == nil else { return false }

@@ -93,7 +93,7 @@ package struct SpoolReplay {
   ///
   /// - Throws: The first error of a directory, after the tasks of the other directories were published.
   mutating func run(
-    using publisher: inout some SpoolPublisher & ~Copyable, lockDeadline: Deadline
+    using publisher: inout some SpoolPublisher & ~Copyable, lockDeadline: Instant
   ) throws(SpoolError) -> LockResult {
     var firstError: SpoolError?
     var lock = LockResult.acquired
@@ -111,7 +111,7 @@ package struct SpoolReplay {
 
   /// Takes the lock of one directory, publishes its tasks, and releases the lock.
   private mutating func replayDirectory(
-    _ directory: FilePath, using publisher: inout some SpoolPublisher & ~Copyable, lockDeadline: Deadline
+    _ directory: FilePath, using publisher: inout some SpoolPublisher & ~Copyable, lockDeadline: Instant
   ) throws(SpoolError) -> LockResult {
     assert(brokerError == nil, "a replay must end at the first error of the broker")
     let spool = try Spool(directory: directory, disk: options.disk)

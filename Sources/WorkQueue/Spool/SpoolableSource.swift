@@ -25,7 +25,7 @@ package protocol SpoolableSource: TaskSource, ~Copyable {
   /// - Parameter deadline: If this is not nil, the source also reads more tasks. It waits for input until the
   ///   deadline as long as it has no task to return.
   /// - Returns: The tasks for one segment of the spool, which may be none.
-  mutating func rest(until deadline: Deadline?) -> [PublishTask]
+  mutating func rest(until deadline: Instant?) -> [PublishTask]
 
   /// Tells the source that the replay before its first task is over.
   mutating func didFinishFirstReplay()

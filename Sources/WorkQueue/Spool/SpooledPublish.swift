@@ -37,7 +37,7 @@ package struct SpooledPublish: ~Copyable {
     /// Only the tasks that the source has held back are spooled.
     case heldBackTasks
     /// The tasks that the source can read until the deadline are spooled, too.
-    case input(until: Deadline)
+    case input(until: Instant)
   }
 
   private let options: SpoolOptions
@@ -132,7 +132,7 @@ package struct SpooledPublish: ~Copyable {
     }
   }
 
-  private func scope(isStopping: Bool, nextReplay: Deadline) -> Scope {
+  private func scope(isStopping: Bool, nextReplay: Instant) -> Scope {
     // The records that have been read already would be lost with the process, so they are spooled, too.
     if isStopping { return .input(until: .past) }
     return canPublish ? .heldBackTasks : .input(until: nextReplay)
@@ -142,7 +142,7 @@ package struct SpooledPublish: ~Copyable {
   private func spool(
     _ scope: Scope, of source: inout some SpoolableSource & ~Copyable
   ) throws(SpoolingError) {
-    let deadline: Deadline? =
+    let deadline: Instant? =
       switch scope {
       case .heldBackTasks: nil
       case .input(let deadline): deadline
@@ -203,7 +203,7 @@ package struct SpooledPublish: ~Copyable {
   ///   no new task from the broker.
   private mutating func replay(
     for source: inout some SpoolableSource & ~Copyable,
-    using publisher: inout some SpoolPublisher & ~Copyable, lockDeadline: Deadline
+    using publisher: inout some SpoolPublisher & ~Copyable, lockDeadline: Instant
   ) -> SpoolReplay.LockResult {
     var replay = SpoolReplay(for: .beforeNewTasks, options: options, environment: environment, report: report)
     var lock = SpoolReplay.LockResult.acquired

@@ -8,7 +8,7 @@ extension Connection {
   /// Waits until the broker has acted on the acknowledgements for a queue, as far as that can be known.
   ///
   /// - Returns: whether it has answered in time.
-  func settle(queue: String, by deadline: Deadline) -> Bool {
+  func settle(queue: String, by deadline: Instant) -> Bool {
     do throws(AMQPError) {
       let more = try getTask(of: queue, within: deadline.remaining ?? .zero)
       if let more { settle(more.tag, .released) }
@@ -23,7 +23,7 @@ extension Connection {
   /// Waits until the broker has read all settlements that were sent.
   ///
   /// - Returns: whether it has in time. Events other than its answer are dropped, so call this only at the end.
-  func hasReadSettlements(by deadline: Deadline) -> Bool {
+  func hasReadSettlements(by deadline: Instant) -> Bool {
     do throws(AMQPError) {
       try waitUntilSettlementsAreRead(by: deadline)
       return true
@@ -37,7 +37,7 @@ extension Connection {
   /// Events other than the reply are dropped, so call this only at the end.
   ///
   /// - Throws: `timedOut` at the deadline; errors that end a connection.
-  func waitUntilSettlementsAreRead(by deadline: Deadline) throws(AMQPError) {
+  func waitUntilSettlementsAreRead(by deadline: Instant) throws(AMQPError) {
     try requestReceipt()
     while let event = try nextEvent(within: deadline.remaining ?? .zero) {
       if case .settlementsRead = event, !owesReceipt { return }
@@ -57,7 +57,7 @@ extension Connection {
   /// - Throws: `unsupported` for queues without `basic.get`; `timedOut`; errors that end a connection.
   func getTask(of queue: String, within timeout: Duration) throws(AMQPError) -> Delivery? {
     try get(queue: queue)
-    let end = Deadline.after(timeout)
+    let end = Instant.after(timeout)
     while let event = try nextAnswer(from: queue, within: end.remaining ?? timeout) {
       if case .got(let task) = event { return task }
     }

@@ -40,10 +40,10 @@ struct EventLoop {
   }
 
   /// Waits until one of them is ready or `deadline` passes.
-  mutating func wait(until deadline: Deadline) {
+  mutating func wait(until deadline: Instant) {
     let count = nfds_t(entries.count)
     // A signal interrupts the wait and makes a descriptor ready: poll again to see which.
-    while unsafe poll(&entries, count, deadline.pollMilliseconds) < 0 && errno == EINTR {}
+    while unsafe poll(&entries, count, deadline.pollTimeoutMilliseconds) < 0 && errno == EINTR {}
     ready.removeAll(keepingCapacity: true)
     for entry in entries where entry.revents != 0 { ready.insert(entry.fd) }
     if let group, group.isReady(ready) { group.forEachReady { ready.insert($0) } }
@@ -55,7 +55,7 @@ struct EventLoop {
   }
 
   /// Waits until one of the descriptors is readable or `deadline` passes.
-  static func wait(for descriptors: [Int32?] = [], until deadline: Deadline) {
+  static func wait(for descriptors: [Int32?] = [], until deadline: Instant) {
     var loop = EventLoop()
     for descriptor in descriptors { loop.watch(descriptor) }
     loop.wait(until: deadline)

@@ -152,7 +152,7 @@ private func handle(_ number: Int32) {
   lastSignal.store(number, ordering: .relaxed)
   let asksToStop = stopMask.load(ordering: .relaxed) & 1 << UInt64(number - 1) != 0
   if asksToStop {
-    let (now, last) = (Deadline.now.nanoseconds, lastStop.load(ordering: .relaxed))
+    let (now, last) = (Instant.now.nanoseconds, lastStop.load(ordering: .relaxed))
     // Another signal can interrupt the handler here, and then that one counts.
     guard now - last >= 100_000_000,
       lastStop.compareExchange(expected: last, desired: now, ordering: .relaxed).exchanged

@@ -59,7 +59,7 @@ extension Delivery {
 
 extension Job {
   /// How long the task's caller still waits after another delay; nil when the task is no call.
-  func callTimeout(after delay: Duration, from now: Deadline) -> Duration? {
+  func callTimeout(after delay: Duration, from now: Instant) -> Duration? {
     delivery.callTimeout.map { max(.zero, $0 - (now - received) - delay) }
   }
 
@@ -70,7 +70,7 @@ extension Job {
   ///
   /// Repeated ones have the same message id.
   func answer(
-    to destination: Outgoing.Destination, _ queue: String, _ answers: AnswerOptions, at now: Deadline
+    to destination: Outgoing.Destination, _ queue: String, _ answers: AnswerOptions, at now: Instant
   ) -> Message {
     let task = delivery.message.properties
     var properties = Message.Properties(deliveryMode: .persistent)

@@ -21,7 +21,7 @@ final class AttemptLog {
   func recordStart(of task: Job) {
     assert(task.state == .running, "the scheduler begins an attempt before the runner starts it")
     task.isStarted = true
-    environment.clock.noteChange()
+    environment.timer.setNeedsAnotherPass()
     if !environment.options.acknowledges { tasks.acknowledge(task) }
     task.queue.attempts.start(isRedelivered: task.history.wasDelivered)
     environment.report(.started(task))
@@ -43,7 +43,7 @@ final class AttemptLog {
 
   /// Records the result of an attempt that has lasted until now.
   func recordEndingNow(_ outcome: Outcome, for task: Job, line: ResultLine? = nil, stderr: [UInt8] = []) {
-    let duration = environment.clock.currentTime() - task.started
+    let duration = environment.timer.currentTime() - task.started
     record(JobResult(task, outcome, line, took: duration, stderr: stderr))
   }
 

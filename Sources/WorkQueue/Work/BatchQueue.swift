@@ -15,10 +15,10 @@ struct BatchQueue {
   /// Whether no more tasks are expected.
   private var expectsNone: Bool
   /// Each with the size of its batch, and until when it waits for others; `past` if it does not.
-  private var tasks = Fifo<(job: Job, size: Int, end: Deadline)>()
+  private var tasks = Fifo<(job: Job, size: Int, end: Instant)>()
   private var bytes = 0
   /// Until when tasks wait in any case.
-  private var pause = Deadline.past
+  private var pause = Instant.past
 
   init(size: Int = 1, wait: Duration = .zero, expectsNone: Bool = false) {
     (self.size, self.wait, self.expectsNone) = (size, wait, expectsNone)
@@ -27,14 +27,14 @@ struct BatchQueue {
   var count: Int { tasks.count }
   var isFull: Bool { bytes >= Self.mostBytes }
   /// When a batch is complete, if no task arrives before.
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     guard let first = tasks.first else { return .never }
     let isComplete = first.end == .past || tasks.count >= size || isFull
     return isComplete ? .past : max(first.end, pause)
   }
   var hasComplete: Bool { nextDeadline == .past }
 
-  mutating func append(_ job: Job, _ now: Deadline) {
+  mutating func append(_ job: Job, _ now: Instant) {
     tasks.append((job, size, now + (expectsNone ? min(wait, Self.shortWait) : wait)))
     bytes += job.message.body.count
   }
@@ -47,7 +47,7 @@ struct BatchQueue {
   }
 
   /// The broker delivers more tasks when it hears of those of a run: an incomplete batch waits for them.
-  mutating func runEnded(_ now: Deadline = .now) { pause = now + min(wait, Self.shortWait) }
+  mutating func runEnded(_ now: Instant = .now) { pause = now + min(wait, Self.shortWait) }
 
   /// No more tasks are expected: those that wait for others do so no longer.
   mutating func stop() {
@@ -56,7 +56,7 @@ struct BatchQueue {
   }
 
   /// Takes out the next complete batch.
-  mutating func popFirst(_ now: Deadline) -> [Job]? {
+  mutating func popFirst(_ now: Instant) -> [Job]? {
     guard nextDeadline <= now, let first = tasks.first else { return nil }
     var (batch, bytes) = ([Job](), 0)
     // The command learns of one queue.

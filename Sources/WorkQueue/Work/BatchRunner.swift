@@ -34,7 +34,7 @@ final class BatchRunner: CommandRunner {
     return isOutOfMemory ? 0 : idleSlots + unassigned.batches.size
   }
   var hasIdleSlot: Bool { idleSlots > 0 }
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     min(pool.nextDeadline, pool.freeSlots > 0 ? unassigned.batches.nextDeadline : .never)
   }
 
@@ -47,14 +47,14 @@ final class BatchRunner: CommandRunner {
     // A task with several recorded starts may be a poison message, and must not take other tasks with it.
     let mayBePoison = task.history.starts > 1
     if fitsFormat, !mayBePoison {
-      unassigned.batches.append(task, environment.clock.currentTime())
+      unassigned.batches.append(task, environment.timer.currentTime())
     } else {
       unassigned.batches.insert([task], size: 1, isFirst: false)
     }
   }
 
   func dispatch() {
-    let now = environment.clock.currentTime()
+    let now = environment.timer.currentTime()
     while pool.freeSlots > 0, let batch = unassigned.batches.popFirst(now) { run(batch) }
   }
 
@@ -83,7 +83,7 @@ final class BatchRunner: CommandRunner {
     let duration = process.ended - process.started
     let output = pool.collectOutput(of: process)
     let tasksWithoutLine = process.takeAll()
-    unassigned.batches.runEnded(environment.clock.currentTime())
+    unassigned.batches.runEnded(environment.timer.currentTime())
     for (task, line) in process.answered { log.record(JobResult(task, outcome, line, took: duration)) }
 
     if pool.isSuccess(outcome), !tasksWithoutLine.isEmpty {

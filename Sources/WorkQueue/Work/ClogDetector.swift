@@ -12,7 +12,7 @@ struct ClogDetector {
   private static let maxCloggingBytes: Int = 64 << 20
 
   /// Since when at least half of the prefetch has been clogged.
-  private var cloggedSince: Deadline?
+  private var cloggedSince: Instant?
 
   /// Takes note of the tasks that use a prefetch slot while they wait for a publish.
   ///
@@ -20,7 +20,9 @@ struct ClogDetector {
   /// confirmed a publish of this worker.
   ///
   /// - Returns: The tasks that should give up their slots now, or none if the subscription can stay.
-  mutating func observe(_ blockingTasks: [Job], prefetch: UInt16, lastConfirmTime: Deadline, clock: Clock)
+  mutating func observe(
+    _ blockingTasks: [Job], prefetch: UInt16, lastConfirmTime: Instant, timer clock: LoopTimer
+  )
     -> [Job]
   {
     // A full queue of `--then` is meant to slow the worker down, because every further task would wait for that queue, too.
@@ -30,8 +32,8 @@ struct ClogDetector {
       cloggedSince = nil
       return []
     }
-    let since = cloggedSince ?? clock.now
+    let since = cloggedSince ?? clock.turnTime
     cloggedSince = since
-    return clock.hasReached(max(since, lastConfirmTime) + Self.maxCloggedTime) ? candidates : []
+    return clock.isDueOrSchedule(max(since, lastConfirmTime) + Self.maxCloggedTime) ? candidates : []
   }
 }

@@ -36,7 +36,7 @@ final class Consumer: MonitoredConsumer {
     var prefetch: UInt16 = 0
     var deliveryCount: Int = 0
     /// Until when orphaned tasks may be redelivered here, after which other workers have them; `never` until connected.
-    var redeliveryDeadline: Deadline = .never
+    var redeliveryDeadline: Instant = .never
   }
 
   /// How long redeliveries are awaited after connecting, and how long after subscribing.
@@ -65,7 +65,7 @@ final class Consumer: MonitoredConsumer {
   private var demand: Demand = .nothing
   /// The number of subscriptions so far; each gets a new consumer tag, because the broker may still know the previous tag.
   private var subscriptionCount: Int = 0
-  private(set) var lastTask: Deadline
+  private(set) var lastTask: Instant
   /// Whether the broker has refused the first `basic.consume` for a lasting reason, such as a missing permission.
   private(set) var isRefused: Bool = false
   /// Whether the queue was found missing since the last subscription, which is reported once.
@@ -85,7 +85,7 @@ final class Consumer: MonitoredConsumer {
       queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker)
     listener = Listener(
       queue: queue.name, isEnabled: environment.options.isListening, report: environment.report)
-    lastTask = environment.clock.currentTime()
+    lastTask = environment.timer.currentTime()
   }
 
   // MARK: State
@@ -96,7 +96,7 @@ final class Consumer: MonitoredConsumer {
   var isConnected: Bool { link.isConnected }
   var wasConnected: Bool { link.wasConnected }
   var awaitsDefinitionFlush: Bool { link.uplink.isUnflushed(queue.name) }
-  var awaitsStale: Bool { queue.stale > 0 && !environment.clock.hasReached(session.redeliveryDeadline) }
+  var awaitsStale: Bool { queue.stale > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline) }
   var isOn: Bool { session.subscription == .active }
   var isOff: Bool { session.subscription == .inactive }
   var taken: Int { session.deliveryCount }
@@ -115,7 +115,7 @@ final class Consumer: MonitoredConsumer {
   // MARK: The connection
 
   /// Returns when `next(mayConnect:)` must be called at the latest.
-  func nextService(mayConnect: Bool) -> Deadline {
+  func nextService(mayConnect: Bool) -> Instant {
     let deadline = connection?.nextService ?? (mayConnect ? link.uplink.nextAttempt : .never)
     return min(deadline, link.uplink.newQueues?.nextDeadline ?? .never)
   }
@@ -124,7 +124,7 @@ final class Consumer: MonitoredConsumer {
   ///
   /// - Throws: Why the connection was lost, or why no broker lets the worker consume.
   func next(mayConnect: Bool) throws(AMQPError) -> Event? {
-    if mayConnect, connection == nil, link.uplink.nextAttempt <= environment.clock.now {
+    if mayConnect, connection == nil, link.uplink.nextAttempt <= environment.timer.turnTime {
       try link.uplink.connect()
     }
     while true {
@@ -181,17 +181,17 @@ final class Consumer: MonitoredConsumer {
   /// Sends what makes the subscription match `demand`, and the requests to the broker that are due.
   ///
   /// `lastConfirmTime` is when the broker last confirmed a copy or an output of this worker.
-  func reconcile(demand: Demand, lastConfirmTime: Deadline) throws(AMQPError) {
+  func reconcile(demand: Demand, lastConfirmTime: Instant) throws(AMQPError) {
     self.demand = demand
     let hasFlushedQueue = link.uplink.newQueues?.advance() == true
-    if hasFlushedQueue { environment.clock.noteChange() }
+    if hasFlushedQueue { environment.timer.setNeedsAnotherPass() }
     let openConnection = link.uplink.isOpen ? connection : nil
-    try queue.pauses.step(environment.clock, on: openConnection).map(environment.report)
+    try queue.pauses.step(environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
     if session.redeliveryDeadline == .never {
-      session.redeliveryDeadline = environment.clock.now + Self.redeliveryTimeoutAfterConnect
+      session.redeliveryDeadline = environment.timer.turnTime + Self.redeliveryTimeoutAfterConnect
     }
-    if environment.clock.hasReached(listener.start) { listener.step(on: openConnection) }
+    if environment.timer.isDueOrSchedule(listener.start) { listener.step(on: openConnection) }
 
     switch session.subscription {
     case .inactive:
@@ -199,7 +199,7 @@ final class Consumer: MonitoredConsumer {
       let needsQueue = demand != .nothing || !isConnected
       guard needsQueue, queue.pauses.areKnown, link.uplink.queues.question == nil else { break }
       if session.hasFoundQueue { return try subscribe() }
-      if environment.clock.hasReached(link.uplink.nextAttempt) { try findQueue() }
+      if environment.timer.isDueOrSchedule(link.uplink.nextAttempt) { try findQueue() }
     case .active where demand == .nothing && !postponesCancel:
       try cancelSubscription()
     case .active:
@@ -221,11 +221,11 @@ final class Consumer: MonitoredConsumer {
   }
 
   /// Cancels a subscription whose prefetch is clogged, so that the next `reconcile(demand:lastConfirmTime:)` makes a new one.
-  private func renewSubscriptionIfClogged(lastConfirmTime: Deadline) throws(AMQPError) {
+  private func renewSubscriptionIfClogged(lastConfirmTime: Instant) throws(AMQPError) {
     guard !shutdown.isUnderway else { return }
     let cloggingTasks = clogDetector.observe(
       tasks.blocking(queue), prefetch: session.prefetch, lastConfirmTime: lastConfirmTime,
-      clock: environment.clock)
+      timer: environment.timer)
     guard !cloggingTasks.isEmpty else { return }
     tasks.releasePrefetchSlots(of: cloggingTasks)
     try cancelSubscription()
@@ -267,7 +267,7 @@ final class Consumer: MonitoredConsumer {
     switch event {
     case .delivered(let delivery):
       session.deliveryCount += 1
-      lastTask = environment.clock.now
+      lastTask = environment.timer.turnTime
       link.recordDelivery()
       return .delivered(delivery)
     case .requested(let request):
@@ -313,11 +313,11 @@ final class Consumer: MonitoredConsumer {
     isInterruptionReported = false
     link.didSubscribe()
     session.subscription = .active
-    lastTask = environment.clock.now
+    lastTask = environment.timer.turnTime
     isRefused = false
     isQueueMissing = false
     session.redeliveryDeadline = min(
-      session.redeliveryDeadline, environment.clock.now + Self.redeliveryTimeoutAfterSubscribe)
+      session.redeliveryDeadline, environment.timer.turnTime + Self.redeliveryTimeoutAfterSubscribe)
   }
 
   /// Throws the reason for a refused `basic.consume`, unless the next session can succeed on this connection.
@@ -407,7 +407,7 @@ final class Consumer: MonitoredConsumer {
     link.didFindQueue()
     queue.pauses.connected()
     listener.connected()
-    environment.clock.noteChange()
+    environment.timer.setNeedsAnotherPass()
   }
 
   // MARK: The queue's status
@@ -415,11 +415,15 @@ final class Consumer: MonitoredConsumer {
   func look() { link.requestStatus() }
 
   private func requestStatusIfDue() {
-    if isUnusedByChoice, environment.clock.hasReached(link.lastStatusRequestTime + Self.keepAliveInterval) {
+    if isUnusedByChoice,
+      environment.timer.isDueOrSchedule(link.lastStatusRequestTime + Self.keepAliveInterval)
+    {
       look()
     }
     guard isOn, tasks.isEmpty else { return }
-    if environment.clock.hasReached(max(lastTask, link.lastStatusRequestTime) + Self.maxSilence) { look() }
+    if environment.timer.isDueOrSchedule(max(lastTask, link.lastStatusRequestTime) + Self.maxSilence) {
+      look()
+    }
   }
 
   /// Whether the worker leaves the queue alone only because its gate is closed, or another queue comes first.
@@ -435,7 +439,7 @@ final class Consumer: MonitoredConsumer {
     switch response {
     case .success(let status):
       // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`.
-      let hasBeenSilent = isOn && tasks.isEmpty && lastTask + Self.maxSilence <= environment.clock.now
+      let hasBeenSilent = isOn && tasks.isEmpty && lastTask + Self.maxSilence <= environment.timer.turnTime
       guard hasBeenSilent, status.waiting > 0, status.consumers == 0 else { break }
       reportInterruption(.cancelled(queue: queue.name))
       try cancelSubscription()

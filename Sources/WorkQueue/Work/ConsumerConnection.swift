@@ -34,7 +34,7 @@ final class ConsumerConnection {
   var uplink: Uplink
 
   /// When the queue was found on the current connection; nil before.
-  private var connectedSince: Deadline?
+  private var connectedSince: Instant?
   /// Whether the user was told about the current connection.
   private var isAnnounced: Bool = false
   /// The connection's `readCount` when an ack or nack was last sent; nil before the first.
@@ -49,8 +49,8 @@ final class ConsumerConnection {
   private(set) var hasConsumed: Bool = false
   /// Why the last connection ended or the last attempt failed; nil while the queue is consumed.
   private(set) var lastError: AMQPError?
-  private var nextErrorReportTime: Deadline = .past
-  private(set) var lastStatusRequestTime: Deadline
+  private var nextErrorReportTime: Instant = .past
+  private(set) var lastStatusRequestTime: Instant
 
   init(
     queue: TaskQueue, environment: WorkerEnvironment, tasks: Tasks, shutdown: Stop, sourceBroker: SourceBroker
@@ -60,7 +60,7 @@ final class ConsumerConnection {
     self.tasks = tasks
     self.shutdown = shutdown
     self.sourceBroker = sourceBroker
-    lastStatusRequestTime = environment.clock.currentTime()
+    lastStatusRequestTime = environment.timer.currentTime()
     // The first connection is tried only once, unless the options give a time for reconnecting.
     let retryTimeout = environment.options.reconnectsFor ?? .zero
     uplink = Uplink(environment.brokers, environment.connectionOptions, retryFor: retryTimeout)
@@ -81,7 +81,7 @@ final class ConsumerConnection {
     assert(!isConnected, "a connection is established once")
     useForPublishing()
     if supportsConsumerTimeouts { sourceBroker.recordRequestedTimeout() }
-    connectedSince = environment.clock.now
+    connectedSince = environment.timer.turnTime
     wasConnected = true
     // One of several queues may not be consumed for a long time, so finding it must count as the first success.
     if environment.hasMultipleQueues { uplink.retryFor = environment.options.reconnectsFor }
@@ -121,7 +121,7 @@ final class ConsumerConnection {
   func requestStatus() {
     guard !isStatusPending, uplink.isOpen else { return }
     isStatusPending = true
-    lastStatusRequestTime = environment.clock.now
+    lastStatusRequestTime = environment.timer.turnTime
     // Sending fails only for a name that is too long, and a queue of this name was found.
     try? current?.ask(.look(queue.name))
   }
@@ -162,7 +162,7 @@ final class ConsumerConnection {
     if unsentResultCount > 0 || mayHaveLostAcks(to: error) {
       queue.hasUnreportedResults = true
     }
-    let wasStable = connectedSince.map { $0 + Self.minStableDuration <= environment.clock.now } ?? false
+    let wasStable = connectedSince.map { $0 + Self.minStableDuration <= environment.timer.turnTime } ?? false
     if wasStable { uplink.succeeded() }
 
     // Once the worker has consumed, trying another broker is a reconnect, which `--no-reconnect` forbids.
@@ -188,14 +188,15 @@ final class ConsumerConnection {
     let error = disconnect.error
     let retryDelay = shutdown.isUnderway ? nil : disconnect.retryDelay
     let isWaitingForFirstBroker = !hasConsumed && error.isTransient
-    let isNews = isWaitingForFirstBroker || error != lastError || nextErrorReportTime <= environment.clock.now
+    let isNews =
+      isWaitingForFirstBroker || error != lastError || nextErrorReportTime <= environment.timer.turnTime
     if disconnect.wasAnnounced {
       let runningCount = tasks.count(.running, of: queue)
       environment.report(
         .lost(error, running: runningCount, results: disconnect.unsentResultCount, retry: retryDelay))
     } else if disconnect.retryDelay != nil, isNews {
       environment.report(.unreachable(error, retry: retryDelay))
-      nextErrorReportTime = environment.clock.now + Self.repeatedErrorInterval
+      nextErrorReportTime = environment.timer.turnTime + Self.repeatedErrorInterval
     }
     lastError = error
   }
@@ -222,7 +223,7 @@ final class ConsumerConnection {
     let maxOutstandingAcks = min(queue.news.total, prefetch == 0 ? .max : Int(prefetch))
     var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.fewSettlements
 
-    func attemptClose(by deadline: Deadline) -> Bool {
+    func attemptClose(by deadline: Instant) -> Bool {
       if !hasQueueProcessedAcks { hasQueueProcessedAcks = connection.settle(queue: queue.name, by: deadline) }
       guard hasQueueProcessedAcks else { return false }
       guard isStatusPending || uplink.queues.question != nil else {

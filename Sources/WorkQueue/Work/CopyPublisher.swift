@@ -59,13 +59,13 @@ final class CopyPublisher {
   /// Whether the event `fatal` was emitted.
   private(set) var hasFailed: Bool = false
   /// When the broker last confirmed a publish other than a reply.
-  private(set) var lastConfirmTime: Deadline
+  private(set) var lastConfirmTime: Instant
 
   init(environment: WorkerEnvironment, tasks: Tasks, sourceBroker: SourceBroker) {
     self.environment = environment
     self.tasks = tasks
     self.sourceBroker = sourceBroker
-    lastConfirmTime = environment.clock.currentTime()
+    lastConfirmTime = environment.timer.currentTime()
     recorder = QueueRecorder(environment.connectionOptions)
     let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     outbox = Outbox(options) { [report = environment.report] event in
@@ -92,7 +92,7 @@ final class CopyPublisher {
 
   // MARK: The event loop
 
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     guard hasFailed else { return min(outbox.nextDeadline, recorder.nextDeadline) }
     // The settler must requeue a task that has begun to publish after the failure.
     return tasks.publishing > 0 ? .past : recorder.nextDeadline
@@ -174,7 +174,7 @@ final class CopyPublisher {
   private func recordConfirm(of publish: Outgoing) {
     delayReport?.hasRecovered = true
     // A reply bypasses the queues, so its confirm does not show that the broker accepts copies.
-    if publish.destination != .caller { lastConfirmTime = environment.clock.currentTime() }
+    if publish.destination != .caller { lastConfirmTime = environment.timer.currentTime() }
     let isInRegisteredQueue = publish.destination.delay != nil || publish.destination == .failedQueue
     if isInRegisteredQueue, let brokerAddress {
       recorder.note(publish.routingKey, of: publish.job.queue.name, at: brokerAddress)

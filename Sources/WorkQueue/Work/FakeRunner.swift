@@ -7,7 +7,7 @@ final class FakeRunner: TaskRunner {
   private let timePerDot: Duration
   private let log: AttemptLog
   /// The running tasks, in the order of their starts.
-  private var running: [(task: Job, deadline: Deadline)] = []
+  private var running: [(task: Job, deadline: Instant)] = []
 
   init(concurrency: Int, timePerDot: Duration, log: AttemptLog) {
     self.concurrency = concurrency
@@ -24,7 +24,7 @@ final class FakeRunner: TaskRunner {
 
   var capacity: Int { concurrency - running.count }
   var hasIdleSlot: Bool { capacity > 0 }
-  var nextDeadline: Deadline { running.reduce(.never) { min($0, $1.deadline) } }
+  var nextDeadline: Instant { running.reduce(.never) { min($0, $1.deadline) } }
 
   func start(_ task: Job) {
     log.recordStart(of: task)
@@ -33,7 +33,7 @@ final class FakeRunner: TaskRunner {
     running.append((task, task.started + duration))
   }
 
-  func advance(to now: Deadline) {
+  func advance(to now: Instant) {
     let finished = running.filter { $0.deadline <= now }.sorted { $0.deadline < $1.deadline }
     running.removeAll { $0.deadline <= now }
     for (task, _) in finished { log.record(JobResult(task, .simulated, took: now - task.started)) }

@@ -24,7 +24,7 @@ protocol MonitoredConsumer: AnyObject {
   /// Whether the current subscription has received as many deliveries as its prefetch.
   var isFull: Bool { get }
   /// When the last subscription began or the last delivery arrived, whichever is later.
-  var lastTask: Deadline { get }
+  var lastTask: Instant { get }
 
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
   var status: Queue.Status? { get }

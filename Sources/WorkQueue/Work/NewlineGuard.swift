@@ -9,7 +9,7 @@ struct NewlineGuard {
     /// No task without a final newline was about to start yet.
     case watching(delay: Duration)
     /// The warning was reported, and no task starts before this time.
-    case delaying(until: Deadline)
+    case delaying(until: Instant)
     case inactive
   }
 
@@ -22,7 +22,7 @@ struct NewlineGuard {
   }
 
   /// Takes note of the next task to start, and reports `missingNewline` if it is the first to be skipped.
-  mutating func inspect(body: [UInt8], now: Deadline, report: (WorkerEvent) -> Void) {
+  mutating func inspect(body: [UInt8], now: Instant, report: (WorkerEvent) -> Void) {
     switch state {
     case .watching(let delay) where reachesCommandUnterminated(body):
       state = .delaying(until: now + delay)
@@ -35,7 +35,7 @@ struct NewlineGuard {
   }
 
   /// The time before which no task may start.
-  var earliestStart: Deadline {
+  var earliestStart: Instant {
     guard case .delaying(let end) = state else { return .past }
     return end
   }

@@ -20,7 +20,7 @@ final class Notices {
   private var outbox: Outbox<Parcel>
   /// The encoded completions that are not in the outbox yet, by the name of their completion queue.
   private var unsentLines: [String: [UInt8]] = [:]
-  private var nextSendTime: Deadline = .past
+  private var nextSendTime: Instant = .past
 
   init(environment: WorkerEnvironment, sourceBroker: SourceBroker) {
     var options = CopyPublisher.outboxOptions(environment: environment, sourceBroker: sourceBroker)
@@ -38,7 +38,7 @@ final class Notices {
   ///
   /// Status replies include this, so that a waiting publisher does not conclude that its tasks are lost.
   var hasUnconfirmedCompletions: Bool { !unsentLines.isEmpty || outbox.pending > 0 }
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     let outboxDeadline = outbox.pending == 0 ? connection?.nextService ?? .never : outbox.nextDeadline
     return unsentLines.isEmpty || !hasRoom ? outboxDeadline : min(outboxDeadline, nextSendTime)
   }
@@ -93,7 +93,7 @@ final class Notices {
 
   /// Sends all completions, waits up to `timeout` for their confirms, and disconnects.
   func finish(within timeout: Duration) {
-    let deadline = Deadline.after(timeout)
+    let deadline = Instant.after(timeout)
     send(isLast: true)
     while outbox.pending > 0, !deadline.hasPassed {
       var loop = EventLoop()

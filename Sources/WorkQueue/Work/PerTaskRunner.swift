@@ -14,7 +14,7 @@ final class PerTaskRunner: CommandRunner {
 
   var capacity: Int { pool.freeSlots }
   var hasIdleSlot: Bool { pool.freeSlots > 0 }
-  var nextDeadline: Deadline { pool.nextDeadline }
+  var nextDeadline: Instant { pool.nextDeadline }
 
   func start(_ task: Job) {
     do throws(Outcome) {

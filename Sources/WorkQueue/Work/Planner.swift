@@ -74,7 +74,7 @@ struct Planner {
   /// Judges a finished attempt; `isProbe` if the task was the probe during a pause of `--pause-after`.
   ///
   /// `now` is read only for a call that would be retried.
-  func verdict(on result: JobResult, isProbe: Bool, at now: @autoclosure () -> Deadline) -> Verdict {
+  func verdict(on result: JobResult, isProbe: Bool, at now: @autoclosure () -> Instant) -> Verdict {
     let task = result.job
     func policySettlement(of outcome: Outcome) -> Settlement {
       policy.settlement(

@@ -37,7 +37,7 @@ final class ProcessPool {
   var freeSlots: Int { environment.options.jobs - runs.count }
   /// Whether all processes have exited, including those that a command has left in the background.
   var isEmpty: Bool { runs.count == 0 && backgroundProcesses.isEmpty }
-  var nextDeadline: Deadline { min(runs.nextDeadline, backgroundProcesses.nextDeadline) }
+  var nextDeadline: Instant { min(runs.nextDeadline, backgroundProcesses.nextDeadline) }
 
   private var runsOneTaskPerProcess: Bool { command.options.mode == .perTask }
 
@@ -133,7 +133,7 @@ final class ProcessPool {
   }
 
   /// Kills the background processes whose time is up, and releases the results that have waited for them.
-  func endGracePeriods(at now: Deadline) {
+  func endGracePeriods(at now: Instant) {
     guard !backgroundProcesses.isEmpty else { return }
     for (command, wasKilled) in backgroundProcesses.removeFinished(at: now) {
       if wasKilled, let event = command.killEvent { environment.report(event) }

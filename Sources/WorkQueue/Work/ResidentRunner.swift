@@ -47,7 +47,7 @@ final class ResidentRunner: CommandRunner {
     return environment.options.jobs * limits.window - tasks.running
   }
   var hasIdleSlot: Bool { tasks.running < environment.options.jobs }
-  var nextDeadline: Deadline {
+  var nextDeadline: Instant {
     let nextStart = pool.freeSlots > 0 ? max(unassigned.batches.nextDeadline, startDelay.end) : .never
     return min(pool.nextDeadline, nextStart)
   }
@@ -63,7 +63,7 @@ final class ResidentRunner: CommandRunner {
 
   /// Sends tasks to processes whose window has room, and starts processes as needed.
   func dispatch() {
-    let now = environment.clock.currentTime()
+    let now = environment.timer.currentTime()
     while unassigned.batches.hasComplete {
       guard let process = findOrStartProcess(at: now), let batch = unassigned.batches.popFirst(now) else {
         break
@@ -78,7 +78,7 @@ final class ResidentRunner: CommandRunner {
   }
 
   /// Returns an idle process, or else starts a new one, or else returns the process with the fewest tasks.
-  private func findOrStartProcess(at now: Deadline) -> TaskProcess? {
+  private func findOrStartProcess(at now: Instant) -> TaskProcess? {
     var leastBusy: TaskProcess?
     for process in pool.runs.running where process.load < leastBusy?.load ?? .max && acceptsTask(process) {
       if process.load == 0 { return process }
@@ -204,7 +204,7 @@ final class ResidentRunner: CommandRunner {
   /// Delays the next start, or gives up the unassigned tasks after too many failed starts in a row.
   private func handleFailedStart(of process: TaskProcess) {
     let reason = process.outcome.description
-    guard let delay = startDelay.failed(process.started, environment.clock.currentTime()) else { return }
+    guard let delay = startDelay.failed(process.started, environment.timer.currentTime()) else { return }
     guard startDelay.isExhausted else {
       return environment.report(.commandEnded(reason: reason, retry: delay))
     }

@@ -20,14 +20,14 @@ struct RetryCalendar {
     return hasher.finalize()
   }
 
-  private var dueTimes: [Int: [Deadline]] = [:]
+  private var dueTimes: [Int: [Instant]] = [:]
   private var count = 0
   /// Above this number, those that are no longer expected are removed.
   private var cleanUpAt = 1000
 
-  private var moments: some Sequence<Deadline> { dueTimes.values.lazy.joined() }
+  private var moments: some Sequence<Instant> { dueTimes.values.lazy.joined() }
 
-  mutating func add(_ task: Message, after delay: Duration, from now: Deadline = .now) {
+  mutating func add(_ task: Message, after delay: Duration, from now: Instant = .now) {
     dueTimes[Self.key(task), default: []].append(now + delay)
     count += 1
     guard count > cleanUpAt else { return }
@@ -49,10 +49,10 @@ struct RetryCalendar {
   }
 
   /// Number of retries due after `now`.
-  func scheduled(after now: Deadline = .now) -> Int { moments.count { $0 > now } }
+  func scheduled(after now: Instant = .now) -> Int { moments.count { $0 > now } }
 
   /// Until when the next of them after `now` is expected, of those that are due by `last`; nil when there is none.
-  func next(by last: Deadline = .never, grace: Duration = slack, after now: Deadline = .now) -> Deadline? {
+  func next(by last: Instant = .never, grace: Duration = slack, after now: Instant = .now) -> Instant? {
     moments.filter { $0 <= last && $0 + grace > now }.min().map { $0 + grace }
   }
 }

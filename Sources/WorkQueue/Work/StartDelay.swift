@@ -14,7 +14,7 @@ struct StartDelay {
   /// The failed starts in a row; processes that were started together count once.
   private(set) var failures: Int = 0
   /// When the next process may be started.
-  private(set) var end: Deadline = .past
+  private(set) var end: Instant = .past
   /// Whether the command has ever written a result.
   private(set) var hasWorked: Bool = false
   /// The number of tasks that were taken for the cause of an early exit in their first attempt.
@@ -48,7 +48,7 @@ struct StartDelay {
   ///
   /// - Returns: The delay before the next start, or zero if there is no next start. Nil if the failure does not count, because
   ///   a process that was started at the same time has failed before.
-  mutating func failed(_ startTime: Deadline, _ now: Deadline) -> Duration? {
+  mutating func failed(_ startTime: Instant, _ now: Instant) -> Duration? {
     guard startTime >= end else { return nil }
     failures += 1
     let delay = isExhausted ? .zero : Self.initialDelay * (1 << (failures - 1))

@@ -21,20 +21,20 @@ struct Suspects: ~Copyable {
   /// once.
   private static let trialTime = Duration.seconds(10)
 
-  private let clock: Clock
+  private let clock: LoopTimer
   private let jobs: Int
   /// How many tasks one process may have.
   private let size: Int
   /// Those of the last second, and whether each was the first one of its task.
-  private var recordedStarts: [(time: Deadline, isFirst: Bool)] = []
+  private var recordedStarts: [(time: Instant, isFirst: Bool)] = []
   /// Until when a task that has come back with its record makes others suspicious.
-  private var alarmEnd = Deadline.past
+  private var alarmEnd = Instant.past
   /// The last task that was run alone.
   private weak var tried: Job?
   /// The last task that was started of those that may have killed a worker.
   private weak var suspect: Job?
 
-  init(_ options: Worker.Options, clock: Clock) {
+  init(_ options: Worker.Options, clock: LoopTimer) {
     self.clock = clock
     jobs = options.jobs
     size =
@@ -96,7 +96,7 @@ struct Suspects: ~Copyable {
   }
 
   /// When the next task that must run alone may start; `past` for now.
-  var nextTrial: Deadline {
+  var nextTrial: Instant {
     guard let tried, tried.state == .running else { return .past }
     return tried.started + Self.trialTime
   }
@@ -117,7 +117,7 @@ struct DeathTrace: ~Copyable {
   private let directory: FilePath?
   private let disk: Disk
   private var file: Disk.OpenFile?
-  private var answer: (isFound: Bool, end: Deadline)?
+  private var answer: (isFound: Bool, end: Instant)?
 
   /// The directory belongs to the work queue; nil means that no file would outlive a worker.
   init(in directory: FilePath?, disk: Disk = Disk()) {

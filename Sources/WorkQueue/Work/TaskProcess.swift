@@ -16,7 +16,7 @@ final class TaskProcess: Run {
   /// Number of results that it has written.
   private(set) var results = 0
   /// Since when its oldest task is the oldest, or it has none.
-  private(set) var since = Deadline.now
+  private(set) var since = Instant.now
 
   /// Number of tasks without a result.
   var load: Int { tasks.count }

@@ -10,14 +10,14 @@ protocol TaskRunner: AnyObject {
   /// Whether another task would start at once.
   var hasIdleSlot: Bool { get }
   /// When `advance(to:)` or `dispatch()` has something to do, unless a descriptor or a signal wakes the loop earlier.
-  var nextDeadline: Deadline { get }
+  var nextDeadline: Instant { get }
 
   /// Accepts a task; a task that cannot be started has a result at once.
   func start(_ task: Job)
   /// Gives the accepted tasks that no process has yet to processes.
   func dispatch()
   /// Applies time limits, and records the results of the work that has finished.
-  func advance(to now: Deadline)
+  func advance(to now: Instant)
 
   /// Records the accepted tasks that no process has yet as interrupted, so that they are requeued; nil selects all queues.
   func releaseUnstarted(of queue: TaskQueue?)

@@ -10,18 +10,19 @@ final class WorkerEnvironment {
   let connectionOptions: Connection.Options
   /// The work queues, in the order of their priority.
   let queues: [TaskQueue]
-  let clock: Clock
+  let timer: LoopTimer
   let report: (WorkerEvent) -> Void
 
   init(
-    options: Worker.Options, brokers: Brokers, connectionOptions: Connection.Options, clock: Clock = Clock(),
+    options: Worker.Options, brokers: Brokers, connectionOptions: Connection.Options,
+    timer: LoopTimer = LoopTimer(),
     report: @escaping (WorkerEvent) -> Void
   ) {
     assert(!options.queues.isEmpty, "a worker has a queue")
     self.options = options
     self.brokers = brokers
     self.connectionOptions = connectionOptions
-    self.clock = clock
+    self.timer = timer
     self.report = report
     queues = options.queues.map { TaskQueue($0, options, at: brokers.addresses.first) }
   }

@@ -56,7 +56,7 @@ struct ProcessReport: WatchReport {
 
   mutating func take(_ fleets: [Fleet], at time: Duration, from address: Address) {
     let name = showsQueues ? "All queues" : "'\(fleets.first?.queue ?? "")'"
-    (self.fleets, title) = (fleets, "\(name) at \(address.location)  \(WallClock.text)")
+    (self.fleets, title) = (fleets, "\(name) at \(address.location)  \(WallClock.localTimeOfDay)")
   }
 
   func printReading(to console: Console) { report(fleets, to: console) }

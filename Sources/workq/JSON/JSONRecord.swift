@@ -199,7 +199,7 @@ struct JSONRecord {
     let text = plain(value)
     let fraction = Double(text).flatMap { (0..<0x1p53).contains($0) ? UInt64($0) : nil }
     // The regular expression comes last: it takes longer than the rest of a record.
-    guard let time = fraction ?? UInt64(text) ?? WallClock.seconds(iso8601: text) else {
+    guard let time = fraction ?? UInt64(text) ?? WallClock.secondsSince1970(iso8601: text) else {
       throw unsuitable(key, "a time like 2026-11-30T09:05:00Z, or seconds since 1970")
     }
     return (1_000_000_000_000..<10_000_000_000_000).contains(time) ? time / 1000 : time

@@ -51,7 +51,7 @@ struct Publish {
     let counted = publish.unlessWaiting.map { _ in
       // Tasks with the same delay count, too.
       let delays = publish.hasDelay ? [publish.delay ?? .zero] : []
-      return QueueFamily(queue: queue, delays: delays, now: WallClock.seconds).only(.work, .delay)
+      return QueueFamily(queue: queue, delays: delays, now: WallClock.secondsSince1970).only(.work, .delay)
     }
     if let spool {
       try send(&source, &publisher, spool, counted)

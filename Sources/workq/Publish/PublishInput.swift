@@ -23,14 +23,14 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// Why one of them needs it until somebody has corrected its queue.
   var obstacle: AMQPError?
   /// When failures are reported although the input goes on.
-  private var noticeAt = Deadline.after(.seconds(1))
+  private var noticeAt = Instant.after(.seconds(1))
   var refusals: ReplaySchedule = ReplaySchedule()
   /// Whether nothing more can be read: the input has ended, or the command was asked to stop.
   private(set) var isAtEnd = false
   private var hasReadAll = false
   private(set) var tally = PublishTally()
   /// When a lost connection may be followed by another one at once.
-  private var nextConnection = Deadline.now
+  private var nextConnection = Instant.now
   var progress: PublishProgress?
   /// What waits for the ends of the tasks.
   var waiter: TaskWaiter?
@@ -79,7 +79,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
     refusals.nextReplay.hasPassed && (open == 0 || report.settings.publish.retryFor == .zero)
   }
 
-  mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Deadline {
+  mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Instant {
     if tally.failed > 0, noticeAt.hasPassed {
       noticeAt = .never
       // Nobody may wait for the end of this input.
@@ -157,7 +157,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
     defer { if !hasReadAll { tally.firstUnread = reader.number + 1 } }
     guard failures != nil else { return }
     // A command whose input goes on would seem to publish.
-    var noticeAt = Deadline.after(.seconds(1))
+    var noticeAt = Instant.after(.seconds(1))
     while true {
       if noticeAt.hasPassed, let path = failures?.path {
         noticeAt = .never
@@ -186,7 +186,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   }
 
   /// The tasks for the spool: those that could not be published, and those that arrive until the deadline, if there is one.
-  mutating func rest(until deadline: Deadline?) -> [PublishTask] {
+  mutating func rest(until deadline: Instant?) -> [PublishTask] {
     defer { (toSpool, bytesToSpool) = ([], 0) }
     // Those that were in flight come back one by one.
     toSpool.sort { $0.number < $1.number }

@@ -188,8 +188,8 @@ struct PublishProgress {
 
   /// The total size of the inputs in bytes, if known.
   let totalBytes: Int?
-  private let started = Deadline.now
-  private var nextDraw = Deadline.now
+  private let started = Instant.now
+  private var nextDraw = Instant.now
 
   init(totalBytes: Int?) {
     self.totalBytes = totalBytes
@@ -198,7 +198,7 @@ struct PublishProgress {
   mutating func update(published: Int, bytesRead: Int) {
     guard nextDraw.hasPassed else { return }
     nextDraw = .after(Self.interval)
-    BottomLine.draw(line(published: published, bytesRead: bytesRead, elapsed: Deadline.now - started))
+    BottomLine.draw(line(published: published, bytesRead: bytesRead, elapsed: Instant.now - started))
   }
 
   /// The line: "12,345 published, 4,321/s, 56 %, 3 s left".
@@ -218,7 +218,7 @@ struct PublishProgress {
 
   /// The summary: "published 100,000 tasks in 6.3 s (15,873/s)".
   func summary(published: Int) -> String {
-    let elapsed = Deadline.now - started
+    let elapsed = Instant.now - started
     let rate = NumberFormat.grouped(Int(Double(published) / max(elapsed / .seconds(1), 0.001)))
     return "published \(NumberFormat.tasks(published)) in \(elapsed.formatted) (\(rate)/s)"
   }

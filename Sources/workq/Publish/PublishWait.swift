@@ -6,7 +6,7 @@ internal import WorkQueue
 struct PublishWait {
   let settings: Settings
   let waiter: TaskWaiter
-  private let start = Deadline.now
+  private let start = Instant.now
 
   private var output: OutputSettings { settings.output }
   private var console: Console { output.console }
@@ -36,7 +36,7 @@ struct PublishWait {
       Publish.end(by: signal, at: place, rest, output)
     }
     if output.isJSON { console.print([.event: "ended", .tasks: tasks.count, .done: tasks.done]) }
-    let elapsed = (Deadline.now - start).formatted
+    let elapsed = (Instant.now - start).formatted
     guard tasks.done < tasks.count else {
       if output.hasProgress {
         console.info(
@@ -70,7 +70,7 @@ struct PublishWait {
 
   private func report(_ event: TaskWaiter.Event, _ tasks: AwaitedTasks) {
     switch event {
-    case .waiting: if output.hasProgress { BottomLine.draw(Self.line(tasks, after: Deadline.now - start)) }
+    case .waiting: if output.hasProgress { BottomLine.draw(Self.line(tasks, after: Instant.now - start)) }
     case .ended(let end):
       guard output.isJSON else { return }
       console.print([

@@ -105,7 +105,7 @@ struct WaitingQueueSettings: Equatable {
     let listed = failedQueue == nil ? listed : listed.filter { WaitingQueue(name: $0) != nil }
     return QueueFamily(
       queue: queue, retryDelays: retries.delays, delays: delays, failedQueue: failedQueue, listed: listed,
-      now: WallClock.seconds)
+      now: WallClock.secondsSince1970)
   }
 
   /// Warns if `--failed-queue` names a missing queue: that can be a slip.

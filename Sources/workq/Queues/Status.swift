@@ -27,7 +27,7 @@ struct Status {
       try settings.withConnection(for: "status") { link, console in all = try settings.families(link, console)
       }
       let names = try settings.workQueues()
-      var (probe, nextList) = (QueueProbe(of: all), Deadline.after(Self.listInterval))
+      var (probe, nextList) = (QueueProbe(of: all), Instant.after(Self.listInterval))
       return try settings.watch(for: "status", every: interval, StatusScreen(interval: interval)) {
         (link) throws(AMQPError) in
         // Workers add queues to the list meanwhile.
@@ -127,7 +127,7 @@ extension StatusScreen {
         object[.changePerSecond] = rate.map { ($0 * 1000).rounded() / 1000 }
         console.print(object)
       } else {
-        let cells = [WallClock.text, reading.member.name] + reading.figures
+        let cells = [WallClock.localTimeOfDay, reading.member.name] + reading.figures
         console.print((cells + [rate.map(NumberFormat.change) ?? "-"]).joined(separator: "  "))
       }
     }

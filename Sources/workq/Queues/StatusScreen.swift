@@ -15,7 +15,7 @@ struct StatusScreen: WatchReport {
   var trouble: String?
 
   mutating func take(_ readings: [QueueReading], at time: Duration, from address: Address) {
-    (self.readings, location, clock) = (readings, address.location, WallClock.text)
+    (self.readings, location, clock) = (readings, address.location, WallClock.localTimeOfDay)
     let former = histories
     histories = [:]
     for reading in readings {

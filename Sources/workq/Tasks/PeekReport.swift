@@ -92,7 +92,7 @@ enum PeekReport {
   static func date(_ seconds: UInt64) -> String {
     // Later years have more than four digits.
     seconds < 253_402_300_800
-      ? WallClock.iso8601(Int(seconds)) : "\(seconds) s after 1970"
+      ? WallClock.iso8601(secondsSince1970: Int(seconds)) : "\(seconds) s after 1970"
   }
 
   static func cutBetweenCharacters(_ bytes: ArraySlice<UInt8>) -> [UInt8] {

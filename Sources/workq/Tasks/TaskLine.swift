@@ -13,7 +13,7 @@ struct TaskLine {
   private var idWidth: Int { width ?? .max < 80 ? 9 : 36 }
 
   /// `width` is that of the terminal, nil without one; `now` is in seconds since 1970.
-  init(width: Int? = Terminal.width, now: Int = WallClock.seconds) {
+  init(width: Int? = Terminal.width, now: Int = WallClock.secondsSince1970) {
     (self.width, self.now) = (width, now)
   }
 

@@ -46,7 +46,7 @@ enum StandardStreams {
           + "(if the task is in a variable, quote it: \"$task\"; to publish the rest of stdin, use --file -)")
     }
     var reader = RecordReader([.standardInput], delimiter: [])
-    var noticeAt = Deadline.after(.seconds(2))
+    var noticeAt = Instant.after(.seconds(2))
     while true {
       switch reader.next() {
       case .record(let bytes):

@@ -27,29 +27,29 @@ enum Terminal {
 /// The time of day, in the user's time zone.
 enum WallClock {
   /// Seconds since 1970.
-  static var seconds: Int { time(nil) }
+  static var secondsSince1970: Int { time(nil) }
 
-  static var text: String {
+  static var localTimeOfDay: String {
     var now = time(nil)
     var parts = unsafe tm()
     unsafe localtime_r(&now, &parts)
-    return unsafe joined([parts.tm_hour, parts.tm_min, parts.tm_sec], ":")
+    return unsafe joinZeroPadded([parts.tm_hour, parts.tm_min, parts.tm_sec], separator: ":")
   }
 
   /// Now, in ISO 8601, to the second.
-  static var iso8601: String { iso8601(seconds) }
+  static var iso8601: String { iso8601(secondsSince1970: secondsSince1970) }
 
   /// "2026-11-30T09:05:00Z", for seconds since 1970.
-  static func iso8601(_ seconds: Int) -> String {
+  static func iso8601(secondsSince1970 seconds: Int) -> String {
     var (time, parts) = unsafe (time_t(seconds), tm())
     unsafe gmtime_r(&time, &parts)
-    let date = unsafe joined([parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday], "-")
-    let clock = unsafe joined([parts.tm_hour, parts.tm_min, parts.tm_sec], ":")
+    let date = unsafe joinZeroPadded([parts.tm_year + 1900, parts.tm_mon + 1, parts.tm_mday], separator: "-")
+    let clock = unsafe joinZeroPadded([parts.tm_hour, parts.tm_min, parts.tm_sec], separator: ":")
     return "\(date)T\(clock)Z"
   }
 
   /// The seconds since 1970 of a time in ISO 8601 with its zone; nil for other text.
-  static func seconds(iso8601 text: String) -> UInt64? {
+  static func secondsSince1970(iso8601 text: String) -> UInt64? {
     let form = #/(\d{4})-(\d\d)-(\d\d)[T ](\d\d):(\d\d):(\d\d)(?:\.\d+)?(?:Z|([+-])(\d\d):?(\d\d))/#
     guard let match = text.wholeMatch(of: form.asciiOnlyDigits()) else { return nil }
     func number(_ digits: Substring?) -> Int32 { digits.flatMap { Int32($0) } ?? 0 }
@@ -62,7 +62,7 @@ enum WallClock {
     return UInt64(exactly: unsafe timegm(&parts) - (match.7 == "-" ? -offset : offset))
   }
 
-  private static func joined(_ numbers: [Int32], _ separator: String) -> String {
+  private static func joinZeroPadded(_ numbers: [Int32], separator: String) -> String {
     numbers.map { $0 < 10 ? "0\($0)" : "\($0)" }.joined(separator: separator)
   }
 }

@@ -13,7 +13,7 @@ final class Metrics: WorkerListener {
 
   private let file: FilePath
   private let worker: String
-  private var next = Deadline.now
+  private var next = Instant.now
   private var reconnects = 0
   private var hasFailed = false
 

@@ -16,7 +16,7 @@ final class SystemdNotifier: WorkerListener {
   private let hasWatchdog: Bool
   private var status = ""
   /// When to ask for more time to start; `never` once the worker is ready.
-  private var nextExtension = Deadline.after(.seconds(1))
+  private var nextExtension = Instant.after(.seconds(1))
 
   /// - Returns: nil without a service manager.
   init?() {

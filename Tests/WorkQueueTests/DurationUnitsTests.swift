@@ -5,7 +5,7 @@ import Testing
 @testable import AMQP
 @testable import WorkQueue
 
-@Suite(.units) struct TimeSpanTests {
+@Suite(.units) struct DurationUnitsTests {
   /// As numbers, 1.001 * 1000 is less than 1001.
   @Test func `a typed duration has exactly the milliseconds that were typed`() {
     let wrong = (1...5000).filter {

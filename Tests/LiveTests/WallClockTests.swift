@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Waits do not depend on the wall clock: deadlines use CLOCK_MONOTONIC only.
-@Suite(.live) struct ClockTests {
+@Suite(.live) struct WallClockTests {
   /// The kernel can wait for a duration or until an absolute time, which could follow the wall clock.
   @Test func `the worker waits for durations only, never until a wall-clock time`() throws {
     let queue = freshQueue("clock")
