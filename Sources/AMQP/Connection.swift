@@ -6,7 +6,7 @@ package import SystemSupport
 ///
 /// 1. `nextEvent(within:)` continues what `init` begins; `opened` is its first event.
 /// 2. Each request gets one answer, as an event. The end of the connection is an error, and answers all.
-/// 3. No send blocks, and no call waits past its deadline, or past `Interruption.request`.
+/// 3. No send blocks, and no call waits past its deadline, or past `Interruption.requestDescriptor`.
 /// 4. When the connection ends, also by deinitialization, the broker requeues unacknowledged tasks.
 package final class Connection {
   package struct Options {
@@ -84,7 +84,7 @@ package final class Connection {
 
   /// Waits until the log-in is complete; the first signal ends that.
   package func waitUntilOpen() throws(AMQPError) {
-    while !isOpen { _ = try nextEvent(by: .never, "connect", or: Interruption.attempt) }
+    while !isOpen { _ = try nextEvent(by: .never, "connect", or: Interruption.connectDescriptor) }
   }
 
   /// Starts to connect and to log in; `nextEvent(within:)` continues that.
@@ -114,7 +114,7 @@ package final class Connection {
     login = Login(to: address, options, isPipelined: isPipelined)
     channel = Channel(1, within: options.rpcTimeout)
     freeChannels = ArraySlice((2...Channel.last).map { Channel($0, within: options.rpcTimeout) })
-    Interruption.keepsAlive(self)
+    Interruption.registerForKeepAlive(self)
   }
 
   /// The number of the session of the tasks' channel.
@@ -142,7 +142,7 @@ package final class Connection {
     guard !isClosed else { return true }
     let timeout = isOpen ? timeout : .zero
     let end = Instant.after(timeout)
-    let interrupt = isInterruptible ? Interruption.request : nil
+    let interrupt = isInterruptible ? Interruption.requestDescriptor : nil
     do throws(AMQPError) {
       if !isClosing {
         isClosing = true
@@ -173,7 +173,7 @@ package final class Connection {
   }
 
   func nextEvent(
-    by deadline: Instant, _ operation: String, or interrupt: Int32? = Interruption.request
+    by deadline: Instant, _ operation: String, or interrupt: Int32? = Interruption.requestDescriptor
   ) throws(AMQPError) -> Event? {
     while true {
       do throws(AMQPError) {
@@ -196,7 +196,8 @@ package final class Connection {
       guard !deadline.hasPassed else { return nil }
       let events = waitsForWriting ? POLLIN | POLLOUT : POLLIN
       try Interruption.wait(
-        for: descriptor, events, orInterrupt: interrupt, until: min(deadline, nextService), operation)
+        for: descriptor, events: events, interruptedBy: interrupt, until: min(deadline, nextService),
+        operation: operation)
     }
   }
 

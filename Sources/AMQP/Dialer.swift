@@ -78,7 +78,7 @@ final class Dialer {
   /// - Returns: the first socket that is connected; nil while none is.
   private func connect() throws(AMQPError) -> Int32? {
     while true {
-      for (socket, _) in attempts where isReady(socket, POLLOUT) {
+      for (socket, _) in attempts where isReady(socket, for: POLLOUT) {
         var (code, size) = (Int32(0), socklen_t(4))
         unsafe getsockopt(socket, SOL_SOCKET, SO_ERROR, &code, &size)
         guard code != 0 else {

@@ -36,7 +36,7 @@ internal import SystemSupport
   ///
   /// - Throws: `unresolvable`, `shortage`.
   func endpoints(by deadline: Instant) throws(AMQPError) -> [Endpoint]? {
-    if !isDone, let descriptor { isDone = isReady(descriptor, POLLIN) }
+    if !isDone, let descriptor { isDone = isReady(descriptor, for: POLLIN) }
     guard isDone || deadline.hasPassed else { return nil }
     switch isDone ? code : EAI_AGAIN {
     case 0: return found

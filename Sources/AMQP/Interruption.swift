@@ -5,57 +5,59 @@ package import SystemSupport
 /// Descriptors that end the waits of all connections early; nil means none.
 ///
 /// They are global because signals are. The signal handler's owner sets them: `attempt` becomes readable when a
-/// signal has arrived, `request`, an eventfd(2), by `endRequests()`.
+/// signal has arrived, `request`, an eventfd(2), by `interruptRequests()`.
 package enum Interruption {
   /// Each is used by the thread that has made it, which is one for the whole program; the list has a lock for tests.
-  private struct Living: @unchecked Sendable { weak var connection: Connection? }
-  private static let living = Mutex<[Living]>([])
+  private struct WeakConnection: @unchecked Sendable { weak var connection: Connection? }
+  private static let liveConnections = Mutex<[WeakConnection]>([])
 
   /// How long to wait for a reply after the signal that ends requests: a broker that answers needs only a moment.
-  private static let grace = Duration.milliseconds(500)
+  private static let gracePeriod = Duration.milliseconds(500)
 
   /// Stands for nil in the atomic variables, and in a `pollfd`, which poll(2) then ignores.
   private static var noDescriptor: Int32 { -1 }
 
-  private static let attemptDescriptor = Atomic<Int32>(-1)
-  private static let requestDescriptor = Atomic<Int32>(-1)
-  /// Of `requestsEnd`.
-  private static let endNanoseconds = Atomic<Int64>(.max)
+  private static let connectDescriptorStorage = Atomic<Int32>(-1)
+  private static let requestDescriptorStorage = Atomic<Int32>(-1)
+  /// Of `requestDeadline`.
+  private static let requestDeadlineNanoseconds = Atomic<Int64>(.max)
 
   /// Ends attempts to connect and log in.
-  package static var attempt: Int32? { load(attemptDescriptor) }
+  package static var connectDescriptor: Int32? { load(connectDescriptorStorage) }
 
   /// Ends requests on an open connection.
-  static var request: Int32? { load(requestDescriptor) }
+  static var requestDescriptor: Int32? { load(requestDescriptorStorage) }
 
   private static func load(_ variable: borrowing Atomic<Int32>) -> Int32? {
     let descriptor = variable.load(ordering: .relaxed)
     return descriptor == noDescriptor ? nil : descriptor
   }
 
-  package static func begin(attempt: Int32?, request: Int32?) {
-    attemptDescriptor.store(attempt ?? noDescriptor, ordering: .relaxed)
-    requestDescriptor.store(request ?? noDescriptor, ordering: .relaxed)
-    endNanoseconds.store(.max, ordering: .relaxed)
+  package static func install(connectDescriptor attempt: Int32?, requestDescriptor request: Int32?) {
+    connectDescriptorStorage.store(attempt ?? noDescriptor, ordering: .relaxed)
+    requestDescriptorStorage.store(request ?? noDescriptor, ordering: .relaxed)
+    requestDeadlineNanoseconds.store(.max, ordering: .relaxed)
   }
 
   /// Ends requests after the grace period; async-signal-safe.
-  package static func endRequests() {
-    endNanoseconds.store(Instant.after(grace).nanoseconds, ordering: .relaxed)
-    guard let request else { return }
+  package static func interruptRequests() {
+    requestDeadlineNanoseconds.store(Instant.after(gracePeriod).nanoseconds, ordering: .relaxed)
+    guard let request = requestDescriptor else { return }
     var one: UInt64 = 1
     _ = unsafe write(request, &one, 8)
   }
 
-  package static var hasEndedRequests: Bool { requestsEnd.hasPassed }
+  package static var hasInterruptedRequests: Bool { requestDeadline.hasPassed }
 
   /// When requests end; `never` before the signal.
-  package static var requestsEnd: Instant { Instant(nanoseconds: endNanoseconds.load(ordering: .relaxed)) }
+  package static var requestDeadline: Instant {
+    Instant(nanoseconds: requestDeadlineNanoseconds.load(ordering: .relaxed))
+  }
 
   /// From now on a connection sends heartbeats while the process waits for its user.
-  static func keepsAlive(_ connection: Connection) {
-    let entry = Living(connection: connection)
-    living.withLock { list in
+  static func registerForKeepAlive(_ connection: Connection) {
+    let entry = WeakConnection(connection: connection)
+    liveConnections.withLock { list in
       list.removeAll { $0.connection == nil }
       list.append(entry)
     }
@@ -65,15 +67,16 @@ package enum Interruption {
   /// POLLOUT); meanwhile, the connections send heartbeats.
   ///
   /// - Returns: false after the signal that ends requests.
-  package static func waitForUser(of descriptor: Int32, _ events: Int32) -> Bool {
-    while !isReady(descriptor, events) {
-      guard !hasEndedRequests else { return false }
-      for entry in living.withLock({ $0 }) where entry.connection?.isOpen == true {
+  package static func waitSendingHeartbeats(for descriptor: Int32, events: Int32) -> Bool {
+    while !isReady(descriptor, for: events) {
+      guard !hasInterruptedRequests else { return false }
+      for entry in liveConnections.withLock({ $0 }) where entry.connection?.isOpen == true {
         entry.connection?.keepAlive()
       }
       do throws(AMQPError) {
-        let end = min(.after(.seconds(1)), requestsEnd)
-        try wait(for: descriptor, events, orInterrupt: request, until: end, "wait")
+        let end = min(.after(.seconds(1)), requestDeadline)
+        try wait(
+          for: descriptor, events: events, interruptedBy: requestDescriptor, until: end, operation: "wait")
       } catch {}  // requests have ended, or the write fails
     }
     return true
@@ -83,8 +86,8 @@ package enum Interruption {
   ///
   /// - Throws: `interrupted` when `interrupt` is readable.
   static func wait(
-    for descriptor: Int32?, _ events: Int32, orInterrupt interrupt: Int32?, until deadline: Instant,
-    _ operation: String
+    for descriptor: Int32?, events: Int32, interruptedBy interrupt: Int32?, until deadline: Instant,
+    operation: String
   ) throws(AMQPError) {
     try unsafe withUnsafeTemporaryAllocation(of: pollfd.self, capacity: 2) { entries throws(AMQPError) in
       unsafe entries[0] = pollfd(fd: descriptor ?? noDescriptor, events: Int16(events), revents: 0)
@@ -94,11 +97,12 @@ package enum Interruption {
         if count < 0 && errno == EINTR { continue }
         guard count >= 0 else { throw AMQPError(code: errno, .lost, operation) }
         guard count > 0, unsafe entries[1].revents != 0 else { return }
-        guard interrupt == request, !requestsEnd.hasPassed else {
+        guard interrupt == requestDescriptor, !requestDeadline.hasPassed else {
           throw AMQPError(.interrupted, operation, "a signal arrived")
         }
         // The grace period starts here.
-        let ready = unsafe poll(entries.baseAddress, 1, min(deadline, requestsEnd).pollTimeoutMilliseconds)
+        let ready = unsafe poll(
+          entries.baseAddress, 1, min(deadline, requestDeadline).pollTimeoutMilliseconds)
         if ready > 0 || deadline.hasPassed { return }
       }
     }

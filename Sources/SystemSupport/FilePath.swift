@@ -17,7 +17,7 @@ package struct FilePath: Hashable, Sendable, CustomStringConvertible, Expressibl
   }
 
   /// The directory in which the program runs; nil when it was deleted.
-  package static var current: FilePath? {
+  package static var currentDirectory: FilePath? {
     guard let path = unsafe getcwd(nil, 0) else { return nil }
     defer { unsafe free(path) }
     return unsafe FilePath(String(cString: path))
@@ -27,7 +27,7 @@ package struct FilePath: Hashable, Sendable, CustomStringConvertible, Expressibl
   package var description: String { String(decoding: bytes, as: UTF8.self) }
 
   /// The part after the last slash.
-  package var name: String {
+  package var lastComponent: String {
     String(decoding: bytes.split(separator: UInt8(ascii: "/")).last ?? [], as: UTF8.self)
   }
 

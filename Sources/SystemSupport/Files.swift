@@ -4,7 +4,7 @@ internal import Glibc
 /// Files without a name, which leave nothing behind.
 package enum Files {
   /// A sealed file in memory with these bytes: safe as a program's stdin, because nobody can change it.
-  package static func holding(_ bytes: [UInt8]) throws(SystemError) -> Int32 {
+  package static func makeSealedFile(containing bytes: [UInt8]) throws(SystemError) -> Int32 {
     let file = unsafe csystem_memory_file("workq task")
     guard file >= 0 else { throw SystemError(code: errno) }
     do throws(SystemError) { try write(bytes, to: file, at: 0) } catch {
@@ -37,7 +37,7 @@ package enum Files {
   }
 
   /// An empty file, on the disk below `directory` if possible, else in memory.
-  package static func empty(in directory: String) throws(SystemError) -> Int32 {
+  package static func makeUnnamedFile(in directory: String) throws(SystemError) -> Int32 {
     let file = unsafe csystem_unnamed_file(directory)
     if file >= 0 { return file }
     let memory = unsafe csystem_memory_file("workq output")
@@ -57,7 +57,7 @@ package enum Files {
   }
 
   /// Raises the limit on open descriptors for this number of them, up to the hard limit; commands inherit it.
-  package static func raiseLimit(toHold count: Int) {
+  package static func raiseDescriptorLimit(toHold count: Int) {
     var limit = rlimit()
     let needed = rlim_t(count + 64)
     guard unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0, limit.rlim_cur < needed
@@ -67,7 +67,9 @@ package enum Files {
   }
 
   /// A pipe whose read end, or with `isInput` its write end, is non-blocking.
-  package static func pipe(isInput: Bool = false) throws(SystemError) -> (read: Int32, write: Int32) {
+  package static func makePipe(isChildInput isInput: Bool = false) throws(SystemError) -> (
+    read: Int32, write: Int32
+  ) {
     var ends: [Int32] = [-1, -1]
     guard unsafe csystem_pipe(&ends) == 0 else { throw SystemError(code: errno) }
     _ = fcntl(ends[isInput ? 1 : 0], F_SETFL, O_NONBLOCK)

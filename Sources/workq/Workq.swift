@@ -5,7 +5,7 @@ internal import WorkQueue
 /// The program.
 enum Workq {
   static func main() {
-    StandardStreams.reserve()
+    StandardStreams.reserveDescriptors()
     let arguments = RawArguments.text()
     var output = OutputSettings()
     // Until the options are parsed, any word `--json` or `--log=json` counts.

@@ -18,16 +18,18 @@ import Testing
     var silent: [Int32] = [-1, -1]
     try #require(pipe(&silent) == 0)
     defer {
-      Interruption.begin(attempt: nil, request: nil)
+      Interruption.install(connectDescriptor: nil, requestDescriptor: nil)
       for descriptor in silent + [request] { close(descriptor) }
     }
-    Interruption.begin(attempt: nil, request: request)
-    Interruption.endRequests()
+    Interruption.install(connectDescriptor: nil, requestDescriptor: request)
+    Interruption.interruptRequests()
     try Interruption.wait(
-      for: silent[0], POLLIN, orInterrupt: request, until: .after(.milliseconds(10)), "test")
-    #expect(!Interruption.hasEndedRequests)
+      for: silent[0], events: POLLIN, interruptedBy: request, until: .after(.milliseconds(10)),
+      operation: "test")
+    #expect(!Interruption.hasInterruptedRequests)
     #expect(throws: AMQPError(.interrupted, "test", "a signal arrived")) {
-      try Interruption.wait(for: silent[0], POLLIN, orInterrupt: request, until: .never, "test")
+      try Interruption.wait(
+        for: silent[0], events: POLLIN, interruptedBy: request, until: .never, operation: "test")
     }
   }
 }

@@ -11,7 +11,7 @@ import Testing
   @Test func `counts the bytes read, keeps unsent bytes and detects that the reader is closed`() throws {
     signal(SIGPIPE, SIG_IGN)
     defer { signal(SIGPIPE, SIG_DFL) }
-    let (readEnd, writeEnd) = try Files.pipe(isInput: true)
+    let (readEnd, writeEnd) = try Files.makePipe(isChildInput: true)
     let pipe = TaskPipe(writeEnd)
     pipe.append { $0 += [UInt8](repeating: 65, count: 300_000) }
     #expect(pipe.added == 300_000)

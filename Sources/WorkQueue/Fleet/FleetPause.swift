@@ -74,7 +74,7 @@ package struct FleetPause: ~Copyable {
 
   /// Starts to catch the signals that `run(signals:)` handles.
   package func catchSignals() throws(SignalSetupError) -> Signals {
-    try Signals([SIGINT, SIGTERM, SIGHUP, SIGQUIT], requestsEndAfter: 2)
+    try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP, SIGQUIT], interruptRequestsAfter: 2)
   }
 
   /// - Throws: why the first connection failed or the workers cannot be asked.
@@ -95,9 +95,9 @@ package struct FleetPause: ~Copyable {
         report(.lost(error, retry: delay))
       }
       uplink.wait(for: [signals.descriptor, signals.childDescriptor], until: next)
-      signals.receiveChildren()
+      signals.clearChildEvents()
       if let status = command?.status() { return .ended(status) }
-      for signal in signals.receive() {
+      for signal in signals.readSignals() {
         guard let command else { return .stopped(signal: signal) }
         if hasStopped {
           command.kill()
@@ -105,7 +105,7 @@ package struct FleetPause: ~Copyable {
           hasStopped = true
         } else {
           // Ctrl-C may only cancel a query in psql, and the next one, too.
-          Signals.endRequests(after: 2)
+          Signals.interruptRequests(afterSignalCount: 2)
         }
       }
     }

@@ -7,7 +7,7 @@ package struct PublishEnvironment {
   /// Returns the current time on the monotonic clock.
   var now: () -> Instant = { .now }
   /// Returns whether a signal has asked the process to stop.
-  var isStopRequested: () -> Bool = { Signals.stop != nil }
+  var isStopRequested: () -> Bool = { Signals.stopSignal != nil }
 
   package init() {}
 }

@@ -44,8 +44,8 @@ package struct Publisher: ~Copyable {
   ) throws(AMQPError) -> Answer {
     assert(outbox.unconfirmed == 0, "a synchronous request would discard the confirms of tasks in flight")
     // Nothing is published yet that the first signal would have to wait for.
-    Signals.endRequests(after: 1)
-    defer { Signals.endRequests(after: 2) }
+    Signals.interruptRequests(afterSignalCount: 1)
+    defer { Signals.interruptRequests(afterSignalCount: 2) }
     while true {
       do throws(AMQPError) {
         var connection = try outbox.openConnection()
@@ -55,10 +55,10 @@ package struct Publisher: ~Copyable {
         return answer
       } catch {
         // No message says that this broker was good until now.
-        guard Signals.stop == nil, error.isTransient else { throw error }
+        guard Signals.stopSignal == nil, error.isTransient else { throw error }
         guard let delay = outbox.handleRequestFailure(error) else { throw error }
         report(.lost(error, unconfirmed: 0, retry: delay))
-        EventLoop.wait(for: [Interruption.attempt], until: outbox.nextConnectionAttempt)
+        EventLoop.wait(for: [Interruption.connectDescriptor], until: outbox.nextConnectionAttempt)
       }
     }
   }
@@ -150,7 +150,7 @@ package struct Publisher: ~Copyable {
     var loop = EventLoop()
     outbox.watch(on: &loop)
     if case .wait(let input) = item { loop.watch(input) }
-    if stopEnd == .never { loop.watch(Interruption.attempt) }
+    if stopEnd == .never { loop.watch(Interruption.connectDescriptor) }
     let nextAttempt = outbox.connection == nil ? outbox.nextConnectionAttempt : .never
     loop.wait(until: min(stopEnd, nextAttempt, outbox.nextDeadline, answersEnd))
     return false
@@ -204,7 +204,7 @@ package struct Publisher: ~Copyable {
   ///
   /// - Throws: the error, if there is no next attempt.
   private mutating func retry(after error: AMQPError) throws(AMQPError) {
-    guard Signals.stop == nil else { throw error }
+    guard Signals.stopSignal == nil else { throw error }
     let unconfirmed = outbox.uncertain
     lastError = error
     guard error.kind.isRecoverable else { throw error }
@@ -215,7 +215,7 @@ package struct Publisher: ~Copyable {
 
   /// Starts the time limit for the outstanding confirms, the first time that a signal to stop is seen.
   private mutating func startStopTimeoutIfSignalled() {
-    guard stopEnd == nil, Signals.stop != nil else { return }
+    guard stopEnd == nil, Signals.stopSignal != nil else { return }
     stopEnd = .after(options.confirmTimeout)
   }
 
@@ -223,11 +223,13 @@ package struct Publisher: ~Copyable {
   ///
   /// - Throws: `interrupted` when it has, after a second signal, or when nothing is in flight.
   private func stopDeadline() throws(AMQPError) -> Instant {
-    guard let signal = Signals.stop, let end = stopEnd else { return .never }
+    guard let signal = Signals.stopSignal, let end = stopEnd else { return .never }
     // Not for the next attempt of a queue that has refused its tasks.
     let maySend = options.receivesAnswers || outbox.refused == 0 || outbox.pending > outbox.refused
     let isWaiting = outbox.unconfirmed > 0 || (outbox.isOpen && maySend)
-    guard !end.hasPassed, !Interruption.hasEndedRequests, isWaiting else { throw Self.stopped(by: signal) }
+    guard !end.hasPassed, !Interruption.hasInterruptedRequests, isWaiting else {
+      throw Self.stopped(by: signal)
+    }
     return min(end, .after(.milliseconds(100)))
   }
 

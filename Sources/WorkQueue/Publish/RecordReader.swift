@@ -60,7 +60,7 @@ package struct RecordReader: ~Copyable {
         continue
       }
       // A poll that a signal interrupts says nothing: a read would then wait, and the signal would have no effect.
-      guard isReady(current.descriptor, POLLIN) else { return .wait(descriptor: current.descriptor) }
+      guard isReady(current.descriptor, for: POLLIN) else { return .wait(descriptor: current.descriptor) }
       let count = read(current.descriptor)
       if count == -EINTR { return .wait(descriptor: current.descriptor) }
       // After EAGAIN: another process has read it.
@@ -89,7 +89,7 @@ package struct RecordReader: ~Copyable {
 
   /// Waits until the descriptor from `next()` becomes readable, or a signal asks to stop.
   package static func wait(for descriptor: Int32?, until deadline: Instant = .never) {
-    EventLoop.wait(for: [descriptor, Interruption.attempt], until: deadline)
+    EventLoop.wait(for: [descriptor, Interruption.connectDescriptor], until: deadline)
   }
 
   private mutating func open(_ input: Input) -> Reading? {

@@ -72,8 +72,8 @@ package final class TaskWaiter {
   ///
   /// - Throws: why the ends cannot be read any more.
   package func wait(until end: Instant, _ report: Report) throws(AMQPError) {
-    Signals.endRequests(after: 1)
-    while tasks.left > 0, Signals.stop == nil, !end.hasPassed {
+    Signals.interruptRequests(afterSignalCount: 1)
+    while tasks.left > 0, Signals.stopSignal == nil, !end.hasPassed {
       do throws(AMQPError) {
         try uplink.connectIfDue()
         while let event = try uplink.nextEvent() { try take(event, report) }
@@ -87,7 +87,7 @@ package final class TaskWaiter {
       guard tasks.left > 0 else { break }
       var loop = EventLoop()
       loop.watch(uplink.connection)
-      loop.watch(Interruption.attempt)
+      loop.watch(Interruption.connectDescriptor)
       let nextAttempt = uplink.connection == nil ? uplink.nextAttempt : .never
       loop.wait(until: min(end, nextAttempt, .after(Self.tick)))
     }

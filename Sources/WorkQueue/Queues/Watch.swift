@@ -36,7 +36,8 @@ package struct Watch<Reading>: ~Copyable {
 
   /// Starts to catch the signals that `run(signals:)` handles.
   package func catchSignals() throws(SignalSetupError) -> Signals {
-    try Signals([SIGINT, SIGTERM, SIGHUP], others: [SIGTSTP, SIGWINCH], requestsEndAfter: 1)
+    try Signals(
+      stopSignals: [SIGINT, SIGTERM, SIGHUP], otherSignals: [SIGTSTP, SIGWINCH], interruptRequestsAfter: 1)
   }
 
   /// Watches until a signal asks it to stop.
@@ -47,7 +48,7 @@ package struct Watch<Reading>: ~Copyable {
     while true {
       try turn()
       uplink.wait(for: [signals.descriptor], until: next)
-      for signal in signals.receive() {
+      for signal in signals.readSignals() {
         switch signal {
         case SIGWINCH: report(.resized)
         case SIGTSTP:

@@ -143,9 +143,9 @@ package final class Command {
       let stdin: Int32
       var pipe: TaskPipe?
       if let input {
-        stdin = try Files.holding(input)
+        stdin = try Files.makeSealedFile(containing: input)
       } else {
-        let ends = try Files.pipe(isInput: true)
+        let ends = try Files.makePipe(isChildInput: true)
         stdin = ends.read
         pipe = TaskPipe(ends.write)
       }
@@ -153,13 +153,13 @@ package final class Command {
       let results = try ResultChannel()
       let output = try CommandOutput(
         options.output, number: number, in: options.temporaryDirectory, isAnswer: isAnswered)
-      _ = Signals.takeLast()
+      _ = Signals.takeLastSignal()
       let pid = try Spawner.start(
         arguments, environment: environment + variables,
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, results.writeEnd])
       hasStarted = true
       let child = Child(pid: pid, output: output, results: results, pipe: pipe)
-      child.earlySignal = Signals.takeLast()
+      child.earlySignal = Signals.takeLastSignal()
       if options.watchesInput, input?.isEmpty == false {
         let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)
         if duplicate >= 0 { child.input = duplicate }

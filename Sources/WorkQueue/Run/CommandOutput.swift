@@ -76,13 +76,13 @@ final class CommandOutput {
     answer = isAnswer ? KeptOutput(in: directory) : nil
     // The command would run, and its output be lost.
     if isAnswer || !isPassedOn, Files.isDiskFull(directory) { throw SystemError(code: ENOSPC) }
-    if isAnswer { sources.append(Source(stream: .stdout, ends: try Files.pipe(), kept: answer)) }
+    if isAnswer { sources.append(Source(stream: .stdout, ends: try Files.makePipe(), kept: answer)) }
     if mode == .passthrough {
       if let ends = try relay.open() { sources.append(Source(stream: relay.stream, ends: ends)) }
       return
     }
     for stream in isAnswer ? [.stderr] : [OutputStream.stdout, .stderr] {
-      var source = Source(stream: stream, ends: try Files.pipe())
+      var source = Source(stream: stream, ends: try Files.makePipe())
       if mode == .tagged {
         source.lines = TaggedLines(number)
       } else {
@@ -224,7 +224,7 @@ final class CommandOutput {
     let size = isWritten ? sources[index].lines?.largestPiece ?? OutputRelay.pieceSize : 65_536
     if mode == .passthrough { relay.resize(descriptor) }
     while room > 0 {
-      sources[index].isBlocked = isWritten && !SystemSupport.isReady(stream.rawValue, POLLOUT)
+      sources[index].isBlocked = isWritten && !SystemSupport.isReady(stream.rawValue, for: POLLOUT)
       if sources[index].isBlocked { return false }
       let bytes = sources[index].kept?.part(from: offset, size) ?? Files.read(size, from: descriptor)
       guard !bytes.isEmpty else { return true }

@@ -37,7 +37,7 @@ final class KeptOutput {
   /// Returns the file, which the first call creates and fills with the bytes in memory.
   private func fileForAppending() throws(SystemError) -> Int32 {
     if let file { return file }
-    let newFile = try Files.empty(in: directory)
+    let newFile = try Files.makeUnnamedFile(in: directory)
     file = newFile
     try Files.write(bytes, to: newFile, at: 0)
     bytes = []

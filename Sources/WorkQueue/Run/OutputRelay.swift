@@ -65,7 +65,7 @@ package struct OutputRelay: Sendable {
   /// A channel for one run of the command; nil if no pseudo-terminal is available, so that the command gets our
   /// terminal itself.
   func open() throws(SystemError) -> (read: Int32, write: Int32)? {
-    guard isTerminal else { return try Files.pipe() }
+    guard isTerminal else { return try Files.makePipe() }
     var (read, write, settings) = (Int32(-1), Int32(-1), termios())
     guard unsafe openpty(&read, &write, nil, nil, nil) == 0 else { return nil }
     // So that bytes arrive unchanged.

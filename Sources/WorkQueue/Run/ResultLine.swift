@@ -171,7 +171,7 @@ final class ResultChannel {
   private(set) var isMuted = false
 
   init() throws(SystemError) {
-    (readEnd, writeEnd) = try Files.pipe()
+    (readEnd, writeEnd) = try Files.makePipe()
   }
 
   deinit {

@@ -93,7 +93,7 @@ final class Runs<Member: Run> {
     (killAfter, takesOne) = (options.killAfter, options.output == .captured)
     (self.show, self.reportForeign) = (show, reportForeign)
     // Three each for stdout and stderr, two for the result channel, and one for the stdin of a resident command.
-    Files.raiseLimit(toHold: 9 * count)
+    Files.raiseDescriptorLimit(toHold: 9 * count)
   }
 
   var count: Int { running.count + lingering.count + ended.count }
@@ -248,7 +248,7 @@ final class Runs<Member: Run> {
 
   /// Those of which something can be ready.
   private func active(_ ready: DescriptorSet) -> [Member] {
-    group.isReady(ready) ? running : running.filter { !$0.isInGroup }
+    group.isReady(in: ready) ? running : running.filter { !$0.isInGroup }
   }
 
   /// The commands that have written results.

@@ -56,7 +56,7 @@ package enum ProgramPath {
     }
     let slash = UInt8(ascii: "/")
     guard name.contains(slash), name.first != slash else { return nil }
-    return FilePath.current.map { "looked in \($0)" }
+    return FilePath.currentDirectory.map { "looked in \($0)" }
   }
 
   /// The interpreter that a script's first line names, if it does not exist.

@@ -61,7 +61,7 @@ package struct Spool: ~Copyable {
   package func lock(until deadline: Instant) throws(SpoolError) -> Bool {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
     while try !inSpool(disk.lock(lockFile)) {
-      guard !deadline.hasPassed, Signals.stop == nil else { return false }
+      guard !deadline.hasPassed, Signals.stopSignal == nil else { return false }
       EventLoop.wait(until: min(deadline, .after(backoff.delay())))
     }
     try inSpool(removeLeftovers())

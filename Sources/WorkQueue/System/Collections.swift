@@ -52,7 +52,7 @@ struct TagWindow<Element> {
   typealias Slot = (tag: UInt64, element: Element?)
 
   /// Up to this number of slots, those of removed elements are kept.
-  private static var fewest: Int { 1024 }
+  private static var compactionThreshold: Int { 1024 }
 
   /// The slots before `head` are empty; the one at `head` is not.
   private(set) var slots: [Slot] = []
@@ -78,7 +78,7 @@ struct TagWindow<Element> {
 
   mutating func remove(_ tag: UInt64) -> Element? {
     guard let index = index(of: tag), let element = slots[index].element.take() else { return nil }
-    dropEmpty()
+    didRemoveElement()
     return element
   }
 
@@ -107,10 +107,10 @@ struct TagWindow<Element> {
     return nil
   }
 
-  private mutating func dropEmpty() {
+  private mutating func didRemoveElement() {
     count -= 1
     while head < slots.count && slots[head].element == nil { head += 1 }
-    if isEmpty || slots.count > Self.fewest && slots.count > 2 * count {
+    if isEmpty || slots.count > Self.compactionThreshold && slots.count > 2 * count {
       slots.removeAll { $0.element == nil }
       head = 0
     }

@@ -8,15 +8,15 @@ internal import SystemSupport
 /// It is filled again for every wait, without allocating memory.
 struct EventLoop {
   /// POLLRDHUP: the peer sends no more.
-  private static let hangUp: Int32 = 0x2000
+  private static let peerHangUpEvent: Int32 = 0x2000
 
-  private var entries: [pollfd] = []
+  private var pollEntries: [pollfd] = []
   /// The descriptors that were readable, writable, at their end or in error at the last wait.
-  private(set) var ready = DescriptorSet()
+  private(set) var readyDescriptors = DescriptorSet()
   private var group: PollGroup?
 
   mutating func removeAll() {
-    entries.removeAll(keepingCapacity: true)
+    pollEntries.removeAll(keepingCapacity: true)
     group = nil
   }
 
@@ -31,8 +31,8 @@ struct EventLoop {
   /// poll(2) reports an end in any case, so nothing may be watched whose end is not handled.
   mutating func watch(_ descriptor: Int32?, forReading: Bool = true, forWriting: Bool = false) {
     guard let descriptor else { return }
-    let events = (forReading ? POLLIN : Self.hangUp) | (forWriting ? POLLOUT : 0)
-    entries.append(pollfd(fd: descriptor, events: Int16(events), revents: 0))
+    let events = (forReading ? POLLIN : Self.peerHangUpEvent) | (forWriting ? POLLOUT : 0)
+    pollEntries.append(pollfd(fd: descriptor, events: Int16(events), revents: 0))
   }
 
   mutating func watch(_ connection: Connection?, forReading: Bool = true) {
@@ -41,17 +41,17 @@ struct EventLoop {
 
   /// Waits until one of them is ready or `deadline` passes.
   mutating func wait(until deadline: Instant) {
-    let count = nfds_t(entries.count)
+    let count = nfds_t(pollEntries.count)
     // A signal interrupts the wait and makes a descriptor ready: poll again to see which.
-    while unsafe poll(&entries, count, deadline.pollTimeoutMilliseconds) < 0 && errno == EINTR {}
-    ready.removeAll(keepingCapacity: true)
-    for entry in entries where entry.revents != 0 { ready.insert(entry.fd) }
-    if let group, group.isReady(ready) { group.forEachReady { ready.insert($0) } }
+    while unsafe poll(&pollEntries, count, deadline.pollTimeoutMilliseconds) < 0 && errno == EINTR {}
+    readyDescriptors.removeAll(keepingCapacity: true)
+    for entry in pollEntries where entry.revents != 0 { readyDescriptors.insert(entry.fd) }
+    if let group, group.isReady(in: readyDescriptors) { group.forEachReady { readyDescriptors.insert($0) } }
   }
 
   /// Whether the other side had closed the connection at the last wait, or there was an error.
-  func hasEnded(_ descriptor: Int32?) -> Bool {
-    entries.contains { $0.fd == descriptor && Int32($0.revents) & ~(POLLIN | POLLOUT) != 0 }
+  func hasHungUp(_ descriptor: Int32?) -> Bool {
+    pollEntries.contains { $0.fd == descriptor && Int32($0.revents) & ~(POLLIN | POLLOUT) != 0 }
   }
 
   /// Waits until one of the descriptors is readable or `deadline` passes.
@@ -80,7 +80,7 @@ final class PollGroup {
     for member in members { csystem_remove(member, descriptor) }
   }
 
-  func isReady(_ ready: DescriptorSet) -> Bool { ready.contains(descriptor) }
+  func isReady(in ready: DescriptorSet) -> Bool { ready.contains(descriptor) }
 
   /// Passes on members that are readable; if there are many, the others the next time.
   fileprivate func forEachReady(_ body: (Int32) -> Void) {

@@ -5,18 +5,18 @@ internal import Synchronization
 package import SystemSupport
 
 /// Where the handler writes the numbers of signals; -1 means nowhere.
-private let stopEnd = Atomic<Int32>(-1)
+private let signalWriteDescriptor = Atomic<Int32>(-1)
 /// The eventfd for children that ended.
-private let childCounter = Atomic<Int32>(-1)
+private let childEventDescriptor = Atomic<Int32>(-1)
 /// The first signal that has asked to stop; 0 means none.
-private let firstStop = Atomic<Int32>(0)
+private let firstStopSignal = Atomic<Int32>(0)
 /// When the last one arrived that counts, in nanoseconds of the monotonic clock; 0 means never.
-private let lastStop = Atomic<Int64>(0)
-/// The last signal that was handled, other than SIGCHLD, since `takeLast()`; 0 means none.
+private let lastStopNanoseconds = Atomic<Int64>(0)
+/// The last signal that was handled, other than SIGCHLD, since `takeLastSignal()`; 0 means none.
 private let lastSignal = Atomic<Int32>(0)
 /// How many more stop signals until requests end, and the set of stop signals: bit N - 1 is signal N.
 private let signalsUntilInterrupt = Atomic<Int>(0)
-private let stopMask = Atomic<UInt64>(0)
+private let stopSignalMask = Atomic<UInt64>(0)
 
 /// The signals that ask a worker to stop, and those of its children, on descriptors that its loop can wait for.
 ///
@@ -30,7 +30,7 @@ private let stopMask = Atomic<UInt64>(0)
 /// 6. `die(by:)` ends the process so that its parent sees the signal.
 package struct Signals: ~Copyable {
   /// All signals that would end a process silently, except those of faults.
-  package static let ending =
+  package static let terminatingSignals =
     [
       SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGALRM, SIGVTALRM, SIGPROF, SIGUSR2, SIGXCPU, SIGPOLL, SIGPWR,
       SIGSTKFLT,
@@ -42,13 +42,15 @@ package struct Signals: ~Copyable {
   /// Readable when a child may have ended.
   package let childDescriptor: Int32
   private let writeEnd: Int32
-  private let interrupts: Int32
-  private var handled: [Int32] = []
+  private let requestInterruptDescriptor: Int32
+  private var handledSignals: [Int32] = []
 
   /// Starts to catch the signals that ask to stop, the others, and SIGCHLD; only one of these may exist at a time.
   ///
   /// - Throws: `SignalSetupError`, when there are no descriptors left.
-  package init(_ stops: [Int32], others: [Int32] = [], requestsEndAfter count: Int) throws(SignalSetupError) {
+  package init(
+    stopSignals stops: [Int32], otherSignals others: [Int32] = [], interruptRequestsAfter count: Int
+  ) throws(SignalSetupError) {
     var ends: [Int32] = [-1, -1]
     let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
     unsafe socketpair(AF_UNIX, type, 0, &ends)
@@ -58,15 +60,15 @@ package struct Signals: ~Copyable {
       for end in ends where end >= 0 { close(end) }
       throw error
     }
-    (descriptor, writeEnd, childDescriptor, interrupts) = (ends[0], ends[1], ends[2], ends[3])
-    stopEnd.store(writeEnd, ordering: .relaxed)
-    stopMask.store(stops.reduce(0) { $0 | 1 << UInt64($1 - 1) }, ordering: .relaxed)
-    childCounter.store(childDescriptor, ordering: .relaxed)
+    (descriptor, writeEnd, childDescriptor, requestInterruptDescriptor) = (ends[0], ends[1], ends[2], ends[3])
+    signalWriteDescriptor.store(writeEnd, ordering: .relaxed)
+    stopSignalMask.store(stops.reduce(0) { $0 | 1 << UInt64($1 - 1) }, ordering: .relaxed)
+    childEventDescriptor.store(childDescriptor, ordering: .relaxed)
     signalsUntilInterrupt.store(count, ordering: .relaxed)
-    firstStop.store(0, ordering: .relaxed)
-    lastStop.store(0, ordering: .relaxed)
-    Interruption.begin(attempt: descriptor, request: interrupts)
-    handled = (stops + others + [SIGCHLD]).filter { number in
+    firstStopSignal.store(0, ordering: .relaxed)
+    lastStopNanoseconds.store(0, ordering: .relaxed)
+    Interruption.install(connectDescriptor: descriptor, requestDescriptor: requestInterruptDescriptor)
+    handledSignals = (stops + others + [SIGCHLD]).filter { number in
       // If SIGCHLD is ignored, the kernel reaps children before we learn how they ended.
       let mayBeIgnored = number != SIGTERM && number != SIGCHLD
       return !(mayBeIgnored && csystem_is_ignored(number))
@@ -74,39 +76,39 @@ package struct Signals: ~Copyable {
     }
     var open = sigset_t()
     unsafe sigemptyset(&open)
-    for signal in handled { unsafe sigaddset(&open, signal) }
+    for signal in handledSignals { unsafe sigaddset(&open, signal) }
     unsafe pthread_sigmask(SIG_UNBLOCK, &open, nil)
     // So that a write fails instead of ending the process: the reader is gone, or the file is too large.
     for number in [SIGPIPE, SIGXFSZ] { signal(number, SIG_IGN) }
   }
 
   deinit {
-    for number in handled { signal(number, SIG_DFL) }
-    stopEnd.store(-1, ordering: .relaxed)
-    childCounter.store(-1, ordering: .relaxed)
-    Interruption.begin(attempt: nil, request: nil)
-    for end in [descriptor, writeEnd, childDescriptor, interrupts] { close(end) }
+    for number in handledSignals { signal(number, SIG_DFL) }
+    signalWriteDescriptor.store(-1, ordering: .relaxed)
+    childEventDescriptor.store(-1, ordering: .relaxed)
+    Interruption.install(connectDescriptor: nil, requestDescriptor: nil)
+    for end in [descriptor, writeEnd, childDescriptor, requestInterruptDescriptor] { close(end) }
   }
 
   /// The first signal that has asked to stop.
-  package static var stop: Int32? {
-    let number = firstStop.load(ordering: .relaxed)
+  package static var stopSignal: Int32? {
+    let number = firstStopSignal.load(ordering: .relaxed)
     return number == 0 ? nil : number
   }
 
   /// The last signal that has arrived since the last call, whatever it asks for; 0 means none.
-  static func takeLast() -> Int32 { lastSignal.exchange(0, ordering: .relaxed) }
+  static func takeLastSignal() -> Int32 { lastSignal.exchange(0, ordering: .relaxed) }
 
   /// Sets after how many more stop signals requests end.
-  package static func endRequests(after count: Int) {
+  package static func interruptRequests(afterSignalCount count: Int) {
     signalsUntilInterrupt.store(count, ordering: .relaxed)
   }
 
   /// The signals that have arrived since the last call, in their order.
-  package func receive() -> [Int32] { Files.read(256, from: descriptor).map { Int32($0) } }
+  package func readSignals() -> [Int32] { Files.read(256, from: descriptor).map { Int32($0) } }
 
   /// Resets the counter of ended children: the caller then checks each of its own.
-  package func receiveChildren() { _ = Files.read(8, from: childDescriptor) }
+  package func clearChildEvents() { _ = Files.read(8, from: childDescriptor) }
 
   /// "SIGKILL"; a number if it has no name.
   package static func name(of signal: Int32) -> String {
@@ -127,7 +129,7 @@ package struct Signals: ~Copyable {
     action.sa_flags = restarts ? SA_RESTART : 0
     unsafe action.__sigaction_handler.sa_handler = { number in
       let saved = errno
-      handle(number)
+      handleSignal(number)
       errno = saved
     }
     return unsafe sigaction(number, &action, nil) == 0
@@ -143,25 +145,25 @@ package struct SignalSetupError: Error {
 }
 
 /// What the handler does; async-signal-safe.
-private func handle(_ number: Int32) {
+private func handleSignal(_ number: Int32) {
   guard number != SIGCHLD else {
     var one: UInt64 = 1
-    _ = unsafe write(childCounter.load(ordering: .relaxed), &one, 8)
+    _ = unsafe write(childEventDescriptor.load(ordering: .relaxed), &one, 8)
     return
   }
   lastSignal.store(number, ordering: .relaxed)
-  let asksToStop = stopMask.load(ordering: .relaxed) & 1 << UInt64(number - 1) != 0
+  let asksToStop = stopSignalMask.load(ordering: .relaxed) & 1 << UInt64(number - 1) != 0
   if asksToStop {
-    let (now, last) = (Instant.now.nanoseconds, lastStop.load(ordering: .relaxed))
+    let (now, last) = (Instant.now.nanoseconds, lastStopNanoseconds.load(ordering: .relaxed))
     // Another signal can interrupt the handler here, and then that one counts.
     guard now - last >= 100_000_000,
-      lastStop.compareExchange(expected: last, desired: now, ordering: .relaxed).exchanged
+      lastStopNanoseconds.compareExchange(expected: last, desired: now, ordering: .relaxed).exchanged
     else { return }
-    _ = firstStop.compareExchange(expected: 0, desired: number, ordering: .relaxed)
+    _ = firstStopSignal.compareExchange(expected: 0, desired: number, ordering: .relaxed)
   }
   var byte = UInt8(truncatingIfNeeded: number)
-  _ = unsafe write(stopEnd.load(ordering: .relaxed), &byte, 1)
+  _ = unsafe write(signalWriteDescriptor.load(ordering: .relaxed), &byte, 1)
   if asksToStop, signalsUntilInterrupt.wrappingSubtract(1, ordering: .relaxed).newValue == 0 {
-    Interruption.endRequests()
+    Interruption.interruptRequests()
   }
 }

@@ -236,7 +236,7 @@ final class ConsumerConnection {
     }
 
     // The next signal ends the wait, whether or not a signal has begun the shutdown.
-    Signals.endRequests(after: 1)
+    Signals.interruptRequests(afterSignalCount: 1)
     let isClosed = attemptClose(by: .after(Self.quietCloseTimeout))
     // Lost nacks do no harm, because the broker requeues unacked tasks anyway.
     if isClosed || !queue.news.toldResults { return true }

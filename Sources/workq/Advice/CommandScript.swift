@@ -107,7 +107,7 @@ struct CommandScript {
   }
 
   /// The last component of a program's path.
-  static func name(of program: String) -> String { FilePath(bytes: program.octets).name }
+  static func name(of program: String) -> String { FilePath(bytes: program.octets).lastComponent }
 
   private static func isSystemProgram(_ path: [CChar]) -> Bool {
     systemDirectories.contains { path.starts(with: $0.utf8.map(CChar.init(bitPattern:))) }

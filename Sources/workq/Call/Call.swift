@@ -37,7 +37,7 @@ struct Call {
       calls.abandonOpenCalls(because: error)
     }
     held.showHeld()
-    if let signal = Signals.stop {
+    if let signal = Signals.stopSignal {
       Publish.end(by: signal, at: brokers.locations, report.resultAfterSignal(of: calls), settings.output)
     }
     publisher.close()

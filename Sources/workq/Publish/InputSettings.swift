@@ -47,10 +47,10 @@ struct InputSettings: Equatable {
       let words = quotesWords ? words.map(Quoted.shellWord) : words
       return [.record(Array(words.map(\.octets).joined(separator: [UInt8(ascii: " ")])))]
     }
-    let isStandardInput = files == ["-"] || files.isEmpty && StandardStreams.inputIsRedirected
+    let isStandardInput = files == ["-"] || files.isEmpty && StandardStreams.stdinIsRedirected
     // Read completely before connecting: it may be empty, or slow.
     if !splits, isStandardInput {
-      let body = try StandardStreams.readInput(isRest: files == ["-"], console)
+      let body = try StandardStreams.readStdin(allowsPartlyRead: files == ["-"], console: console)
       // `--file -` asks for the whole input as one task.
       if files.isEmpty, let note = InputAdvice.note(onSingleTask: body) { console.note(note) }
       return [.record(body)]
@@ -69,7 +69,7 @@ struct InputSettings: Equatable {
   /// - Returns: the sum of the inputs' sizes in bytes, if all are files.
   @discardableResult
   func checkFiles() throws(Failure) -> Int? {
-    guard !files.isEmpty else { return StandardStreams.inputSize }
+    guard !files.isEmpty else { return StandardStreams.remainingStdinSize }
     var total: Int? = 0
     for path in files {
       var (status, code) = (stat(), Int32(0))

@@ -17,10 +17,10 @@ struct Publish {
   static func stoppingInOrder(_ settings: Settings, _ body: () throws -> Void) throws {
     let publish = settings.publish
     guard publish.input.isBatch || publish.spool.isUsed || publish.wait != nil else { return try body() }
-    let signals = try Signals([SIGINT, SIGTERM, SIGHUP], requestsEndAfter: 2)
+    let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
     try body()
     // Signals are caught until here.
-    _ = signals.receive()
+    _ = signals.readSignals()
   }
 
   private func publishAll() throws {
@@ -58,7 +58,7 @@ struct Publish {
     } else {
       send(&source, &publisher, counted)
     }
-    if let signal = Signals.stop {
+    if let signal = Signals.stopSignal {
       // Records that were read and not published go to the file of --failed-to or the spool.
       source.ended(by: Publisher.stopped(by: signal))
       try source.finish()
@@ -88,7 +88,7 @@ struct Publish {
     }
     if let failure { throw failure }
     // The reader of our output need not wait until the connection is closed.
-    StandardStreams.endOutput()
+    StandardStreams.closeStdout()
   }
 
   /// Publishes all tasks, or nothing when too many are waiting in the counted queues.
@@ -102,7 +102,7 @@ struct Publish {
       }
       if let queue = source.waiter?.queue { try publisher.declareEnds(queue) }
     } catch {
-      if Signals.stop == nil { source.ended(by: error) }
+      if Signals.stopSignal == nil { source.ended(by: error) }
       return
     }
     if let period = publish.oncePeriod { return publishOnce(in: period, &source, publisher) }
@@ -193,7 +193,7 @@ struct Publish {
   private func source(_ template: TaskTemplate) throws -> PublishInput {
     let input = publish.input
     let size = try input.checkFiles()
-    let hasInput = StandardStreams.inputIsRedirected
+    let hasInput = StandardStreams.stdinIsRedirected
     if let warning = try OptionalValueAdvice.warningAboutWait(settings, hasInput: hasInput) {
       console.warning(warning)
     }

@@ -61,7 +61,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// The next task to publish; `end` also when tasks are for the spool, and no other is there now.
   mutating func next() -> SourceItem {
-    while Signals.stop == nil, outputError == nil, hasRoom, !isFlushDue {
+    while Signals.stopSignal == nil, outputError == nil, hasRoom, !isFlushDue {
       switch nextRead() {
       case .task(let task) where refusals.blockedDestinations.contains(task.envelope.destination): keep(task)
       case .task(let task):
@@ -94,7 +94,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// The next task; after a signal to stop, only from what was read already.
   private mutating func nextRead() -> SourceItem {
     while true {
-      let isStopped = Signals.stop != nil || isSpooled && outputError != nil && tally.end == nil
+      let isStopped = Signals.stopSignal != nil || isSpooled && outputError != nil && tally.end == nil
       switch reader.next(isStopped: isStopped) {
       case .end:
         isAtEnd = true
@@ -173,7 +173,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// Whether to connect again at once: after a lost connection, once in a second.
   func mayConnectAgain(after error: AMQPError) -> Bool {
-    error.kind == .lost && Signals.stop == nil && nextConnection.hasPassed
+    error.kind == .lost && Signals.stopSignal == nil && nextConnection.hasPassed
   }
 
   mutating func recordReconnect() {

@@ -28,7 +28,7 @@ struct PublishWait {
     waiter.close()
     BottomLine.end()
     let (tasks, queue) = (waiter.tasks, Quoted.shellWord(waiter.workQueue))
-    if let signal = Signals.stop {
+    if let signal = Signals.stopSignal {
       let rest =
         "\(NumberFormat.tasks(tasks.left)) \(tasks.left == 1 ? "continues" : "continue") "
         + "(to see how many are waiting: workq status \(queue))"

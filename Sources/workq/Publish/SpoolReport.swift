@@ -48,7 +48,7 @@ struct SpoolReport {
   /// - Throws: The reason why tasks stay in the spool, or why files are set aside, whether now or earlier.
   func finishFlush(_ summary: SpoolReplay.Summary, at location: String) throws(Failure) {
     let directories = spool.quotedDirectories
-    if let signal = Signals.stop {
+    if let signal = Signals.stopSignal {
       let counts =
         "\(NumberFormat.tasks(summary.publishedCount)) published; the others stay in \(directories)"
       Publish.end(by: signal, at: location, counts, settings.output)

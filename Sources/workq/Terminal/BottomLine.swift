@@ -42,7 +42,7 @@ enum BottomLine {
         (state.text, state.isShown) = (nil, false)
         return
       }
-      guard isReady(STDERR_FILENO, POLLOUT) else { return }
+      guard isReady(STDERR_FILENO, for: POLLOUT) else { return }
       state.redraws = mostRedraws
       guard state.isAtLineStart, state.text != text || !state.isShown else {
         state.text = text

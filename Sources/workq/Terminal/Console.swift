@@ -141,7 +141,7 @@ struct Console {
   /// - Returns: whether the answer was yes.
   func confirms(_ question: String) -> Bool {
     Self.write(Array("\(question) [y/N] ".utf8), to: STDERR_FILENO)
-    _ = Interruption.waitForUser(of: STDIN_FILENO, POLLIN)
+    _ = Interruption.waitSendingHeartbeats(for: STDIN_FILENO, events: POLLIN)
     guard let answer = readLine() else {
       Self.write([0x0a], to: STDERR_FILENO)
       return false

@@ -9,7 +9,7 @@ enum StandardStreams {
   ///
   /// Otherwise a socket could become one of them, and text be written to it. Reading or writing a closed one still
   /// fails.
-  static func reserve() {
+  static func reserveDescriptors() {
     for (descriptor, useless) in [
       (STDIN_FILENO, O_WRONLY), (STDOUT_FILENO, O_RDONLY), (STDERR_FILENO, O_RDONLY),
     ]
@@ -19,7 +19,7 @@ enum StandardStreams {
   }
 
   /// Closes stdout, so that its reader sees the end.
-  static func endOutput() {
+  static func closeStdout() {
     let null = unsafe open("/dev/null", O_WRONLY | O_CLOEXEC)
     guard null >= 0 else { return }
     dup2(null, STDOUT_FILENO)
@@ -27,7 +27,7 @@ enum StandardStreams {
   }
 
   /// Whether stdin is a pipe or a file to read, instead of a terminal or /dev/null.
-  static var inputIsRedirected: Bool {
+  static var stdinIsRedirected: Bool {
     var (input, null) = (stat(), stat())
     guard isatty(STDIN_FILENO) == 0, unsafe fstat(STDIN_FILENO, &input) == 0 else { return false }
     guard unsafe stat("/dev/null", &null) == 0 else { return true }
@@ -38,8 +38,8 @@ enum StandardStreams {
   ///
   /// - Throws: when it is empty, and, unless the rest is wanted, when another program has read a part of it: in
   ///   `while read -r task; do workq publish $task; done <list` a blank line would make one task of all further lines.
-  static func readInput(isRest: Bool = false, _ console: Console) throws(Failure) -> [UInt8] {
-    guard isRest || inputSize == nil || lseek(STDIN_FILENO, 0, SEEK_CUR) <= 0 else {
+  static func readStdin(allowsPartlyRead isRest: Bool = false, console: Console) throws(Failure) -> [UInt8] {
+    guard isRest || remainingStdinSize == nil || lseek(STDIN_FILENO, 0, SEEK_CUR) <= 0 else {
       throw Failure(
         .usage,
         "no task given, and another program has read part of stdin "
@@ -57,7 +57,7 @@ enum StandardStreams {
       case .unreadable(_, let error):
         throw Failure(.ioError, error.sentence)
       case .wait(let descriptor):
-        if let signal = Signals.stop { Signals.die(by: signal) }
+        if let signal = Signals.stopSignal { Signals.die(by: signal) }
         RecordReader.wait(for: descriptor, until: noticeAt)
         if noticeAt.hasPassed {
           noticeAt = .never
@@ -79,7 +79,7 @@ enum StandardStreams {
     let isFile =
       unsafe rest.count > OutputRelay.pieceSize && fstat(descriptor, &status) == 0
       && status.st_mode & S_IFMT == S_IFREG
-    while !rest.isEmpty, Interruption.waitForUser(of: descriptor, POLLOUT) {
+    while !rest.isEmpty, Interruption.waitSendingHeartbeats(for: descriptor, events: POLLOUT) {
       let count = unsafe rest.prefix(isFile ? .max : OutputRelay.pieceSize).withUnsafeBytes {
         unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
       }
@@ -93,7 +93,7 @@ enum StandardStreams {
   }
 
   /// The number of bytes still to be read from stdin, if it is a file.
-  static var inputSize: Int? {
+  static var remainingStdinSize: Int? {
     var status = stat()
     guard unsafe fstat(STDIN_FILENO, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return nil }
     return max(0, Int(status.st_size) - Int(lseek(STDIN_FILENO, 0, SEEK_CUR)))

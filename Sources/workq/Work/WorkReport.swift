@@ -92,7 +92,7 @@ struct WorkReport {
       console.debug("connected to \(broker) at \(address.location), consuming \(options.queueNames)")
       if !isFake && !options.bounds.isBounded {
         // Tasks may be paths, which are right in another directory.
-        let place = FilePath.current.map { " in \($0)" } ?? ""
+        let place = FilePath.currentDirectory.map { " in \($0)" } ?? ""
         console.info("waiting for tasks from \(options.queueNames)\(place); press Ctrl-C to exit")
       }
     case .started(let job) where !isFake: console.debug(start(of: job))

@@ -135,7 +135,7 @@ struct WorkSettings: Equatable {
       throw UsageError("--replace does not know '\(other.0)'", use: "use {}, {/}, {//}, {.} or {/.}")
     }
     for (index, word) in command.enumerated() {
-      let name = FilePath(bytes: word.octets).name
+      let name = FilePath(bytes: word.octets).lastComponent
       let isShell = ShellWords.shells.contains(name)
       guard let letter = ShellWords.codeOption(of: name) else { continue }
       let code = ShellWords.upToCode(of: name, after: letter, command[(index + 1)...])
