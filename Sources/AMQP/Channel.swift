@@ -3,7 +3,7 @@ internal import Synchronization
 internal import SystemSupport
 
 /// Sessions are counted over all connections of the process, so that no two have the same number.
-private let sessions = Atomic<Int>(0)
+private let sessionCounter = Atomic<Int>(0)
 
 /// A channel of a connection.
 ///
@@ -13,9 +13,9 @@ struct Channel {
   static let last: amqp_channel_t = 9
 
   let number: amqp_channel_t
-  let session = sessions.wrappingAdd(1, ordering: .relaxed).newValue
+  let session = sessionCounter.wrappingAdd(1, ordering: .relaxed).newValue
   /// How long the broker may be silent while it owes answers.
-  private let timeout: Duration
+  private let rpcTimeout: Duration
   private(set) var isOpen = false
   /// Publish tags are counted from 1 in each session.
   var lastTag: UInt64 = 0
@@ -26,14 +26,16 @@ struct Channel {
   private var owed = 0
   private(set) var answerDue = Instant.never
 
-  init(_ number: amqp_channel_t, within timeout: Duration) { (self.number, self.timeout) = (number, timeout) }
+  init(number: amqp_channel_t, rpcTimeout timeout: Duration) {
+    (self.number, self.rpcTimeout) = (number, timeout)
+  }
 
   /// Opens the channel unless it is open, without waiting for the broker's reply.
-  mutating func open(_ writer: inout FrameWriter) throws(AMQPError) {
+  mutating func open(using writer: inout FrameWriter) throws(AMQPError) {
     guard !isOpen else { return }
     isOpen = true
     var open = unsafe amqp_channel_open_t()
-    try unsafe writer.append(AMQP_CHANNEL_OPEN_METHOD, on: number, &open)
+    try unsafe writer.appendMethod(AMQP_CHANNEL_OPEN_METHOD, on: number, fields: &open)
   }
 
   /// Sends a method that the broker answers.
@@ -41,14 +43,14 @@ struct Channel {
     _ id: amqp_method_number_t, _ method: UnsafeMutableRawPointer, _ writer: inout FrameWriter,
     _ operation: String = "use the channel"
   ) throws(AMQPError) {
-    try open(&writer)
-    try unsafe writer.append(id, on: number, method, operation)
+    try open(using: &writer)
+    try unsafe writer.appendMethod(id, on: number, fields: method, operation: operation)
     heard(owing: 1)
   }
 
   /// The time for the next answer begins again; the broker owes this number of further ones.
   mutating func heard(owing change: Int = 0) {
     owed = max(0, owed + change)
-    answerDue = owed > 0 ? .after(timeout) : .never
+    answerDue = owed > 0 ? .after(rpcTimeout) : .never
   }
 }

@@ -13,11 +13,12 @@ extension Connection {
     }
     defer { pool.recycle() }
     var consume = unsafe amqp_basic_consume_t(
-      ticket: 0, queue: try pool.name(queue), consumer_tag: pool.bytes(Self.consumer), no_local: 0, no_ack: 1,
+      ticket: 0, queue: try pool.shortString(queue), consumer_tag: pool.bytes(Self.consumer), no_local: 0,
+      no_ack: 1,
       exclusive: 0, nowait: 1, arguments: pool.table([:]))
-    var channel = try newChannel(isForTasks: true)
-    try channel.open(&writer)
-    try unsafe writer.append(AMQP_BASIC_CONSUME_METHOD, on: channel.number, &consume)
+    var channel = try takeFreeChannel(isForTasks: true)
+    try channel.open(using: &writer)
+    try unsafe writer.appendMethod(AMQP_BASIC_CONSUME_METHOD, on: channel.number, fields: &consume)
     listener = channel
   }
 
@@ -32,7 +33,8 @@ extension Connection {
       return nil
     case AMQP_CHANNEL_CLOSE_METHOD:
       guard let number = listener.take()?.number else { return nil }
-      return .listenerEnded(try unsafe closed(number, method, "receive requests"))
+      return .listenerEnded(
+        try unsafe handleChannelClose(on: number, method: method, operation: "receive requests"))
     case AMQP_BASIC_CANCEL_METHOD:  // the queue was deleted
       if let channel = listener.take() { try close(channel) }
       return .listenerEnded(nil)

@@ -47,7 +47,7 @@ extension Connection {
       else {
         return
       }
-      var channel = try newChannel()
+      var channel = try takeFreeChannel()
       do throws(AMQPError) {
         try send(questions[index].question, on: &channel)
       } catch {
@@ -66,23 +66,25 @@ extension Connection {
     switch question {
     case .declare(let queue, let isPassive):
       var declare = unsafe amqp_queue_declare_t(
-        ticket: 0, queue: try pool.name(queue.name), passive: isPassive ? 1 : 0,
+        ticket: 0, queue: try pool.shortString(queue.name), passive: isPassive ? 1 : 0,
         durable: queue.isDurable ? 1 : 0, exclusive: queue.isExclusive ? 1 : 0,
         auto_delete: queue.isAutoDelete ? 1 : 0, nowait: 0,
         arguments: pool.table(queue.arguments))
       try unsafe channel.request(AMQP_QUEUE_DECLARE_METHOD, &declare, &writer, operation)
     case .purge(let name):
-      var purge = unsafe amqp_queue_purge_t(ticket: 0, queue: try pool.name(name), nowait: 0)
+      var purge = unsafe amqp_queue_purge_t(ticket: 0, queue: try pool.shortString(name), nowait: 0)
       try unsafe channel.request(AMQP_QUEUE_PURGE_METHOD, &purge, &writer, operation)
     case .delete(let name, let ifUnused, let ifEmpty):
       var delete = unsafe amqp_queue_delete_t(
-        ticket: 0, queue: try pool.name(name), if_unused: ifUnused ? 1 : 0, if_empty: ifEmpty ? 1 : 0,
+        ticket: 0, queue: try pool.shortString(name), if_unused: ifUnused ? 1 : 0, if_empty: ifEmpty ? 1 : 0,
         nowait: 0)
       try unsafe channel.request(AMQP_QUEUE_DELETE_METHOD, &delete, &writer, operation)
     case .bind(let name, let exchange, let routingKey):
       var bind = unsafe amqp_queue_bind_t(
-        ticket: 0, queue: try pool.name(name), exchange: try pool.name(exchange, "the exchange's name"),
-        routing_key: try pool.name(routingKey, "the routing key"), nowait: 0, arguments: pool.table([:]))
+        ticket: 0, queue: try pool.shortString(name),
+        exchange: try pool.shortString(exchange, describedAs: "the exchange's name"),
+        routing_key: try pool.shortString(routingKey, describedAs: "the routing key"), nowait: 0,
+        arguments: pool.table([:]))
       try unsafe channel.request(AMQP_QUEUE_BIND_METHOD, &bind, &writer, operation)
     }
   }
@@ -93,7 +95,8 @@ extension Connection {
     switch unsafe method.id {
     case AMQP_CHANNEL_OPEN_OK_METHOD: return nil
     case AMQP_CHANNEL_CLOSE_METHOD:
-      let error = try unsafe closed(channel.number, method, questions[index].question.operation)
+      let error = try unsafe handleChannelClose(
+        on: channel.number, method: method, operation: questions[index].question.operation)
       return try answered(index, .failure(error))
     case AMQP_QUEUE_DECLARE_OK_METHOD:
       let ok = unsafe method.decoded(as: amqp_queue_declare_ok_t.self)
@@ -132,7 +135,7 @@ extension Connection {
   func close(_ channel: Channel) throws(AMQPError) {
     var close = unsafe amqp_channel_close_t()
     unsafe close.reply_code = UInt16(AMQP_REPLY_SUCCESS)
-    try unsafe writer.append(AMQP_CHANNEL_CLOSE_METHOD, on: channel.number, &close)
+    try unsafe writer.appendMethod(AMQP_CHANNEL_CLOSE_METHOD, on: channel.number, fields: &close)
   }
 
   /// Asks a question, and waits for the answer; other events are kept for `nextEvent(within:)`, in their order.

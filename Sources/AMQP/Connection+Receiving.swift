@@ -14,7 +14,7 @@ extension Connection {
   /// Handles a frame, and returns the event that it completes.
   func handle(_ frame: amqp_frame_t) throws(AMQPError) -> Event? {
     let number = unsafe frame.channel
-    let isOfTasks = number == 0 || number == channel.number
+    let isOfTasks = number == 0 || number == taskChannel.number
     switch Int32(unsafe frame.frame_type) {
     case AMQP_FRAME_METHOD:
       let method = unsafe frame.payload.method
@@ -24,10 +24,10 @@ extension Connection {
       if let index = questions.firstIndex(where: { $0.channel?.number == number }) {
         return try unsafe handleAnswer(method, to: index)
       }
-      try unsafe handleLate(method, on: number)
+      try unsafe handleLateMethod(method, onClosedChannel: number)
       return nil
     case AMQP_FRAME_HEADER, AMQP_FRAME_BODY:
-      if isOfTasks { return try unsafe channel.assembler.add(frame) }
+      if isOfTasks { return try unsafe taskChannel.assembler.add(frame) }
       return number == listener?.number ? try unsafe handleRequest(frame) : nil
     case AMQP_FRAME_HEARTBEAT: return nil
     case Int32(UInt8(ascii: "A")): throw Login.otherProtocol  // rabbitmq-c's mark for a protocol header
@@ -45,14 +45,16 @@ extension Connection {
   }
 
   /// Handles what still arrives on a channel that we have closed.
-  private func handleLate(_ method: amqp_method_t, on number: amqp_channel_t) throws(AMQPError) {
+  private func handleLateMethod(_ method: amqp_method_t, onClosedChannel number: amqp_channel_t)
+    throws(AMQPError)
+  {
     if unsafe method.id == AMQP_CHANNEL_CLOSE_OK_METHOD {
-      free(number)
+      freeChannelNumber(number)
       try sendQuestions()
     } else if unsafe method.id == AMQP_CHANNEL_CLOSE_METHOD {
       // Sent before the broker has read ours: until it has a reply, it does not let the number be opened again.
       var ok = amqp_channel_close_ok_t()
-      try unsafe writer.append(AMQP_CHANNEL_CLOSE_OK_METHOD, on: number, &ok)
+      try unsafe writer.appendMethod(AMQP_CHANNEL_CLOSE_OK_METHOD, on: number, fields: &ok)
     }
   }
 
@@ -66,25 +68,25 @@ extension Connection {
       return .confirmed(tag: nack.delivery_tag, multiple: nack.multiple != 0, accepted: false)
     case AMQP_BASIC_DELIVER_METHOD:
       let deliver = unsafe method.decoded(as: amqp_basic_deliver_t.self)
-      try unsafe channel.assembler.begin(
+      try unsafe taskChannel.assembler.begin(
         .init(
           tag: Delivery.Tag(session: session, number: deliver.delivery_tag), isForConsumer: true,
           isRedelivered: deliver.redelivered != 0, exchange: deliver.exchange.text,
           routingKey: deliver.routing_key.text))
     case AMQP_BASIC_GET_OK_METHOD:
       let got = unsafe method.decoded(as: amqp_basic_get_ok_t.self)
-      try unsafe channel.assembler.begin(
+      try unsafe taskChannel.assembler.begin(
         .init(
           tag: Delivery.Tag(session: session, number: got.delivery_tag), isRedelivered: got.redelivered != 0,
           exchange: got.exchange.text, routingKey: got.routing_key.text))
-    case AMQP_BASIC_GET_EMPTY_METHOD: return .got(nil)
+    case AMQP_BASIC_GET_EMPTY_METHOD: return .getResponse(nil)
     case AMQP_BASIC_RETURN_METHOD:
       let back = unsafe method.decoded(as: amqp_basic_return_t.self)
-      try unsafe channel.assembler.begin(
+      try unsafe taskChannel.assembler.begin(
         .init(
-          reason: back.reply_text.text.sanitized, exchange: back.exchange.text,
+          returnReason: back.reply_text.text.sanitized, exchange: back.exchange.text,
           routingKey: back.routing_key.text))
-    case AMQP_BASIC_CANCEL_METHOD: return .cancelled
+    case AMQP_BASIC_CANCEL_METHOD: return .consumerCancelled
     case AMQP_CONNECTION_BLOCKED_METHOD:
       let reason = unsafe method.decoded(as: amqp_connection_blocked_t.self).reason.text.sanitized
       blockedReason = reason
@@ -96,23 +98,23 @@ extension Connection {
       let close = unsafe method.decoded(as: amqp_channel_close_t.self)
       let cause = unsafe UInt32(close.class_id) << 16 | UInt32(close.method_id)
       let operation = cause == AMQP_BASIC_PUBLISH_METHOD ? AMQPError.publishOperation : "use the channel"
-      let error = try unsafe closed(channel.number, method, operation)
-      channel = try newChannel(isForTasks: true)
-      return unsafe .channelClosed(error, refusesConsume: cause == AMQP_BASIC_CONSUME_METHOD)
+      let error = try unsafe handleChannelClose(on: taskChannel.number, method: method, operation: operation)
+      taskChannel = try takeFreeChannel(isForTasks: true)
+      return unsafe .channelClosed(error, isCausedByConsume: cause == AMQP_BASIC_CONSUME_METHOD)
     case AMQP_CONNECTION_CLOSE_METHOD:
       let close = unsafe method.decoded(as: amqp_connection_close_t.self)
       var ok = amqp_connection_close_ok_t()
-      try? unsafe writer.append(AMQP_CONNECTION_CLOSE_OK_METHOD, on: 0, &ok)
+      try? unsafe writer.appendMethod(AMQP_CONNECTION_CLOSE_OK_METHOD, on: 0, fields: &ok)
       sendUnsent()
       throw unsafe AMQPError(code: close.reply_code, close.reply_text.text, "use the connection")
     case AMQP_CONNECTION_CLOSE_OK_METHOD:
       isClosed = true
       throw AMQPError(.lost, "use the connection", "it is closed")
     case AMQP_BASIC_QOS_OK_METHOD:
-      let barrier = channel.barriers.popFirst() ?? nil
+      let barrier = taskChannel.barriers.popFirst() ?? nil
       return answered(barrier.map { .confirmed(tag: $0, multiple: true, accepted: true) } ?? .settlementsRead)
-    case AMQP_BASIC_CONSUME_OK_METHOD: return answered(.consuming)
-    case AMQP_BASIC_CANCEL_OK_METHOD: return answered(.cancelled)
+    case AMQP_BASIC_CONSUME_OK_METHOD: return answered(.consumeOK)
+    case AMQP_BASIC_CANCEL_OK_METHOD: return answered(.consumerCancelled)
     case AMQP_CHANNEL_OPEN_OK_METHOD, AMQP_CONFIRM_SELECT_OK_METHOD: break
     default: throw unsafe AMQPError.unexpected(method.name)
     }
@@ -122,18 +124,18 @@ extension Connection {
   /// The broker has closed a channel.
   ///
   /// - Returns: why.
-  func closed(
-    _ number: amqp_channel_t, _ method: amqp_method_t, _ operation: String
+  func handleChannelClose(
+    on number: amqp_channel_t, method: amqp_method_t, operation: String
   ) throws(AMQPError) -> AMQPError {
     var ok = amqp_channel_close_ok_t()
-    try unsafe writer.append(AMQP_CHANNEL_CLOSE_OK_METHOD, on: number, &ok)
-    free(number)
+    try unsafe writer.appendMethod(AMQP_CHANNEL_CLOSE_OK_METHOD, on: number, fields: &ok)
+    freeChannelNumber(number)
     let close = unsafe method.decoded(as: amqp_channel_close_t.self)
     return unsafe AMQPError(code: close.reply_code, close.reply_text.text, operation)
   }
 
   /// A channel for a question, an open one if possible; or for tasks, a new one if possible.
-  func newChannel(isForTasks: Bool = false) throws(AMQPError) -> Channel {
+  func takeFreeChannel(isForTasks: Bool = false) throws(AMQPError) -> Channel {
     let unopened = isForTasks ? freeChannels.firstIndex { !$0.isOpen } : nil
     guard let index = unopened ?? freeChannels.indices.first else {
       throw timeout("open a channel")
@@ -141,12 +143,12 @@ extension Connection {
     return freeChannels.remove(at: index)
   }
 
-  private func free(_ number: amqp_channel_t) {
-    freeChannels.append(Channel(number, within: options.rpcTimeout))
+  private func freeChannelNumber(_ number: amqp_channel_t) {
+    freeChannels.append(Channel(number: number, rpcTimeout: options.rpcTimeout))
   }
 
   private func answered(_ event: Event) -> Event {
-    channel.heard(owing: -1)
+    taskChannel.heard(owing: -1)
     return event
   }
 }

@@ -13,85 +13,88 @@ extension Connection {
     _ message: Message, exchange: String = "", routingKey: String, confirms: Bool = true,
     leavesHeadroom: Bool = false
   ) throws(AMQPError) -> UInt64 {
-    if leavesHeadroom { try message.properties.checkSize(frameMax: login.frameMax) }
+    if leavesHeadroom { try message.properties.checkHeadroom(frameMax: login.frameMax) }
     defer { pool.recycle() }
     var properties = try unsafe pool.properties(message.properties)
     // Up to RabbitMQ 4.0, the broker delivers a mandatory one and returns it, too.
     let isDirectReply = exchange.isEmpty && DirectReply.isToken(routingKey)
     var method = unsafe amqp_basic_publish_t(
-      ticket: 0, exchange: try pool.name(exchange, "the exchange's name"),
-      routing_key: try pool.name(routingKey, "the routing key"), mandatory: isDirectReply ? 0 : 1,
+      ticket: 0, exchange: try pool.shortString(exchange, describedAs: "the exchange's name"),
+      routing_key: try pool.shortString(routingKey, describedAs: "the routing key"),
+      mandatory: isDirectReply ? 0 : 1,
       immediate: 0)
-    try channel.open(&writer)
-    if confirms, channel.lastTag == 0 {
+    try taskChannel.open(using: &writer)
+    if confirms, taskChannel.lastTag == 0 {
       var select = amqp_confirm_select_t(nowait: 1)
-      try unsafe writer.append(AMQP_CONFIRM_SELECT_METHOD, on: channel.number, &select)
+      try unsafe writer.appendMethod(AMQP_CONFIRM_SELECT_METHOD, on: taskChannel.number, fields: &select)
     }
-    try unsafe writer.append(&method, &properties, message.body, on: channel.number, frameMax: login.frameMax)
-    channel.lastTag += 1
-    return channel.lastTag
+    try unsafe writer.appendPublish(
+      &method, properties: &properties, body: message.body, on: taskChannel.number, frameMax: login.frameMax)
+    taskChannel.lastTag += 1
+    return taskChannel.lastTag
   }
 
   /// Without confirm mode: requests a confirm for what was published, which says that the broker has read it.
   package func requestConfirm() throws(AMQPError) {
-    if channel.barriers.last != channel.lastTag { try limit(prefetch: 0) }
+    if taskChannel.barriers.last != taskChannel.lastTag { try limit(prefetch: 0) }
   }
 
   /// Asks whether the broker has read the settlements that were sent: `settlementsRead` says so.
   package func requestReceipt() throws(AMQPError) { try limit(prefetch: 0, isReceipt: true) }
-  package var owesReceipt: Bool { !channel.barriers.isEmpty }
+  package var owesReceipt: Bool { !taskChannel.barriers.isEmpty }
 
   /// Limits the unacknowledged tasks of the next consumer (`basic.qos`), 0 for no limit; nothing changes for a publisher, or
   /// for a present consumer.
   private func limit(prefetch: UInt16, isReceipt: Bool = false) throws(AMQPError) {
     var qos = amqp_basic_qos_t(prefetch_size: 0, prefetch_count: prefetch, global: 0)
-    try unsafe channel.request(AMQP_BASIC_QOS_METHOD, &qos, &writer)
-    channel.barriers.append(isReceipt ? nil : channel.lastTag)
+    try unsafe taskChannel.request(AMQP_BASIC_QOS_METHOD, &qos, &writer)
+    taskChannel.barriers.append(isReceipt ? nil : taskChannel.lastTag)
   }
 
   /// Starts to receive direct replies, unless the channel does.
   ///
   /// The broker accepts messages with `DirectReply.name` only afterwards, on the same channel.
   package func receiveAnswers() throws(AMQPError) {
-    guard !channel.receivesAnswers else { return }
-    try consume(queue: DirectReply.name, consumer: "", prefetch: nil, acknowledges: false)
-    channel.receivesAnswers = true
+    guard !taskChannel.receivesAnswers else { return }
+    try consume(queue: DirectReply.name, consumerTag: "", prefetch: nil, manualAck: false)
+    taskChannel.receivesAnswers = true
   }
 
   /// Starts to receive a queue's tasks; they arrive as events, after `consuming`.
   ///
   /// `consumer` is the tag that the broker shows. A broker ignores unknown arguments.
   package func consume(
-    queue: String, consumer: String, prefetch: UInt16?, acknowledges: Bool, arguments: FieldTable = [:]
+    queue: String, consumerTag consumer: String, prefetch: UInt16?, manualAck acknowledges: Bool,
+    arguments: FieldTable = [:]
   ) throws(AMQPError) {
     defer { pool.recycle() }
     if let prefetch { try limit(prefetch: prefetch) }
     var consume = unsafe amqp_basic_consume_t(
-      ticket: 0, queue: try pool.name(queue), consumer_tag: pool.bytes(consumer), no_local: 0,
+      ticket: 0, queue: try pool.shortString(queue), consumer_tag: pool.bytes(consumer), no_local: 0,
       no_ack: acknowledges ? 0 : 1, exclusive: 0, nowait: 0, arguments: pool.table(arguments))
-    try unsafe channel.request(AMQP_BASIC_CONSUME_METHOD, &consume, &writer)
+    try unsafe taskChannel.request(AMQP_BASIC_CONSUME_METHOD, &consume, &writer)
   }
 
   /// Stops receiving (`basic.cancel`); deliveries in flight arrive before `cancelled`.
-  package func cancel(consumer: String) throws(AMQPError) {
+  package func cancel(consumerTag consumer: String) throws(AMQPError) {
     defer { pool.recycle() }
     var cancel = unsafe amqp_basic_cancel_t(consumer_tag: pool.bytes(consumer), nowait: 0)
-    try unsafe channel.request(AMQP_BASIC_CANCEL_METHOD, &cancel, &writer)
+    try unsafe taskChannel.request(AMQP_BASIC_CANCEL_METHOD, &cancel, &writer)
   }
 
-  /// Requests one waiting task (`basic.get`); the reply arrives as `got`, and has no time limit.
+  /// Requests one waiting task (`basic.get`); the reply arrives as `getResponse`, and has no time limit.
   package func get(queue: String) throws(AMQPError) {
     defer { pool.recycle() }
-    var get = unsafe amqp_basic_get_t(ticket: 0, queue: try pool.name(queue), no_ack: 0)
-    try channel.open(&writer)
-    try unsafe writer.append(AMQP_BASIC_GET_METHOD, on: channel.number, &get)
+    var get = unsafe amqp_basic_get_t(ticket: 0, queue: try pool.shortString(queue), no_ack: 0)
+    try taskChannel.open(using: &writer)
+    try unsafe writer.appendMethod(AMQP_BASIC_GET_METHOD, on: taskChannel.number, fields: &get)
   }
 
   /// Closes the channel (`channel.close`): the broker requeues everything unacknowledged on it, in order.
   package func closeChannel() throws(AMQPError) {
-    guard channel.isOpen else { return }
-    try close(channel)
-    channel = try newChannel(isForTasks: true)
+    guard taskChannel.isOpen else { return }
+    try close(taskChannel)
+    taskChannel = try takeFreeChannel(isForTasks: true)
   }
 
   /// Tells the broker what becomes of a task; with `multiple`, of all that were delivered up to it.
@@ -103,13 +106,13 @@ extension Connection {
     switch end {
     case .done:
       var ack = amqp_basic_ack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0)
-      try? unsafe writer.append(AMQP_BASIC_ACK_METHOD, on: channel.number, &ack)
+      try? unsafe writer.appendMethod(AMQP_BASIC_ACK_METHOD, on: taskChannel.number, fields: &ack)
     case .released:
       var nack = amqp_basic_nack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0, requeue: 1)
-      try? unsafe writer.append(AMQP_BASIC_NACK_METHOD, on: channel.number, &nack)
+      try? unsafe writer.appendMethod(AMQP_BASIC_NACK_METHOD, on: taskChannel.number, fields: &nack)
     case .failed, .dropped:
       var reject = amqp_basic_reject_t(delivery_tag: tag.number, requeue: end == .failed ? 1 : 0)
-      try? unsafe writer.append(AMQP_BASIC_REJECT_METHOD, on: channel.number, &reject)
+      try? unsafe writer.appendMethod(AMQP_BASIC_REJECT_METHOD, on: taskChannel.number, fields: &reject)
     }
   }
 }

@@ -60,7 +60,7 @@ package final class Connection {
   package private(set) var isClosing = false
   /// Whether the broker has answered `close(within:isInterruptible:)`.
   package internal(set) var isClosed = false
-  var channel: Channel
+  var taskChannel: Channel
   /// The channel of `listen(on:)`.
   var listener: Channel?
   /// Open channels, for the next questions, then those that may be opened, the one that has rested for longest first.
@@ -69,7 +69,7 @@ package final class Connection {
   package var hasFreeChannel: Bool { !freeChannels.isEmpty }
   /// Those that are not answered; they have a channel when they are sent.
   var questions: [(question: Question, channel: Channel?)] = []
-  var pool = Pool()
+  var pool = MemoryPool()
   /// Events that arrived while an answer was waited for.
   var pendingEvents: ArraySlice<Event> = []
 
@@ -112,13 +112,13 @@ package final class Connection {
     (self.address, self.options, self.openBy) = (address, options, openBy)
     self.transport = transport
     login = Login(to: address, options, isPipelined: isPipelined)
-    channel = Channel(1, within: options.rpcTimeout)
-    freeChannels = ArraySlice((2...Channel.last).map { Channel($0, within: options.rpcTimeout) })
+    taskChannel = Channel(number: 1, rpcTimeout: options.rpcTimeout)
+    freeChannels = ArraySlice((2...Channel.last).map { Channel(number: $0, rpcTimeout: options.rpcTimeout) })
     Interruption.registerForKeepAlive(self)
   }
 
   /// The number of the session of the tasks' channel.
-  package var session: Int { channel.session }
+  package var session: Int { taskChannel.session }
   package var isOpen: Bool { login.isDone }
   /// Whether the log-in has begun, and still has time.
   package var isLoggingIn: Bool { transport.isOpen && !isOpen && !openBy.hasPassed }
@@ -148,7 +148,7 @@ package final class Connection {
         isClosing = true
         var close = unsafe amqp_connection_close_t()
         unsafe close.reply_code = UInt16(AMQP_REPLY_SUCCESS)
-        try unsafe writer.append(AMQP_CONNECTION_CLOSE_METHOD, on: 0, &close)
+        try unsafe writer.appendMethod(AMQP_CONNECTION_CLOSE_METHOD, on: 0, fields: &close)
       }
       sendUnsent()
       while timeout > .zero, try nextEvent(by: end, "close the connection", or: interrupt) != nil {}
@@ -183,10 +183,10 @@ package final class Connection {
             if unsafe Int32(frame.frame_type) == AMQP_FRAME_BODY { stillHears() }
             continue
           }
-          channel.heard()
+          taskChannel.heard()
           return event
         }
-        if isOpen, channel.answerDue.hasPassed {
+        if isOpen, taskChannel.answerDue.hasPassed {
           throw timeout(blockedReason == nil ? "use the channel" : AMQPError.publishOperation)
         }
         if let event = try overdueAnswer() { return event }
@@ -202,7 +202,9 @@ package final class Connection {
   }
 
   /// Whether `nextEvent(within:)` may return an event without reading the socket.
-  package var hasBufferedEvents: Bool { !pendingEvents.isEmpty || reader.holdsInput || transport.holdsInput }
+  package var hasBufferedEvents: Bool {
+    !pendingEvents.isEmpty || reader.hasBufferedInput || transport.holdsInput
+  }
 
   /// The next frame in the data that has arrived; unsent data is sent before the socket is read.
   private func nextFrame() throws(AMQPError) -> amqp_frame_t? {
@@ -255,13 +257,13 @@ package final class Connection {
   package var descriptor: Int32? { transport.descriptor }
   package var hasUnsent: Bool { !writer.isEmpty || transport.holdsOutput }
   package var waitsForWriting: Bool { transport.waitsForWriting ?? hasUnsent }
-  package var unsentBytes: Int { writer.count }
+  package var unsentBytes: Int { writer.unsentByteCount }
 
   /// When `nextEvent(within:)` must be called at the latest, or `keepAlive()` while nothing is read.
   package var nextService: Instant {
     // Before the log-in, nobody can answer.
     guard isOpen else { return min(openBy, transport.nextDeadline) }
-    let answers = min(channel.answerDue, questions.first?.channel?.answerDue ?? .never)
+    let answers = min(taskChannel.answerDue, questions.first?.channel?.answerDue ?? .never)
     return min(answers, heartbeats?.nextCheck ?? .never)
   }
 
@@ -272,12 +274,12 @@ package final class Connection {
   }
 
   /// The broker answers nothing for now; confirms have their own time.
-  package func answersWait() { channel.heard() }
+  package func answersWait() { taskChannel.heard() }
 
   /// What the broker owes us is not late yet.
   private func stillHears() {
     lastProgress = .now
-    channel.heard()
+    taskChannel.heard()
     for index in questions.indices { questions[index].channel?.heard() }
   }
 
@@ -289,7 +291,7 @@ package final class Connection {
     if tookSome { heartbeats?.sent() }
     if tookSome && hasBacklog || hasUnsent && !hasBacklog {
       lastProgress = .now
-      channel.heard()  // what it answers may be behind the backlog
+      taskChannel.heard()  // what it answers may be behind the backlog
     }
     hasBacklog = hasUnsent
   }

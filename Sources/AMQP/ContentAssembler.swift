@@ -3,9 +3,9 @@ internal import CRabbitMQ
 /// Assembles a content from its frames: METHOD, HEADER, then BODY frames until the body is complete.
 struct ContentAssembler {
   /// What the method says that announced the content.
-  struct Announcement {
+  struct ContentMethod {
     /// Why a message comes back, if it does.
-    var reason: String?
+    var returnReason: String?
     var tag = Delivery.Tag(session: 0, number: 0)
     /// Whether it comes to a consumer, and answers no `basic.get`.
     var isForConsumer = false
@@ -17,44 +17,44 @@ struct ContentAssembler {
   /// No more than this many bytes are reserved at once, because the size that the peer announces is not trusted.
   private static let largestReservation: UInt64 = 16 << 20
 
-  private var announcement: Announcement?
+  private var contentMethod: ContentMethod?
   /// Its properties are read in place: each task has them, and copying them is slow.
   var message = Message(body: [])
   /// The bytes of the body; nil before the header has arrived.
-  private var size: UInt64?
+  private var expectedBodySize: UInt64?
 
-  mutating func begin(_ announcement: consuming Announcement) throws(AMQPError) {
-    guard self.announcement == nil else {
+  mutating func begin(_ announcement: consuming ContentMethod) throws(AMQPError) {
+    guard self.contentMethod == nil else {
       throw AMQPError.unexpected("a content while another was not complete")
     }
-    self.announcement = announcement
+    self.contentMethod = announcement
   }
 
   /// Takes a header or body frame; the last one completes the content.
   mutating func add(_ frame: amqp_frame_t) throws(AMQPError) -> Event? {
     guard Int32(unsafe frame.frame_type) == AMQP_FRAME_HEADER else {
       let fragment = unsafe frame.payload.body_fragment
-      return try unsafe body(UnsafeRawBufferPointer(start: fragment.bytes, count: fragment.len))
+      return try unsafe addBody(UnsafeRawBufferPointer(start: fragment.bytes, count: fragment.len))
     }
     let header = unsafe frame.payload.properties
     let properties = unsafe header.decoded.assumingMemoryBound(to: amqp_basic_properties_t.self)
-    unsafe message.properties.add(properties.pointee)
-    return try unsafe self.header(bodySize: header.body_size)
+    unsafe message.properties.update(from: properties.pointee)
+    return try unsafe self.addHeader(bodySize: header.body_size)
   }
 
   /// Takes the header, whose properties the message has already; a content without a body is complete with it.
-  mutating func header(bodySize: UInt64) throws(AMQPError) -> Event? {
-    guard announcement != nil, size == nil else {
+  mutating func addHeader(bodySize: UInt64) throws(AMQPError) -> Event? {
+    guard contentMethod != nil, expectedBodySize == nil else {
       throw AMQPError.unexpected("a content header that no method announced")
     }
     guard bodySize > 0 else { return complete() }
-    size = bodySize
+    expectedBodySize = bodySize
     message.body.reserveCapacity(Int(min(bodySize, Self.largestReservation)))
     return nil
   }
 
-  mutating func body(_ bytes: UnsafeRawBufferPointer) throws(AMQPError) -> Event? {
-    guard let size else { throw AMQPError.unexpected("a content body without a header") }
+  mutating func addBody(_ bytes: UnsafeRawBufferPointer) throws(AMQPError) -> Event? {
+    guard let size = expectedBodySize else { throw AMQPError.unexpected("a content body without a header") }
     unsafe message.body.append(contentsOf: bytes)
     let received = UInt64(message.body.count)
     guard received <= size else { throw AMQPError.unexpected("a content body longer than announced") }
@@ -62,13 +62,13 @@ struct ContentAssembler {
   }
 
   private mutating func complete() -> Event? {
-    guard let announcement = announcement.take() else { return nil }
+    guard let announcement = contentMethod.take() else { return nil }
     let message = exchange(&message, with: Message(body: []))
-    size = nil
+    expectedBodySize = nil
     let delivery = Delivery(
       tag: announcement.tag, isRedelivered: announcement.isRedelivered, exchange: announcement.exchange,
       routingKey: announcement.routingKey, message: message)
-    if let reason = announcement.reason { return .returned(delivery, reason: reason) }
-    return announcement.isForConsumer ? .delivered(delivery) : .got(delivery)
+    if let reason = announcement.returnReason { return .returned(delivery, reason: reason) }
+    return announcement.isForConsumer ? .delivered(delivery) : .getResponse(delivery)
   }
 }

@@ -16,53 +16,56 @@ package struct EncodedMessage: Equatable, Sendable {
   ///
   /// - Throws: `tooLarge` when a name or the headers do not fit, or tables are nested more deeply than we decode.
   package init(_ message: Message, exchange: String, routingKey: String) throws(AMQPError) {
-    try message.properties.checkNames()
-    try self.init(encoding: message, exchange, routingKey)
+    try message.properties.checkShortStringLengths()
+    try self.init(encoding: message, exchange: exchange, routingKey: routingKey)
     guard decode(body: message.body) != nil else {
       throw AMQPError(.tooLarge, AMQPError.publishOperation, "the headers are nested too deep")
     }
   }
 
-  private init(encoding message: Message, _ exchange: String, _ routingKey: String) throws(AMQPError) {
-    var pool = Pool()
+  private init(encoding message: Message, exchange: String, routingKey: String) throws(AMQPError) {
+    var pool = MemoryPool()
     var publish = unsafe amqp_basic_publish_t(
-      ticket: 0, exchange: try pool.name(exchange, "the exchange's name"),
-      routing_key: try pool.name(routingKey, "the routing key"), mandatory: 1, immediate: 0)
+      ticket: 0, exchange: try pool.shortString(exchange, describedAs: "the exchange's name"),
+      routing_key: try pool.shortString(routingKey, describedAs: "the routing key"), mandatory: 1,
+      immediate: 0)
     var writer = FrameWriter()
-    var size = unsafe try writer.encode(AMQPError.publishOperation) {
+    var size = unsafe try writer.encode(operation: AMQPError.publishOperation) {
       unsafe amqp_encode_method(AMQP_BASIC_PUBLISH_METHOD, &publish, $0)
     }
     method = Array(writer.scratch[..<size])
     var properties = unsafe try pool.properties(message.properties)
-    size = unsafe try writer.encode(AMQPError.publishOperation) {
+    size = unsafe try writer.encode(operation: AMQPError.publishOperation) {
       unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
     }
-    header = Self.headerStart(bodySize: message.body.count) + writer.scratch[..<size]
+    header = Self.headerPrefix(bodySize: message.body.count) + writer.scratch[..<size]
   }
 
   /// The message with this body, and where it goes.
   ///
   /// - Returns: nil when the bytes are not those of a message with such a body.
   package func decode(body: [UInt8]) -> (message: Message, exchange: String, routingKey: String)? {
-    let start = Self.headerStart(bodySize: body.count)
+    let start = Self.headerPrefix(bodySize: body.count)
     guard header.starts(with: start), header.count <= Connection.frameMax else { return nil }
-    var pool = Pool()
-    let publish = unsafe pool.decode(method, amqp_basic_publish_t.self) {
+    var pool = MemoryPool()
+    let publish = unsafe pool.decode(method, as: amqp_basic_publish_t.self) {
       unsafe amqp_decode_method(AMQP_BASIC_PUBLISH_METHOD, $0, $1, $2)
     }
-    let properties = unsafe pool.decode(Array(header[start.count...]), amqp_basic_properties_t.self) {
+    let properties = unsafe pool.decode(Array(header[start.count...]), as: amqp_basic_properties_t.self) {
       unsafe amqp_decode_properties(UInt16(AMQP_BASIC_CLASS), $0, $1, $2)
     }
     guard let publish = unsafe publish, let properties = unsafe properties else { return nil }
     let message = unsafe Message(body: body, properties: Message.Properties(properties))
     let (exchange, routingKey) = unsafe (publish.exchange.text, publish.routing_key.text)
     // Bytes that the decoders skipped would be lost.
-    guard (try? EncodedMessage(encoding: message, exchange, routingKey)) == self else { return nil }
+    guard (try? EncodedMessage(encoding: message, exchange: exchange, routingKey: routingKey)) == self else {
+      return nil
+    }
     return (message, exchange, routingKey)
   }
 
   /// The class, a weight of 0, and the body's size.
-  private static func headerStart(bodySize: Int) -> [UInt8] {
+  private static func headerPrefix(bodySize: Int) -> [UInt8] {
     unsafe withUnsafeBytes(of: (UInt32(AMQP_BASIC_CLASS) << 16).bigEndian) { unsafe Array($0) }
       + withUnsafeBytes(of: UInt64(bodySize).bigEndian) { unsafe Array($0) }
   }

@@ -22,14 +22,14 @@ package enum Event: Equatable, Sendable {
 
   case delivered(Delivery)
   /// The reply to a `basic.get`; nil when no task waits.
-  case got(Delivery?)
+  case getResponse(Delivery?)
   /// The reply to a `basic.consume`.
-  case consuming
+  case consumeOK
   /// The broker has read the settlements that were sent before `requestReceipt()`.
   case settlementsRead
   /// The consumer has ended: the queue was deleted, or its leader moved (`basic.cancel`), or we asked for it
   /// (`basic.cancel-ok`).
-  case cancelled
+  case consumerCancelled
 
   /// A message to this process, from the queue of `listen(on:)`.
   case requested(Delivery)
@@ -39,5 +39,5 @@ package enum Event: Equatable, Sendable {
   // MARK: To both
 
   /// The broker closed the channel: everything in flight on it is lost. The next use opens the channel again.
-  indirect case channelClosed(AMQPError, refusesConsume: Bool)
+  indirect case channelClosed(AMQPError, isCausedByConsume: Bool)
 }

@@ -84,11 +84,11 @@ package indirect enum FieldValue: Equatable, Sendable {
   }
 
   /// The value as a user types it; nil for bytes, lists and tables.
-  package var plain: String? {
+  package var scalarText: String? {
     switch self {
     case .boolean(let it): "\(it)"
     case .float(let it): "\(it)"
-    case .double(let it): it.digits ?? "\(it)"
+    case .double(let it): it.largeIntegerText ?? "\(it)"
     case .text(let it): it
     default: integer.map { "\($0)" }
     }
@@ -97,7 +97,7 @@ package indirect enum FieldValue: Equatable, Sendable {
 
 extension Double {
   /// The digits of an integer that is too large for each to be a `Double`, as JavaScript writes it; nil for other numbers.
-  package var digits: String? {
+  package var largeIntegerText: String? {
     magnitude >= 0x1p53 && magnitude < 1e21 ? Int128(exactly: self).map { "\($0)" } : nil
   }
 }

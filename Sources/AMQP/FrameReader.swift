@@ -15,13 +15,13 @@ struct FrameReader: ~Copyable {
   private let state: amqp_connection_state_t
   private let buffer: UnsafeMutableRawBufferPointer
   /// The bytes in the buffer that are not decoded yet.
-  private var pending = 0..<0
+  private var undecodedRange = 0..<0
   /// How many bytes at the buffer's start wait for the rest of their frame.
-  private var held = 0
+  private var partialFrameByteCount = 0
   /// How many bytes of the current frame the library does not have yet.
-  private var frameRest = 0
+  private var remainingFrameByteCount = 0
   private var isTuned = false
-  private var unreleased = 0
+  private var unreleasedFrameCount = 0
 
   init() {
     // Without memory, each allocation of Swift's own ends the program, too.
@@ -39,33 +39,37 @@ struct FrameReader: ~Copyable {
   }
 
   /// Whether bytes have been read that are not decoded.
-  var holdsInput: Bool { !pending.isEmpty }
+  var hasBufferedInput: Bool { !undecodedRange.isEmpty }
 
   /// The next complete frame in the buffer; nil when more bytes are needed.
   ///
   /// - Throws: `protocolViolation` for a malformed or too large frame.
   mutating func next() throws(AMQPError) -> amqp_frame_t? {
-    if unreleased >= Self.mostUnreleased { release() }
-    while !pending.isEmpty, frameRest > 0 || beginFrame() {
+    if unreleasedFrameCount >= Self.mostUnreleased { releaseBuffers() }
+    while !undecodedRange.isEmpty, remainingFrameByteCount > 0 || beginFrame() {
       var frame = unsafe amqp_frame_t()
-      let start = unsafe buffer.baseAddress.unsafelyUnwrapped + pending.lowerBound
-      let used = unsafe amqp_handle_input(state, amqp_bytes_t(len: pending.count, bytes: start), &frame)
+      let start = unsafe buffer.baseAddress.unsafelyUnwrapped + undecodedRange.lowerBound
+      let used = unsafe amqp_handle_input(
+        state, amqp_bytes_t(len: undecodedRange.count, bytes: start), &frame)
       guard used > 0 else { throw AMQPError(status: used, "read from the broker") }
-      pending = (pending.lowerBound + Int(used))..<pending.upperBound
-      frameRest -= Int(used)
+      undecodedRange = (undecodedRange.lowerBound + Int(used))..<undecodedRange.upperBound
+      remainingFrameByteCount -= Int(used)
       guard unsafe frame.frame_type != 0 else { continue }
-      try tune()
-      unreleased += unsafe frame.frame_type == UInt8(AMQP_FRAME_BODY) ? Self.mostUnreleased : 1
+      try tuneIfNeeded()
+      unreleasedFrameCount += unsafe frame.frame_type == UInt8(AMQP_FRAME_BODY) ? Self.mostUnreleased : 1
       return unsafe frame
     }
-    if unreleased > 0 { release() }
+    if unreleasedFrameCount > 0 { releaseBuffers() }
     return nil
   }
 
   /// Reads more bytes; only when `next()` has returned nil.
   mutating func fill(from transport: inout Transport) -> Transport.Result {
-    let result = unsafe transport.read(into: UnsafeMutableRawBufferPointer(rebasing: buffer[held...]))
-    if case .done(let count) = result { (pending, held) = (0..<held + count, 0) }
+    let result = unsafe transport.read(
+      into: UnsafeMutableRawBufferPointer(rebasing: buffer[partialFrameByteCount...]))
+    if case .done(let count) = result {
+      (undecodedRange, partialFrameByteCount) = (0..<partialFrameByteCount + count, 0)
+    }
     return result
   }
 
@@ -73,32 +77,34 @@ struct FrameReader: ~Copyable {
   ///
   /// - Returns: false when more bytes are needed: a frame of headers is passed on whole.
   private mutating func beginFrame() -> Bool {
-    let bytes = unsafe UnsafeMutableRawBufferPointer(rebasing: buffer[pending])
+    let bytes = unsafe UnsafeMutableRawBufferPointer(rebasing: buffer[undecodedRange])
     if bytes.count >= 7 {
       let size = unsafe 8 + Int(UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 3, as: UInt32.self)))
       let isHeaders = unsafe bytes[0] == UInt8(AMQP_FRAME_HEADER)
-      let mayBeDeep = unsafe isHeaders && (NestedHeaders.smallestFrame...buffer.count).contains(size)
+      let mayBeDeep = unsafe isHeaders && (HeaderFlattener.smallestFrame...buffer.count).contains(size)
       if !mayBeDeep || size <= bytes.count {
-        if mayBeDeep { unsafe NestedHeaders.flatten(UnsafeMutableRawBufferPointer(rebasing: bytes[..<size])) }
-        frameRest = size
+        if mayBeDeep {
+          unsafe HeaderFlattener.flatten(UnsafeMutableRawBufferPointer(rebasing: bytes[..<size]))
+        }
+        remainingFrameByteCount = size
         return true
       }
     }
     unsafe buffer.copyMemory(from: UnsafeRawBufferPointer(bytes))
-    (pending, held) = (0..<0, bytes.count)
+    (undecodedRange, partialFrameByteCount) = (0..<0, bytes.count)
     return false
   }
 
   /// The library accepts another maximum only after the first frame.
-  private mutating func tune() throws(AMQPError) {
+  private mutating func tuneIfNeeded() throws(AMQPError) {
     guard !isTuned else { return }
     isTuned = true
     let status = unsafe amqp_tune_connection(state, 0, Self.largestFrame, 0)
     guard status == AMQP_STATUS_OK.rawValue else { throw AMQPError(status: status, "log in") }
   }
 
-  private mutating func release() {
+  private mutating func releaseBuffers() {
     unsafe amqp_maybe_release_buffers(state)
-    unreleased = 0
+    unreleasedFrameCount = 0
   }
 }

@@ -14,7 +14,7 @@ struct Login: ~Copyable {
   private let name: String
   private let isPipelined: Bool
   private var step = Step.start
-  private var pool = Pool()
+  private var pool = MemoryPool()
   /// The broker's product and version, as it reports them.
   private(set) var broker = ""
   /// The negotiated size of a frame, in bytes.
@@ -101,17 +101,18 @@ struct Login: ~Copyable {
       client_properties: pool.table(clientProperties),
       mechanism: pool.bytes(address.mechanism.rawValue),
       response: pool.bytes(response), locale: pool.bytes("en_US"))
-    try unsafe writer.append(AMQP_CONNECTION_START_OK_METHOD, on: 0, &start, "log in")
+    try unsafe writer.appendMethod(
+      AMQP_CONNECTION_START_OK_METHOD, on: 0, fields: &start, operation: "log in")
   }
 
   private mutating func tuneOKAndOpen(_ writer: inout FrameWriter) throws(AMQPError) {
     defer { pool.recycle() }
     var tune = amqp_connection_tune_ok_t(
       channel_max: channelMax, frame_max: UInt32(frameMax), heartbeat: heartbeat)
-    try unsafe writer.append(AMQP_CONNECTION_TUNE_OK_METHOD, on: 0, &tune, "log in")
+    try unsafe writer.appendMethod(AMQP_CONNECTION_TUNE_OK_METHOD, on: 0, fields: &tune, operation: "log in")
     var open = unsafe amqp_connection_open_t(
       virtual_host: pool.bytes(address.vhost), capabilities: pool.bytes(""), insist: 0)
-    try unsafe writer.append(AMQP_CONNECTION_OPEN_METHOD, on: 0, &open, "log in")
+    try unsafe writer.appendMethod(AMQP_CONNECTION_OPEN_METHOD, on: 0, fields: &open, operation: "log in")
   }
 
   /// The client properties that the broker shows.

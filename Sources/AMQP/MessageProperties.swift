@@ -4,7 +4,7 @@ internal import SystemSupport
 extension Message.Properties {
   /// The properties as AMQP spells them, in its order, for code that lists, prints or stores them.
   ///
-  /// Frames are encoded and checked property by property (`Pool.properties`), because each publish does it: iterating
+  /// Frames are encoded and checked property by property (`MemoryPool.properties`), because each publish does it: iterating
   /// takes half as much CPU time again.
   package enum Property: String, CaseIterable, Sendable {
     case contentType = "content-type"
@@ -72,11 +72,11 @@ extension Message.Properties {
 
 extension Message.Properties {
   /// - Throws: `tooLarge`, which names the property or the header whose text or name is too long.
-  package func checkNames() throws(AMQPError) {
+  package func checkShortStringLengths() throws(AMQPError) {
     for property in Property.allCases {
-      try AMQPError.checkLength(self[property]?.text, "the \(property.rawValue)")
+      try AMQPError.checkShortString(self[property]?.text, describedAs: "the \(property.rawValue)")
     }
-    if let headers { try FieldValue.table(headers).checkNames() }
+    if let headers { try FieldValue.table(headers).checkShortStringLengths() }
   }
 
   /// Checks that the properties leave space in their frame for headers that the broker adds.
@@ -85,10 +85,10 @@ extension Message.Properties {
   /// this.
   ///
   /// - Throws: `tooLarge` with both sizes.
-  package func checkSize(frameMax: Int = Connection.frameMax) throws(AMQPError) {
+  package func checkHeadroom(frameMax: Int = Connection.frameMax) throws(AMQPError) {
     guard headers != nil else { return }  // The other properties fit into the smallest frame.
     let most = frameMax - min(8192, frameMax / 4)
-    let size = try frameSize()
+    let size = try headerFrameSize()
     guard size > most else { return }
     throw AMQPError(
       .tooLarge, AMQPError.publishOperation,
@@ -97,13 +97,13 @@ extension Message.Properties {
   }
 
   /// The size of the header frame that carries these properties, in bytes.
-  func frameSize() throws(AMQPError) -> Int {
-    var pool = Pool()
+  func headerFrameSize() throws(AMQPError) -> Int {
+    var pool = MemoryPool()
     var writer = FrameWriter()
     var properties = unsafe try pool.properties(self)
     // 8 bytes for the frame's type, channel, size and end, and 12 for the class, its weight and the body's size.
     return unsafe try 20
-      + writer.encode(AMQPError.publishOperation, atMost: 1 << 24) {
+      + writer.encode(operation: AMQPError.publishOperation, maxSize: 1 << 24) {
         unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
       }
   }
@@ -111,15 +111,15 @@ extension Message.Properties {
 
 extension FieldValue {
   /// Refuses names that are too long, also in nested tables.
-  fileprivate func checkNames() throws(AMQPError) {
+  fileprivate func checkShortStringLengths() throws(AMQPError) {
     switch self {
     case .table(let table):
       for entry in table.entries {
-        try AMQPError.checkLength(entry.name, "the name of a header")
-        try entry.value.checkNames()
+        try AMQPError.checkShortString(entry.name, describedAs: "the name of a header")
+        try entry.value.checkShortStringLengths()
       }
     case .array(let values):
-      for value in values { try value.checkNames() }
+      for value in values { try value.checkShortStringLengths() }
     default: break
     }
   }
@@ -129,7 +129,8 @@ extension AMQPError {
   /// AMQP's short strings have one byte for their length; for longer text the library would send a malformed frame.
   static let longestName = 255
 
-  static func checkLength(_ text: String?, _ what: @autoclosure () -> String) throws(AMQPError) {
+  static func checkShortString(_ text: String?, describedAs what: @autoclosure () -> String) throws(AMQPError)
+  {
     guard let text, text.utf8.count > longestName, case let count = text.octets.count, count > longestName
     else { return }
     throw AMQPError(.tooLarge, "send", "\(what()) has \(count) bytes, \(longestName) at most")

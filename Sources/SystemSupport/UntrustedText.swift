@@ -10,7 +10,7 @@ extension String {
     unicodeScalars.reduce(into: "") { result, scalar in
       switch scalar.value {
       case 0..<0x20, 0x7f...0x9f, 0x2028...0x2029: result += replacement(scalar.value)
-      case _ where scalar.octet != nil: result += "\u{fffd}"
+      case _ where scalar.escapedOctet != nil: result += "\u{fffd}"
       default: result.unicodeScalars.append(scalar)
       }
     }

@@ -4,14 +4,14 @@ import Testing
 @testable import AMQP
 
 @Suite(.units) struct ContentAssemblerTests {
-  private let deliver = ContentAssembler.Announcement(
+  private let deliver = ContentAssembler.ContentMethod(
     tag: Delivery.Tag(session: 1, number: 5), isForConsumer: true, isRedelivered: true, exchange: "",
     routingKey: "q")
 
   private func body(_ assembler: inout ContentAssembler, _ bytes: [UInt8]) throws(AMQPError) -> Event? {
     // Array.withUnsafeBytes() cannot rethrow a typed error.
     let result = bytes.withUnsafeBytes { bytes in
-      Result { () throws(AMQPError) in try assembler.body(bytes) }
+      Result { () throws(AMQPError) in try assembler.addBody(bytes) }
     }
     return try result.get()
   }
@@ -19,7 +19,7 @@ import Testing
   @Test func `a delivery without a body is complete after its content header`() throws {
     var assembler = ContentAssembler()
     try assembler.begin(deliver)
-    guard case .delivered(let delivery) = try assembler.header(bodySize: 0) else {
+    guard case .delivered(let delivery) = try assembler.addHeader(bodySize: 0) else {
       Issue.record("no delivery")
       return
     }
@@ -33,8 +33,8 @@ import Testing
     var assembler = ContentAssembler()
     let tag = Delivery.Tag(session: 1, number: 2)
     try assembler.begin(.init(tag: tag, exchange: "e", routingKey: "k"))
-    try expect(assembler.header(bodySize: 1), equals: nil)
-    guard case .got(let task?) = try body(&assembler, [7]) else {
+    try expect(assembler.addHeader(bodySize: 1), equals: nil)
+    guard case .getResponse(let task?) = try body(&assembler, [7]) else {
       Issue.record("no task")
       return
     }
@@ -46,8 +46,8 @@ import Testing
 
   @Test func `assembles a body from several frames`() throws {
     var assembler = ContentAssembler()
-    try assembler.begin(.init(reason: "NO_ROUTE", exchange: "", routingKey: "q"))
-    try expect(assembler.header(bodySize: 5), equals: nil)
+    try assembler.begin(.init(returnReason: "NO_ROUTE", exchange: "", routingKey: "q"))
+    try expect(assembler.addHeader(bodySize: 5), equals: nil)
     try expect(body(&assembler, [1, 2]), equals: nil)
     guard case .returned(let returned, let reason) = try body(&assembler, [3, 4, 5]) else {
       Issue.record("no return")
@@ -64,7 +64,7 @@ import Testing
 
   @Test func `refuses frames out of order, and a body that is longer than its header declares`() throws {
     var idle = ContentAssembler()
-    #expect(isViolation { () throws(AMQPError) in _ = try idle.header(bodySize: 1) })
+    #expect(isViolation { () throws(AMQPError) in _ = try idle.addHeader(bodySize: 1) })
     #expect(isViolation { () throws(AMQPError) in _ = try body(&idle, [1]) })
     var announced = ContentAssembler()
     try announced.begin(deliver)
@@ -72,8 +72,8 @@ import Testing
     #expect(isViolation { () throws(AMQPError) in _ = try announced.begin(deliver) })
     var receiving = ContentAssembler()
     try receiving.begin(deliver)
-    try expect(receiving.header(bodySize: 2), equals: nil)
-    #expect(isViolation { () throws(AMQPError) in _ = try receiving.header(bodySize: 2) })
+    try expect(receiving.addHeader(bodySize: 2), equals: nil)
+    #expect(isViolation { () throws(AMQPError) in _ = try receiving.addHeader(bodySize: 2) })
     #expect(isViolation { () throws(AMQPError) in _ = try receiving.begin(deliver) })
     #expect(isViolation { () throws(AMQPError) in _ = try body(&receiving, [1, 2, 3]) })
   }
@@ -81,7 +81,7 @@ import Testing
   @Test func `waits for more of the body when the header declares the maximum size`() throws {
     var assembler = ContentAssembler()
     try assembler.begin(deliver)
-    try expect(assembler.header(bodySize: .max), equals: nil)
+    try expect(assembler.addHeader(bodySize: .max), equals: nil)
     try expect(body(&assembler, [1]), equals: nil)
   }
 }

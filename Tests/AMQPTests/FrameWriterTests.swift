@@ -11,11 +11,11 @@ import Testing
   private func append(
     _ message: Message, to writer: inout FrameWriter, frameMax: Int = Self.frameMax, routingKey: String = "q"
   ) throws(AMQPError) {
-    var pool = Pool()
+    var pool = MemoryPool()
     var properties = try pool.properties(message.properties)
     var method = amqp_basic_publish_t(
       ticket: 0, exchange: pool.bytes(""), routing_key: pool.bytes(routingKey), mandatory: 1, immediate: 0)
-    try writer.append(&method, &properties, message.body, on: 1, frameMax: frameMax)
+    try writer.appendPublish(&method, properties: &properties, body: message.body, on: 1, frameMax: frameMax)
   }
 
   private func sizedMessage(using random: inout SeededRandom) -> Message {
@@ -55,7 +55,7 @@ import Testing
         }
         _ = writer.flush(to: &transport)
         arrived += pair.read(atMost: .random(in: 0...5000, using: &random))
-        #expect(writer.count + arrived.count <= expected.count)
+        #expect(writer.unsentByteCount + arrived.count <= expected.count)
       }
       while !writer.isEmpty || arrived.count < expected.count {
         _ = writer.flush(to: &transport)
@@ -72,14 +72,14 @@ import Testing
   @Test func `writes nothing of a message whose headers are larger than a frame`() throws {
     var writer = FrameWriter()
     try append(Message(body: [1]), to: &writer)
-    let count = writer.count
+    let count = writer.unsentByteCount
     for size in [5000, 130_990, 131_072, 1_000_000] {
       var message = Message(body: [2])
       message.properties.headers = ["h": .text(String(repeating: "x", count: size))]
       #expect(throws: AMQPError(.tooLarge, "publish", "the headers are larger than a frame")) {
         try append(message, to: &writer)
       }
-      #expect(writer.count == count)
+      #expect(writer.unsentByteCount == count)
     }
     try append(Message(body: [3]), to: &writer)
     let library = try LibrarySender(frameMax: Int32(Self.frameMax))
@@ -114,7 +114,7 @@ import Testing
       let tookSome = writer.flush(to: &transport)
       #expect(!tookSome)
       #expect(writer.failure == AMQPError(.lost, "send to the broker", "Broken pipe"))
-      #expect(writer.count == 8)
+      #expect(writer.unsentByteCount == 8)
     }
   }
 }

@@ -24,7 +24,7 @@ final class LibrarySender {
   }
 
   func publish(_ message: Message, exchange: String, routingKey: String) throws -> [UInt8] {
-    var pool = Pool()
+    var pool = MemoryPool()
     var properties = try pool.properties(message.properties)
     amqp_basic_publish(
       state, 1, pool.bytes(exchange), pool.bytes(routingKey), 1, 0, &properties, pool.bytes(message.body))

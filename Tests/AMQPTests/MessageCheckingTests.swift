@@ -11,8 +11,8 @@ import Testing
     var properties = Message.Properties()
     change(&properties)
     do throws(AMQPError) {
-      try properties.checkNames()
-      try properties.checkSize()
+      try properties.checkShortStringLengths()
+      try properties.checkHeadroom()
       return nil
     } catch {
       return error
@@ -31,7 +31,7 @@ import Testing
       let tooLong = error { $0[keyPath: path] = Self.long }
       #expect(tooLong?.kind == .tooLarge)
       #expect(tooLong?.detail == "the \(name) has 256 bytes, 255 at most")
-      var pool = Pool()
+      var pool = MemoryPool()
       var properties = Message.Properties()
       properties[keyPath: path] = Self.long
       let refusal = #expect(throws: AMQPError.self) { try pool.properties(properties) }
@@ -55,11 +55,11 @@ import Testing
   func `reserves space in the frame for headers that the broker adds`(frameMax: Int, most: Int) throws {
     var properties = Message.Properties()
     properties.headers = ["a": .text("")]
-    let empty = try properties.frameSize()
+    let empty = try properties.headerFrameSize()
     properties.headers = ["a": .text(String(repeating: "x", count: most - empty))]
-    #expect(throws: Never.self) { try properties.checkSize(frameMax: frameMax) }
+    #expect(throws: Never.self) { try properties.checkHeadroom(frameMax: frameMax) }
     properties.headers = ["a": .text(String(repeating: "x", count: most - empty + 1))]
-    let error = #expect(throws: AMQPError.self) { try properties.checkSize(frameMax: frameMax) }
+    let error = #expect(throws: AMQPError.self) { try properties.checkHeadroom(frameMax: frameMax) }
     #expect(error?.kind == .tooLarge)
     #expect(
       error?.detail == """

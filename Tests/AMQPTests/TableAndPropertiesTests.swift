@@ -16,7 +16,7 @@ import Testing
       "array": .array([.text("a"), .int32(1), .array([]), .table(["k": .boolean(false)])]),
       "time": .timestamp(1_700_000_000), "table": .table(["inner": .table([:])]), "void": .void,
     ]
-    var pool = Pool()
+    var pool = MemoryPool()
     for _ in 0..<2 {
       let copy = FieldTable(pool.table(table))
       #expect(copy == table)
@@ -39,7 +39,7 @@ import Testing
     properties.type = "t"
     properties.userID = "guest"
     properties.appID = "a"
-    var pool = Pool()
+    var pool = MemoryPool()
     let copy = Message.Properties(try pool.properties(properties))
     #expect(copy == properties)
     let none = Message.Properties(try pool.properties(.init()))
@@ -53,7 +53,7 @@ import Testing
   }
 
   @Test func `text that is no UTF-8 is passed on byte for byte`() throws {
-    var pool = Pool()
+    var pool = MemoryPool()
     let last = Array("\u{10ffe9}".utf8)
     let texts = [
       [0xe9, 1, 0xff], [0x61, 0xf0, 0x9f, 0x98], [UInt8](repeating: 0xfe, count: 255), last, last + [0xff],

@@ -71,7 +71,7 @@ import WorkQueue
     let private10FF = Array("\u{10ff41}\u{10ffff}".utf8)
     #expect(String(octets: private10FF).octets == private10FF)
     #expect(String(octets: Array("plain Käse".utf8)) == "plain Käse")
-    #expect(String(octets: [0xff]).holdsOctets)
+    #expect(String(octets: [0xff]).containsEscapedOctets)
   }
 
   @Test(arguments: ["publish", "work", "status", "peek", "move a b", "declare", "purge"])

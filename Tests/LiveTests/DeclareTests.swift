@@ -25,7 +25,7 @@ import WorkQueue
         answers.append("\(question.operation): \(status.waiting)")
       case .answered(let question, .failure(let error)):
         answers.append("\(question.operation): \(error.kind)")
-      case .got(let got): task = got
+      case .getResponse(let got): task = got
       case nil: throw Program.Failed(message: "no answer came")
       default: break
       }

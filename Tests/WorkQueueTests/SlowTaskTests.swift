@@ -32,13 +32,13 @@ import Testing
     var options = Connection.Options()
     options.rpcTimeout = .seconds(1)
     let connection = try Connection.open(broker.address, options)
-    try connection.consume(queue: "q", consumer: "c", prefetch: 1, acknowledges: true)
-    try connection.cancel(consumer: "c")
+    try connection.consume(queue: "q", consumerTag: "c", prefetch: 1, manualAck: true)
+    try connection.cancel(consumerTag: "c")
     var bodies: [Int] = []
     while true {
       let event = try connection.nextEvent(within: .seconds(60))
       if case .delivered(let task) = event { bodies.append(task.message.body.count) }
-      if case .cancelled = event { break }
+      if case .consumerCancelled = event { break }
     }
     #expect(bodies == [20])
   }

@@ -166,7 +166,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
     case .unblocked:
       backlog.window.wasHeldUp()
       report(.unblocked)
-    case .got, .cancelled, .consuming, .requested, .listenerEnded, .settlementsRead: break
+    case .getResponse, .consumerCancelled, .consumeOK, .requested, .listenerEnded, .settlementsRead: break
     }
   }
 

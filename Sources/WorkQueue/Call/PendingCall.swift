@@ -28,12 +28,12 @@ package final class PendingCall {
     /// Whether the call has ended in any other way than with a reply that reports success.
     package var isFailure: Bool {
       guard case .answered(let reply) = self else { return true }
-      return reply.properties.headers?[TaskHeaders.reason]?.plain != nil || status != 0
+      return reply.properties.headers?[TaskHeaders.reason]?.scalarText != nil || status != 0
     }
 
     /// Returns the number in a header, or 1 if it is not a number in the range, since any program can reply.
     private static func number(_ value: FieldValue, in range: ClosedRange<Int32>) -> Int32 {
-      guard let text = value.plain, let number = Int32(text), range.contains(number) else { return 1 }
+      guard let text = value.scalarText, let number = Int32(text), range.contains(number) else { return 1 }
       return number
     }
   }

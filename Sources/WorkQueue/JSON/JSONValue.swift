@@ -31,7 +31,7 @@ package enum JSONValue: Equatable, Sendable {
     case .number(let it) where !it.isFinite: JSONValue.text("\(it)").write(to: &bytes)
     case .number(let it):
       let whole = it.magnitude < 0x1p53 ? Int64(exactly: it) : nil
-      bytes += (whole.map { String($0) } ?? it.digits ?? String(it)).utf8
+      bytes += (whole.map { String($0) } ?? it.largeIntegerText ?? String(it)).utf8
     case .text(let it): Self.write(it, to: &bytes)
     case .array(let it):
       bytes.append(UInt8(ascii: "["))

@@ -104,9 +104,9 @@ package final class TaskWaiter {
 
   private func take(_ event: AMQP.Event, _ report: Report) throws(AMQPError) {
     switch event {
-    case .opened, .cancelled:
-      try uplink.connection?.consume(queue: queue, consumer: "", prefetch: 1000, acknowledges: true)
-    case .consuming:
+    case .opened, .consumerCancelled:
+      try uplink.connection?.consume(queue: queue, consumerTag: "", prefetch: 1000, manualAck: true)
+    case .consumeOK:
       uplink.succeeded()
       nextLook = .after(looks.delay())
     case .delivered(let notice):

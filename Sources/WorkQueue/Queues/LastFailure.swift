@@ -12,13 +12,13 @@ package struct LastFailure: Equatable, Sendable {
   package let (firstTime, time): (UInt64?, UInt64?)
 
   package init(_ headers: FieldTable?) {
-    exitStatus = headers?[TaskHeaders.exitStatus]?.plain.flatMap { Int($0) }
-    signal = headers?[TaskHeaders.signal]?.plain.flatMap { Int($0) }
+    exitStatus = headers?[TaskHeaders.exitStatus]?.scalarText.flatMap { Int($0) }
+    signal = headers?[TaskHeaders.signal]?.scalarText.flatMap { Int($0) }
     attempts = headers?.count(TaskHeaders.attempts) ?? 0
     let dead = DeadLetter.history(headers).first
     let time = headers?[TaskHeaders.lastFailure]?.seconds ?? dead?.time
     (firstTime, self.time) = (headers?[TaskHeaders.firstFailure]?.seconds ?? time, time)
-    let recorded = headers?[TaskHeaders.reason]?.plain
+    let recorded = headers?[TaskHeaders.reason]?.scalarText
     reason =
       exitStatus.map { recorded ?? "exit status \($0)" }
       ?? signal.map { Outcome.signalled(Int32(clamping: $0)).description }

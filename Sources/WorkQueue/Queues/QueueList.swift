@@ -59,9 +59,9 @@ package final class QueueList {
     switch event {
     case .opened:
       try connection.consume(
-        queue: Self.name, consumer: "", prefetch: .max, acknowledges: true,
+        queue: Self.name, consumerTag: "", prefetch: .max, manualAck: true,
         arguments: ["x-stream-offset": .text("first")])
-    case .consuming: isConsuming = true
+    case .consumeOK: isConsuming = true
     case .delivered(let record):
       // The answer to this comes behind the last record; the broker's count would be seconds old.
       if !hasRecords { try connection.requestReceipt() }

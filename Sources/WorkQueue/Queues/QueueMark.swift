@@ -71,7 +71,7 @@ final class MarkReader {
   func take(_ event: Event) throws(AMQPError) {
     switch event {
     case .answered(.bind, .success):
-      try connection.consume(queue: answers, consumer: "", prefetch: nil, acknowledges: false)
+      try connection.consume(queue: answers, consumerTag: "", prefetch: nil, manualAck: false)
       try ask([QueueMark.key])
     case .answered(_, .failure): end = .past  // without the permissions, there are no marks either
     case .delivered(let answer):

@@ -163,11 +163,11 @@ extension Connection {
   /// - Returns: nil when there is no such queue, or a long name has cut the broker's text.
   package func type(ofQueue name: String) throws(AMQPError) -> String? {
     try consume(
-      queue: name, consumer: "", prefetch: 1, acknowledges: true,
+      queue: name, consumerTag: "", prefetch: 1, manualAck: true,
       arguments: ["x-stream-offset": .text("next")])
     do throws(AMQPError) {
       while let event = try nextAnswer(from: name, within: options.rpcTimeout) {
-        guard case .consuming = event else { continue }
+        guard case .consumeOK = event else { continue }
         try closeChannel()
         return "stream"
       }

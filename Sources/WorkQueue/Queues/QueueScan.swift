@@ -88,18 +88,19 @@ struct QueueScan {
       case (_, .delivered(let task)):
         held += 1
         return received(task, by: consumers)
-      case (.asking, .got(let task)):
+      case (.asking, .getResponse(let task)):
         phase = .receiving
         if let task { return received(task, by: 0) }
         // A look that has them returns them soon.
         if isPatient, open.isEmpty, questions < 5 { break }
         waiting = seen
         try cancel(isLast: true)
-      case (.beginning, .consuming): phase = .receiving
-      case (.ending(let isLast), .cancelled):
+      case (.beginning, .consumeOK): phase = .receiving
+      case (.ending(let isLast), .consumerCancelled):
         phase = isLast ? .done : .idle
         return nil
-      case (_, .cancelled): throw failure(.unavailable, "the queue was deleted or has moved to another node")
+      case (_, .consumerCancelled):
+        throw failure(.unavailable, "the queue was deleted or has moved to another node")
       case (_, nil) where !nextDeadline.hasPassed: return nil
       case (.receiving, nil): try lookForMore()
       case (_, nil): throw failure(.timedOut, "the broker did not answer in time")
@@ -206,13 +207,14 @@ struct QueueScan {
     (phase, lastEvent) = (.beginning, .now)
     // Workers that are idle get new tasks before a look does. Streams have no priorities, and refuse it.
     try connection.consume(
-      queue: queue, consumer: "#\(1000 + consumers) \(connection.options.name)", prefetch: UInt16(prefetch),
-      acknowledges: true, arguments: ["x-priority": .int64(-1)])
+      queue: queue, consumerTag: "#\(1000 + consumers) \(connection.options.name)",
+      prefetch: UInt16(prefetch),
+      manualAck: true, arguments: ["x-priority": .int64(-1)])
   }
 
   private mutating func cancel(isLast: Bool) throws(AMQPError) {
     phase = .ending(isLast: isLast)
-    try connection.cancel(consumer: "#\(1000 + consumers) \(connection.options.name)")
+    try connection.cancel(consumerTag: "#\(1000 + consumers) \(connection.options.name)")
   }
 
   // MARK: Returning

@@ -51,7 +51,7 @@ package struct TaskEnvironment {
     add("WORKQ_EXCHANGE", origin.exchange.octets)
     add("WORKQ_ROUTING_KEY", origin.routingKey.octets)
     for (name, property) in Self.properties {
-      if let value = properties[property]?.plain { add(name, value.octets) }
+      if let value = properties[property]?.scalarText { add(name, value.octets) }
     }
     guard let headers = properties.headers else { return }
     let start = bytes.count
@@ -110,7 +110,7 @@ package struct TaskEnvironment {
     case .decimal(let scale, let it): Array("\(it)e-\(scale)".utf8)
     case .octets(let it), .bytes(let it): it
     case .void: []
-    default: value.plain.map { Array($0.utf8) }
+    default: value.scalarText.map { Array($0.utf8) }
     }
   }
 }

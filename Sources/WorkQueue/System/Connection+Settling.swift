@@ -59,7 +59,7 @@ extension Connection {
     try get(queue: queue)
     let end = Instant.after(timeout)
     while let event = try nextAnswer(from: queue, within: end.remaining ?? timeout) {
-      if case .got(let task) = event { return task }
+      if case .getResponse(let task) = event { return task }
     }
     throw AMQPError(.timedOut, "get tasks of queue '\(queue)'", "the broker did not answer in time")
   }

@@ -252,13 +252,13 @@ final class Consumer: MonitoredConsumer {
       arguments["x-consumer-timeout"] = .int64(ConsumerTimeout.longest.milliseconds)
     }
     try connection?.consume(
-      queue: queue.name, consumer: consumerTag, prefetch: prefetch, acknowledges: true, arguments: arguments)
+      queue: queue.name, consumerTag: consumerTag, prefetch: prefetch, manualAck: true, arguments: arguments)
   }
 
   private func cancelSubscription() throws(AMQPError) {
     assert(isOn, "only an active subscription is cancelled")
     session.subscription = .cancelling
-    try connection?.cancel(consumer: consumerTag)
+    try connection?.cancel(consumerTag: consumerTag)
   }
 
   // MARK: Events of the connection
@@ -276,19 +276,19 @@ final class Consumer: MonitoredConsumer {
       listener.ended(error)
     case .answered(let request, let response):
       return try handle(response, to: request)
-    case .consuming:
+    case .consumeOK:
       didSubscribe()
-    case .cancelled where !isOn:
+    case .consumerCancelled where !isOn:
       // This is the `basic.cancel-ok` for the worker's own `basic.cancel`. The session and its delivery tags live on.
       session.subscription = .inactive
       session.deliveryCount = 0
-    case .cancelled:
+    case .consumerCancelled:
       reportInterruption(.cancelled(queue: queue.name))
       // A new queue of the same name would take an ack of an old delivery for an ack of one of its own.
       try connection?.closeChannel()
       resetSession()
       return .sessionEnded
-    case .channelClosed(let error, refusesConsume: true):
+    case .channelClosed(let error, isCausedByConsume: true):
       resetSession()
       try handleRefusedSubscription(error)
       return .sessionEnded
@@ -297,7 +297,7 @@ final class Consumer: MonitoredConsumer {
       reportInterruption(.channelClosed(error, running: tasks.count(.running, of: queue), timeout: timeout))
       resetSession()
       return .sessionEnded
-    case .opened, .got, .settlementsRead, .confirmed, .returned, .blocked, .unblocked:
+    case .opened, .getResponse, .settlementsRead, .confirmed, .returned, .blocked, .unblocked:
       break
     }
     return nil

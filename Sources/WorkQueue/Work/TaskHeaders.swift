@@ -45,7 +45,7 @@ package enum TaskHeaders {
 
   /// The last line that a failed command has written to stderr.
   package static func lastLine(_ headers: FieldTable?) -> Substring? {
-    headers?[stderr]?.plain?.split(whereSeparator: \.isNewline).last
+    headers?[stderr]?.scalarText?.split(whereSeparator: \.isNewline).last
   }
 
   /// Headers that the broker adds to a message, and would misread in a copy.

@@ -116,7 +116,7 @@ extension PendingCall.End {
     guard isFailure else { return nil }
     switch self {
     case .answered(let reply):
-      return reply.properties.headers?[TaskHeaders.reason]?.plain ?? "exit status \(status ?? 1)"
+      return reply.properties.headers?[TaskHeaders.reason]?.scalarText ?? "exit status \(status ?? 1)"
     case .refused(let cause): return cause.message
     case .late: return "no reply in time"
     case .lost(let error, let mayRun):

@@ -132,7 +132,7 @@ enum OptionValue {
 
   /// Text that AMQP sends as a short string: UTF-8 of 255 bytes at most.
   static func shortText(_ text: String) throws(UsageError) -> String {
-    guard !text.holdsOctets else { throw UsageError("the value is not valid UTF-8") }
+    guard !text.containsEscapedOctets else { throw UsageError("the value is not valid UTF-8") }
     guard text.utf8.count <= 255 else {
       throw UsageError("the value is longer than 255 bytes")
     }

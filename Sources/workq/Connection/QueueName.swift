@@ -13,7 +13,7 @@ enum QueueName {
     guard name.utf8.count <= 255 else {
       return "a queue's name has \(name.utf8.count) bytes; AMQP allows 255 at most"
     }
-    guard !name.holdsOctets else { return "a queue's name is not valid UTF-8" }
+    guard !name.containsEscapedOctets else { return "a queue's name is not valid UTF-8" }
     // Without its text, which may hold a password.
     guard !name.hasPrefix("amqp://"), !name.hasPrefix("amqps://") else {
       return "a queue's name is the URL of a broker (use --url)"

@@ -108,8 +108,8 @@ struct JSONRecord {
   private static func check(_ template: TaskTemplate) throws(Invalid) {
     if let destinationError = template.destinationError { throw Invalid(reason: destinationError) }
     do throws(AMQPError) {
-      try template.properties.checkNames()
-      try template.properties.checkSize()
+      try template.properties.checkShortStringLengths()
+      try template.properties.checkHeadroom()
     } catch {
       throw Invalid(reason: error.detail)
     }

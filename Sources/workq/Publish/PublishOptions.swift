@@ -144,7 +144,7 @@ extension Publish {
   ) -> Option {
     .value(property.rawValue, short: short, valueName, summary, details) {
       (settings, value) throws(UsageError) in
-      guard !value.holdsOctets else { throw UsageError("the value is not valid UTF-8") }
+      guard !value.containsEscapedOctets else { throw UsageError("the value is not valid UTF-8") }
       settings.publish.properties[property] = .text(try withoutControls(value))
     }
   }

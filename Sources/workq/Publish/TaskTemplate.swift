@@ -53,9 +53,9 @@ extension TaskTemplate {
     }
     var status = ExitStatus.usage
     do throws(AMQPError) {
-      try properties.checkNames()
+      try properties.checkShortStringLengths()
       status = .dataError
-      try properties.checkSize()
+      try properties.checkHeadroom()
     } catch {
       throw Failure(status, error.detail)
     }

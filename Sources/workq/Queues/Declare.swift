@@ -136,7 +136,7 @@ extension Declare {
 
     init?(argument: String) {
       let parts = argument.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-      guard parts.count == 2, !parts[0].isEmpty, !argument.holdsOctets else { return nil }
+      guard parts.count == 2, !parts[0].isEmpty, !argument.containsEscapedOctets else { return nil }
       (exchange, key) = (String(parts[0]), String(parts[1]))
     }
   }

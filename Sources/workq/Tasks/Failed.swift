@@ -210,7 +210,7 @@ extension FailureSummary {
     let properties = task.message.properties
     var object: JSONObject = [
       .messageID: properties.messageID, .attempt: LastFailure(properties.headers).attempts,
-      .stderr: properties.headers?[TaskHeaders.stderr]?.plain,
+      .stderr: properties.headers?[TaskHeaders.stderr]?.scalarText,
     ]
     object.set(task.message.body, .body, orBase64: .bodyBase64)
     return object

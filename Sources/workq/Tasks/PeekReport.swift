@@ -123,8 +123,8 @@ enum PeekReport {
     let headers = task.message.properties.headers
     let object: JSONObject = [
       .exchange: task.exchange, .routingKey: task.routingKey, .redelivered: task.isRedelivered,
-      .attempt: headers?[TaskHeaders.attempts]?.plain.flatMap { Int64($0) },
-      .error: headers?[TaskHeaders.reason]?.plain,
+      .attempt: headers?[TaskHeaders.attempts]?.scalarText.flatMap { Int64($0) },
+      .error: headers?[TaskHeaders.reason]?.scalarText,
     ]
     return object.withFormerNames(of: .peek)
   }

@@ -64,7 +64,7 @@ extension FieldValue {
     case .array(let it): "[\(it.map(\.description).joined(separator: ", "))]"
     case .table(let it):
       "{\(it.entries.map { "\($0.name): \($0.value.description)" }.joined(separator: ", "))}"
-    default: plain ?? ""
+    default: scalarText ?? ""
     }
   }
 }

@@ -54,7 +54,7 @@ enum Quoted {
 
   private static func escape(_ scalar: Unicode.Scalar) -> String {
     let (letter, width): (String, Int)
-    let value = scalar.octet.map(UInt32.init) ?? scalar.value
+    let value = scalar.escapedOctet.map(UInt32.init) ?? scalar.value
     switch value {
     case 9: return #"\t"#
     case 10: return #"\n"#

@@ -6,7 +6,7 @@ internal import SystemSupport
 ///
 /// It is rabbitmq-c's own pool, so that a publish allocates nothing once the pool has warmed up.
 @safe
-struct Pool: ~Copyable {
+struct MemoryPool: ~Copyable {
   private var pool = unsafe amqp_pool_t()
 
   init() {
@@ -23,7 +23,7 @@ struct Pool: ~Copyable {
   }
 
   /// Uninitialized memory for `count` values of a C type.
-  private mutating func room<Value>(for count: Int, of type: Value.Type) -> UnsafeMutablePointer<Value> {
+  private mutating func allocate<Value>(count: Int, of type: Value.Type) -> UnsafeMutablePointer<Value> {
     guard count > 0, let memory = unsafe amqp_pool_alloc(&pool, count * MemoryLayout<Value>.stride) else {
       precondition(count == 0, "out of memory")
       return unsafe UnsafeMutablePointer(bitPattern: MemoryLayout<Value>.alignment).unsafelyUnwrapped
@@ -33,7 +33,7 @@ struct Pool: ~Copyable {
 
   /// Runs one of the library's decoders on these bytes; nil when they are malformed.
   mutating func decode<Value>(
-    _ encoded: [UInt8], _ type: Value.Type,
+    _ encoded: [UInt8], as type: Value.Type,
     _ decoder: (
       UnsafeMutablePointer<amqp_pool_t>, amqp_bytes_t, UnsafeMutablePointer<UnsafeMutableRawPointer?>
     ) -> Int32
@@ -45,21 +45,23 @@ struct Pool: ~Copyable {
   }
 
   mutating func bytes(_ bytes: some Collection<UInt8>) -> amqp_bytes_t {
-    let copy = unsafe room(for: bytes.count, of: UInt8.self)
+    let copy = unsafe allocate(count: bytes.count, of: UInt8.self)
     _ = unsafe UnsafeMutableBufferPointer(start: copy, count: bytes.count).initialize(fromContentsOf: bytes)
     return unsafe amqp_bytes_t(len: bytes.count, bytes: copy)
   }
 
   mutating func bytes(_ text: String) -> amqp_bytes_t {
     let copy = unsafe bytes(text.utf8)
-    return unsafe copy.mayHoldOctets ? bytes(text.octets) : copy
+    return unsafe copy.mayContainEscapedOctets ? bytes(text.octets) : copy
   }
 
   /// Text for an AMQP short string.
   ///
   /// - Throws: `tooLarge`, which says `what` is too long.
-  mutating func name(_ text: String, _ what: String = "the queue's name") throws(AMQPError) -> amqp_bytes_t {
-    try AMQPError.checkLength(text, what)
+  mutating func shortString(_ text: String, describedAs what: String = "the queue's name") throws(AMQPError)
+    -> amqp_bytes_t
+  {
+    try AMQPError.checkShortString(text, describedAs: what)
     return unsafe bytes(text)
   }
 }
@@ -74,7 +76,7 @@ extension amqp_bytes_t {
   var text: String {
     // What is no UTF-8 is replaced. To validate it before takes a tenth of a worker's time.
     let text = unsafe String(decoding: buffer, as: UTF8.self)
-    return unsafe isEqual(to: text) && !mayHoldOctets ? text : String(octets: array)
+    return unsafe isEqual(to: text) && !mayContainEscapedOctets ? text : String(octets: array)
   }
 
   func isEqual(to text: String) -> Bool {
@@ -84,7 +86,9 @@ extension amqp_bytes_t {
   }
 
   /// Whether there may be characters that stand for bytes. (A search in a string would take a fifth of a publish's time.)
-  fileprivate var mayHoldOctets: Bool { unsafe len > 0 && memchr(bytes, Int32(String.octetMark), len) != nil }
+  fileprivate var mayContainEscapedOctets: Bool {
+    unsafe len > 0 && memchr(bytes, Int32(String.escapeLeadByte), len) != nil
+  }
 }
 
 // MARK: Tables
@@ -139,10 +143,10 @@ extension FieldValue {
   }
 }
 
-extension Pool {
+extension MemoryPool {
   /// The C form of a table; valid until the pool is recycled.
   mutating func table(_ table: FieldTable) -> amqp_table_t {
-    let entries = unsafe room(for: table.entries.count, of: amqp_table_entry_t.self)
+    let entries = unsafe allocate(count: table.entries.count, of: amqp_table_entry_t.self)
     for (index, entry) in table.entries.enumerated() {
       let cEntry = unsafe amqp_table_entry_t(key: bytes(entry.name), value: field(entry.value))
       unsafe (entries + index).initialize(to: cEntry)
@@ -151,7 +155,7 @@ extension Pool {
   }
 
   private mutating func array(_ values: [FieldValue]) -> amqp_array_t {
-    let entries = unsafe room(for: values.count, of: amqp_field_value_t.self)
+    let entries = unsafe allocate(count: values.count, of: amqp_field_value_t.self)
     for (index, value) in values.enumerated() { unsafe (entries + index).initialize(to: field(value)) }
     return unsafe amqp_array_t(num_entries: Int32(values.count), entries: entries)
   }
@@ -190,10 +194,10 @@ extension Pool {
 // MARK: Properties
 
 extension Message.Properties {
-  init(_ c: amqp_basic_properties_t) { unsafe add(c) }
+  init(_ c: amqp_basic_properties_t) { unsafe update(from: c) }
 
   /// Copies the properties that are set out of the library's memory.
-  mutating func add(_ c: amqp_basic_properties_t) {
+  mutating func update(from c: amqp_basic_properties_t) {
     let flags = unsafe Int32(truncatingIfNeeded: c._flags)
     func has(_ flag: Int32) -> Bool { flags & flag != 0 }
     if has(AMQP_BASIC_CONTENT_TYPE_FLAG) { contentType = unsafe c.content_type.text }
@@ -212,10 +216,10 @@ extension Message.Properties {
   }
 }
 
-extension Pool {
+extension MemoryPool {
   /// The C form of the properties; valid until the pool is recycled.
   ///
-  /// - Throws: `tooLarge`, as `checkNames()` does, for a text that is longer than AMQP's short strings.
+  /// - Throws: `tooLarge`, as `checkShortStringLengths()` does, for a text that is longer than AMQP's short strings.
   mutating func properties(_ properties: Message.Properties) throws(AMQPError) -> amqp_basic_properties_t {
     var (flags, longest) = (Int32(0), 0)
     func given<Value>(_ value: Value?, _ flag: Int32) -> Value? {
@@ -243,7 +247,7 @@ extension Pool {
     unsafe c.user_id = text(properties.userID, AMQP_BASIC_USER_ID_FLAG)
     unsafe c.app_id = text(properties.appID, AMQP_BASIC_APP_ID_FLAG)
     unsafe c._flags = amqp_flags_t(flags)
-    if longest > AMQPError.longestName { try properties.checkNames() }
+    if longest > AMQPError.longestName { try properties.checkShortStringLengths() }
     return unsafe c
   }
 }
