@@ -23,8 +23,8 @@ struct Channel {
   var barriers: ArraySlice<UInt64?> = []
   var receivesAnswers = false
   var assembler = ContentAssembler()
-  private var owed = 0
-  private(set) var answerDue = Instant.never
+  private var pendingResponseCount = 0
+  private(set) var responseDeadline = Instant.never
 
   init(number: amqp_channel_t, rpcTimeout timeout: Duration) {
     (self.number, self.rpcTimeout) = (number, timeout)
@@ -39,18 +39,18 @@ struct Channel {
   }
 
   /// Sends a method that the broker answers.
-  mutating func request(
-    _ id: amqp_method_number_t, _ method: UnsafeMutableRawPointer, _ writer: inout FrameWriter,
-    _ operation: String = "use the channel"
+  mutating func sendRequest(
+    _ id: amqp_method_number_t, method: UnsafeMutableRawPointer, using writer: inout FrameWriter,
+    operation: String = "use the channel"
   ) throws(AMQPError) {
     try open(using: &writer)
     try unsafe writer.appendMethod(id, on: number, fields: method, operation: operation)
-    heard(owing: 1)
+    resetResponseDeadline(pendingDelta: 1)
   }
 
   /// The time for the next answer begins again; the broker owes this number of further ones.
-  mutating func heard(owing change: Int = 0) {
-    owed = max(0, owed + change)
-    answerDue = owed > 0 ? .after(rpcTimeout) : .never
+  mutating func resetResponseDeadline(pendingDelta change: Int = 0) {
+    pendingResponseCount = max(0, pendingResponseCount + change)
+    responseDeadline = pendingResponseCount > 0 ? .after(rpcTimeout) : .never
   }
 }

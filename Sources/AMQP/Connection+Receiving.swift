@@ -21,8 +21,8 @@ extension Connection {
       if !isOpen, try unsafe login.handle(method, &writer) { return loggedIn() }
       if isOfTasks { return try unsafe handle(method) }
       if number == listener?.number { return try unsafe handleListener(method) }
-      if let index = questions.firstIndex(where: { $0.channel?.number == number }) {
-        return try unsafe handleAnswer(method, to: index)
+      if let index = pendingRequests.firstIndex(where: { $0.channel?.number == number }) {
+        return try unsafe handleResponse(method, toRequestAt: index)
       }
       try unsafe handleLateMethod(method, onClosedChannel: number)
       return nil
@@ -50,7 +50,7 @@ extension Connection {
   {
     if unsafe method.id == AMQP_CHANNEL_CLOSE_OK_METHOD {
       freeChannelNumber(number)
-      try sendQuestions()
+      try sendQueuedRequests()
     } else if unsafe method.id == AMQP_CHANNEL_CLOSE_METHOD {
       // Sent before the broker has read ours: until it has a reply, it does not let the number be opened again.
       var ok = amqp_channel_close_ok_t()
@@ -112,9 +112,10 @@ extension Connection {
       throw AMQPError(.lost, "use the connection", "it is closed")
     case AMQP_BASIC_QOS_OK_METHOD:
       let barrier = taskChannel.barriers.popFirst() ?? nil
-      return answered(barrier.map { .confirmed(tag: $0, multiple: true, accepted: true) } ?? .settlementsRead)
-    case AMQP_BASIC_CONSUME_OK_METHOD: return answered(.consumeOK)
-    case AMQP_BASIC_CANCEL_OK_METHOD: return answered(.consumerCancelled)
+      return recordResponse(
+        barrier.map { .confirmed(tag: $0, multiple: true, accepted: true) } ?? .settlementsRead)
+    case AMQP_BASIC_CONSUME_OK_METHOD: return recordResponse(.consumeOK)
+    case AMQP_BASIC_CANCEL_OK_METHOD: return recordResponse(.consumerCancelled)
     case AMQP_CHANNEL_OPEN_OK_METHOD, AMQP_CONFIRM_SELECT_OK_METHOD: break
     default: throw unsafe AMQPError.unexpected(method.name)
     }
@@ -147,8 +148,8 @@ extension Connection {
     freeChannels.append(Channel(number: number, rpcTimeout: options.rpcTimeout))
   }
 
-  private func answered(_ event: Event) -> Event {
-    taskChannel.heard(owing: -1)
+  private func recordResponse(_ event: Event) -> Event {
+    taskChannel.resetResponseDeadline(pendingDelta: -1)
     return event
   }
 }

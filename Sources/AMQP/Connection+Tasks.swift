@@ -47,7 +47,7 @@ extension Connection {
   /// for a present consumer.
   private func limit(prefetch: UInt16, isReceipt: Bool = false) throws(AMQPError) {
     var qos = amqp_basic_qos_t(prefetch_size: 0, prefetch_count: prefetch, global: 0)
-    try unsafe taskChannel.request(AMQP_BASIC_QOS_METHOD, &qos, &writer)
+    try unsafe taskChannel.sendRequest(AMQP_BASIC_QOS_METHOD, method: &qos, using: &writer)
     taskChannel.barriers.append(isReceipt ? nil : taskChannel.lastTag)
   }
 
@@ -72,14 +72,14 @@ extension Connection {
     var consume = unsafe amqp_basic_consume_t(
       ticket: 0, queue: try pool.shortString(queue), consumer_tag: pool.bytes(consumer), no_local: 0,
       no_ack: acknowledges ? 0 : 1, exclusive: 0, nowait: 0, arguments: pool.table(arguments))
-    try unsafe taskChannel.request(AMQP_BASIC_CONSUME_METHOD, &consume, &writer)
+    try unsafe taskChannel.sendRequest(AMQP_BASIC_CONSUME_METHOD, method: &consume, using: &writer)
   }
 
   /// Stops receiving (`basic.cancel`); deliveries in flight arrive before `cancelled`.
   package func cancel(consumerTag consumer: String) throws(AMQPError) {
     defer { pool.recycle() }
     var cancel = unsafe amqp_basic_cancel_t(consumer_tag: pool.bytes(consumer), nowait: 0)
-    try unsafe taskChannel.request(AMQP_BASIC_CANCEL_METHOD, &cancel, &writer)
+    try unsafe taskChannel.sendRequest(AMQP_BASIC_CANCEL_METHOD, method: &cancel, using: &writer)
   }
 
   /// Requests one waiting task (`basic.get`); the reply arrives as `getResponse`, and has no time limit.

@@ -68,7 +68,7 @@ package final class Connection {
   /// Whether another can take the place of the tasks' channel: it may still be closing.
   package var hasFreeChannel: Bool { !freeChannels.isEmpty }
   /// Those that are not answered; they have a channel when they are sent.
-  var questions: [(question: Question, channel: Channel?)] = []
+  var pendingRequests: [(question: QueueRequest, channel: Channel?)] = []
   var pool = MemoryPool()
   /// Events that arrived while an answer was waited for.
   var pendingEvents: ArraySlice<Event> = []
@@ -180,16 +180,16 @@ package final class Connection {
         while let frame = try unsafe nextFrame() {
           guard let event = try unsafe handle(frame) else {
             // The broker sends a message in one piece, and behind it what it owes us.
-            if unsafe Int32(frame.frame_type) == AMQP_FRAME_BODY { stillHears() }
+            if unsafe Int32(frame.frame_type) == AMQP_FRAME_BODY { resetAllTimeouts() }
             continue
           }
-          taskChannel.heard()
+          taskChannel.resetResponseDeadline()
           return event
         }
-        if isOpen, taskChannel.answerDue.hasPassed {
+        if isOpen, taskChannel.responseDeadline.hasPassed {
           throw timeout(blockedReason == nil ? "use the channel" : AMQPError.publishOperation)
         }
-        if let event = try overdueAnswer() { return event }
+        if let event = try failOverdueRequest() { return event }
       } catch {
         throw !isOpen && transport.isOpen ? loginFailure(error) : error
       }
@@ -263,24 +263,25 @@ package final class Connection {
   package var nextService: Instant {
     // Before the log-in, nobody can answer.
     guard isOpen else { return min(openBy, transport.nextDeadline) }
-    let answers = min(taskChannel.answerDue, questions.first?.channel?.answerDue ?? .never)
+    let answers = min(
+      taskChannel.responseDeadline, pendingRequests.first?.channel?.responseDeadline ?? .never)
     return min(answers, heartbeats?.nextCheck ?? .never)
   }
 
   /// Sends heartbeats while nothing is read: answers may wait unread, so their time begins again.
   package func keepAlive() {
     sendUnsent()
-    stillHears()
+    resetAllTimeouts()
   }
 
   /// The broker answers nothing for now; confirms have their own time.
-  package func answersWait() { taskChannel.heard() }
+  package func resetResponseDeadline() { taskChannel.resetResponseDeadline() }
 
   /// What the broker owes us is not late yet.
-  private func stillHears() {
+  private func resetAllTimeouts() {
     lastProgress = .now
-    taskChannel.heard()
-    for index in questions.indices { questions[index].channel?.heard() }
+    taskChannel.resetResponseDeadline()
+    for index in pendingRequests.indices { pendingRequests[index].channel?.resetResponseDeadline() }
   }
 
   /// Sends what the socket accepts, and a heartbeat if one is due.
@@ -291,7 +292,7 @@ package final class Connection {
     if tookSome { heartbeats?.sent() }
     if tookSome && hasBacklog || hasUnsent && !hasBacklog {
       lastProgress = .now
-      taskChannel.heard()  // what it answers may be behind the backlog
+      taskChannel.resetResponseDeadline()  // what it answers may be behind the backlog
     }
     hasBacklog = hasUnsent
   }

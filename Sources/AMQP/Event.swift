@@ -5,7 +5,7 @@ package enum Event: Equatable, Sendable {
   /// The log-in is complete.
   case opened
   /// The answer to a question.
-  indirect case answered(Question, Result<Queue.Status, AMQPError>)
+  indirect case queueResponse(QueueRequest, Result<Queue.Status, AMQPError>)
 
   // MARK: To publishers
 

@@ -18,8 +18,8 @@ package struct Queue: Equatable, Sendable {
   package struct Status: Equatable, Sendable {
     package let name: String
     /// Waiting tasks; unacknowledged ones are not counted.
-    package var waiting: UInt32
-    package var consumers: UInt32
+    package var readyCount: UInt32
+    package var consumerCount: UInt32
   }
 }
 

@@ -59,7 +59,7 @@ extension Settings {
       present = []
       for (name, family) in zip(names, families) {
         let found = try family?.members.compactMap { try link.status(ofQueue: $0.name) } ?? []
-        let queues = found.sorted { $0.waiting > $1.waiting }.map(\.name)
+        let queues = found.sorted { $0.readyCount > $1.readyCount }.map(\.name)
         if !queues.isEmpty, queues != [name] { console.debug("'\(name)' is now '\(queues[0])'") }
         present += queues.isEmpty ? [name] : queues
       }

@@ -21,7 +21,7 @@ private func history(_ waiting: [UInt32]) -> History {
   ) -> QueueReading {
     QueueReading(
       member: QueueFamily.Member(name: name, role: role, delay: delay),
-      status: waiting.map { Queue.Status(name: name, waiting: $0, consumers: consumers) })
+      status: waiting.map { Queue.Status(name: name, readyCount: $0, consumerCount: consumers) })
   }
 
   private func screen(trouble: String? = nil) -> StatusScreen {

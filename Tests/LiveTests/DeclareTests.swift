@@ -15,15 +15,15 @@ import WorkQueue
     try publish(["b", "c"], to: two)
     let connection = try Connection.open(Address(url: Broker.shared.url), Connection.Options())
     try connection.get(queue: one)
-    let questions = [Question.look(two), .look("\(one).missing")]
-    for question in questions { try connection.ask(question) }
-    try expect(connection.status(ofQueue: "\(two).missing")?.waiting, equals: nil)
+    let questions = [QueueRequest.declarePassive(two), .declarePassive("\(one).missing")]
+    for question in questions { try connection.send(question) }
+    try expect(connection.status(ofQueue: "\(two).missing")?.readyCount, equals: nil)
     var (answers, task) = ([String](), Delivery?.none)
     while answers.count < questions.count || task == nil {
       switch try connection.nextEvent(within: .seconds(30)) {
-      case .answered(let question, .success(let status)):
-        answers.append("\(question.operation): \(status.waiting)")
-      case .answered(let question, .failure(let error)):
+      case .queueResponse(let question, .success(let status)):
+        answers.append("\(question.operation): \(status.readyCount)")
+      case .queueResponse(let question, .failure(let error)):
         answers.append("\(question.operation): \(error.kind)")
       case .getResponse(let got): task = got
       case nil: throw Program.Failed(message: "no answer came")
@@ -285,7 +285,7 @@ import WorkQueue
     let connection = try Connection.open(Address(url: Broker.shared.url), Connection.Options())
     let queue = freshQueue()
     if let arguments { try Peer.declare(queue, arguments) }
-    try expect(connection.type(ofQueue: queue), equals: type)
+    try expect(connection.detectType(ofQueue: queue), equals: type)
     let exists = try connection.status(ofQueue: queue) != nil
     #expect(exists == (arguments != nil))
     connection.close()

@@ -115,7 +115,7 @@ public func waiting(in queue: String, at broker: Broker = .shared) throws -> Int
   guard let status = try QueueProbe.status(of: queue, at: broker) else {
     throw Program.Failed(message: "there is no queue '\(queue)'")
   }
-  return Int(status.waiting)
+  return Int(status.readyCount)
 }
 
 /// Expects this number of waiting tasks in a queue, and waits up to 20 s for it.
@@ -133,7 +133,7 @@ public func expectWaiting(
 
 /// The number of consumers of a queue; 0 when the queue does not exist.
 public func consumers(of queue: String, at broker: Broker = .shared) throws -> Int {
-  try Int(QueueProbe.status(of: queue, at: broker)?.consumers ?? 0)
+  try Int(QueueProbe.status(of: queue, at: broker)?.consumerCount ?? 0)
 }
 
 /// Whether the queue exists.

@@ -135,7 +135,7 @@ import Testing
     try turn { [script] _, _ in script.counts.questions == before + 1 }
     script.answer()
     try turn { consumer, _ in !consumer.isLookedAt }
-    #expect(consumer.status?.waiting == 0)
+    #expect(consumer.status?.readyCount == 0)
     #expect(script.counts.questions == before + 1)
   }
 

@@ -27,6 +27,6 @@ final class FakeConsumer: MonitoredConsumer {
   func respond(ready: UInt32, consumers: UInt32 = 1) {
     precondition(isLookedAt, "no passive declare is pending")
     isLookedAt = false
-    status = Queue.Status(name: queue.name, waiting: ready, consumers: consumers)
+    status = Queue.Status(name: queue.name, readyCount: ready, consumerCount: consumers)
   }
 }

@@ -43,9 +43,9 @@ import Testing
     var options = Connection.Options()
     options.rpcTimeout = .seconds(2)  // another thread must answer within half of it
     let connection = try Connection.open(broker.address, options)
-    let answers = try connection.look(at: ["dead", "alive"])
+    let answers = try connection.declarePassive(queues: ["dead", "alive"])
     let alive = try answers["alive"]?.get()
-    #expect(alive?.waiting == 7)
+    #expect(alive?.readyCount == 7)
     let error = #expect(throws: AMQPError.self) { try answers["dead"]?.get() }
     #expect(error?.kind == .unavailable)
   }

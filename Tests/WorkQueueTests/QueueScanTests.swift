@@ -26,7 +26,7 @@ import Testing
     for roundTrip in [Duration.seconds(60), .zero] {
       connection.roundTrip = roundTrip
       let before = looks.count.load(ordering: .sequentiallyConsistent)
-      _ = try connection.status(ofQueue: "q", patience: .seconds(2))
+      _ = try connection.status(ofQueue: "q", retryTimeout: .seconds(2))
       let count = looks.count.load(ordering: .sequentiallyConsistent) - before
       #expect((count == 1) == (roundTrip > .zero))
     }
@@ -88,7 +88,7 @@ import Testing
     }
     defer { broker.stop() }
     let connection = try Connection.open(broker.address, Connection.Options())
-    let answers = try connection.look(at: queues)
+    let answers = try connection.declarePassive(queues: queues)
     #expect(Set(answers.keys) == Set(queues))
     for (queue, answer) in answers {
       guard case .success(let status) = answer else { continue }
@@ -97,8 +97,8 @@ import Testing
     let looks = sizes.withLock { $0 }
     #expect(looks.reduce(0, +) == 20)
     #expect(looks.count < 8)
-    for question in [Question.look("a"), .declare(Queue(name: "b")), .look("c")] {
-      try connection.ask(question)
+    for question in [QueueRequest.declarePassive("a"), .declare(Queue(name: "b")), .declarePassive("c")] {
+      try connection.send(question)
     }
     for _ in 1...3 { while try connection.nextEvent(within: .seconds(10)) == nil {} }
     #expect(sizes.withLock { $0.dropFirst(looks.count) } == [1, 1, 1])
@@ -123,7 +123,7 @@ import Testing
     var options = Connection.Options()
     options.rpcTimeout = .milliseconds(100)
     let connection = try Connection.open(broker.address, options)
-    let error = #expect(throws: AMQPError.self) { try connection.answer(to: .look("q")) }
+    let error = #expect(throws: AMQPError.self) { try connection.perform(.declarePassive("q")) }
     #expect(error?.kind == .timedOut)
     try waitUntil("the refusal has its reply") {
       while try connection.nextEvent(within: .milliseconds(10)) != nil {}

@@ -25,15 +25,15 @@ import Testing
   private func ask(
     _ target: QueueSetup.Target, _ answers: [AMQPError?], _ queues: inout KnownQueues,
     on broker: String = "RabbitMQ 4.0.5"
-  ) throws -> (questions: [Question], events: [WaitingQueueEvent]) {
-    var (questions, events) = ([Question](), [WaitingQueueEvent]())
+  ) throws -> (questions: [QueueRequest], events: [WaitingQueueEvent]) {
+    var (questions, events) = ([QueueRequest](), [WaitingQueueEvent]())
     queues.report = { events.append($0) }
-    queues.begin(target, on: broker)
+    queues.beginSetup(of: target, serverVersion: broker)
     for answer in answers {
-      questions.append(try #require(queues.question))
-      queues.answered(answer)
+      questions.append(try #require(queues.pendingRequest))
+      queues.handleResponse(error: answer)
     }
-    #expect(queues.question == nil)
+    #expect(queues.pendingRequest == nil)
     return (questions, events)
   }
 
@@ -41,10 +41,10 @@ import Testing
     for answers in [[nil], [mismatch("x-expires")], [mismatch("x-queue-type"), nil]] {
       var queues = KnownQueues()
       let made = try ask(target, [nil] + answers, &queues)
-      let forms = [waiting.declaration, waiting.declaration.classic].map { Question.declare($0) }
-      #expect(made.questions == [.look(waiting.name)] + forms.prefix(answers.count))
+      let forms = [waiting.declaration, waiting.declaration.classic].map { QueueRequest.declare($0) }
+      #expect(made.questions == [.declarePassive(waiting.name)] + forms.prefix(answers.count))
       #expect(made.events == [])
-      #expect(queues.answer(for: target) == .success("q.retry.10000ms"))
+      #expect(queues.cachedResult(for: target) == .success("q.retry.10000ms"))
     }
   }
 
@@ -52,7 +52,7 @@ import Testing
     var queues = KnownQueues()
     let refusal = mismatch("x-message-ttl")
     _ = try ask(target, [nil, refusal, refusal], &queues)
-    #expect(queues.answer(for: target) == .failure(refusal))
+    #expect(queues.cachedResult(for: target) == .failure(refusal))
   }
 
   @Test func `declares a classic queue when the broker refuses a quorum queue, and says so once`() throws {
@@ -82,30 +82,32 @@ import Testing
       #expect(made.questions.last == .declare(waiting.formerDeclaration))
       #expect(
         made.events == [.usesFormerName(queue: "q.retry.10000ms", former: "q.retry.10000", reason: "no")])
-      #expect(queues.answer(for: target) == .success("q.retry.10000"))
+      #expect(queues.cachedResult(for: target) == .success("q.retry.10000"))
     }
   }
 
   @Test func `reports the first refusal when the broker refuses both queue names`() throws {
     var queues = KnownQueues()
     _ = try ask(target, [error(.accessRefused, "first"), missing, error(.accessRefused, "second")], &queues)
-    #expect(queues.answer(for: target) == .failure(error(.accessRefused, "first")))
+    #expect(queues.cachedResult(for: target) == .failure(error(.accessRefused, "first")))
   }
 
   @Test func `declares a quorum queue again when the first attempt failed with a temporary error`() throws {
     var queues = KnownQueues()
     _ = try ask(target, [missing, error(.unavailable)], &queues)
-    #expect(queues.answer(for: target) == .failure(error(.unavailable)))
+    #expect(queues.cachedResult(for: target) == .failure(error(.unavailable)))
     let made = try ask(target, [missing, nil], &queues)
     #expect(made.questions[1] == .declare(waiting.declaration))
   }
 
   @Test func `uses an existing failed queue as it is and declares a missing one`() throws {
     var queues = KnownQueues()
-    try expect(ask(.failedQueue("f"), [nil], &queues).questions, equals: [.look("f")])
+    try expect(ask(.failedQueue("f"), [nil], &queues).questions, equals: [.declarePassive("f")])
     let made = try ask(.failedQueue("g.failed"), [missing, nil], &queues)
-    #expect(made.questions[1] == .declare(QueueSetup.failedQueue("g.failed", on: BrokerVersion(4, 0))))
-    #expect(queues.answer(for: .failedQueue("g.failed")) == .success("g.failed"))
+    #expect(
+      made.questions[1]
+        == .declare(QueueSetup.failedQueueDeclaration("g.failed", version: BrokerVersion(4, 0))))
+    #expect(queues.cachedResult(for: .failedQueue("g.failed")) == .success("g.failed"))
   }
 
   @Test func `a queue for tasks is new exactly if it was missing`() throws {
@@ -120,8 +122,8 @@ import Testing
     ]
     for (target, answers, isNew) in cases {
       var queues = KnownQueues()
-      queues.begin(target, on: "RabbitMQ 4.0.5")
-      let found = answers.compactMap { queues.answered($0) }
+      queues.beginSetup(of: target, serverVersion: "RabbitMQ 4.0.5")
+      let found = answers.compactMap { queues.handleResponse(error: $0) }
       #expect(found.map(\.isNew) == [isNew], "\(target), \(answers)")
     }
   }
@@ -131,17 +133,17 @@ import Testing
     for target in [target, .failedQueue("f")] {
       var queues = KnownQueues()
       _ = try ask(target, [missing, refusal], &queues)
-      #expect(throws: Never.self) { try queues.answer(for: target)?.get() }
-      #expect(queues.answer(for: target) != nil)
+      #expect(throws: Never.self) { try queues.cachedResult(for: target)?.get() }
+      #expect(queues.cachedResult(for: target) != nil)
     }
   }
 
   @Test func `uses a queue that has other properties, and does not create one that must exist`() throws {
     var queues = KnownQueues()
     _ = try ask(.queue("q"), [missing, error(.preconditionFailed)], &queues)
-    #expect(queues.answer(for: .queue("q")) == .success("q"))
-    try expect(ask(.existing("r"), [missing], &queues).questions, equals: [.look("r")])
-    guard case .failure(let error) = queues.answer(for: .existing("r")) else { throw missing }
+    #expect(queues.cachedResult(for: .queue("q")) == .success("q"))
+    try expect(ask(.existing("r"), [missing], &queues).questions, equals: [.declarePassive("r")])
+    guard case .failure(let error) = queues.cachedResult(for: .existing("r")) else { throw missing }
     #expect(error.kind == .notFound)
     #expect(error.detail == "queue 'r' does not exist")
   }

@@ -98,7 +98,7 @@ import Testing
 
   @Test func `disables the delivery limit of a failed queue from RabbitMQ 4 on, and not before`() {
     func limit(_ version: BrokerVersion?) -> FieldValue? {
-      QueueSetup.failedQueue("q.failed", on: version).arguments["x-delivery-limit"]
+      QueueSetup.failedQueueDeclaration("q.failed", version: version).arguments["x-delivery-limit"]
     }
     #expect(limit(BrokerVersion(3, 10)) == nil)
     #expect(limit(BrokerVersion(3, 13)) == nil)

@@ -74,13 +74,13 @@ final class DefinitionFlush {
     switch (state, event) {
     case (.loggingIn, .opened):
       try declareFlushQueue()
-    case (.declaring, .answered(_, .success)):
+    case (.declaring, .queueResponse(_, .success)):
       state = .deleting
-      try connection?.ask(.delete(names.current))
-    case (.declaring, .answered(_, .failure(let refusal))):
+      try connection?.send(.delete(names.current))
+    case (.declaring, .queueResponse(_, .failure(let refusal))):
       guard names.advance(after: refusal) else { return waitForDeadline(after: refusal) }
       try declareFlushQueue()
-    case (.deleting, .answered):
+    case (.deleting, .queueResponse):
       // If the broker has refused the delete, the flush queue expires.
       state = .closing
       connection?.close(within: .zero)
@@ -96,7 +96,7 @@ final class DefinitionFlush {
     let expiryMilliseconds = Int64.random(in: 60_000..<120_000)
     let arguments: FieldTable = ["x-queue-type": .text("quorum"), "x-expires": .int64(expiryMilliseconds)]
     state = .declaring
-    try connection?.ask(.declare(Queue(name: names.current, arguments: arguments)))
+    try connection?.send(.declare(Queue(name: names.current, arguments: arguments)))
   }
 
   private func handleDisconnect(_ error: AMQPError) {

@@ -28,64 +28,68 @@ struct KnownQueues {
   typealias Target = QueueSetup.Target
 
   /// The name of the queue that messages are published to, or why there is none: `notFound` if it must exist.
-  typealias Answer = Result<String, AMQPError>
+  typealias LookupResult = Result<String, AMQPError>
 
   /// Limits the questions when there are many messages.
-  static let shortLease = Duration.seconds(1)
+  static let shortTimeToLive = Duration.seconds(1)
   /// From this number on, answers that have expired are removed: each call has a reply queue of its own.
-  private static let manyAnswers = 1000
+  private static let cachePruneThreshold = 1000
 
   var report: (WaitingQueueEvent) -> Void = { _ in }
   /// An object, because most messages need no answers, and the runtime takes a tenth of a publish's time to make their type.
-  private final class Known {
-    var answers: [Target: (answer: Answer, expiry: Instant)] = [:]
+  private final class Cache {
+    var entries: [Target: (answer: LookupResult, expiry: Instant)] = [:]
   }
-  private var known: Known?
+  private var cache: Cache?
   private var setup: QueueSetup?
-  private var reported: Set<Int> = []
+  private var reportedEventKeys: Set<Int> = []
 
   /// - Returns: nil when it must be found out.
-  func answer(for target: Target) -> Answer? {
-    guard let (answer, expiry) = known?.answers[target], !expiry.hasPassed else { return nil }
+  func cachedResult(for target: Target) -> LookupResult? {
+    guard let (answer, expiry) = cache?.entries[target], !expiry.hasPassed else { return nil }
     return answer
   }
 
-  mutating func forget(_ target: Target) { known?.answers[target] = nil }
+  mutating func forget(_ target: Target) { cache?.entries[target] = nil }
 
-  mutating func forgetAll() { (known, setup) = (nil, nil) }
+  mutating func forgetAll() { (cache, setup) = (nil, nil) }
 
   /// The question that the broker has to answer; nil when there is none.
-  var question: Question? {
-    guard case .ask(let question) = setup?.step else { return nil }
+  var pendingRequest: QueueRequest? {
+    guard case .send(let question) = setup?.nextStep else { return nil }
     return question
   }
 
   /// Begins to find out about a target, at a broker that reports this product and version.
-  mutating func begin(_ target: Target, on broker: String) { setup = QueueSetup(target, on: broker) }
+  mutating func beginSetup(of target: Target, serverVersion broker: String) {
+    setup = QueueSetup(target, serverVersion: broker)
+  }
 
   /// Takes the answer to the question; nil means yes.
   ///
   /// - Returns: The queue, if this answer has completed its setup.
   @discardableResult
-  mutating func answered(_ refusal: AMQPError?, lease: Duration = shortLease) -> QueueSetup.Found? {
+  mutating func handleResponse(error refusal: AMQPError?, failureTimeToLive lease: Duration = shortTimeToLive)
+    -> QueueSetup.ResolvedQueue?
+  {
     guard let setup else { return nil }
-    let known = known ?? Known()
-    self.known = known
-    setup.answered(refusal)
-    if known.answers.count >= Self.manyAnswers {
-      known.answers = known.answers.filter { !$0.value.expiry.hasPassed }
+    let known = cache ?? Cache()
+    self.cache = known
+    setup.recordResponse(error: refusal)
+    if known.entries.count >= Self.cachePruneThreshold {
+      known.entries = known.entries.filter { !$0.value.expiry.hasPassed }
     }
-    switch setup.step {
-    case .ask: return nil
+    switch setup.nextStep {
+    case .send: return nil
     case .failed(let error):
       self.setup = nil
-      known.answers[setup.target] = (.failure(error), .after(lease))
+      known.entries[setup.target] = (.failure(error), .after(lease))
       return nil
     case .ready(let found):
       self.setup = nil
-      known.answers[setup.target] = (.success(found.name), found.lease.map { .after($0) } ?? .never)
+      known.entries[setup.target] = (.success(found.name), found.timeToLive.map { .after($0) } ?? .never)
       guard let event = found.event else { return found }
-      if event.kind.map({ reported.insert($0).inserted }) ?? true { report(event) }
+      if event.kind.map({ reportedEventKeys.insert($0).inserted }) ?? true { report(event) }
       return found
     }
   }

@@ -138,7 +138,7 @@ extension Outbox {
   private func route(of parcel: Item) -> (routingKey: String, state: RouteState) {
     var routingKey = parcel.routingKey
     for target in targets(of: parcel) {
-      switch uplink.queues.answer(for: target) {
+      switch uplink.queues.cachedResult(for: target) {
       case .success(let name): routingKey = name
       case .failure(let error): return (routingKey, .failed(error))
       case nil: return (routingKey, .unknown(target))
@@ -150,13 +150,13 @@ extension Outbox {
   /// Whether a queue request may be sent now.
   ///
   /// If another request is pending, its response causes another flush.
-  private var mayRequestQueue: Bool { uplink.isOpen && uplink.queues.question == nil }
+  private var mayRequestQueue: Bool { uplink.isOpen && uplink.queues.pendingRequest == nil }
 
   /// Asks the broker for a queue that a message needs.
   private mutating func find(_ target: QueueSetup.Target, for parcel: Item) {
     if parcel.returns > 0, case .queue(let name, _, _) = target { report(.declaring(queue: name)) }
     hasConfirmed = false
-    uplink.find(target)
+    uplink.startQueueSetup(target)
   }
 
   /// The queues that must be found before a message is sent.
@@ -164,7 +164,7 @@ extension Outbox {
     guard parcel.needs != nil || parcel.lane.trial.isMissing else { return [] }
     var queue: QueueSetup.Target {
       parcel.createsQueue || options.missingQueue == .create
-        ? .queue(parcel.queue, type: options.newQueueType, isMissing: parcel.needs == nil)
+        ? .queue(parcel.queue, type: options.newQueueType, isKnownMissing: parcel.needs == nil)
         : .existing(parcel.queue)
     }
     guard let needed = parcel.needs else { return [queue] }

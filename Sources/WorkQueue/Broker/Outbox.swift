@@ -117,7 +117,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
         if !options.confirms, unconfirmed > 0 { try uplink.connection?.requestConfirm() }
         // Answers that the broker does not give while it blocks us are not late.
         if let connection = uplink.connection, connection.blockedReason != nil {
-          options.areCopies ? connection.keepAlive() : connection.answersWait()
+          options.areCopies ? connection.keepAlive() : connection.resetResponseDeadline()
         }
         guard let event = try uplink.connection?.nextEvent(within: .zero) else { break }
         nextFlush = .past
@@ -151,8 +151,8 @@ struct Outbox<Item: Parcel>: ~Copyable {
       if let address = uplink.connection?.address {
         report(.connected(broker: uplink.broker, address: address))
       }
-      uplink.ask()
-    case .answered(_, let answer): uplink.answered(answer)
+      uplink.sendPendingRequest()
+    case .queueResponse(_, let answer): uplink.handleQueueResponse(answer)
     case .confirmed(let tag, let multiple, let accepted):
       hasConfirmed = true
       hasDeclined = hasDeclined || !accepted

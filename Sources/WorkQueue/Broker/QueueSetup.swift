@@ -14,7 +14,7 @@ package final class QueueSetup {
     /// A durable queue of this name, created if it is missing; without a type, as the virtual host's default type.
     ///
     /// With `isMissing`, a moment ago there was none: it is not looked for, which the broker would log as an error.
-    case queue(String, type: WaitingQueue.Form? = nil, isMissing: Bool = false)
+    case queue(String, type: WaitingQueue.Form? = nil, isKnownMissing: Bool = false)
     /// A queue of this name that is not created.
     case existing(String)
     case waiting(WaitingQueue)
@@ -24,17 +24,17 @@ package final class QueueSetup {
   }
 
   enum Step: Equatable, Error {
-    case ask(Question)
-    case ready(Found)
+    case send(QueueRequest)
+    case ready(ResolvedQueue)
     case failed(AMQPError)
   }
 
-  package struct Found: Equatable {
+  package struct ResolvedQueue: Equatable {
     /// Messages are published to the queue of this name.
     let name: String
     package var event: WaitingQueueEvent?
     /// After which time it must be looked for again; nil for never.
-    var lease: Duration?
+    var timeToLive: Duration?
     /// Whether the queue holds tasks and was missing a moment ago, so that it needs a `NewQueueGuard`.
     var isNew: Bool = false
   }
@@ -45,53 +45,54 @@ package final class QueueSetup {
   let target: Target
   private let broker: String
   /// The broker's refusals, nil for a yes, and how many of them the steps have used.
-  private var answers: [AMQPError?] = []
-  private var used = 0
+  private var responseErrors: [AMQPError?] = []
+  private var replayedResponseCount = 0
 
-  init(_ target: Target, on broker: String) { (self.target, self.broker) = (target, broker) }
+  init(_ target: Target, serverVersion broker: String) { (self.target, self.broker) = (target, broker) }
 
   /// The answer to the last question; nil means yes.
-  func answered(_ refusal: AMQPError?) { answers.append(refusal) }
+  func recordResponse(error refusal: AMQPError?) { responseErrors.append(refusal) }
 
   /// What is to be done now.
-  var step: Step {
-    used = 0
-    do throws(Step) { return .ready(try find()) } catch { return error }
+  var nextStep: Step {
+    replayedResponseCount = 0
+    do throws(Step) { return .ready(try resolveTarget()) } catch { return error }
   }
 
-  private func ask(_ question: Question) throws(Step) -> AMQPError? {
-    guard used < answers.count else { throw .ask(question) }
-    used += 1
-    return answers[used - 1]
+  private func replayOrRequest(_ question: QueueRequest) throws(Step) -> AMQPError? {
+    guard replayedResponseCount < responseErrors.count else { throw .send(question) }
+    replayedResponseCount += 1
+    return responseErrors[replayedResponseCount - 1]
   }
 
-  private func find() throws(Step) -> Found {
+  private func resolveTarget() throws(Step) -> ResolvedQueue {
     switch target {
     case .queue(let name, let type, let isMissing):
       // An existing one needs no permission to configure it.
-      if !isMissing, try exists(name) { return Found(name: name) }
+      if !isMissing, try exists(name) { return ResolvedQueue(name: name) }
       var queue = Queue(name: name)
       queue.arguments["x-queue-type"] = type.map { .text($0.rawValue) }
-      let refusal = try ask(.declare(queue))
+      let refusal = try replayOrRequest(.declare(queue))
       // Another client may have declared it in the meantime, with other properties.
       if let refusal, refusal.kind != .preconditionFailed { throw .failed(refusal) }
-      return Found(name: name, event: refusal == nil ? .created(queue: name) : nil, isNew: true)
+      return ResolvedQueue(name: name, event: refusal == nil ? .created(queue: name) : nil, isNew: true)
     case .existing(let name):
-      if try exists(name) { return Found(name: name, lease: KnownQueues.shortLease) }
+      if try exists(name) { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
       throw .failed(AMQPError(.notFound, "inspect queue '\(name)'", "queue '\(name)' does not exist"))
     case .failedQueue(let name):
-      if try exists(name) { return Found(name: name) }
-      var found = try declare(Self.failedQueue(name, on: BrokerVersion(broker: broker)), isNew: true)
+      if try exists(name) { return ResolvedQueue(name: name) }
+      var found = try declareQuorumOrClassic(
+        Self.failedQueueDeclaration(name, version: BrokerVersion(broker: broker)), isNew: true)
       found.isNew = true
       return found
     case .ends(let name):
-      var queue = Self.failedQueue(name, on: BrokerVersion(broker: broker))
+      var queue = Self.failedQueueDeclaration(name, version: BrokerVersion(broker: broker))
       queue.arguments["x-expires"] = .int64(86_400_000)
-      return try declare(queue, isNew: true)
+      return try declareQuorumOrClassic(queue, isNew: true)
     case .waiting(let queue):
       do throws(Step) {
         let isNew = try !exists(queue.name)
-        var found = try declare(queue.declaration, isNew: isNew)
+        var found = try declareQuorumOrClassic(queue.declaration, isNew: isNew)
         found.isNew = isNew
         return found
       } catch .failed(let refusal) where refusal.kind == .accessRefused {
@@ -101,33 +102,33 @@ package final class QueueSetup {
   }
 
   private func exists(_ name: String) throws(Step) -> Bool {
-    guard let refusal = try ask(.look(name)) else { return true }
+    guard let refusal = try replayOrRequest(.declarePassive(name)) else { return true }
     guard refusal.kind == .notFound else { throw .failed(refusal) }
     return false
   }
 
   /// Declares a waiting queue or a failed queue, which shows whether an existing one has the same properties.
-  private func declare(_ quorum: Queue, isNew: Bool) throws(Step) -> Found {
-    guard let refusal = try ask(.declare(quorum)) else {
-      guard case .waiting = target, !isRabbitMQ else { return Found(name: quorum.name) }
-      return Found(name: quorum.name, event: .isUnsafe(queue: quorum.name, broker: broker))
+  private func declareQuorumOrClassic(_ quorum: Queue, isNew: Bool) throws(Step) -> ResolvedQueue {
+    guard let refusal = try replayOrRequest(.declare(quorum)) else {
+      guard case .waiting = target, !isRabbitMQ else { return ResolvedQueue(name: quorum.name) }
+      return ResolvedQueue(name: quorum.name, event: .isUnsafe(queue: quorum.name, broker: broker))
     }
-    if isUsable(refusal, isNew) { return Found(name: quorum.name) }
+    if isUsable(despite: refusal, isNew: isNew) { return ResolvedQueue(name: quorum.name) }
     guard [.preconditionFailed, .unsupported].contains(refusal.kind) else { throw .failed(refusal) }
-    guard let second = try ask(.declare(quorum.classic)) else {
+    guard let second = try replayOrRequest(.declare(quorum.classic)) else {
       // With a mismatch, there was a classic one.
       let isRefused = isNew && refusal.mismatch == nil
-      return Found(
+      return ResolvedQueue(
         name: quorum.name, event: isRefused ? .isClassic(queue: quorum.name, reason: refusal.detail) : nil)
     }
-    guard isUsable(second, isNew) else { throw .failed(second) }
-    return Found(name: quorum.name)
+    guard isUsable(despite: second, isNew: isNew) else { throw .failed(second) }
+    return ResolvedQueue(name: quorum.name)
   }
 
   /// Whether a queue will do although the broker refuses its declaration.
   ///
   /// A new one may have been declared by another client in the meantime.
-  private func isUsable(_ refusal: AMQPError, _ isNew: Bool) -> Bool {
+  private func isUsable(despite refusal: AMQPError, isNew: Bool) -> Bool {
     if refusal.kind == .accessRefused { return !isNew }
     guard let mismatch = refusal.mismatch else { return false }
     // Delay queues of an earlier version expire sooner.
@@ -135,16 +136,16 @@ package final class QueueSetup {
     return true
   }
 
-  private func declareFormer(_ queue: WaitingQueue, _ refusal: AMQPError) throws(Step) -> Found {
+  private func declareFormer(_ queue: WaitingQueue, _ refusal: AMQPError) throws(Step) -> ResolvedQueue {
     // Any other refusal of the passive declare is repeated by the declare that follows.
-    let isNew = try ask(.look(queue.formerName))?.kind == .notFound
-    if let second = try ask(.declare(queue.formerDeclaration)) {
+    let isNew = try replayOrRequest(.declarePassive(queue.formerName))?.kind == .notFound
+    if let second = try replayOrRequest(.declare(queue.formerDeclaration)) {
       throw .failed(second.isTransient ? second : refusal)
     }
-    return Found(
+    return ResolvedQueue(
       name: queue.formerName,
       event: .usesFormerName(queue: queue.name, former: queue.formerName, reason: refusal.detail),
-      lease: queue.purpose == .delay ? Self.formerLease : nil, isNew: isNew)
+      timeToLive: queue.purpose == .delay ? Self.formerLease : nil, isNew: isNew)
   }
 
   private var isRabbitMQ: Bool { broker.isEmpty || broker.hasPrefix("RabbitMQ") }
@@ -153,7 +154,7 @@ package final class QueueSetup {
   ///
   /// From RabbitMQ 4.0 on, quorum queues drop a task after 20 deliveries by default, and each look is one. Before 4.0
   /// there is no limit, and -1 would be a limit that is reached at once.
-  static func failedQueue(_ name: String, on version: BrokerVersion?) -> Queue {
+  static func failedQueueDeclaration(_ name: String, version: BrokerVersion?) -> Queue {
     var queue = Queue(name: name, arguments: ["x-queue-type": .text("quorum")])
     if version?.limitsDeliveries == true { queue.arguments["x-delivery-limit"] = .int64(-1) }
     return queue
@@ -172,10 +173,10 @@ extension Connection {
   @discardableResult
   package func setUp(
     _ target: QueueSetup.Target, guardedBy newQueues: NewQueueGuard? = nil
-  ) throws(AMQPError) -> QueueSetup.Found {
-    let setup = QueueSetup(target, on: broker)
+  ) throws(AMQPError) -> QueueSetup.ResolvedQueue {
+    let setup = QueueSetup(target, serverVersion: broker)
     while true {
-      switch setup.step {
+      switch setup.nextStep {
       case .ready(let found):
         guard found.isNew else { return found }
         let queueGuard = newQueues ?? NewQueueGuard()
@@ -183,13 +184,13 @@ extension Connection {
         if newQueues == nil { queueGuard.waitUntilFlushed() }
         return found
       case .failed(let error): throw error
-      case .ask(let question):
+      case .send(let question):
         do throws(AMQPError) {
-          try answer(to: question)
-          setup.answered(nil)
+          try perform(question)
+          setup.recordResponse(error: nil)
         } catch {
           guard !error.isTransient, error.kind != .unsupported else { throw error }
-          setup.answered(error)
+          setup.recordResponse(error: error)
         }
       }
     }

@@ -109,13 +109,14 @@ package struct Uplink: ~Copyable {
   /// - Throws: the error, if the connection was lost; why no broker accepts it.
   mutating func recover(from error: AMQPError) throws(AMQPError) {
     guard isOpen else { return try tryNext(after: error) }
-    guard let question = queues.question else { throw error }
+    guard let question = queues.pendingRequest else { throw error }
     let error = AMQPError(error.kind, question.operation, error.detail)
     guard [.unsupported, .unavailable].contains(error.kind) else { throw error }
     // The broker does not only refuse the question: it closes the connection. The next question follows the log-in, and
     // the answer must outlast that.
-    queues.answered(error, lease: options.connectTimeout + KnownQueues.shortLease)
-    guard queues.question != nil || error.kind == .unavailable else { throw error }
+    queues.handleResponse(
+      error: error, failureTimeToLive: options.connectTimeout + KnownQueues.shortTimeToLive)
+    guard queues.pendingRequest != nil || error.kind == .unavailable else { throw error }
     // It is still this broker's turn: another one that is unreachable would let the answer be forgotten.
     connection = nil
     try connect()
@@ -165,7 +166,7 @@ package struct Uplink: ~Copyable {
   /// Drops the connection: only its socket is closed.
   mutating func drop() {
     // The broker may have created a queue whose `queue.declare-ok` has not arrived.
-    if case .declare(let queue, isPassive: false) = queues.question { guardNewQueue(queue.name) }
+    if case .declare(let queue, isPassive: false) = queues.pendingRequest { guardNewQueue(queue.name) }
     connection = nil
     queues.forgetAll()
   }
@@ -191,15 +192,15 @@ package struct Uplink: ~Copyable {
 
   // MARK: Queues
 
-  mutating func find(_ target: QueueSetup.Target) {
-    queues.begin(target, on: broker)
-    ask()
+  mutating func startQueueSetup(_ target: QueueSetup.Target) {
+    queues.beginSetup(of: target, serverVersion: broker)
+    sendPendingRequest()
   }
 
-  mutating func answered(_ answer: Result<Queue.Status, AMQPError>) {
+  mutating func handleQueueResponse(_ answer: Result<Queue.Status, AMQPError>) {
     let refusal: AMQPError? = if case .failure(let error) = answer { error } else { nil }
-    if let found = queues.answered(refusal), found.isNew { guardNewQueue(found.name) }
-    ask()
+    if let found = queues.handleResponse(error: refusal), found.isNew { guardNewQueue(found.name) }
+    sendPendingRequest()
   }
 
   /// Whether a queue is so new that a crash of the broker would lose the queue with its confirmed messages.
@@ -212,12 +213,12 @@ package struct Uplink: ~Copyable {
   }
 
   /// Sends the question; a name that is too long is refused before.
-  mutating func ask() {
-    while let question = queues.question {
+  mutating func sendPendingRequest() {
+    while let question = queues.pendingRequest {
       do throws(AMQPError) {
-        try connection?.ask(question)
+        try connection?.send(question)
         return
-      } catch { queues.answered(error) }
+      } catch { queues.handleResponse(error: error) }
     }
   }
 }

@@ -88,11 +88,11 @@ package struct Fleet: Sendable {
       if wasCut { for answer in answers { times[answer.process] = .now } }
       wasCut = false
     case .returned: isUnheard = true
-    case .answered(.declare(let queue, isPassive: true), let status) where queue.name == self.queue:
+    case .queueResponse(.declare(let queue, isPassive: true), let status) where queue.name == self.queue:
       // A queue that was there can be deleted, or have no leader for a while.
       guard consumers != nil, case .failure(let error) = status, error.kind == .notFound || error.isTransient
       else {
-        consumers = Int(try status.get().consumers)
+        consumers = Int(try status.get().consumerCount)
         break
       }
       if error.kind == .notFound { consumers = 0 }
@@ -115,7 +115,7 @@ package struct Fleet: Sendable {
       guard let status = try link.status(ofQueue: queue) else {
         throw AMQPError(.notFound, "ask the workers of '\(queue)'", "there is no such queue")
       }
-      fleets[queue, default: Fleet(of: queue)].consumers = Int(status.consumers)
+      fleets[queue, default: Fleet(of: queue)].consumers = Int(status.consumerCount)
     }
     try send(FleetRequest(.list, ids), to: [FleetRequest.routingKey(of: queue)], on: link)
     let quiet = (fleets.values.first ?? Fleet(of: "")).answerTime(on: link)

@@ -121,7 +121,7 @@ package struct FleetPause: ~Copyable {
       next = .after(isPaused ? Self.interval : Self.shortInterval)
       uplink.succeeded()
       if connection.blockedReason == nil {
-        for index in queues.indices { try queues[index].look(on: connection) }
+        for index in queues.indices { try queues[index].requestStatus(on: connection) }
         isDue = true
       }
     }

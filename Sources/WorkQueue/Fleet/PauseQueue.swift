@@ -20,7 +20,7 @@ enum PauseQueue {
       arguments: ["x-queue-type": .text("classic"), "x-expires": .int64(time.milliseconds)])
   }
 
-  static func question(about workQueue: String) -> Question {
+  static func deleteIfEmptyRequest(for workQueue: String) -> QueueRequest {
     .delete(name(for: workQueue), ifEmpty: true)
   }
 }

@@ -34,7 +34,7 @@ struct PausedQueue {
   private let holder: Queue
   private var hold = Hold.missing
   /// The questions whose answers are due.
-  private var questions: [Question] = []
+  private var pendingRequests: [QueueRequest] = []
   /// The queue's consumers before the first request, and when that was sent.
   private var first: (consumers: Int, time: Instant)?
   /// Since when consumers do not answer: a worker that has just started needs a moment.
@@ -44,12 +44,13 @@ struct PausedQueue {
 
   var wasAsked: Bool { first != nil }
   var isLate: Bool { first.map { ($0.time + Self.answerTime).hasPassed } == true }
-  var isSeen: Bool { questions.isEmpty && fleet.consumers != nil }
+  var isSeen: Bool { pendingRequests.isEmpty && fleet.consumers != nil }
 
   /// Asks for the state of both queues.
-  mutating func look(on connection: Connection) throws(AMQPError) {
-    questions = hold == .refused ? [.look(fleet.queue)] : [.declare(holder), .look(fleet.queue)]
-    for question in questions { try connection.ask(question) }
+  mutating func requestStatus(on connection: Connection) throws(AMQPError) {
+    pendingRequests =
+      hold == .refused ? [.declarePassive(fleet.queue)] : [.declare(holder), .declarePassive(fleet.queue)]
+    for question in pendingRequests { try connection.send(question) }
   }
 
   /// Takes an event of the connection; answers of earlier versions do not say which queue they are about.
@@ -58,10 +59,10 @@ struct PausedQueue {
   mutating func take(
     _ event: AMQP.Event, isOnly: Bool, on connection: Connection?
   ) throws(AMQPError) -> AMQPError? {
-    if case .answered(let question, let answer) = event {
-      questions.removeAll { $0 == question }
+    if case .queueResponse(let question, let answer) = event {
+      pendingRequests.removeAll { $0 == question }
       if [.declare(holder), binding].contains(question) {
-        return try answered(question, answer, on: connection)
+        return try handleMarkerResponse(to: question, response: answer, on: connection)
       }
     }
     if case .delivered(let delivery) = event, let answer = FleetAnswer(delivery.message),
@@ -107,20 +108,20 @@ struct PausedQueue {
 
   // MARK: Those who start meanwhile
 
-  private var binding: Question {
+  private var binding: QueueRequest {
     .bind(holder.name, exchange: FleetRequest.exchange, routingKey: holder.name)
   }
 
   /// Takes an answer about the queue that holds them; its message can have been lost with the broker.
-  private mutating func answered(
-    _ question: Question, _ answer: Result<Queue.Status, AMQPError>, on connection: Connection?
+  private mutating func handleMarkerResponse(
+    to question: QueueRequest, response answer: Result<Queue.Status, AMQPError>, on connection: Connection?
   ) throws(AMQPError) -> AMQPError? {
     switch answer {
     case .success where question == binding: hold = .bound
     case .success(let status):
-      guard hold != .placed || status.waiting == 0 else { return nil }
-      questions.append(binding)
-      try connection?.ask(binding)
+      guard hold != .placed || status.readyCount == 0 else { return nil }
+      pendingRequests.append(binding)
+      try connection?.send(binding)
     // A worker that starts can have deleted it since.
     case .failure(let error) where question == binding && error.kind == .notFound || error.kind == .timedOut:
       break
@@ -138,7 +139,7 @@ struct PausedQueue {
       if let message = try connection.getTask(of: holder.name, within: .seconds(1)) {
         connection.settle(message.tag, .done)
       }
-      try connection.answer(to: .delete(holder.name, ifEmpty: true))
+      try connection.perform(.delete(holder.name, ifEmpty: true))
     } catch {
       // Others hold it, or it has expired.
       guard [.preconditionFailed, .notFound].contains(error.kind) else { throw error }

@@ -69,22 +69,22 @@ struct Pauses {
     }
     if inquiry == .due, let connection {
       inquiry = .sent
-      try connection.ask(PauseQueue.question(about: queue))
+      try connection.send(PauseQueue.deleteIfEmptyRequest(for: queue))
     }
     return nil
   }
 
   /// Takes the answer to such a question.
-  mutating func answered(
-    _ question: Question, _ answer: Result<Queue.Status, AMQPError>, on connection: Connection?
+  mutating func handleResponse(
+    to question: QueueRequest, response answer: Result<Queue.Status, AMQPError>, on connection: Connection?
   ) throws(AMQPError) -> WorkerEvent? {
     var isPaused = false
     switch (question, answer) {
     case (.delete, .failure(let error)) where error.kind == .preconditionFailed:
       // There is a message in the queue, or its node is down.
-      try connection?.ask(.look(PauseQueue.name(for: queue)))
+      try connection?.send(.declarePassive(PauseQueue.name(for: queue)))
       return nil
-    case (.declare, .success(let status)): isPaused = status.waiting > 0
+    case (.declare, .success(let status)): isPaused = status.readyCount > 0
     // Without the permission to ask, a worker starts as in earlier versions.
     default: break
     }

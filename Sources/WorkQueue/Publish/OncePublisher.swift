@@ -115,10 +115,10 @@ package struct OncePublisher: ~Copyable {
   private func lock(_ slot: Int, on connection: Connection) throws(AMQPError) -> Bool {
     let (queue, lock) = (mark.queue(slot), mark.lock(slot))
     var (pause, end) = (Backoff(from: .milliseconds(60), to: .seconds(1)), nil as Instant?)
-    while try connection.answer(to: .declare(queue)).waiting == 0 {
+    while try connection.perform(.declare(queue)).readyCount == 0 {
       do throws(AMQPError) {
-        try connection.answer(to: .declare(lock))
-        return try connection.answer(to: .declare(queue)).waiting == 0
+        try connection.perform(.declare(lock))
+        return try connection.perform(.declare(queue)).readyCount == 0
       } catch {
         guard error.kind == .locked, end?.hasPassed != true else { throw error }
       }

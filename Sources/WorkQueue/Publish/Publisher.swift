@@ -29,7 +29,7 @@ package struct Publisher: ~Copyable {
       var probe = QueueProbe(of: [family])
       let readings = try probe.take(&connection)
       if let error = readings.compactMap(\.error).first { throw error }
-      return readings.reduce(0) { $0 + Int($1.status?.waiting ?? 0) }
+      return readings.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
     }
   }
 

@@ -97,7 +97,7 @@ package final class TaskWaiter {
   package func close(connects: Bool = false) {
     if connects { _ = try? uplink.open() }
     // Without a connection, it expires.
-    try? uplink.connection?.ask(.delete(queue))
+    try? uplink.connection?.send(.delete(queue))
     uplink.connection?.close(isInterruptible: false)
     uplink.drop()
   }
@@ -181,7 +181,9 @@ package final class TaskWaiter {
     let isRunning = fleet.answers.contains { $0.running + $0.waiting + ($0.ends ?? 0) > 0 }
     guard fleet.strangers == 0, !isRunning else { return false }
     // It may delay a retry itself (`work --retry-by broker`), which nobody sees.
-    if BrokerVersion(broker: link.broker)?.delaysRetries == true, try link.type(ofQueue: queue) == "quorum" {
+    if BrokerVersion(broker: link.broker)?.delaysRetries == true,
+      try link.detectType(ofQueue: queue) == "quorum"
+    {
       return false
     }
     // Not before: the broker logs each of these that is missing.
@@ -192,6 +194,6 @@ package final class TaskWaiter {
 
   private func holdsTasks(_ family: QueueFamily, _ link: inout Connection) throws(AMQPError) -> Bool {
     var probe = QueueProbe(of: [family])
-    return try probe.take(&link).contains { $0.error != nil || $0.status.map { $0.waiting > 0 } == true }
+    return try probe.take(&link).contains { $0.error != nil || $0.status.map { $0.readyCount > 0 } == true }
   }
 }

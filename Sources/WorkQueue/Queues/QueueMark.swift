@@ -64,16 +64,16 @@ final class MarkReader {
     answers = "\(workQueue).worker.\(String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16))"
     var queue = Queue(name: answers, arguments: ["x-queue-type": .text("classic")])
     (queue.isDurable, queue.isExclusive) = (false, true)
-    try connection.ask(.declare(queue))
-    try connection.ask(.bind(answers, exchange: QueueMark.exchange, routingKey: QueueMark.answerKey))
+    try connection.send(.declare(queue))
+    try connection.send(.bind(answers, exchange: QueueMark.exchange, routingKey: QueueMark.answerKey))
   }
 
   func take(_ event: Event) throws(AMQPError) {
     switch event {
-    case .answered(.bind, .success):
+    case .queueResponse(.bind, .success):
       try connection.consume(queue: answers, consumerTag: "", prefetch: nil, manualAck: false)
       try ask([QueueMark.key])
-    case .answered(_, .failure): end = .past  // without the permissions, there are no marks either
+    case .queueResponse(_, .failure): end = .past  // without the permissions, there are no marks either
     case .delivered(let answer):
       guard let death = DeadLetter.history(answer.message.properties.headers).first,
         let mark = QueueMark(name: death.queue)

@@ -15,7 +15,7 @@ package struct QueueReading: Equatable, Sendable {
 
   package var isMissing: Bool { status == nil && error == nil }
   /// Whether it has tasks, as far as is known; a consumer may have them, such as another look.
-  package var holdsTasks: Bool { error != nil || status.map { $0.waiting + $0.consumers > 0 } == true }
+  package var holdsTasks: Bool { error != nil || status.map { $0.readyCount + $0.consumerCount > 0 } == true }
 }
 
 /// Looks up families of queues by passive declare, which changes nothing.
@@ -53,12 +53,12 @@ package struct QueueProbe {
     let isSearch = nextSearch.hasPassed
     if isSearch { (known, nextSearch) = (families.map(\.members), .after(Self.searchInterval)) }
     var answers: Answers = [:]
-    try look(at: known.joined().map(\.name), &answers, &connection)
+    try declarePassive(known.joined().map(\.name), into: &answers, on: &connection)
     if isSearch {
       for (index, family) in families.enumerated() {
         for retries in family.laterRetries {
           let names = retries.map(\.name)
-          try look(at: names, &answers, &connection)
+          try declarePassive(names, into: &answers, on: &connection)
           known[index] += retries
           guard names.contains(where: { !isMissing(answers[$0]) }) else { break }
         }
@@ -77,11 +77,11 @@ package struct QueueProbe {
     return readings
   }
 
-  private func look(
-    at names: [String], _ answers: inout Answers, _ connection: inout Connection
+  private func declarePassive(
+    _ names: [String], into answers: inout Answers, on connection: inout Connection
   ) throws(AMQPError) {
     while case let rest = names.filter({ answers[$0] == nil }), !rest.isEmpty {
-      let some = try connection.look(at: rest)
+      let some = try connection.declarePassive(queues: rest)
       answers.merge(some) { $1 }
       let areDead = some.values.contains {
         if case .failure(let error) = $0 { error.kind == .unavailable } else { false }
@@ -98,7 +98,7 @@ package struct QueueProbe {
     _ member: QueueFamily.Member, _ answer: Result<Queue.Status, AMQPError>?, _ connection: inout Connection
   ) throws(AMQPError) -> QueueReading {
     do throws(AMQPError) {
-      let status = try Connection.countedStatus(ofQueue: member.name, answer, on: &connection)
+      let status = try Connection.verifiedStatus(ofQueue: member.name, response: answer, on: &connection)
       return QueueReading(member: member, status: status)
     } catch {
       switch error.kind {
@@ -115,7 +115,7 @@ package struct QueueProbe {
 
 extension Connection {
   /// Time limit of a `basic.get`.
-  private static let getTimeout = Duration.seconds(5)
+  private static let basicGetTimeout = Duration.seconds(5)
 
   /// Looks up a queue, and checks by `basic.get` whether it is empty if the broker says so.
   ///
@@ -125,21 +125,22 @@ extension Connection {
   ///
   /// - Returns: nil when there is no such queue.
   /// - Throws: `unavailable` or `locked` when the tasks cannot be counted for now; the connection can still be used.
-  package static func countedStatus(
-    ofQueue name: String, _ answer: Result<Queue.Status, AMQPError>? = nil, on connection: inout Connection
+  package static func verifiedStatus(
+    ofQueue name: String, response answer: Result<Queue.Status, AMQPError>? = nil,
+    on connection: inout Connection
   ) throws(AMQPError) -> Queue.Status? {
     let status: Queue.Status?
     do throws(AMQPError) {
-      status = if let answer { try answer.get() } else { try connection.answer(to: .look(name)) }
+      status = if let answer { try answer.get() } else { try connection.perform(.declarePassive(name)) }
     } catch  where error.kind == .notFound { return nil }
-    guard let status, status.waiting == 0, status.consumers == 0 else { return status }
-    let timeout = min(connection.options.rpcTimeout, Self.getTimeout)
+    guard let status, status.readyCount == 0, status.consumerCount == 0 else { return status }
+    let timeout = min(connection.options.rpcTimeout, Self.basicGetTimeout)
     do throws(AMQPError) {
       guard let task = try connection.getTask(of: name, within: timeout) else { return status }
       // Afterwards the queue might not count the returned task yet.
-      guard var others = try connection.status(ofQueue: name, patience: timeout) else { return nil }
+      guard var others = try connection.status(ofQueue: name, retryTimeout: timeout) else { return nil }
       connection.settle(task.tag, .released)
-      others.waiting += 1
+      others.readyCount += 1
       return others
     } catch {
       switch error.kind {
@@ -161,7 +162,7 @@ extension Connection {
   /// permission to read.
   ///
   /// - Returns: nil when there is no such queue, or a long name has cut the broker's text.
-  package func type(ofQueue name: String) throws(AMQPError) -> String? {
+  package func detectType(ofQueue name: String) throws(AMQPError) -> String? {
     try consume(
       queue: name, consumerTag: "", prefetch: 1, manualAck: true,
       arguments: ["x-stream-offset": .text("next")])

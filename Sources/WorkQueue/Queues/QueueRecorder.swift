@@ -95,10 +95,10 @@ package final class QueueRecorder {
       if list.isComplete { try write(list) }
     case (.asking(let marks), nil) where marks.end.hasPassed:
       unwritten += marks.records
-      try list.connection.ask(.declare(QueueList.queue))
+      try list.connection.send(.declare(QueueList.queue))
       phase = .creating
     case (.asking(let marks), let event?): try marks.take(event)
-    case (.creating, .answered(.declare(QueueList.queue, _), let answer)):
+    case (.creating, .queueResponse(.declare(QueueList.queue, _), let answer)):
       _ = try answer.get()
       try write(list)
     case (.writing(let last), .confirmed(let tag, _, _)) where tag >= last: try write(list)

@@ -157,16 +157,16 @@ struct QueueScan {
   }
 
   private func ready() throws(AMQPError) -> Int {
-    Int(try status()?.waiting ?? 0)
+    Int(try status()?.readyCount ?? 0)
   }
 
   /// The queue's state; nil when there is no such queue.
   ///
   /// While a classic queue takes back very many tasks, it answers nothing. A look would take its node for dead.
   private func status() throws(AMQPError) -> Queue.Status? {
-    do throws(AMQPError) { return try connection.status(ofQueue: queue, patience: rpcTimeout) } catch {
+    do throws(AMQPError) { return try connection.status(ofQueue: queue, retryTimeout: rpcTimeout) } catch {
       guard error.kind == .unavailable else { throw error }
-      return try connection.answer(to: .look(queue))
+      return try connection.perform(.declarePassive(queue))
     }
   }
 
@@ -248,10 +248,10 @@ struct QueueScan {
     let start = Instant.now
     var (most, end) = (0, start + Self.returnTime)
     // Consumers take them at once.
-    while let status = try status(), status.waiting < expected, !end.hasPassed,
-      status.consumers == 0 || !(start + .milliseconds(100)).hasPassed
+    while let status = try status(), status.readyCount < expected, !end.hasPassed,
+      status.consumerCount == 0 || !(start + .milliseconds(100)).hasPassed
     {
-      if status.waiting > most { (most, end) = (Int(status.waiting), .after(Self.returnTime)) }
+      if status.readyCount > most { (most, end) = (Int(status.readyCount), .after(Self.returnTime)) }
       _ = try connection.nextEvent(within: .milliseconds(20))
     }
   }

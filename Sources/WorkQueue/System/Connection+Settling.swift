@@ -12,7 +12,7 @@ extension Connection {
     do throws(AMQPError) {
       let more = try getTask(of: queue, within: deadline.remaining ?? .zero)
       if let more { settle(more.tag, .released) }
-      try answer(to: .look(queue), by: deadline)
+      try perform(.declarePassive(queue), by: deadline)
       return true
     } catch {
       // A stream, a queue with a single active consumer, or a lost connection: there is nothing more to do.

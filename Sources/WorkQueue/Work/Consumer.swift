@@ -197,7 +197,7 @@ final class Consumer: MonitoredConsumer {
     case .inactive:
       // The queue is looked for even without demand, because that establishes the connection.
       let needsQueue = demand != .nothing || !isConnected
-      guard needsQueue, queue.pauses.areKnown, link.uplink.queues.question == nil else { break }
+      guard needsQueue, queue.pauses.areKnown, link.uplink.queues.pendingRequest == nil else { break }
       if session.hasFoundQueue { return try subscribe() }
       if environment.timer.isDueOrSchedule(link.uplink.nextAttempt) { try findQueue() }
     case .active where demand == .nothing && !postponesCancel:
@@ -274,7 +274,7 @@ final class Consumer: MonitoredConsumer {
       return .requested(request)
     case .listenerEnded(let error):
       listener.ended(error)
-    case .answered(let request, let response):
+    case .queueResponse(let request, let response):
       return try handle(response, to: request)
     case .consumeOK:
       didSubscribe()
@@ -337,18 +337,18 @@ final class Consumer: MonitoredConsumer {
 
   /// Passes the response to a queue method to the part that has sent the request.
   private func handle(
-    _ response: Result<Queue.Status, AMQPError>, to request: Question
+    _ response: Result<Queue.Status, AMQPError>, to request: QueueRequest
   ) throws(AMQPError) -> Event? {
     switch request {
     // This may also be an equal passive declare for the queue's status, whose response says the same.
-    case link.uplink.queues.question:
+    case link.uplink.queues.pendingRequest:
       return try handleSetupResponse(response)
-    case _ where listener.awaits(request):
-      listener.answered(response, on: connection)
-    case .look(queue.name):
+    case _ where listener.isAwaitingResponse(to: request):
+      listener.handleResponse(response, on: connection)
+    case .declarePassive(queue.name):
       return try handleStatusResponse(response)
-    case PauseQueue.question(about: queue.name), .look(PauseQueue.name(for: queue.name)):
-      try queue.pauses.answered(request, response, on: connection).map(environment.report)
+    case PauseQueue.deleteIfEmptyRequest(for: queue.name), .declarePassive(PauseQueue.name(for: queue.name)):
+      try queue.pauses.handleResponse(to: request, response: response, on: connection).map(environment.report)
     default:
       break
     }
@@ -360,7 +360,7 @@ final class Consumer: MonitoredConsumer {
   /// Begins to check that the queue exists, and to create it if it does not.
   private func findQueue() throws(AMQPError) {
     link.uplink.queues.forget(queue.target)
-    link.uplink.find(queue.target)
+    link.uplink.startQueueSetup(queue.target)
     try subscribeIfFound()
   }
 
@@ -374,13 +374,13 @@ final class Consumer: MonitoredConsumer {
       isQueueMissing = true
       event = .deleted
     }
-    link.uplink.answered(response)
+    link.uplink.handleQueueResponse(response)
     try subscribeIfFound()
     return event
   }
 
   private func subscribeIfFound() throws(AMQPError) {
-    switch link.uplink.queues.answer(for: queue.target) {
+    switch link.uplink.queues.cachedResult(for: queue.target) {
     case nil:
       break  // The setup awaits another response.
     case .success:
@@ -440,7 +440,7 @@ final class Consumer: MonitoredConsumer {
     case .success(let status):
       // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`.
       let hasBeenSilent = isOn && tasks.isEmpty && lastTask + Self.maxSilence <= environment.timer.turnTime
-      guard hasBeenSilent, status.waiting > 0, status.consumers == 0 else { break }
+      guard hasBeenSilent, status.readyCount > 0, status.consumerCount == 0 else { break }
       reportInterruption(.cancelled(queue: queue.name))
       try cancelSubscription()
     case .failure(let error):

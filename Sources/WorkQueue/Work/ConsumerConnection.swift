@@ -123,7 +123,7 @@ final class ConsumerConnection {
     isStatusPending = true
     lastStatusRequestTime = environment.timer.turnTime
     // Sending fails only for a name that is too long, and a queue of this name was found.
-    try? current?.ask(.look(queue.name))
+    try? current?.send(.declarePassive(queue.name))
   }
 
   /// Records the response to `requestStatus()`, which is nil if the request has failed.
@@ -134,7 +134,7 @@ final class ConsumerConnection {
 
   /// Subtracts a delivered task from the known ready counts.
   func recordDelivery() {
-    if let readyCount = status?.waiting, readyCount > 0 { status?.waiting = readyCount - 1 }
+    if let readyCount = status?.readyCount, readyCount > 0 { status?.readyCount = readyCount - 1 }
     if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
   }
 
@@ -226,7 +226,7 @@ final class ConsumerConnection {
     func attemptClose(by deadline: Instant) -> Bool {
       if !hasQueueProcessedAcks { hasQueueProcessedAcks = connection.settle(queue: queue.name, by: deadline) }
       guard hasQueueProcessedAcks else { return false }
-      guard isStatusPending || uplink.queues.question != nil else {
+      guard isStatusPending || uplink.queues.pendingRequest != nil else {
         return connection.close(within: deadline.remaining ?? .zero)
       }
       // `connection.close-ok` would wait for the pending queue method, which takes half a minute if the queue's node is dead.

@@ -36,5 +36,5 @@ protocol MonitoredConsumer: AnyObject {
 
 extension MonitoredConsumer {
   /// The number of ready tasks in the queue, or zero if that is unknown.
-  var waiting: Int { Int(status?.waiting ?? 0) }
+  var waiting: Int { Int(status?.readyCount ?? 0) }
 }

@@ -56,7 +56,7 @@ struct Declare {
   private func declare(
     _ name: String, _ recorder: QueueRecorder, _ link: inout Connection
   ) throws -> (Queue.Status, isNew: Bool)? {
-    let found = try Connection.countedStatus(ofQueue: name, on: &link)
+    let found = try Connection.verifiedStatus(ofQueue: name, on: &link)
     if choice.onlyChecks { return found.map { ($0, false) } }
     let waiting = WaitingQueue(name: name)
     if let queue = properties.queue(named: name) {
@@ -65,7 +65,7 @@ struct Declare {
       try declare((properties.type == "classic" ? declaration?.classic : declaration) ?? queue, link)
       if found == nil, queue.isDurable { newQueues.add(name, createdOn: link) }
     } else if found == nil {
-      try link.setUp(waiting.map { .waiting($0) } ?? .queue(name, isMissing: true), guardedBy: newQueues)
+      try link.setUp(waiting.map { .waiting($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueues)
     }
     if waiting == nil, let other = properties.deadLetter?.queue(for: name) {
       // While a broker starts, a classic queue loses the tasks that it dead-letters to a quorum queue.
@@ -91,7 +91,7 @@ struct Declare {
   /// Whether a queue is one by its option, or by the virtual host's default type.
   private func isQuorum(_ name: String, _ link: Connection) throws(AMQPError) -> Bool {
     if let type = properties.type { return type == "quorum" }
-    do throws(AMQPError) { return try link.type(ofQueue: name) == "quorum" } catch {
+    do throws(AMQPError) { return try link.detectType(ofQueue: name) == "quorum" } catch {
       // Who may declare a queue may not always read it.
       guard error.kind == .accessRefused else { throw error }
       return false
@@ -100,7 +100,7 @@ struct Declare {
 
   private func declare(_ queue: Queue, _ link: Connection) throws {
     do throws(AMQPError) {
-      try link.answer(to: .declare(queue))
+      try link.perform(.declare(queue))
     } catch {
       guard !error.isTransient else { throw error }
       let location = link.address.location
@@ -112,7 +112,7 @@ struct Declare {
 
   private func bind(_ name: String, _ binding: Binding, _ link: Connection) throws {
     do throws(AMQPError) {
-      try link.answer(to: .bind(name, exchange: binding.exchange, routingKey: binding.key))
+      try link.perform(.bind(name, exchange: binding.exchange, routingKey: binding.key))
     } catch {
       guard error.kind == .notFound else { throw error }
       throw Failure(
@@ -123,8 +123,8 @@ struct Declare {
 
   private func report(_ status: Queue.Status, _ isNew: Bool, _ console: Console) {
     console.print(
-      [.queue: status.name, .waiting: status.waiting, .consumers: status.consumers, .created: isNew],
-      or: "\(status.name): \(status.waiting) waiting, \(status.consumers) consumers")
+      [.queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount, .created: isNew],
+      or: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) consumers")
   }
 }
 

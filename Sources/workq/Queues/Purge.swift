@@ -64,7 +64,7 @@ struct Purge {
           console.warning(
             "not deleted, because other queues may use it: \(Self.list(rest)) (to delete it, too, use "
               + "--failed-queue)")
-        } else if list[queue.member.name] != nil, queue.status?.consumers ?? 0 == 0 {
+        } else if list[queue.member.name] != nil, queue.status?.consumerCount ?? 0 == 0 {
           // Running workers would not record their queues again.
           recorder.note(nil, of: queue.member.name, at: link.address)
         }
@@ -98,7 +98,8 @@ struct Purge {
     _ queue: QueueReading, _ others: [QueueReading], _ link: Connection, _ console: Console
   ) -> Bool {
     // Parked tasks stay where they are, and others return to the queue.
-    let rest = choice.delete ? others : others.filter { $0.member.role != .failed && $0.status?.waiting != 0 }
+    let rest =
+      choice.delete ? others : others.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
     if !rest.isEmpty && !choice.all {
       console.warning(
         "not \(choice.delete ? "deleted" : "purged"): \(Self.list(rest)) (to include them, use --all)")
@@ -110,7 +111,7 @@ struct Purge {
     guard !queue.isMissing else { return }
     let name = queue.member.name
     report(queue, try choice.delete ? delete(name, link) : remove(.purge(name), link), console)
-    guard let consumers = queue.status?.consumers, consumers > 0 else { return }
+    guard let consumers = queue.status?.consumerCount, consumers > 0 else { return }
     let holders = consumers == 1 ? "its consumer has" : "its \(consumers) consumers have"
     console.warning(
       choice.delete
@@ -121,7 +122,7 @@ struct Purge {
   private func question(_ queue: QueueReading, _ others: [QueueReading], _ location: String) -> String {
     let name = queue.member.name
     let tasks =
-      switch queue.status?.waiting {
+      switch queue.status?.readyCount {
       case nil: "an unknown number of waiting tasks"
       case 1: "the waiting task"
       case let count?: "the \(count) waiting tasks"
@@ -136,7 +137,7 @@ struct Purge {
 
   private static func list(_ queues: [QueueReading]) -> String {
     queues.map { queue in
-      let tasks = queue.status.map { NumberFormat.tasks($0.waiting) }
+      let tasks = queue.status.map { NumberFormat.tasks($0.readyCount) }
       return "'\(queue.member.name)' (\(tasks ?? "unavailable"))"
     }.joined(separator: ", ")
   }
@@ -145,7 +146,7 @@ struct Purge {
   private func checkConditions(_ name: String, _ link: inout Connection, _ console: Console) throws {
     let location = link.address.location
     var type: String?
-    do throws(AMQPError) { type = try link.type(ofQueue: name) } catch {
+    do throws(AMQPError) { type = try link.detectType(ofQueue: name) } catch {
       // Who may delete a queue may not always read it. Only streams are deleted although they are not empty.
       guard error.kind == .accessRefused, !choice.ifEmpty else { throw error }
     }
@@ -180,9 +181,9 @@ struct Purge {
       "\(location): '\(name)' was not deleted: \(reason) (leave out --if-empty and --if-unused)")
   }
 
-  private func remove(_ question: Question, _ link: Connection) throws(AMQPError) -> UInt32 {
+  private func remove(_ question: QueueRequest, _ link: Connection) throws(AMQPError) -> UInt32 {
     do throws(AMQPError) {
-      return try link.answer(to: question).waiting
+      return try link.perform(question).readyCount
     } catch  where [.timedOut, .lost].contains(error.kind) {
       throw AMQPError(error.kind, error.operation, "\(error.detail); the broker may still do it")
     }

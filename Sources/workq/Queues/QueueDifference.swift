@@ -59,7 +59,7 @@ struct QueueDifference: Equatable {
     // A number is not a valid routing key, so the probe cannot create the queue if it was just deleted.
     probe.arguments[deadLetterRoutingKey] = .int64(0)
     do throws(AMQPError) {
-      try connection.answer(to: .declare(probe))
+      try connection.perform(.declare(probe))
       return first
     } catch {
       guard error.kind == .preconditionFailed else { throw error }

@@ -100,7 +100,7 @@ struct Status {
   /// The limits that a queue exceeds; a queue can be named by the user and be the failed queue of another.
   private func complaints(_ reading: QueueReading, _ names: [String]) -> [String] {
     guard let status = reading.status else { return [] }
-    let (isNamed, waiting, consumers) = (names.contains(status.name), status.waiting, status.consumers)
+    let (isNamed, waiting, consumers) = (names.contains(status.name), status.readyCount, status.consumerCount)
     let isFailed =
       reading.member.role == .failed || status.name.hasSuffix(".failed")
       || status.name == settings.waitingQueues.failedQueue
@@ -137,13 +137,13 @@ extension StatusScreen {
 extension QueueReading {
   fileprivate var figures: [String] {
     guard let status else { return [isMissing ? "missing" : "unknown", "-"] }
-    return ["\(status.waiting)", "\(status.consumers)"]
+    return ["\(status.readyCount)", "\(status.consumerCount)"]
   }
 
   fileprivate var json: JSONObject {
     let object: JSONObject = [
       .time: WallClock.iso8601, .queue: member.name, .exists: !isMissing, .role: member.role.rawValue,
-      .waiting: status?.waiting, .consumers: status?.consumers, .delaySeconds: member.delay,
+      .waiting: status?.readyCount, .consumers: status?.consumerCount, .delaySeconds: member.delay,
       .error: error?.detail,
     ]
     return object.withFormerNames(of: .status)

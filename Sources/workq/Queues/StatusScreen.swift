@@ -21,7 +21,7 @@ struct StatusScreen: WatchReport {
     for reading in readings {
       guard let status = reading.status else { continue }
       histories[reading.member.name] = former[reading.member.name] ?? History()
-      histories[reading.member.name]?.add(status.waiting, at: time)
+      histories[reading.member.name]?.add(status.readyCount, at: time)
     }
   }
 
@@ -43,10 +43,11 @@ struct StatusScreen: WatchReport {
       if let error = reading.error { notes.append("\(reading.member.name): \(error.detail)") }
       guard let status = reading.status else { continue }
       switch reading.member.role {
-      case .work where status.waiting > 0 && status.consumers == 0:
+      case .work where status.readyCount > 0 && status.consumerCount == 0:
         notes.append("'\(reading.member.name)' has no consumers")
-      case .failed where status.waiting > 0:
-        let tasks = status.waiting == 1 ? "1 task is" : "\(NumberFormat.grouped(status.waiting)) tasks are"
+      case .failed where status.readyCount > 0:
+        let tasks =
+          status.readyCount == 1 ? "1 task is" : "\(NumberFormat.grouped(status.readyCount)) tasks are"
         notes.append("\(tasks) parked (to see why: workq peek \(Quoted.shellWord(reading.member.name)))")
       case .work, .retry, .delay, .failed: break
       }
@@ -68,7 +69,7 @@ struct StatusScreen: WatchReport {
   private func figures(of reading: QueueReading) -> [String] {
     guard let status = reading.status else { return [reading.isMissing ? "missing" : "unknown", "", ""] }
     let rate = histories[reading.member.name]?.rate.map(NumberFormat.change) ?? ""
-    let consumers = reading.member.role == .work || status.consumers > 0 ? "\(status.consumers)" : ""
-    return [NumberFormat.grouped(status.waiting), rate, consumers]
+    let consumers = reading.member.role == .work || status.consumerCount > 0 ? "\(status.consumerCount)" : ""
+    return [NumberFormat.grouped(status.readyCount), rate, consumers]
   }
 }

@@ -92,10 +92,11 @@ struct Failed {
   /// A retry that is due waits in the work queue, where it looks like any other task.
   private func idleTasks(of families: [QueueFamily], _ link: Connection) throws -> String {
     guard families.count == 1, !settings.assumesQueue,
-      let status = try link.status(ofQueue: families[0].queue), status.waiting > 0, status.consumers == 0
+      let status = try link.status(ofQueue: families[0].queue), status.readyCount > 0,
+      status.consumerCount == 0
     else { return "" }
     return
-      "; '\(status.name)' has no worker, and \(NumberFormat.tasks(status.waiting)) waiting, perhaps for a retry "
+      "; '\(status.name)' has no worker, and \(NumberFormat.tasks(status.readyCount)) waiting, perhaps for a retry "
       + "(to see them: workq peek \(Quoted.shellWord(status.name)))"
   }
 
