@@ -13,19 +13,23 @@ extension Address {
   package init(url: String, isShared: Bool = false) throws(AMQPError) {
     var trimmed = Array(url.utf8.drop { Self.isBlank($0) })
     while trimmed.last.map(Self.isBlank) == true { trimmed.removeLast() }
-    let (scheme, rest) = try Self.scheme(of: trimmed)
+    let (scheme, rest) = try Self.splitScheme(of: trimmed)
     if let control = trimmed.first(where: { $0 <= 0x20 || $0 == 0x7f }) {
-      throw Self.bad(control == 0x20 ? "it contains a space; write %20" : "it contains a control character")
+      throw Self.badURLError(
+        control == 0x20 ? "it contains a space; write %20" : "it contains a control character")
     }
-    guard !url.unicodeScalars.contains("\u{a0}") else { throw Self.bad("it contains a non-breaking space") }
+    guard !url.unicodeScalars.contains("\u{a0}") else {
+      throw Self.badURLError("it contains a non-breaking space")
+    }
     self.init()
-    if scheme == "amqps" { (tls, port) = (TLS(), 5671) }
-    guard !rest.contains(UInt8(ascii: "#")) else { throw Self.bad("it contains a '#'; write %23") }
+    if scheme == "amqps" { (tls, port) = (TLSSettings(), 5671) }
+    guard !rest.contains(UInt8(ascii: "#")) else { throw Self.badURLError("it contains a '#'; write %23") }
     // The user and the password come before the last "@". If the "@" might belong to a parameter, the URL is refused:
     // otherwise half a password could be taken for a parameter and shown in an error.
     let (userInfo, location) = rest.split(atLast: "@")
     if let userInfo, userInfo.contains(UInt8(ascii: "?")) {
-      throw Self.bad("it contains a '?' before a '@'; write %3f in a password, and %40 in a parameter")
+      throw Self.badURLError(
+        "it contains a '?' before a '@'; write %3f in a password, and %40 in a parameter")
     }
     let (base, query) = location.split(atFirst: "?")
     let (authority, path) = base.split(atFirst: "/")
@@ -40,7 +44,7 @@ extension Address {
   /// Only a comma in front of another "amqp://" or "amqps://" separates, so a password may contain commas.
   ///
   /// - Throws: `badAddress`, which says which of several URLs it is.
-  package static func list(_ text: String, isShared: Bool = false) throws(AMQPError) -> [Address] {
+  package static func parseList(_ text: String, isShared: Bool = false) throws(AMQPError) -> [Address] {
     var parts: [String] = []
     // One at the end begins no URL.
     var list = text[...]
@@ -67,106 +71,112 @@ extension Address {
 
   // MARK: The parts
 
-  private static func scheme(of url: [UInt8]) throws(AMQPError) -> (scheme: String, rest: ArraySlice<UInt8>) {
+  private static func splitScheme(of url: [UInt8]) throws(AMQPError) -> (
+    scheme: String, rest: ArraySlice<UInt8>
+  ) {
     for scheme in ["amqp", "amqps"] {
       let start = "\(scheme)://"
       if String(decoding: url.prefix(start.utf8.count), as: UTF8.self).lowercased() == start {
         return (scheme, url.dropFirst(start.utf8.count))
       }
     }
-    throw bad("it does not begin with amqp:// or amqps://; is there a quote or a variable's name before it?")
+    throw badURLError(
+      "it does not begin with amqp:// or amqps://; is there a quote or a variable's name before it?")
   }
 
   private mutating func readUserInfo(_ bytes: ArraySlice<UInt8>) throws(AMQPError) {
     let (name, password) = bytes.split(atFirst: ":")
-    guard let password else { throw Self.bad("it has a user name without a password") }
-    username = try Self.decode(name, "user name")
-    self.password = try Self.decode(password, "password")
-    guard !username.isEmpty else { throw Self.bad("its user name is empty") }
+    guard let password else { throw Self.badURLError("it has a user name without a password") }
+    username = try Self.percentDecode(name, partName: "user name")
+    self.password = try Self.percentDecode(password, partName: "password")
+    guard !username.isEmpty else { throw Self.badURLError("its user name is empty") }
   }
 
   private mutating func readAuthority(_ bytes: ArraySlice<UInt8>) throws(AMQPError) {
     guard !bytes.contains(UInt8(ascii: ",")) else {
-      throw Self.bad("its host contains a ','; in a list, each URL must begin with amqp:// or amqps://")
+      throw Self.badURLError(
+        "its host contains a ','; in a list, each URL must begin with amqp:// or amqps://")
     }
     var (name, number) = bytes.split(atFirst: ":")
     if bytes.first == UInt8(ascii: "[") {
       let (address, rest) = bytes.dropFirst().split(atFirst: "]")
       guard let rest, rest.isEmpty || rest.first == UInt8(ascii: ":"), !address.isEmpty else {
-        throw Self.bad("its IPv6 address does not have the form [::1]")
+        throw Self.badURLError("its IPv6 address does not have the form [::1]")
       }
       (name, number) = (address, rest.isEmpty ? nil : rest.dropFirst())
     }
-    if !name.isEmpty { host = try Self.decode(name, "host") }
+    if !name.isEmpty { host = try Self.percentDecode(name, partName: "host") }
     guard let number else { return }
     guard !number.contains(UInt8(ascii: ":")) else {
-      throw Self.bad(
+      throw Self.badURLError(
         "its host contains several ':'; write an IPv6 address in brackets, and then the port: [::1]:5672")
     }
-    port = UInt16(try Self.number(number, 1...65_535, "its port is not a number from 1 to 65535"))
+    port = UInt16(
+      try Self.parseNumber(number, in: 1...65_535, errorDetail: "its port is not a number from 1 to 65535"))
   }
 
   private mutating func readPath(_ bytes: ArraySlice<UInt8>) throws(AMQPError) {
     guard !bytes.contains(UInt8(ascii: "/")) else {
-      throw Self.bad("its virtual host contains a '/'; write %2f")
+      throw Self.badURLError("its virtual host contains a '/'; write %2f")
     }
-    if !bytes.isEmpty { vhost = try Self.decode(bytes, "virtual host") }
-    guard vhost.utf8.count <= 255 else { throw Self.bad("its virtual host is longer than 255 bytes") }
+    if !bytes.isEmpty { vhost = try Self.percentDecode(bytes, partName: "virtual host") }
+    guard vhost.utf8.count <= 255 else { throw Self.badURLError("its virtual host is longer than 255 bytes") }
   }
 
   // MARK: The query
 
   /// Documented for RabbitMQ's own client, without an effect here.
-  private static let idleParameters = [
+  private static let unusedParameterNames = [
     "channel_max", "frame_max", "depth", "password", "fail_if_no_peer_cert", "customize_hostname_check",
   ]
-  private static let parameters = ["heartbeat", "connection_timeout", "auth_mechanism"]
-  private static let tlsParameters = [
+  private static let commonParameterNames = ["heartbeat", "connection_timeout", "auth_mechanism"]
+  private static let tlsParameterNames = [
     "cacertfile", "certfile", "keyfile", "verify", "server_name_indication",
   ]
 
   private mutating func readQuery(_ bytes: ArraySlice<UInt8>, isShared: Bool) throws(AMQPError) {
-    let used = Self.parameters + (tls == nil ? [] : Self.tlsParameters)
+    let used = Self.commonParameterNames + (tls == nil ? [] : Self.tlsParameterNames)
     var mechanisms: [Mechanism] = []
     for pair in bytes.split(separator: UInt8(ascii: "&")) {
       let (key, value) = pair.split(atFirst: "=")
-      let name = try Self.decode(key, "query")
+      let name = try Self.percentDecode(key, partName: "query")
       let shown = String(name.unicodeScalars.prefix(40)).sanitized
-      if Self.idleParameters.contains(name) || isShared && !used.contains(name) {
+      if Self.unusedParameterNames.contains(name) || isShared && !used.contains(name) {
         ignoredParameters.append(shown)
         continue
       }
-      guard let value, !value.isEmpty else { throw Self.bad("its parameter '\(shown)' has no value") }
-      let text = try Self.decode(value, "parameter '\(shown)'")
+      guard let value, !value.isEmpty else { throw Self.badURLError("its parameter '\(shown)' has no value") }
+      let text = try Self.percentDecode(value, partName: "parameter '\(shown)'")
       switch name {
       case "auth_mechanism":
         // The broker offers PLAIN where it offers AMQPLAIN.
         let name = text.uppercased().replacing("AMQPLAIN", with: "PLAIN")
         guard let mechanism = Mechanism(rawValue: name) else {
-          throw Self.bad("auth_mechanism is neither plain nor external")
+          throw Self.badURLError("auth_mechanism is neither plain nor external")
         }
         mechanisms.append(mechanism)
-      case _ where used.contains(name): try readParameter(name, text)
-      case _ where Self.tlsParameters.contains(name): throw Self.bad("\(name) needs amqps://")
-      default: throw Self.bad("its parameter '\(shown)' is unknown")
+      case _ where used.contains(name): try readParameter(name, value: text)
+      case _ where Self.tlsParameterNames.contains(name): throw Self.badURLError("\(name) needs amqps://")
+      default: throw Self.badURLError("its parameter '\(shown)' is unknown")
       }
     }
     if !mechanisms.isEmpty {
       // The first one that can be used.
       guard let first = mechanisms.first(where: { $0 == .plain || tls != nil }) else {
-        throw Self.bad("auth_mechanism=external needs amqps://")
+        throw Self.badURLError("auth_mechanism=external needs amqps://")
       }
       mechanism = first
     }
     guard (tls?.certificateFile == nil) == (tls?.keyFile == nil) else {
-      throw Self.bad("certfile and keyfile need each other")
+      throw Self.badURLError("certfile and keyfile need each other")
     }
   }
 
   /// Reads one of the other parameters; a later one of the same name wins.
-  private mutating func readParameter(_ name: String, _ value: String) throws(AMQPError) {
+  private mutating func readParameter(_ name: String, value: String) throws(AMQPError) {
     func number(upTo limit: Int) throws(AMQPError) -> Int {
-      try Self.number(value.utf8, 0...limit, "\(name) is not a whole number up to \(limit)")
+      try Self.parseNumber(
+        value.utf8, in: 0...limit, errorDetail: "\(name) is not a whole number up to \(limit)")
     }
     switch (name, value) {
     case ("heartbeat", _): heartbeat = .seconds(try number(upTo: 65_535))
@@ -176,14 +186,14 @@ extension Address {
     case ("keyfile", _): tls?.keyFile = FilePath(value)
     case ("verify", "verify_peer"): tls?.verifiesPeer = true
     case ("verify", "verify_none"): tls?.verifiesPeer = false
-    case ("verify", _): throw Self.bad("verify is neither verify_peer nor verify_none")
+    case ("verify", _): throw Self.badURLError("verify is neither verify_peer nor verify_none")
     default: tls?.serverName = value
     }
   }
 
   // MARK: Text
 
-  private static func bad(_ detail: String) -> AMQPError {
+  private static func badURLError(_ detail: String) -> AMQPError {
     AMQPError(.badAddress, "read the broker's URL", "not a broker's URL: \(detail)")
   }
 
@@ -191,7 +201,9 @@ extension Address {
     byte == 0x20 || (0x09...0x0d).contains(byte)
   }
 
-  private static func decode(_ bytes: ArraySlice<UInt8>, _ part: String) throws(AMQPError) -> String {
+  private static func percentDecode(_ bytes: ArraySlice<UInt8>, partName part: String) throws(AMQPError)
+    -> String
+  {
     let pieces = bytes.split(separator: UInt8(ascii: "%"), omittingEmptySubsequences: false)
     var result = Array(pieces[0])
     for piece in pieces.dropFirst() {
@@ -199,23 +211,25 @@ extension Address {
       guard digits.count == 2, digits.allSatisfy({ Unicode.Scalar($0).properties.isASCIIHexDigit }),
         let byte = UInt8(String(decoding: digits, as: UTF8.self), radix: 16)
       else {
-        throw bad("its \(part) has a '%' without two hexadecimal digits after it; for '%', write %25")
+        throw badURLError("its \(part) has a '%' without two hexadecimal digits after it; for '%', write %25")
       }
-      guard byte > 0 else { throw bad("its \(part) contains a %00") }
+      guard byte > 0 else { throw badURLError("its \(part) contains a %00") }
       result.append(byte)
       result += piece.dropFirst(2)
     }
-    guard let text = String(validating: result, as: UTF8.self) else { throw bad("its \(part) is not UTF-8") }
+    guard let text = String(validating: result, as: UTF8.self) else {
+      throw badURLError("its \(part) is not UTF-8")
+    }
     return text
   }
 
   /// Digits only: no sign, no blank.
-  private static func number(
-    _ digits: some Collection<UInt8>, _ range: ClosedRange<Int>, _ problem: String
+  private static func parseNumber(
+    _ digits: some Collection<UInt8>, in range: ClosedRange<Int>, errorDetail problem: String
   ) throws(AMQPError) -> Int {
     guard digits.allSatisfy({ (0x30...0x39).contains($0) }),
       let number = Int(String(decoding: digits, as: UTF8.self)), range.contains(number)
-    else { throw bad(problem) }
+    else { throw badURLError(problem) }
     return number
   }
 }

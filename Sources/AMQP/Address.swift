@@ -3,7 +3,7 @@ package import SystemSupport
 /// A broker's host, port and virtual host, and how to log in.
 package struct Address: Equatable, Sendable {
   /// How TLS is to be used; a plain connection has none.
-  package struct TLS: Equatable, Sendable {
+  package struct TLSSettings: Equatable, Sendable {
     /// The CA certificates (PEM); nil means the system's.
     package var caFile: FilePath?
     package var certificateFile: FilePath?
@@ -30,13 +30,13 @@ package struct Address: Equatable, Sendable {
   package var username = "guest"
   package var password = "guest"
   package var mechanism = Mechanism.plain
-  package var tls: TLS?
+  package var tls: TLSSettings?
   /// The URL's parameter; zero turns heartbeats off, nil means that it was not given.
   package var heartbeat: Duration?
   /// The URL's parameter for `Connection.Options.connectTimeout`.
   package var connectTimeout: Duration?
   /// The only one of the host's IP addresses to connect to; nil means any.
-  var endpoint: HostResolver.Endpoint?
+  var pinnedEndpoint: HostResolver.Endpoint?
   /// The URL's parameters that have no effect.
   package internal(set) var ignoredParameters: [String] = []
 
@@ -44,13 +44,13 @@ package struct Address: Equatable, Sendable {
   package static let localDefault = Address()
 
   /// Whether the password is a secret (not the default one).
-  package var hasSecret: Bool { !password.isEmpty && (username, password) != ("guest", "guest") }
+  package var hasSecretPassword: Bool { !password.isEmpty && (username, password) != ("guest", "guest") }
 
   /// The same host, port and virtual host with another log-in; nil when that is for another one.
   package func with(loginOf other: Address) -> Address? {
     guard (host, port, vhost) == (other.host, other.port, other.vhost) else { return nil }
     var address = other
-    address.endpoint = endpoint
+    address.pinnedEndpoint = pinnedEndpoint
     return address
   }
 
@@ -69,18 +69,18 @@ extension [Address] {
 
 /// The brokers to connect to, in the order to try them; asked again for each new connection, because a file with their
 /// URL or password can change.
-package final class Brokers {
+package final class BrokerList {
   /// The addresses at the last call of `refresh()`.
   package private(set) var addresses: [Address]
-  private let read: () -> [Address]?
+  private let reload: () -> [Address]?
 
-  /// `read` returns the present addresses; nil if they are unknown, so that the last ones are used.
-  package init(_ addresses: [Address], read: @escaping () -> [Address]? = { nil }) {
-    (self.addresses, self.read) = (addresses, read)
+  /// `reload` returns the present addresses; nil if they are unknown, so that the last ones are used.
+  package init(_ addresses: [Address], reload: @escaping () -> [Address]? = { nil }) {
+    (self.addresses, self.reload) = (addresses, reload)
   }
 
   package func refresh() -> [Address] {
-    if let present = read() { addresses = present }
+    if let present = reload() { addresses = present }
     return addresses
   }
 

@@ -7,12 +7,12 @@ enum Certificates {
   // MARK: The system's
 
   /// All CA certificates in one file: Debian and Alpine, Red Hat, SUSE, Alpine and the BSDs.
-  private static let files = [
+  private static let bundleFiles = [
     "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem",
   ]
   /// One file for each, named by a hash.
-  private static let directories = [
+  private static let hashedDirectories = [
     "/etc/ssl/certs", "/etc/pki/tls/certs", "/etc/pki/ca-trust/extracted/pem/directory-hash",
   ]
 
@@ -20,21 +20,23 @@ enum Certificates {
   /// has any: OpenSSL knows only the places of the system that it was built for, and a static program runs on others.
   ///
   /// - Returns: whether there are any.
-  static func trustSystem(in context: OpaquePointer) -> Bool {
+  static func loadSystemAuthorities(into context: OpaquePointer) -> Bool {
     unsafe SSL_CTX_set_default_verify_paths(context)
     let isChosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"].contains { (name: String) in
       unsafe getenv(name).map { unsafe strlen($0) > 0 } == true
     }
     let hasUsualFile = unsafe access(X509_get_default_cert_file(), R_OK) == 0
     let usualDirectory = unsafe String(cString: X509_get_default_cert_dir())
-    if isChosen || hasUsualFile || isHashed(usualDirectory) { return true }
-    if files.contains(where: { unsafe SSL_CTX_load_verify_locations(context, $0, nil) == 1 }) { return true }
-    guard let directory = directories.first(where: isHashed) else { return false }
+    if isChosen || hasUsualFile || hasHashedCertificates(usualDirectory) { return true }
+    if bundleFiles.contains(where: { unsafe SSL_CTX_load_verify_locations(context, $0, nil) == 1 }) {
+      return true
+    }
+    guard let directory = hashedDirectories.first(where: hasHashedCertificates) else { return false }
     return unsafe SSL_CTX_load_verify_locations(context, nil, directory) == 1
   }
 
   /// Whether a directory has certificates that OpenSSL finds: "3513523f.0".
-  private static func isHashed(_ directory: String) -> Bool {
+  private static func hasHashedCertificates(_ directory: String) -> Bool {
     guard let stream = unsafe opendir(directory) else { return false }
     defer { unsafe closedir(stream) }
     while let entry = unsafe readdir(stream) {
@@ -47,19 +49,22 @@ enum Certificates {
   // MARK: The broker's
 
   /// Why it was not verified.
-  static func problem(in store: OpaquePointer, for serverName: String, hasAuthorities: Bool) -> String {
+  static func verificationFailureReason(in store: OpaquePointer, for serverName: String, hasAuthorities: Bool)
+    -> String
+  {
     let code = unsafe X509_STORE_CTX_get_error(store)
     let culprit = unsafe X509_STORE_CTX_get_current_cert(store) ?? X509_STORE_CTX_get0_cert(store)
     let depth = unsafe X509_STORE_CTX_get_error_depth(store)
     let whose = depth == 0 ? "the broker's certificate" : "a CA certificate of the broker"
     switch code {
     case X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH:
-      let names = unsafe X509_STORE_CTX_get0_cert(store).flatMap { unsafe Self.names(of: $0) } ?? "nobody"
+      let names =
+        unsafe X509_STORE_CTX_get0_cert(store).flatMap { unsafe Self.subjectNames(of: $0) } ?? "nobody"
       return "\(whose) is for \(names), not for '\(serverName)'"
     case X509_V_ERR_CERT_HAS_EXPIRED:
-      return unsafe "\(whose) expired on \(date(X509_get0_notAfter(culprit)))"
+      return unsafe "\(whose) expired on \(formattedDate(X509_get0_notAfter(culprit)))"
     case X509_V_ERR_CERT_NOT_YET_VALID:
-      let start = unsafe date(X509_get0_notBefore(culprit))
+      let start = unsafe formattedDate(X509_get0_notBefore(culprit))
       return "\(whose) is not valid before \(start); is this machine's clock right?"
     case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
       return "\(whose) is self-signed; to trust it, use --cacert"
@@ -78,7 +83,7 @@ enum Certificates {
 
   /// The names and IP addresses that it was issued for, as OpenSSL prints them ("DNS:mq.example, DNS:*.mq.example"), else
   /// the common name.
-  private static func names(of certificate: OpaquePointer) -> String? {
+  private static func subjectNames(of certificate: OpaquePointer) -> String? {
     let index = unsafe X509_get_ext_by_NID(certificate, NID_subject_alt_name, -1)
     guard index >= 0, let output = unsafe BIO_new(BIO_s_mem()) else {
       return unsafe commonName(X509_get_subject_name(certificate))
@@ -98,7 +103,7 @@ enum Certificates {
   }
 
   /// "2026-11-25 18:00 UTC".
-  private static func date(_ time: UnsafePointer<ASN1_TIME>?) -> String {
+  private static func formattedDate(_ time: UnsafePointer<ASN1_TIME>?) -> String {
     var parts = unsafe tm()
     guard unsafe ASN1_TIME_to_tm(time, &parts) == 1 else { return "an unknown date" }
     var buffer = [CChar](repeating: 0, count: 64)

@@ -158,7 +158,7 @@ extension Connection {
     let operation = question.operation
     try send(question)
     do throws(AMQPError) {
-      while let event = try nextEvent(by: deadline, operation) {
+      while let event = try nextEvent(by: deadline, operation: operation) {
         switch event {
         case .queueResponse(question, let answer): return try answer.get()
         case .channelClosed(let error, _): throw error
@@ -190,7 +190,7 @@ extension Connection {
       guard answers.count < asked.count else { return answers }
       let deadline =
         isProbing ? Instant.never : .after(min(options.rpcTimeout / 2, Self.slowResponseThreshold))
-      switch try nextEvent(by: deadline, "inspect the queues") {
+      switch try nextEvent(by: deadline, operation: "inspect the queues") {
       case .queueResponse(.declare(let queue, isPassive: true), let answer) where asked.contains(queue.name):
         if case .failure(let error) = answer, error.kind == .timedOut { throw error }
         (answers[queue.name], isProbing) = (answer, false)
@@ -219,7 +219,7 @@ extension Connection {
   ) throws(AMQPError) -> Queue.Status? {
     let end = Instant.after(patience)
     while true {
-      let slow = Instant.after(roundTrip + .milliseconds(200))
+      let slow = Instant.after(roundTripTime + .milliseconds(200))
       do throws(AMQPError) {
         let status = try declarePassive(queues: [name])[name]?.get()
         if status?.readyCount != 0 || status?.consumerCount != 0 || !slow.hasPassed || end.hasPassed {

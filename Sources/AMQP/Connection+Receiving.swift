@@ -18,7 +18,7 @@ extension Connection {
     switch Int32(unsafe frame.frame_type) {
     case AMQP_FRAME_METHOD:
       let method = unsafe frame.payload.method
-      if !isOpen, try unsafe login.handle(method, &writer) { return loggedIn() }
+      if !isOpen, try unsafe login.handle(method, using: &writer) { return finishLoginStep() }
       if isOfTasks { return try unsafe handle(method) }
       if number == listener?.number { return try unsafe handleListener(method) }
       if let index = pendingRequests.firstIndex(where: { $0.channel?.number == number }) {
@@ -36,10 +36,10 @@ extension Connection {
   }
 
   /// A step of the log-in is done; the last one opens the connection.
-  private func loggedIn() -> Event? {
-    (roundTrip, lastProgress) = (.now - lastProgress, .now)
+  private func finishLoginStep() -> Event? {
+    (roundTripTime, lastProgressAt) = (.now - lastProgressAt, .now)
     guard isOpen else { return nil }
-    heartbeats = Heartbeats(every: login.heartbeat, sendingEvery: login.wishedHeartbeat)
+    heartbeats = Heartbeats(every: login.heartbeatSeconds, sendingEvery: login.serverHeartbeatSeconds)
     freeChannels.removeAll { $0.number > login.channelMax }
     return .opened
   }
@@ -92,7 +92,7 @@ extension Connection {
       blockedReason = reason
       return .blocked(reason: reason)
     case AMQP_CONNECTION_UNBLOCKED_METHOD:
-      (blockedReason, lastProgress) = (nil, .now)
+      (blockedReason, lastProgressAt) = (nil, .now)
       return .unblocked
     case AMQP_CHANNEL_CLOSE_METHOD:
       let close = unsafe method.decoded(as: amqp_channel_close_t.self)
@@ -105,7 +105,7 @@ extension Connection {
       let close = unsafe method.decoded(as: amqp_connection_close_t.self)
       var ok = amqp_connection_close_ok_t()
       try? unsafe writer.appendMethod(AMQP_CONNECTION_CLOSE_OK_METHOD, on: 0, fields: &ok)
-      sendUnsent()
+      flush()
       throw unsafe AMQPError(code: close.reply_code, close.reply_text.text, "use the connection")
     case AMQP_CONNECTION_CLOSE_OK_METHOD:
       isClosed = true

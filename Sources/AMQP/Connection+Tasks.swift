@@ -2,7 +2,7 @@ internal import CRabbitMQ
 
 /// Publishing, consuming and settling tasks, on a channel of their own.
 ///
-/// They only append to the output, which the next `nextEvent(within:)` or `sendUnsent()` sends.
+/// They only append to the output, which the next `nextEvent(within:)` or `flush()` sends.
 extension Connection {
   /// Publishes a message (`basic.publish`, mandatory); with `leavesHeadroom`, its headers must leave space in their frame
   /// for headers that the broker adds.

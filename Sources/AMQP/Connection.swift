@@ -18,7 +18,7 @@ package final class Connection {
     package var heartbeat = Duration.seconds(30)
     package var rpcTimeout = Duration.seconds(30)
     /// Called with a line for `--verbose`.
-    package var report: (String) -> Void = { _ in }
+    package var logVerbose: (String) -> Void = { _ in }
 
     package init() {}
   }
@@ -30,13 +30,13 @@ package final class Connection {
 
   package let address: Address
   /// The same, at the IP address that has accepted the connection: later, the name may be another broker's.
-  package var exactAddress: Address {
+  package var pinnedAddress: Address {
     var address = address
-    address.endpoint = transport.endpoint
+    address.pinnedEndpoint = transport.endpoint
     return address
   }
   package let options: Options
-  private let openBy: Instant
+  private let connectDeadline: Instant
   private var transport: Transport
   private var reader = FrameReader()
   var login: Login
@@ -45,16 +45,16 @@ package final class Connection {
   var heartbeats: Heartbeats?
   /// When the transport last accepted a part of a backlog, or a backlog began, or the broker stopped blocking publishers;
   /// first, when the log-in was complete.
-  package internal(set) var lastProgress = Instant.now
-  private var hasBacklog = false
+  package internal(set) var lastProgressAt = Instant.now
+  private var hadUnsentAfterLastWrite = false
   /// The number of reads that have returned data.
   ///
   /// While this number stays the same, the broker has sent nothing.
   package private(set) var readCount: Int = 0
   /// Whether the broker has sent nothing for two heartbeat intervals.
-  package var hasMissedHeartbeats: Bool { heartbeats?.isLost == true }
+  package var hasMissedHeartbeats: Bool { heartbeats?.hasTimedOut == true }
   /// About how long an answer takes that is given at once, from the end of the log-in; zero if that was pipelined.
-  package internal(set) var roundTrip = Duration.zero
+  package internal(set) var roundTripTime = Duration.zero
   /// Why the broker blocks publishers; nil while it does not.
   package internal(set) var blockedReason: String?
   package private(set) var isClosing = false
@@ -76,15 +76,17 @@ package final class Connection {
   // MARK: Opening
 
   /// Connects to one broker, and waits until it has accepted that.
-  package static func open(_ address: Address, _ options: Options) throws(AMQPError) -> Connection {
-    let connection = try Connection(address, options)
+  package static func open(to address: Address, options: Options) throws(AMQPError) -> Connection {
+    let connection = try Connection(to: address, options: options)
     try connection.waitUntilOpen()
     return connection
   }
 
   /// Waits until the log-in is complete; the first signal ends that.
   package func waitUntilOpen() throws(AMQPError) {
-    while !isOpen { _ = try nextEvent(by: .never, "connect", or: Interruption.connectDescriptor) }
+    while !isOpen {
+      _ = try nextEvent(by: .never, operation: "connect", interruptedBy: Interruption.connectDescriptor)
+    }
   }
 
   /// Starts to connect and to log in; `nextEvent(within:)` continues that.
@@ -95,23 +97,24 @@ package final class Connection {
   ///
   /// - Throws: `tls` or `badFile`.
   package convenience init(
-    _ address: Address, _ options: Options, isPipelined: Bool = false
+    to address: Address, options: Options, isPipelined: Bool = false
   ) throws(AMQPError) {
     let openBy = Instant.after(address.connectTimeout ?? options.connectTimeout)
     let transport = try Transport(to: address, by: openBy)
-    self.init(address, options, transport, openBy, isPipelined: isPipelined)
-    try login.begin(&writer)
-    sendUnsent()
+    self.init(
+      to: address, options: options, transport: transport, connectDeadline: openBy, isPipelined: isPipelined)
+    try login.begin(using: &writer)
+    flush()
   }
 
   /// Throws nothing: the optimizer would release the noncopyable properties that are not set yet.
   private init(
-    _ address: Address, _ options: Options, _ transport: consuming Transport, _ openBy: Instant,
+    to address: Address, options: Options, transport: consuming Transport, connectDeadline openBy: Instant,
     isPipelined: Bool
   ) {
-    (self.address, self.options, self.openBy) = (address, options, openBy)
+    (self.address, self.options, self.connectDeadline) = (address, options, openBy)
     self.transport = transport
-    login = Login(to: address, options, isPipelined: isPipelined)
+    login = Login(to: address, options: options, isPipelined: isPipelined)
     taskChannel = Channel(number: 1, rpcTimeout: options.rpcTimeout)
     freeChannels = ArraySlice((2...Channel.last).map { Channel(number: $0, rpcTimeout: options.rpcTimeout) })
     Interruption.registerForKeepAlive(self)
@@ -121,14 +124,14 @@ package final class Connection {
   package var session: Int { taskChannel.session }
   package var isOpen: Bool { login.isDone }
   /// Whether the log-in has begun, and still has time.
-  package var isLoggingIn: Bool { transport.isOpen && !isOpen && !openBy.hasPassed }
+  package var isLoggingIn: Bool { transport.isOpen && !isOpen && !connectDeadline.hasPassed }
   /// The broker's product and version, as it reports them: "RabbitMQ 3.10.8"; empty before.
-  package var broker: String { login.broker }
+  package var serverVersion: String { login.serverVersion }
 
   // MARK: Closing
 
   /// How long to wait for the reply to a close of which nothing else depends: without it, the broker logs a warning.
-  package static let farewell = Duration.milliseconds(100)
+  package static let defaultCloseTimeout = Duration.milliseconds(100)
 
   /// Closes the connection, and waits up to `timeout` for the broker's reply (`connection.close-ok`).
   ///
@@ -138,7 +141,7 @@ package final class Connection {
   ///
   /// - Returns: whether the broker has replied; while it has not, a further call waits longer.
   @discardableResult
-  package func close(within timeout: Duration = farewell, isInterruptible: Bool = true) -> Bool {
+  package func close(within timeout: Duration = defaultCloseTimeout, isInterruptible: Bool = true) -> Bool {
     guard !isClosed else { return true }
     let timeout = isOpen ? timeout : .zero
     let end = Instant.after(timeout)
@@ -150,8 +153,10 @@ package final class Connection {
         unsafe close.reply_code = UInt16(AMQP_REPLY_SUCCESS)
         try unsafe writer.appendMethod(AMQP_CONNECTION_CLOSE_METHOD, on: 0, fields: &close)
       }
-      sendUnsent()
-      while timeout > .zero, try nextEvent(by: end, "close the connection", or: interrupt) != nil {}
+      flush()
+      while timeout > .zero,
+        try nextEvent(by: end, operation: "close the connection", interruptedBy: interrupt) != nil
+      {}
     } catch {}  // closed by the reply or by an error
     return isClosed
   }
@@ -160,7 +165,7 @@ package final class Connection {
 
   /// The next event; nil when none has arrived within `timeout`.
   ///
-  /// Call it at `nextService` at the latest, and before a wait on `descriptor` until it returns nil: poll(2) does not see
+  /// Call it at `nextDeadline` at the latest, and before a wait on `descriptor` until it returns nil: poll(2) does not see
   /// data that was already read from the socket.
   ///
   /// - Throws: `lost`, or why the broker closed the connection, which cannot be used afterwards; `interrupted`.
@@ -169,11 +174,11 @@ package final class Connection {
       if pendingEvents.isEmpty { pendingEvents = [] }  // frees the bodies of the events taken out
       return event
     }
-    return try nextEvent(by: timeout > .zero ? .after(timeout) : .past, "read from the broker")
+    return try nextEvent(by: timeout > .zero ? .after(timeout) : .past, operation: "read from the broker")
   }
 
   func nextEvent(
-    by deadline: Instant, _ operation: String, or interrupt: Int32? = Interruption.requestDescriptor
+    by deadline: Instant, operation: String, interruptedBy interrupt: Int32? = Interruption.requestDescriptor
   ) throws(AMQPError) -> Event? {
     while true {
       do throws(AMQPError) {
@@ -194,36 +199,36 @@ package final class Connection {
         throw !isOpen && transport.isOpen ? loginFailure(error) : error
       }
       guard !deadline.hasPassed else { return nil }
-      let events = waitsForWriting ? POLLIN | POLLOUT : POLLIN
+      let events = needsWritable ? POLLIN | POLLOUT : POLLIN
       try Interruption.wait(
-        for: descriptor, events: events, interruptedBy: interrupt, until: min(deadline, nextService),
+        for: descriptor, events: events, interruptedBy: interrupt, until: min(deadline, nextDeadline),
         operation: operation)
     }
   }
 
   /// Whether `nextEvent(within:)` may return an event without reading the socket.
   package var hasBufferedEvents: Bool {
-    !pendingEvents.isEmpty || reader.hasBufferedInput || transport.holdsInput
+    !pendingEvents.isEmpty || reader.hasBufferedInput || transport.hasBufferedInput
   }
 
   /// The next frame in the data that has arrived; unsent data is sent before the socket is read.
   private func nextFrame() throws(AMQPError) -> amqp_frame_t? {
     while true {
       if let frame = try unsafe reader.next() { return unsafe frame }
-      sendUnsent()
+      flush()
       switch reader.fill(from: &transport) {
-      case .done:
+      case .transferred:
         readCount += 1
-        heartbeats?.received()
-      case .end: throw AMQPError(.lost, "read from the broker", "the broker closed the connection")
+        heartbeats?.recordReceive()
+      case .endOfStream: throw AMQPError(.lost, "read from the broker", "the broker closed the connection")
       case .failed(let error): throw error
-      case .blocked:
+      case .wouldBlock:
         // Data from the broker is read first: it may say why the broker does not read any more.
         if let failure = writer.failure { throw failure }
         if hasMissedHeartbeats {
           throw AMQPError(.lost, "read from the broker", "the broker sent nothing for two heartbeats")
         }
-        if !isOpen, openBy.hasPassed { throw AMQPError(.timedOut, "log in", "no answer in time") }
+        if !isOpen, connectDeadline.hasPassed { throw AMQPError(.timedOut, "log in", "no answer in time") }
         return nil
       }
     }
@@ -255,14 +260,14 @@ package final class Connection {
 
   /// The descriptor to wait for; nil while the connection is being made and has neither a socket nor a name look-up.
   package var descriptor: Int32? { transport.descriptor }
-  package var hasUnsent: Bool { !writer.isEmpty || transport.holdsOutput }
-  package var waitsForWriting: Bool { transport.waitsForWriting ?? hasUnsent }
-  package var unsentBytes: Int { writer.unsentByteCount }
+  package var hasUnsentBytes: Bool { !writer.isEmpty || transport.hasBufferedOutput }
+  package var needsWritable: Bool { transport.dialerNeedsWritable ?? hasUnsentBytes }
+  package var unsentByteCount: Int { writer.unsentByteCount }
 
   /// When `nextEvent(within:)` must be called at the latest, or `keepAlive()` while nothing is read.
-  package var nextService: Instant {
+  package var nextDeadline: Instant {
     // Before the log-in, nobody can answer.
-    guard isOpen else { return min(openBy, transport.nextDeadline) }
+    guard isOpen else { return min(connectDeadline, transport.nextDeadline) }
     let answers = min(
       taskChannel.responseDeadline, pendingRequests.first?.channel?.responseDeadline ?? .never)
     return min(answers, heartbeats?.nextCheck ?? .never)
@@ -270,7 +275,7 @@ package final class Connection {
 
   /// Sends heartbeats while nothing is read: answers may wait unread, so their time begins again.
   package func keepAlive() {
-    sendUnsent()
+    flush()
     resetAllTimeouts()
   }
 
@@ -279,21 +284,21 @@ package final class Connection {
 
   /// What the broker owes us is not late yet.
   private func resetAllTimeouts() {
-    lastProgress = .now
+    lastProgressAt = .now
     taskChannel.resetResponseDeadline()
     for index in pendingRequests.indices { pendingRequests[index].channel?.resetResponseDeadline() }
   }
 
   /// Sends what the socket accepts, and a heartbeat if one is due.
-  package func sendUnsent() {
-    if !hasUnsent, heartbeats?.isDue == true { writer.appendHeartbeat() }
-    guard hasUnsent else { return }
+  package func flush() {
+    if !hasUnsentBytes, heartbeats?.isSendDue == true { writer.appendHeartbeat() }
+    guard hasUnsentBytes else { return }
     let tookSome = writer.flush(to: &transport)
-    if tookSome { heartbeats?.sent() }
-    if tookSome && hasBacklog || hasUnsent && !hasBacklog {
-      lastProgress = .now
+    if tookSome { heartbeats?.recordSend() }
+    if tookSome && hadUnsentAfterLastWrite || hasUnsentBytes && !hadUnsentAfterLastWrite {
+      lastProgressAt = .now
       taskChannel.resetResponseDeadline()  // what it answers may be behind the backlog
     }
-    hasBacklog = hasUnsent
+    hadUnsentAfterLastWrite = hasUnsentBytes
   }
 }

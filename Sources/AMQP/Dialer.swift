@@ -5,67 +5,67 @@ internal import SystemSupport
 ///
 /// It never blocks: its owner calls `advance()` when `descriptor` is ready or `nextDeadline` has passed.
 final class Dialer {
-  private enum Step { case resolving, connecting, handshaking }
+  private enum State { case resolving, connecting, handshaking }
 
   /// How long an address has before the next one is tried, too.
-  private static let headStart = Duration.milliseconds(250)
+  private static let connectionAttemptDelay = Duration.milliseconds(250)
 
   private let host: String
-  private let tls: TLS?
+  private let tls: TLSSession?
   private let deadline: Instant
   /// nil when the address is known.
   private let resolver: HostResolver?
-  private var step = Step.resolving
-  private var rest: ArraySlice<HostResolver.Endpoint> = []
+  private var state = State.resolving
+  private var untriedEndpoints: ArraySlice<HostResolver.Endpoint> = []
   /// When to try the next address, if there is one.
-  private var nextStart = Instant.past
+  private var nextAttemptAt = Instant.past
   /// When to continue at the latest: of several sockets, a caller waits for the last one only.
-  private var nextLook = Instant.past
+  private var nextPollAt = Instant.past
   /// The sockets that are being connected, and their addresses; when one is, the others are closed.
   private var attempts: [(socket: Int32, endpoint: HostResolver.Endpoint)] = []
   /// Why the last address refused the connection, or why none accepted it.
   private var failure: AMQPError?
-  private var isOver = false
+  private var hasFailed = false
 
-  init(to address: Address, _ tls: TLS?, by deadline: Instant) {
+  init(to address: Address, tls: TLSSession?, by deadline: Instant) {
     (host, self.tls, self.deadline) = (address.host, tls, deadline)
-    resolver = address.endpoint == nil ? HostResolver(host: address.host, port: address.port) : nil
-    if let endpoint = address.endpoint { (step, rest) = (.connecting, [endpoint]) }
+    resolver = address.pinnedEndpoint == nil ? HostResolver(host: address.host, port: address.port) : nil
+    if let endpoint = address.pinnedEndpoint { (state, untriedEndpoints) = (.connecting, [endpoint]) }
   }
 
   deinit { for attempt in attempts { close(attempt.socket) } }
 
-  var descriptor: Int32? { step == .resolving ? resolver?.descriptor : attempts.last?.socket }
+  var descriptor: Int32? { state == .resolving ? resolver?.descriptor : attempts.last?.socket }
   /// Whether it waits until `descriptor` is writable, instead of readable.
-  var waitsForWriting: Bool { step == .connecting || step == .handshaking && tls?.holdsOutput == true }
-  var nextDeadline: Instant { step == .connecting ? min(nextLook, deadline) : deadline }
+  var needsWritable: Bool { state == .connecting || state == .handshaking && tls?.hasBufferedOutput == true }
+  var nextDeadline: Instant { state == .connecting ? min(nextPollAt, deadline) : deadline }
 
   /// Continues as far as possible without blocking.
   ///
   /// - Returns: the non-blocking socket, which the caller then owns, and its address; nil while it is not connected.
   /// - Throws: `unresolvable`, `unreachable`, `shortage`, `noBroker` or `tls`; further calls throw the same error.
   func advance() throws(AMQPError) -> (socket: Int32, endpoint: HostResolver.Endpoint)? {
-    if isOver, let failure { throw failure }
+    if hasFailed, let failure { throw failure }
     do throws(AMQPError) {
-      if step == .resolving, let resolver {
+      if state == .resolving, let resolver {
         guard let endpoints = try resolver.endpoints(by: deadline) else { return nil }
-        (step, rest) = (.connecting, Self.alternating(endpoints)[...])
+        (state, untriedEndpoints) = (.connecting, Self.interleavedByFamily(endpoints)[...])
       }
-      if step == .connecting {
+      if state == .connecting {
         guard let socket = try connect() else { return nil }
-        step = .handshaking
+        state = .handshaking
         try tls?.beginHandshake(on: socket)
       }
-      if let tls { guard try tls.handshake(by: deadline) else { return nil } }
+      if let tls { guard try tls.continueHandshake(by: deadline) else { return nil } }
     } catch {
-      (failure, isOver) = (error, true)
+      (failure, hasFailed) = (error, true)
       throw error
     }
     return attempts.popLast()
   }
 
   /// IPv6 and IPv4 in turn, so that a family without a route delays the connection only once.
-  private static func alternating(_ endpoints: [HostResolver.Endpoint]) -> [HostResolver.Endpoint] {
+  private static func interleavedByFamily(_ endpoints: [HostResolver.Endpoint]) -> [HostResolver.Endpoint] {
     let first = endpoints.filter { $0.family == endpoints.first?.family }
     let second = endpoints.filter { $0.family != endpoints.first?.family }
     return (0..<max(first.count, second.count)).flatMap { index in
@@ -86,39 +86,40 @@ final class Dialer {
           attempts.removeAll { $0.socket != socket }
           return socket
         }
-        failed(code)
+        recordFailure(errno: code)
         close(socket)
         attempts.removeAll { $0.socket == socket }
       }
       if deadline.hasPassed && !attempts.isEmpty { throw AMQPError(code: ETIMEDOUT, .unreachable, "connect") }
-      guard attempts.isEmpty || nextStart.hasPassed && !rest.isEmpty else {
-        nextLook = attempts.count > 1 ? .after(.milliseconds(10)) : rest.isEmpty ? .never : nextStart
+      guard attempts.isEmpty || nextAttemptAt.hasPassed && !untriedEndpoints.isEmpty else {
+        nextPollAt =
+          attempts.count > 1 ? .after(.milliseconds(10)) : untriedEndpoints.isEmpty ? .never : nextAttemptAt
         return nil
       }
-      guard let next = rest.popFirst() else {
+      guard let next = untriedEndpoints.popFirst() else {
         throw failure ?? AMQPError(.unresolvable, "connect", "the name '\(host)' has no address")
       }
-      start(next)
+      startAttempt(to: next)
     }
   }
 
-  private func failed(_ code: Int32) {
+  private func recordFailure(errno code: Int32) {
     failure = AMQPError(code: code, .unreachable, "connect")
-    nextStart = .past
+    nextAttemptAt = .past
   }
 
-  private func start(_ endpoint: HostResolver.Endpoint) {
-    nextStart = .after(Self.headStart)
-    let type = endpoint.type | Int32(SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
+  private func startAttempt(to endpoint: HostResolver.Endpoint) {
+    nextAttemptAt = .after(Self.connectionAttemptDelay)
+    let type = endpoint.socketType | Int32(SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
     let socket = Glibc.socket(endpoint.family, type, 0)
-    guard socket >= 0 else { return failed(errno) }
+    guard socket >= 0 else { return recordFailure(errno: errno) }
     Self.configure(socket)
     let result = unsafe endpoint.address.withUnsafeBytes {
       unsafe Glibc.connect(
         socket, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count))
     }
     guard result == 0 || errno == EINPROGRESS else {
-      failed(errno)
+      recordFailure(errno: errno)
       close(socket)
       return
     }

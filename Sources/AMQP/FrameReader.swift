@@ -64,10 +64,10 @@ struct FrameReader: ~Copyable {
   }
 
   /// Reads more bytes; only when `next()` has returned nil.
-  mutating func fill(from transport: inout Transport) -> Transport.Result {
+  mutating func fill(from transport: inout Transport) -> Transport.IOResult {
     let result = unsafe transport.read(
       into: UnsafeMutableRawBufferPointer(rebasing: buffer[partialFrameByteCount...]))
-    if case .done(let count) = result {
+    if case .transferred(let count) = result {
       (undecodedRange, partialFrameByteCount) = (0..<partialFrameByteCount + count, 0)
     }
     return result

@@ -155,10 +155,10 @@ struct FrameWriter {
         bufferSentCount = 0
       }
     }
-    guard transport.holdsOutput else { return unsentByteCount < before }
+    guard transport.hasBufferedOutput else { return unsentByteCount < before }
     let result = transport.flush()
     if case .failed(let error) = result { failure = error }
-    return unsentByteCount < before || result != .done(0)
+    return unsentByteCount < before || result != .transferred(0)
   }
 
   /// - Returns: how many bytes the transport accepted.
@@ -169,10 +169,11 @@ struct FrameWriter {
     unsafe bytes.withUnsafeBytes { buffer in
       while sent < buffer.count, failure == nil {
         switch unsafe transport.write(UnsafeRawBufferPointer(rebasing: buffer[sent...]), hasMore: hasMore) {
-        case .done(let count): sent += count
+        case .transferred(let count): sent += count
         case .failed(let error): failure = error
-        case .end: failure = AMQPError(.lost, "send to the broker", "the broker closed the connection")
-        case .blocked: return
+        case .endOfStream:
+          failure = AMQPError(.lost, "send to the broker", "the broker closed the connection")
+        case .wouldBlock: return
         }
       }
     }

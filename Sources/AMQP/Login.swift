@@ -7,55 +7,55 @@ internal import SystemSupport
 /// channels; otherwise step by step, so that the broker's offers are respected. The replies are checked either way.
 struct Login: ~Copyable {
   /// What the broker sends next.
-  private enum Step { case start, tune, openOK, done }
+  private enum State { case awaitingStart, awaitingTune, awaitingOpenOK, done }
 
   private let address: Address
   /// The connection's name at the broker.
-  private let name: String
+  private let connectionName: String
   private let isPipelined: Bool
-  private var step = Step.start
+  private var state = State.awaitingStart
   private var pool = MemoryPool()
   /// The broker's product and version, as it reports them.
-  private(set) var broker = ""
+  private(set) var serverVersion = ""
   /// The negotiated size of a frame, in bytes.
   private(set) var frameMax = Connection.frameMax
   /// The negotiated interval, in seconds; 0 means no heartbeats.
-  private(set) var heartbeat: UInt16
+  private(set) var heartbeatSeconds: UInt16
   /// The broker's interval, in seconds: a pipelined log-in has agreed on ours before it is known.
-  private(set) var wishedHeartbeat = UInt16.max
+  private(set) var serverHeartbeatSeconds = UInt16.max
   private(set) var channelMax = Channel.last
 
-  init(to address: Address, _ options: Connection.Options, isPipelined: Bool) {
-    (self.address, name, self.isPipelined) = (address, options.name, isPipelined)
+  init(to address: Address, options: Connection.Options, isPipelined: Bool) {
+    (self.address, connectionName, self.isPipelined) = (address, options.name, isPipelined)
     let (seconds, rest) = (address.heartbeat ?? options.heartbeat).components
     // Rounded up, so that a short interval does not become 0 (off).
-    heartbeat = UInt16(clamping: seconds + (rest > 0 ? 1 : 0))
+    heartbeatSeconds = UInt16(clamping: seconds + (rest > 0 ? 1 : 0))
   }
 
-  var isDone: Bool { step == .done }
+  var isDone: Bool { state == .done }
 
-  mutating func begin(_ writer: inout FrameWriter) throws(AMQPError) {
+  mutating func begin(using writer: inout FrameWriter) throws(AMQPError) {
     writer.append([0x41, 0x4d, 0x51, 0x50, 0, 0, 9, 1])  // "AMQP", version 0-9-1
     guard isPipelined else { return }
-    try startOK(&writer)
-    try tuneOKAndOpen(&writer)
+    try sendStartOK(using: &writer)
+    try sendTuneOKAndOpen(using: &writer)
   }
 
   /// Handles one of the broker's methods, and writes the reply; returns whether it was part of a log-in.
   ///
   /// - Throws: `accessRefused` when the broker does not offer the address's mechanism; `protocolViolation` for a
   ///   reply out of order.
-  mutating func handle(_ method: amqp_method_t, _ writer: inout FrameWriter) throws(AMQPError) -> Bool {
-    switch (unsafe method.id, step) {
-    case (AMQP_CONNECTION_START_METHOD, .start):
-      step = .tune
-      try unsafe started(method.decoded(as: amqp_connection_start_t.self))
-      if !isPipelined { try startOK(&writer) }
-    case (AMQP_CONNECTION_TUNE_METHOD, .tune):
-      step = .openOK
-      try unsafe tuned(method.decoded(as: amqp_connection_tune_t.self))
-      if !isPipelined { try tuneOKAndOpen(&writer) }
-    case (AMQP_CONNECTION_OPEN_OK_METHOD, .openOK): step = .done
+  mutating func handle(_ method: amqp_method_t, using writer: inout FrameWriter) throws(AMQPError) -> Bool {
+    switch (unsafe method.id, state) {
+    case (AMQP_CONNECTION_START_METHOD, .awaitingStart):
+      state = .awaitingTune
+      try unsafe handleStart(method.decoded(as: amqp_connection_start_t.self))
+      if !isPipelined { try sendStartOK(using: &writer) }
+    case (AMQP_CONNECTION_TUNE_METHOD, .awaitingTune):
+      state = .awaitingOpenOK
+      try unsafe handleTune(method.decoded(as: amqp_connection_tune_t.self))
+      if !isPipelined { try sendTuneOKAndOpen(using: &writer) }
+    case (AMQP_CONNECTION_OPEN_OK_METHOD, .awaitingOpenOK): state = .done
     case (AMQP_CONNECTION_START_METHOD, _), (AMQP_CONNECTION_TUNE_METHOD, _),
       (AMQP_CONNECTION_OPEN_OK_METHOD, _), (AMQP_CONNECTION_SECURE_METHOD, _):
       throw AMQPError(.protocolViolation, "log in", "the broker sent an unexpected answer")
@@ -64,10 +64,11 @@ struct Login: ~Copyable {
     return true
   }
 
-  private mutating func started(_ start: amqp_connection_start_t) throws(AMQPError) {
+  private mutating func handleStart(_ start: amqp_connection_start_t) throws(AMQPError) {
     guard unsafe (start.version_major, start.version_minor) == (0, 9) else { throw Self.otherProtocol }
     let properties = unsafe FieldTable(start.server_properties)
-    broker = ["product", "version"].compactMap { properties[$0]?.text }.joined(separator: " ").sanitized
+    serverVersion =
+      ["product", "version"].compactMap { properties[$0]?.text }.joined(separator: " ").sanitized
     let mechanism = address.mechanism.rawValue
     guard unsafe start.mechanisms.text.split(separator: " ").contains(mechanism[...]) else {
       throw AMQPError(.accessRefused, "log in", "the broker does not offer the log-in mechanism \(mechanism)")
@@ -75,11 +76,11 @@ struct Login: ~Copyable {
   }
 
   /// The lower of the broker's limit and ours; 0 means no limit.
-  private mutating func tuned(_ tune: amqp_connection_tune_t) throws(AMQPError) {
+  private mutating func handleTune(_ tune: amqp_connection_tune_t) throws(AMQPError) {
     let sent = (channelMax, frameMax)
     if tune.channel_max > 0 { channelMax = min(channelMax, tune.channel_max) }
     if tune.frame_max > 0 { frameMax = min(frameMax, Int(tune.frame_max)) }
-    if tune.heartbeat > 0 { wishedHeartbeat = tune.heartbeat }
+    if tune.heartbeat > 0 { serverHeartbeatSeconds = tune.heartbeat }
     guard !isPipelined else {
       // The broker would end the connection, and some take three seconds for that.
       if (channelMax, frameMax) == sent { return }
@@ -90,10 +91,10 @@ struct Login: ~Copyable {
         .unavailable, "log in",
         "the broker allows one channel per connection (channel_max), but workq needs two")
     }
-    heartbeat = min(heartbeat, wishedHeartbeat)
+    heartbeatSeconds = min(heartbeatSeconds, serverHeartbeatSeconds)
   }
 
-  private mutating func startOK(_ writer: inout FrameWriter) throws(AMQPError) {
+  private mutating func sendStartOK(using writer: inout FrameWriter) throws(AMQPError) {
     defer { pool.recycle() }
     let (user, password) = (Array(address.username.utf8), Array(address.password.utf8))
     let response: [UInt8] = address.mechanism == .plain ? [0] + user + [0] + password : user
@@ -105,10 +106,10 @@ struct Login: ~Copyable {
       AMQP_CONNECTION_START_OK_METHOD, on: 0, fields: &start, operation: "log in")
   }
 
-  private mutating func tuneOKAndOpen(_ writer: inout FrameWriter) throws(AMQPError) {
+  private mutating func sendTuneOKAndOpen(using writer: inout FrameWriter) throws(AMQPError) {
     defer { pool.recycle() }
     var tune = amqp_connection_tune_ok_t(
-      channel_max: channelMax, frame_max: UInt32(frameMax), heartbeat: heartbeat)
+      channel_max: channelMax, frame_max: UInt32(frameMax), heartbeat: heartbeatSeconds)
     try unsafe writer.appendMethod(AMQP_CONNECTION_TUNE_OK_METHOD, on: 0, fields: &tune, operation: "log in")
     var open = unsafe amqp_connection_open_t(
       virtual_host: pool.bytes(address.vhost), capabilities: pool.bytes(""), insist: 0)
@@ -119,7 +120,7 @@ struct Login: ~Copyable {
   private var clientProperties: FieldTable {
     [
       "product": .text("workq"),
-      "connection_name": .text(name),
+      "connection_name": .text(connectionName),
       // Without these capabilities the broker sends nothing when it refuses a password, cancels a consumer or blocks
       // the connection.
       "capabilities": .table([

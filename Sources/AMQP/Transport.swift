@@ -3,13 +3,13 @@ internal import SystemSupport
 
 /// The bytes of a connection, plain or over TLS; it never blocks.
 struct Transport: ~Copyable {
-  enum Result: Equatable {
+  enum IOResult: Equatable {
     /// This many bytes were read or written.
-    case done(Int)
+    case transferred(Int)
     /// The socket is not readable or writable, respectively.
-    case blocked
+    case wouldBlock
     /// The peer has closed the connection.
-    case end
+    case endOfStream
     case failed(AMQPError)
   }
 
@@ -19,39 +19,43 @@ struct Transport: ~Copyable {
   private var socket: Int32
   /// The address that has accepted the connection; nil until it is open.
   private(set) var endpoint: HostResolver.Endpoint?
-  private let tls: TLS?
+  private let tls: TLSSession?
 
   /// Begins to connect; reads and writes continue this, and return `blocked` until the connection is open.
   ///
   /// - Throws: `badFile`, `tls`.
   init(to address: Address, by deadline: Instant) throws(AMQPError) {
     // An unusable file is reported before a connection is attempted.
-    if let settings = address.tls { tls = try TLS(for: address, settings) } else { tls = nil }
-    (dialer, socket) = (Dialer(to: address, tls, by: deadline), -1)
+    if let settings = address.tls {
+      tls = try TLSSession(for: address, settings: settings)
+    } else {
+      tls = nil
+    }
+    (dialer, socket) = (Dialer(to: address, tls: tls, by: deadline), -1)
   }
 
   /// Takes ownership of a connected non-blocking socket.
-  init(descriptor: Int32, tls: TLS? = nil) {
+  init(descriptor: Int32, tls: TLSSession? = nil) {
     (dialer, socket, self.tls) = (nil, descriptor, tls)
   }
 
   deinit {
     guard socket >= 0 else { return }
-    tls?.announceEnd()
+    tls?.sendCloseNotify()
     close(socket)
   }
 
   var descriptor: Int32? { isOpen ? socket : dialer?.descriptor }
   var isOpen: Bool { dialer == nil }
   /// Whether it waits until `descriptor` is writable; nil when the connection is open.
-  var waitsForWriting: Bool? { dialer?.waitsForWriting }
+  var dialerNeedsWritable: Bool? { dialer?.needsWritable }
   /// When to continue, if `descriptor` is not ready before.
   var nextDeadline: Instant { dialer?.nextDeadline ?? .never }
 
   /// Continues to connect; nil when the connection is open.
-  private mutating func dial(_ dialer: Dialer) -> Result? {
+  private mutating func dial(_ dialer: Dialer) -> IOResult? {
     do throws(AMQPError) {
-      guard let peer = try dialer.advance() else { return .blocked }
+      guard let peer = try dialer.advance() else { return .wouldBlock }
       (socket, endpoint, self.dialer) = (peer.socket, peer.endpoint, nil)
       return nil
     } catch {
@@ -60,48 +64,48 @@ struct Transport: ~Copyable {
   }
 
   /// Whether a read may succeed although poll(2) does not show it.
-  var holdsInput: Bool { dialer == nil && tls?.holdsInput == true }
+  var hasBufferedInput: Bool { dialer == nil && tls?.hasBufferedInput == true }
 
   /// Why TLS ended the connection, if the peer gave a reason.
   func refusal(_ operation: String) -> AMQPError? { tls?.refusal(operation) }
 
-  mutating func read(into buffer: UnsafeMutableRawBufferPointer) -> Result {
+  mutating func read(into buffer: UnsafeMutableRawBufferPointer) -> IOResult {
     if let dialer, let result = dial(dialer) { return result }
     if let tls { return unsafe tls.read(into: buffer) }
     while true {
       let count = unsafe recv(socket, buffer.baseAddress, buffer.count, 0)
-      if count > 0 { return .done(count) }
-      if count == 0 { return .end }
+      if count > 0 { return .transferred(count) }
+      if count == 0 { return .endOfStream }
       switch errno {
       case EINTR: continue
-      case EAGAIN: return .blocked
-      case ECONNRESET: return .end
+      case EAGAIN: return .wouldBlock
+      case ECONNRESET: return .endOfStream
       default: return .failed(AMQPError(code: errno, .lost, "read from the broker"))
       }
     }
   }
 
   /// Writes as many bytes as the socket accepts; with `hasMore` the kernel may wait for more before it sends them.
-  mutating func write(_ bytes: UnsafeRawBufferPointer, hasMore: Bool) -> Result {
+  mutating func write(_ bytes: UnsafeRawBufferPointer, hasMore: Bool) -> IOResult {
     if let dialer, let result = dial(dialer) { return result }
     if let tls { return unsafe tls.write(bytes) }
     return unsafe Self.send(bytes, to: socket, hasMore: hasMore)
   }
 
   /// Whether TLS holds written bytes that are not sent yet; `flush()` sends them.
-  var holdsOutput: Bool { dialer == nil && tls?.holdsOutput == true }
+  var hasBufferedOutput: Bool { dialer == nil && tls?.hasBufferedOutput == true }
 
-  mutating func flush() -> Result { tls?.flush() ?? .done(0) }
+  mutating func flush() -> IOResult { tls?.flush() ?? .transferred(0) }
 
   /// send(2), without SIGPIPE.
-  static func send(_ bytes: UnsafeRawBufferPointer, to descriptor: Int32, hasMore: Bool = false) -> Result {
+  static func send(_ bytes: UnsafeRawBufferPointer, to descriptor: Int32, hasMore: Bool = false) -> IOResult {
     let flags = Int32(MSG_NOSIGNAL | (hasMore ? MSG_MORE : 0))
     while true {
       let count = unsafe Glibc.send(descriptor, bytes.baseAddress, bytes.count, flags)
-      if count >= 0 { return .done(count) }
+      if count >= 0 { return .transferred(count) }
       switch errno {
       case EINTR: continue
-      case EAGAIN: return .blocked
+      case EAGAIN: return .wouldBlock
       default: return .failed(AMQPError(code: errno, .lost, "send to the broker"))
       }
     }

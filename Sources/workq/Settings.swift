@@ -37,7 +37,7 @@ struct Settings: Equatable {
 
 extension Settings {
   /// Runs code that uses one of the brokers; its errors get the brokers' addresses.
-  func locatingErrors(at brokers: Brokers, _ body: () throws -> Void) throws {
+  func locatingErrors(at brokers: BrokerList, _ body: () throws -> Void) throws {
     do {
       try body()
     } catch let error as AMQPError {
@@ -73,11 +73,13 @@ extension Settings {
   /// temporary error. The purpose is the subcommand, for the connection's name at the broker.
   func withConnection(
     for purpose: String, isRepeatable: @autoclosure () -> Bool = true,
-    _ body: (inout Connection, Console) throws -> Void
+    body: (inout Connection, Console) throws -> Void
   ) throws {
     let console = output.console
-    let brokers = try connection.brokers(console)
-    var uplink = Uplink(brokers, connection.options(for: purpose, console), retryFor: .zero)
+    let brokers = try connection.resolveBrokers(console: console)
+    var uplink = ReconnectingConnection(
+      brokers: brokers, options: connection.connectionOptions(for: purpose, console: console),
+      retryTimeout: .zero)
     // What a broker has answered says more than that others cannot be reached.
     var answer: AMQPError?
     try locatingErrors(at: brokers) {
@@ -86,14 +88,14 @@ extension Settings {
         do { link = try uplink.open() } catch { throw answer ?? error }
         // `body` may replace it, and the old one must end then.
         uplink.connection = nil
-        console.debug("connected to \(link.broker) at \(link.address.location)")
+        console.debug("connected to \(link.serverVersion) at \(link.address.location)")
         do {
           try body(&link, console)
           link.close()
           return
         } catch let error as AMQPError where error.isTransient && isRepeatable() {
           (uplink.connection, answer) = (link, error)
-          guard uplink.lose(error) != nil else { throw error }
+          guard uplink.handleDisconnect(error) != nil else { throw error }
           console.debug("\(error.sentence); trying the next broker")
         }
       }

@@ -62,7 +62,7 @@ import Testing
       "amqps://h?cacertfile=/c%20a.pem&certfile=c&keyfile=k&verify=verify_none",
       address {
         $0.port = 5671
-        var tls = Address.TLS()
+        var tls = Address.TLSSettings()
         (tls.caFile, tls.certificateFile, tls.keyFile, tls.verifiesPeer) = ("/c a.pem", "c", "k", false)
         $0.tls = tls
       }
@@ -125,14 +125,14 @@ import Testing
   }
 
   @Test func `splits a list of URLs at commas, except inside a password`() throws {
-    let list = try Address.list("amqp://u:a,b@one:1/v, AMQPS://two,amqp://three?heartbeat=1")
+    let list = try Address.parseList("amqp://u:a,b@one:1/v, AMQPS://two,amqp://three?heartbeat=1")
     #expect(list.map(\.host) == ["one", "two", "three"])
     #expect(list[0].password == "a,b")
-    let error = #expect(throws: AMQPError.self) { try Address.list("amqp://one,amqp://two:x") }
+    let error = #expect(throws: AMQPError.self) { try Address.parseList("amqp://one,amqp://two:x") }
     #expect(error?.detail.hasPrefix("URL 2 of 2: ") == true)
-    #expect(throws: AMQPError.self) { try Address.list("amqp://one,two") }
-    try expect(Address.list("amqp://one/v,amqp://two/v, ").map(\.vhost), equals: ["v", "v"])
-    #expect(throws: AMQPError.self) { try Address.list("") }
+    #expect(throws: AMQPError.self) { try Address.parseList("amqp://one,two") }
+    try expect(Address.parseList("amqp://one/v,amqp://two/v, ").map(\.vhost), equals: ["v", "v"])
+    #expect(throws: AMQPError.self) { try Address.parseList("") }
   }
 
   @Test(arguments: [
@@ -157,7 +157,7 @@ import Testing
         url += fragments.randomElement(using: &random) ?? ""
       }
       do throws(AMQPError) {
-        accepted += try Address.list(url).count
+        accepted += try Address.parseList(url).count
       } catch {
         // After the last "@" this text is not a password.
         if !(url.split(separator: "@").last ?? "").contains("hunter2") {

@@ -45,14 +45,14 @@ import Testing
       var (address, options) = (Address(), Connection.Options())
       options.heartbeat = heartbeat
       address.mechanism = mechanism
-      login = Login(to: address, options, isPipelined: isPipelined)
-      try login.begin(&writer)
+      login = Login(to: address, options: options, isPipelined: isPipelined)
+      try login.begin(using: &writer)
     }
 
     var isDone: Bool { login.isDone }
     var frameMax: Int { login.frameMax }
-    var heartbeat: UInt16 { login.heartbeat }
-    var broker: String { login.broker }
+    var heartbeat: UInt16 { login.heartbeatSeconds }
+    var broker: String { login.serverVersion }
 
     /// The methods sent since the last call, as (class, method), without the protocol header.
     func sentMethods() -> [[UInt16]] {
@@ -71,7 +71,7 @@ import Testing
     func receive(_ bytes: [UInt8]) throws {
       pair.write(bytes)
       _ = reader.fill(from: &transport)
-      while let frame = try reader.next() { _ = try login.handle(frame.payload.method, &writer) }
+      while let frame = try reader.next() { _ = try login.handle(frame.payload.method, using: &writer) }
       _ = reader.fill(from: &transport)
     }
   }

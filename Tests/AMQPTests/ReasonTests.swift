@@ -166,7 +166,7 @@ import Testing
   }
 
   @Test func `a failure to reach any broker of a list is transient when that of one broker is`() throws {
-    let nobody = try Address.list("amqp://127.0.0.1:1,amqps://127.0.0.1:1?cacertfile=/nowhere")
+    let nobody = try Address.parseList("amqp://127.0.0.1:1,amqps://127.0.0.1:1?cacertfile=/nowhere")
     let errors = [
       AMQPError(.unreachable, "connect", "no answer"), AMQPError(.badFile, "connect", "no such file"),
     ]

@@ -96,11 +96,13 @@ import Testing
     let peer = Server(theirs, certificates: directory)
     peer.serve(body)
     server = peer
-    var settings = Address.TLS()
+    var settings = Address.TLSSettings()
     settings.caFile = FilePath("\(directory)/ca.pem")
-    let tls = try TLS(for: Address(), settings)
+    let tls = try TLSSession(for: Address(), settings: settings)
     try tls.beginHandshake(on: ours)
-    while try !tls.handshake(by: .after(.seconds(60))) { wait(for: ours, tls.holdsOutput ? POLLOUT : POLLIN) }
+    while try !tls.continueHandshake(by: .after(.seconds(60))) {
+      wait(for: ours, tls.hasBufferedOutput ? POLLOUT : POLLIN)
+    }
     return Transport(descriptor: ours, tls: tls)
   }
 
@@ -114,9 +116,9 @@ import Testing
     var (all, buffer) = ([UInt8](), [UInt8](repeating: 0, count: piece))
     while all.count < count {
       switch buffer.withUnsafeMutableBytes({ transport.read(into: $0) }) {
-      case .done(let count): all += buffer[..<count]
-      case .blocked: wait(for: transport.descriptor, POLLIN)
-      case .end, .failed: return all
+      case .transferred(let count): all += buffer[..<count]
+      case .wouldBlock: wait(for: transport.descriptor, POLLIN)
+      case .endOfStream, .failed: return all
       }
     }
     return all
@@ -137,7 +139,7 @@ import Testing
       writer.append(body)
       _ = writer.flush(to: &transport)
     }
-    while !writer.isEmpty || transport.holdsOutput {
+    while !writer.isEmpty || transport.hasBufferedOutput {
       wait(for: transport.descriptor, POLLOUT)
       _ = writer.flush(to: &transport)
       try #require(writer.failure == nil)
@@ -153,7 +155,7 @@ import Testing
     var transport = try connect(&server) { _ = $0.write(sent) }
     #expect(server?.wait() == true)
     var received = read(1, from: &transport, piece: 100)
-    while transport.holdsInput { received += read(1, from: &transport, piece: 100) }
+    while transport.hasBufferedInput { received += read(1, from: &transport, piece: 100) }
     #expect(received == sent)
   }
 
@@ -173,12 +175,12 @@ import Testing
       _ = writer.flush(to: &transport)
       try #require(writer.failure == nil)
       let result = buffer.withUnsafeMutableBytes { transport.read(into: $0) }
-      if case .done(let count) = result {
+      if case .transferred(let count) = result {
         heard += buffer[..<count]
         continue
       }
-      try #require(result == .blocked, "after \(heard.count) bytes")
-      let writes = !writer.isEmpty || transport.holdsOutput
+      try #require(result == .wouldBlock, "after \(heard.count) bytes")
+      let writes = !writer.isEmpty || transport.hasBufferedOutput
       wait(for: transport.descriptor, writes ? POLLIN | POLLOUT : POLLIN)
     }
     #expect(server?.wait() == true)
@@ -193,7 +195,7 @@ import Testing
     var buffer = [UInt8](repeating: 0, count: 100)
     wait(for: transport.descriptor, POLLIN)
     let result = buffer.withUnsafeMutableBytes { transport.read(into: $0) }
-    #expect(result == .end)
+    #expect(result == .endOfStream)
   }
 
   @Test func `announces the end of the connection with close_notify`() throws {
@@ -233,10 +235,10 @@ import Testing
       close(ours)
       close(theirs)
     }
-    let tls = try TLS(for: Address(), Address.TLS())
+    let tls = try TLSSession(for: Address(), settings: Address.TLSSettings())
     try tls.beginHandshake(on: ours)
-    try expect(tls.handshake(by: .after(.seconds(60))), equals: false)
+    try expect(tls.continueHandshake(by: .after(.seconds(60))), equals: false)
     let expected = AMQPError(.noBroker, "connect", "the TLS handshake had no answer in time")
-    #expect(throws: expected) { try tls.handshake(by: .now) }
+    #expect(throws: expected) { try tls.continueHandshake(by: .now) }
   }
 }

@@ -10,13 +10,13 @@ import Testing
     for byte in [1, 2] as [UInt8] {
       pair.write([byte])
       let result = read(from: &transport)
-      #expect(result == .done(1))
+      #expect(result == .transferred(1))
     }
     let nothing = read(from: &transport)
-    #expect(nothing == .blocked)
+    #expect(nothing == .wouldBlock)
   }
 
-  private func read(from transport: inout Transport) -> Transport.Result {
+  private func read(from transport: inout Transport) -> Transport.IOResult {
     var buffer = [UInt8](repeating: 0, count: 100)
     return buffer.withUnsafeMutableBytes { transport.read(into: $0) }
   }

@@ -93,7 +93,7 @@ import WorkQueue
   func `the advice depends on the broker's version`(options: [String], version: String, note: String?) throws
   {
     let queue = try #require(try parsed(options).queue(named: "q"))
-    let broker = try #require(BrokerVersion(broker: "RabbitMQ \(version).0"))
+    let broker = try #require(BrokerVersion(serverVersion: "RabbitMQ \(version).0"))
     let notes = DeclareAdvice.notes(for: queue, on: broker)
     if let note {
       #expect(notes.count == 1, "\(notes)")

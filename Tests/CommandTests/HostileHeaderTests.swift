@@ -39,7 +39,7 @@ import Testing
     var summary = FailureSummary()
     summary.add(task, in: QueueFamily.Member(name: "q.failed", role: .failed))
     _ = FailureSummary.lines([("q", summary)], width: 80)
-    _ = task.history.mustBeReplaced(on: BrokerVersion(3, 10))
+    _ = task.history.mustBeReplaced(on: BrokerVersion(major: 3, minor: 10))
     _ = task.replacement(in: "q", starts: task.history.starts + 1)
     _ = task.message.moved(keepsAttempts: true)
     let job = Job(task, from: TaskQueue("q"), at: .now)

@@ -13,7 +13,7 @@ import WorkQueue
     let (one, two) = (freshQueue(), freshQueue())
     try publish(["a"], to: one)
     try publish(["b", "c"], to: two)
-    let connection = try Connection.open(Address(url: Broker.shared.url), Connection.Options())
+    let connection = try Connection.open(to: Address(url: Broker.shared.url), options: Connection.Options())
     try connection.get(queue: one)
     let questions = [QueueRequest.declarePassive(two), .declarePassive("\(one).missing")]
     for question in questions { try connection.send(question) }
@@ -282,7 +282,7 @@ import WorkQueue
       (nil, nil),
     ] as [(String?, String?)])
   func `finds the type of a queue without creating the queue`(arguments: String?, type: String?) throws {
-    let connection = try Connection.open(Address(url: Broker.shared.url), Connection.Options())
+    let connection = try Connection.open(to: Address(url: Broker.shared.url), options: Connection.Options())
     let queue = freshQueue()
     if let arguments { try Peer.declare(queue, arguments) }
     try expect(connection.detectType(ofQueue: queue), equals: type)

@@ -156,7 +156,7 @@ private enum QueueProbe {
       var options = Connection.Options()
       options.name = "workq tests"
       options.heartbeat = .zero
-      connection = try Connection.open(Address(url: url), options)
+      connection = try Connection.open(to: Address(url: url), options: options)
     }
 
     func status(of queue: String) throws -> Queue.Status? { try connection.status(ofQueue: queue) }

@@ -9,11 +9,11 @@ import Testing
     ("RabbitMQ 3.10.8", 3, 10), ("RabbitMQ 4.3.0-beta.1", 4, 3), ("RabbitMQ 3.13.7+2", 3, 13),
   ])
   func `reads the version from the broker's description`(description: String, major: Int, minor: Int) {
-    #expect(BrokerVersion(broker: description) == BrokerVersion(major, minor))
+    #expect(BrokerVersion(serverVersion: description) == BrokerVersion(major: major, minor: minor))
   }
 
   @Test(arguments: ["", "LavinMQ 2.1.0", "RabbitMQ", "RabbitMQ x.y", "RabbitMQ 3"])
   func `reads no version from other brokers or malformed text`(description: String) {
-    #expect(BrokerVersion(broker: description) == nil)
+    #expect(BrokerVersion(serverVersion: description) == nil)
   }
 }

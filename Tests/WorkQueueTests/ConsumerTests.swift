@@ -114,12 +114,12 @@ import Testing
     while !isDone(consumer, events) {
       try #require(Date() < end)
       worker.timer.beginTurn()
-      while let event = try consumer.next(mayConnect: true) {
+      while let event = try consumer.nextEvent(mayConnect: true) {
         if case .delivered(let task) = event { worker.tasks.add(Job(task, from: consumer.queue, at: .now)) }
         events.append(event)
       }
       try consumer.reconcile(demand: wantsTasks ? .upTo(1) : .nothing, lastConfirmTime: .past)
-      consumer.link.flushAcks()
+      consumer.connectionManager.flushAcks()
       var loop = EventLoop()
       loop.watch(consumer.connection)
       loop.wait(until: .after(.milliseconds(5)))
@@ -128,57 +128,57 @@ import Testing
   }
 
   @Test func `asks for the queue's state once until the answer`() throws {
-    try turn { consumer, _ in consumer.isOn }
+    try turn { consumer, _ in consumer.isSubscribed }
     script.hold()
     let before = script.counts.questions
-    for _ in 1...3 { consumer.look() }
+    for _ in 1...3 { consumer.requestStatus() }
     try turn { [script] _, _ in script.counts.questions == before + 1 }
     script.answer()
-    try turn { consumer, _ in !consumer.isLookedAt }
+    try turn { consumer, _ in !consumer.isStatusPending }
     #expect(consumer.status?.readyCount == 0)
     #expect(script.counts.questions == before + 1)
   }
 
   @Test func `asks for the queue's state again when the broker could not tell it`() throws {
-    try turn { consumer, _ in consumer.isOn }
+    try turn { consumer, _ in consumer.isSubscribed }
     script.hold()
     let before = script.counts.questions
-    consumer.look()
+    consumer.requestStatus()
     try turn { [script] _, _ in script.counts.questions == before + 1 }
     script.refuse()
-    try turn { consumer, _ in !consumer.isLookedAt }
-    consumer.look()
-    try turn { [script] consumer, _ in !consumer.isLookedAt && script.counts.questions == before + 2 }
-    #expect(consumer.isOn)
+    try turn { consumer, _ in !consumer.isStatusPending }
+    consumer.requestStatus()
+    try turn { [script] consumer, _ in !consumer.isStatusPending && script.counts.questions == before + 2 }
+    #expect(consumer.isSubscribed)
   }
 
   @Test func `ignores what arrives on a channel that the broker has closed`() throws {
-    try turn { consumer, _ in consumer.isOn }
+    try turn { consumer, _ in consumer.isSubscribed }
     for tag in 1...3 as ClosedRange<UInt64> {
       script.closeChannel()
       script.deliver(tag)
     }
-    let events = try turn { [script] consumer, _ in consumer.isOn && script.counts.consumers == 2 }
+    let events = try turn { [script] consumer, _ in consumer.isSubscribed && script.counts.consumers == 2 }
     #expect(events.count == 1, "the end of the session: \(events)")
     #expect(closedChannelCount == 1)
   }
 
   @Test func `begins one consumer when the channel closes while it looks for the queue`() throws {
-    try turn { consumer, _ in consumer.isOn }
+    try turn { consumer, _ in consumer.isSubscribed }
     script.hold()
     script.closeChannel()
     try turn { [script] _, _ in closedChannelCount == 1 && script.counts.questions == 2 }
     script.closeChannel()
     script.answer()
-    try turn { [script] consumer, _ in consumer.isOn && script.counts.consumers == 2 }
+    try turn { [script] consumer, _ in consumer.isSubscribed && script.counts.consumers == 2 }
     #expect(script.counts.questions == 2)
   }
 
   @Test func `keeps its tasks while it consumes none`() throws {
-    try turn { consumer, _ in consumer.isOn }
+    try turn { consumer, _ in consumer.isSubscribed }
     script.deliver(1)
     try turn { _, events in !events.isEmpty }
-    try turn(wantsTasks: false) { consumer, _ in consumer.isOff }
+    try turn(wantsTasks: false) { consumer, _ in consumer.isUnsubscribed }
     let job = try #require(worker.tasks.next())
     #expect(job.claim == .open)
     worker.tasks.finish(job, .done)
@@ -195,7 +195,7 @@ import Testing
       }
     }
     defer { broker.stop() }
-    let connection = try Connection.open(broker.address, Connection.Options())
+    let connection = try Connection.open(to: broker.address, options: Connection.Options())
     for _ in 1...20 {
       try connection.listen(on: "q.worker.1")
       while let event = try connection.nextEvent(within: .seconds(60)) {

@@ -70,11 +70,11 @@ import Testing
   func `replaces an inspected task when another counted return is unsafe`(
     version: String, returns: Int64, starts: Int64?, isReplaced: Bool
   ) {
-    let version = BrokerVersion(broker: "RabbitMQ \(version).1")
+    let version = BrokerVersion(serverVersion: "RabbitMQ \(version).1")
     #expect(history(returns: returns, starts: starts).mustBeReplaced(on: version) == isReplaced)
   }
 
   @Test func `replaces no task when the broker is not RabbitMQ`() {
-    #expect(!history(returns: 15).mustBeReplaced(on: BrokerVersion(broker: "LavinMQ 2.0.0")))
+    #expect(!history(returns: 15).mustBeReplaced(on: BrokerVersion(serverVersion: "LavinMQ 2.0.0")))
   }
 }

@@ -17,7 +17,7 @@ import Testing
     init(_ setLimits: (inout Bounds) -> Void) {
       worker = WorkerFixture { setLimits(&$0.bounds) }
       consumer = FakeConsumer(worker.queues[0])
-      consumer.isOn = true
+      consumer.isSubscribed = true
       monitor = Drain(
         consumers: [consumer], limits: worker.environment.options.bounds, tasks: worker.tasks,
         gates: worker.gates, timer: worker.timer)
@@ -34,7 +34,7 @@ import Testing
     @discardableResult
     func count(ready: UInt32, consumers: UInt32 = 1) throws -> Drain<FakeConsumer>.Verdict {
       evaluate(after: .milliseconds(250))
-      try #require(consumer.isLookedAt)
+      try #require(consumer.isStatusPending)
       consumer.respond(ready: ready, consumers: consumers)
       return evaluate()
     }
@@ -45,15 +45,15 @@ import Testing
     try expect(scene.count(ready: 0), equals: .keepRunning)
     #expect(!scene.monitor.wantsTasks)
     scene.evaluate(after: .seconds(1))
-    #expect(!scene.consumer.isLookedAt, "deliveries may arrive until basic.cancel-ok")
-    scene.consumer.isOn = false
+    #expect(!scene.consumer.isStatusPending, "deliveries may arrive until basic.cancel-ok")
+    scene.consumer.isSubscribed = false
     try expect(scene.count(ready: 0, consumers: 0), equals: .limitReached)
   }
 
   @Test func `a drain subscribes again when the second count finds a task`() throws {
     let scene = Scene { $0.drains = true }
     try scene.count(ready: 0)
-    scene.consumer.isOn = false
+    scene.consumer.isSubscribed = false
     try expect(scene.count(ready: 1), equals: .keepRunning)
     #expect(scene.monitor.wantsTasks)
   }
@@ -92,7 +92,7 @@ import Testing
     }
     scene.retries.add(Message(body: []), after: .seconds(60), from: scene.worker.timer.turnTime)
     scene.evaluate(after: .seconds(59))
-    #expect(scene.consumer.isLookedAt == !waitsForRetries)
+    #expect(scene.consumer.isStatusPending == !waitsForRetries)
   }
 
   @Test func `the idle timeout starts again with each task, and does not run without a connection`() {

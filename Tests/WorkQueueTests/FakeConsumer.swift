@@ -9,24 +9,24 @@ final class FakeConsumer: MonitoredConsumer {
   var isConnected = true
   var wasConnected = true
   var awaitsDefinitionFlush = false
-  var awaitsStale = false
-  var isOn = false
-  var taken = 0
-  var isFull = false
-  var lastTask = Instant.past
+  var awaitsRedeliveries = false
+  var isSubscribed = false
+  var receivedCount = 0
+  var hasFilledPrefetch = false
+  var lastActivityTime = Instant.past
   private(set) var status: Queue.Status?
-  private(set) var isLookedAt = false
+  private(set) var isStatusPending = false
 
   init(_ queue: TaskQueue) { self.queue = queue }
 
-  var isOff: Bool { !isOn }
+  var isUnsubscribed: Bool { !isSubscribed }
 
-  func look() { isLookedAt = true }
+  func requestStatus() { isStatusPending = true }
 
   /// Responds to the pending passive declare.
   func respond(ready: UInt32, consumers: UInt32 = 1) {
-    precondition(isLookedAt, "no passive declare is pending")
-    isLookedAt = false
+    precondition(isStatusPending, "no passive declare is pending")
+    isStatusPending = false
     status = Queue.Status(name: queue.name, readyCount: ready, consumerCount: consumers)
   }
 }

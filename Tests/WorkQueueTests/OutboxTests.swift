@@ -20,14 +20,14 @@ import Testing
       address.vhost = "\(number)"
       return address
     }
-    var options = OutboxOptions(Brokers(addresses), Connection.Options())
+    var options = OutboxOptions(BrokerList(addresses), Connection.Options())
     options.confirms = seed % 4 != 3
     options.missingQueue = .create
     var outbox = Outbox<PublishTask>(options) { _ in }
     var (next, replies) = (0, [Int: [AMQPError.Kind?]]())
     while replies.count < count {
       do throws(AMQPError) {
-        try outbox.uplink.connect()
+        try outbox.connector.connect()
         try outbox.flush()
         while outbox.hasRoom, next < count {
           let message = Message(body: Array("\(next)".utf8))
@@ -38,11 +38,11 @@ import Testing
         while let (task, error) = try outbox.next() { replies[task.number, default: []].append(error?.kind) }
         if replies.count < count {
           var loop = EventLoop()
-          loop.watch(outbox.uplink.connection)
+          loop.watch(outbox.connector.connection)
           loop.wait(until: outbox.nextDeadline)
         }
       } catch {
-        _ = outbox.lose(error)
+        _ = outbox.handleDisconnect(error)
       }
     }
     let left = outbox.pending
@@ -67,11 +67,12 @@ import Testing
       while client.read() != nil {}
     }
     defer { broker.stop() }
-    var outbox = Outbox<PublishTask>(OutboxOptions(Brokers([broker.address]), Connection.Options())) { _ in }
+    var outbox = Outbox<PublishTask>(OutboxOptions(BrokerList([broker.address]), Connection.Options())) { _ in
+    }
     for _ in 1...3 {
-      try outbox.uplink.connect()
-      while !outbox.uplink.isOpen { _ = try outbox.next() }
-      let delay = outbox.lose(AMQPError(.lost, "read", "cut"))
+      try outbox.connector.connect()
+      while !outbox.connector.isOpen { _ = try outbox.next() }
+      let delay = outbox.handleDisconnect(AMQPError(.lost, "read", "cut"))
       // The third attempt in a row would wait for a second at least.
       try #expect(#require(delay) <= .milliseconds(500))
     }
@@ -92,8 +93,8 @@ import Testing
       }
     }
     defer { broker.stop() }
-    var options = OutboxOptions(Brokers([broker.address]), Connection.Options())
-    (options.retryFor, options.electionTime) = (.zero, .seconds(10))
+    var options = OutboxOptions(BrokerList([broker.address]), Connection.Options())
+    (options.retryTimeout, options.electionTime) = (.zero, .seconds(10))
     var outbox = Outbox<PublishTask>(options) { _ in }
     outbox.add(PublishTask(number: 1, Envelope(Message(body: [1]), routingKey: "q")))
     let first = try reply(from: &outbox)
@@ -122,7 +123,7 @@ import Testing
       while client.read() != nil {}
     }
     defer { broker.stop() }
-    var outbox = Outbox<Item>(OutboxOptions(Brokers([broker.address]), Connection.Options())) { _ in }
+    var outbox = Outbox<Item>(OutboxOptions(BrokerList([broker.address]), Connection.Options())) { _ in }
     let items = (0...100).map { _ in Item(Envelope(Message(body: []), routingKey: "q")) }
     for item in items { outbox.add(item) }
     for item in items.dropLast() { item.isAwaited = false }
@@ -146,7 +147,7 @@ import Testing
       }
     }
     defer { broker.stop() }
-    var options = OutboxOptions(Brokers([broker.address]), Connection.Options())
+    var options = OutboxOptions(BrokerList([broker.address]), Connection.Options())
     (options.areCopies, options.confirmTimeout) = (true, .seconds(1))
     var outbox = Outbox<PublishTask>(options) { _ in }
     outbox.add(PublishTask(number: 1, Envelope(Message(body: [1]), routingKey: "q")))
@@ -159,7 +160,7 @@ import Testing
       try outbox.flush()
       if let settled = try outbox.next() { return settled }
       var loop = EventLoop()
-      loop.watch(outbox.uplink.connection)
+      loop.watch(outbox.connector.connection)
       loop.wait(until: outbox.nextDeadline)
     }
   }

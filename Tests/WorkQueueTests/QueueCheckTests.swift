@@ -22,7 +22,7 @@ import Testing
     defer { broker.stop() }
     var options = Connection.Options()
     options.rpcTimeout = .seconds(2)  // another thread must answer within half of it
-    let connection = try Connection.open(broker.address, options)
+    let connection = try Connection.open(to: broker.address, options: options)
     let error = #expect(throws: AMQPError.self) { try connection.status(ofQueue: "q") }
     #expect(error?.kind == .unavailable)
   }
@@ -42,7 +42,7 @@ import Testing
     defer { broker.stop() }
     var options = Connection.Options()
     options.rpcTimeout = .seconds(2)  // another thread must answer within half of it
-    let connection = try Connection.open(broker.address, options)
+    let connection = try Connection.open(to: broker.address, options: options)
     let answers = try connection.declarePassive(queues: ["dead", "alive"])
     let alive = try answers["alive"]?.get()
     #expect(alive?.readyCount == 7)

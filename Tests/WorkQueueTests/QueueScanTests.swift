@@ -22,9 +22,9 @@ import Testing
       }
     }
     defer { broker.stop() }
-    let connection = try Connection.open(broker.address, Connection.Options())
+    let connection = try Connection.open(to: broker.address, options: Connection.Options())
     for roundTrip in [Duration.seconds(60), .zero] {
-      connection.roundTrip = roundTrip
+      connection.roundTripTime = roundTrip
       let before = looks.count.load(ordering: .sequentiallyConsistent)
       _ = try connection.status(ofQueue: "q", retryTimeout: .seconds(2))
       let count = looks.count.load(ordering: .sequentiallyConsistent) - before
@@ -51,7 +51,8 @@ import Testing
     defer { broker.stop() }
     var options = Connection.Options()
     options.rpcTimeout = .seconds(2)
-    var scan = QueueScan(queue: "q", waiting: 0, on: try Connection.open(broker.address, options))
+    var scan = QueueScan(
+      queue: "q", waiting: 0, on: try Connection.open(to: broker.address, options: options))
     let count = try scan.countAgain()
     #expect(count == 7)
   }
@@ -87,7 +88,7 @@ import Testing
       }
     }
     defer { broker.stop() }
-    let connection = try Connection.open(broker.address, Connection.Options())
+    let connection = try Connection.open(to: broker.address, options: Connection.Options())
     let answers = try connection.declarePassive(queues: queues)
     #expect(Set(answers.keys) == Set(queues))
     for (queue, answer) in answers {
@@ -122,7 +123,7 @@ import Testing
     defer { broker.stop() }
     var options = Connection.Options()
     options.rpcTimeout = .milliseconds(100)
-    let connection = try Connection.open(broker.address, options)
+    let connection = try Connection.open(to: broker.address, options: options)
     let error = #expect(throws: AMQPError.self) { try connection.perform(.declarePassive("q")) }
     #expect(error?.kind == .timedOut)
     try waitUntil("the refusal has its reply") {
@@ -154,11 +155,11 @@ import Testing
       }
     }
     defer { broker.stop() }
-    let connection = try Connection.open(broker.address, Connection.Options())
+    let connection = try Connection.open(to: broker.address, options: Connection.Options())
     var scan = QueueScan(queue: "q", waiting: 0, on: connection)
     _ = try scan.next(upTo: 1)
     _ = try scan.next(upTo: 0)
-    connection.sendUnsent()
+    connection.flush()
     script.isStopped.signal()
     while !scan.isAtEnd {
       _ = try scan.next(upTo: 0)

@@ -106,7 +106,8 @@ import Testing
     let made = try ask(.failedQueue("g.failed"), [missing, nil], &queues)
     #expect(
       made.questions[1]
-        == .declare(QueueSetup.failedQueueDeclaration("g.failed", version: BrokerVersion(4, 0))))
+        == .declare(QueueSetup.failedQueueDeclaration("g.failed", version: BrokerVersion(major: 4, minor: 0)))
+    )
     #expect(queues.cachedResult(for: .failedQueue("g.failed")) == .success("g.failed"))
   }
 

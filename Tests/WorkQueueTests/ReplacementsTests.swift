@@ -22,24 +22,24 @@ import Testing
   }
 
   @Test func `in a small queue, all tasks follow one that was returned once`() {
-    let version = BrokerVersion(4, 0)
+    let version = BrokerVersion(major: 4, minor: 0)
     #expect(replaced([0, 0, 0], waiting: 100, on: version) == [])
     #expect(replaced([0, 1, 0, 0], waiting: 1000, on: version) == [2, 3, 4])
   }
 
   @Test func `in a long queue, only tasks are replaced that were returned three times`() {
-    let version = BrokerVersion(4, 0)
+    let version = BrokerVersion(major: 4, minor: 0)
     #expect(replaced([2, 3, 1, 4, 0], waiting: 1001, on: version) == [2, 4])
     #expect(replaced([2, 3, 1, 4, 0], waiting: 1001, limit: .max, on: version) == [2, 3, 4, 5])
   }
 
   @Test func `large tasks do not follow one that was returned`() {
-    let version = BrokerVersion(3, 10)
+    let version = BrokerVersion(major: 3, minor: 10)
     #expect(replaced([1, 3, 0, 0], size: 6_000_000, waiting: 4, limit: 3, on: version) == [2])
   }
 
   @Test func `where returns do not count, a task is replaced after ten failed deliveries`() {
-    #expect(replaced([9, 9], waiting: 2, on: BrokerVersion(4, 3)) == [])
-    #expect(replaced([9, 10], waiting: 2, on: BrokerVersion(4, 3)) == [2])
+    #expect(replaced([9, 9], waiting: 2, on: BrokerVersion(major: 4, minor: 3)) == [])
+    #expect(replaced([9, 10], waiting: 2, on: BrokerVersion(major: 4, minor: 3)) == [2])
   }
 }

@@ -35,8 +35,8 @@ import Testing
   }
 
   private func subscribe(_ consumer: FakeConsumer) {
-    consumer.isOn = true
-    consumer.lastTask = worker.timer.turnTime
+    consumer.isSubscribed = true
+    consumer.lastActivityTime = worker.timer.turnTime
   }
 
   @Test(
@@ -52,14 +52,14 @@ import Testing
 
   @Test func `no queue is counted or consumed without a free slot`() {
     #expect(turn(freeSlots: 0) == [.nothing, .nothing])
-    #expect(!urgent.isLookedAt)
+    #expect(!urgent.isStatusPending)
   }
 
   @Test func `no queue is counted before the first queue was reached`() {
     urgent.isConnected = false
     urgent.wasConnected = false
     turn()
-    #expect(!bulk.isLookedAt)
+    #expect(!bulk.isStatusPending)
   }
 
   @Test func `a later queue waits 3 s for the count of an earlier queue`() {
@@ -74,7 +74,7 @@ import Testing
     subscribe(urgent)
     #expect(turn(after: .milliseconds(149)) == [.upTo(4), .nothing])
     #expect(turn(after: .milliseconds(1)) == [.nothing, .nothing])
-    urgent.isOn = false
+    urgent.isSubscribed = false
     urgent.respond(ready: 9)
     turn()
     bulk.respond(ready: 9)
@@ -84,7 +84,7 @@ import Testing
   @Test func `a subscription stays while its tasks run, and is cancelled before one is acked`() {
     decide(urgent: 0, bulk: 9)
     subscribe(bulk)
-    bulk.isFull = true
+    bulk.hasFilledPrefetch = true
     #expect(turn(freeSlots: 0, after: .seconds(60)) == [.nothing, .upTo(4)])
     bulk.queue.news.add(Delivery().tag, .done, isResult: false)
     #expect(turn(freeSlots: 0) == [.nothing, .nothing])
@@ -94,15 +94,15 @@ import Testing
     decide(urgent: 0, bulk: 0)
     subscribe(urgent)
     subscribe(bulk)
-    bulk.taken = 1
-    bulk.isFull = true
+    bulk.receivedCount = 1
+    bulk.hasFilledPrefetch = true
     #expect(turn(freeSlots: 0) == [.nothing, .upTo(1)])
   }
 
   @Test func `a paused queue is neither counted nor consumed`() {
     _ = urgent.queue.pauses.begin(by: "process")
     turn()
-    #expect(!urgent.isLookedAt)
+    #expect(!urgent.isStatusPending)
     bulk.respond(ready: 9)
     #expect(turn() == [.nothing, .upTo(4)])
   }

@@ -31,7 +31,7 @@ import Testing
     defer { broker.stop() }
     var options = Connection.Options()
     options.rpcTimeout = .seconds(1)
-    let connection = try Connection.open(broker.address, options)
+    let connection = try Connection.open(to: broker.address, options: options)
     try connection.consume(queue: "q", consumerTag: "c", prefetch: 1, manualAck: true)
     try connection.cancel(consumerTag: "c")
     var bodies: [Int] = []

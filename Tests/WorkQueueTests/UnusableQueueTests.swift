@@ -27,9 +27,9 @@ import Testing
     let queues = UnevenBroker()
     let broker = try FakeBroker { queues.serve($0) }
     defer { broker.stop() }
-    var options = OutboxOptions(Brokers([broker.address]), Connection.Options())
+    var options = OutboxOptions(BrokerList([broker.address]), Connection.Options())
     (options.missingQueue, options.mixesExchanges) = (.check, true)
-    (options.confirmTimeout, options.retryFor) = (.seconds(2), .seconds(3))
+    (options.confirmTimeout, options.retryTimeout) = (.seconds(2), .seconds(3))
     var outbox = Outbox<Item>(options) { _ in }
     // The silent queue alone would fill the window.
     var rest = (0..<50).flatMap { round in
@@ -40,7 +40,7 @@ import Testing
     var replies: [Queue: [Int: [AMQPError.Kind?]]] = [:]
     let count = rest.count
     while replies.values.reduce(0, { $0 + $1.count }) < count {
-      try outbox.uplink.connectIfDue()
+      try outbox.connector.connectIfDue()
       try outbox.flush()
       while outbox.hasRoom, let item = rest.popFirst() {
         outbox.add(item)
@@ -55,7 +55,7 @@ import Testing
         }
       }
       var loop = EventLoop()
-      loop.watch(outbox.uplink.connection)
+      loop.watch(outbox.connector.connection)
       loop.wait(until: outbox.nextDeadline)
     }
     let left = outbox.pending

@@ -100,11 +100,11 @@ import Testing
     func limit(_ version: BrokerVersion?) -> FieldValue? {
       QueueSetup.failedQueueDeclaration("q.failed", version: version).arguments["x-delivery-limit"]
     }
-    #expect(limit(BrokerVersion(3, 10)) == nil)
-    #expect(limit(BrokerVersion(3, 13)) == nil)
+    #expect(limit(BrokerVersion(major: 3, minor: 10)) == nil)
+    #expect(limit(BrokerVersion(major: 3, minor: 13)) == nil)
     #expect(limit(nil) == nil)
-    #expect(limit(BrokerVersion(4, 0)) == .int64(-1))
-    #expect(limit(BrokerVersion(4, 3)) == .int64(-1))
+    #expect(limit(BrokerVersion(major: 4, minor: 0)) == .int64(-1))
+    #expect(limit(BrokerVersion(major: 4, minor: 3)) == .int64(-1))
   }
 
   @Test(arguments: [

@@ -32,7 +32,7 @@ final class WorkerFixture {
     configure(&options)
     recording.time = time
     let clock = LoopTimer { [recording] in recording.time ?? .now }
-    let brokers = Brokers([address])
+    let brokers = BrokerList([address])
     environment = WorkerEnvironment(
       options: options, brokers: brokers, connectionOptions: Connection.Options(), timer: clock
     ) { [recording] in recording.events.append($0) }

@@ -49,7 +49,7 @@ final class DefinitionFlush {
   var isFinished: Bool { state == .finished }
 
   /// The latest time for the next call of `advance()`.
-  var nextDeadline: Instant { min(deadline, connection?.nextService ?? .never) }
+  var nextDeadline: Instant { min(deadline, connection?.nextDeadline ?? .never) }
 
   /// Handles the replies that have arrived, without blocking.
   func advance() {
@@ -64,7 +64,7 @@ final class DefinitionFlush {
   private func connect() {
     state = .loggingIn
     do throws(AMQPError) {
-      connection = try Connection(address, options)
+      connection = try Connection(to: address, options: options)
     } catch {
       waitForDeadline(after: error)
     }
@@ -114,7 +114,7 @@ final class DefinitionFlush {
   }
 
   private func waitForDeadline(after error: AMQPError) {
-    options.report("waiting until the broker has written the new queue to disk: \(error.sentence)")
+    options.logVerbose("waiting until the broker has written the new queue to disk: \(error.sentence)")
     connection?.close(within: .zero)
     disconnect(entering: .waitingForDeadline)
   }

@@ -25,7 +25,7 @@ final class Lane {
     /// Number of brokers that were left because of it.
     var brokersLeft = 0
     /// When the next message may be sent; after the last retry, they are sent at once, and each gets its reply.
-    var retries = Retries()
+    var retries = RetrySchedule()
   }
 
   let target: Target
@@ -56,7 +56,8 @@ final class Lane {
   /// When the next message may be sent; `never` if a reply must come first.
   var opening: Instant {
     guard isOnTrial else { return inFlight < Self.room ? .past : .never }
-    return min(inFlight == 0 ? trial.retries.next : .never, trial.isSilent ? .never : trial.retries.end)
+    return min(
+      inFlight == 0 ? trial.retries.nextAttemptAt : .never, trial.isSilent ? .never : trial.retries.deadline)
   }
 
   /// Delays the next attempt, unless it is delayed.
@@ -66,7 +67,7 @@ final class Lane {
   /// - Returns: the time until then; nil when `retryFor` is over, and there is no next attempt.
   func scheduleRetry(for retryFor: Duration?, after silence: Duration) -> Duration? {
     trial.isMissing = false
-    trial.retries.begin(for: retryFor, since: .after(.zero - silence))
-    return trial.retries.schedule()
+    trial.retries.setDeadlineIfNeeded(timeout: retryFor, since: .after(.zero - silence))
+    return trial.retries.scheduleNextAttempt()
   }
 }

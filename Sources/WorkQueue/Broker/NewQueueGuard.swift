@@ -45,11 +45,11 @@ package final class NewQueueGuard {
   /// The next `advance()` starts its flush.
   package func add(_ queue: String, createdOn connection: Connection) {
     // Other brokers have no quorum queues to flush with, and nothing is known about their buffers.
-    guard BrokerVersion(broker: connection.broker) != nil else { return }
+    guard BrokerVersion(serverVersion: connection.serverVersion) != nil else { return }
     var queues = nextBatch.take()?.queues ?? []
     queues.insert(queue)
     nextBatch = Batch(
-      queues: queues, workQueue: Self.workQueue(of: queue), address: connection.exactAddress,
+      queues: queues, workQueue: Self.workQueue(of: queue), address: connection.pinnedAddress,
       options: connection.options, deadline: .after(Self.maxBufferTime))
   }
 

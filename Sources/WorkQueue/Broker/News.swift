@@ -50,6 +50,6 @@ struct News {
     // The only error is a method that is larger than a frame, and this one has ten bytes.
     if needsReceipt { try? connection.requestReceipt() }
     needsReceipt = false
-    connection.sendUnsent()
+    connection.flush()
   }
 }

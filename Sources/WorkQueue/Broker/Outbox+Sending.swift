@@ -34,11 +34,11 @@ extension Outbox {
       nextFlush = min(nextFlush, opening)
       return .laneWaits
     }
-    guard uplink.connection != nil || uplink.nextAttempt.hasPassed else {
-      nextFlush = uplink.nextAttempt
+    guard connector.connection != nil || connector.nextAttemptAt.hasPassed else {
+      nextFlush = connector.nextAttemptAt
       return .allWait
     }
-    try uplink.connect()
+    try connector.connect()
     guard maySend else { return .allWait }
     if parcel.needs != nil || lane.isOnTrial {
       let route = route(of: parcel)
@@ -60,7 +60,7 @@ extension Outbox {
       }
     }
     // A delayed task needs both its delay queue and its work queue.
-    if uplink.isUnflushed(parcel.routingKey) || uplink.isUnflushed(parcel.queue) { return .laneWaits }
+    if connector.isUnflushed(parcel.routingKey) || connector.isUnflushed(parcel.queue) { return .laneWaits }
     guard backlog.window.takes(parcel, besideAnswers: awaitsAnswers) else { return .allWait }
     if needsNewChannel {
       if unconfirmed == 0 {
@@ -78,7 +78,7 @@ extension Outbox {
     assert(!backlog.window.isAlone, "no message may be sent while an isolated message is in flight")
     // Only whether it exists is of interest.
     if case .existing = parcel.needs { return settled.append((parcel, nil)) }
-    guard let connection = uplink.connection else { return }
+    guard let connection = connector.connection else { return }
     do throws(AMQPError) {
       if options.receivesAnswers { try connection.receiveAnswers() }
       let tag = try connection.publish(
@@ -99,26 +99,27 @@ extension Outbox {
   /// Whether the channel should be replaced, because the broker has nacked a message on it.
   private var needsNewChannel: Bool {
     // A question may have the connection's other channel.
-    hasDeclined && !options.receivesAnswers && uplink.connection?.hasFreeChannel == true
+    hasDeclined && !options.receivesAnswers && connector.connection?.hasFreeChannel == true
   }
 
   /// Returns whether a lane must wait for the new channel, because this broker may nack everything on the old one.
   private func mustWaitForNewChannel(_ lane: Lane) -> Bool {
     // A silent queue need not hold this up.
-    lane.isOnTrial && !backlog.window.isClear && BrokerVersion(broker: uplink.broker)?.refusesForEver == true
+    lane.isOnTrial && !backlog.window.isClear
+      && BrokerVersion(serverVersion: connector.serverVersion)?.keepsNackingAfterLeaderLoss == true
   }
 
   /// Closes the channel, so that the next message is sent on a new one.
   private mutating func renewChannel() throws(AMQPError) {
     assert(unconfirmed == 0, "the confirms of messages in flight would be lost with the channel")
     hasDeclined = false
-    try uplink.connection?.closeChannel()
+    try connector.connection?.closeChannel()
   }
 
   /// Whether another connection is tried because of a queue: another broker may reach it, and this one may be dead.
   private func mayRenew(_ lane: Lane, after refusal: AMQPError) -> Bool {
     guard refusal.isTransient, !options.areCopies else { return false }
-    return uplink.hasNextBroker(after: lane.trial.brokersLeft)
+    return connector.hasUntriedBroker(failoverCount: lane.trial.brokersLeft)
       || refusal.kind == .timedOut && unconfirmed == 0 && !hasConfirmed
   }
 
@@ -138,7 +139,7 @@ extension Outbox {
   private func route(of parcel: Item) -> (routingKey: String, state: RouteState) {
     var routingKey = parcel.routingKey
     for target in targets(of: parcel) {
-      switch uplink.queues.cachedResult(for: target) {
+      switch connector.knownQueues.cachedResult(for: target) {
       case .success(let name): routingKey = name
       case .failure(let error): return (routingKey, .failed(error))
       case nil: return (routingKey, .unknown(target))
@@ -150,13 +151,13 @@ extension Outbox {
   /// Whether a queue request may be sent now.
   ///
   /// If another request is pending, its response causes another flush.
-  private var mayRequestQueue: Bool { uplink.isOpen && uplink.queues.pendingRequest == nil }
+  private var mayRequestQueue: Bool { connector.isOpen && connector.knownQueues.pendingRequest == nil }
 
   /// Asks the broker for a queue that a message needs.
   private mutating func find(_ target: QueueSetup.Target, for parcel: Item) {
     if parcel.returns > 0, case .queue(let name, _, _) = target { report(.declaring(queue: name)) }
     hasConfirmed = false
-    uplink.startQueueSetup(target)
+    connector.startQueueSetup(target)
   }
 
   /// The queues that must be found before a message is sent.

@@ -3,7 +3,7 @@ internal import SystemSupport
 
 /// Publishes messages and reports the broker's reply to each; `publish`, the worker's copies and `move` use it.
 ///
-/// 1. It never blocks. After an error, its owner calls `lose(_:)`.
+/// 1. It never blocks. After an error, its owner calls `handleDisconnect(_:)`.
 /// 2. Every message is mandatory and confirmed. Missing queues are created. An existing queue is used as it is,
 ///    whatever its properties, and needs no question. A new queue gets no message before it is on disk: see `NewQueueGuard`.
 /// 3. After a lost connection it sends all unconfirmed messages again, in the order of adding. If the broker closes
@@ -24,7 +24,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
 
   let options: OutboxOptions
   let report: (OutboxEvent) -> Void
-  var uplink: Uplink
+  var connector: ReconnectingConnection
   /// Whether a broker has answered: before that, none has read a message.
   private var wasReached = false
 
@@ -46,8 +46,10 @@ struct Outbox<Item: Parcel>: ~Copyable {
 
   init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
     (self.options, self.report, electionTime) = (options, report, options.electionTime)
-    uplink = Uplink(options.brokers, options.connection, pipelines: true, retryFor: options.retryFor)
-    uplink.queues.report = { report(.waitingQueue($0)) }
+    connector = ReconnectingConnection(
+      brokers: options.brokers, options: options.connection, pipelinesLogin: true,
+      retryTimeout: options.retryTimeout)
+    connector.knownQueues.report = { report(.waitingQueue($0)) }
   }
 
   // MARK: State
@@ -55,40 +57,42 @@ struct Outbox<Item: Parcel>: ~Copyable {
   /// Number of messages that have no reply, or one that `next()` has not returned yet.
   var pending: Int { backlog.count + settled.count }
   /// Number of messages that wait for the next attempt of their queue.
-  var refused: Int { backlog.waiting.count { !$0.lane.trial.retries.next.hasPassed } }
+  var refused: Int { backlog.waiting.count { !$0.lane.trial.retries.nextAttemptAt.hasPassed } }
   var unconfirmed: Int { backlog.window.count }
   /// Number of messages that were sent and are unsettled: the broker may have them.
   var uncertain: Int { wasReached ? backlog.uncertain : 0 }
-  var isIdle: Bool { pending == 0 && uplink.connection?.hasUnsent != true }
+  var isIdle: Bool { pending == 0 && connector.connection?.hasUnsentBytes != true }
   var hasRoom: Bool { backlog.hasRoom && maySend }
   var maySend: Bool {
     // The owner decides first about those that were refused.
-    settled.isEmpty && !backlog.window.isAlone && uplink.takesMessages && !keepsCopies
-      && (uplink.connection?.unsentBytes ?? 0) < Self.mostUnsent
+    settled.isEmpty && !backlog.window.isAlone && connector.canPublish && !keepsCopies
+      && (connector.connection?.unsentByteCount ?? 0) < Self.mostUnsent
   }
   /// Whether the broker blocks copies: one that is sent arrives after the alarm, when its task may have run meanwhile.
-  private var keepsCopies: Bool { options.areCopies && uplink.connection?.blockedReason != nil }
+  private var keepsCopies: Bool { options.areCopies && connector.connection?.blockedReason != nil }
 
   var nextDeadline: Instant {
     guard settled.isEmpty else { return .past }
-    let nextService = min(uplink.connection?.nextService ?? .never, uplink.newQueues?.nextDeadline ?? .never)
+    let nextService = min(
+      connector.connection?.nextDeadline ?? .never, connector.newQueues?.nextDeadline ?? .never)
     return min(nextFlush, min(nextService, confirmDeadline))
   }
 
   /// Adds the outbox's connections to the descriptors that an event loop waits for.
   func watch(on loop: inout EventLoop) {
-    loop.watch(uplink.connection)
-    loop.watch(uplink.newQueues?.connection)
+    loop.watch(connector.connection)
+    loop.watch(connector.newQueues?.connection)
   }
 
   private var confirmTimeout: Duration {
-    max(options.confirmTimeout, uplink.connection?.blockedReason == nil ? .zero : options.blockedTimeout)
+    max(options.confirmTimeout, connector.connection?.blockedReason == nil ? .zero : options.blockedTimeout)
   }
 
   /// When the broker must have confirmed the oldest message in flight, or read what was sent.
   private var confirmDeadline: Instant {
-    guard uplink.isOpen, !keepsCopies, let progress = uplink.connection?.lastProgress,
-      let oldest = backlog.window.awaited?.sent ?? (uplink.connection?.hasUnsent == true ? progress : nil)
+    guard connector.isOpen, !keepsCopies, let progress = connector.connection?.lastProgressAt,
+      let oldest = backlog.window.awaited?.sent
+        ?? (connector.connection?.hasUnsentBytes == true ? progress : nil)
     else { return .never }
     return max(oldest, progress) + confirmTimeout
   }
@@ -114,26 +118,27 @@ struct Outbox<Item: Parcel>: ~Copyable {
         return next
       }
       do throws(AMQPError) {
-        if !options.confirms, unconfirmed > 0 { try uplink.connection?.requestConfirm() }
+        if !options.confirms, unconfirmed > 0 { try connector.connection?.requestConfirm() }
         // Answers that the broker does not give while it blocks us are not late.
-        if let connection = uplink.connection, connection.blockedReason != nil {
+        if let connection = connector.connection, connection.blockedReason != nil {
           options.areCopies ? connection.keepAlive() : connection.resetResponseDeadline()
         }
-        guard let event = try uplink.connection?.nextEvent(within: .zero) else { break }
+        guard let event = try connector.connection?.nextEvent(within: .zero) else { break }
         nextFlush = .past
         try handle(event)
       } catch {
         // A pipelined log-in has the first messages with it: the broker has read none if it refuses that.
-        if !uplink.broker.isEmpty, error.kind == .noBroker { wasReached = true }
+        if !connector.serverVersion.isEmpty, error.kind == .noBroker { wasReached = true }
         // The answers to come are lost with the connection: the owner sends their messages again.
-        if awaitsAnswers, uplink.isOpen, error.isTransient { throw error }
-        try uplink.recover(from: error)
+        if awaitsAnswers, connector.isOpen, error.isTransient { throw error }
+        try connector.recover(from: error)
         backlog.takeBack()
       }
     }
-    if uplink.newQueues?.advance() == true { nextFlush = .past }
+    if connector.newQueues?.advance() == true { nextFlush = .past }
     let reason = "the broker has not confirmed the task in time"
-    guard confirmDeadline.hasPassed, let error = uplink.connection?.timeout(options.operation, reason) else {
+    guard confirmDeadline.hasPassed, let error = connector.connection?.timeout(options.operation, reason)
+    else {
       return nil
     }
     guard let silent = backlog.removeSilent() else { throw error }
@@ -148,11 +153,11 @@ struct Outbox<Item: Parcel>: ~Copyable {
     switch event {
     case .opened:
       wasReached = true
-      if let address = uplink.connection?.address {
-        report(.connected(broker: uplink.broker, address: address))
+      if let address = connector.connection?.address {
+        report(.connected(serverVersion: connector.serverVersion, address: address))
       }
-      uplink.sendPendingRequest()
-    case .queueResponse(_, let answer): uplink.handleQueueResponse(answer)
+      connector.sendPendingRequest()
+    case .queueResponse(_, let answer): connector.handleQueueResponse(answer)
     case .confirmed(let tag, let multiple, let accepted):
       hasConfirmed = true
       hasDeclined = hasDeclined || !accepted
@@ -175,7 +180,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
     guard let error = result.error else {
       electionTime = .zero
       parcel.lane.endTrial()
-      uplink.succeeded()
+      connector.recordSuccess()
       return settled.append(result)
     }
     parcel.sent = .never
@@ -184,9 +189,9 @@ struct Outbox<Item: Parcel>: ~Copyable {
       parcel.returns += 1
       assert(parcel.returns <= Self.mostReturns, "a returned message is sent again only a few times")
       parcel.lane.trial.isMissing = true
-      for target in targets(of: parcel) { uplink.queues.forget(target) }
+      for target in targets(of: parcel) { connector.knownQueues.forget(target) }
       return backlog.putBack(parcel)
-    case .invalid, .tooLarge: uplink.succeeded()
+    case .invalid, .tooLarge: connector.recordSuccess()
     default: break
     }
     settled.append(result)
@@ -219,62 +224,62 @@ struct Outbox<Item: Parcel>: ~Copyable {
   // MARK: Connections
 
   /// The current connection, even if its log-in is not complete.
-  var connection: Connection? { uplink.connection }
+  var connection: Connection? { connector.connection }
   /// Whether there is a connection whose log-in is complete.
-  var isOpen: Bool { uplink.isOpen }
+  var isOpen: Bool { connector.isOpen }
   /// Whether the broker has sent `connection.blocked`, and has not unblocked the connection since.
-  var isBlocked: Bool { uplink.connection?.blockedReason != nil }
+  var isBlocked: Bool { connector.connection?.blockedReason != nil }
   /// The earliest time of the next attempt to connect.
-  var nextConnectionAttempt: Instant { uplink.nextAttempt }
+  var nextConnectionAttempt: Instant { connector.nextAttemptAt }
   /// Whether there is another broker that has not failed since the last success.
-  var hasUntriedBroker: Bool { uplink.hasNextBroker(after: 0) }
+  var hasUntriedBroker: Bool { connector.hasUntriedBroker(failoverCount: 0) }
 
   /// Starts to connect without blocking, if there is no connection and the next attempt is due.
-  mutating func connectIfDue() throws(AMQPError) { try uplink.connectIfDue() }
+  mutating func connectIfDue() throws(AMQPError) { try connector.connectIfDue() }
 
   /// Returns an open connection for synchronous requests, and blocks until a broker has accepted it.
   ///
   /// If this method or a request fails, call `handleRequestFailure(_:)`.
-  mutating func openConnection() throws(AMQPError) -> Connection { try uplink.open() }
+  mutating func openConnection() throws(AMQPError) -> Connection { try connector.open() }
 
   /// Drops the connection after `openConnection()` or a request on that connection has failed.
   ///
-  /// Unlike `lose(_:)`, this method does not count an idle connection as a success, so the back-off continues.
+  /// Unlike `handleDisconnect(_:)`, this method does not count an idle connection as a success, so the back-off continues.
   /// It also leaves the unconfirmed messages as they are.
   ///
   /// - Returns: The time until the next attempt, or nil if the time for retries is over.
-  mutating func handleRequestFailure(_ error: AMQPError) -> Duration? { uplink.lose(error) }
+  mutating func handleRequestFailure(_ error: AMQPError) -> Duration? { connector.handleDisconnect(error) }
 
-  /// Sets how long to reconnect after a failure, in place of `OutboxOptions.retryFor`.
+  /// Sets how long to reconnect after a failure, in place of `OutboxOptions.retryTimeout`.
   ///
   /// Nil means no limit.
-  mutating func setReconnectTimeout(_ timeout: Duration?) { uplink.retryFor = timeout }
+  mutating func setReconnectTimeout(_ timeout: Duration?) { connector.retryTimeout = timeout }
 
   /// Forgets the connection without sending `connection.close`.
   mutating func dropConnection() {
     assert(unconfirmed == 0, "the confirms of messages in flight would be lost with the connection")
-    uplink.drop()
+    connector.dropConnection()
   }
 
   /// Closes the connection; nothing may be unconfirmed on it.
   mutating func disconnect() {
-    uplink.connection?.close()
-    uplink.drop()
+    connector.connection?.close()
+    connector.dropConnection()
   }
 
   /// Drops the connection after an error; unconfirmed messages are sent again over the next one.
   ///
   /// - Returns: the time until the next attempt; nil when there is none.
-  mutating func lose(_ error: AMQPError) -> Duration? {
+  mutating func handleDisconnect(_ error: AMQPError) -> Duration? {
     // It was good until now.
-    if pending == 0, uplink.isOpen { uplink.succeeded() }
+    if pending == 0, connector.isOpen { connector.recordSuccess() }
     let silence = error.kind == .timedOut ? confirmTimeout : .zero
     // An alarm concerns all nodes of a cluster: each would get everything, and read it when the alarm is over.
-    let isBlocked = error.kind == .timedOut && unconfirmed > 0 && uplink.connection?.blockedReason != nil
-    let isOver = isBlocked && options.retryFor.map { silence >= $0 } == true
+    let isBlocked = error.kind == .timedOut && unconfirmed > 0 && connector.connection?.blockedReason != nil
+    let isOver = isBlocked && options.retryTimeout.map { silence >= $0 } == true
     backlog.takeBack()
     nextFlush = .past
-    let delay = uplink.lose(error, after: silence)
+    let delay = connector.handleDisconnect(error, unresponsiveFor: silence)
     return isOver ? nil : delay
   }
 
@@ -284,7 +289,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
   ///
   /// - Returns: the time until then; nil when `retryFor` is over.
   mutating func keep(_ parcel: Item, after error: AMQPError) -> Duration? {
-    let retryFor = options.retryFor.map { max($0, electionTime) }
+    let retryFor = options.retryTimeout.map { max($0, electionTime) }
     let silence = error.kind == .timedOut ? options.confirmTimeout : .zero
     guard let delay = parcel.lane.scheduleRetry(for: retryFor, after: silence) else { return nil }
     parcel.returns = 0
@@ -300,7 +305,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
 
   /// Drops the connection, and removes all unsettled messages, in their order.
   mutating func shutDownNow() -> [Item] {
-    uplink.drop()
+    connector.dropConnection()
     backlog.takeBack()
     return backlog.remove { _ in true }
   }

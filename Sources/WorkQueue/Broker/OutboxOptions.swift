@@ -10,7 +10,7 @@ package struct OutboxOptions {
     case report
   }
 
-  package var brokers: Brokers
+  package var brokers: BrokerList
   package var connection: Connection.Options
   /// The operation, for errors.
   var operation = AMQPError.publishOperation
@@ -30,7 +30,7 @@ package struct OutboxOptions {
   /// The same while the broker blocks publishers, if longer: over another connection, it would get everything once more.
   package var blockedTimeout = Duration.zero
   /// How long to try a broker again that is unreachable or accepts nothing; nil means no limit.
-  package var retryFor: Duration?
+  package var retryTimeout: Duration?
   /// How long queues may decline before one has accepted a message: one that another program has just created may be
   /// without a leader.
   package var electionTime = Duration.zero
@@ -38,14 +38,14 @@ package struct OutboxOptions {
   /// publishers, and no other broker is tried because of a queue.
   var areCopies = false
 
-  package init(_ brokers: Brokers, _ connection: Connection.Options) {
+  package init(_ brokers: BrokerList, _ connection: Connection.Options) {
     (self.brokers, self.connection) = (brokers, connection)
   }
 }
 
 /// Events while messages are sent.
 package enum OutboxEvent: Equatable, Sendable {
-  case connected(broker: String, address: Address)
+  case connected(serverVersion: String, address: Address)
   /// A message was returned because there is no such queue.
   case declaring(queue: String)
   case waitingQueue(WaitingQueueEvent)
@@ -55,5 +55,5 @@ package enum OutboxEvent: Equatable, Sendable {
   /// The broker has declined a task for the first time; tasks are tried again for `timeout` after the last confirm.
   case declined(reason: String, timeout: Duration)
   /// The connection failed; the next attempt is made after `retry`, or at once with another broker when that is zero.
-  case lost(AMQPError, unconfirmed: Int, retry: Duration)
+  case disconnected(AMQPError, unconfirmedCount: Int, retryDelay: Duration)
 }

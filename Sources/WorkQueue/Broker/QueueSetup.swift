@@ -43,12 +43,14 @@ package final class QueueSetup {
   private static let formerLease = Duration.seconds(600)
 
   let target: Target
-  private let broker: String
+  private let serverVersion: String
   /// The broker's refusals, nil for a yes, and how many of them the steps have used.
   private var responseErrors: [AMQPError?] = []
   private var replayedResponseCount = 0
 
-  init(_ target: Target, serverVersion broker: String) { (self.target, self.broker) = (target, broker) }
+  init(_ target: Target, serverVersion broker: String) {
+    (self.target, self.serverVersion) = (target, broker)
+  }
 
   /// The answer to the last question; nil means yes.
   func recordResponse(error refusal: AMQPError?) { responseErrors.append(refusal) }
@@ -82,11 +84,11 @@ package final class QueueSetup {
     case .failedQueue(let name):
       if try exists(name) { return ResolvedQueue(name: name) }
       var found = try declareQuorumOrClassic(
-        Self.failedQueueDeclaration(name, version: BrokerVersion(broker: broker)), isNew: true)
+        Self.failedQueueDeclaration(name, version: BrokerVersion(serverVersion: serverVersion)), isNew: true)
       found.isNew = true
       return found
     case .ends(let name):
-      var queue = Self.failedQueueDeclaration(name, version: BrokerVersion(broker: broker))
+      var queue = Self.failedQueueDeclaration(name, version: BrokerVersion(serverVersion: serverVersion))
       queue.arguments["x-expires"] = .int64(86_400_000)
       return try declareQuorumOrClassic(queue, isNew: true)
     case .waiting(let queue):
@@ -111,7 +113,7 @@ package final class QueueSetup {
   private func declareQuorumOrClassic(_ quorum: Queue, isNew: Bool) throws(Step) -> ResolvedQueue {
     guard let refusal = try replayOrRequest(.declare(quorum)) else {
       guard case .waiting = target, !isRabbitMQ else { return ResolvedQueue(name: quorum.name) }
-      return ResolvedQueue(name: quorum.name, event: .isUnsafe(queue: quorum.name, broker: broker))
+      return ResolvedQueue(name: quorum.name, event: .isUnsafe(queue: quorum.name, broker: serverVersion))
     }
     if isUsable(despite: refusal, isNew: isNew) { return ResolvedQueue(name: quorum.name) }
     guard [.preconditionFailed, .unsupported].contains(refusal.kind) else { throw .failed(refusal) }
@@ -148,7 +150,7 @@ package final class QueueSetup {
       timeToLive: queue.purpose == .delay ? Self.formerLease : nil, isNew: isNew)
   }
 
-  private var isRabbitMQ: Bool { broker.isEmpty || broker.hasPrefix("RabbitMQ") }
+  private var isRabbitMQ: Bool { serverVersion.isEmpty || serverVersion.hasPrefix("RabbitMQ") }
 
   /// A failed queue without a delivery limit, so that inspecting it cannot empty it.
   ///
@@ -156,7 +158,7 @@ package final class QueueSetup {
   /// there is no limit, and -1 would be a limit that is reached at once.
   static func failedQueueDeclaration(_ name: String, version: BrokerVersion?) -> Queue {
     var queue = Queue(name: name, arguments: ["x-queue-type": .text("quorum")])
-    if version?.limitsDeliveries == true { queue.arguments["x-delivery-limit"] = .int64(-1) }
+    if version?.hasDefaultDeliveryLimit == true { queue.arguments["x-delivery-limit"] = .int64(-1) }
     return queue
   }
 }
@@ -174,7 +176,7 @@ extension Connection {
   package func setUp(
     _ target: QueueSetup.Target, guardedBy newQueues: NewQueueGuard? = nil
   ) throws(AMQPError) -> QueueSetup.ResolvedQueue {
-    let setup = QueueSetup(target, serverVersion: broker)
+    let setup = QueueSetup(target, serverVersion: serverVersion)
     while true {
       switch setup.nextStep {
       case .ready(let found):

@@ -50,7 +50,7 @@ package struct Fleet: Sendable {
       message.properties.headers?["CC"] = .array(keys.dropFirst().map { .text($0) })
     }
     _ = try link.publish(message, exchange: FleetRequest.exchange, routingKey: keys[0], confirms: false)
-    link.sendUnsent()
+    link.flush()
   }
 
   /// Forgets workers that have not answered for this time, nor the last two requests: they have ended.
@@ -65,7 +65,7 @@ package struct Fleet: Sendable {
 
   /// How long an answer may take.
   func answerTime(on link: Connection) -> Duration {
-    (consumers ?? 0 > Self.manyConsumers ? Self.longQuietTime : Self.quietTime) + link.roundTrip * 6
+    (consumers ?? 0 > Self.manyConsumers ? Self.longQuietTime : Self.quietTime) + link.roundTripTime * 6
   }
 
   /// Takes an event of the connection.
@@ -119,7 +119,7 @@ package struct Fleet: Sendable {
     }
     try send(FleetRequest(.list, ids), to: [FleetRequest.routingKey(of: queue)], on: link)
     let quiet = (fleets.values.first ?? Fleet(of: "")).answerTime(on: link)
-    let short = queue == nil ? allQuietTime + link.roundTrip * 6 : shortQuietTime
+    let short = queue == nil ? allQuietTime + link.roundTripTime * 6 : shortQuietTime
     let end = Instant.after(longestTime)
     var (next, isUnheard) = (Instant.after(quiet), false)
     while !isUnheard, let event = try link.nextEvent(within: min(next, end).remaining ?? .zero) {
@@ -168,6 +168,6 @@ package struct Fleet: Sendable {
 
   /// While there is an alarm, a broker takes one request over each connection, and reads nothing after it.
   private static func renew(_ link: inout Connection) throws(AMQPError) {
-    if link.blockedReason != nil { link = try Connection.open(link.address, link.options) }
+    if link.blockedReason != nil { link = try Connection.open(to: link.address, options: link.options) }
   }
 }

@@ -52,7 +52,7 @@ package struct FleetPause: ~Copyable {
 
   private let options: Options
   private let report: (Event) -> Void
-  private var uplink: Uplink
+  private var connector: ReconnectingConnection
   private var queues: [PausedQueue]
   private let start = Instant.now
   /// When the next request is sent; without a connection, when the next attempt to connect is made.
@@ -64,11 +64,11 @@ package struct FleetPause: ~Copyable {
   private var lastRunning: Int?
 
   package init(
-    _ options: Options, on brokers: Brokers, _ connection: Connection.Options,
+    _ options: Options, on brokers: BrokerList, _ connection: Connection.Options,
     report: @escaping (Event) -> Void
   ) {
     (self.options, self.report) = (options, report)
-    uplink = Uplink(brokers, connection, retryFor: nil)
+    connector = ReconnectingConnection(brokers: brokers, options: connection, retryTimeout: nil)
     queues = options.queues.map(PausedQueue.init)
   }
 
@@ -90,11 +90,11 @@ package struct FleetPause: ~Copyable {
         // A command that runs is not left alone, whatever happens to the broker or the queue.
         guard isPaused || queues.contains(where: \.wasAsked) && error.isTransient else { throw error }
         for index in queues.indices { queues[index].fleet.wasCut = true }
-        let delay = min(uplink.lose(error) ?? .zero, Self.longestDelay)
+        let delay = min(connector.handleDisconnect(error) ?? .zero, Self.longestDelay)
         next = .after(delay)
         report(.lost(error, retry: delay))
       }
-      uplink.wait(for: [signals.descriptor, signals.childDescriptor], until: next)
+      connector.wait(for: [signals.descriptor, signals.childDescriptor], until: next)
       signals.clearChildEvents()
       if let status = command?.status() { return .ended(status) }
       for signal in signals.readSignals() {
@@ -114,12 +114,12 @@ package struct FleetPause: ~Copyable {
   // MARK: Requests
 
   private mutating func turn() throws(AMQPError) -> ExitReason? {
-    if next.hasPassed { try uplink.connect() }
-    while let event = try uplink.nextEvent() { try take(event) }
-    guard uplink.isOpen, let connection = uplink.connection else { return nil }
+    if next.hasPassed { try connector.connect() }
+    while let event = try connector.nextEvent() { try take(event) }
+    guard connector.isOpen, let connection = connector.connection else { return nil }
     if next.hasPassed {
       next = .after(isPaused ? Self.interval : Self.shortInterval)
-      uplink.succeeded()
+      connector.recordSuccess()
       if connection.blockedReason == nil {
         for index in queues.indices { try queues[index].requestStatus(on: connection) }
         isDue = true
@@ -131,7 +131,7 @@ package struct FleetPause: ~Copyable {
     if connection.blockedReason != nil {
       // The answers come over the connection that has asked.
       let end = queues[0].fleet.asked.last + queues[0].fleet.answerTime(on: connection)
-      if end.hasPassed { uplink.drop() }
+      if end.hasPassed { connector.dropConnection() }
       next = min(next, end)
     } else if isDue {
       var keys: [String] = []
@@ -144,7 +144,7 @@ package struct FleetPause: ~Copyable {
 
   private mutating func take(_ event: AMQP.Event) throws(AMQPError) {
     for index in queues.indices {
-      let error = try queues[index].take(event, isOnly: queues.count == 1, on: uplink.connection)
+      let error = try queues[index].take(event, isOnly: queues.count == 1, on: connector.connection)
       if let error { report(.open(error)) }
     }
   }
@@ -190,10 +190,10 @@ package struct FleetPause: ~Copyable {
   private mutating func resume() {
     guard queues.contains(where: \.wasAsked) else { return }
     do throws(AMQPError) {
-      if !uplink.isOpen || uplink.connection?.blockedReason != nil {
-        uplink.drop()
+      if !connector.isOpen || connector.connection?.blockedReason != nil {
+        connector.dropConnection()
       }
-      let connection = try uplink.open()
+      let connection = try connector.open()
       for queue in queues { try queue.letGo(on: connection) }
       let keys = queues.map { FleetRequest.routingKey(of: $0.fleet.queue) }
       try Fleet.send(FleetRequest(.resume, options.process), to: keys, on: connection)

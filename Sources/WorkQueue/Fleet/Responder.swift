@@ -25,7 +25,7 @@ struct Responder: ~Copyable {
     unsent += answer.messages.map { ($0, caller) }
     if connection?.isClosing == true || connection?.blockedReason != nil || connection?.address != address {
       // Without a connection, the caller hears nothing, and says so.
-      connection = try? Connection(address, options)
+      connection = try? Connection(to: address, options: options)
     }
     end = .after(Self.idleTime)
   }
@@ -40,7 +40,7 @@ struct Responder: ~Copyable {
           _ = try connection.publish(answer, routingKey: caller, confirms: false)
         }
         unsent = []
-        connection.sendUnsent()
+        connection.flush()
       }
       guard end.hasPassed else { return }
       if connection.isClosing || !connection.isOpen { return drop() }
@@ -56,5 +56,5 @@ struct Responder: ~Copyable {
     drop()
   }
 
-  var nextDeadline: Instant { min(end, connection?.nextService ?? .never) }
+  var nextDeadline: Instant { min(end, connection?.nextDeadline ?? .never) }
 }

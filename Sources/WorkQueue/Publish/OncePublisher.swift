@@ -29,7 +29,7 @@ package struct OncePublisher: ~Copyable {
   private let mark: OnceMark
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
-  private var debug: (String) -> Void { outbox.options.connection.report }
+  private var debug: (String) -> Void { outbox.options.connection.logVerbose }
 
   init(_ options: OutboxOptions, _ mark: OnceMark, report: @escaping (OutboxEvent) -> Void) {
     (self.mark, self.report) = (mark, report)
@@ -43,20 +43,20 @@ package struct OncePublisher: ~Copyable {
       }
     }
     var own = options
-    own.brokers = Brokers([], read: addresses)
+    own.brokers = BrokerList([], reload: addresses)
     own.connection.rpcTimeout = min(options.connection.rpcTimeout, Self.answerTimeout)
     outbox = Outbox(own, report: report)
   }
 
   /// - Throws: why nothing is known to be published.
   mutating func publish(_ task: PublishTask) throws(AMQPError) -> Result {
-    let retryFor = outbox.options.retryFor
+    let retryFor = outbox.options.retryTimeout
     var slot = OnceMark.slots.lowerBound
     while true {
       var ownsLock = false
       do throws(AMQPError) {
         let connection = try outbox.openConnection()
-        report(.connected(broker: connection.broker, address: connection.address))
+        report(.connected(serverVersion: connection.serverVersion, address: connection.address))
         defer { connection.close() }
         ownsLock = try lock(slot, on: connection)
         guard ownsLock else { return .skipped(mark: mark.queue(slot).name) }
@@ -81,7 +81,7 @@ package struct OncePublisher: ~Copyable {
         } else {
           guard let pause else { throw error }
           slot = OnceMark.slots.lowerBound
-          report(.lost(error, unconfirmed: 0, retry: pause))
+          report(.disconnected(error, unconfirmedCount: 0, retryDelay: pause))
           EventLoop.wait(until: outbox.nextConnectionAttempt)
         }
       }
@@ -127,7 +127,7 @@ package struct OncePublisher: ~Copyable {
         debug("another 'workq publish' is publishing the same task; waiting for it")
       }
       // Heartbeats are sent meanwhile.
-      _ = try connection.nextEvent(within: pause.delay())
+      _ = try connection.nextEvent(within: pause.nextDelay())
     }
     return false
   }

@@ -5,7 +5,7 @@ internal import SystemSupport
 /// Publishes the tasks of a source, and reports the result of each.
 ///
 /// 1. A task is published when the broker has confirmed it; see `Outbox`.
-/// 2. A broker that is unreachable, or accepts nothing, is tried again for `OutboxOptions.retryFor`.
+/// 2. A broker that is unreachable, or accepts nothing, is tried again for `OutboxOptions.retryTimeout`.
 /// 3. It reads its source only as fast as the broker confirms, and never waits for only one of the two.
 /// 4. After a signal to stop it waits for the confirms in flight, for `confirmTimeout` at most.
 package struct Publisher: ~Copyable {
@@ -57,7 +57,7 @@ package struct Publisher: ~Copyable {
         // No message says that this broker was good until now.
         guard Signals.stopSignal == nil, error.isTransient else { throw error }
         guard let delay = outbox.handleRequestFailure(error) else { throw error }
-        report(.lost(error, unconfirmed: 0, retry: delay))
+        report(.disconnected(error, unconfirmedCount: 0, retryDelay: delay))
         EventLoop.wait(for: [Interruption.connectDescriptor], until: outbox.nextConnectionAttempt)
       }
     }
@@ -192,8 +192,8 @@ package struct Publisher: ~Copyable {
     }
     let retryDelay = outbox.keep(task, after: error)
     guard retryDelay != nil else { return source.settled(task, error) }
-    if declined == nil, options.retryFor != .zero {
-      report(.declined(reason: error.detail, timeout: options.retryFor ?? .zero))
+    if declined == nil, options.retryTimeout != .zero {
+      report(.declined(reason: error.detail, timeout: options.retryTimeout ?? .zero))
     }
     declined = error.detail
   }
@@ -208,9 +208,9 @@ package struct Publisher: ~Copyable {
     let unconfirmed = outbox.uncertain
     lastError = error
     guard error.kind.isRecoverable else { throw error }
-    guard let delay = outbox.lose(error) else { throw error }
+    guard let delay = outbox.handleDisconnect(error) else { throw error }
     assert(outbox.unconfirmed == 0, "no task can be in flight without a connection")
-    report(.lost(error, unconfirmed: unconfirmed, retry: delay))
+    report(.disconnected(error, unconfirmedCount: unconfirmed, retryDelay: delay))
   }
 
   /// Starts the time limit for the outstanding confirms, the first time that a signal to stop is seen.

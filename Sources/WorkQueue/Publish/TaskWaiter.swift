@@ -36,7 +36,7 @@ package final class TaskWaiter {
   package private(set) var lost = 0
   /// Whether the tasks have passed through other queues, too.
   package var hasOthers: Bool { usesExchange || queues.keys.contains { $0 != workQueue } }
-  private var uplink: Uplink
+  private var connector: ReconnectingConnection
   /// The queues of the tasks, each with those in which its tasks are delayed.
   private var queues: [String: Set<String>] = [:]
   /// Whether tasks were published to an exchange, so that other queues may have them.
@@ -52,10 +52,10 @@ package final class TaskWaiter {
   private var hasReportedUnseen = false
 
   /// For the tasks of a publish to `workQueue`; the documented permissions of workers allow such a name for the queue.
-  package init(_ workQueue: String, on brokers: Brokers, _ options: Connection.Options) {
+  package init(_ workQueue: String, on brokers: BrokerList, _ options: Connection.Options) {
     self.workQueue = workQueue
     queue = "\(workQueue).worker.\(String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16))"
-    uplink = Uplink(brokers, options, retryFor: nil)
+    connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: nil)
   }
 
   /// A task is published.
@@ -75,40 +75,40 @@ package final class TaskWaiter {
     Signals.interruptRequests(afterSignalCount: 1)
     while tasks.left > 0, Signals.stopSignal == nil, !end.hasPassed {
       do throws(AMQPError) {
-        try uplink.connectIfDue()
-        while let event = try uplink.nextEvent() { try take(event, report) }
+        try connector.connectIfDue()
+        while let event = try connector.nextEvent() { try take(event, report) }
         if nextLook.hasPassed { try look(report) }
       } catch {
         guard error.isTransient else { throw error }
         (nextLook, wasEmpty) = (.never, false)
-        report(.disconnected(error, retry: uplink.lose(error) ?? .zero), tasks)
+        report(.disconnected(error, retry: connector.handleDisconnect(error) ?? .zero), tasks)
       }
       report(.waiting, tasks)
       guard tasks.left > 0 else { break }
       var loop = EventLoop()
-      loop.watch(uplink.connection)
+      loop.watch(connector.connection)
       loop.watch(Interruption.connectDescriptor)
-      let nextAttempt = uplink.connection == nil ? uplink.nextAttempt : .never
+      let nextAttempt = connector.connection == nil ? connector.nextAttemptAt : .never
       loop.wait(until: min(end, nextAttempt, .after(Self.tick)))
     }
   }
 
   /// Deletes the queue: workers say nothing more then.
   package func close(connects: Bool = false) {
-    if connects { _ = try? uplink.open() }
+    if connects { _ = try? connector.open() }
     // Without a connection, it expires.
-    try? uplink.connection?.send(.delete(queue))
-    uplink.connection?.close(isInterruptible: false)
-    uplink.drop()
+    try? connector.connection?.send(.delete(queue))
+    connector.connection?.close(isInterruptible: false)
+    connector.dropConnection()
   }
 
   private func take(_ event: AMQP.Event, _ report: Report) throws(AMQPError) {
     switch event {
     case .opened, .consumerCancelled:
-      try uplink.connection?.consume(queue: queue, consumerTag: "", prefetch: 1000, manualAck: true)
+      try connector.connection?.consume(queue: queue, consumerTag: "", prefetch: 1000, manualAck: true)
     case .consumeOK:
-      uplink.succeeded()
-      nextLook = .after(looks.delay())
+      connector.recordSuccess()
+      nextLook = .after(looks.nextDelay())
     case .delivered(let notice):
       for end in TaskEnd.all(in: notice.message) {
         if end.fate == .passed {
@@ -117,9 +117,9 @@ package final class TaskWaiter {
           report(.ended(end), tasks)
         }
       }
-      uplink.connection?.settle(notice.tag, .done)
+      connector.connection?.settle(notice.tag, .done)
       (looks, wasEmpty) = (Backoff(from: .seconds(6), to: .seconds(60)), false)
-      nextLook = .after(looks.delay())
+      nextLook = .after(looks.nextDelay())
     case .channelClosed(let error, _): throw error
     default: break
     }
@@ -129,8 +129,8 @@ package final class TaskWaiter {
 
   /// Looks for the rest of the tasks; what is nowhere twice, and has no end meanwhile, is lost.
   private func look(_ report: Report) throws(AMQPError) {
-    guard let address = uplink.connection?.address else { return }
-    nextLook = .after(looks.delay())
+    guard let address = connector.connection?.address else { return }
+    nextLook = .after(looks.nextDelay())
     let wasEmptyBefore = wasEmpty
     do throws(AMQPError) { wasEmpty = try findsNone(at: address, report) } catch {
       wasEmpty = false
@@ -138,7 +138,7 @@ package final class TaskWaiter {
       hasReportedUnseen = true
       return report(.unseen(error), tasks)
     }
-    while let event = try uplink.nextEvent() { try take(event, report) }
+    while let event = try connector.nextEvent() { try take(event, report) }
     guard wasEmpty, wasEmptyBefore else { return }
     let reason = "no queue contains it, and no worker runs it; it may be done"
     for number in tasks.open {
@@ -151,7 +151,7 @@ package final class TaskWaiter {
 
   /// Whether nothing waits in the queues of the tasks, and nothing runs.
   private func findsNone(at address: Address, _ report: Report) throws(AMQPError) -> Bool {
-    var link = try Connection.open(address, uplink.options)
+    var link = try Connection.open(to: address, options: connector.options)
     defer { link.close() }
     var isEmpty = !usesExchange
     for queue in queues.keys where link.blockedReason == nil {
@@ -181,7 +181,7 @@ package final class TaskWaiter {
     let isRunning = fleet.answers.contains { $0.running + $0.waiting + ($0.ends ?? 0) > 0 }
     guard fleet.strangers == 0, !isRunning else { return false }
     // It may delay a retry itself (`work --retry-by broker`), which nobody sees.
-    if BrokerVersion(broker: link.broker)?.delaysRetries == true,
+    if BrokerVersion(serverVersion: link.serverVersion)?.supportsDelayedRetry == true,
       try link.detectType(ofQueue: queue) == "quorum"
     {
       return false

@@ -32,7 +32,7 @@ package final class QueueList {
 
   /// Begins to read it.
   init(at address: Address, _ options: Connection.Options) throws(AMQPError) {
-    connection = try Connection(address, options)
+    connection = try Connection(to: address, options: options)
     quietEnd = .after(options.connectTimeout)
   }
 

@@ -86,7 +86,7 @@ package struct QueueProbe {
       let areDead = some.values.contains {
         if case .failure(let error) = $0 { error.kind == .unavailable } else { false }
       }
-      if areDead { connection = try .open(connection.address, connection.options) }
+      if areDead { connection = try .open(to: connection.address, options: connection.options) }
     }
   }
 
@@ -149,7 +149,7 @@ extension Connection {
       case .unsupported, .unavailable, .timedOut: break
       default: throw error
       }
-      connection = try .open(connection.address, connection.options)
+      connection = try .open(to: connection.address, options: connection.options)
       // A stream, or a queue with a single active consumer.
       if error.kind == .unsupported { return status }
       throw AMQPError(.unavailable, error.operation, error.detail)

@@ -35,7 +35,7 @@ package final class QueueRecorder {
   }
 
   var connection: Connection? { list?.connection }
-  var nextDeadline: Instant { min(connection?.nextService ?? .never, phaseEnd) }
+  var nextDeadline: Instant { min(connection?.nextDeadline ?? .never, phaseEnd) }
   private var phaseEnd: Instant {
     switch phase {
     case .reading: list?.quietEnd ?? .never

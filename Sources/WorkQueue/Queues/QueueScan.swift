@@ -59,8 +59,8 @@ struct QueueScan {
   var nextDeadline: Instant {
     switch phase {
     // A large body arrives in many parts.
-    case .receiving: seen >= waiting ? .past : max(lastEvent, connection.lastProgress) + Self.quietTime
-    case .asking: max(lastEvent, connection.lastProgress) + rpcTimeout
+    case .receiving: seen >= waiting ? .past : max(lastEvent, connection.lastProgressAt) + Self.quietTime
+    case .asking: max(lastEvent, connection.lastProgressAt) + rpcTimeout
     case .idle: .past
     case .beginning, .ending, .done: .never
     }
@@ -238,7 +238,7 @@ struct QueueScan {
     // The passive declares below use other channels, and can overtake the acks. If the process then ended by a signal, the
     // broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies.
     if settlements > 0 { try connection.waitUntilSettlementsAreRead(by: .after(rpcTimeout)) }
-    if BrokerVersion(broker: connection.broker)?.countsReturns == true {
+    if BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true {
       try connection.closeChannel()
     } else {
       for tag in [open.slots.last { $0.element != nil }?.tag, another?.tag.number].compactMap(\.self) {

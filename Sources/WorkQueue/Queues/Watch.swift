@@ -12,26 +12,26 @@ package struct Watch<Reading>: ~Copyable {
   private let interval: Duration
   private let look: (inout Connection) throws(AMQPError) -> Reading
   private let report: (WatchEvent<Reading>) -> Void
-  private var uplink: Uplink
+  private var connector: ReconnectingConnection
   private var hasReadings = false
   private let start = Instant.now
   private var next = Instant.now
 
   /// `report` is called for each event, when it happens.
   package init(
-    every interval: Duration, on brokers: Brokers, _ options: Connection.Options,
+    every interval: Duration, on brokers: BrokerList, _ options: Connection.Options,
     look: @escaping (inout Connection) throws(AMQPError) -> Reading,
     report: @escaping (WatchEvent<Reading>) -> Void
   ) {
     (self.interval, self.look, self.report) = (interval, look, report)
-    uplink = Uplink(brokers, options, retryFor: nil)
+    connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: nil)
   }
 
   /// Opens the first connection.
   ///
   /// Call this before `catchSignals()`, so that signals have their default effect while the broker does not respond.
   package mutating func connect() throws(AMQPError) {
-    _ = try uplink.open()
+    _ = try connector.open()
   }
 
   /// Starts to catch the signals that `run(signals:)` handles.
@@ -47,7 +47,7 @@ package struct Watch<Reading>: ~Copyable {
     report(.started)
     while true {
       try turn()
-      uplink.wait(for: [signals.descriptor], until: next)
+      connector.wait(for: [signals.descriptor], until: next)
       for signal in signals.readSignals() {
         switch signal {
         case SIGWINCH: report(.resized)
@@ -56,7 +56,7 @@ package struct Watch<Reading>: ~Copyable {
           raise(SIGSTOP)
           report(.started)
         default:
-          uplink.connection?.close()
+          connector.connection?.close()
           return
         }
       }
@@ -65,28 +65,28 @@ package struct Watch<Reading>: ~Copyable {
 
   private mutating func turn() throws(AMQPError) {
     do throws(AMQPError) {
-      if next.hasPassed { try uplink.connect() }
-      while try uplink.nextEvent() != nil {}
-      if next.hasPassed, uplink.isOpen { try takeReading() }
+      if next.hasPassed { try connector.connect() }
+      while try connector.nextEvent() != nil {}
+      if next.hasPassed, connector.isOpen { try takeReading() }
     } catch  where error.kind == .interrupted {
       return  // by the signal that is handled next
     } catch {
       // Later, a missing permission is an incident like others.
       guard error.isTransient || hasReadings else { throw error }
       // A user waits at the terminal.
-      let delay = min(uplink.lose(error) ?? .zero, Self.longestPause)
+      let delay = min(connector.handleDisconnect(error) ?? .zero, Self.longestPause)
       next = .after(delay)
       report(.lost(error, retry: delay))
     }
   }
 
   private mutating func takeReading() throws(AMQPError) {
-    guard var connection = uplink.connection else { return }
+    guard var connection = connector.connection else { return }
     let address = connection.address
     let reading = try look(&connection)
-    uplink.connection = connection
+    connector.connection = connection
     hasReadings = true
-    uplink.succeeded()
+    connector.recordSuccess()
     next = next + interval
     // After a stall, rates need the whole interval again.
     if next.hasPassed { next = .after(interval) }

@@ -62,7 +62,7 @@ package struct Spool: ~Copyable {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
     while try !inSpool(disk.lock(lockFile)) {
       guard !deadline.hasPassed, Signals.stopSignal == nil else { return false }
-      EventLoop.wait(until: min(deadline, .after(backoff.delay())))
+      EventLoop.wait(until: min(deadline, .after(backoff.nextDelay())))
     }
     try inSpool(removeLeftovers())
     return true

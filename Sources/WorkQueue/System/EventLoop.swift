@@ -36,7 +36,7 @@ struct EventLoop {
   }
 
   mutating func watch(_ connection: Connection?, forReading: Bool = true) {
-    watch(connection?.descriptor, forReading: forReading, forWriting: connection?.waitsForWriting == true)
+    watch(connection?.descriptor, forReading: forReading, forWriting: connection?.needsWritable == true)
   }
 
   /// Waits until one of them is ready or `deadline` passes.

@@ -13,10 +13,10 @@ final class Consumer: MonitoredConsumer {
   enum Event {
     case delivered(Delivery)
     /// A control request from `ps`, `cancel` or `pause`.
-    case requested(Delivery)
+    case controlRequest(Delivery)
     case sessionEnded
     /// The queue is gone, and its tasks with it.
-    case deleted
+    case queueDeleted
   }
 
   private enum Subscription {
@@ -34,7 +34,7 @@ final class Consumer: MonitoredConsumer {
     var hasFoundQueue: Bool = false
     /// The prefetch count of the last subscription, where zero means no limit.
     var prefetch: UInt16 = 0
-    var deliveryCount: Int = 0
+    var receivedCount: Int = 0
     /// Until when orphaned tasks may be redelivered here, after which other workers have them; `never` until connected.
     var redeliveryDeadline: Instant = .never
   }
@@ -48,14 +48,14 @@ final class Consumer: MonitoredConsumer {
   private static let keepAliveInterval: Duration = .seconds(1)
 
   let queue: TaskQueue
-  let link: ConsumerConnection
+  let connectionManager: ConnectionManager
   private let environment: WorkerEnvironment
   private let tasks: Tasks
   private let shutdown: Stop
   private let gates: Gates
   private let sourceBroker: SourceBroker
   private var listener: Listener
-  private var session: Session = Session() { didSet { queue.isConsumed = isOn } }
+  private var session: Session = Session() { didSet { queue.isConsumed = isSubscribed } }
   private var clogDetector: ClogDetector = ClogDetector()
   /// False once the queue has refused `x-consumer-timeout` on this connection, as classic queues do.
   private var acceptsConsumerTimeout: Bool = true
@@ -65,7 +65,7 @@ final class Consumer: MonitoredConsumer {
   private var demand: Demand = .nothing
   /// The number of subscriptions so far; each gets a new consumer tag, because the broker may still know the previous tag.
   private var subscriptionCount: Int = 0
-  private(set) var lastTask: Instant
+  private(set) var lastActivityTime: Instant
   /// Whether the broker has refused the first `basic.consume` for a lasting reason, such as a missing permission.
   private(set) var isRefused: Bool = false
   /// Whether the queue was found missing since the last subscription, which is reported once.
@@ -81,28 +81,30 @@ final class Consumer: MonitoredConsumer {
     self.shutdown = shutdown
     self.gates = gates
     self.sourceBroker = sourceBroker
-    link = ConsumerConnection(
+    connectionManager = ConnectionManager(
       queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker)
     listener = Listener(
       queue: queue.name, isEnabled: environment.options.isListening, report: environment.report)
-    lastTask = environment.timer.currentTime()
+    lastActivityTime = environment.timer.currentTime()
   }
 
   // MARK: State
 
-  var connection: Connection? { link.current }
+  var connection: Connection? { connectionManager.connection }
   /// The broker on which the queue was found; nil while it is not connected.
   var address: Address? { isConnected ? connection?.address : nil }
-  var isConnected: Bool { link.isConnected }
-  var wasConnected: Bool { link.wasConnected }
-  var awaitsDefinitionFlush: Bool { link.uplink.isUnflushed(queue.name) }
-  var awaitsStale: Bool { queue.stale > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline) }
-  var isOn: Bool { session.subscription == .active }
-  var isOff: Bool { session.subscription == .inactive }
-  var taken: Int { session.deliveryCount }
-  var isFull: Bool { session.prefetch > 0 && session.deliveryCount >= session.prefetch }
-  var status: Queue.Status? { link.status }
-  var isLookedAt: Bool { link.isStatusPending }
+  var isConnected: Bool { connectionManager.isConnected }
+  var wasConnected: Bool { connectionManager.wasConnected }
+  var awaitsDefinitionFlush: Bool { connectionManager.connector.isUnflushed(queue.name) }
+  var awaitsRedeliveries: Bool {
+    queue.stale > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
+  }
+  var isSubscribed: Bool { session.subscription == .active }
+  var isUnsubscribed: Bool { session.subscription == .inactive }
+  var receivedCount: Int { session.receivedCount }
+  var hasFilledPrefetch: Bool { session.prefetch > 0 && session.receivedCount >= session.prefetch }
+  var status: Queue.Status? { connectionManager.status }
+  var isStatusPending: Bool { connectionManager.isStatusPending }
 
   private var consumerTag: String {
     subscriptionCount == 1
@@ -110,22 +112,24 @@ final class Consumer: MonitoredConsumer {
   }
 
   /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
-  func staleAreElsewhere() { session.redeliveryDeadline = .past }
+  func abandonRedeliveryWait() { session.redeliveryDeadline = .past }
 
   // MARK: The connection
 
-  /// Returns when `next(mayConnect:)` must be called at the latest.
-  func nextService(mayConnect: Bool) -> Instant {
-    let deadline = connection?.nextService ?? (mayConnect ? link.uplink.nextAttempt : .never)
-    return min(deadline, link.uplink.newQueues?.nextDeadline ?? .never)
+  /// Returns when `nextEvent(mayConnect:)` must be called at the latest.
+  func nextDeadline(mayConnect: Bool) -> Instant {
+    let deadline =
+      connection?.nextDeadline ?? (mayConnect ? connectionManager.connector.nextAttemptAt : .never)
+    return min(deadline, connectionManager.connector.newQueues?.nextDeadline ?? .never)
   }
 
   /// Connects if an attempt is due, and returns the next event that has arrived.
   ///
   /// - Throws: Why the connection was lost, or why no broker lets the worker consume.
-  func next(mayConnect: Bool) throws(AMQPError) -> Event? {
-    if mayConnect, connection == nil, link.uplink.nextAttempt <= environment.timer.turnTime {
-      try link.uplink.connect()
+  func nextEvent(mayConnect: Bool) throws(AMQPError) -> Event? {
+    if mayConnect, connection == nil, connectionManager.connector.nextAttemptAt <= environment.timer.turnTime
+    {
+      try connectionManager.connector.connect()
     }
     while true {
       do throws(AMQPError) {
@@ -133,25 +137,25 @@ final class Consumer: MonitoredConsumer {
         if let event = try handle(connectionEvent) { return event }
       } catch {
         // Until the queue is found, the next broker may do better, unless this broker has given a final refusal.
-        let mayFailOver = !isConnected && (!link.uplink.isOpen || error.kind.isRecoverable)
+        let mayFailOver = !isConnected && (!connectionManager.connector.isOpen || error.kind.isRecoverable)
         guard mayFailOver else { throw error }
         resetConnectionState()
-        try link.uplink.tryNext(after: error)
+        try connectionManager.connector.startNextAttempt(after: error)
       }
     }
   }
 
   /// Drops a connection that has failed, schedules the next attempt if there is one, and reports that.
-  func lose(_ error: AMQPError) -> ConsumerConnection.Disconnect {
-    let disconnect = link.scheduleReconnect(after: error)
-    drop(error)
-    link.report(disconnect)
+  func handleDisconnect(_ error: AMQPError) -> ConnectionManager.Disconnect {
+    let disconnect = connectionManager.scheduleReconnect(after: error)
+    dropConnection(after: error)
+    connectionManager.report(disconnect)
     return disconnect
   }
 
   /// Closes the socket without `connection.close`; the broker requeues the unacked tasks.
-  func drop(_ error: AMQPError? = nil) {
-    link.uplink.drop()
+  func dropConnection(after error: AMQPError? = nil) {
+    connectionManager.connector.dropConnection()
     listener.disconnected(error)
     resetConnectionState()
   }
@@ -159,19 +163,19 @@ final class Consumer: MonitoredConsumer {
   /// Closes the connection once the broker has processed all acks.
   ///
   /// - Returns: False if the broker may redeliver tasks that are done.
-  func close() -> Bool { link.close(prefetch: session.prefetch) }
+  func close() -> Bool { connectionManager.close(prefetch: session.prefetch) }
 
   private func resetConnectionState() {
     resetSession()
     acceptsConsumerTimeout = true
     isInterruptionReported = false
-    link.reset()
+    connectionManager.reset()
     queue.pauses.connectionLost()
   }
 
   private func resetSession() {
     // A subscribed worker sends no passive declares, so its count may be hours old, and other workers may have run the tasks.
-    if isOn { queue.lastSeenReadyCount = 0 }
+    if isSubscribed { queue.lastSeenReadyCount = 0 }
     session = Session()
     clogDetector = ClogDetector()
   }
@@ -183,9 +187,9 @@ final class Consumer: MonitoredConsumer {
   /// `lastConfirmTime` is when the broker last confirmed a copy or an output of this worker.
   func reconcile(demand: Demand, lastConfirmTime: Instant) throws(AMQPError) {
     self.demand = demand
-    let hasFlushedQueue = link.uplink.newQueues?.advance() == true
+    let hasFlushedQueue = connectionManager.connector.newQueues?.advance() == true
     if hasFlushedQueue { environment.timer.setNeedsAnotherPass() }
-    let openConnection = link.uplink.isOpen ? connection : nil
+    let openConnection = connectionManager.connector.isOpen ? connection : nil
     try queue.pauses.step(environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
     if session.redeliveryDeadline == .never {
@@ -197,9 +201,10 @@ final class Consumer: MonitoredConsumer {
     case .inactive:
       // The queue is looked for even without demand, because that establishes the connection.
       let needsQueue = demand != .nothing || !isConnected
-      guard needsQueue, queue.pauses.areKnown, link.uplink.queues.pendingRequest == nil else { break }
+      guard needsQueue, queue.pauses.areKnown, connectionManager.connector.knownQueues.pendingRequest == nil
+      else { break }
       if session.hasFoundQueue { return try subscribe() }
-      if environment.timer.isDueOrSchedule(link.uplink.nextAttempt) { try findQueue() }
+      if environment.timer.isDueOrSchedule(connectionManager.connector.nextAttemptAt) { try findQueue() }
     case .active where demand == .nothing && !postponesCancel:
       try cancelSubscription()
     case .active:
@@ -232,7 +237,7 @@ final class Consumer: MonitoredConsumer {
   }
 
   private func subscribe() throws(AMQPError) {
-    assert(isOff, "a consumer has one subscription at a time")
+    assert(isUnsubscribed, "a consumer has one subscription at a time")
     // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for systemd or
     // for a script, until the queue is on disk.
     guard !awaitsDefinitionFlush else { return }
@@ -244,11 +249,11 @@ final class Consumer: MonitoredConsumer {
       }
     session.subscription = .starting
     session.prefetch = prefetch
-    session.deliveryCount = 0
+    session.receivedCount = 0
     subscriptionCount += 1
     // Even the default priority is sent, because RabbitMQ refuses it for a stream, which cannot be a work queue.
     var arguments: FieldTable = ["x-priority": .int32(environment.options.priority)]
-    if link.supportsConsumerTimeouts, acceptsConsumerTimeout {
+    if connectionManager.supportsConsumerTimeouts, acceptsConsumerTimeout {
       arguments["x-consumer-timeout"] = .int64(ConsumerTimeout.longest.milliseconds)
     }
     try connection?.consume(
@@ -256,7 +261,7 @@ final class Consumer: MonitoredConsumer {
   }
 
   private func cancelSubscription() throws(AMQPError) {
-    assert(isOn, "only an active subscription is cancelled")
+    assert(isSubscribed, "only an active subscription is cancelled")
     session.subscription = .cancelling
     try connection?.cancel(consumerTag: consumerTag)
   }
@@ -266,22 +271,22 @@ final class Consumer: MonitoredConsumer {
   private func handle(_ event: AMQP.Event) throws(AMQPError) -> Event? {
     switch event {
     case .delivered(let delivery):
-      session.deliveryCount += 1
-      lastTask = environment.timer.turnTime
-      link.recordDelivery()
+      session.receivedCount += 1
+      lastActivityTime = environment.timer.turnTime
+      connectionManager.recordDelivery()
       return .delivered(delivery)
     case .requested(let request):
-      return .requested(request)
+      return .controlRequest(request)
     case .listenerEnded(let error):
       listener.ended(error)
     case .queueResponse(let request, let response):
       return try handle(response, to: request)
     case .consumeOK:
       didSubscribe()
-    case .consumerCancelled where !isOn:
+    case .consumerCancelled where !isSubscribed:
       // This is the `basic.cancel-ok` for the worker's own `basic.cancel`. The session and its delivery tags live on.
       session.subscription = .inactive
-      session.deliveryCount = 0
+      session.receivedCount = 0
     case .consumerCancelled:
       reportInterruption(.cancelled(queue: queue.name))
       // A new queue of the same name would take an ack of an old delivery for an ack of one of its own.
@@ -311,9 +316,9 @@ final class Consumer: MonitoredConsumer {
   private func didSubscribe() {
     if isInterruptionReported { environment.report(.resumed(queue: queue.name)) }
     isInterruptionReported = false
-    link.didSubscribe()
+    connectionManager.didSubscribe()
     session.subscription = .active
-    lastTask = environment.timer.turnTime
+    lastActivityTime = environment.timer.turnTime
     isRefused = false
     isQueueMissing = false
     session.redeliveryDeadline = min(
@@ -322,14 +327,14 @@ final class Consumer: MonitoredConsumer {
 
   /// Throws the reason for a refused `basic.consume`, unless the next session can succeed on this connection.
   private func handleRefusedSubscription(_ error: AMQPError) throws(AMQPError) {
-    let hasRequestedTimeout = acceptsConsumerTimeout && link.supportsConsumerTimeouts
+    let hasRequestedTimeout = acceptsConsumerTimeout && connectionManager.supportsConsumerTimeouts
     if hasRequestedTimeout, ConsumerTimeout.isRefused(by: error) {
       acceptsConsumerTimeout = false
       return
     }
     // The next session looks for a missing queue, and creates it.
     guard error.kind != .notFound else { return }
-    isRefused = !link.hasConsumed && !error.isTransient
+    isRefused = !connectionManager.hasConsumed && !error.isTransient
     let isStream = error.kind == .unsupported
     let detail = isStream ? AMQPError.streamDetail : error.detail
     throw AMQPError(error.kind, "consume from queue '\(queue.name)'", detail)
@@ -341,7 +346,7 @@ final class Consumer: MonitoredConsumer {
   ) throws(AMQPError) -> Event? {
     switch request {
     // This may also be an equal passive declare for the queue's status, whose response says the same.
-    case link.uplink.queues.pendingRequest:
+    case connectionManager.connector.knownQueues.pendingRequest:
       return try handleSetupResponse(response)
     case _ where listener.isAwaitingResponse(to: request):
       listener.handleResponse(response, on: connection)
@@ -359,8 +364,8 @@ final class Consumer: MonitoredConsumer {
 
   /// Begins to check that the queue exists, and to create it if it does not.
   private func findQueue() throws(AMQPError) {
-    link.uplink.queues.forget(queue.target)
-    link.uplink.startQueueSetup(queue.target)
+    connectionManager.connector.knownQueues.forget(queue.target)
+    connectionManager.connector.startQueueSetup(queue.target)
     try subscribeIfFound()
   }
 
@@ -372,22 +377,22 @@ final class Consumer: MonitoredConsumer {
         environment.report(.creating(queue: queue.name, isAgain: wasConnected))
       }
       isQueueMissing = true
-      event = .deleted
+      event = .queueDeleted
     }
-    link.uplink.handleQueueResponse(response)
+    connectionManager.connector.handleQueueResponse(response)
     try subscribeIfFound()
     return event
   }
 
   private func subscribeIfFound() throws(AMQPError) {
-    switch link.uplink.queues.cachedResult(for: queue.target) {
+    switch connectionManager.connector.knownQueues.cachedResult(for: queue.target) {
     case nil:
       break  // The setup awaits another response.
     case .success:
       didFindQueue()
       if demand != .nothing { return try subscribe() }
       // Behind a closed gate it may be long until the worker subscribes, and the user should see that it is connected.
-      if !gates.gate(of: queue).admitsDeliveries { link.announce() }
+      if !gates.gate(of: queue).admitsDeliveries { connectionManager.announce() }
     case .failure(let error):
       guard error.isTransient || error.kind == .notFound else { throw error }
       guard queue.stale > 0 else {
@@ -395,7 +400,7 @@ final class Consumer: MonitoredConsumer {
         throw AMQPError(.notFound, "consume from queue '\(queue.name)'", "there is no such queue")
       }
       // Orphaned tasks are still running, and their results count if the queue comes back. So keep trying on this connection.
-      let delay = link.uplink.scheduleRetry(isLimited: false)
+      let delay = connectionManager.connector.scheduleRetry(respectsTimeout: false)
       if !isInterruptionReported { reportInterruption(.unreachable(error, retry: delay)) }
     }
   }
@@ -404,7 +409,7 @@ final class Consumer: MonitoredConsumer {
     session.hasFoundQueue = true
     queue.hasUnreportedResults = false
     guard !isConnected else { return }
-    link.didFindQueue()
+    connectionManager.didFindQueue()
     queue.pauses.connected()
     listener.connected()
     environment.timer.setNeedsAnotherPass()
@@ -412,39 +417,42 @@ final class Consumer: MonitoredConsumer {
 
   // MARK: The queue's status
 
-  func look() { link.requestStatus() }
+  func requestStatus() { connectionManager.requestStatus() }
 
   private func requestStatusIfDue() {
     if isUnusedByChoice,
-      environment.timer.isDueOrSchedule(link.lastStatusRequestTime + Self.keepAliveInterval)
+      environment.timer.isDueOrSchedule(connectionManager.lastStatusRequestTime + Self.keepAliveInterval)
     {
-      look()
+      requestStatus()
     }
-    guard isOn, tasks.isEmpty else { return }
-    if environment.timer.isDueOrSchedule(max(lastTask, link.lastStatusRequestTime) + Self.maxSilence) {
-      look()
+    guard isSubscribed, tasks.isEmpty else { return }
+    if environment.timer.isDueOrSchedule(
+      max(lastActivityTime, connectionManager.lastStatusRequestTime) + Self.maxSilence)
+    {
+      requestStatus()
     }
   }
 
   /// Whether the worker leaves the queue alone only because its gate is closed, or another queue comes first.
   private var isUnusedByChoice: Bool {
-    guard demand == .nothing, isOff, isConnected, !shutdown.isUnderway else { return false }
+    guard demand == .nothing, isUnsubscribed, isConnected, !shutdown.isUnderway else { return false }
     let isHeldBack = !gates.gate(of: queue).admitsDeliveries || environment.hasMultipleQueues
     return isHeldBack && tasks.firstOpen(of: queue) == nil
   }
 
   private func handleStatusResponse(_ response: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
-    link.recordStatus(try? response.get())
+    connectionManager.recordStatus(try? response.get())
     queue.recordReadyCount(from: response).map(environment.report)
     switch response {
     case .success(let status):
       // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`.
-      let hasBeenSilent = isOn && tasks.isEmpty && lastTask + Self.maxSilence <= environment.timer.turnTime
+      let hasBeenSilent =
+        isSubscribed && tasks.isEmpty && lastActivityTime + Self.maxSilence <= environment.timer.turnTime
       guard hasBeenSilent, status.readyCount > 0, status.consumerCount == 0 else { break }
       reportInterruption(.cancelled(queue: queue.name))
       try cancelSubscription()
     case .failure(let error):
-      if error.kind == .notFound { return .deleted }
+      if error.kind == .notFound { return .queueDeleted }
       // Only an idle drain depends on the response. Otherwise the tasks keep running, and the request is repeated.
       if environment.options.bounds.drains, tasks.isEmpty { throw error }
     }

@@ -74,7 +74,7 @@ final class CopyPublisher {
       case .blocked(let reason, _): report(.copiesBlocked(reason: reason))
       case .unblocked: report(.copiesUnblocked)
       // The worker reports failed publishes itself, with the number of tasks that they hold up.
-      case .connected, .declaring, .declined, .lost: break
+      case .connected, .declaring, .declined, .disconnected: break
       }
     }
   }
@@ -118,7 +118,7 @@ final class CopyPublisher {
     // After a fail-over, the tasks come from another broker than the one that this outbox is connected to.
     if outbox.pending == 0, sourceBroker.address != brokerAddress {
       brokerAddress = sourceBroker.address
-      outbox.uplink.dropIfOutdated()
+      outbox.connector.dropConnectionIfBrokersChanged()
     }
     outbox.add(publish)
   }
@@ -187,7 +187,9 @@ final class CopyPublisher {
     if isFatal(error) { return fail(with: error, emit: emit) }
     if publish.job.isStale { return emit(.orphaned(publish)) }
     // The file with the URL may name a user with more permissions by now.
-    if error.kind == .accessRefused, outbox.unconfirmed == 0 { outbox.uplink.dropIfOutdated() }
+    if error.kind == .accessRefused, outbox.unconfirmed == 0 {
+      outbox.connector.dropConnectionIfBrokersChanged()
+    }
     let delay = outbox.keep(publish, after: error)
     let operation = "publish the copy of task \(publish.job.number) to '\(publish.routingKey)'"
     reportDelay(AMQPError(.preconditionFailed, operation, error.detail), retryDelay: delay)
@@ -195,8 +197,8 @@ final class CopyPublisher {
 
   /// Schedules a reconnect after an error of the connection, and ends the publishes that are not sent again.
   func handleDisconnect(_ error: AMQPError, emit: (Event) -> Void) {
-    let wasOpen = outbox.uplink.isOpen
-    let delay = outbox.lose(error)
+    let wasOpen = outbox.connector.isOpen
+    let delay = outbox.handleDisconnect(error)
     let orphanedPublishes = outbox.backlog.remove { $0.isWanted && $0.job.isStale }
     for publish in orphanedPublishes { emit(.orphaned(publish)) }
 

@@ -53,7 +53,7 @@ package struct DeliveryHistory: Equatable, Sendable {
   /// from RabbitMQ 4.3 on, only a look that breaks off counts.
   package func mustBeReplaced(on version: BrokerVersion?) -> Bool {
     guard let version else { return false }
-    return starts >= Self.mostStarts || returns >= (version.countsReturns ? 1 : Self.suspiciousReturns)
+    return starts >= Self.mostStarts || returns >= (version.countsEveryRequeue ? 1 : Self.suspiciousReturns)
   }
 
   /// Whether it must be replaced even while it only waits.

@@ -13,28 +13,28 @@ protocol MonitoredConsumer: AnyObject {
   /// Whether the worker has just created the queue, and does not consume it until the broker has written it to disk.
   var awaitsDefinitionFlush: Bool { get }
   /// Whether the queue has orphaned tasks whose redeliveries may still come to this worker.
-  var awaitsStale: Bool { get }
+  var awaitsRedeliveries: Bool { get }
 
   /// Whether `basic.consume-ok` has arrived, and `basic.cancel` was not sent.
-  var isOn: Bool { get }
+  var isSubscribed: Bool { get }
   /// Whether there is no subscription, not even one that is starting or ending, so that no delivery is on its way.
-  var isOff: Bool { get }
+  var isUnsubscribed: Bool { get }
   /// The number of deliveries to the current subscription.
-  var taken: Int { get }
+  var receivedCount: Int { get }
   /// Whether the current subscription has received as many deliveries as its prefetch.
-  var isFull: Bool { get }
+  var hasFilledPrefetch: Bool { get }
   /// When the last subscription began or the last delivery arrived, whichever is later.
-  var lastTask: Instant { get }
+  var lastActivityTime: Instant { get }
 
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
   var status: Queue.Status? { get }
   /// Whether a passive declare awaits its response.
-  var isLookedAt: Bool { get }
+  var isStatusPending: Bool { get }
   /// Sends a passive declare to update `status`, unless one is pending.
-  func look()
+  func requestStatus()
 }
 
 extension MonitoredConsumer {
   /// The number of ready tasks in the queue, or zero if that is unknown.
-  var waiting: Int { Int(status?.readyCount ?? 0) }
+  var readyCount: Int { Int(status?.readyCount ?? 0) }
 }

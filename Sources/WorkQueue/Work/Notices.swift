@@ -26,20 +26,20 @@ final class Notices {
     var options = CopyPublisher.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     options.connection.name = environment.connectionOptions.name + " notices"
     options.operation = "report how tasks have ended"
-    options.retryFor = Self.retryTimeout
+    options.retryTimeout = Self.retryTimeout
     outbox = Outbox(options) { _ in }
     // The limit is for a queue: an unreachable broker is retried for ever.
-    outbox.uplink.retryFor = nil
+    outbox.connector.retryTimeout = nil
     nextQueue = environment.options.answers.next
   }
 
-  var connection: Connection? { outbox.uplink.connection }
+  var connection: Connection? { outbox.connector.connection }
   /// Whether any completion is still buffered or unconfirmed.
   ///
   /// Status replies include this, so that a waiting publisher does not conclude that its tasks are lost.
   var hasUnconfirmedCompletions: Bool { !unsentLines.isEmpty || outbox.pending > 0 }
   var nextDeadline: Instant {
-    let outboxDeadline = outbox.pending == 0 ? connection?.nextService ?? .never : outbox.nextDeadline
+    let outboxDeadline = outbox.pending == 0 ? connection?.nextDeadline ?? .never : outbox.nextDeadline
     return unsentLines.isEmpty || !hasRoom ? outboxDeadline : min(outboxDeadline, nextSendTime)
   }
   private var hasRoom: Bool { outbox.pending == 0 || outbox.hasRoom }
@@ -71,13 +71,13 @@ final class Notices {
     if !unsentLines.isEmpty, hasRoom, isLast || nextSendTime.hasPassed { moveLinesToOutbox() }
     do throws(AMQPError) {
       try outbox.flush()
-      connection?.sendUnsent()
+      connection?.flush()
       while let (publish, error) = try outbox.next() {
         // Any other error means that the completion queue is gone, so nobody waits any more.
         if let error, error.kind.isRecoverable { _ = outbox.keep(publish, after: error) }
       }
     } catch {
-      _ = outbox.lose(error)
+      _ = outbox.handleDisconnect(error)
     }
   }
 

@@ -4,7 +4,7 @@ internal import AMQP
 ///
 /// The consumers record what they learn here, and the other parts only read it.
 final class SourceBroker {
-  private let configuredBrokers: Brokers
+  private let configuredBrokers: BrokerList
   /// The broker of the consumer that was selected last; nil before the first connection.
   private(set) var address: Address?
   private(set) var version: BrokerVersion?
@@ -13,14 +13,14 @@ final class SourceBroker {
   /// Whether the worker has reported that it is consuming, which it does once for all its queues.
   private(set) var hasBeenAnnounced: Bool = false
 
-  init(configuredBrokers: Brokers) { self.configuredBrokers = configuredBrokers }
+  init(configuredBrokers: BrokerList) { self.configuredBrokers = configuredBrokers }
 
   /// The brokers to which copies, outputs and completions are published: only this broker, with the current credentials.
   ///
   /// New connections may go to another of the configured brokers by now. If that is not a node of the same cluster, a copy
   /// published there would never reach this worker's queue.
-  var publishingTargets: Brokers {
-    Brokers(configuredBrokers.addresses) { [self] in
+  var publishingTargets: BrokerList {
+    BrokerList(configuredBrokers.addresses) { [self] in
       let currentAddresses = configuredBrokers.refresh()
       guard let address else { return currentAddresses }
       return [currentAddresses.lazy.compactMap { address.with(loginOf: $0) }.first ?? address]

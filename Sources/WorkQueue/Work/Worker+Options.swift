@@ -62,12 +62,12 @@ extension Worker {
 
     /// The options that do not fit the broker with this product and version.
     func warnings(for broker: String) -> [WorkerEvent] {
-      let version = BrokerVersion(broker: broker)
+      let version = BrokerVersion(serverVersion: broker)
       var warnings: [WorkerEvent] = []
-      if policy.requeues, policy.maxAttempts == 0, version?.limitsDeliveries == true {
+      if policy.requeues, policy.maxAttempts == 0, version?.hasDefaultDeliveryLimit == true {
         warnings.append(.requeuesForEver(broker: broker))
       }
-      if acknowledges, let version, !version.hasTimeoutsOfConsumers, let command,
+      if acknowledges, let version, !version.supportsPerConsumerTimeout, let command,
         let timeout = command.timeout
       {
         let prefetch = Int(bounds.prefetch(prefetch))

@@ -6,7 +6,7 @@ internal import AMQP
 /// through its initialiser. This is a class, because the options are large.
 final class WorkerEnvironment {
   let options: Worker.Options
-  let brokers: Brokers
+  let brokers: BrokerList
   let connectionOptions: Connection.Options
   /// The work queues, in the order of their priority.
   let queues: [TaskQueue]
@@ -14,7 +14,7 @@ final class WorkerEnvironment {
   let report: (WorkerEvent) -> Void
 
   init(
-    options: Worker.Options, brokers: Brokers, connectionOptions: Connection.Options,
+    options: Worker.Options, brokers: BrokerList, connectionOptions: Connection.Options,
     timer: LoopTimer = LoopTimer(),
     report: @escaping (WorkerEvent) -> Void
   ) {

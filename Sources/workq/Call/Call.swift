@@ -21,8 +21,8 @@ struct Call {
     try input.checkFiles()
     let reader = TaskReader(inputs, input, try TaskTemplate(publish, queue: queue, console), held)
     var connection = settings.connection
-    connection.connectLimit = settings.call.timeout
-    let brokers = try connection.brokers(console)
+    connection.totalConnectTimeout = settings.call.timeout
+    let brokers = try connection.resolveBrokers(console: console)
     let report = CallReport(settings, held)
     let callOptions = CallOptions(
       queue: queue, concurrency: settings.call.jobs, timeout: settings.call.timeout, isBatch: input.isBatch)
@@ -44,11 +44,11 @@ struct Call {
     if let failure = report.failure(calls, at: brokers.locations) { throw failure }
   }
 
-  private func options(_ brokers: Brokers, _ console: Console) -> OutboxOptions {
-    var options = OutboxOptions(brokers, settings.connection.options(for: "call", console))
+  private func options(_ brokers: BrokerList, _ console: Console) -> OutboxOptions {
+    var options = OutboxOptions(brokers, settings.connection.connectionOptions(for: "call", console: console))
     options.receivesAnswers = true
     // The last attempt leaves time for an answer.
-    options.retryFor = min(settings.publish.retryFor, settings.call.timeout * 9 / 10)
+    options.retryTimeout = min(settings.publish.retryFor, settings.call.timeout * 9 / 10)
     options.mixesExchanges = settings.publish.input.isJSON
     // The call's own limit comes first.
     options.confirmTimeout = settings.call.timeout + .seconds(1)

@@ -9,7 +9,7 @@ extension OptionGroup {
         .value(
           "url", short: "u", aliases: ["uri"], "url", repeats: true, common: true,
           default: "amqp://guest:guest@localhost:5672/%2f",
-          environment: ConnectionSettings.variables, "URL of the broker",
+          environment: ConnectionSettings.urlVariables, "URL of the broker",
           """
           The form is `amqp://user:password@host:port/vhost`, or `amqps://...` with TLS. For a cluster, \
           repeat the option or separate URLs with commas. See URLS in the manual.

@@ -18,7 +18,7 @@ struct ConnectionSettings: Equatable {
   var insecure = false
   var connectTimeout = Duration.seconds(5)
   /// How long to connect to all brokers together, whatever a URL says: somebody waits.
-  var connectLimit: Duration?
+  var totalConnectTimeout: Duration?
   var heartbeat = Duration.seconds(30)
   var queue: String?
 
@@ -26,33 +26,34 @@ struct ConnectionSettings: Equatable {
   static let defaultQueue = "task_queue"
 
   /// Where a URL is looked for without an option, in this order.
-  static let variables = ["WORKQ_URL", "AMQP_URL", "RABBITMQ_URL", "CLOUDAMQP_URL"]
+  static let urlVariables = ["WORKQ_URL", "AMQP_URL", "RABBITMQ_URL", "CLOUDAMQP_URL"]
 
   /// The brokers to try, in order; reports which option or variable decided (with `--verbose`), and any password that
   /// others can see.
   ///
   /// The files of `--url-file` and `--password-file` are read again for each connection; while that fails, the last
   /// URL and password are used.
-  func brokers(_ console: Console) throws -> Brokers {
+  func resolveBrokers(console: Console) throws -> BrokerList {
     var (urlFile, passwordFile) = (urlFile.map(SecretFile.init), passwordFile.map(SecretFile.init))
-    let (given, source) = try givenAddresses(&urlFile, console)
-    if !urls.isEmpty && given.contains(where: \.hasSecret) {
+    let (given, source) = try readAddresses(urlFile: &urlFile, console: console)
+    if !urls.isEmpty && given.contains(where: \.hasSecretPassword) {
       console.warning("other users can see the password in --url (to hide it, use WORKQ_URL or --url-file)")
     }
-    let addresses = try overridden(given, passwordFile?.firstLine(console))
+    let addresses = try applyingOverrides(to: given, password: passwordFile?.readFirstLine(console: console))
     if host == nil, !["--url", "--url-file", "WORKQ_URL"].contains(source) {
-      try Self.checkWorker(of: addresses, source)
+      try Self.checkMatchesWorkerBroker(addresses, source: source)
     }
     console.debug("broker: \(addresses.locations) (from \(source))")
     for name in Set(addresses.flatMap(\.ignoredParameters)).sorted() {
       console.debug("the URL's parameter '\(name)' has no effect")
     }
-    guard urlFile != nil || passwordFile != nil else { return Brokers(addresses) }
+    guard urlFile != nil || passwordFile != nil else { return BrokerList(addresses) }
     var (locations, problem) = (addresses.locations, "")
-    return Brokers(addresses) {
+    return BrokerList(addresses) {
       do throws(Failure) {
-        let given = try self.givenAddresses(&urlFile, console).0
-        let present = try self.overridden(given, passwordFile?.firstLine(console))
+        let given = try self.readAddresses(urlFile: &urlFile, console: console).0
+        let present = try self.applyingOverrides(
+          to: given, password: passwordFile?.readFirstLine(console: console))
         if present.locations != locations { console.warning("broker: \(present.locations) (from \(source))") }
         (locations, problem) = (present.locations, "")
         return present
@@ -65,7 +66,7 @@ struct ConnectionSettings: Equatable {
   }
 
   /// Refuses another broker than that of the worker whose command this runs in: its URL was hidden, and another variable is left.
-  private static func checkWorker(of addresses: [Address], _ source: String) throws(Failure) {
+  private static func checkMatchesWorkerBroker(_ addresses: [Address], source: String) throws(Failure) {
     guard let worker = Environment[TaskEnvironment.brokerName] else { return }
     func normalized(_ locations: String) -> Set<String> {
       let names = locations.replacing("127.0.0.1:", with: "localhost:").replacing(
@@ -80,17 +81,17 @@ struct ConnectionSettings: Equatable {
   }
 
   /// The connection's options; `purpose` is the subcommand, for the connection's name at the broker.
-  func options(for purpose: String, _ console: Console) -> Connection.Options {
+  func connectionOptions(for purpose: String, console: Console) -> Connection.Options {
     var options = Connection.Options()
-    options.name = "workq \(purpose) (\(Self.processName))"
+    options.name = "workq \(purpose) (\(Self.hostAndPID))"
     options.connectTimeout = connectTimeout
     options.heartbeat = heartbeat
-    options.report = { console.debug($0) }
+    options.logVerbose = { console.debug($0) }
     return options
   }
 
   /// Identifies this process: "host:pid".
-  static var processName: String { "\(hostName):\(getpid())" }
+  static var hostAndPID: String { "\(hostName):\(getpid())" }
 
   /// This machine's host name.
   static var hostName: String {
@@ -101,8 +102,8 @@ struct ConnectionSettings: Equatable {
   }
 
   /// Whether an option or a variable names the broker.
-  var namesBroker: Bool {
-    !urls.isEmpty || urlFile != nil || host != nil || Self.variables.contains { Environment[$0] != nil }
+  var isBrokerSpecified: Bool {
+    !urls.isEmpty || urlFile != nil || host != nil || Self.urlVariables.contains { Environment[$0] != nil }
   }
 
   /// The queue of `--queue` or WORKQ_QUEUE, or the tutorial's.
@@ -124,17 +125,17 @@ struct ConnectionSettings: Equatable {
     return type
   }
 
-  private func givenAddresses(
-    _ urlFile: inout SecretFile?, _ console: Console
+  private func readAddresses(
+    urlFile: inout SecretFile?, console: Console
   ) throws(Failure) -> ([Address], source: String) {
     var given: [Address] = []
-    for url in urls { given += try Self.parse(url, "--url") }
+    for url in urls { given += try Self.parseURLs(url, source: "--url") }
     if !given.isEmpty { return (given, "--url") }
-    if let text = try urlFile?.firstLine(console) {
-      return (try Self.parse(text, "--url-file"), "--url-file")
+    if let text = try urlFile?.readFirstLine(console: console) {
+      return (try Self.parseURLs(text, source: "--url-file"), "--url-file")
     }
-    for name in Self.variables {
-      if let text = Environment[name] { return (try Self.parse(text, name), name) }
+    for name in Self.urlVariables {
+      if let text = Environment[name] { return (try Self.parseURLs(text, source: name), name) }
     }
     return ([.localDefault], "the built-in default")
   }
@@ -142,7 +143,7 @@ struct ConnectionSettings: Equatable {
   /// The environment of commands: without the variables that contain the broker's URL, and its password.
   var environmentWithoutURL: [[UInt8]] {
     var removed: Set = ["WORKQ_URL"]
-    if urls.isEmpty, urlFile == nil, let name = Self.variables.first(where: { Environment[$0] != nil }) {
+    if urls.isEmpty, urlFile == nil, let name = Self.urlVariables.first(where: { Environment[$0] != nil }) {
       removed.insert(name)
     }
     return Environment.all.filter { entry in
@@ -150,17 +151,17 @@ struct ConnectionSettings: Equatable {
     }
   }
 
-  private static func parse(_ text: String, _ source: String) throws(Failure) -> [Address] {
+  private static func parseURLs(_ text: String, source: String) throws(Failure) -> [Address] {
     do throws(AMQPError) {
       // The other variables belong to all programs, which have parameters of their own.
-      return try Address.list(text, isShared: variables.dropFirst().contains(source))
+      return try Address.parseList(text, isShared: urlVariables.dropFirst().contains(source))
     } catch {
       throw Failure(.usage, "\(source): \(error.detail)")
     }
   }
 
   /// The addresses with the parts that have options of their own.
-  private func overridden(_ given: [Address], _ password: String?) throws(Failure) -> [Address] {
+  private func applyingOverrides(to given: [Address], password: String?) throws(Failure) -> [Address] {
     guard username == nil || password != nil else {
       throw Failure(.usage, "--username needs --password-file for the password")
     }
@@ -171,7 +172,7 @@ struct ConnectionSettings: Equatable {
       address.vhost = vhost ?? address.vhost
       address.username = username ?? address.username
       address.password = password ?? address.password
-      if let connectLimit {
+      if let connectLimit = totalConnectTimeout {
         // A frozen node leaves time for the others.
         address.connectTimeout = min(address.connectTimeout ?? connectTimeout, connectLimit / given.count)
       }

@@ -7,8 +7,8 @@ internal import WorkQueue
 struct SecretFile {
   let path: FilePath
   /// The line, if it cannot be read again: from a pipe ("--url-file <(pass show mq)").
-  private var kept: String?
-  private var isReported = false
+  private var cachedLine: String?
+  private var hasReportedPermissions = false
 
   init(_ path: FilePath) { self.path = path }
 
@@ -18,20 +18,20 @@ struct SecretFile {
   /// the secrets that container engines mount, everybody may, and it is reported once (with `--verbose`).
   ///
   /// - Throws: `noInput` in one line, without the file's contents.
-  mutating func firstLine(_ console: Console) throws(Failure) -> String {
-    if let kept { return kept }
+  mutating func readFirstLine(console: Console) throws(Failure) -> String {
+    if let kept = cachedLine { return kept }
     var status = stat()
     let isFile = unsafe stat(path.cString, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
     let tooMany: mode_t = status.st_uid == 0 ? 0o027 : 0o077
     if isFile && status.st_mode & tooMany != 0 {
-      guard !mayChange(status.st_uid) else {
+      guard !canChangePermissions(owner: status.st_uid) else {
         let word = Quoted.shellWord(path.description)
         throw Failure(.noInput, "other users have access to the secret in '\(path)' (run: chmod 600 \(word))")
       }
-      if !isReported {
+      if !hasReportedPermissions {
         console.debug("other users have access to the secret in '\(path)', and you cannot change that")
       }
-      isReported = true
+      hasReportedPermissions = true
     }
     var reader = RecordReader([.file(path)], delimiter: [UInt8(ascii: "\n")])
     var reading = reader.next()
@@ -49,12 +49,12 @@ struct SecretFile {
     guard let text = String(validating: line, as: UTF8.self), !line.contains(0) else {
       throw Failure(.noInput, "the first line of '\(path)' is not UTF-8 text")
     }
-    if !isFile { kept = text }
+    if !isFile { cachedLine = text }
     return text
   }
 
   /// Whether this user may change the permissions of the file, which belongs to `owner`.
-  private func mayChange(_ owner: uid_t) -> Bool {
+  private func canChangePermissions(owner: uid_t) -> Bool {
     var system = statvfs()
     let isReadOnly =
       unsafe statvfs(path.cString, &system) == 0 && system.f_flag & UInt(ST_RDONLY) != 0

@@ -35,7 +35,7 @@ enum RunningTasks {
   static func offers(_ settings: Settings) -> [(String, summary: String)] {
     var (settings, tasks) = (settings, [(String, summary: String)]())
     (settings.output.isQuiet, settings.output.isVerbose) = (true, false)
-    settings.connection.connectLimit = timeout
+    settings.connection.totalConnectTimeout = timeout
     // A shell shows nothing of a failure.
     try? settings.withConnection(for: "completion") { link, _ in
       let queue = try settings.namesQueue ? settings.connection.queueNames(settings.operands)[0] : nil

@@ -13,17 +13,18 @@ struct Pause {
     let names = queues.map { "'\($0)'" }.joined(separator: ", ")
     let command = settings.fleet.command
     if let program = command.first { try Work.check(command: program) }
-    let brokers = try settings.connection.brokers(console)
+    let brokers = try settings.connection.resolveBrokers(console: console)
     var options = FleetPause.Options()
     // Containers can have the same host name and process number.
     let mark = String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16)
-    (options.queues, options.process) = (queues, "\(ConnectionSettings.processName) \(mark)")
+    (options.queues, options.process) = (queues, "\(ConnectionSettings.hostAndPID) \(mark)")
     options.command = command.map(\.octets)
     options.environment = Environment.all
     (options.ignoresStrangers, options.timeout) = (settings.fleet.force, settings.fleet.pauseTimeout)
     try settings.locatingErrors(at: brokers) {
       var pause = FleetPause(
-        options, on: brokers, settings.connection.options(for: "pause", console), report: report)
+        options, on: brokers, settings.connection.connectionOptions(for: "pause", console: console),
+        report: report)
       let reason = try pause.run(signals: pause.catchSignals())
       BottomLine.end()
       switch reason {

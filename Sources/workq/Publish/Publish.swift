@@ -24,7 +24,7 @@ struct Publish {
   }
 
   private func publishAll() throws {
-    let brokers = try settings.connection.brokers(console)
+    let brokers = try settings.connection.resolveBrokers(console: console)
     let options = try outboxOptions(brokers)
     let isBridged = publish.spool.isUsed && !Console.errorIsTerminal
     func report(_ event: OutboxEvent) {
@@ -142,7 +142,7 @@ struct Publish {
     }
   }
 
-  private func flush(_ publisher: inout Publisher, _ brokers: Brokers) throws {
+  private func flush(_ publisher: inout Publisher, _ brokers: BrokerList) throws {
     let spool = publish.spool.location(for: brokers.addresses[0])
     guard !spool.isMissing else {
       let message = "nothing to publish: there is no spool '\(spool.directory)'"
@@ -178,7 +178,8 @@ struct Publish {
   }
 
   /// Ends the command when stdout cannot be written; silently when its reader is gone.
-  private func end(_ source: inout PublishInput, byOutput code: Int32, _ brokers: Brokers) throws -> Never {
+  private func end(_ source: inout PublishInput, byOutput code: Int32, _ brokers: BrokerList) throws -> Never
+  {
     let error = PublishError.output(SystemError(code: code))
     if isBatch { source.ended(by: error) }
     try source.finish()
@@ -206,8 +207,9 @@ struct Publish {
       progress: isBatch && settings.output.hasProgress ? PublishProgress(totalBytes: size) : nil)
   }
 
-  private func outboxOptions(_ brokers: Brokers) throws -> OutboxOptions {
-    var options = OutboxOptions(brokers, settings.connection.options(for: "publish", console))
+  private func outboxOptions(_ brokers: BrokerList) throws -> OutboxOptions {
+    var options = OutboxOptions(
+      brokers, settings.connection.connectionOptions(for: "publish", console: console))
     // That of --wait holds for the whole command.
     let limit = publish.wait.flatMap(\.self) ?? .seconds(Int.max)
     let confirmTimeout = min(publish.confirmTimeout, limit)
@@ -215,7 +217,7 @@ struct Publish {
     options.missingQueue = publish.declares ? .create : .check
     options.newQueueType = try settings.connection.newQueueType()
     options.leavesHeadroom = true
-    options.retryFor = min(publish.retryFor, limit)
+    options.retryTimeout = min(publish.retryFor, limit)
     // The spool takes what a queue declines.
     if !publish.spool.isUsed {
       // Other queues of an exchange would get the task again.
@@ -256,7 +258,7 @@ struct Publish {
       console.warning("the broker accepts tasks again")
     case .declined(let reason, let timeout):
       console.warning("the broker refused a task: \(reason); trying again for up to \(timeout.formatted)")
-    case .lost(let error, let unconfirmed, let retry):
+    case .disconnected(let error, let unconfirmed, let retry):
       let again = unconfirmed > 0 ? "; unconfirmed tasks (\(unconfirmed)) will be sent again" : ""
       let next = retry == .zero ? "trying the next broker" : "trying again in \(retry.formatted)"
       console.warning("\(error.sentence); \(next)\(again)")

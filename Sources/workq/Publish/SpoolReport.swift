@@ -36,7 +36,7 @@ struct SpoolReport {
     if !error.isTransient {
       // An error that somebody has to correct must not stay unnoticed, even with `--quiet`.
       console.alwaysWarn(line)
-    } else if settings.connection.namesBroker {
+    } else if settings.connection.isBrokerSpecified {
       console.debug(line)
     } else {
       console.warning("\(line) (to choose a broker, set --url or WORKQ_URL)")

@@ -22,7 +22,7 @@ struct Declare {
     // One flush covers all queues, including those that were created before a failure.
     defer { newQueues.waitUntilFlushed() }
     try settings.withConnection(for: "declare") { link, console in
-      if remaining.count == names.count { advise(names, link.broker, console) }
+      if remaining.count == names.count { advise(names, link.serverVersion, console) }
       let recorder = QueueRecorder(link.options)
       let failure = try settings.forEach(remaining, &link, console) { name, link in
         if let (status, isNew) = try declare(name, recorder, &link) {
@@ -45,7 +45,7 @@ struct Declare {
   }
 
   private func advise(_ names: [String], _ broker: String, _ console: Console) {
-    guard let version = BrokerVersion(broker: broker) else { return }
+    guard let version = BrokerVersion(serverVersion: broker) else { return }
     guard let queue = names.first.flatMap({ properties.queue(named: $0) }) else { return }
     for note in DeclareAdvice.notes(for: queue, on: version) { console.warning(note) }
   }

@@ -55,8 +55,8 @@ enum DeclareAdvice {
 
   private static func ignoredOptions(of queue: Queue, on version: BrokerVersion) -> [String] {
     let options = [
-      ("x-consumer-timeout", "--consumer-timeout", version.hasTimeoutsOfQueues, "3.12"),
-      ("x-delayed-retry-type", "--retry-delay", version.delaysRetries, "4.3"),
+      ("x-consumer-timeout", "--consumer-timeout", version.supportsPerQueueConsumerTimeout, "3.12"),
+      ("x-delayed-retry-type", "--retry-delay", version.supportsDelayedRetry, "4.3"),
     ]
     return options.filter { queue.arguments[$0.0] != nil && !$0.2 }.map { _, option, _, first in
       "RabbitMQ \(version.major).\(version.minor) ignores \(option), which needs \(first) or later"

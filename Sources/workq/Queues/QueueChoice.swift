@@ -71,7 +71,7 @@ extension Settings {
     var (first, hasFailed) = (Failure?.none, false)
     for item in items {
       // The broker may have closed the connection because of the queue before.
-      if hasFailed { link = try Connection.open(link.address, link.options) }
+      if hasFailed { link = try Connection.open(to: link.address, options: link.options) }
       hasFailed = false
       do { try body(item, &link) } catch {
         let cause = error as? AMQPError

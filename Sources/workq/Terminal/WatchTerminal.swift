@@ -34,11 +34,11 @@ extension Settings {
   ) throws {
     var report = report
     let (console, terminal) = (output.console, WatchTerminal(output.console))
-    let brokers = try connection.brokers(console)
+    let brokers = try connection.resolveBrokers(console: console)
     defer { terminal.exit() }
     try locatingErrors(at: brokers) {
       var watch = Watch(
-        every: interval, on: brokers, connection.options(for: purpose, console), look: look
+        every: interval, on: brokers, connection.connectionOptions(for: purpose, console: console), look: look
       ) { event in
         switch event {
         case .started: terminal.enter()

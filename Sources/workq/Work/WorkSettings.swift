@@ -152,7 +152,7 @@ struct WorkSettings: Equatable {
   func options(for queue: String, _ settings: Settings) throws(Failure) -> Worker.Options {
     var options = worker
     options.queues = [queue] + also
-    options.consumer = "workq-\(ConnectionSettings.processName)"
+    options.consumer = "workq-\(ConnectionSettings.hostAndPID)"
     options.host = ConnectionSettings.hostName
     let running = options.jobs * (batch ?? window)
     options.prefetch =

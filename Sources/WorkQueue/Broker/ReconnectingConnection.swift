@@ -5,16 +5,16 @@ internal import SystemSupport
 ///
 /// Pipelined, the log-in is sent together with the first messages. If this fails, it is repeated step by step, because
 /// some brokers do not support pipelining.
-package struct Uplink: ~Copyable {
-  let brokers: Brokers
+package struct ReconnectingConnection: ~Copyable {
+  let brokers: BrokerList
   let options: Connection.Options
-  private var pipelines: Bool
+  private var pipelinesLogin: Bool
   /// How long to try again after a failure; nil means no limit.
-  var retryFor: Duration?
+  var retryTimeout: Duration?
   /// The connection, even before the log-in is complete; nil without one.
   package var connection: Connection?
   private var isPipelined = false
-  var queues = KnownQueues()
+  var knownQueues = KnownQueues()
   /// The queues that were created over this uplink and are not on disk yet; nil until the first queue is created.
   ///
   /// The guard outlives a lost connection, because the next connection would take the queues for old ones.
@@ -23,31 +23,35 @@ package struct Uplink: ~Copyable {
   /// The addresses when they were last asked for; they are tried in a circle.
   private var addresses: [Address] = []
   /// Whose turn it is, and whose it was first since the last success: each broker that fails passes it on.
-  private var (turn, firstTurn) = (0, 0)
+  private var (brokerCursor, roundStartCursor) = (0, 0)
   /// Why brokers have refused the present connection, in this order.
-  private var refusals: [(address: Address, error: AMQPError)] = []
-  private var attemptBegan = Instant.now
-  private var retries = Retries()
+  private var connectErrors: [(address: Address, error: AMQPError)] = []
+  private var attemptStartedAt = Instant.now
+  private var retries = RetrySchedule()
   /// When to try again after a failure.
-  var nextAttempt: Instant { retries.next }
+  var nextAttemptAt: Instant { retries.nextAttemptAt }
 
   package init(
-    _ brokers: Brokers, _ options: Connection.Options, pipelines: Bool = false, retryFor: Duration?
+    brokers: BrokerList, options: Connection.Options, pipelinesLogin: Bool = false, retryTimeout: Duration?
   ) {
-    (self.brokers, self.options, self.pipelines, self.retryFor) = (brokers, options, pipelines, retryFor)
+    (self.brokers, self.options, self.pipelinesLogin, self.retryTimeout) = (
+      brokers, options, pipelinesLogin, retryTimeout
+    )
   }
 
   var isOpen: Bool { connection?.isOpen == true }
   /// Whether messages may be published; with a pipelined log-in, even before it is complete.
-  var takesMessages: Bool { connection != nil && (isPipelined || isOpen) }
-  var broker: String { connection?.broker ?? "" }
+  var canPublish: Bool { connection != nil && (isPipelined || isOpen) }
+  var serverVersion: String { connection?.serverVersion ?? "" }
   /// Whether there is a broker that has not failed since the last success, when this number was left for another reason.
-  func hasNextBroker(after left: Int) -> Bool { max(turn - firstTurn, left) + 1 < addresses.count }
+  func hasUntriedBroker(failoverCount left: Int) -> Bool {
+    max(brokerCursor - roundStartCursor, left) + 1 < addresses.count
+  }
 
   // MARK: Connecting
 
   /// Starts to connect when it is time for the next attempt.
-  mutating func connectIfDue() throws(AMQPError) { if nextAttempt.hasPassed { try connect() } }
+  mutating func connectIfDue() throws(AMQPError) { if nextAttemptAt.hasPassed { try connect() } }
 
   /// Starts to connect, unless it is connected.
   ///
@@ -55,9 +59,9 @@ package struct Uplink: ~Copyable {
   mutating func connect() throws(AMQPError) {
     guard connection == nil else { return }
     let present = brokers.refresh()
-    if present != addresses { (addresses, turn, firstTurn) = (present, 0, 0) }
-    (refusals, attemptBegan, retries.next) = ([], .now, .past)
-    try start(isPipelined: pipelines)
+    if present != addresses { (addresses, brokerCursor, roundStartCursor) = (present, 0, 0) }
+    (connectErrors, attemptStartedAt, retries.nextAttemptAt) = ([], .now, .past)
+    try startAttempt(isPipelined: pipelinesLogin)
   }
 
   /// Connects, unless it is connected, and waits until a broker has accepted that.
@@ -67,56 +71,56 @@ package struct Uplink: ~Copyable {
       do throws(AMQPError) {
         try connection.waitUntilOpen()
         return connection
-      } catch { try tryNext(after: error) }
+      } catch { try startNextAttempt(after: error) }
     }
-    throw AMQPError(refusals)
+    throw AMQPError(connectErrors)
   }
 
   /// Starts to connect to the next broker that has not refused it.
-  private mutating func start(isPipelined: Bool) throws(AMQPError) {
+  private mutating func startAttempt(isPipelined: Bool) throws(AMQPError) {
     connection = nil
     self.isPipelined = isPipelined
-    while refusals.count < addresses.count {
-      let address = addresses[turn % addresses.count]
+    while connectErrors.count < addresses.count {
+      let address = addresses[brokerCursor % addresses.count]
       do throws(AMQPError) {
-        connection = try Connection(address, options, isPipelined: self.isPipelined)
+        connection = try Connection(to: address, options: options, isPipelined: self.isPipelined)
         return
-      } catch { refusals.append((address, error)) }
-      (turn, self.isPipelined) = (turn + 1, pipelines)
+      } catch { connectErrors.append((address, error)) }
+      (brokerCursor, self.isPipelined) = (brokerCursor + 1, pipelinesLogin)
     }
-    throw AMQPError(refusals)
+    throw AMQPError(connectErrors)
   }
 
   /// Goes on after an attempt that failed: step by step if it was the log-in, or with the next broker.
   ///
   /// - Throws: why no broker accepts the connection.
-  mutating func tryNext(after error: AMQPError) throws(AMQPError) {
+  mutating func startNextAttempt(after error: AMQPError) throws(AMQPError) {
     guard error.kind != .interrupted, let connection else { throw error }
     // A refused log-in is not repeated: directories lock accounts.
     if isPipelined, error.kind != .accessRefused, connection.isLoggingIn {
       // A broker with lower limits will refuse the next one, too.
-      if error.kind == .unavailable { pipelines = false }
-      return try start(isPipelined: false)
+      if error.kind == .unavailable { pipelinesLogin = false }
+      return try startAttempt(isPipelined: false)
     }
-    refusals.append((connection.address, error))
-    turn += 1
-    queues.forgetAll()
-    try start(isPipelined: pipelines)
+    connectErrors.append((connection.address, error))
+    brokerCursor += 1
+    knownQueues.forgetAll()
+    try startAttempt(isPipelined: pipelinesLogin)
   }
 
   /// Goes on after an error: with the next broker if the log-in failed, or without a feature that this one lacks.
   ///
   /// - Throws: the error, if the connection was lost; why no broker accepts it.
   mutating func recover(from error: AMQPError) throws(AMQPError) {
-    guard isOpen else { return try tryNext(after: error) }
-    guard let question = queues.pendingRequest else { throw error }
+    guard isOpen else { return try startNextAttempt(after: error) }
+    guard let question = knownQueues.pendingRequest else { throw error }
     let error = AMQPError(error.kind, question.operation, error.detail)
     guard [.unsupported, .unavailable].contains(error.kind) else { throw error }
     // The broker does not only refuse the question: it closes the connection. The next question follows the log-in, and
     // the answer must outlast that.
-    queues.handleResponse(
+    knownQueues.handleResponse(
       error: error, failureTimeToLive: options.connectTimeout + KnownQueues.shortTimeToLive)
-    guard queues.pendingRequest != nil || error.kind == .unavailable else { throw error }
+    guard knownQueues.pendingRequest != nil || error.kind == .unavailable else { throw error }
     // It is still this broker's turn: another one that is unreachable would let the answer be forgotten.
     connection = nil
     try connect()
@@ -138,7 +142,7 @@ package struct Uplink: ~Copyable {
     var loop = EventLoop()
     for descriptor in descriptors { loop.watch(descriptor) }
     loop.watch(connection)
-    let service = connection?.nextService ?? .never
+    let service = connection?.nextDeadline ?? .never
     loop.wait(until: connection == nil || isOpen ? min(next, service) : service)
   }
 
@@ -148,58 +152,63 @@ package struct Uplink: ~Copyable {
   /// `retryFor`.
   ///
   /// - Returns: the time until the next attempt, zero with a broker that has not failed yet; nil when there is none.
-  package mutating func lose(_ error: AMQPError, after silence: Duration = .zero) -> Duration? {
+  package mutating func handleDisconnect(_ error: AMQPError, unresponsiveFor silence: Duration = .zero)
+    -> Duration?
+  {
     let concernsBroker = connection != nil && error.kind.isRecoverable
-    retries.begin(for: retryFor, since: isOpen ? .after(.zero - silence) : attemptBegan)
-    drop()
-    retryAtOnce()
+    retries.setDeadlineIfNeeded(
+      timeout: retryTimeout, since: isOpen ? .after(.zero - silence) : attemptStartedAt)
+    dropConnection()
+    retryImmediately()
     if concernsBroker {
-      turn += 1
-      if turn - firstTurn < addresses.count { return .zero }  // also without time for a retry
+      brokerCursor += 1
+      if brokerCursor - roundStartCursor < addresses.count { return .zero }  // also without time for a retry
     }
     return scheduleRetry()
   }
 
   /// Drops the connection if there would be another one now: the brokers or the log-in have changed.
-  mutating func dropIfOutdated() { if connection != nil, brokers.refresh() != addresses { drop() } }
+  mutating func dropConnectionIfBrokersChanged() {
+    if connection != nil, brokers.refresh() != addresses { dropConnection() }
+  }
 
   /// Drops the connection: only its socket is closed.
-  mutating func drop() {
+  mutating func dropConnection() {
     // The broker may have created a queue whose `queue.declare-ok` has not arrived.
-    if case .declare(let queue, isPassive: false) = queues.pendingRequest { guardNewQueue(queue.name) }
+    if case .declare(let queue, isPassive: false) = knownQueues.pendingRequest { guardNewQueue(queue.name) }
     connection = nil
-    queues.forgetAll()
+    knownQueues.forgetAll()
   }
 
   // MARK: Attempts
 
   /// The broker does what it should: the next failure is a new one.
-  mutating func succeeded() {
+  mutating func recordSuccess() {
     // Those before it may accept the next connection.
-    (firstTurn, refusals, retries) = (turn, [], Retries())
+    (roundStartCursor, connectErrors, retries) = (brokerCursor, [], RetrySchedule())
   }
 
   /// Delays the next attempt by back-off, unless it is delayed.
   ///
   /// - Returns: the time until then; nil when `retryFor` is over, and there is no next attempt.
-  mutating func scheduleRetry(isLimited: Bool = true) -> Duration? {
-    firstTurn = turn
-    return retries.schedule(isLimited: isLimited)
+  mutating func scheduleRetry(respectsTimeout isLimited: Bool = true) -> Duration? {
+    roundStartCursor = brokerCursor
+    return retries.scheduleNextAttempt(respectsTimeout: isLimited)
   }
 
   /// Does not wait for the next attempt.
-  mutating func retryAtOnce() { retries.next = .now }
+  mutating func retryImmediately() { retries.nextAttemptAt = .now }
 
   // MARK: Queues
 
   mutating func startQueueSetup(_ target: QueueSetup.Target) {
-    queues.beginSetup(of: target, serverVersion: broker)
+    knownQueues.beginSetup(of: target, serverVersion: serverVersion)
     sendPendingRequest()
   }
 
   mutating func handleQueueResponse(_ answer: Result<Queue.Status, AMQPError>) {
     let refusal: AMQPError? = if case .failure(let error) = answer { error } else { nil }
-    if let found = queues.handleResponse(error: refusal), found.isNew { guardNewQueue(found.name) }
+    if let found = knownQueues.handleResponse(error: refusal), found.isNew { guardNewQueue(found.name) }
     sendPendingRequest()
   }
 
@@ -214,54 +223,54 @@ package struct Uplink: ~Copyable {
 
   /// Sends the question; a name that is too long is refused before.
   mutating func sendPendingRequest() {
-    while let question = queues.pendingRequest {
+    while let question = knownQueues.pendingRequest {
       do throws(AMQPError) {
         try connection?.send(question)
         return
-      } catch { queues.handleResponse(error: error) }
+      } catch { knownQueues.handleResponse(error: error) }
     }
   }
 }
 
 /// Attempts that are repeated after failures, less and less often, as long as there is time.
-struct Retries {
+struct RetrySchedule {
   /// When the next one may be made.
-  var next = Instant.past
+  var nextAttemptAt = Instant.past
   /// When the last one is made.
-  private(set) var end = Instant.never
+  private(set) var deadline = Instant.never
   private var backoff = Backoff()
 
   /// There was a failure: the first one decides how long is tried again, nil for no limit.
-  mutating func begin(for limit: Duration?, since start: Instant) {
-    if end == .never, let limit { end = start + limit }
+  mutating func setDeadlineIfNeeded(timeout limit: Duration?, since start: Instant) {
+    if deadline == .never, let limit { deadline = start + limit }
   }
 
   /// Delays the next attempt by back-off, unless it is delayed.
   ///
   /// - Returns: the time until then; nil when there is no time left.
-  mutating func schedule(isLimited: Bool = true) -> Duration? {
-    let end = isLimited ? end : .never
+  mutating func scheduleNextAttempt(respectsTimeout isLimited: Bool = true) -> Duration? {
+    let end = isLimited ? deadline : .never
     guard !end.hasPassed else { return nil }
     // The last attempt is at the end, not long before it.
-    if next.hasPassed { next = min(.after(backoff.delay()), end) }
-    return next.remaining ?? .zero
+    if nextAttemptAt.hasPassed { nextAttemptAt = min(.after(backoff.nextDelay()), end) }
+    return nextAttemptAt.remaining ?? .zero
   }
 }
 
 /// How long to wait before the next attempt: by default from half a second, doubled each time, to half a minute.
 struct Backoff {
-  private var next: Duration
+  private var baseDelay: Duration
   private let longest: Duration
 
   init(from first: Duration = .milliseconds(500), to longest: Duration = .seconds(30)) {
-    (next, self.longest) = (first, longest)
+    (baseDelay, self.longest) = (first, longest)
   }
 
   /// The time before the next attempt.
   ///
   /// Random, from half of it to all of it, so that workers do not all reconnect at the same moment.
-  mutating func delay(_ random: Double = .random(in: 0.5...1)) -> Duration {
-    defer { next = min(next * 2, longest) }
-    return next * random
+  mutating func nextDelay(jitter random: Double = .random(in: 0.5...1)) -> Duration {
+    defer { baseDelay = min(baseDelay * 2, longest) }
+    return baseDelay * random
   }
 }

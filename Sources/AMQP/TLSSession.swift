@@ -9,66 +9,66 @@ internal import SystemSupport
 /// 2. TLS 1.2 or later, without renegotiation and session resumption.
 /// 3. The URL's host name or IP address is verified, or the server name that was given instead.
 @safe
-final class TLS {
-  private let settings: Address.TLS
+final class TLSSession {
+  private let settings: Address.TLSSettings
   /// The name or IP address that the certificate must have; a name is also sent as SNI.
   private let serverName: String
   private let context: OpaquePointer
-  private let session: OpaquePointer
+  private let ssl: OpaquePointer
   private var descriptor: Int32 = -1
   /// OpenSSL's output, and the part of it that was taken out to be sent.
-  private let written: OpaquePointer
-  private var output: ArraySlice<UInt8> = []
+  private let writeBIO: OpaquePointer
+  private var unsentCiphertext: ArraySlice<UInt8> = []
   /// Whether the last read found no complete record.
   private var awaitsInput = false
   /// Whether there are CA certificates to verify the broker's certificate with.
   private var hasAuthorities = true
   /// What is wrong with the broker's certificate.
-  private var problem: String?
+  private var verificationFailureReason: String?
   /// OpenSSL's code for the last failure; 0 means none.
-  private var failureCode: UInt = 0
+  private var lastErrorCode: UInt = 0
 
   /// Loads the files and prepares a handshake.
   ///
   /// - Throws: `badFile` when a file that TLS needs is unusable; `tls` when there is no name to verify.
-  init(for address: Address, _ settings: Address.TLS) throws(AMQPError) {
+  init(for address: Address, settings: Address.TLSSettings) throws(AMQPError) {
     self.settings = settings
     serverName = settings.serverName ?? address.host
     guard let context = unsafe SSL_CTX_new(TLS_client_method()), let session = unsafe SSL_new(context),
       let written = unsafe BIO_new(BIO_s_mem())
     else { throw Self.outOfMemory }
-    unsafe (self.context, self.session, self.written) = (context, session, written)
+    unsafe (self.context, self.ssl, self.writeBIO) = (context, session, written)
     unsafe SSL_set0_wbio(session, written)
     try configure()
   }
 
   deinit {
-    unsafe SSL_free(session)
+    unsafe SSL_free(ssl)
     unsafe SSL_CTX_free(context)
   }
 
   // MARK: Settings
 
   private func configure() throws(AMQPError) {
-    unsafe SSL_set_options(session, UInt64(1) << 30)  // SSL_OP_NO_RENEGOTIATION
+    unsafe SSL_set_options(ssl, UInt64(1) << 30)  // SSL_OP_NO_RENEGOTIATION
     let lowest = Int(TLS1_2_VERSION)
-    if unsafe SSL_ctrl(session, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, nil) < lowest {
-      unsafe SSL_ctrl(session, SSL_CTRL_SET_MIN_PROTO_VERSION, lowest, nil)
+    if unsafe SSL_ctrl(ssl, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, nil) < lowest {
+      unsafe SSL_ctrl(ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, lowest, nil)
     }
     unsafe SSL_CTX_ctrl(context, SSL_CTRL_SET_SESS_CACHE_MODE, Int(SSL_SESS_CACHE_OFF), nil)
-    unsafe SSL_ctrl(session, SSL_CTRL_SET_READ_AHEAD, 1, nil)
-    let parameters = unsafe SSL_get0_param(session)
+    unsafe SSL_ctrl(ssl, SSL_CTRL_SET_READ_AHEAD, 1, nil)
+    let parameters = unsafe SSL_get0_param(ssl)
     let name = String(serverName.prefix { $0 != "%" })  // fe80::1%eth0
     let isIPAddress = unsafe X509_VERIFY_PARAM_set1_ip_asc(parameters, name) == 1
     if !isIPAddress {
       // RFC 6066: SNI must not be an IP address.
       _ = unsafe serverName.withCString {
         unsafe SSL_ctrl(
-          session, SSL_CTRL_SET_TLSEXT_HOSTNAME, Int(TLSEXT_NAMETYPE_host_name),
+          ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, Int(TLSEXT_NAMETYPE_host_name),
           UnsafeMutableRawPointer(mutating: $0))
       }
     }
-    try useCertificate()
+    try loadClientCertificate()
     guard settings.verifiesPeer else { return }
     if !isIPAddress {
       unsafe X509_VERIFY_PARAM_set_hostflags(parameters, UInt32(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS))
@@ -78,20 +78,21 @@ final class TLS {
           .tls, "connect", "the broker's certificate cannot be verified without a valid host name")
       }
     }
-    unsafe SSL_set_verify(session, SSL_VERIFY_PEER, nil)
+    unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
     // The context, and with it the callback, does not outlive this object.
     unsafe SSL_CTX_set_cert_verify_callback(
       context,
       { store, owner in
         guard let store = unsafe store, let owner = unsafe owner else { return 0 }
-        return unsafe Unmanaged<TLS>.fromOpaque(owner).takeUnretainedValue().verifies(store) ? 1 : 0
+        return unsafe Unmanaged<TLSSession>.fromOpaque(owner).takeUnretainedValue().verifyCertificate(
+          in: store) ? 1 : 0
       }, Unmanaged.passUnretained(self).toOpaque())
-    try trustAuthorities()
+    try loadAuthorities()
   }
 
-  private func trustAuthorities() throws(AMQPError) {
+  private func loadAuthorities() throws(AMQPError) {
     guard let file = settings.caFile else {
-      hasAuthorities = unsafe Certificates.trustSystem(in: context)
+      hasAuthorities = unsafe Certificates.loadSystemAuthorities(into: context)
       return
     }
     try file.checkReadable()
@@ -100,24 +101,24 @@ final class TLS {
     }
   }
 
-  private func useCertificate() throws(AMQPError) {
+  private func loadClientCertificate() throws(AMQPError) {
     guard let certificate = settings.certificateFile, let key = settings.keyFile else { return }
     try certificate.checkReadable()
     try key.checkReadable()
-    guard unsafe SSL_use_certificate_chain_file(session, certificate.cString) == 1 else {
+    guard unsafe SSL_use_certificate_chain_file(ssl, certificate.cString) == 1 else {
       throw AMQPError(.badFile, "connect", "'\(certificate)' contains no certificate (PEM)")
     }
     // Otherwise OpenSSL would ask for a pass phrase at the terminal, which cron does not have.
-    unsafe SSL_set_default_passwd_cb(session) { _, _, _, wasAsked in
+    unsafe SSL_set_default_passwd_cb(ssl) { _, _, _, wasAsked in
       unsafe wasAsked?.assumingMemoryBound(to: Bool.self).pointee = true
       return 0
     }
     var isEncrypted = false
     ERR_clear_error()
     let isLoaded = unsafe withUnsafeMutablePointer(to: &isEncrypted) { pointer in
-      unsafe SSL_set_default_passwd_cb_userdata(session, pointer)
-      defer { unsafe SSL_set_default_passwd_cb_userdata(session, nil) }
-      return unsafe SSL_use_PrivateKey_file(session, key.cString, SSL_FILETYPE_PEM) == 1
+      unsafe SSL_set_default_passwd_cb_userdata(ssl, pointer)
+      defer { unsafe SSL_set_default_passwd_cb_userdata(ssl, nil) }
+      return unsafe SSL_use_PrivateKey_file(ssl, key.cString, SSL_FILETYPE_PEM) == 1
     }
     guard !isLoaded else { return }
     let code = ERR_peek_last_error()
@@ -134,20 +135,20 @@ final class TLS {
   /// Begins the handshake on a connected socket, which the caller keeps and closes.
   func beginHandshake(on descriptor: Int32) throws(AMQPError) {
     guard let socket = unsafe BIO_new_socket(descriptor, BIO_NOCLOSE) else { throw Self.outOfMemory }
-    unsafe SSL_set0_rbio(session, socket)
-    unsafe SSL_set_connect_state(session)
+    unsafe SSL_set0_rbio(ssl, socket)
+    unsafe SSL_set_connect_state(ssl)
     self.descriptor = descriptor
   }
 
   /// - Returns: whether the handshake is complete.
   /// - Throws: `tls` when verification fails on either side; `noBroker`.
-  func handshake(by deadline: Instant) throws(AMQPError) -> Bool {
-    switch perform("connect", { unsafe SSL_do_handshake(session) }) {
-    case .done: return true
-    case .blocked where !deadline.hasPassed: return false
-    case .blocked: throw AMQPError(.noBroker, "connect", "the TLS handshake had no answer in time")
-    case .end, .failed:
-      if let problem { throw AMQPError(.tls, "connect", problem) }
+  func continueHandshake(by deadline: Instant) throws(AMQPError) -> Bool {
+    switch perform("connect", { unsafe SSL_do_handshake(ssl) }) {
+    case .transferred: return true
+    case .wouldBlock where !deadline.hasPassed: return false
+    case .wouldBlock: throw AMQPError(.noBroker, "connect", "the TLS handshake had no answer in time")
+    case .endOfStream, .failed:
+      if let problem = verificationFailureReason { throw AMQPError(.tls, "connect", problem) }
       let end = "the server closed the connection during the TLS handshake"
       throw refusal("connect") ?? AMQPError(.noBroker, "connect", end)
     }
@@ -158,22 +159,22 @@ final class TLS {
   // MARK: Bytes
 
   /// Whether OpenSSL may have bytes that were not read yet: it also counts those of an incomplete record.
-  var holdsInput: Bool { unsafe !awaitsInput && SSL_has_pending(session) == 1 }
+  var hasBufferedInput: Bool { unsafe !awaitsInput && SSL_has_pending(ssl) == 1 }
 
-  func read(into buffer: UnsafeMutableRawBufferPointer) -> Transport.Result {
+  func read(into buffer: UnsafeMutableRawBufferPointer) -> Transport.IOResult {
     let result = perform("read from the broker") {
-      unsafe SSL_read(session, buffer.baseAddress, Int32(clamping: buffer.count))
+      unsafe SSL_read(ssl, buffer.baseAddress, Int32(clamping: buffer.count))
     }
-    awaitsInput = if case .blocked = result { true } else { false }
+    awaitsInput = if case .wouldBlock = result { true } else { false }
     return result
   }
 
   /// Encrypts the first of the bytes, once everything that was encrypted before is sent.
-  func write(_ bytes: UnsafeRawBufferPointer) -> Transport.Result {
+  func write(_ bytes: UnsafeRawBufferPointer) -> Transport.IOResult {
     if case .failed(let error) = flush() { return .failed(error) }
-    guard !holdsOutput else { return .blocked }
+    guard !hasBufferedOutput else { return .wouldBlock }
     return perform("send to the broker") {
-      unsafe SSL_write(session, bytes.baseAddress, Int32(min(bytes.count, Self.largestWrite)))
+      unsafe SSL_write(ssl, bytes.baseAddress, Int32(min(bytes.count, Self.largestWrite)))
     }
   }
 
@@ -181,51 +182,54 @@ final class TLS {
   private static let largestWrite = 65_536
 
   /// Whether encrypted bytes are not sent yet.
-  var holdsOutput: Bool { unsafe !output.isEmpty || BIO_ctrl_pending(written) > 0 }
+  var hasBufferedOutput: Bool { unsafe !unsentCiphertext.isEmpty || BIO_ctrl_pending(writeBIO) > 0 }
 
   /// Sends as many encrypted bytes as the socket accepts, and returns their number.
-  func flush() -> Transport.Result {
+  func flush() -> Transport.IOResult {
     var sent = 0
     while true {
-      if output.isEmpty {
-        let count = Int(unsafe BIO_ctrl_pending(written))
-        guard count > 0 else { return .done(sent) }
-        output = unsafe [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
-          filled = Int(max(0, unsafe BIO_read(written, buffer.baseAddress, Int32(count))))
+      if unsentCiphertext.isEmpty {
+        let count = Int(unsafe BIO_ctrl_pending(writeBIO))
+        guard count > 0 else { return .transferred(sent) }
+        unsentCiphertext = unsafe [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+          filled = Int(max(0, unsafe BIO_read(writeBIO, buffer.baseAddress, Int32(count))))
         }[...]
       }
-      let result = unsafe output.withUnsafeBytes { unsafe Transport.send($0, to: descriptor) }
-      guard case .done(let count) = result else { return result == .blocked ? .done(sent) : result }
-      output = output.dropFirst(count)
+      let result = unsafe unsentCiphertext.withUnsafeBytes { unsafe Transport.send($0, to: descriptor) }
+      guard case .transferred(let count) = result else {
+        return result == .wouldBlock ? .transferred(sent) : result
+      }
+      unsentCiphertext = unsentCiphertext.dropFirst(count)
       sent += count
     }
   }
 
   /// Sends close_notify, if the socket accepts it.
-  func announceEnd() {
+  func sendCloseNotify() {
     ERR_clear_error()
-    unsafe SSL_shutdown(session)
+    unsafe SSL_shutdown(ssl)
     _ = flush()
   }
 
   /// Runs an OpenSSL function, and sends its output.
-  private func perform(_ operation: String, _ call: () -> Int32) -> Transport.Result {
+  private func perform(_ operation: String, _ call: () -> Int32) -> Transport.IOResult {
     ERR_clear_error()
     let count = call()
-    let reason = unsafe SSL_get_error(session, count)
+    let reason = unsafe SSL_get_error(ssl, count)
     if count <= 0 && reason != SSL_ERROR_WANT_READ && reason != SSL_ERROR_ZERO_RETURN {
-      failureCode = ERR_peek_error()
+      lastErrorCode = ERR_peek_error()
     }
     // If this fails, what was read still counts, and the next flush fails, too.
     _ = flush()
-    guard count <= 0 else { return .done(Int(count)) }
+    guard count <= 0 else { return .transferred(Int(count)) }
     switch reason {
-    case SSL_ERROR_WANT_READ: return .blocked
-    case SSL_ERROR_ZERO_RETURN: return .end
+    case SSL_ERROR_WANT_READ: return .wouldBlock
+    case SSL_ERROR_ZERO_RETURN: return .endOfStream
     default:
       // An end without close_notify is accepted: the frames tell whether the data is complete.
-      let isEnd = failureCode == 0 || ERR_GET_REASON(failureCode) == SSL_R_UNEXPECTED_EOF_WHILE_READING
-      return isEnd ? .end : .failed(AMQPError(.lost, operation, "TLS failed: \(Self.reason(failureCode))"))
+      let isEnd = lastErrorCode == 0 || ERR_GET_REASON(lastErrorCode) == SSL_R_UNEXPECTED_EOF_WHILE_READING
+      return isEnd
+        ? .endOfStream : .failed(AMQPError(.lost, operation, "TLS failed: \(Self.reason(lastErrorCode))"))
     }
   }
 
@@ -233,7 +237,7 @@ final class TLS {
 
   /// Why the peer refused TLS; nil when the last failure was something else.
   func refusal(_ operation: String) -> AMQPError? {
-    let (code, hasCertificate) = (failureCode, settings.certificateFile != nil)
+    let (code, hasCertificate) = (lastErrorCode, settings.certificateFile != nil)
     guard code != 0, ERR_GET_LIB(code) == ERR_LIB_SSL else { return nil }
     let text = Self.reason(code)
     let explanation: String
@@ -260,9 +264,10 @@ final class TLS {
   }
 
   /// Verifies the broker's certificate: chain, dates, and name.
-  private func verifies(_ store: OpaquePointer) -> Bool {
+  private func verifyCertificate(in store: OpaquePointer) -> Bool {
     if unsafe X509_verify_cert(store) == 1 { return true }
-    problem = unsafe Certificates.problem(in: store, for: serverName, hasAuthorities: hasAuthorities)
+    verificationFailureReason = unsafe Certificates.verificationFailureReason(
+      in: store, for: serverName, hasAuthorities: hasAuthorities)
     return false
   }
 }

@@ -4,7 +4,7 @@ internal import SystemSupport
 /// The connection on which one queue is consumed: its acks and passive declares, its reconnects, and its close.
 ///
 /// `Consumer` owns it, and keeps the subscription that runs over it.
-final class ConsumerConnection {
+final class ConnectionManager {
   /// What follows a lost connection or a failed attempt to connect.
   struct Disconnect {
     let error: AMQPError
@@ -31,7 +31,7 @@ final class ConsumerConnection {
   private let tasks: Tasks
   private let shutdown: Stop
   private let sourceBroker: SourceBroker
-  var uplink: Uplink
+  var connector: ReconnectingConnection
 
   /// When the queue was found on the current connection; nil before.
   private var connectedSince: Instant?
@@ -63,16 +63,19 @@ final class ConsumerConnection {
     lastStatusRequestTime = environment.timer.currentTime()
     // The first connection is tried only once, unless the options give a time for reconnecting.
     let retryTimeout = environment.options.reconnectsFor ?? .zero
-    uplink = Uplink(environment.brokers, environment.connectionOptions, retryFor: retryTimeout)
-    uplink.queues.report = { [report = environment.report] in report(.waitingQueue($0)) }
+    connector = ReconnectingConnection(
+      brokers: environment.brokers, options: environment.connectionOptions, retryTimeout: retryTimeout)
+    connector.knownQueues.report = { [report = environment.report] in report(.waitingQueue($0)) }
   }
 
   /// The AMQP connection, even before the log-in is complete.
-  var current: Connection? { uplink.connection }
+  var connection: Connection? { connector.connection }
   /// Whether the queue was found on the current connection.
   var isConnected: Bool { connectedSince != nil }
   /// Whether the broker accepts `x-consumer-timeout` as an argument of `basic.consume`.
-  var supportsConsumerTimeouts: Bool { BrokerVersion(broker: uplink.broker)?.hasTimeoutsOfConsumers == true }
+  var supportsConsumerTimeouts: Bool {
+    BrokerVersion(serverVersion: connector.serverVersion)?.supportsPerConsumerTimeout == true
+  }
 
   // MARK: Connecting
 
@@ -84,12 +87,12 @@ final class ConsumerConnection {
     connectedSince = environment.timer.turnTime
     wasConnected = true
     // One of several queues may not be consumed for a long time, so finding it must count as the first success.
-    if environment.hasMultipleQueues { uplink.retryFor = environment.options.reconnectsFor }
+    if environment.hasMultipleQueues { connector.retryTimeout = environment.options.reconnectsFor }
   }
 
   /// Records that the broker has accepted a `basic.consume`.
   func didSubscribe() {
-    uplink.succeeded()
+    connector.recordSuccess()
     announce()
     hasConsumed = true
     lastError = nil
@@ -97,13 +100,14 @@ final class ConsumerConnection {
 
   /// Makes this connection's broker the one to which copies and outputs are published.
   func useForPublishing() {
-    sourceBroker.select(address: current?.exactAddress, version: BrokerVersion(broker: uplink.broker))
+    sourceBroker.select(
+      address: connection?.pinnedAddress, version: BrokerVersion(serverVersion: connector.serverVersion))
   }
 
   /// Reports the connection once; from then on, a lost connection is retried as the options say.
   func announce() {
-    guard !isAnnounced, let address = current?.address else { return }
-    let serverVersion = uplink.broker
+    guard !isAnnounced, let address = connection?.address else { return }
+    let serverVersion = connector.serverVersion
     if !sourceBroker.hasBeenAnnounced {
       environment.report(.waiting(broker: serverVersion, address: address))
       environment.options.warnings(for: serverVersion).forEach(environment.report)
@@ -112,18 +116,18 @@ final class ConsumerConnection {
     }
     isAnnounced = true
     sourceBroker.recordAnnouncement()
-    uplink.retryFor = environment.options.reconnectsFor
+    connector.retryTimeout = environment.options.reconnectsFor
   }
 
   // MARK: Acks and the queue's status
 
   /// Sends a passive declare to update `status`, unless one is pending.
   func requestStatus() {
-    guard !isStatusPending, uplink.isOpen else { return }
+    guard !isStatusPending, connector.isOpen else { return }
     isStatusPending = true
     lastStatusRequestTime = environment.timer.turnTime
     // Sending fails only for a name that is too long, and a queue of this name was found.
-    try? current?.send(.declarePassive(queue.name))
+    try? connection?.send(.declarePassive(queue.name))
   }
 
   /// Records the response to `requestStatus()`, which is nil if the request has failed.
@@ -140,7 +144,7 @@ final class ConsumerConnection {
 
   /// Sends the queue's buffered acks, nacks and rejects.
   func flushAcks() {
-    guard !queue.news.isEmpty, let current else { return }
+    guard !queue.news.isEmpty, let current = connection else { return }
     queue.news.tell(current, before: tasks.firstOpen(of: queue)?.delivery.tag.number)
     readCountAtLastAck = current.readCount
   }
@@ -163,20 +167,20 @@ final class ConsumerConnection {
       queue.hasUnreportedResults = true
     }
     let wasStable = connectedSince.map { $0 + Self.minStableDuration <= environment.timer.turnTime } ?? false
-    if wasStable { uplink.succeeded() }
+    if wasStable { connector.recordSuccess() }
 
     // Once the worker has consumed, trying another broker is a reconnect, which `--no-reconnect` forbids.
     let isReconnect = isConnected && sourceBroker.hasBeenAnnounced
-    let failoverDelay = uplink.lose(error)
-    var delay = isReconnect ? uplink.scheduleRetry() : failoverDelay
+    let failoverDelay = connector.handleDisconnect(error)
+    var delay = isReconnect ? connector.scheduleRetry() : failoverDelay
     // The time for reconnecting does not run out while tasks are running, because only their redeliveries can be acked.
     let needsRedeliveries = environment.options.acknowledges && tasks.running > 0
-    if delay == nil, needsRedeliveries, uplink.retryFor != .zero {
-      delay = uplink.scheduleRetry(isLimited: false)
+    if delay == nil, needsRedeliveries, connector.retryTimeout != .zero {
+      delay = connector.scheduleRetry(respectsTimeout: false)
     }
     // Reconnect at once, before the broker gives this worker's orphaned tasks to an idle worker.
     if delay != nil, isAnnounced, wasStable {
-      uplink.retryAtOnce()
+      connector.retryImmediately()
       delay = .zero
     }
     return Disconnect(
@@ -207,7 +211,9 @@ final class ConsumerConnection {
   /// silence therefore counts only if the broker owed a response or a heartbeat. The exit code of a bounded run vouches for its
   /// tasks, so there any doubt counts.
   private func mayHaveLostAcks(to error: AMQPError) -> Bool {
-    guard let current, queue.news.toldResults, readCountAtLastAck == current.readCount else { return false }
+    guard let current = connection, queue.news.toldResults, readCountAtLastAck == current.readCount else {
+      return false
+    }
     if environment.options.bounds.isBounded { return true }
     return isStatusPending || error.kind == .timedOut || current.hasMissedHeartbeats
   }
@@ -217,8 +223,8 @@ final class ConsumerConnection {
   /// - Parameter prefetch: The prefetch count of the last subscription, where zero means no limit.
   /// - Returns: False if the broker may redeliver tasks that are done.
   func close(prefetch: UInt16) -> Bool {
-    defer { uplink.drop() }
-    guard let connection = current else { return true }
+    defer { connector.dropConnection() }
+    guard let connection else { return true }
     // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be outstanding.
     let maxOutstandingAcks = min(queue.news.total, prefetch == 0 ? .max : Int(prefetch))
     var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.fewSettlements
@@ -226,7 +232,7 @@ final class ConsumerConnection {
     func attemptClose(by deadline: Instant) -> Bool {
       if !hasQueueProcessedAcks { hasQueueProcessedAcks = connection.settle(queue: queue.name, by: deadline) }
       guard hasQueueProcessedAcks else { return false }
-      guard isStatusPending || uplink.queues.pendingRequest != nil else {
+      guard isStatusPending || connector.knownQueues.pendingRequest != nil else {
         return connection.close(within: deadline.remaining ?? .zero)
       }
       // `connection.close-ok` would wait for the pending queue method, which takes half a minute if the queue's node is dead.
