@@ -20,7 +20,7 @@ struct Channel {
   /// Publish tags are counted from 1 in each session.
   var lastTag: UInt64 = 0
   /// The last publish tags before each unanswered `basic.qos`; nil where it asks for a receipt of settlements.
-  var barriers: ArraySlice<UInt64?> = []
+  var pendingBarriers: ArraySlice<UInt64?> = []
   var receivesAnswers = false
   var assembler = ContentAssembler()
   private var pendingResponseCount = 0

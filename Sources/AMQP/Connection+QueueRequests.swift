@@ -195,9 +195,9 @@ extension Connection {
         if case .failure(let error) = answer, error.kind == .timedOut { throw error }
         (answers[queue.name], isProbing) = (answer, false)
       case nil:
-        try requestReceipt()
+        try sendBarrier()
         isProbing = true
-      case .settlementsRead where isProbing:
+      case .barrierReached where isProbing:
         for case (.declare(let queue, isPassive: true), .some) in pendingRequests {
           let reason = "the queue does not answer; its node may be down"
           answers[queue.name] = .failure(AMQPError(.unavailable, "inspect queue '\(queue.name)'", reason))

@@ -111,9 +111,9 @@ extension Connection {
       isClosed = true
       throw AMQPError(.lost, "use the connection", "it is closed")
     case AMQP_BASIC_QOS_OK_METHOD:
-      let barrier = taskChannel.barriers.popFirst() ?? nil
+      let barrier = taskChannel.pendingBarriers.popFirst() ?? nil
       return recordResponse(
-        barrier.map { .confirmed(tag: $0, multiple: true, accepted: true) } ?? .settlementsRead)
+        barrier.map { .confirmed(tag: $0, multiple: true, accepted: true) } ?? .barrierReached)
     case AMQP_BASIC_CONSUME_OK_METHOD: return recordResponse(.consumeOK)
     case AMQP_BASIC_CANCEL_OK_METHOD: return recordResponse(.consumerCancelled)
     case AMQP_CHANNEL_OPEN_OK_METHOD, AMQP_CONFIRM_SELECT_OK_METHOD: break

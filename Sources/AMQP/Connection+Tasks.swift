@@ -36,19 +36,19 @@ extension Connection {
 
   /// Without confirm mode: requests a confirm for what was published, which says that the broker has read it.
   package func requestConfirm() throws(AMQPError) {
-    if taskChannel.barriers.last != taskChannel.lastTag { try limit(prefetch: 0) }
+    if taskChannel.pendingBarriers.last != taskChannel.lastTag { try sendQoS(prefetch: 0) }
   }
 
-  /// Asks whether the broker has read the settlements that were sent: `settlementsRead` says so.
-  package func requestReceipt() throws(AMQPError) { try limit(prefetch: 0, isReceipt: true) }
-  package var owesReceipt: Bool { !taskChannel.barriers.isEmpty }
+  /// Asks whether the broker has read the settlements that were sent: `barrierReached` says so.
+  package func sendBarrier() throws(AMQPError) { try sendQoS(prefetch: 0, isAckBarrier: true) }
+  package var hasPendingBarrier: Bool { !taskChannel.pendingBarriers.isEmpty }
 
   /// Limits the unacknowledged tasks of the next consumer (`basic.qos`), 0 for no limit; nothing changes for a publisher, or
   /// for a present consumer.
-  private func limit(prefetch: UInt16, isReceipt: Bool = false) throws(AMQPError) {
+  private func sendQoS(prefetch: UInt16, isAckBarrier isReceipt: Bool = false) throws(AMQPError) {
     var qos = amqp_basic_qos_t(prefetch_size: 0, prefetch_count: prefetch, global: 0)
     try unsafe taskChannel.sendRequest(AMQP_BASIC_QOS_METHOD, method: &qos, using: &writer)
-    taskChannel.barriers.append(isReceipt ? nil : taskChannel.lastTag)
+    taskChannel.pendingBarriers.append(isReceipt ? nil : taskChannel.lastTag)
   }
 
   /// Starts to receive direct replies, unless the channel does.
@@ -68,7 +68,7 @@ extension Connection {
     arguments: FieldTable = [:]
   ) throws(AMQPError) {
     defer { pool.recycle() }
-    if let prefetch { try limit(prefetch: prefetch) }
+    if let prefetch { try sendQoS(prefetch: prefetch) }
     var consume = unsafe amqp_basic_consume_t(
       ticket: 0, queue: try pool.shortString(queue), consumer_tag: pool.bytes(consumer), no_local: 0,
       no_ack: acknowledges ? 0 : 1, exclusive: 0, nowait: 0, arguments: pool.table(arguments))
@@ -100,7 +100,7 @@ extension Connection {
   /// Tells the broker what becomes of a task; with `multiple`, of all that were delivered up to it.
   ///
   /// A tag of an earlier session is ignored: the broker has already redelivered that task.
-  package func settle(_ tag: Delivery.Tag, _ end: Delivery.End, multiple: Bool = false) {
+  package func settle(_ tag: Delivery.Tag, as end: Delivery.End, multiple: Bool = false) {
     guard tag.session == session else { return }
     // The only error is a method that is larger than a frame, and these have ten bytes.
     switch end {

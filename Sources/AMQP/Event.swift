@@ -25,8 +25,8 @@ package enum Event: Equatable, Sendable {
   case getResponse(Delivery?)
   /// The reply to a `basic.consume`.
   case consumeOK
-  /// The broker has read the settlements that were sent before `requestReceipt()`.
-  case settlementsRead
+  /// The broker has read the settlements that were sent before `sendBarrier()`.
+  case barrierReached
   /// The consumer has ended: the queue was deleted, or its leader moved (`basic.cancel`), or we asked for it
   /// (`basic.cancel-ok`).
   case consumerCancelled

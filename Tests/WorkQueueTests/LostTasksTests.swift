@@ -40,7 +40,7 @@ import Testing
     #expect(held.running == 1)
     #expect(held.run(of: again, from: queue) == nil, "an equal task runs, too")
     held.finish(job, .done)
-    #expect(queue.news.take(before: nil).acks.map(\.tag) == [again.tag])
+    #expect(queue.news.takeAll(oldestUnsettledTag: nil).acks.map(\.tag) == [again.tag])
   }
 
   @Test func `a task of which a command sees a difference does not join`() {

@@ -9,9 +9,10 @@ import Testing
   private let queue = TaskQueue("q")
   private let held = Tasks(LoopTimer())
 
-  private func takeNews() -> (returns: [(tag: Delivery.Tag, end: Delivery.End)], acks: [News.Acknowledgement])
-  {
-    queue.news.take(before: held.firstOpen(of: queue)?.delivery.tag.number)
+  private func takeNews() -> (
+    returns: [(tag: Delivery.Tag, end: Delivery.End)], acks: [AckBuffer.Acknowledgement]
+  ) {
+    queue.news.takeAll(oldestUnsettledTag: held.firstOpen(of: queue)?.delivery.tag.number)
   }
 
   private func job(_ number: Int = 1, session: Int = 1, bytes: Int = 0) -> Job {

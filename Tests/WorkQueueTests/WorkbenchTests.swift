@@ -11,7 +11,7 @@ import Testing
 
   /// Takes the buffered acks and nacks of the first queue, as "ack 1" and "requeue 2".
   private func takeDispositions(from worker: WorkerFixture) -> [String] {
-    let (requeues, acks) = worker.queues[0].news.take(before: 0)
+    let (requeues, acks) = worker.queues[0].news.takeAll(oldestUnsettledTag: 0)
     return requeues.map { "requeue \($0.tag.number)" } + acks.map { "ack \($0.tag.number)" }
   }
 

@@ -171,7 +171,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
     case .unblocked:
       backlog.window.wasHeldUp()
       report(.unblocked)
-    case .getResponse, .consumerCancelled, .consumeOK, .requested, .listenerEnded, .settlementsRead: break
+    case .getResponse, .consumerCancelled, .consumeOK, .requested, .listenerEnded, .barrierReached: break
     }
   }
 

@@ -117,7 +117,7 @@ package final class TaskWaiter {
           report(.ended(end), tasks)
         }
       }
-      connector.connection?.settle(notice.tag, .done)
+      connector.connection?.settle(notice.tag, as: .done)
       (looks, wasEmpty) = (Backoff(from: .seconds(6), to: .seconds(60)), false)
       nextLook = .after(looks.nextDelay())
     case .channelClosed(let error, _): throw error

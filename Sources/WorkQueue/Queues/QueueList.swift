@@ -64,11 +64,11 @@ package final class QueueList {
     case .consumeOK: isConsuming = true
     case .delivered(let record):
       // The answer to this comes behind the last record; the broker's count would be seconds old.
-      if !hasRecords { try connection.requestReceipt() }
+      if !hasRecords { try connection.sendBarrier() }
       hasRecords = true
       add(record.message.body)
-      connection.settle(record.tag, .done)
-    case .settlementsRead: isComplete = true
+      connection.settle(record.tag, as: .done)
+    case .barrierReached: isComplete = true
     case .channelClosed(let error, _): throw error
     case nil where quietEnd.hasPassed:
       guard isConsuming, !hasRecords else { throw connection.timeout("read queue '\(Self.name)'") }

@@ -231,18 +231,18 @@ struct QueueScan {
     var another: Delivery?
     // The broker would lose buffered acknowledgements with the channel, and answers behind them.
     do throws(AMQPError) {
-      if settlements > Connection.fewSettlements {
+      if settlements > Connection.maxUnbufferedAcks {
         another = try connection.getTask(of: queue, within: rpcTimeout)
       }
     } catch  where error.kind == .unsupported {}  // a single active consumer: the channel has ended
     // The passive declares below use other channels, and can overtake the acks. If the process then ended by a signal, the
     // broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies.
-    if settlements > 0 { try connection.waitUntilSettlementsAreRead(by: .after(rpcTimeout)) }
+    if settlements > 0 { try connection.waitForBarrier(by: .after(rpcTimeout)) }
     if BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true {
       try connection.closeChannel()
     } else {
       for tag in [open.slots.last { $0.element != nil }?.tag, another?.tag.number].compactMap(\.self) {
-        connection.settle(.init(session: session, number: tag), .released, multiple: true)
+        connection.settle(.init(session: session, number: tag), as: .released, multiple: true)
       }
     }
     let start = Instant.now

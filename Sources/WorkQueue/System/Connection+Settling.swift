@@ -3,15 +3,15 @@ internal import SystemSupport
 
 extension Connection {
   /// The broker acts on this number of settlements at once, for every type of queue: see `getTask(of:within:)`.
-  static let fewSettlements = 16
+  static let maxUnbufferedAcks = 16
 
   /// Waits until the broker has acted on the acknowledgements for a queue, as far as that can be known.
   ///
   /// - Returns: whether it has answered in time.
-  func settle(queue: String, by deadline: Instant) -> Bool {
+  func waitUntilQueueAppliesAcks(queue: String, by deadline: Instant) -> Bool {
     do throws(AMQPError) {
       let more = try getTask(of: queue, within: deadline.remaining ?? .zero)
-      if let more { settle(more.tag, .released) }
+      if let more { settle(more.tag, as: .released) }
       try perform(.declarePassive(queue), by: deadline)
       return true
     } catch {
@@ -23,9 +23,9 @@ extension Connection {
   /// Waits until the broker has read all settlements that were sent.
   ///
   /// - Returns: whether it has in time. Events other than its answer are dropped, so call this only at the end.
-  func hasReadSettlements(by deadline: Instant) -> Bool {
+  func tryWaitForBarrier(by deadline: Instant) -> Bool {
     do throws(AMQPError) {
-      try waitUntilSettlementsAreRead(by: deadline)
+      try waitForBarrier(by: deadline)
       return true
     } catch {
       return false  // The settlements may be lost with the connection.
@@ -37,10 +37,10 @@ extension Connection {
   /// Events other than the reply are dropped, so call this only at the end.
   ///
   /// - Throws: `timedOut` at the deadline; errors that end a connection.
-  func waitUntilSettlementsAreRead(by deadline: Instant) throws(AMQPError) {
-    try requestReceipt()
+  func waitForBarrier(by deadline: Instant) throws(AMQPError) {
+    try sendBarrier()
     while let event = try nextEvent(within: deadline.remaining ?? .zero) {
-      if case .settlementsRead = event, !owesReceipt { return }
+      if case .barrierReached = event, !hasPendingBarrier { return }
     }
     throw timeout("acknowledge tasks")
   }

@@ -145,7 +145,7 @@ final class ConnectionManager {
   /// Sends the queue's buffered acks, nacks and rejects.
   func flushAcks() {
     guard !queue.news.isEmpty, let current = connection else { return }
-    queue.news.tell(current, before: tasks.firstOpen(of: queue)?.delivery.tag.number)
+    queue.news.flush(to: current, oldestUnsettledTag: tasks.firstOpen(of: queue)?.delivery.tag.number)
     readCountAtLastAck = current.readCount
   }
 
@@ -162,7 +162,7 @@ final class ConnectionManager {
 
   /// Drops the connection after an error, and schedules the next attempt; the caller then reports the result.
   func scheduleReconnect(after error: AMQPError) -> Disconnect {
-    let unsentResultCount = queue.news.results
+    let unsentResultCount = queue.news.resultCount
     if unsentResultCount > 0 || mayHaveLostAcks(to: error) {
       queue.hasUnreportedResults = true
     }
@@ -211,9 +211,8 @@ final class ConnectionManager {
   /// silence therefore counts only if the broker owed a response or a heartbeat. The exit code of a bounded run vouches for its
   /// tasks, so there any doubt counts.
   private func mayHaveLostAcks(to error: AMQPError) -> Bool {
-    guard let current = connection, queue.news.toldResults, readCountAtLastAck == current.readCount else {
-      return false
-    }
+    guard let current = connection, queue.news.hasFlushedResults, readCountAtLastAck == current.readCount
+    else { return false }
     if environment.options.bounds.isBounded { return true }
     return isStatusPending || error.kind == .timedOut || current.hasMissedHeartbeats
   }
@@ -226,17 +225,19 @@ final class ConnectionManager {
     defer { connector.dropConnection() }
     guard let connection else { return true }
     // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be outstanding.
-    let maxOutstandingAcks = min(queue.news.total, prefetch == 0 ? .max : Int(prefetch))
-    var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.fewSettlements
+    let maxOutstandingAcks = min(queue.news.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
+    var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.maxUnbufferedAcks
 
     func attemptClose(by deadline: Instant) -> Bool {
-      if !hasQueueProcessedAcks { hasQueueProcessedAcks = connection.settle(queue: queue.name, by: deadline) }
+      if !hasQueueProcessedAcks {
+        hasQueueProcessedAcks = connection.waitUntilQueueAppliesAcks(queue: queue.name, by: deadline)
+      }
       guard hasQueueProcessedAcks else { return false }
       guard isStatusPending || connector.knownQueues.pendingRequest != nil else {
         return connection.close(within: deadline.remaining ?? .zero)
       }
       // `connection.close-ok` would wait for the pending queue method, which takes half a minute if the queue's node is dead.
-      guard connection.hasReadSettlements(by: deadline) else { return false }
+      guard connection.tryWaitForBarrier(by: deadline) else { return false }
       connection.close()
       return true
     }
@@ -245,7 +246,7 @@ final class ConnectionManager {
     Signals.interruptRequests(afterSignalCount: 1)
     let isClosed = attemptClose(by: .after(Self.quietCloseTimeout))
     // Lost nacks do no harm, because the broker requeues unacked tasks anyway.
-    if isClosed || !queue.news.toldResults { return true }
+    if isClosed || !queue.news.hasFlushedResults { return true }
     environment.report(.closing(timeout: Self.closeTimeout))
     return attemptClose(by: .after(Self.closeTimeout))
   }

@@ -302,7 +302,7 @@ final class Consumer: MonitoredConsumer {
       reportInterruption(.channelClosed(error, running: tasks.count(.running, of: queue), timeout: timeout))
       resetSession()
       return .sessionEnded
-    case .opened, .getResponse, .settlementsRead, .confirmed, .returned, .blocked, .unblocked:
+    case .opened, .getResponse, .barrierReached, .confirmed, .returned, .blocked, .unblocked:
       break
     }
     return nil
