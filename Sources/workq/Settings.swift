@@ -9,7 +9,7 @@ struct Settings: Equatable {
   var call = CallSettings()
   var work = WorkSettings()
   var status = StatusSettings()
-  var waitingQueues = WaitingQueueSettings()
+  var queueFamily = QueueFamilySettings()
   var peek = PeekSettings()
   var move = MoveSettings()
   /// Whether `--all-queues` was given.

@@ -4,7 +4,7 @@ import Testing
 
 /// A retried task is not lost when the work queue cannot accept it.
 ///
-/// `WaitingQueueTests` checks that delayed tasks wait in such a queue, too.
+/// `DelayQueueTests` checks that delayed tasks wait in such a queue, too.
 @Suite(.live, .long) struct LastHopTests {
   private let broker = Broker.shared
   private let queue = freshQueue("hop")

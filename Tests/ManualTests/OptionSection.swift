@@ -45,7 +45,7 @@ struct OptionSection {
 
   /// The page that describes a group for several subcommands; nil if each page does it itself.
   private static func page(describing group: OptionGroup, of subcommand: Subcommand) -> String? {
-    if group.title == WaitingQueueSettings.title { return "workq-queues 7" }
+    if group.title == QueueFamilySettings.title { return "workq-queues 7" }
     let isShared =
       subcommand.name != "publish" && Publish.subcommand.groups().contains { $0.title == group.title }
     return isShared ? "workq-publish 1" : nil

@@ -24,10 +24,10 @@ import Testing
     var names = FlushQueueNames(workQueue: "mail", firstSlot: 3)
     expect(names.advance(after: forbidden), equals: true)
     #expect(names.current == "mail.retry.03ms")
-    #expect(WaitingQueue(name: names.current) == nil)
+    #expect(DelayQueue(name: names.current) == nil)
     expect(names.advance(after: forbidden), equals: true)
     #expect(names.current == "mail.retry.03")
-    #expect(WaitingQueue(formerName: names.current) == nil)
+    #expect(DelayQueue(legacyName: names.current) == nil)
     expect(names.advance(after: forbidden), equals: false)
   }
 

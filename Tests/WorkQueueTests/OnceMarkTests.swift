@@ -37,7 +37,7 @@ import Testing
     #expect(message.properties.messageID == "7c1e")
     #expect(mark.queue(1).arguments["x-expires"] == .int64(46_800_000))
     let longest = OnceMark(queue: "q", period: OnceMark.longestPeriod, key: nil, body: [])
-    #expect(longest.queue(1).arguments["x-expires"] == .int64(WaitingQueue.longestDelay.milliseconds))
+    #expect(longest.queue(1).arguments["x-expires"] == .int64(DelayQueue.longestDelay.milliseconds))
   }
 }
 

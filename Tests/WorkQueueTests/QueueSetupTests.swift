@@ -5,8 +5,8 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct QueueSetupTests {
-  private let waiting = WaitingQueue.retry(of: "q", after: .seconds(10))
-  private var target: QueueSetup.Target { .waiting(waiting) }
+  private let waiting = DelayQueue.retry(of: "q", after: .seconds(10))
+  private var target: QueueSetup.Target { .delayQueue(waiting) }
 
   private func error(_ kind: AMQPError.Kind, _ detail: String = "") -> AMQPError {
     AMQPError(kind, "declare", detail)
@@ -25,8 +25,8 @@ import Testing
   private func ask(
     _ target: QueueSetup.Target, _ answers: [AMQPError?], _ queues: inout KnownQueues,
     on broker: String = "RabbitMQ 4.0.5"
-  ) throws -> (questions: [QueueRequest], events: [WaitingQueueEvent]) {
-    var (questions, events) = ([QueueRequest](), [WaitingQueueEvent]())
+  ) throws -> (questions: [QueueRequest], events: [QueueSetupEvent]) {
+    var (questions, events) = ([QueueRequest](), [QueueSetupEvent]())
     queues.report = { events.append($0) }
     queues.beginSetup(of: target, serverVersion: broker)
     for answer in answers {
@@ -41,7 +41,7 @@ import Testing
     for answers in [[nil], [mismatch("x-expires")], [mismatch("x-queue-type"), nil]] {
       var queues = KnownQueues()
       let made = try ask(target, [nil] + answers, &queues)
-      let forms = [waiting.declaration, waiting.declaration.classic].map { QueueRequest.declare($0) }
+      let forms = [waiting.declaration, waiting.declaration.asClassic].map { QueueRequest.declare($0) }
       #expect(made.questions == [.declarePassive(waiting.name)] + forms.prefix(answers.count))
       #expect(made.events == [])
       #expect(queues.cachedResult(for: target) == .success("q.retry.10000ms"))
@@ -59,18 +59,18 @@ import Testing
     var queues = KnownQueues()
     let first = try ask(target, [missing, error(.unsupported, "no such type"), nil], &queues)
     #expect(
-      first.questions.dropFirst() == [.declare(waiting.declaration), .declare(waiting.declaration.classic)])
-    #expect(first.events == [.isClassic(queue: "q.retry.10000ms", reason: "no such type")])
-    let other = WaitingQueue.retry(of: "q", after: .seconds(20))
-    let second = try ask(.waiting(other), [missing, error(.unsupported, "no such type"), nil], &queues)
-    #expect(second.questions.last == .declare(other.declaration.classic))
+      first.questions.dropFirst() == [.declare(waiting.declaration), .declare(waiting.declaration.asClassic)])
+    #expect(first.events == [.fellBackToClassic(queue: "q.retry.10000ms", reason: "no such type")])
+    let other = DelayQueue.retry(of: "q", after: .seconds(20))
+    let second = try ask(.delayQueue(other), [missing, error(.unsupported, "no such type"), nil], &queues)
+    #expect(second.questions.last == .declare(other.declaration.asClassic))
     #expect(second.events == [])
   }
 
   @Test func `reports once that a broker other than RabbitMQ may ignore the queue's type`() throws {
     var queues = KnownQueues()
     let events = try ask(target, [missing, nil], &queues, on: "LavinMQ 2.4.0").events
-    #expect(events == [.isUnsafe(queue: "q.retry.10000ms", broker: "LavinMQ 2.4.0")])
+    #expect(events == [.mayIgnoreQuorumArguments(queue: "q.retry.10000ms", serverVersion: "LavinMQ 2.4.0")])
     queues.forgetAll()
     try expect(ask(target, [nil, nil], &queues, on: "LavinMQ 2.4.0").events, equals: [])
   }
@@ -79,9 +79,11 @@ import Testing
     for answers in [[error(.accessRefused, "no")], [missing, error(.accessRefused, "no")]] {
       var queues = KnownQueues()
       let made = try ask(target, answers + [missing, nil], &queues)
-      #expect(made.questions.last == .declare(waiting.formerDeclaration))
+      #expect(made.questions.last == .declare(waiting.legacyDeclaration))
       #expect(
-        made.events == [.usesFormerName(queue: "q.retry.10000ms", former: "q.retry.10000", reason: "no")])
+        made.events == [
+          .fellBackToLegacyName(queue: "q.retry.10000ms", legacyName: "q.retry.10000", reason: "no")
+        ])
       #expect(queues.cachedResult(for: target) == .success("q.retry.10000"))
     }
   }

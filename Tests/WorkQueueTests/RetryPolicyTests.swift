@@ -88,7 +88,7 @@ import Testing
     policy.delay = .zero
     #expect(policy.delay(after: 9) == .zero)
     (policy.delay, policy.maxDelay) = (.seconds(86_400 * 40), .seconds(86_400 * 4000))
-    #expect(policy.delay(after: 9) == WaitingQueue.longestDelay)
+    #expect(policy.delay(after: 9) == DelayQueue.longestDelay)
   }
 
   @Test(arguments: [

@@ -131,12 +131,12 @@ final class DefinitionFlush {
 /// that the broker never frees. One name is not enough, because clients that flush at the same time each need their own queue.
 struct FlushQueueNames {
   /// The forms of a name, in the order in which they are tried while the user lacks the permission to configure them.
-  private enum Form: Int {
+  private enum NamePattern: Int {
     case shared
     /// A worker's permission for its retry queues covers this form. No real retry delay has a leading zero.
     case retryQueue
     /// The permission for the retry queues of workq 1.0, which have no unit in their names, covers this form.
-    case formerRetryQueue
+    case legacyRetryQueue
   }
 
   /// The number of flushes that can run at the same time in a virtual host.
@@ -144,8 +144,8 @@ struct FlushQueueNames {
 
   private let workQueue: String
   private var slot: Int
-  private var remainingSlots: Int = slotCount - 1
-  private var form: Form = .shared
+  private var remainingSlotCount: Int = slotCount - 1
+  private var pattern: NamePattern = .shared
 
   init(workQueue: String, firstSlot: Int = .random(in: 0..<slotCount)) {
     self.workQueue = workQueue
@@ -154,10 +154,10 @@ struct FlushQueueNames {
 
   /// The name to try now.
   var current: String {
-    switch form {
+    switch pattern {
     case .shared: "workq.flush.\(slot)"
     case .retryQueue: "\(workQueue).retry.0\(slot)ms"
-    case .formerRetryQueue: "\(workQueue).retry.0\(slot)"
+    case .legacyRetryQueue: "\(workQueue).retry.0\(slot)"
     }
   }
 
@@ -165,14 +165,14 @@ struct FlushQueueNames {
   ///
   /// - Returns: Whether there is such a name.
   mutating func advance(after error: AMQPError) -> Bool {
-    if error.kind == .accessRefused, let nextForm = Form(rawValue: form.rawValue + 1) {
-      form = nextForm
+    if error.kind == .accessRefused, let nextForm = NamePattern(rawValue: pattern.rawValue + 1) {
+      pattern = nextForm
       return true
     }
     // Another client has the queue (406), or is deleting the queue (404, 541).
     let isCollision = error.mismatch != nil || error.kind == .notFound || error.reason == .crash
-    guard isCollision, remainingSlots > 0 else { return false }
-    remainingSlots -= 1
+    guard isCollision, remainingSlotCount > 0 else { return false }
+    remainingSlotCount -= 1
     slot = (slot + 1) % Self.slotCount
     return true
   }

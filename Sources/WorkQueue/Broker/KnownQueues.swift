@@ -2,23 +2,23 @@ internal import AMQP
 internal import SystemSupport
 
 /// A fact about a queue that was set up, to report to users.
-package enum WaitingQueueEvent: Equatable, Sendable {
+package enum QueueSetupEvent: Equatable, Sendable {
   /// There was no such work queue: it was created.
   case created(queue: String)
   /// The broker refuses quorum queues like this one, for the reason it gives: a classic one is used.
-  case isClassic(queue: String, reason: String)
+  case fellBackToClassic(queue: String, reason: String)
   /// The broker is not RabbitMQ: it accepts the arguments of quorum queues, and may ignore them.
-  case isUnsafe(queue: String, broker: String)
+  case mayIgnoreQuorumArguments(queue: String, serverVersion: String)
   /// The user may not configure the queue, for the reason the broker gives: that of workq 1.0 is used.
-  case usesFormerName(queue: String, former: String, reason: String)
+  case fellBackToLegacyName(queue: String, legacyName: String, reason: String)
 
   /// Equal for events that need no second report; nil if each does.
-  fileprivate var kind: Int? {
+  fileprivate var reportOnceKey: Int? {
     switch self {
     case .created: nil
-    case .isClassic: 0
-    case .isUnsafe: 1
-    case .usesFormerName: 2
+    case .fellBackToClassic: 0
+    case .mayIgnoreQuorumArguments: 1
+    case .fellBackToLegacyName: 2
     }
   }
 }
@@ -35,7 +35,7 @@ struct KnownQueues {
   /// From this number on, answers that have expired are removed: each call has a reply queue of its own.
   private static let cachePruneThreshold = 1000
 
-  var report: (WaitingQueueEvent) -> Void = { _ in }
+  var report: (QueueSetupEvent) -> Void = { _ in }
   /// An object, because most messages need no answers, and the runtime takes a tenth of a publish's time to make their type.
   private final class Cache {
     var entries: [Target: (answer: LookupResult, expiry: Instant)] = [:]
@@ -89,7 +89,7 @@ struct KnownQueues {
       self.setup = nil
       known.entries[setup.target] = (.success(found.name), found.timeToLive.map { .after($0) } ?? .never)
       guard let event = found.event else { return found }
-      if event.kind.map({ reportedEventKeys.insert($0).inserted }) ?? true { report(event) }
+      if event.reportOnceKey.map({ reportedEventKeys.insert($0).inserted }) ?? true { report(event) }
       return found
     }
   }

@@ -86,7 +86,7 @@ package final class NewQueueGuard {
 
   /// The work queue to which a retry, delay or failed queue belongs by its name; any other queue is its own work queue.
   static func workQueue(of queue: String) -> String {
-    if let waitingQueue = WaitingQueue(name: queue) ?? WaitingQueue(formerName: queue) {
+    if let waitingQueue = DelayQueue(name: queue) ?? DelayQueue(legacyName: queue) {
       return waitingQueue.workQueue
     }
     let suffix = ".failed"

@@ -49,7 +49,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
     connector = ReconnectingConnection(
       brokers: options.brokers, options: options.connection, pipelinesLogin: true,
       retryTimeout: options.retryTimeout)
-    connector.knownQueues.report = { report(.waitingQueue($0)) }
+    connector.knownQueues.report = { report(.queueSetup($0)) }
   }
 
   // MARK: State

@@ -16,7 +16,7 @@ package struct OutboxOptions {
   var operation = AMQPError.publishOperation
   package var missingQueue = MissingQueue.report
   /// The type of work queues that are created; nil means the virtual host's default.
-  package var newQueueType: WaitingQueue.Form?
+  package var newQueueType: DelayQueue.QueueType?
   /// Whether to use publisher confirms; without them a message counts as confirmed when the broker has read it.
   package var confirms = true
   /// Whether messages can name different exchanges, so that a missing exchange is an error of one message.
@@ -48,7 +48,7 @@ package enum OutboxEvent: Equatable, Sendable {
   case connected(serverVersion: String, address: Address)
   /// A message was returned because there is no such queue.
   case declaring(queue: String)
-  case waitingQueue(WaitingQueueEvent)
+  case queueSetup(QueueSetupEvent)
   /// The broker blocks publishers; the publisher waits for `timeout` at most.
   case blocked(reason: String, timeout: Duration)
   case unblocked

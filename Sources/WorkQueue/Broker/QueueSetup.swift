@@ -14,10 +14,10 @@ package final class QueueSetup {
     /// A durable queue of this name, created if it is missing; without a type, as the virtual host's default type.
     ///
     /// With `isMissing`, a moment ago there was none: it is not looked for, which the broker would log as an error.
-    case queue(String, type: WaitingQueue.Form? = nil, isKnownMissing: Bool = false)
+    case queue(String, type: DelayQueue.QueueType? = nil, isKnownMissing: Bool = false)
     /// A queue of this name that is not created.
     case existing(String)
-    case waiting(WaitingQueue)
+    case delayQueue(DelayQueue)
     case failedQueue(String)
     /// A new queue for the ends of tasks (`publish --wait`), which expires a day after its last use.
     case ends(String)
@@ -32,7 +32,7 @@ package final class QueueSetup {
   package struct ResolvedQueue: Equatable {
     /// Messages are published to the queue of this name.
     let name: String
-    package var event: WaitingQueueEvent?
+    package var event: QueueSetupEvent?
     /// After which time it must be looked for again; nil for never.
     var timeToLive: Duration?
     /// Whether the queue holds tasks and was missing a moment ago, so that it needs a `NewQueueGuard`.
@@ -40,7 +40,7 @@ package final class QueueSetup {
   }
 
   /// 1.0's delay queues expire an hour after their last declaration, or later.
-  private static let formerLease = Duration.seconds(600)
+  private static let legacyTimeToLive = Duration.seconds(600)
 
   let target: Target
   private let serverVersion: String
@@ -91,14 +91,14 @@ package final class QueueSetup {
       var queue = Self.failedQueueDeclaration(name, version: BrokerVersion(serverVersion: serverVersion))
       queue.arguments["x-expires"] = .int64(86_400_000)
       return try declareQuorumOrClassic(queue, isNew: true)
-    case .waiting(let queue):
+    case .delayQueue(let queue):
       do throws(Step) {
         let isNew = try !exists(queue.name)
         var found = try declareQuorumOrClassic(queue.declaration, isNew: isNew)
         found.isNew = isNew
         return found
       } catch .failed(let refusal) where refusal.kind == .accessRefused {
-        return try declareFormer(queue, refusal)
+        return try declareLegacy(queue, after: refusal)
       }
     }
   }
@@ -112,16 +112,18 @@ package final class QueueSetup {
   /// Declares a waiting queue or a failed queue, which shows whether an existing one has the same properties.
   private func declareQuorumOrClassic(_ quorum: Queue, isNew: Bool) throws(Step) -> ResolvedQueue {
     guard let refusal = try replayOrRequest(.declare(quorum)) else {
-      guard case .waiting = target, !isRabbitMQ else { return ResolvedQueue(name: quorum.name) }
-      return ResolvedQueue(name: quorum.name, event: .isUnsafe(queue: quorum.name, broker: serverVersion))
+      guard case .delayQueue = target, !isRabbitMQ else { return ResolvedQueue(name: quorum.name) }
+      return ResolvedQueue(
+        name: quorum.name, event: .mayIgnoreQuorumArguments(queue: quorum.name, serverVersion: serverVersion))
     }
     if isUsable(despite: refusal, isNew: isNew) { return ResolvedQueue(name: quorum.name) }
     guard [.preconditionFailed, .unsupported].contains(refusal.kind) else { throw .failed(refusal) }
-    guard let second = try replayOrRequest(.declare(quorum.classic)) else {
+    guard let second = try replayOrRequest(.declare(quorum.asClassic)) else {
       // With a mismatch, there was a classic one.
       let isRefused = isNew && refusal.mismatch == nil
       return ResolvedQueue(
-        name: quorum.name, event: isRefused ? .isClassic(queue: quorum.name, reason: refusal.detail) : nil)
+        name: quorum.name,
+        event: isRefused ? .fellBackToClassic(queue: quorum.name, reason: refusal.detail) : nil)
     }
     guard isUsable(despite: second, isNew: isNew) else { throw .failed(second) }
     return ResolvedQueue(name: quorum.name)
@@ -134,20 +136,20 @@ package final class QueueSetup {
     if refusal.kind == .accessRefused { return !isNew }
     guard let mismatch = refusal.mismatch else { return false }
     // Delay queues of an earlier version expire sooner.
-    if case .waiting = target { return mismatch.property == "x-expires" }
+    if case .delayQueue = target { return mismatch.property == "x-expires" }
     return true
   }
 
-  private func declareFormer(_ queue: WaitingQueue, _ refusal: AMQPError) throws(Step) -> ResolvedQueue {
+  private func declareLegacy(_ queue: DelayQueue, after refusal: AMQPError) throws(Step) -> ResolvedQueue {
     // Any other refusal of the passive declare is repeated by the declare that follows.
-    let isNew = try replayOrRequest(.declarePassive(queue.formerName))?.kind == .notFound
-    if let second = try replayOrRequest(.declare(queue.formerDeclaration)) {
+    let isNew = try replayOrRequest(.declarePassive(queue.legacyName))?.kind == .notFound
+    if let second = try replayOrRequest(.declare(queue.legacyDeclaration)) {
       throw .failed(second.isTransient ? second : refusal)
     }
     return ResolvedQueue(
-      name: queue.formerName,
-      event: .usesFormerName(queue: queue.name, former: queue.formerName, reason: refusal.detail),
-      timeToLive: queue.purpose == .delay ? Self.formerLease : nil, isNew: isNew)
+      name: queue.legacyName,
+      event: .fellBackToLegacyName(queue: queue.name, legacyName: queue.legacyName, reason: refusal.detail),
+      timeToLive: queue.purpose == .delay ? Self.legacyTimeToLive : nil, isNew: isNew)
   }
 
   private var isRabbitMQ: Bool { serverVersion.isEmpty || serverVersion.hasPrefix("RabbitMQ") }

@@ -8,7 +8,7 @@ internal import SystemSupport
 package struct OnceMark: Equatable, Sendable {
   package static let shortestPeriod = Duration.seconds(10)
   /// The queue outlives its mark.
-  package static let longestPeriod = WaitingQueue.longestDelay - expiryMargin
+  package static let longestPeriod = DelayQueue.longestDelay - expiryMargin
   /// If a queue cannot be used, because its node is down, there are others, which are named by these numbers.
   package static let slots = 1...3
   private static let expiryMargin = Duration.seconds(3600)

@@ -56,7 +56,7 @@ package final class PublishTask: Parcel {
     if envelope.message.properties.headers != nil { envelope.message.removeBrokerHeaders() }
     let needs: QueueSetup.Target? = envelope.delay.map { delay in
       let week = ISOWeek(secondsSince1970: time(nil))
-      return .waiting(.delay(of: envelope.routingKey, by: delay, in: week))
+      return .delayQueue(.delay(of: envelope.routingKey, by: delay, in: week))
     }
     super.init(envelope, needs: needs)
   }

@@ -78,7 +78,7 @@ extension Message {
   package var workQueue: String? {
     if let queue = properties.headers?[TaskHeaders.queue]?.text { return queue }
     return DeadLetter.history(properties.headers).first.map {
-      WaitingQueue(name: $0.queue)?.workQueue ?? $0.queue
+      DelayQueue(name: $0.queue)?.workQueue ?? $0.queue
     }
   }
 }
@@ -89,7 +89,8 @@ extension Delivery {
   /// The broker's headers, which may have said so, are not in a copy.
   func copy(forEndOf queue: String) -> Message {
     var copy = replacement(in: queue, starts: history.starts)
-    guard let death = DeadLetter.history(message.properties.headers).first, !WaitingQueue.isName(death.queue)
+    guard let death = DeadLetter.history(message.properties.headers).first,
+      !DelayQueue.isDelayQueueName(death.queue)
     else { return copy }
     var headers = copy.properties.headers ?? FieldTable()
     headers[TaskHeaders.queue] = headers[TaskHeaders.queue] ?? .text(death.queue)

@@ -27,11 +27,11 @@ package struct QueueFamily: Equatable, Sendable {
 
     /// The waiting or failed queue of this name.
     init(_ name: String) {
-      let former = WaitingQueue(formerName: name)
-      if let queue = former ?? WaitingQueue(name: name) {
+      let former = DelayQueue(legacyName: name)
+      if let queue = former ?? DelayQueue(name: name) {
         self.init(
           name: name, role: queue.purpose == .retry ? .retry : .delay,
-          delay: .milliseconds(queue.milliseconds),
+          delay: .milliseconds(queue.delayMilliseconds),
           variant: former == nil ? queue.week?.description : formerVersion)
       } else {
         self.init(name: name, role: .failed)
@@ -61,21 +61,23 @@ package struct QueueFamily: Equatable, Sendable {
     listed: Set<String> = [], now: Int
   ) {
     let names = listed.union([failedQueue ?? "\(queue).failed"]).sorted()
-    self.init(queue: queue, others: names + delays.flatMap { Self.names(of: queue, delay: $0, now: now) })
+    self.init(
+      queue: queue, others: names + delays.flatMap { Self.delayQueueNames(of: queue, delay: $0, now: now) })
     laterRetries = retryDelays.map { delay in
-      let queue = WaitingQueue.retry(of: queue, after: delay)
-      return Self.members([queue.name, queue.formerName])
+      let queue = DelayQueue.retry(of: queue, after: delay)
+      return Self.members([queue.name, queue.legacyName])
     }
   }
 
   /// The queues that have the tasks of a waiting queue today, given its name in 1.0 (`mail.retry.10000`); nil for other
   /// names.
   package init?(formerName name: String, now: Int) {
-    guard let former = WaitingQueue(formerName: name) else { return nil }
-    let (queue, delay) = (former.workQueue, Duration.milliseconds(former.milliseconds))
+    guard let former = DelayQueue(legacyName: name) else { return nil }
+    let (queue, delay) = (former.workQueue, Duration.milliseconds(former.delayMilliseconds))
     self.init(
       queue: queue,
-      others: former.purpose == .retry ? [former.name, name] : Self.names(of: queue, delay: delay, now: now))
+      others: former.purpose == .retry
+        ? [former.name, name] : Self.delayQueueNames(of: queue, delay: delay, now: now))
     members.removeFirst()
   }
 
@@ -85,12 +87,12 @@ package struct QueueFamily: Equatable, Sendable {
   }
 
   /// The queues in which tasks with this delay may wait now; a long delay has one for all weeks.
-  private static func names(of queue: String, delay: Duration, now: Int) -> [String] {
+  private static func delayQueueNames(of queue: String, delay: Duration, now: Int) -> [String] {
     let first = ISOWeek(secondsSince1970: now - Int(delay.components.seconds))
     let queues = ISOWeek.weeks(from: first, to: ISOWeek(secondsSince1970: now)).map {
-      WaitingQueue.delay(of: queue, by: delay, in: $0)
+      DelayQueue.delay(of: queue, by: delay, in: $0)
     }
-    return queues.prefix(queues[0].week == nil ? 1 : .max).map(\.name) + [queues[0].formerName]
+    return queues.prefix(queues[0].week == nil ? 1 : .max).map(\.name) + [queues[0].legacyName]
   }
 
   /// Only the queues of these roles.

@@ -41,7 +41,7 @@ struct QueueMark {
     var keys = ["\(Self.key)/\(workQueue)/failed": failedQueue]
     for delay in policy.delays {
       keys["\(Self.key)/\(workQueue)/\(delay.milliseconds)"] =
-        WaitingQueue.retry(of: workQueue, after: delay).name
+        DelayQueue.retry(of: workQueue, after: delay).name
     }
     return keys
   }

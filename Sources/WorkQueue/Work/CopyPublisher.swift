@@ -70,7 +70,7 @@ final class CopyPublisher {
     let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     outbox = Outbox(options) { [report = environment.report] event in
       switch event {
-      case .waitingQueue(let event): report(.waitingQueue(event))
+      case .queueSetup(let event): report(.waitingQueue(event))
       case .blocked(let reason, _): report(.copiesBlocked(reason: reason))
       case .unblocked: report(.copiesUnblocked)
       // The worker reports failed publishes itself, with the number of tasks that they hold up.

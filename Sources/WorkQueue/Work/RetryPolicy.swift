@@ -93,7 +93,7 @@ package struct RetryPolicy: Equatable, Sendable {
 
   /// The delay after the attempt of this number.
   func delay(after attempt: Int) -> Duration {
-    let limit = min(maxDelay, WaitingQueue.longestDelay)
+    let limit = min(maxDelay, DelayQueue.longestDelay)
     var delay = min(delay, limit)
     for _ in 1..<max(attempt, 1) {
       guard delay > .zero && delay != limit else { break }
@@ -104,7 +104,7 @@ package struct RetryPolicy: Equatable, Sendable {
 
   /// The delay for a command that requests `wanted`, rounded up: each delay needs a queue, so there must be few.
   func delay(atLeast wanted: Duration) -> Duration {
-    delays.first { $0 >= wanted } ?? WaitingQueue.longestDelay
+    delays.first { $0 >= wanted } ?? DelayQueue.longestDelay
   }
 
   /// Every delay that a retry can have, the shortest first: those of `delay(after:)`, and for commands that request more
@@ -113,7 +113,7 @@ package struct RetryPolicy: Equatable, Sendable {
   /// `status`, `failed` and `purge` find the waiting queues by them: tasks with other delays, such as those of an earlier version,
   /// return all the same, but are not shown.
   package var delays: [Duration] {
-    let longest = WaitingQueue.longestDelay
+    let longest = DelayQueue.longestDelay
     var (delays, last) = ([Duration](), Duration.seconds(-1))
     while case let next = delay(after: delays.count + 1), next > last {
       delays.append(next)

@@ -18,7 +18,7 @@ extension Worker {
     /// Whether a missing queue is created.
     package var declares = true
     /// Its type then, and that of the queue for answers; nil means the virtual host's default.
-    package var newQueueType: WaitingQueue.Form?
+    package var newQueueType: DelayQueue.QueueType?
     /// Maximum unacknowledged tasks; 0 means no limit.
     package var prefetch: UInt16 = 1
     /// The broker prefers workers with a higher priority.

@@ -106,7 +106,7 @@ extension Call {
         .value(
           "timeout", "duration", common: true, default: "30s", "Maximum time to wait for a reply",
           "After that, the task expires, and is not retried.",
-          apply: OptionValue.duration(aboveZero: true, atMost: WaitingQueue.longestDelay) {
+          apply: OptionValue.duration(aboveZero: true, atMost: DelayQueue.longestDelay) {
             $0.call.timeout = $1
           }),
         .value(

@@ -117,9 +117,9 @@ struct ConnectionSettings: Equatable {
   }
 
   /// The type of work queues that are created, from WORKQ_QUEUE_TYPE; nil means the virtual host's default.
-  func newQueueType() throws(Failure) -> WaitingQueue.Form? {
+  func newQueueType() throws(Failure) -> DelayQueue.QueueType? {
     guard let name = Environment["WORKQ_QUEUE_TYPE"] else { return nil }
-    guard let type = WaitingQueue.Form(rawValue: name) else {
+    guard let type = DelayQueue.QueueType(rawValue: name) else {
       throw Failure(.usage, "WORKQ_QUEUE_TYPE: invalid value '\(Quoted.plain(name))' (use classic or quorum)")
     }
     return type

@@ -148,7 +148,7 @@ struct JSONRecord {
     case "ttl": template.properties.expiration = "\(try duration(key, value).roundedMilliseconds)"
     case "delay":
       let delay = try duration(key, value)
-      guard delay <= WaitingQueue.longestDelay else {
+      guard delay <= DelayQueue.longestDelay else {
         throw Invalid(reason: "its delay is longer than 10 years")
       }
       template.delay = delay

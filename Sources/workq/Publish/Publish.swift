@@ -33,7 +33,7 @@ struct Publish {
       case .blocked where isBridged, .unblocked where isBridged: break
       default: Self.report(event, console)
       }
-      if case .waitingQueue(.created(let queue)) = event { advise(onNew: queue) }
+      if case .queueSetup(.created(let queue)) = event { advise(onNew: queue) }
     }
     var publisher = Publisher(options, report: report)
     defer { publisher.close() }
@@ -249,8 +249,8 @@ struct Publish {
       console.debug("connected to \(broker) at \(address.location)")
     case .declaring(let queue):
       console.debug("queue '\(queue)' does not exist; declaring it, and publishing again")
-    case .waitingQueue(.isUnsafe): break  // workers print it
-    case .waitingQueue(let event): event.report(to: console)
+    case .queueSetup(.mayIgnoreQuorumArguments): break  // workers print it
+    case .queueSetup(let event): event.report(to: console)
     case .blocked(let reason, let timeout):
       console.warning(
         "the broker blocks publishers (\(Alarm.description(of: reason))); waiting up to \(timeout.formatted)")

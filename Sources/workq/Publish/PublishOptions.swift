@@ -122,7 +122,7 @@ extension Publish {
         .value(
           "delay", "duration", common: true, "Deliver the task only after this delay",
           "The task waits in the broker. The maximum is 10 years. Cannot be used with --exchange.",
-          apply: OptionValue.duration(atMost: WaitingQueue.longestDelay) { $0.publish.delay = $1 }),
+          apply: OptionValue.duration(atMost: DelayQueue.longestDelay) { $0.publish.delay = $1 }),
         text(.contentType, short: "C", "type", "MIME type of the body"),
         text(
           .contentEncoding, "encoding", "Encoding of the body, such as gzip",

@@ -17,7 +17,7 @@ struct TaskTemplate {
     if exchange.isEmpty, let objection = QueueName.objection(to: routingKey) { return objection }
     guard let delay, delay.milliseconds > 0 else { return nil }
     guard exchange.isEmpty else { return "it has a delay and an exchange, but a delayed task needs a queue" }
-    let name = WaitingQueue.delay(of: routingKey, by: delay, in: ISOWeek(secondsSince1970: time(nil))).name
+    let name = DelayQueue.delay(of: routingKey, by: delay, in: ISOWeek(secondsSince1970: time(nil))).name
     return name.utf8.count > 255 ? "the queue's name is too long for a delay: '\(name)'" : nil
   }
 
@@ -60,7 +60,7 @@ extension TaskTemplate {
       throw Failure(status, error.detail)
     }
     if let destinationError { throw Failure(.usage, destinationError) }
-    if let delay, case let rounded = WaitingQueue.rounded(delay), rounded != delay {
+    if let delay, case let rounded = DelayQueue.roundedDelay(delay), rounded != delay {
       console.debug("the delay is rounded up to \(rounded.formatted)")
     }
   }

@@ -58,14 +58,15 @@ struct Declare {
   ) throws -> (Queue.Status, isNew: Bool)? {
     let found = try Connection.verifiedStatus(ofQueue: name, on: &link)
     if choice.onlyChecks { return found.map { ($0, false) } }
-    let waiting = WaitingQueue(name: name)
+    let waiting = DelayQueue(name: name)
     if let queue = properties.queue(named: name) {
       // With other properties than its name says, a waiting queue would not return its tasks.
       let declaration = waiting?.declaration
-      try declare((properties.type == "classic" ? declaration?.classic : declaration) ?? queue, link)
+      try declare((properties.type == "classic" ? declaration?.asClassic : declaration) ?? queue, link)
       if found == nil, queue.isDurable { newQueues.add(name, createdOn: link) }
     } else if found == nil {
-      try link.setUp(waiting.map { .waiting($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueues)
+      try link.setUp(
+        waiting.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueues)
     }
     if waiting == nil, let other = properties.deadLetter?.queue(for: name) {
       // While a broker starts, a classic queue loses the tasks that it dead-letters to a quorum queue.
@@ -82,7 +83,7 @@ struct Declare {
   /// A waiting queue ignores the options.
   private func isExpiringQuorumQueue(_ name: String, _ link: Connection) throws(AMQPError) -> Bool {
     guard let arguments = properties.queue(named: name)?.arguments, arguments["x-expires"] != nil,
-      WaitingQueue(name: name) == nil
+      DelayQueue(name: name) == nil
     else { return false }
     if let type = arguments["x-queue-type"]?.text { return type == "quorum" }
     return try isQuorum(name, link)
@@ -262,11 +263,11 @@ extension Declare {
         .value(
           "retry-delay", "duration", "Delay of the queue's own retries (RabbitMQ 4.3, quorum queues)",
           "For `work --retry-by broker`. Needs --type quorum.",
-          apply: duration("x-delayed-retry-min", atMost: WaitingQueue.longestDelay)),
+          apply: duration("x-delayed-retry-min", atMost: DelayQueue.longestDelay)),
         .value(
           "retry-max-delay", "duration", "Maximum delay of the queue's own retries",
           "The default is 1h, or --retry-delay if that is longer. Needs --retry-delay.",
-          apply: duration("x-delayed-retry-max", atMost: WaitingQueue.longestDelay)),
+          apply: duration("x-delayed-retry-max", atMost: DelayQueue.longestDelay)),
         .flag(
           "auto-delete", "Delete the queue when its last consumer stops",
           "Its waiting tasks are lost then."

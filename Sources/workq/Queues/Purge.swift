@@ -28,7 +28,7 @@ struct Purge {
     }
     var hasBegun = false
     try settings.withConnection(for: "purge", isRepeatable: !hasBegun) { link, console in
-      try settings.waitingQueues.checkFailedQueue(link, console)
+      try settings.queueFamily.checkFailedQueue(link, console)
       let list = try settings.readList(link, console)
       var probe = QueueProbe(of: names.map { family(of: $0, list[$0] ?? []) })
       let found = try probe.takeFamilies(&link)
@@ -70,7 +70,7 @@ struct Purge {
         }
       }
       recorder.finish()
-      if choice.delete || choice.all, settings.waitingQueues.delays.isEmpty {
+      if choice.delete || choice.all, settings.queueFamily.delays.isEmpty {
         console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
       }
       if let failure { throw failure }
@@ -80,17 +80,17 @@ struct Purge {
   /// Whether a queue is certainly no other's: anybody can add to the list, and work queues can share a failed queue.
   private func isOwn(_ member: QueueFamily.Member, of queue: String) -> Bool {
     member.role == .failed
-      ? ["\(queue).failed", settings.waitingQueues.failedQueue].contains(member.name)
+      ? ["\(queue).failed", settings.queueFamily.failedQueue].contains(member.name)
       : member.name.hasPrefix("\(queue).")
   }
 
   /// The queue with those for its waiting and failed tasks, as far as their names are known.
   private func family(of name: String, _ listed: Set<String>) -> QueueFamily {
-    guard choice.delete || choice.all || settings.waitingQueues != WaitingQueueSettings() else {
+    guard choice.delete || choice.all || settings.queueFamily != QueueFamilySettings() else {
       // The others are only named: the list is enough, and the broker logs no missing queues.
       return QueueFamily(queue: name, others: listed)
     }
-    return settings.waitingQueues.family(of: name, listed: listed).thorough
+    return settings.queueFamily.family(of: name, listed: listed).thorough
   }
 
   /// Says what is removed; a person is asked.
@@ -232,7 +232,7 @@ extension Purge {
         --all, and for delayed tasks also --delay; with --delete, this deletes their queues.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      groups: { [choice, WaitingQueueSettings.group] },
+      groups: { [choice, QueueFamilySettings.group] },
       run: { try Purge(settings: $0).run() })
   }
 

@@ -15,7 +15,7 @@ extension Settings {
   }
 
   private var isForScripts: Bool {
-    output.isJSON || status.isCheck || waitingQueues != WaitingQueueSettings()
+    output.isJSON || status.isCheck || queueFamily != QueueFamilySettings()
   }
 
   /// Says to a person whose output goes elsewhere that there are more queues.
@@ -38,7 +38,7 @@ extension Settings {
 
   /// The same for a list that was read before.
   func families(_ names: [String], _ list: [String: Set<String>]) -> [QueueFamily] {
-    let families = names.map { waitingQueues.family(of: $0, listed: list[$0] ?? []) }
+    let families = names.map { queueFamily.family(of: $0, listed: list[$0] ?? []) }
     guard meansAllQueues else { return families }
     return families
       + list.filter { $0.key != names[0] }.sorted { $0.key < $1.key }

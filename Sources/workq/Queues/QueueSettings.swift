@@ -91,7 +91,7 @@ extension OptionValue {
 }
 
 /// How the other queues of a work queue are found: AMQP cannot list queues.
-struct WaitingQueueSettings: Equatable {
+struct QueueFamilySettings: Equatable {
   private var retries = RetryPolicy()
   private(set) var delays: [Duration] = []
   /// nil means the work queue's name and ".failed".
@@ -102,7 +102,7 @@ struct WaitingQueueSettings: Equatable {
     var retries = retries
     retries.maxDelay = max(retries.maxDelay, retries.delay)
     // One that is named takes the place of others.
-    let listed = failedQueue == nil ? listed : listed.filter { WaitingQueue(name: $0) != nil }
+    let listed = failedQueue == nil ? listed : listed.filter { DelayQueue(name: $0) != nil }
     return QueueFamily(
       queue: queue, retryDelays: retries.delays, delays: delays, failedQueue: failedQueue, listed: listed,
       now: WallClock.secondsSince1970)
@@ -115,7 +115,7 @@ struct WaitingQueueSettings: Equatable {
   }
 }
 
-extension WaitingQueueSettings {
+extension QueueFamilySettings {
   /// workq-queues(7) explains them for all subcommands.
   static let title = "Names of other queues"
 
@@ -133,11 +133,11 @@ extension WaitingQueueSettings {
       .value(
         "retry-delay", "duration", common: true, default: "10s",
         "The workers' delay before the first retry",
-        apply: OptionValue.duration { $0.waitingQueues.retries.delay = $1 }),
+        apply: OptionValue.duration { $0.queueFamily.retries.delay = $1 }),
       .value(
         "retry-max-delay", "duration", common: true, default: "1h",
         "The --retry-max-delay of the queue's workers",
-        apply: OptionValue.duration { $0.waitingQueues.retries.maxDelay = $1 }),
+        apply: OptionValue.duration { $0.queueFamily.retries.maxDelay = $1 }),
     ]
   }
 
@@ -145,12 +145,12 @@ extension WaitingQueueSettings {
     .value(
       "failed-queue", "name", common: true, "Queue with the parked tasks",
       "The default is `QUEUE.failed`.",
-      apply: OptionValue.queue { $0.waitingQueues.failedQueue = $1 })
+      apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
   }
 
   private static var delayOption: Option {
     .value(
       "delay", "duration", repeats: true, common: true, "A delay that tasks were published with",
-      "Can be repeated.", apply: OptionValue.duration { $0.waitingQueues.delays.append($1) })
+      "Can be repeated.", apply: OptionValue.duration { $0.queueFamily.delays.append($1) })
   }
 }

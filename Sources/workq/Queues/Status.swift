@@ -42,7 +42,7 @@ struct Status {
       }
     }
     try settings.withConnection(for: "status") { link, console in
-      try settings.waitingQueues.checkFailedQueue(link, console)
+      try settings.queueFamily.checkFailedQueue(link, console)
       let families = try choice.isCheck ? checkedFamilies(link, console) : settings.families(link, console)
       var probe = QueueProbe(of: families, needsAccess: choice.isCheck)
       let readings = try readings(&probe, &link)
@@ -56,7 +56,7 @@ struct Status {
     let families =
       try settings.allQueues
       ? settings.families(link, console)
-      : settings.queueNames().map { settings.waitingQueues.family(of: $0) }
+      : settings.queueNames().map { settings.queueFamily.family(of: $0) }
     return families.map { choice.maxFailed == nil ? $0.only(.work) : $0.only(.work, .failed) }
   }
 
@@ -103,7 +103,7 @@ struct Status {
     let (isNamed, waiting, consumers) = (names.contains(status.name), status.readyCount, status.consumerCount)
     let isFailed =
       reading.member.role == .failed || status.name.hasSuffix(".failed")
-      || status.name == settings.waitingQueues.failedQueue
+      || status.name == settings.queueFamily.failedQueue
     var complaints: [String] = []
     if isNamed, let most = choice.maxWaiting, waiting > most {
       complaints.append("\(waiting) waiting \(waiting == 1 ? "task" : "tasks"), more than \(most)")
@@ -169,7 +169,7 @@ extension Status {
         broker cannot count a queue's tasks at the moment (75).
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      groups: { [choice, WaitingQueueSettings.group] },
+      groups: { [choice, QueueFamilySettings.group] },
       check: { (settings) throws(UsageError) in
         try settings.checkAllQueues()
         guard settings.interval == nil || !settings.status.isCheck else {

@@ -81,7 +81,7 @@ struct Failed {
   private func print(_ summaries: [(queue: String, summary: FailureSummary)], _ console: Console) {
     if output.isJSON {
       for (queue, summary) in summaries {
-        summary.json(of: settings.waitingQueues.failedQueue ?? "\(queue).failed").forEach(console.print)
+        summary.json(of: settings.queueFamily.failedQueue ?? "\(queue).failed").forEach(console.print)
       }
     } else {
       FailureSummary.lines(summaries, showsQueues: settings.meansAllQueues, width: Terminal.width)
@@ -104,7 +104,7 @@ struct Failed {
   private func advice(_ families: [QueueFamily], _ parked: [String: Int], _ retries: Int) -> String {
     let count = parked.values.reduce(0, +)
     guard count + retries > 0 else {
-      let queue = settings.assumesQueue ? settings.waitingQueues.failedQueue : families[0].queue
+      let queue = settings.assumesQueue ? settings.queueFamily.failedQueue : families[0].queue
       return "no failed tasks in \(families.count == 1 ? "'\(queue ?? "")'" : "\(families.count) queues")"
     }
     var parts: [String] = []
@@ -120,7 +120,7 @@ struct Failed {
       command.append("--all-queues")
     } else {
       command.append(settings.assumesQueue ? "QUEUE" : Quoted.shellWord(families[0].queue))
-      if let failed = settings.waitingQueues.failedQueue {
+      if let failed = settings.queueFamily.failedQueue {
         command += ["--failed-queue", Quoted.shellWord(failed)]
       }
       if retries > 0 { command.append("--now") }
@@ -237,8 +237,8 @@ extension Failed {
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
       groups: {
-        let names = [WaitingQueueSettings.failedQueueOption] + WaitingQueueSettings.retryOptions
-        return [choice, WaitingQueueSettings.group(names)]
+        let names = [QueueFamilySettings.failedQueueOption] + QueueFamilySettings.retryOptions
+        return [choice, QueueFamilySettings.group(names)]
       },
       check: { (settings) throws(UsageError) in try settings.checkAllQueues() },
       run: { try Failed(settings: $0).run() })

@@ -12,7 +12,7 @@ struct FailedTasks {
 
 extension Settings {
   /// Whether the work queue is only the usual one, beside a failed queue that was named and may belong to another.
-  var assumesQueue: Bool { waitingQueues.failedQueue != nil && !namesQueue }
+  var assumesQueue: Bool { queueFamily.failedQueue != nil && !namesQueue }
 
   /// The retry queues and failed queues that hold tasks, the failed ones first.
   ///
@@ -20,7 +20,7 @@ extension Settings {
   func failedTasks(
     of families: [QueueFamily], _ link: inout Connection, _ console: Console, for command: String
   ) throws -> [FailedTasks] {
-    try waitingQueues.checkFailedQueue(link, console)
+    try queueFamily.checkFailedQueue(link, console)
     var found: [FailedTasks] = []
     var probe = QueueProbe(of: families, needsAccess: true)
     for (family, readings) in zip(families, try probe.takeFamilies(&link)) {
@@ -32,19 +32,19 @@ extension Settings {
       {
         throw missing(family.queue, at: link.address.location, for: command)
       }
-      guard family.queue != waitingQueues.failedQueue else {
+      guard family.queue != queueFamily.failedQueue else {
         throw Failure(.usage, "--failed-queue cannot be the queue itself, '\(family.queue)'")
       }
       for reading in readings.reversed() where reading.member.role != .work {
         let name = reading.member.name
-        guard reading.holdsTasks || name == waitingQueues.failedQueue, !hides(reading),
+        guard reading.holdsTasks || name == queueFamily.failedQueue, !hides(reading),
           // Some users may only see the parked tasks.
           reading.error?.kind != .accessRefused || reading.member.role == .failed
         else { continue }
         // Other queues with dead letters may be work queues, too.
         selection.takesUnknown =
           reading.member.role == .retry
-          || [waitingQueues.failedQueue, "\(family.queue).failed"].contains(name)
+          || [queueFamily.failedQueue, "\(family.queue).failed"].contains(name)
         found.append(
           FailedTasks(
             workQueue: family.queue, member: reading.member, error: reading.error, selection: selection))

@@ -205,7 +205,7 @@ struct Console {
   }
 }
 
-extension WaitingQueueEvent {
+extension QueueSetupEvent {
   /// Prints it: a new work queue, and a missing permission, since an administrator can grant it; the rest with `-v`.
   func report(to console: Console) {
     let risk = "a task is lost if its work queue is full, missing or unavailable when its delay ends"
@@ -217,12 +217,12 @@ extension WaitingQueueEvent {
       console.info(
         "declared the missing queue '\(queue)'"
           + (isList ? " (--queue accepts only one name; to add other queues, use 'work --also')" : ""))
-    case .isClassic(let queue, let reason):
+    case .fellBackToClassic(let queue, let reason):
       console.debug(
         "cannot declare '\(queue)' as a quorum queue: \(reason); using a classic queue, so \(risk)")
-    case .isUnsafe(let queue, let broker):
+    case .mayIgnoreQuorumArguments(let queue, let broker):
       console.warning("\(broker) may not treat '\(queue)' as a quorum queue; then \(risk)")
-    case .usesFormerName(let queue, let former, let reason):
+    case .fellBackToLegacyName(let queue, let former, let reason):
       console.warning(
         "cannot declare queue '\(queue)': \(reason); using '\(former)', as workq 1.0 does, so \(risk) "
           + "(to avoid this, grant permission to configure and read '\(queue)')")

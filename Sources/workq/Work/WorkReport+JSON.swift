@@ -62,11 +62,11 @@ extension WorkReport {
     case .resumed(let queue): [.event: "resumed", .queue: queue]
     case .creating(let queue, _): [.event: "creating", .queue: queue]
     case .waitingQueue(.created): nil  // "creating" was before
-    case .waitingQueue(.isClassic(let name, let reason)):
+    case .waitingQueue(.fellBackToClassic(let name, let reason)):
       [.event: "classic_waiting_queue", .waitingQueue: name, .error: reason]
-    case .waitingQueue(.isUnsafe(let name, let broker)):
+    case .waitingQueue(.mayIgnoreQuorumArguments(let name, let broker)):
       [.event: "classic_waiting_queue", .waitingQueue: name, .error: "\(broker) may ignore the type"]
-    case .waitingQueue(.usesFormerName(_, let former, let reason)):
+    case .waitingQueue(.fellBackToLegacyName(_, let former, let reason)):
       [.event: "former_waiting_queue", .waitingQueue: former, .error: reason]
     case .requeuesForEver: [.event: "unlimited_requeues"]
     case .timeoutTooShort(_, let needed, _): [.event: "timeout_too_short", .seconds: needed]

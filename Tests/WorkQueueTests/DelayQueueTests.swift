@@ -5,12 +5,12 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct WaitingQueueTests {
+@Suite(.units) struct DelayQueueTests {
   /// 2026-11-27.
   private let week = ISOWeek(secondsSince1970: 1_795_737_600)
 
   @Test func `a retry waits in a quorum queue that dead-letters at least once and never expires`() {
-    let retry = WaitingQueue.retry(of: "q", after: .milliseconds(2500))
+    let retry = DelayQueue.retry(of: "q", after: .milliseconds(2500))
     #expect(retry.name == "q.retry.2500ms")
     let queue = retry.declaration
     #expect(queue.name == "q.retry.2500ms")
@@ -24,7 +24,7 @@ import Testing
   }
 
   @Test func `a delayed task waits in a queue of its week that expires after the delay`() {
-    let delay = WaitingQueue.delay(of: "mail", by: .seconds(90), in: week)
+    let delay = DelayQueue.delay(of: "mail", by: .seconds(90), in: week)
     #expect(delay.name == "mail.delay.90000ms.2026w48")
     #expect(
       delay.declaration.arguments == [
@@ -33,12 +33,12 @@ import Testing
         "x-dead-letter-strategy": .text("at-least-once"), "x-overflow": .text("reject-publish"),
         "x-expires": .int64(90_000 + 5_184_000_000),
       ])
-    #expect(WaitingQueue.delay(of: "q", by: .microseconds(1999), in: week).name == "q.delay.1ms.2026w48")
+    #expect(DelayQueue.delay(of: "q", by: .microseconds(1999), in: week).name == "q.delay.1ms.2026w48")
   }
 
   @Test func `a classic waiting queue declares its type, and has no arguments of quorum queues`() {
     #expect(
-      WaitingQueue.retry(of: "q", after: .seconds(1)).declaration.classic.arguments == [
+      DelayQueue.retry(of: "q", after: .seconds(1)).declaration.asClassic.arguments == [
         "x-message-ttl": .int64(1000), "x-dead-letter-exchange": .text(""),
         "x-dead-letter-routing-key": .text("q"), "x-queue-type": .text("classic"),
       ])
@@ -47,12 +47,12 @@ import Testing
   @Test(
     arguments: [
       Duration.milliseconds(1), .seconds(1), .seconds(86_400), .seconds(35 * 86_400),
-      .seconds(36 * 86_400), WaitingQueue.longestDelay,
+      .seconds(36 * 86_400), DelayQueue.longestDelay,
     ])
   func `a delay queue does not expire before the delay of a task published in its week ends`(
     delay: Duration
   ) {
-    let waiting = WaitingQueue.delay(of: "q", by: delay, in: week)
+    let waiting = DelayQueue.delay(of: "q", by: delay, in: week)
     let arguments = waiting.declaration.arguments
     #expect(arguments["x-message-ttl"] == .int64(delay.milliseconds))
     guard case .int64(let expires) = arguments["x-expires"] else {
@@ -64,7 +64,7 @@ import Testing
     let lastPublish = Duration.seconds(7 * 86_400)
     // A publisher's clock may be wrong by weeks.
     #expect(lastPublish + delay + .seconds(50 * 86_400) <= .milliseconds(expires))
-    guard case .int64(let expires) = waiting.declaration.classic.arguments["x-expires"] else { return }
+    guard case .int64(let expires) = waiting.declaration.asClassic.arguments["x-expires"] else { return }
     #expect(lastPublish + delay + .seconds(7 * 86_400) <= .milliseconds(expires))
   }
 
@@ -76,17 +76,17 @@ import Testing
       (315_360_000_000, 315_360_000_000),
     ] as [(Int64, Int64)])
   func `delays are rounded up by less than 1 %, and few`(delay: Int64, rounded: Int64) {
-    #expect(WaitingQueue.rounded(.milliseconds(delay)) == .milliseconds(rounded))
-    let queue = WaitingQueue.delay(of: "q", by: .milliseconds(delay), in: week)
-    #expect(queue.milliseconds == rounded)
-    #expect(queue.formerName == "q.delay.\(delay)")
+    #expect(DelayQueue.roundedDelay(.milliseconds(delay)) == .milliseconds(rounded))
+    let queue = DelayQueue.delay(of: "q", by: .milliseconds(delay), in: week)
+    #expect(queue.delayMilliseconds == rounded)
+    #expect(queue.legacyName == "q.delay.\(delay)")
   }
 
   @Test func `the queues of version 1 have the names and arguments of version 1`() {
-    let retry = WaitingQueue.retry(of: "q", after: .seconds(10)).formerDeclaration
+    let retry = DelayQueue.retry(of: "q", after: .seconds(10)).legacyDeclaration
     #expect(retry.name == "q.retry.10000")
     #expect(retry.arguments["x-expires"] == nil)
-    let delay = WaitingQueue.delay(of: "q", by: .seconds(90), in: week).formerDeclaration
+    let delay = DelayQueue.delay(of: "q", by: .seconds(90), in: week).legacyDeclaration
     #expect(delay.name == "q.delay.90000")
     #expect(
       delay.arguments == [
@@ -113,16 +113,16 @@ import Testing
     ("q.retry.-1ms", false), ("q.retry.315360000001ms", false), ("q.delay.5ms.2026w54", false),
     ("q.delay.5ms.2026w00", false), ("q.delay.5ms.9999w99", false), ("a..b.delay.5ms.1970w01", true),
   ]) func `knows the names of waiting queues`(name: String, isWaiting: Bool) {
-    #expect(WaitingQueue.isName(name) == isWaiting)
+    #expect(DelayQueue.isDelayQueueName(name) == isWaiting)
   }
 
   @Test func `the name of a waiting queue says all about it`() {
     let week = ISOWeek(secondsSince1970: 1_609_718_399)
     for queue in [
-      WaitingQueue.retry(of: "a.b", after: .seconds(10)), .delay(of: "q", by: .seconds(90), in: week),
-      .delay(of: "q", by: WaitingQueue.longestDelay, in: week),
+      DelayQueue.retry(of: "a.b", after: .seconds(10)), .delay(of: "q", by: .seconds(90), in: week),
+      .delay(of: "q", by: DelayQueue.longestDelay, in: week),
     ] {
-      #expect(WaitingQueue(name: queue.name) == queue)
+      #expect(DelayQueue(name: queue.name) == queue)
     }
   }
 }

@@ -7,7 +7,7 @@ internal import SystemSupport
 /// There is one per delay, because a queue expires only the task at its head. It is a quorum queue that dead-letters
 /// at least once (RabbitMQ 3.10): it keeps a task until the work queue has confirmed it, so that a work queue that is
 /// full, missing or on a stopped node delays the task and does not lose it.
-package struct WaitingQueue: Hashable, Sendable {
+package struct DelayQueue: Hashable, Sendable {
   /// What the tasks in it wait for.
   package enum Purpose: String, Sendable {
     /// The next attempt, after one that failed.
@@ -17,7 +17,7 @@ package struct WaitingQueue: Hashable, Sendable {
   }
 
   /// The type that is declared.
-  package enum Form: String, Equatable, Sendable {
+  package enum QueueType: String, Equatable, Sendable {
     /// A quorum queue that dead-letters at least once.
     case quorum
     /// A classic queue, which dead-letters at most once, for brokers without the former.
@@ -32,7 +32,7 @@ package struct WaitingQueue: Hashable, Sendable {
   /// Publishers use a queue's name for a week; the rest is a margin for publishers with a wrong clock.
   private static let expiryMargin = Duration.seconds(60 * 86_400)
   /// Delays are rounded up to a multiple of the longest of these steps that is at most 1 % of the delay.
-  private static let steps: [Duration] = [
+  private static let roundingSteps: [Duration] = [
     .milliseconds(1), .milliseconds(10), .milliseconds(100), .seconds(1), .seconds(10), .seconds(60),
     .seconds(600), .seconds(3600), .seconds(86_400),
   ]
@@ -40,63 +40,69 @@ package struct WaitingQueue: Hashable, Sendable {
   package let workQueue: String
   package let purpose: Purpose
   /// How long a task waits in it, in milliseconds.
-  package let milliseconds: Int64
+  package let delayMilliseconds: Int64
   /// The same as workq 1.0 counts it.
-  private let formerMilliseconds: Int64
+  private let legacyDelayMilliseconds: Int64
   /// The week in which tasks are published to it; nil for a queue that never expires.
   package let week: ISOWeek?
 
   /// The queue in which a task waits for its next attempt.
   ///
   /// There are few different retry delays, so these queues never expire.
-  package static func retry(of workQueue: String, after delay: Duration) -> WaitingQueue {
-    WaitingQueue(
-      workQueue: workQueue, purpose: .retry, milliseconds: delay.milliseconds,
-      formerMilliseconds: delay.milliseconds, week: nil)
+  package static func retry(of workQueue: String, after delay: Duration) -> DelayQueue {
+    DelayQueue(
+      workQueue: workQueue, purpose: .retry, delayMilliseconds: delay.milliseconds,
+      legacyDelayMilliseconds: delay.milliseconds, week: nil)
   }
 
   /// The queue in which a task waits that is published in `week` with a delay.
   ///
   /// Publishing does not renew a quorum queue's `x-expires`, and an expiring queue loses its tasks. So each week has
   /// its own queue, which expires long after all its tasks are due.
-  package static func delay(of workQueue: String, by delay: Duration, in week: ISOWeek) -> WaitingQueue {
-    WaitingQueue(
-      workQueue: workQueue, purpose: .delay, milliseconds: rounded(delay).milliseconds,
-      formerMilliseconds: delay.milliseconds, week: delay > longestDelayWithExpiry ? nil : week)
+  package static func delay(of workQueue: String, by delay: Duration, in week: ISOWeek) -> DelayQueue {
+    DelayQueue(
+      workQueue: workQueue, purpose: .delay, delayMilliseconds: roundedDelay(delay).milliseconds,
+      legacyDelayMilliseconds: delay.milliseconds, week: delay > longestDelayWithExpiry ? nil : week)
   }
 
   /// The delay after which a task is due that is published with this one: each delay needs a queue, so there must be
   /// few.
-  package static func rounded(_ delay: Duration) -> Duration {
-    let step = (steps.last { $0 * 100 <= delay } ?? .milliseconds(1)).milliseconds
+  package static func roundedDelay(_ delay: Duration) -> Duration {
+    let step = (roundingSteps.last { $0 * 100 <= delay } ?? .milliseconds(1)).milliseconds
     let rounded = Duration.milliseconds((delay.milliseconds + step - 1) / step * step)
     return min(rounded, max(delay, longestDelay))
   }
 
   /// Whether a queue's name is that of a waiting queue.
-  static func isName(_ name: String) -> Bool { WaitingQueue(name: name) != nil }
+  static func isDelayQueueName(_ name: String) -> Bool { DelayQueue(name: name) != nil }
 
   package var name: String {
     let week = week.map { ".\($0)" } ?? ""
-    return "\(workQueue).\(purpose.rawValue).\(milliseconds)ms\(week)"
+    return "\(workQueue).\(purpose.rawValue).\(delayMilliseconds)ms\(week)"
   }
 
   /// The name of workq 1.0's queue for the same delay.
-  package var formerName: String { "\(workQueue).\(purpose.rawValue).\(formerMilliseconds)" }
+  package var legacyName: String { "\(workQueue).\(purpose.rawValue).\(legacyDelayMilliseconds)" }
 
   /// The queue as it is declared where there are quorum queues; elsewhere, as its `classic` form.
   package var declaration: Queue {
-    queue(name, milliseconds, expiresAfter: week == nil ? nil : Self.expiryMargin)
+    makeDeclaration(
+      name: name, delayMilliseconds: delayMilliseconds, expiryMargin: week == nil ? nil : Self.expiryMargin)
   }
 
   /// The queue as workq 1.0 declares it if classic is the default type.
   ///
   /// A delay queue expires an hour plus its delay after the last declare.
-  var formerDeclaration: Queue {
-    queue(formerName, formerMilliseconds, expiresAfter: purpose == .delay ? .seconds(3600) : nil).classic
+  var legacyDeclaration: Queue {
+    makeDeclaration(
+      name: legacyName, delayMilliseconds: legacyDelayMilliseconds,
+      expiryMargin: purpose == .delay ? .seconds(3600) : nil
+    ).asClassic
   }
 
-  private func queue(_ name: String, _ milliseconds: Int64, expiresAfter margin: Duration?) -> Queue {
+  private func makeDeclaration(
+    name: String, delayMilliseconds milliseconds: Int64, expiryMargin margin: Duration?
+  ) -> Queue {
     var queue = Queue(
       name: name,
       arguments: [
@@ -114,7 +120,7 @@ package struct WaitingQueue: Hashable, Sendable {
   }
 }
 
-extension WaitingQueue {
+extension DelayQueue {
   /// The waiting queue of this name; nil for the name of another queue.
   package init?(name: String) {
     var parts = name.split(separator: ".", omittingEmptySubsequences: false)
@@ -125,18 +131,18 @@ extension WaitingQueue {
       let purpose = parts.popLast().flatMap({ Purpose(rawValue: String($0)) })
     else { return nil }
     self.init(
-      workQueue: parts.joined(separator: "."), purpose: purpose, milliseconds: milliseconds,
-      formerMilliseconds: milliseconds, week: week)
+      workQueue: parts.joined(separator: "."), purpose: purpose, delayMilliseconds: milliseconds,
+      legacyDelayMilliseconds: milliseconds, week: week)
     guard self.name == name else { return nil }
   }
 
   /// The same for workq 1.0's name, which has no unit behind the delay.
-  init?(formerName: String) { self.init(name: formerName + "ms") }
+  init?(legacyName formerName: String) { self.init(name: formerName + "ms") }
 }
 
 extension Queue {
   /// The same as a classic queue, without the arguments that only quorum queues have.
-  package var classic: Queue {
+  package var asClassic: Queue {
     var queue = self
     for name in ["x-dead-letter-strategy", "x-overflow", "x-delivery-limit"] { queue.arguments[name] = nil }
     queue.arguments["x-queue-type"] = .text("classic")
