@@ -18,10 +18,10 @@ struct Channel {
   private let rpcTimeout: Duration
   private(set) var isOpen = false
   /// Publish tags are counted from 1 in each session.
-  var lastTag: UInt64 = 0
+  var lastPublishTag: UInt64 = 0
   /// The last publish tags before each unanswered `basic.qos`; nil where it asks for a receipt of settlements.
   var pendingBarriers: ArraySlice<UInt64?> = []
-  var receivesAnswers = false
+  var isConsumingDirectReplies = false
   var assembler = ContentAssembler()
   private var pendingResponseCount = 0
   private(set) var responseDeadline = Instant.never

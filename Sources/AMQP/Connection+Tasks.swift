@@ -24,19 +24,19 @@ extension Connection {
       mandatory: isDirectReply ? 0 : 1,
       immediate: 0)
     try taskChannel.open(using: &writer)
-    if confirms, taskChannel.lastTag == 0 {
+    if confirms, taskChannel.lastPublishTag == 0 {
       var select = amqp_confirm_select_t(nowait: 1)
       try unsafe writer.appendMethod(AMQP_CONFIRM_SELECT_METHOD, on: taskChannel.number, fields: &select)
     }
     try unsafe writer.appendPublish(
       &method, properties: &properties, body: message.body, on: taskChannel.number, frameMax: login.frameMax)
-    taskChannel.lastTag += 1
-    return taskChannel.lastTag
+    taskChannel.lastPublishTag += 1
+    return taskChannel.lastPublishTag
   }
 
   /// Without confirm mode: requests a confirm for what was published, which says that the broker has read it.
-  package func requestConfirm() throws(AMQPError) {
-    if taskChannel.pendingBarriers.last != taskChannel.lastTag { try sendQoS(prefetch: 0) }
+  package func sendPublishBarrier() throws(AMQPError) {
+    if taskChannel.pendingBarriers.last != taskChannel.lastPublishTag { try sendQoS(prefetch: 0) }
   }
 
   /// Asks whether the broker has read the settlements that were sent: `barrierReached` says so.
@@ -48,16 +48,16 @@ extension Connection {
   private func sendQoS(prefetch: UInt16, isAckBarrier isReceipt: Bool = false) throws(AMQPError) {
     var qos = amqp_basic_qos_t(prefetch_size: 0, prefetch_count: prefetch, global: 0)
     try unsafe taskChannel.sendRequest(AMQP_BASIC_QOS_METHOD, method: &qos, using: &writer)
-    taskChannel.pendingBarriers.append(isReceipt ? nil : taskChannel.lastTag)
+    taskChannel.pendingBarriers.append(isReceipt ? nil : taskChannel.lastPublishTag)
   }
 
   /// Starts to receive direct replies, unless the channel does.
   ///
-  /// The broker accepts messages with `DirectReply.name` only afterwards, on the same channel.
-  package func receiveAnswers() throws(AMQPError) {
-    guard !taskChannel.receivesAnswers else { return }
-    try consume(queue: DirectReply.name, consumerTag: "", prefetch: nil, manualAck: false)
-    taskChannel.receivesAnswers = true
+  /// The broker accepts messages with `DirectReply.pseudoQueue` only afterwards, on the same channel.
+  package func consumeDirectReplies() throws(AMQPError) {
+    guard !taskChannel.isConsumingDirectReplies else { return }
+    try consume(queue: DirectReply.pseudoQueue, consumerTag: "", prefetch: nil, manualAck: false)
+    taskChannel.isConsumingDirectReplies = true
   }
 
   /// Starts to receive a queue's tasks; they arrive as events, after `consuming`.

@@ -28,10 +28,10 @@ package struct Queue: Equatable, Sendable {
 /// A client that consumes `name` publishes with it in `reply_to`. The broker replaces it by a token, which leads to that
 /// client as long as its channel is open.
 package enum DirectReply {
-  package static let name = "amq.rabbitmq.reply-to"
+  package static let pseudoQueue = "amq.rabbitmq.reply-to"
 
   /// RabbitMQ's, or LavinMQ's.
   package static func isToken(_ queue: String) -> Bool {
-    queue.hasPrefix("\(name).") || queue.hasPrefix("amq.direct.reply-to.")
+    queue.hasPrefix("\(pseudoQueue).") || queue.hasPrefix("amq.direct.reply-to.")
   }
 }

@@ -50,7 +50,7 @@ import Testing
       format.append(job, number: 1, to: &bytes)
     }
     _ = RetryPolicy().delay(after: task.attempt)
-    let answer = PendingCall.End.answered(task.message)
+    let answer = PendingCall.Result.replied(task.message)
     _ = (answer.status, answer.failure)
   }
 

@@ -12,8 +12,9 @@ import WorkQueue
   private func envelope(_ line: String, _ template: TaskTemplate? = nil) throws(JSONRecord.Invalid)
     -> Envelope
   {
-    var ids = MessageID()
-    return try JSONRecord.envelope(Array(line.utf8), template ?? self.template, &ids)
+    var ids = MessageIDGenerator()
+    return try JSONRecord.parseEnvelope(
+      Array(line.utf8), template: template ?? self.template, messageIDs: &ids)
   }
 
   private func reason(_ line: String, _ template: TaskTemplate? = nil) -> String? {
@@ -183,9 +184,11 @@ import WorkQueue
   }
 
   @Test func `says that a line is not UTF-8`() {
-    var ids = MessageID()
+    var ids = MessageIDGenerator()
     for bytes in [[0xe9], Array("{\"body\": \"é".utf8) + [0xe9] + Array("\"}".utf8)] as [[UInt8]] {
-      let error = #expect(throws: JSONRecord.Invalid.self) { try JSONRecord.envelope(bytes, template, &ids) }
+      let error = #expect(throws: JSONRecord.Invalid.self) {
+        try JSONRecord.parseEnvelope(bytes, template: template, messageIDs: &ids)
+      }
       #expect(error?.reason.hasPrefix("not UTF-8: convert it") == true)
     }
   }
@@ -321,7 +324,7 @@ import WorkQueue
     ]
     let record = Array(
       #"{"body":"a\n","priority":3,"headers":{"k":[1,2.5,null,"é"]},"ttl":"5s","queue":"q"}"#.utf8)
-    var ids = MessageID()
+    var ids = MessageIDGenerator()
     var accepted = [0, 0, 0, 0]
     for number in Fuzz.cases(2000) {
       let kind = number % accepted.count
@@ -333,7 +336,7 @@ import WorkQueue
         default: random.damaged(record, in: .random(in: 1...4, using: &random))
         }
       do throws(JSONRecord.Invalid) {
-        let envelope = try JSONRecord.envelope(line, template, &ids)
+        let envelope = try JSONRecord.parseEnvelope(line, template: template, messageIDs: &ids)
         accepted[kind] += 1
         let hasTime = envelope.message.properties.expiration.map { Int($0) != nil } ?? true
         let isForQueue = envelope.exchange.isEmpty && !envelope.routingKey.isEmpty

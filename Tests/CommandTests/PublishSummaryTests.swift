@@ -15,19 +15,21 @@ import Testing
   private let lost = AMQPError(.lost, "read from the broker", "the broker closed the connection")
 
   @Test func `reports no failure when all tasks are published or spooled`() {
-    for path in [\PublishTally.published, \PublishTally.spooled] {
+    for path in [\PublishTally.publishedCount, \PublishTally.spooledCount] {
       let found = failure { $0[keyPath: path] = 3 }
       #expect(found == nil)
     }
   }
 
   @Test func `the exit status is 3 for a partly published batch, otherwise that of the first failure`() {
-    let refuse: (inout PublishTally) -> Void = { $0.failed(2, AMQPError(.invalid, "publish", "full")) }
+    let refuse: (inout PublishTally) -> Void = {
+      $0.recordFailure(recordNumber: 2, error: AMQPError(.invalid, "publish", "full"))
+    }
     let refused = failure(refuse)
     #expect(refused?.status == .dataError)
     #expect(refused?.message == "h:1/v: 0 published, 1 not: record 2 (full)")
     let partly = failure {
-      $0.published = 7
+      $0.publishedCount = 7
       refuse(&$0)
     }
     #expect(partly?.status == .partial)
@@ -35,16 +37,16 @@ import Testing
     for (kind, status) in [(.notFound, .configuration), (.timedOut, .temporary)]
       as [(AMQPError.Kind, workq.ExitStatus)]
     {
-      let found = failure { $0.failed(1, AMQPError(kind, "publish", "so")) }
+      let found = failure { $0.recordFailure(recordNumber: 1, error: AMQPError(kind, "publish", "so")) }
       #expect(found?.status == status)
     }
   }
 
   @Test func `the summary names the cause, the remedy and the first record that was not read`() {
     let ended = failure {
-      $0.end = .broker(lost)
-      $0.failed(1, AMQPError(.lost, "publish", "gone"))
-      $0.firstUnread = 2
+      $0.abortError = .broker(lost)
+      $0.recordFailure(recordNumber: 1, error: AMQPError(.lost, "publish", "gone"))
+      $0.firstUnreadRecordNumber = 2
     }
     #expect(ended?.status == .unavailable)
     #expect(
@@ -52,7 +54,7 @@ import Testing
         h:1/v: 0 published, 1 not: cannot read from the broker: the broker closed the connection (try \
         again later): record 1 (gone): the input was not read from record 2 on
         """)
-    let single = failure(isBatch: false) { $0.end = .broker(lost) }
+    let single = failure(isBatch: false) { $0.abortError = .broker(lost) }
     #expect(single?.status == .unavailable)
   }
 

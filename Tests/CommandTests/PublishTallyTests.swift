@@ -11,7 +11,7 @@ import Testing
 
   private func tally(_ failures: [(Int, AMQPError)]) -> PublishTally {
     var tally = PublishTally()
-    for (number, failure) in failures { tally.failed(number, failure) }
+    for (number, failure) in failures { tally.recordFailure(recordNumber: number, error: failure) }
     return tally
   }
 
@@ -22,27 +22,27 @@ import Testing
   ])
   func `lists record numbers as ranges, and truncates a long list`(numbers: [Int], ranges: String) {
     let tally = tally(numbers.map { ($0, full) })
-    #expect(tally.failures == "\(ranges) (full)")
-    #expect(tally.failed == numbers.count)
+    #expect(tally.failureSummary == "\(ranges) (full)")
+    #expect(tally.failedCount == numbers.count)
   }
 
   @Test func `lists failed records by reason`() {
     let tally = tally([(1, full), (2, AMQPError(.invalid, "publish", "bad")), (3, full)])
-    #expect(tally.failures == "records 1, 3 (full); record 2 (bad)")
-    #expect(tally.first == .broker(full))
+    #expect(tally.failureSummary == "records 1, 3 (full); record 2 (bad)")
+    #expect(tally.firstError == .broker(full))
   }
 
   @Test func `lists ten reasons, and counts the failures with other reasons`() {
     let tally = tally((1...13).map { ($0, AMQPError(.invalid, "publish", "reason \($0)")) })
-    #expect(tally.failures.hasSuffix("record 10 (reason 10); 3 more for other reasons"))
-    #expect(tally.failed == 13)
+    #expect(tally.failureSummary.hasSuffix("record 10 (reason 10); 3 more for other reasons"))
+    #expect(tally.failedCount == 13)
   }
 
   @Test func `reports the first unreadable input`() {
     var tally = PublishTally()
-    tally.unreadable(.standardInput, AMQPError(.badFile, "read stdin", "it broke"))
-    tally.unreadable(.file("a"), AMQPError(.badFile, "read 'a'", "gone"))
-    #expect(tally.unreadable?.message == "cannot read stdin: it broke")
-    #expect(tally.unreadable?.status == .ioError)
+    tally.recordReadFailure(of: .standardInput, error: AMQPError(.badFile, "read stdin", "it broke"))
+    tally.recordReadFailure(of: .file("a"), error: AMQPError(.badFile, "read 'a'", "gone"))
+    #expect(tally.readFailure?.message == "cannot read stdin: it broke")
+    #expect(tally.readFailure?.status == .ioError)
   }
 }

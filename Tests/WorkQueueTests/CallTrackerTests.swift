@@ -24,12 +24,12 @@ import Testing
   private var endedNumbers: [Int] = []
   /// The numbers and the ends of the calls that were reported in order.
   private var orderedNumbers: [Int] = []
-  private var orderedEnds: [PendingCall.End] = []
+  private var orderedEnds: [PendingCall.Result] = []
 
   private func request(_ number: Int, delay: Duration? = nil) -> CallRequest {
     var message = Message(body: [])
     message.properties.messageID = "message \(number)"
-    return .task(PublishTask(number: number, Envelope(message, routingKey: "q", delay: delay)))
+    return .task(PublishTask(number: number, envelope: Envelope(message, routingKey: "q", delay: delay)))
   }
 
   /// Returns a tracker whose timeout is ten seconds.
@@ -69,7 +69,7 @@ import Testing
   @Test func `a request is transient, expires with its call, and has its own correlation id`() {
     var calls = tracker(request(1), request(2))
     let properties = takeTasks(from: &calls).map(\.envelope.message.properties)
-    #expect(properties[0].replyTo == DirectReply.name)
+    #expect(properties[0].replyTo == DirectReply.pseudoQueue)
     #expect(properties[0].deliveryMode == .transient)
     #expect(properties[0].expiration == "10000")
     #expect(Set(properties.compactMap(\.correlationID)).count == 2)
@@ -79,10 +79,10 @@ import Testing
     var calls = tracker(request(1), request(2), request(3), concurrency: 2)
     let tasks = takeTasks(from: &calls)
     #expect(tasks.map(\.number) == [1, 2])
-    calls.answered(reply(to: tasks[1]))
+    calls.handleReply(reply(to: tasks[1]))
     #expect(orderedNumbers == [])
     #expect(takeTasks(from: &calls).isEmpty)
-    calls.answered(reply(to: tasks[0]))
+    calls.handleReply(reply(to: tasks[0]))
     #expect(endedNumbers == [2, 1])
     #expect(orderedNumbers == [1, 2])
     #expect(takeTasks(from: &calls).map(\.number) == [3])
@@ -91,17 +91,17 @@ import Testing
   @Test func `a batch accepts a reply by message id, and ignores unknown and repeated replies`() {
     var calls = tracker(request(1), request(2))
     let tasks = takeTasks(from: &calls)
-    for id in [nil, "unknown", "message 2"] { calls.answered(reply(correlationID: id)) }
-    calls.answered(reply(to: tasks[1]))
+    for id in [nil, "unknown", "message 2"] { calls.handleReply(reply(correlationID: id)) }
+    calls.handleReply(reply(to: tasks[1]))
     #expect(endedNumbers == [2])
   }
 
   @Test func `a single call accepts a reply without a correlation id`() {
     var calls = tracker(request(1), concurrency: 1, isBatch: false)
     _ = takeTasks(from: &calls)
-    #expect(calls.isAnswered == false)
-    calls.answered(reply(correlationID: nil))
-    #expect(calls.isAnswered == true)
+    #expect(calls.hasFinishedAllCalls == false)
+    calls.handleReply(reply(correlationID: nil))
+    #expect(calls.hasFinishedAllCalls == true)
     #expect(calls.failedCount == 0)
   }
 
@@ -110,8 +110,8 @@ import Testing
       request(1), .invalidRecord(reason: "no JSON"), request(3, delay: .seconds(10)), request(4))
     let tasks = takeTasks(from: &calls)
     let full = AMQPError(.unavailable, "publish", "full")
-    calls.settled(tasks[1], full)
-    calls.settled(tasks[0], AMQPError(.unroutable, "publish", "unroutable"))
+    calls.handleResult(of: tasks[1], error: full)
+    calls.handleResult(of: tasks[0], error: AMQPError(.unroutable, "publish", "unroutable"))
     let reasons: [PendingCall.UnpublishedReason] = [
       .missingQueue("q"), .invalidRecord(reason: "no JSON"), .delayTooLong, .publishFailed(full),
     ]
@@ -123,40 +123,40 @@ import Testing
   @Test func `at its timeout, a confirmed call is late, and an unconfirmed call is lost`() {
     var calls = tracker(request(1), request(2))
     let deadline = system.now + .seconds(10)
-    calls.settled(takeTasks(from: &calls)[0], nil)
+    calls.handleResult(of: takeTasks(from: &calls)[0], error: nil)
     system.advance(by: .seconds(9))
-    #expect(calls.checkDeadlines { lost } == deadline)
+    #expect(calls.expireOverdueCalls { lost } == deadline)
     #expect(endedNumbers == [])
     system.advance(by: .seconds(1))
-    #expect(calls.checkDeadlines { lost } == .past)
-    #expect(orderedEnds == [.late, .lost(lost, mayRun: true)])
-    #expect(calls.checkDeadlines { lost } == .never)
+    #expect(calls.expireOverdueCalls { lost } == .past)
+    #expect(orderedEnds == [.timedOut, .lost(lost, mayRun: true)])
+    #expect(calls.expireOverdueCalls { lost } == .never)
   }
 
   @Test func `confirmed calls are published again in order after a lost connection`() {
     var calls = tracker(request(1), request(2), request(3))
-    for task in takeTasks(from: &calls).prefix(2) { calls.settled(task, nil) }
-    #expect(calls.awaitsAnswers == true)
-    calls.disconnected()
-    #expect(calls.awaitsAnswers == false)
+    for task in takeTasks(from: &calls).prefix(2) { calls.handleResult(of: task, error: nil) }
+    #expect(calls.awaitsReplies == true)
+    calls.handleDisconnect()
+    #expect(calls.awaitsReplies == false)
     #expect(takeTasks(from: &calls).map(\.number) == [1, 2])
   }
 
   @Test func `a call that has ended is not sent again after a lost connection`() {
     var calls = tracker(request(1))
     let task = takeTasks(from: &calls)[0]
-    calls.settled(task, nil)
-    calls.disconnected()
-    #expect(!task.isGivenUp)
+    calls.handleResult(of: task, error: nil)
+    calls.handleDisconnect()
+    #expect(!task.isCancelled)
     system.advance(by: .seconds(10))
-    _ = calls.checkDeadlines { lost }
-    #expect(task.isGivenUp)
+    _ = calls.expireOverdueCalls { lost }
+    #expect(task.isCancelled)
   }
 
   @Test func `when no broker is reachable, only a call that was confirmed before may still run`() {
     var calls = tracker(request(1), request(2), request(3), concurrency: 2)
-    calls.settled(takeTasks(from: &calls)[0], nil)
-    calls.disconnected()
+    calls.handleResult(of: takeTasks(from: &calls)[0], error: nil)
+    calls.handleDisconnect()
     let unreachable = AMQPError(.unreachable, "connect", "connection refused")
     calls.abandonOpenCalls(because: unreachable)
     #expect(orderedEnds == [.lost(unreachable, mayRun: true), .lost(unreachable, mayRun: false)])
@@ -167,10 +167,10 @@ import Testing
     var calls = tracker(request(1), request(2), concurrency: 1)
     let task = takeTasks(from: &calls)[0]
     system.isStopRequested = true
-    #expect(calls.isAnswered == false)
-    calls.answered(reply(to: task))
+    #expect(calls.hasFinishedAllCalls == false)
+    calls.handleReply(reply(to: task))
     #expect(takeTasks(from: &calls).isEmpty)
-    #expect(calls.isAnswered == true)
+    #expect(calls.hasFinishedAllCalls == true)
   }
 
   @Test func `the headers of a reply give the exit status`() {
@@ -185,8 +185,8 @@ import Testing
     for expected in cases {
       var reply = Message(body: [])
       reply.properties.headers = expected.headers
-      #expect(PendingCall.End.answered(reply).status == expected.status)
-      #expect(PendingCall.End.answered(reply).isFailure == expected.isFailure)
+      #expect(PendingCall.Result.replied(reply).status == expected.status)
+      #expect(PendingCall.Result.replied(reply).isFailure == expected.isFailure)
     }
   }
 }

@@ -12,7 +12,7 @@ import Testing
   }
 
   private func parcel(_ envelope: Envelope, _ number: Int) -> PublishTask {
-    PublishTask(number: number, envelope)
+    PublishTask(number: number, envelope: envelope)
   }
 
   private func returned(_ envelope: Envelope) -> Delivery {
@@ -69,7 +69,7 @@ import Testing
     }
     while answered.count < model.envelopes.count {
       if sent < model.envelopes.count, Bool.random(using: &random) {
-        window.sent(parcel(model.envelopes[sent], sent), tag: UInt64(sent + 1))
+        window.recordSend(of: parcel(model.envelopes[sent], sent), tag: UInt64(sent + 1))
         sent += 1
         continue
       }
@@ -78,7 +78,7 @@ import Testing
       let answer = model.answers[index]
       // The broker sends returns in order, each before its confirm.
       for other in toldBack..<max(toldBack, index + 1) where model.answers[other] == .back {
-        window.returned(returned(model.envelopes[other]), reason: "NO_ROUTE")
+        window.recordReturn(returned(model.envelopes[other]), reason: "NO_ROUTE")
       }
       toldBack = max(toldBack, index + 1)
       let isNack = answer == .nack
@@ -89,9 +89,9 @@ import Testing
       take(window.settled(tag: UInt64(index + 1), multiple: multiple, accepted: !isNack))
       #expect(window.count == sent - answered.count, comment)
     }
-    #expect(window.parcels.isEmpty, comment)
-    #expect(window.weight == 0, comment)
-    #expect(window.awaited == nil, comment)
+    #expect(window.publishes.isEmpty, comment)
+    #expect(window.totalWeight == 0, comment)
+    #expect(window.oldestAwaited == nil, comment)
     #expect(replies.count == model.envelopes.count, comment)
     for kind in model.envelopes {
       let alike = model.envelopes.indices.filter { model.envelopes[$0] == kind }
@@ -104,35 +104,37 @@ import Testing
   @Test func `the window matches a return by its message ID when its headers were changed`() throws {
     var window = ConfirmWindow<PublishTask>()
     for (ticket, id) in ["a", "b", "c"].enumerated() {
-      window.sent(parcel(envelope(id, "x"), ticket), tag: UInt64(ticket + 1))
+      window.recordSend(of: parcel(envelope(id, "x"), ticket), tag: UInt64(ticket + 1))
     }
     var changed = envelope("b", "x")
     changed.message.properties.headers = ["added": .boolean(true)]
-    window.returned(returned(changed), reason: "NO_ROUTE")
+    window.recordReturn(returned(changed), reason: "NO_ROUTE")
     let settled = window.settled(tag: 3, multiple: true, accepted: true)
     #expect(settled.map(\.error?.kind) == [nil, .unroutable, nil])
   }
 
   @Test func `an unknown or repeated confirm settles nothing`() {
     var window = ConfirmWindow<PublishTask>()
-    window.sent(parcel(envelope("a", "x"), 7), tag: 1)
+    window.recordSend(of: parcel(envelope("a", "x"), 7), tag: 1)
     let settled = [(9, false), (1, false), (1, true)].map { tag, multiple in
       window.settled(tag: tag, multiple: multiple, accepted: true).map(\.parcel.number)
     }
     #expect(settled == [[], [7], []])
-    window.returned(returned(envelope("a", "x")), reason: "NO_ROUTE")
-    #expect(window.parcels.isEmpty)
+    window.recordReturn(returned(envelope("a", "x")), reason: "NO_ROUTE")
+    #expect(window.publishes.isEmpty)
   }
 
   @Test func `the window returns all unsettled entries in order when they are removed`() {
     var window = ConfirmWindow<PublishTask>()
-    for ticket in 0..<3000 { window.sent(parcel(envelope("\(ticket)", ""), ticket), tag: UInt64(ticket + 1)) }
+    for ticket in 0..<3000 {
+      window.recordSend(of: parcel(envelope("\(ticket)", ""), ticket), tag: UInt64(ticket + 1))
+    }
     _ = window.settled(tag: 2000, multiple: true, accepted: true)
     _ = window.settled(tag: 2500, multiple: false, accepted: true)
     let left = window.removeAll().map(\.number)
     #expect(left == (2000..<3000).filter { $0 != 2499 })
-    #expect(window.parcels.isEmpty)
-    #expect(window.weight == 0)
+    #expect(window.publishes.isEmpty)
+    #expect(window.totalWeight == 0)
   }
 
   // MARK: Many in flight
@@ -142,11 +144,11 @@ import Testing
   @Test func `the return of a message that was given up says nothing of the next one that is equal`() {
     var window = ConfirmWindow<PublishTask>()
     let silent = parcel(envelope("1", "x"), 0)
-    window.sent(silent, tag: 1)
-    #expect(window.remove(silent.lane).map(\.number) == [0])
-    window.returned(returned(envelope("1", "x")), reason: "NO_ROUTE")
+    window.recordSend(of: silent, tag: 1)
+    #expect(window.removeAll(for: silent.destinationState).map(\.number) == [0])
+    window.recordReturn(returned(envelope("1", "x")), reason: "NO_ROUTE")
     #expect(window.settled(tag: 1, multiple: false, accepted: true).isEmpty)
-    window.sent(parcel(envelope("1", "x"), 1), tag: 2)
+    window.recordSend(of: parcel(envelope("1", "x"), 1), tag: 2)
     #expect(window.settled(tag: 2, multiple: false, accepted: true).map(\.error) == [nil])
   }
 
@@ -154,11 +156,11 @@ import Testing
   @Test func `the window settles each of 30,000 messages once in any order`() {
     var (window, random) = (ConfirmWindow<PublishTask>(), SeededRandom(seed: 7))
     for ticket in 0..<Self.many {
-      window.sent(parcel(envelope("\(ticket)", "x"), ticket), tag: UInt64(ticket + 1))
+      window.recordSend(of: parcel(envelope("\(ticket)", "x"), ticket), tag: UInt64(ticket + 1))
     }
     let isReturned = { (ticket: Int) in ticket % 3 == 0 }
     for ticket in 0..<Self.many where isReturned(ticket) {
-      window.returned(returned(envelope("\(ticket)", "x")), reason: "NO_ROUTE")
+      window.recordReturn(returned(envelope("\(ticket)", "x")), reason: "NO_ROUTE")
     }
     var (wrong, settled) = (0, 0)
     for tag in (1...UInt64(Self.many)).shuffled(using: &random) {
@@ -170,36 +172,36 @@ import Testing
     }
     #expect(settled == Self.many)
     #expect(wrong == 0)
-    #expect(window.parcels.isEmpty)
-    #expect(window.weight == 0)
+    #expect(window.publishes.isEmpty)
+    #expect(window.totalWeight == 0)
   }
 
   @Test func `a multiple confirm settles all messages up to its tag when 30,000 are in flight`() {
     var window = ConfirmWindow<PublishTask>()
     for ticket in 0..<Self.many {
-      window.sent(parcel(envelope("\(ticket)", "x"), ticket), tag: UInt64(ticket + 1))
+      window.recordSend(of: parcel(envelope("\(ticket)", "x"), ticket), tag: UInt64(ticket + 1))
     }
     var settled: [Int] = []
     for tag in stride(from: UInt64(2), through: UInt64(Self.many), by: 2) {
       settled += window.settled(tag: tag, multiple: true, accepted: true).map(\.parcel.number)
     }
     #expect(settled == Array(0..<Self.many))
-    #expect(window.parcels.isEmpty)
+    #expect(window.publishes.isEmpty)
   }
 
   @Test func `the window releases confirmed entries while the first confirm is outstanding`() {
     var window = ConfirmWindow<PublishTask>()
     weak var confirmed: PublishTask?
-    window.sent(parcel(envelope("0", "x"), 0), tag: 1)
+    window.recordSend(of: parcel(envelope("0", "x"), 0), tag: 1)
     for ticket in 1..<5000 {
       let tag = UInt64(ticket + 1)
-      window.sent(parcel(envelope("\(ticket)", "x"), ticket), tag: tag)
+      window.recordSend(of: parcel(envelope("\(ticket)", "x"), ticket), tag: tag)
       let settled = window.settled(tag: tag, multiple: false, accepted: true)
       if ticket == 1 { confirmed = settled.first?.parcel }
     }
     #expect(confirmed == nil)
     #expect(window.count == 1)
-    #expect(window.parcels.slots.count <= 2048)
+    #expect(window.publishes.slots.count <= 2048)
     #expect(window.removeAll().map(\.number) == [0])
   }
 
@@ -207,11 +209,11 @@ import Testing
   @Test func `no reply is awaited to a message that was given up`() {
     var window = ConfirmWindow<PublishTask>()
     let parcels = (0..<3).map { parcel(envelope("\($0)", "x"), $0) }
-    for (index, parcel) in parcels.enumerated() { window.sent(parcel, tag: UInt64(index + 1)) }
-    parcels[0].isGivenUp = true
-    #expect(window.awaited === parcels[1])
-    for parcel in parcels { parcel.isGivenUp = true }
-    #expect(window.awaited == nil)
+    for (index, parcel) in parcels.enumerated() { window.recordSend(of: parcel, tag: UInt64(index + 1)) }
+    parcels[0].isCancelled = true
+    #expect(window.oldestAwaited === parcels[1])
+    for parcel in parcels { parcel.isCancelled = true }
+    #expect(window.oldestAwaited == nil)
   }
 }
 
@@ -221,7 +223,7 @@ extension ConfirmWindow {
     tag: UInt64, multiple: Bool, accepted: Bool
   ) -> [(parcel: Item, error: AMQPError?)] {
     var all: [(parcel: Item, error: AMQPError?)] = []
-    while let next = confirmed(tag: tag, multiple: multiple, accepted: accepted) { all.append(next) }
+    while let next = takeConfirmed(tag: tag, multiple: multiple, accepted: accepted) { all.append(next) }
     return all
   }
 }

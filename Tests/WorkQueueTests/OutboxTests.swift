@@ -20,9 +20,9 @@ import Testing
       address.vhost = "\(number)"
       return address
     }
-    var options = OutboxOptions(BrokerList(addresses), Connection.Options())
-    options.confirms = seed % 4 != 3
-    options.missingQueue = .create
+    var options = OutboxOptions(brokers: BrokerList(addresses), connectionOptions: Connection.Options())
+    options.usesConfirms = seed % 4 != 3
+    options.missingQueuePolicy = .create
     var outbox = Outbox<PublishTask>(options) { _ in }
     var (next, replies) = (0, [Int: [AMQPError.Kind?]]())
     while replies.count < count {
@@ -32,10 +32,12 @@ import Testing
         while outbox.hasRoom, next < count {
           let message = Message(body: Array("\(next)".utf8))
           next += 1
-          outbox.add(PublishTask(number: next - 1, Envelope(message, routingKey: "q")))
+          outbox.add(PublishTask(number: next - 1, envelope: Envelope(message, routingKey: "q")))
           try outbox.flush()
         }
-        while let (task, error) = try outbox.next() { replies[task.number, default: []].append(error?.kind) }
+        while let (task, error) = try outbox.nextResult() {
+          replies[task.number, default: []].append(error?.kind)
+        }
         if replies.count < count {
           var loop = EventLoop()
           loop.watch(outbox.connector.connection)
@@ -45,13 +47,13 @@ import Testing
         _ = outbox.handleDisconnect(error)
       }
     }
-    let left = outbox.pending
+    let left = outbox.pendingCount
     #expect(left == 0)
     for number in 0..<count {
       let expected: AMQPError.Kind? =
         switch MoodyBroker.Answer(number) {
         case .ack: nil
-        case .nack where options.confirms: .unavailable
+        case .nack where options.usesConfirms: .unavailable
         case .nack: nil  // nobody hears of it
         case .back: .unroutable
         case .close: .invalid
@@ -67,11 +69,12 @@ import Testing
       while client.read() != nil {}
     }
     defer { broker.stop() }
-    var outbox = Outbox<PublishTask>(OutboxOptions(BrokerList([broker.address]), Connection.Options())) { _ in
-    }
+    var outbox = Outbox<PublishTask>(
+      OutboxOptions(brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
+    ) { _ in }
     for _ in 1...3 {
       try outbox.connector.connect()
-      while !outbox.connector.isOpen { _ = try outbox.next() }
+      while !outbox.connector.isOpen { _ = try outbox.nextResult() }
       let delay = outbox.handleDisconnect(AMQPError(.lost, "read", "cut"))
       // The third attempt in a row would wait for a second at least.
       try #expect(#require(delay) <= .milliseconds(500))
@@ -93,42 +96,45 @@ import Testing
       }
     }
     defer { broker.stop() }
-    var options = OutboxOptions(BrokerList([broker.address]), Connection.Options())
-    (options.retryTimeout, options.electionTime) = (.zero, .seconds(10))
+    var options = OutboxOptions(
+      brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
+    (options.retryTimeout, options.leaderElectionTimeout) = (.zero, .seconds(10))
     var outbox = Outbox<PublishTask>(options) { _ in }
-    outbox.add(PublishTask(number: 1, Envelope(Message(body: [1]), routingKey: "q")))
+    outbox.add(PublishTask(number: 1, envelope: Envelope(Message(body: [1]), routingKey: "q")))
     let first = try reply(from: &outbox)
-    try #expect(outbox.keep(first.parcel, after: #require(first.error)) != nil)
+    try #expect(outbox.scheduleRetry(of: first.parcel, after: #require(first.error)) != nil)
     let again = try reply(from: &outbox)
     #expect(again.error == nil)
-    outbox.add(PublishTask(number: 2, Envelope(Message(body: [2]), routingKey: "q")))
+    outbox.add(PublishTask(number: 2, envelope: Envelope(Message(body: [2]), routingKey: "q")))
     let second = try reply(from: &outbox)
     #expect(second.error?.kind == .unavailable)
-    try #expect(outbox.keep(second.parcel, after: #require(second.error)) == nil)
+    try #expect(outbox.scheduleRetry(of: second.parcel, after: #require(second.error)) == nil)
   }
 
   @Test func `copies need no turn when their connection is lost and none waits`() {
     let settler = WorkerFixture().settler
     settler.publisher.handleDisconnect(AMQPError(.lost, "read", "cut")) { _ in }
-    settler.publishCopies()
+    settler.advancePublishes()
     #expect(settler.nextDeadline == .never)
   }
 
   @Test func `messages that nobody wants any more do not wait`() throws {
-    final class Item: Parcel {
-      var isAwaited = true
-      override var isWanted: Bool { isAwaited }
+    final class Item: PendingPublish {
+      var isNeeded = true
+      override var isAwaited: Bool { isNeeded }
     }
     let broker = try FakeBroker { client in
       while client.read() != nil {}
     }
     defer { broker.stop() }
-    var outbox = Outbox<Item>(OutboxOptions(BrokerList([broker.address]), Connection.Options())) { _ in }
+    var outbox = Outbox<Item>(
+      OutboxOptions(brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
+    ) { _ in }
     let items = (0...100).map { _ in Item(Envelope(Message(body: []), routingKey: "q")) }
     for item in items { outbox.add(item) }
-    for item in items.dropLast() { item.isAwaited = false }
+    for item in items.dropLast() { item.isNeeded = false }
     try outbox.flush()
-    let left = outbox.pending
+    let left = outbox.pendingCount
     #expect(left == 1)
   }
 
@@ -147,18 +153,19 @@ import Testing
       }
     }
     defer { broker.stop() }
-    var options = OutboxOptions(BrokerList([broker.address]), Connection.Options())
-    (options.areCopies, options.confirmTimeout) = (true, .seconds(1))
+    var options = OutboxOptions(
+      brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
+    (options.isRepublishing, options.confirmTimeout) = (true, .seconds(1))
     var outbox = Outbox<PublishTask>(options) { _ in }
-    outbox.add(PublishTask(number: 1, Envelope(Message(body: [1]), routingKey: "q")))
+    outbox.add(PublishTask(number: 1, envelope: Envelope(Message(body: [1]), routingKey: "q")))
     let settled = try reply(from: &outbox)
     #expect(settled.error == nil)
   }
 
-  private func reply(from outbox: inout Outbox<PublishTask>) throws -> Outbox<PublishTask>.Settled {
+  private func reply(from outbox: inout Outbox<PublishTask>) throws -> Outbox<PublishTask>.PublishResult {
     while true {
       try outbox.flush()
-      if let settled = try outbox.next() { return settled }
+      if let settled = try outbox.nextResult() { return settled }
       var loop = EventLoop()
       loop.watch(outbox.connector.connection)
       loop.wait(until: outbox.nextDeadline)

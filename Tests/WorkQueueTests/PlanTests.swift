@@ -27,7 +27,8 @@ import Testing
   @Test func `a failed task is acknowledged when its copy is confirmed, and held if there can be none`() {
     #expect(
       plan(.exited(1))
-        == .publish(.delay(.seconds(10)), then: .settle(.done, as: .retried), refused: .hold, late: nil))
+        == .publish(
+          .retryQueue(delay: .seconds(10)), then: .settle(.done, as: .retried), refused: .hold, late: nil))
     #expect(
       plan(.exited(1), attempt: 5)
         == .publish(.failedQueue, then: .settle(.done, as: .parked), refused: .hold, late: nil))
@@ -37,7 +38,8 @@ import Testing
 
   @Test func `a task is parked when the next queue refuses its output for ever`() {
     guard
-      case .publish(.nextQueue, let then, let refused, nil) = plan(.exited(0), { $0.answers.next = "next" })
+      case .publish(.nextQueue, let then, let refused, nil) = plan(
+        .exited(0), { $0.answers.nextQueue = "next" })
     else {
       Issue.record("it has another plan")
       return
@@ -51,7 +53,8 @@ import Testing
     #expect(
       plan
         == .publish(
-          .replacement(starts: 1), then: .settle(.done, as: .uncounted), refused: .start, late: .start))
+          .replacement(recordedStarts: 1), then: .settle(.done, as: .uncounted), refused: .start, late: .start
+        ))
   }
 
   /// The broker refuses the connection for copies: that says nothing of the caller.
@@ -63,9 +66,9 @@ import Testing
     let job = job()
     worker.tasks.add(job)
     settler.follow(
-      .publish(.question, then: .start, refused: .endWithoutRun(.abandoned), late: .start), job)
+      .publish(.replyQueueCheck, then: .start, refused: .endWithoutRun(.abandoned), late: .start), for: job)
     while job.state == .publishing {
-      settler.publishCopies()
+      settler.advancePublishes()
       var loop = EventLoop()
       settler.watch(on: &loop)
       loop.wait(until: min(settler.nextDeadline, .after(.milliseconds(10))))
@@ -75,14 +78,15 @@ import Testing
 
   /// Two tasks of a batch that has ended, whose output is to be published.
   private func endBatch(_ worker: WorkerFixture, ids: [String?]) -> [Job] {
-    let (queue, shared) = (worker.queues[0], SharedAnswer(taskCount: 2))
+    let (queue, shared) = (worker.queues[0], BatchOutput(taskCount: 2))
     return ids.enumerated().map { index, id in
       var message = Message(body: [])
       (message.properties.messageID, message.properties.timestamp) = (id, 1)
       let job = Job(Delivery(message, number: index + 1), from: queue, at: .now)
       worker.tasks.add(job)
       worker.tasks.move(job, to: .running)
-      _ = worker.settler.ended(JobResult(job, .exited(0), answer: [1], shared: shared), isProbe: false)
+      _ = worker.settler.finishAttempt(
+        JobResult(job, .exited(0), answer: [1], shared: shared), isProbe: false)
       return job
     }
   }
@@ -91,23 +95,23 @@ import Testing
   @Test func `all tasks of a batch wait for their deliveries when both connections are lost`() throws {
     let broker = try FakeBroker { _ in }
     broker.stop()
-    let worker = WorkerFixture(at: broker.address) { $0.answers.next = "next" }
+    let worker = WorkerFixture(at: broker.address) { $0.answers.nextQueue = "next" }
     let settler = worker.settler
     let jobs = endBatch(worker, ids: ["1", "2"])
-    jobs[0].outgoing?.sent = .now
+    jobs[0].outgoing?.sentAt = .now
     worker.tasks.sessionEnded(of: worker.queues[0])
     #expect(jobs.map(\.state) == [.publishing, .publishing])
     try waitUntil("the broker has refused the connection") {
-      settler.publishCopies()
+      settler.advancePublishes()
       return jobs[0].state == .awaitingRedelivery
     }
     #expect(jobs[1].state == .awaitingRedelivery)
   }
 
   @Test func `a task of a batch waits for its delivery when the one that publishes their output cannot`() {
-    let worker = WorkerFixture { $0.answers.next = "next" }
+    let worker = WorkerFixture { $0.answers.nextQueue = "next" }
     let jobs = endBatch(worker, ids: [nil, "2"])
-    jobs[0].outgoing?.sent = .now
+    jobs[0].outgoing?.sentAt = .now
     worker.tasks.sessionEnded(of: worker.queues[0])
     #expect(jobs.map(\.state) == [.settled, .awaitingRedelivery])
   }
@@ -128,18 +132,18 @@ import Testing
       }
     }
     defer { broker.stop() }
-    let worker = WorkerFixture(at: broker.address) { $0.answers.next = "next" }
+    let worker = WorkerFixture(at: broker.address) { $0.answers.nextQueue = "next" }
     let settler = worker.settler
     let job = endBatch(worker, ids: ["1"])[0]
     try waitUntil("the output is sent") {
-      settler.publishCopies()
-      return job.outgoing?.sent != .never
+      settler.advancePublishes()
+      return job.outgoing?.sentAt != .never
     }
     worker.tasks.sessionEnded(of: worker.queues[0])
     #expect(job.state == .publishing)
     isLost.signal()
     try waitUntil("the broker has declined it") {
-      settler.publishCopies()
+      settler.advancePublishes()
       return job.state == .awaitingRedelivery
     }
     let count = sent.withLock { $0 }
@@ -185,7 +189,7 @@ import Testing
       var options = Worker.Options()
       options.policy = policy
       self.options = options
-      planner = Planner(policy: policy, outputOptions: options.answers)
+      planner = Planner(policy: policy, outputRouting: options.answers)
       suspects = Suspects(options, clock: LoopTimer())
       self.random = random
     }
@@ -227,7 +231,7 @@ import Testing
           let isConfirmed = !isHit(trouble)
           // It may arrive all the same.
           if isConfirmed || Bool.random(using: &random) {
-            let copy = Outgoing(for: job, to: destination, options, at: .now).message
+            let copy = TaskPublish(for: job, to: destination, options: options, at: .now).message
             if destination == .failedQueue { parked += 1 } else { copies.append((copy, 0)) }
           }
           plan = isConfirmed ? then : Bool.random(using: &random) ? refused : late ?? .hold

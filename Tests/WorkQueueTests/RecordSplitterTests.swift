@@ -15,8 +15,8 @@ import Testing
       while let record = splitter.next() { records.append(record) }
       (start, turn) = (end, turn + 1)
     }
-    if let rest = splitter.rest() { records.append(rest) }
-    let (none, nothing) = (splitter.rest(), splitter.next())
+    if let rest = splitter.takeRemainder() { records.append(rest) }
+    let (none, nothing) = (splitter.takeRemainder(), splitter.next())
     #expect(none == nil)
     #expect(nothing == nil)
     return records
@@ -64,7 +64,7 @@ import Testing
         piece.withUnsafeBytes { splitter.append($0) }
         if splitter.next() != nil { Issue.record("a record ends where there is no delimiter") }
       }
-      let rest = splitter.rest()
+      let rest = splitter.takeRemainder()
       #expect(rest?.count == size << 18)
       #expect(Date.now.timeIntervalSince(start) < 30)
     }

@@ -60,7 +60,7 @@ import Testing
   @Test func `the output of a batch counts once`() {
     var results = RetainedResults(maxBytes: 100)
     let ids = ["a", "b", "c", "d"]
-    let shared = SharedAnswer(taskCount: ids.count)
+    let shared = BatchOutput(taskCount: ids.count)
     for id in ids {
       let job = Job(delivery(id), from: TaskQueue("q"), at: .now)
       let result = JobResult(job, .exited(0), answer: Array(repeating: 0, count: 100), shared: shared)

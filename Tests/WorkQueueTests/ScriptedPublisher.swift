@@ -16,7 +16,7 @@ struct ScriptedPublisher: SpoolPublisher {
 
   /// Chooses the response to the task with this body.
   var respond: (String) -> Response = { _ in .confirm }
-  /// Returns the error with which `checkAlarm()` fails, if any.
+  /// Returns the error with which `checkForResourceAlarm()` fails, if any.
   var alarm: () -> AMQPError? = { nil }
   var readyCount: Int = 0
   private(set) var alarmCheckCount: Int = 0
@@ -24,12 +24,12 @@ struct ScriptedPublisher: SpoolPublisher {
   private(set) var sent: [String] = []
   private(set) var confirmed: [String] = []
 
-  mutating func checkAlarm() throws(AMQPError) {
+  mutating func checkForResourceAlarm() throws(AMQPError) {
     alarmCheckCount += 1
     if let error = alarm() { throw error }
   }
 
-  mutating func waiting(in family: QueueFamily) throws(AMQPError) -> Int { readyCount }
+  mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int { readyCount }
 
   mutating func publish(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) {
     while case .task(let task) = source.next() {
@@ -38,11 +38,11 @@ struct ScriptedPublisher: SpoolPublisher {
       switch respond(body) {
       case .confirm:
         confirmed.append(body)
-        source.settled(task, nil)
+        source.handleResult(of: task, error: nil)
       case .fail(let error):
-        source.settled(task, error)
+        source.handleResult(of: task, error: error)
       case .giveUp(let error):
-        source.abandoned(task, by: error)
+        source.handleAbandonedTask(task, error: error)
         throw error
       }
     }

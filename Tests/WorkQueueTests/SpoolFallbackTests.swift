@@ -15,7 +15,7 @@ import Testing
     /// How long it takes to read one task for the spool.
     var readTime: Duration = .zero
     var heldBack: [PublishTask] = []
-    var isAtEnd: Bool = false
+    var hasStoppedReading: Bool = false
     var hasOutputFailed: Bool = false
     var refusals: ReplaySchedule = ReplaySchedule()
     var obstacle: AMQPError?
@@ -26,27 +26,27 @@ import Testing
 
     private mutating func read() -> PublishTask? {
       guard let body = unread.popFirst() else {
-        isAtEnd = true
+        hasStoppedReading = true
         return nil
       }
-      return PublishTask(number: unread.startIndex, SpoolFixture.envelope(body))
+      return PublishTask(number: unread.startIndex, envelope: SpoolFixture.envelope(body))
     }
 
     mutating func next() -> SourceItem {
       while let task = read() {
-        guard refusals.blockedDestinations.contains(task.envelope.destination) else { return .task(task) }
+        guard refusals.blockedDestinations.contains(task.envelope.destinationKey) else { return .task(task) }
         heldBack.append(task)
       }
       return .end
     }
 
-    mutating func settled(_ task: PublishTask, _ error: AMQPError?) {
+    mutating func handleResult(of task: PublishTask, error: AMQPError?) {
       guard let error else { return }
-      abandoned(task, by: error)
-      refusals.block(task.envelope.destination, at: system.now)
+      handleAbandonedTask(task, error: error)
+      refusals.block(task.envelope.destinationKey, at: system.now)
     }
 
-    mutating func abandoned(_ task: PublishTask, by error: AMQPError) {
+    mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError) {
       if error.kind.isRecoverable { heldBack.append(task) } else { failedCount += 1 }
     }
 
@@ -59,14 +59,14 @@ import Testing
       return heldBack
     }
 
-    func mayConnectAgain(after error: AMQPError) -> Bool { error.kind == .lost }
+    func mayReconnectAtOnce(after error: AMQPError) -> Bool { error.kind == .lost }
     mutating func recordReconnect() { reconnectCount += 1 }
     mutating func didFinishFirstReplay() {}
     mutating func spooled(_ tasks: [PublishTask]) { spooledCount += tasks.count }
     mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError) {
       failedCount += tasks.count
     }
-    mutating func ended(by error: AMQPError) { endError = error }
+    mutating func abort(with error: AMQPError) { endError = error }
   }
 
   private let spool: SpoolFixture

@@ -29,7 +29,7 @@ import Testing
       #expect(tasks.isGroupFull)
       let flight = flight(&tasks)
       #expect(flight.count == size)
-      for task in flight { tasks.settled(task, nil) }
+      for task in flight { tasks.handleResult(of: task, error: nil) }
       #expect(tasks.changedSegments.map(\.segment) == (1...size).map { "\($0)" })
       tasks.beginNextGroup()
     }
@@ -47,14 +47,14 @@ import Testing
     // One of each destination shows whether the broker takes any.
     let first = self.flight(&tasks)
     #expect(first.count == 5)
-    tasks.settled(first[0], nil)
+    tasks.handleResult(of: first[0], error: nil)
     let flight = (first + self.flight(&tasks)).sorted { $0.number < $1.number }
-    tasks.settled(flight[1], AMQPError(.unavailable, "publish", "the queue is full"))
-    tasks.settled(flight[2], AMQPError(.invalid, "publish", "too large"))
-    tasks.settled(flight[3], AMQPError(.unavailable, "publish", "the queue is full"))
-    tasks.settled(flight[4], nil)
+    tasks.handleResult(of: flight[1], error: AMQPError(.unavailable, "publish", "the queue is full"))
+    tasks.handleResult(of: flight[2], error: AMQPError(.invalid, "publish", "too large"))
+    tasks.handleResult(of: flight[3], error: AMQPError(.unavailable, "publish", "the queue is full"))
+    tasks.handleResult(of: flight[4], error: nil)
     // Whatever the error: the task is not refused.
-    tasks.abandoned(flight[5], by: AMQPError(.protocolViolation, "publish", "?"))
+    tasks.handleAbandonedTask(flight[5], error: AMQPError(.protocolViolation, "publish", "?"))
     let results = tasks.changedSegments
     tasks.beginNextGroup()
     #expect(results.map(\.segment) == ["1", "3"])
@@ -69,7 +69,7 @@ import Testing
     #expect(tasks.persistentError == nil)
     tasks.add([task("forbidden")], of: "6")
     let forbidden = AMQPError(.accessRefused, "declare", "no")
-    for task in self.flight(&tasks) { tasks.settled(task, forbidden) }
+    for task in self.flight(&tasks) { tasks.handleResult(of: task, error: forbidden) }
     #expect(tasks.persistentError == forbidden)
     #expect(tasks.blockedDestinations[["", "forbidden"]] == "no")
   }

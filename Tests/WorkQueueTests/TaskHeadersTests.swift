@@ -145,12 +145,13 @@ import Testing
   }
 
   @Test func `a copy without details omits stderr and reason, and keeps the attempts and the body`() throws {
-    let copy = Outgoing(
-      of: Job(delivery(), from: TaskQueue("q"), at: .now), copy(delivery(), stderr: [65]), to: .failedQueue,
-      "q.failed")
+    let copy = TaskPublish(
+      of: Job(delivery(), from: TaskQueue("q"), at: .now), message: copy(delivery(), stderr: [65]),
+      to: .failedQueue,
+      queue: "q.failed")
     #expect(copy.message.properties.headers?[TaskHeaders.stderr] == .text("A"))
-    let other = try #require(copy.withoutDetails)
-    #expect(other.withoutDetails == nil)
+    let other = try #require(copy.withoutOptionalHeaders)
+    #expect(other.withoutOptionalHeaders == nil)
     #expect(other.message.properties.headers?[TaskHeaders.stderr] == nil)
     #expect(other.message.properties.headers?[TaskHeaders.reason] == nil)
     #expect(other.message.properties.headers?[TaskHeaders.attempts] != nil)

@@ -38,14 +38,16 @@ import Testing
   @Test func `converts a list in UTF-16 that head(1) has cut, and none with a line in ASCII`() throws {
     let list = [0xff, 0xfe] + Array(try #require("a\né\n".data(using: .utf16LittleEndian)))
     let text = Array("\u{feff}a\né\n".utf8)
-    #expect(TextEncoding.text(utf16: list) == text)
-    #expect(TextEncoding.text(utf16: list.dropLast()) == text)
-    for line in ["b.jpg\n", "bc.jpg\n"] { #expect(TextEncoding.text(utf16: list + Array(line.utf8)) == nil) }
+    #expect(TextEncoding.transcodeToUTF8(utf16: list) == text)
+    #expect(TextEncoding.transcodeToUTF8(utf16: list.dropLast()) == text)
+    for line in ["b.jpg\n", "bc.jpg\n"] {
+      #expect(TextEncoding.transcodeToUTF8(utf16: list + Array(line.utf8)) == nil)
+    }
   }
 
   @Test func `drops a byte order mark only at the start of a text`() {
     let mark: [UInt8] = [0xef, 0xbb, 0xbf]
-    #expect(TextEncoding.withoutMark((mark + [0x61] + mark)[...]) == ([0x61] + mark)[...])
-    #expect(TextEncoding.withoutMark(mark.dropLast()) == mark.dropLast())
+    #expect(TextEncoding.droppingByteOrderMark((mark + [0x61] + mark)[...]) == ([0x61] + mark)[...])
+    #expect(TextEncoding.droppingByteOrderMark(mark.dropLast()) == mark.dropLast())
   }
 }

@@ -9,7 +9,7 @@ import Testing
 @Suite(.units) struct UnusableQueueTests {
   private enum Queue: String, CaseIterable { case healthy, full, missing, silent, forbidden }
 
-  private final class Item: Parcel {
+  private final class Item: PendingPublish {
     let to: Queue
     let number: Int
 
@@ -18,7 +18,7 @@ import Testing
       let message = Message(body: Array("\(queue.rawValue) \(number)".utf8))
       // Only the queue of this one is asked for before.
       let needs: QueueSetup.Target? = queue == .forbidden ? .queue(queue.rawValue) : nil
-      super.init(Envelope(message, routingKey: queue.rawValue), needs: needs)
+      super.init(Envelope(message, routingKey: queue.rawValue), requiredQueue: needs)
     }
   }
 
@@ -27,8 +27,9 @@ import Testing
     let queues = UnevenBroker()
     let broker = try FakeBroker { queues.serve($0) }
     defer { broker.stop() }
-    var options = OutboxOptions(BrokerList([broker.address]), Connection.Options())
-    (options.missingQueue, options.mixesExchanges) = (.check, true)
+    var options = OutboxOptions(
+      brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
+    (options.missingQueuePolicy, options.allowsMultipleExchanges) = (.resendIfExists, true)
     (options.confirmTimeout, options.retryTimeout) = (.seconds(2), .seconds(3))
     var outbox = Outbox<Item>(options) { _ in }
     // The silent queue alone would fill the window.
@@ -46,8 +47,10 @@ import Testing
         outbox.add(item)
         try outbox.flush()
       }
-      while let (item, error) = try outbox.next() {
-        if let error, error.kind.isRecoverable, outbox.keep(item, after: error) != nil { continue }
+      while let (item, error) = try outbox.nextResult() {
+        if let error, error.kind.isRecoverable, outbox.scheduleRetry(of: item, after: error) != nil {
+          continue
+        }
         replies[item.to, default: [:]][item.number, default: []].append(error?.kind)
         if item.to == .healthy, replies[.healthy]?.count == 50 {
           #expect(replies[.silent] == nil, "healthy messages had to wait")
@@ -58,7 +61,7 @@ import Testing
       loop.watch(outbox.connector.connection)
       loop.wait(until: outbox.nextDeadline)
     }
-    let left = outbox.pending
+    let left = outbox.pendingCount
     #expect(left == 0)
     let expected: [Queue: AMQPError.Kind] = [
       .missing: .notFound, .silent: .timedOut, .forbidden: .accessRefused,

@@ -17,8 +17,8 @@ package struct Envelope: Equatable, Sendable {
   }
 
   /// What tells one destination from another: delayed tasks go to other queues first.
-  package var destination: [String] { [exchange, routingKey] + (delay == nil ? [] : ["delayed"]) }
+  package var destinationKey: [String] { [exchange, routingKey] + (delay == nil ? [] : ["delayed"]) }
 
   /// Its approximate size in memory, in bytes.
-  var size: Int { message.body.count + 256 }
+  var estimatedByteCount: Int { message.body.count + 256 }
 }

@@ -9,14 +9,14 @@ internal import SystemSupport
 /// 3. After a lost connection it sends all unconfirmed messages again, in the order of adding. If the broker closes
 ///    the channel because of one of several messages, they are sent again singly, to find out which.
 /// 4. What the broker says about one queue is the reply to the message for it. Its owner ends that message, or keeps it;
-///    the messages for other queues pass: see `Lane`.
+///    the messages for other queues pass: see `DestinationState`.
 /// 5. After a message that the broker declines, the next one is sent on a new channel: RabbitMQ 3.10 declines everything on
 ///    one whose first message met a quorum queue without a leader, even after a leader is elected. Only calls keep their
 ///    channel: it brings the answers.
 /// 6. Without confirms, a message counts as confirmed when the broker has read it.
-struct Outbox<Item: Parcel>: ~Copyable {
+struct Outbox<Item: PendingPublish>: ~Copyable {
   /// A message, and why no queue has it; nil when one has.
-  typealias Settled = (parcel: Item, error: AMQPError?)
+  typealias PublishResult = (parcel: Item, error: AMQPError?)
 
   /// The kernel buffers megabytes itself; more would only use memory.
   private static var mostUnsent: Int { 1 << 20 }
@@ -26,28 +26,28 @@ struct Outbox<Item: Parcel>: ~Copyable {
   let report: (OutboxEvent) -> Void
   var connector: ReconnectingConnection
   /// Whether a broker has answered: before that, none has read a message.
-  private var wasReached = false
+  private var hasReachedBroker = false
 
   var backlog = Backlog<Item>()
-  var settled = Fifo<Settled>()
-  /// Those to messages, with `OutboxOptions.receivesAnswers`.
-  var answers = Fifo<Message>()
+  var results = Fifo<PublishResult>()
+  /// Those to messages, with `OutboxOptions.receivesReplies`.
+  var replies = Fifo<Message>()
   /// Whether others are still to come: with the channel, they would be lost.
-  var awaitsAnswers = false
+  var awaitsReplies = false
 
   /// Whether the broker has confirmed a message since it was last asked for a queue.
-  var hasConfirmed = false
+  var hasConfirmSinceQueueSetup = false
   /// Whether it has declined one on this channel.
-  var hasDeclined = false
+  var hasNackOnChannel = false
   /// When to send more, if no event arrives before.
-  var nextFlush = Instant.never
+  var nextFlushAt = Instant.never
   /// How long the queues may decline at least, while none has accepted a message.
-  private var electionTime: Duration
+  private var leaderElectionTimeout: Duration
 
   init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
-    (self.options, self.report, electionTime) = (options, report, options.electionTime)
+    (self.options, self.report, leaderElectionTimeout) = (options, report, options.leaderElectionTimeout)
     connector = ReconnectingConnection(
-      brokers: options.brokers, options: options.connection, pipelinesLogin: true,
+      brokers: options.brokers, options: options.connectionOptions, pipelinesLogin: true,
       retryTimeout: options.retryTimeout)
     connector.knownQueues.report = { report(.queueSetup($0)) }
   }
@@ -55,27 +55,31 @@ struct Outbox<Item: Parcel>: ~Copyable {
   // MARK: State
 
   /// Number of messages that have no reply, or one that `next()` has not returned yet.
-  var pending: Int { backlog.count + settled.count }
+  var pendingCount: Int { backlog.count + results.count }
   /// Number of messages that wait for the next attempt of their queue.
-  var refused: Int { backlog.waiting.count { !$0.lane.trial.retries.nextAttemptAt.hasPassed } }
-  var unconfirmed: Int { backlog.window.count }
+  var backingOffCount: Int {
+    backlog.unsent.count { !$0.destinationState.backoff.retries.nextAttemptAt.hasPassed }
+  }
+  var unconfirmedCount: Int { backlog.window.count }
   /// Number of messages that were sent and are unsettled: the broker may have them.
-  var uncertain: Int { wasReached ? backlog.uncertain : 0 }
-  var isIdle: Bool { pending == 0 && connector.connection?.hasUnsentBytes != true }
+  var inDoubtCount: Int { hasReachedBroker ? backlog.inDoubtCount : 0 }
+  var isIdle: Bool { pendingCount == 0 && connector.connection?.hasUnsentBytes != true }
   var hasRoom: Bool { backlog.hasRoom && maySend }
   var maySend: Bool {
     // The owner decides first about those that were refused.
-    settled.isEmpty && !backlog.window.isAlone && connector.canPublish && !keepsCopies
+    results.isEmpty && !backlog.window.hasIsolatedInFlight && connector.canPublish && !isRepublishingBlocked
       && (connector.connection?.unsentByteCount ?? 0) < Self.mostUnsent
   }
   /// Whether the broker blocks copies: one that is sent arrives after the alarm, when its task may have run meanwhile.
-  private var keepsCopies: Bool { options.areCopies && connector.connection?.blockedReason != nil }
+  private var isRepublishingBlocked: Bool {
+    options.isRepublishing && connector.connection?.blockedReason != nil
+  }
 
   var nextDeadline: Instant {
-    guard settled.isEmpty else { return .past }
+    guard results.isEmpty else { return .past }
     let nextService = min(
       connector.connection?.nextDeadline ?? .never, connector.newQueues?.nextDeadline ?? .never)
-    return min(nextFlush, min(nextService, confirmDeadline))
+    return min(nextFlushAt, min(nextService, confirmDeadline))
   }
 
   /// Adds the outbox's connections to the descriptors that an event loop waits for.
@@ -90,8 +94,8 @@ struct Outbox<Item: Parcel>: ~Copyable {
 
   /// When the broker must have confirmed the oldest message in flight, or read what was sent.
   private var confirmDeadline: Instant {
-    guard connector.isOpen, !keepsCopies, let progress = connector.connection?.lastProgressAt,
-      let oldest = backlog.window.awaited?.sent
+    guard connector.isOpen, !isRepublishingBlocked, let progress = connector.connection?.lastProgressAt,
+      let oldest = backlog.window.oldestAwaited?.sentAt
         ?? (connector.connection?.hasUnsentBytes == true ? progress : nil)
     else { return .never }
     return max(oldest, progress) + confirmTimeout
@@ -102,7 +106,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
   /// Adds a message; it is sent by `flush()`.
   mutating func add(_ item: Item) {
     backlog.add(item)
-    nextFlush = .past
+    nextFlushAt = .past
   }
 
   // MARK: Replies
@@ -111,114 +115,114 @@ struct Outbox<Item: Parcel>: ~Copyable {
   ///
   /// - Throws: the error that ends the connection; `timedOut` when the broker has confirmed nothing in time.
   @inline(never)  // otherwise each owner's loop would contain a copy
-  mutating func next() throws(AMQPError) -> Settled? {
+  mutating func nextResult() throws(AMQPError) -> PublishResult? {
     while true {
-      if let next = settled.popFirst() {
-        nextFlush = .past  // the owner may have more to send
+      if let next = results.popFirst() {
+        nextFlushAt = .past  // the owner may have more to send
         return next
       }
       do throws(AMQPError) {
-        if !options.confirms, unconfirmed > 0 { try connector.connection?.requestConfirm() }
+        if !options.usesConfirms, unconfirmedCount > 0 { try connector.connection?.sendPublishBarrier() }
         // Answers that the broker does not give while it blocks us are not late.
         if let connection = connector.connection, connection.blockedReason != nil {
-          options.areCopies ? connection.keepAlive() : connection.resetResponseDeadline()
+          options.isRepublishing ? connection.keepAlive() : connection.resetResponseDeadline()
         }
         guard let event = try connector.connection?.nextEvent(within: .zero) else { break }
-        nextFlush = .past
+        nextFlushAt = .past
         try handle(event)
       } catch {
         // A pipelined log-in has the first messages with it: the broker has read none if it refuses that.
-        if !connector.serverVersion.isEmpty, error.kind == .noBroker { wasReached = true }
+        if !connector.serverVersion.isEmpty, error.kind == .noBroker { hasReachedBroker = true }
         // The answers to come are lost with the connection: the owner sends their messages again.
-        if awaitsAnswers, connector.isOpen, error.isTransient { throw error }
+        if awaitsReplies, connector.isOpen, error.isTransient { throw error }
         try connector.recover(from: error)
-        backlog.takeBack()
+        backlog.requeueUnconfirmed()
       }
     }
-    if connector.newQueues?.advance() == true { nextFlush = .past }
+    if connector.newQueues?.advance() == true { nextFlushAt = .past }
     let reason = "the broker has not confirmed the task in time"
     guard confirmDeadline.hasPassed, let error = connector.connection?.timeout(options.operation, reason)
     else {
       return nil
     }
-    guard let silent = backlog.removeSilent() else { throw error }
+    guard let silent = backlog.abandonUnresponsiveDestination() else { throw error }
     assert(!silent.isEmpty, "an unresponsive queue must have at least the message whose confirm is late")
     let doubtful = AMQPError(error.kind, error.operation, error.detail + "; the task may have arrived")
-    for parcel in silent { settled.append((parcel, parcel.sent == .never ? error : doubtful)) }
-    nextFlush = .past
-    return settled.popFirst()
+    for parcel in silent { results.append((parcel, parcel.sentAt == .never ? error : doubtful)) }
+    nextFlushAt = .past
+    return results.popFirst()
   }
 
   private mutating func handle(_ event: Event) throws(AMQPError) {
     switch event {
     case .opened:
-      wasReached = true
+      hasReachedBroker = true
       if let address = connector.connection?.address {
         report(.connected(serverVersion: connector.serverVersion, address: address))
       }
       connector.sendPendingRequest()
     case .queueResponse(_, let answer): connector.handleQueueResponse(answer)
     case .confirmed(let tag, let multiple, let accepted):
-      hasConfirmed = true
-      hasDeclined = hasDeclined || !accepted
-      while let result = backlog.window.confirmed(tag: tag, multiple: multiple, accepted: accepted) {
-        settle(result)
+      hasConfirmSinceQueueSetup = true
+      hasNackOnChannel = hasNackOnChannel || !accepted
+      while let result = backlog.window.takeConfirmed(tag: tag, multiple: multiple, accepted: accepted) {
+        handleResult(result)
       }
-    case .returned(let message, let reason): backlog.window.returned(message, reason: reason)
-    case .delivered(let answer): answers.append(answer.message)
-    case .channelClosed(let error, _): try channelClosed(error)
+    case .returned(let message, let reason): backlog.window.recordReturn(message, reason: reason)
+    case .delivered(let answer): replies.append(answer.message)
+    case .channelClosed(let error, _): try handleChannelClose(error)
     case .blocked(let reason): report(.blocked(reason: reason, timeout: confirmTimeout))
     case .unblocked:
-      backlog.window.wasHeldUp()
+      backlog.window.resetSendTimes()
       report(.unblocked)
     case .getResponse, .consumerCancelled, .consumeOK, .requested, .listenerEnded, .barrierReached: break
     }
   }
 
-  private mutating func settle(_ result: Settled) {
+  private mutating func handleResult(_ result: PublishResult) {
     let parcel = result.parcel
     guard let error = result.error else {
-      electionTime = .zero
-      parcel.lane.endTrial()
+      leaderElectionTimeout = .zero
+      parcel.destinationState.resetBackoff()
       connector.recordSuccess()
-      return settled.append(result)
+      return results.append(result)
     }
-    parcel.sent = .never
+    parcel.sentAt = .never
     switch error.kind {
     case .unroutable where mayCreateQueue(of: parcel):
-      parcel.returns += 1
-      assert(parcel.returns <= Self.mostReturns, "a returned message is sent again only a few times")
-      parcel.lane.trial.isMissing = true
-      for target in targets(of: parcel) { connector.knownQueues.forget(target) }
-      return backlog.putBack(parcel)
+      parcel.returnCount += 1
+      assert(parcel.returnCount <= Self.mostReturns, "a returned message is sent again only a few times")
+      parcel.destinationState.backoff.isQueueMissing = true
+      for target in requiredQueues(of: parcel) { connector.knownQueues.forget(target) }
+      return backlog.reinsert(parcel)
     case .invalid, .tooLarge: connector.recordSuccess()
     default: break
     }
-    settled.append(result)
+    results.append(result)
   }
 
   /// Handles a channel closed because of one message in flight: finds out which one.
-  private mutating func channelClosed(_ error: AMQPError) throws(AMQPError) {
+  private mutating func handleChannelClose(_ error: AMQPError) throws(AMQPError) {
     let isOfOne =
       [.preconditionFailed, .tooLarge].contains(error.kind)
-      || [.notFound, .accessRefused].contains(error.kind) && options.mixesExchanges
-    let suspects = backlog.window.suspects
+      || [.notFound, .accessRefused].contains(error.kind) && options.allowsMultipleExchanges
+    let suspects = backlog.window.channelCloseCandidates
     guard isOfOne, let parcel = suspects.first else { throw error }
     guard suspects.count == 1 else {
       for parcel in suspects {
-        parcel.isSingle = true
+        parcel.requiresIsolation = true
         // Others do not wait for a silent queue: they would be suspects again.
-        parcel.lane.endTrial()
+        parcel.destinationState.resetBackoff()
       }
-      return backlog.takeBack()
+      return backlog.requeueUnconfirmed()
     }
     // All queues are behind the default exchange.
     if error.kind == .accessRefused, parcel.envelope.exchange.isEmpty { throw error }
-    backlog.takeBack()
-    let removed = backlog.remove { $0 === parcel }
+    backlog.requeueUnconfirmed()
+    let removed = backlog.removeUnsent { $0 === parcel }
     assert(removed.count == 1, "the message that closed the channel must have been in the backlog once")
     let kind = error.kind == .preconditionFailed ? .invalid : error.kind
-    settle((parcel, AMQPError(kind, error.operation, error.detail)))
+    handleResult((parcel, AMQPError(kind, error.operation, error.detail)))
   }
 
   // MARK: Connections
@@ -257,7 +261,7 @@ struct Outbox<Item: Parcel>: ~Copyable {
 
   /// Forgets the connection without sending `connection.close`.
   mutating func dropConnection() {
-    assert(unconfirmed == 0, "the confirms of messages in flight would be lost with the connection")
+    assert(unconfirmedCount == 0, "the confirms of messages in flight would be lost with the connection")
     connector.dropConnection()
   }
 
@@ -272,13 +276,14 @@ struct Outbox<Item: Parcel>: ~Copyable {
   /// - Returns: the time until the next attempt; nil when there is none.
   mutating func handleDisconnect(_ error: AMQPError) -> Duration? {
     // It was good until now.
-    if pending == 0, connector.isOpen { connector.recordSuccess() }
+    if pendingCount == 0, connector.isOpen { connector.recordSuccess() }
     let silence = error.kind == .timedOut ? confirmTimeout : .zero
     // An alarm concerns all nodes of a cluster: each would get everything, and read it when the alarm is over.
-    let isBlocked = error.kind == .timedOut && unconfirmed > 0 && connector.connection?.blockedReason != nil
+    let isBlocked =
+      error.kind == .timedOut && unconfirmedCount > 0 && connector.connection?.blockedReason != nil
     let isOver = isBlocked && options.retryTimeout.map { silence >= $0 } == true
-    backlog.takeBack()
-    nextFlush = .past
+    backlog.requeueUnconfirmed()
+    nextFlushAt = .past
     let delay = connector.handleDisconnect(error, unresponsiveFor: silence)
     return isOver ? nil : delay
   }
@@ -288,25 +293,26 @@ struct Outbox<Item: Parcel>: ~Copyable {
   /// Tries a message again that was refused, when its queue may take it.
   ///
   /// - Returns: the time until then; nil when `retryFor` is over.
-  mutating func keep(_ parcel: Item, after error: AMQPError) -> Duration? {
-    let retryFor = options.retryTimeout.map { max($0, electionTime) }
+  mutating func scheduleRetry(of parcel: Item, after error: AMQPError) -> Duration? {
+    let retryFor = options.retryTimeout.map { max($0, leaderElectionTimeout) }
     let silence = error.kind == .timedOut ? options.confirmTimeout : .zero
-    guard let delay = parcel.lane.scheduleRetry(for: retryFor, after: silence) else { return nil }
-    parcel.returns = 0
-    putBack(parcel)
+    guard let delay = parcel.destinationState.scheduleRetry(timeout: retryFor, unresponsiveFor: silence)
+    else { return nil }
+    parcel.returnCount = 0
+    reinsert(parcel)
     return delay
   }
 
   /// Lets a message wait for its queue.
-  mutating func putBack(_ parcel: Item) {
-    backlog.putBack(parcel)
-    nextFlush = .past
+  mutating func reinsert(_ parcel: Item) {
+    backlog.reinsert(parcel)
+    nextFlushAt = .past
   }
 
   /// Drops the connection, and removes all unsettled messages, in their order.
   mutating func shutDownNow() -> [Item] {
     connector.dropConnection()
-    backlog.takeBack()
-    return backlog.remove { _ in true }
+    backlog.requeueUnconfirmed()
+    return backlog.removeUnsent { _ in true }
   }
 }

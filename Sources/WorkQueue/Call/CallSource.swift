@@ -17,6 +17,6 @@ package enum CallRequest {
   /// One of the input files cannot be read. The source continues with the next file.
   case unreadableInput(AMQPError)
   /// No record is available yet. The descriptor becomes readable when there may be one.
-  case wait(descriptor: Int32)
+  case wouldBlock(descriptor: Int32)
   case end
 }

@@ -27,9 +27,9 @@ package struct CallOptions {
 /// Each call is reported once with each case, in this order.
 package enum CallEvent {
   /// A call has just ended, possibly before calls that precede it in the input.
-  case ended(PendingCall, PendingCall.End)
+  case ended(PendingCall, PendingCall.Result)
   /// A call has ended, and all calls that precede it in the input have been reported in order.
-  case endedInOrder(PendingCall, PendingCall.End)
+  case endedInOrder(PendingCall, PendingCall.Result)
 }
 
 /// Turns records into RPC requests for a publisher, and matches the replies to them.
@@ -44,7 +44,7 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   private let options: CallOptions
   private let environment: PublishEnvironment
   private let report: (CallEvent) -> Void
-  private var correlationIDs: MessageID = MessageID()
+  private var correlationIDs: MessageIDGenerator = MessageIDGenerator()
   /// The calls that have not been reported in order, in the order of the input.
   private var calls: [PendingCall] = []
   /// The calls that have not ended, by correlation id.
@@ -75,9 +75,9 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   /// The number of the first record that was not read, or nil if the whole input was read.
   package var firstUnreadRecord: Int? { isAtEndOfInput ? nil : source.lastRecordNumber + 1 }
 
-  package var awaitsAnswers: Bool { openCalls.values.contains { $0.isPublished } }
+  package var awaitsReplies: Bool { openCalls.values.contains { $0.isPublished } }
 
-  package var isAnswered: Bool {
+  package var hasFinishedAllCalls: Bool {
     guard openCalls.isEmpty else { return false }
     let hasOnlyCallEnded = !options.isBatch && endedCount > 0
     return isAtEndOfInput || hasOnlyCallEnded || environment.isStopRequested()
@@ -99,8 +99,8 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
         failRecord(number: source.lastRecordNumber, because: .invalidRecord(reason: reason))
       case .unreadableInput(let error):
         failRecord(number: 0, because: .unreadableInput(error))
-      case .wait(let descriptor):
-        return .wait(descriptor: descriptor)
+      case .wouldBlock(let descriptor):
+        return .wouldBlock(descriptor: descriptor)
       case .end:
         isAtEndOfInput = true
       }
@@ -113,13 +113,13 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
     let correlationID = correlationIDs.next()
     var envelope = task.envelope
     envelope.message.properties.correlationID = correlationID
-    envelope.message.properties.replyTo = DirectReply.name
+    envelope.message.properties.replyTo = DirectReply.pseudoQueue
     // A restart of the broker ends the caller's connection, so a request that survived it could get no reply.
     envelope.message.properties.deliveryMode = .transient
     envelope.message.properties.expiration = "\(max(1, options.timeout.milliseconds))"
-    let request = PublishTask(number: task.number, envelope)
+    let request = PublishTask(number: task.number, envelope: envelope)
     let queue = envelope.exchange.isEmpty ? envelope.routingKey : options.queue
-    let call = PendingCall(number: task.number, task: request, queue: queue, started: environment.now())
+    let call = PendingCall(number: task.number, task: request, queue: queue, startTime: environment.now())
     calls.append(call)
     openCalls[correlationID] = call
     assertInvariants()
@@ -128,14 +128,14 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
 
   /// Adds a call that has failed without being published, so that it is reported at its place in the input.
   private mutating func failRecord(number: Int, because reason: PendingCall.UnpublishedReason) {
-    let call = PendingCall(number: number, task: nil, queue: options.queue, started: environment.now())
+    let call = PendingCall(number: number, task: nil, queue: options.queue, startTime: environment.now())
     calls.append(call)
     finish(call, with: .refused(reason))
   }
 
   // MARK: Confirms and replies
 
-  package mutating func settled(_ task: PublishTask, _ error: AMQPError?) {
+  package mutating func handleResult(of task: PublishTask, error: AMQPError?) {
     // The call may have ended already, because its reply or its timeout came before the confirm.
     guard let id = task.envelope.message.properties.correlationID, let call = openCalls[id] else { return }
     guard let error else {
@@ -146,9 +146,9 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
     finish(call, with: .refused(isQueueMissing ? .missingQueue(call.queue) : .publishFailed(error)))
   }
 
-  package mutating func answered(_ reply: Message) {
+  package mutating func handleReply(_ reply: Message) {
     guard let call = openCall(matching: reply) else { return }
-    finish(call, with: .answered(reply))
+    finish(call, with: .replied(reply))
   }
 
   private func openCall(matching reply: Message) -> PendingCall? {
@@ -162,9 +162,9 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
 
   // MARK: Timeouts and lost connections
 
-  package mutating func disconnected() {
+  package mutating func handleDisconnect() {
     // The outbox itself sends the unconfirmed tasks again, so only the confirmed ones are collected here.
-    for call in calls.reversed() where call.isPublished && call.end == nil {
+    for call in calls.reversed() where call.isPublished && call.result == nil {
       call.isPublished = false
       call.mayRun = true
       if let task = call.task { tasksToRepublish.append(task) }
@@ -175,13 +175,13 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   ///
   /// - Parameter unconfirmedReason: Returns the reason why the broker has not confirmed a task.
   /// - Returns: The time of the next timeout, or `.past` if a call has ended, because another call may start.
-  package mutating func checkDeadlines(_ unconfirmedReason: () -> AMQPError) -> Instant {
+  package mutating func expireOverdueCalls(_ unconfirmedReason: () -> AMQPError) -> Instant {
     var nextCheck = Instant.never
-    while let oldest = calls.first(where: { $0.end == nil }) {
-      let deadline = oldest.started + options.timeout
+    while let oldest = calls.first(where: { $0.result == nil }) {
+      let deadline = oldest.startTime + options.timeout
       guard deadline <= environment.now() else { return min(nextCheck, deadline) }
       if oldest.isPublished {
-        finish(oldest, with: .late)
+        finish(oldest, with: .timedOut)
       } else {
         abandon(oldest, because: unconfirmedReason())
       }
@@ -193,7 +193,7 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   /// Ends all open calls after the publisher has given up.
   package mutating func abandonOpenCalls(because error: AMQPError) {
     publisherError = error
-    for call in calls where call.end == nil { abandon(call, because: error) }
+    for call in calls where call.result == nil { abandon(call, because: error) }
     assert(calls.isEmpty, "every call must have been reported after the publisher has given up")
   }
 
@@ -204,13 +204,13 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
 
   // MARK: Ending calls
 
-  private mutating func finish(_ call: PendingCall, with end: PendingCall.End) {
-    assert(call.end == nil, "a call must end only once")
+  private mutating func finish(_ call: PendingCall, with end: PendingCall.Result) {
+    assert(call.result == nil, "a call must end only once")
     if let id = call.task?.envelope.message.properties.correlationID { openCalls[id] = nil }
     // The task may still be in the outbox or in `tasksToRepublish`, and must not be sent from there.
-    call.task?.isGivenUp = true
+    call.task?.isCancelled = true
     call.task = nil
-    call.end = end
+    call.result = end
     lastEndedCall = call
     endedCount += 1
     if end.isFailure { failedCount += 1 }
@@ -223,7 +223,7 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   private mutating func reportEndedCallsInOrder() {
     var reportedCount = 0
     for call in calls {
-      guard let end = call.end else { break }
+      guard let end = call.result else { break }
       report(.endedInOrder(call, end))
       reportedCount += 1
     }

@@ -4,13 +4,13 @@ package import SystemSupport
 /// One call, from reading its record until its end has been reported in the order of the input.
 package final class PendingCall {
   /// How a call has ended.
-  package enum End: Equatable {
+  package enum Result: Equatable {
     /// A reply has arrived. It may say that the task has failed.
-    case answered(Message)
+    case replied(Message)
     /// No queue has received the task.
     case refused(UnpublishedReason)
     /// The broker has confirmed the task, but no reply has arrived in time.
-    case late
+    case timedOut
     /// There was no connection, or it was lost before the reply arrived.
     case lost(AMQPError, mayRun: Bool)
 
@@ -18,7 +18,7 @@ package final class PendingCall {
     ///
     /// The status is 1 if the task has failed without an exit status.
     package var status: Int32? {
-      guard case .answered(let reply) = self else { return nil }
+      guard case .replied(let reply) = self else { return nil }
       let headers = reply.properties.headers
       if let status = headers?[TaskHeaders.exitStatus] { return Self.number(status, in: 0...255) }
       if let signal = headers?[TaskHeaders.signal] { return 128 + Self.number(signal, in: 1...127) }
@@ -27,7 +27,7 @@ package final class PendingCall {
 
     /// Whether the call has ended in any other way than with a reply that reports success.
     package var isFailure: Bool {
-      guard case .answered(let reply) = self else { return true }
+      guard case .replied(let reply) = self else { return true }
       return reply.properties.headers?[TaskHeaders.reason]?.scalarText != nil || status != 0
     }
 
@@ -55,9 +55,9 @@ package final class PendingCall {
   package let queue: String
   package let messageID: String?
   /// The time from which the timeout counts.
-  package let started: Instant
+  package let startTime: Instant
   /// How the call has ended, or nil while it is open.
-  package internal(set) var end: End?
+  package internal(set) var result: Result?
   /// The request, which is kept while the call is open, so that it can be published again.
   var task: PublishTask?
   /// Whether the broker has confirmed the task on the current connection, so that only the reply is awaited.
@@ -65,11 +65,11 @@ package final class PendingCall {
   /// Whether the broker has confirmed the task on an earlier connection, so that a worker may have it.
   var mayRun: Bool = false
 
-  init(number: Int, task: PublishTask?, queue: String, started: Instant) {
+  init(number: Int, task: PublishTask?, queue: String, startTime: Instant) {
     self.number = number
     self.task = task
     self.queue = queue
-    self.started = started
+    self.startTime = startTime
     messageID = task?.envelope.message.properties.messageID
   }
 }

@@ -44,7 +44,7 @@ package struct Fleet: Sendable {
   ///
   /// It is one message, because a broker with an alarm takes no more over a connection.
   static func send(_ request: FleetRequest, to keys: [String], on link: Connection) throws(AMQPError) {
-    try link.receiveAnswers()
+    try link.consumeDirectReplies()
     var message = request.message
     if keys.count > 1 {
       message.properties.headers?["CC"] = .array(keys.dropFirst().map { .text($0) })

@@ -34,7 +34,7 @@ package struct FleetRequest: Equatable, Sendable {
   package var message: Message {
     // A pause also stays in a `PauseQueue`, for workers that start meanwhile.
     var properties = Message.Properties(deliveryMode: kind == .pause ? .persistent : .transient)
-    properties.replyTo = DirectReply.name
+    properties.replyTo = DirectReply.pseudoQueue
     properties.expiration = kind == .pause ? nil : "\(Self.expiry.milliseconds)"
     properties.headers = [Self.kindHeader: .text(kind.rawValue), Self.argumentHeader: .unchanged(argument)]
     return Message(body: [], properties: properties)

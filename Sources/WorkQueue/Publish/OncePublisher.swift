@@ -11,9 +11,9 @@ internal import SystemSupport
 package struct OncePublisher: ~Copyable {
   package enum Result: Equatable, Sendable {
     /// The others may publish it, too, if there is a reason why there is no mark.
-    case published(withoutMark: String?)
+    case published(tokenError: String?)
     /// It was published before; the mark is in this queue.
-    case skipped(mark: String)
+    case skipped(tokenQueue: String)
     case failed(AMQPError)
   }
 
@@ -26,44 +26,44 @@ package struct OncePublisher: ~Copyable {
   /// How long at least to connect again after a loss, if nothing was published.
   private static let reconnectTime = Duration.seconds(10)
 
-  private let mark: OnceMark
+  private let token: DeduplicationToken
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
-  private var debug: (String) -> Void { outbox.options.connection.logVerbose }
+  private var logVerbose: (String) -> Void { outbox.options.connectionOptions.logVerbose }
 
-  init(_ options: OutboxOptions, _ mark: OnceMark, report: @escaping (OutboxEvent) -> Void) {
-    (self.mark, self.report) = (mark, report)
+  init(_ options: OutboxOptions, token mark: DeduplicationToken, report: @escaping (OutboxEvent) -> Void) {
+    (self.token, self.report) = (mark, report)
     // Without heartbeats, a frozen owner would keep the lock.
     func addresses() -> [Address] {
       options.brokers.refresh().map { address in
         var address = address
-        let given = address.heartbeat ?? options.connection.heartbeat
+        let given = address.heartbeat ?? options.connectionOptions.heartbeat
         address.heartbeat = given > .zero ? min(given, Self.heartbeat) : Self.heartbeat
         return address
       }
     }
     var own = options
     own.brokers = BrokerList([], reload: addresses)
-    own.connection.rpcTimeout = min(options.connection.rpcTimeout, Self.answerTimeout)
+    own.connectionOptions.rpcTimeout = min(options.connectionOptions.rpcTimeout, Self.answerTimeout)
     outbox = Outbox(own, report: report)
   }
 
   /// - Throws: why nothing is known to be published.
   mutating func publish(_ task: PublishTask) throws(AMQPError) -> Result {
     let retryFor = outbox.options.retryTimeout
-    var slot = OnceMark.slots.lowerBound
+    var slot = DeduplicationToken.slots.lowerBound
     while true {
       var ownsLock = false
       do throws(AMQPError) {
         let connection = try outbox.openConnection()
         report(.connected(serverVersion: connection.serverVersion, address: connection.address))
         defer { connection.close() }
-        ownsLock = try lock(slot, on: connection)
-        guard ownsLock else { return .skipped(mark: mark.queue(slot).name) }
-        if let failure = try send(task, on: connection) { return .failed(failure) }
-        return .published(withoutMark: leaveMark(slot, for: task, on: connection))
+        ownsLock = try acquireLockUnlessPublished(slot: slot, on: connection)
+        guard ownsLock else { return .skipped(tokenQueue: token.tokenQueue(slot: slot).name) }
+        if let failure = try publishAndWaitForConfirm(task, on: connection) { return .failed(failure) }
+        return .published(tokenError: publishToken(slot: slot, for: task, on: connection))
       } catch {
-        let next = Next(after: error, ownsLock: ownsLock, slot: slot, retries: retryFor != .zero)
+        let next = Recovery(after: error, ownsLock: ownsLock, slot: slot, isRetryEnabled: retryFor != .zero)
         // What was sent during an alarm arrives when that is over.
         let isSent = ownsLock && error.kind == .timedOut && outbox.isBlocked
         guard next != .fail, !isSent else { throw error }
@@ -74,13 +74,13 @@ package struct OncePublisher: ~Copyable {
         let pause = outbox.handleRequestFailure(error)
         // The task is sent again only with the lock.
         _ = outbox.shutDownNow()
-        if next == .otherQueues {
+        if next == .tryNextSlot {
           // These do not answer, are on a node that is down, or stay locked.
           slot += 1
-          debug("\(error.sentence); trying again with other queues")
+          logVerbose("\(error.sentence); trying again with other queues")
         } else {
           guard let pause else { throw error }
-          slot = OnceMark.slots.lowerBound
+          slot = DeduplicationToken.slots.lowerBound
           report(.disconnected(error, unconfirmedCount: 0, retryDelay: pause))
           EventLoop.wait(until: outbox.nextConnectionAttempt)
         }
@@ -89,20 +89,20 @@ package struct OncePublisher: ~Copyable {
   }
 
   /// What follows an error.
-  enum Next: Equatable {
+  enum Recovery: Equatable {
     /// The same with the queues of the next slot.
-    case otherQueues
+    case tryNextSlot
     /// Everything from the beginning, as long as there is time.
-    case again
+    case restart
     case fail
 
     /// With `retries`, the user has asked to try again: only then is a task sent again that may have been sent.
-    init(after error: AMQPError, ownsLock: Bool, slot: Int, retries: Bool) {
+    init(after error: AMQPError, ownsLock: Bool, slot: Int, isRetryEnabled retries: Bool) {
       let concernsQueues = !ownsLock && error.isOfOpenConnection && error.kind != .lost
-      if concernsQueues, slot < OnceMark.slots.upperBound {
-        self = .otherQueues
+      if concernsQueues, slot < DeduplicationToken.slots.upperBound {
+        self = .tryNextSlot
       } else {
-        self = error.kind.isRecoverable && (retries || !ownsLock && !concernsQueues) ? .again : .fail
+        self = error.kind.isRecoverable && (retries || !ownsLock && !concernsQueues) ? .restart : .fail
       }
     }
   }
@@ -112,8 +112,8 @@ package struct OncePublisher: ~Copyable {
   /// Waits for the lock.
   ///
   /// - Returns: false when there is the mark, so that nothing is to be published.
-  private func lock(_ slot: Int, on connection: Connection) throws(AMQPError) -> Bool {
-    let (queue, lock) = (mark.queue(slot), mark.lock(slot))
+  private func acquireLockUnlessPublished(slot: Int, on connection: Connection) throws(AMQPError) -> Bool {
+    let (queue, lock) = (token.tokenQueue(slot: slot), token.lockQueue(slot: slot))
     var (pause, end) = (Backoff(from: .milliseconds(60), to: .seconds(1)), nil as Instant?)
     while try connection.perform(.declare(queue)).readyCount == 0 {
       do throws(AMQPError) {
@@ -124,7 +124,7 @@ package struct OncePublisher: ~Copyable {
       }
       if end == nil {
         end = .after(Self.lockTimeout)
-        debug("another 'workq publish' is publishing the same task; waiting for it")
+        logVerbose("another 'workq publish' is publishing the same task; waiting for it")
       }
       // Heartbeats are sent meanwhile.
       _ = try connection.nextEvent(within: pause.nextDelay())
@@ -135,13 +135,15 @@ package struct OncePublisher: ~Copyable {
   /// Publishes a task on the connection that has the lock.
   ///
   /// - Returns: why the task was refused; nil when it is published.
-  private mutating func send(_ task: PublishTask, on connection: Connection) throws(AMQPError) -> AMQPError? {
+  private mutating func publishAndWaitForConfirm(_ task: PublishTask, on connection: Connection)
+    throws(AMQPError) -> AMQPError?
+  {
     outbox.add(task)
     do throws(AMQPError) {
       // The outbox may connect again by itself.
       while outbox.connection === connection {
         try outbox.flush()
-        if let (_, error) = try outbox.next() {
+        if let (_, error) = try outbox.nextResult() {
           guard let error, error.kind.isRecoverable else { return error }
           throw error
         }
@@ -159,11 +161,11 @@ package struct OncePublisher: ~Copyable {
   /// Publishes the mark.
   ///
   /// - Returns: why there is none.
-  private mutating func leaveMark(_ slot: Int, for task: PublishTask, on connection: Connection) -> String? {
-    let message = mark.message(for: task.envelope.message)
-    let envelope = Envelope(message, routingKey: mark.queue(slot).name)
+  private mutating func publishToken(slot: Int, for task: PublishTask, on connection: Connection) -> String? {
+    let message = token.message(for: task.envelope.message)
+    let envelope = Envelope(message, routingKey: token.tokenQueue(slot: slot).name)
     do throws(AMQPError) {
-      return try send(PublishTask(number: 0, envelope), on: connection)?.detail
+      return try publishAndWaitForConfirm(PublishTask(number: 0, envelope: envelope), on: connection)?.detail
     } catch { return error.detail }
   }
 }

@@ -13,10 +13,10 @@ package struct Publisher: ~Copyable {
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
   /// Until when to wait for confirms after a signal to stop.
-  private var stopEnd: Instant?
+  private var shutdownDeadline: Instant?
   private var lastError: AMQPError?
   /// Why a queue has declined the last task that it did not take.
-  private var declined: String?
+  private var lastNackReason: String?
 
   package init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
     (self.options, self.report) = (options, report)
@@ -24,8 +24,8 @@ package struct Publisher: ~Copyable {
   }
 
   /// Number of tasks waiting in these queues together; a missing queue has none.
-  package mutating func waiting(in family: QueueFamily) throws(AMQPError) -> Int {
-    try ask { (connection) throws(AMQPError) in
+  package mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int {
+    try withRetryingConnection { (connection) throws(AMQPError) in
       var probe = QueueProbe(of: [family])
       let readings = try probe.take(&connection)
       if let error = readings.compactMap(\.error).first { throw error }
@@ -35,14 +35,15 @@ package struct Publisher: ~Copyable {
 
   /// Declares the queue in which workers say how the tasks end.
   package mutating func declareEnds(_ name: String) throws(AMQPError) {
-    try ask { (connection) throws(AMQPError) in _ = try connection.setUp(.ends(name)) }
+    try withRetryingConnection { (connection) throws(AMQPError) in _ = try connection.setUp(.ends(name)) }
   }
 
   /// Asks a broker something before the first task is published.
-  private mutating func ask<Answer>(
+  private mutating func withRetryingConnection<Answer>(
     _ body: (inout Connection) throws(AMQPError) -> Answer
   ) throws(AMQPError) -> Answer {
-    assert(outbox.unconfirmed == 0, "a synchronous request would discard the confirms of tasks in flight")
+    assert(
+      outbox.unconfirmedCount == 0, "a synchronous request would discard the confirms of tasks in flight")
     // Nothing is published yet that the first signal would have to wait for.
     Signals.interruptRequests(afterSignalCount: 1)
     defer { Signals.interruptRequests(afterSignalCount: 2) }
@@ -64,9 +65,9 @@ package struct Publisher: ~Copyable {
   }
 
   /// Finds out whether the broker takes messages: during an alarm, it would read one when that is over, however often it was sent.
-  package mutating func checkAlarm() throws(AMQPError) {
+  package mutating func checkForResourceAlarm() throws(AMQPError) {
     let options = options
-    try ask { (connection) throws(AMQPError) in
+    try withRetryingConnection { (connection) throws(AMQPError) in
       // No queue has this name.
       _ = try connection.publish(Message(body: []), exchange: "", routingKey: "", confirms: true)
       while true {
@@ -86,43 +87,45 @@ package struct Publisher: ~Copyable {
   ///
   /// - Throws: the error that ended it before the end of the source. The unconfirmed tasks were reported as failed.
   package mutating func publish(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) {
-    while !source.isAnswered {
+    while !source.hasFinishedAllCalls {
       do throws(AMQPError) {
-        if try serve(&source) { return }
+        if try runTurn(&source) { return }
       } catch {
         // Those that arrived before the end of the connection count.
-        while let answer = outbox.answers.popFirst() { source.answered(answer) }
-        _ = source.checkDeadlines { error }
-        if source.isAnswered { return }
-        let doubt = doubt(after: error)
+        while let answer = outbox.replies.popFirst() { source.handleReply(answer) }
+        _ = source.expireOverdueCalls { error }
+        if source.hasFinishedAllCalls { return }
+        let doubt = inDoubtSuffix(after: error)
         do throws(AMQPError) {
           // Perhaps only one queue is silent: the source finds that out when no other broker is left.
-          guard source.waitsForQueues || error.kind != .timedOut || outbox.hasUntriedBroker
+          guard source.retriesTransientFailures || error.kind != .timedOut || outbox.hasUntriedBroker
           else { throw error }
-          try retry(after: error)
+          try scheduleReconnect(after: error)
         } catch {
           let reason = AMQPError(error.kind, error.operation, error.detail + doubt)
-          for task in outbox.shutDownNow() { source.abandoned(task, by: reason) }
-          assert(outbox.uncertain == 0, "no task may stay in flight after the publisher has given up")
+          for task in outbox.shutDownNow() { source.handleAbandonedTask(task, error: reason) }
+          assert(outbox.inDoubtCount == 0, "no task may stay in flight after the publisher has given up")
           throw error
         }
-        source.disconnected()
+        source.handleDisconnect()
       }
     }
   }
 
   /// Publishes a task, and leaves a mark; not if there is one.
-  package func publish(_ task: PublishTask, once mark: OnceMark) throws(AMQPError) -> OncePublisher.Result {
-    var publisher = OncePublisher(options, mark, report: report)
+  package func publish(_ task: PublishTask, once mark: DeduplicationToken) throws(AMQPError)
+    -> OncePublisher.Result
+  {
+    var publisher = OncePublisher(options, token: mark, report: report)
     return try publisher.publish(task)
   }
 
   /// How many of the tasks without a result the broker may have.
-  private func doubt(after error: AMQPError) -> String {
+  private func inDoubtSuffix(after error: AMQPError) -> String {
     // The broker's answer on an open connection leaves none uncertain; without a channel it has read none over this one.
     let isUnread = error.reason == .channelLimit && lastError == nil
     let isAnswer = outbox.isOpen && (isUnread || !error.isTransient)
-    let uncertain = options.receivesAnswers || isAnswer ? 0 : outbox.uncertain
+    let uncertain = options.receivesReplies || isAnswer ? 0 : outbox.inDoubtCount
     guard uncertain > 1 else { return uncertain == 0 ? "" : "; the task may have arrived" }
     return "; up to \(uncertain) of these may have arrived"
   }
@@ -134,22 +137,24 @@ package struct Publisher: ~Copyable {
   /// One turn of the loop: sends what may be sent, reads what has arrived, and waits for more.
   ///
   /// - Returns: whether everything is done.
-  private mutating func serve(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) -> Bool {
+  private mutating func runTurn(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) -> Bool {
     try outbox.connectIfDue()
-    outbox.awaitsAnswers = source.awaitsAnswers
-    assert(options.receivesAnswers || !outbox.awaitsAnswers, "only a publisher of calls can await replies")
-    let item = try fill(&source)
-    while let (task, error) = try outbox.next() { try settle(task, error, &source) }
-    while let answer = outbox.answers.popFirst() { source.answered(answer) }
-    let answersEnd = source.checkDeadlines { obstacle }
-    if source.isAnswered { return true }
-    if case .end = item, outbox.isIdle, !options.receivesAnswers { return true }
+    outbox.awaitsReplies = source.awaitsReplies
+    assert(options.receivesReplies || !outbox.awaitsReplies, "only a publisher of calls can await replies")
+    let item = try fillOutbox(from: &source)
+    while let (task, error) = try outbox.nextResult() {
+      try handleResult(of: task, error: error, source: &source)
+    }
+    while let answer = outbox.replies.popFirst() { source.handleReply(answer) }
+    let answersEnd = source.expireOverdueCalls { obstacle }
+    if source.hasFinishedAllCalls { return true }
+    if case .end = item, outbox.isIdle, !options.receivesReplies { return true }
     if item == nil, outbox.hasRoom { return false }
     startStopTimeoutIfSignalled()
-    let stopEnd = try stopDeadline()
+    let stopEnd = try checkShutdown()
     var loop = EventLoop()
     outbox.watch(on: &loop)
-    if case .wait(let input) = item { loop.watch(input) }
+    if case .wouldBlock(let input) = item { loop.watch(input) }
     if stopEnd == .never { loop.watch(Interruption.connectDescriptor) }
     let nextAttempt = outbox.connection == nil ? outbox.nextConnectionAttempt : .never
     loop.wait(until: min(stopEnd, nextAttempt, outbox.nextDeadline, answersEnd))
@@ -161,14 +166,18 @@ package struct Publisher: ~Copyable {
     guard let connection = outbox.connection, connection.isOpen else {
       return lastError ?? AMQPError(.unreachable, "connect", "no answer in time")
     }
-    if let declined, outbox.unconfirmed == 0 { return AMQPError(.unavailable, options.operation, declined) }
+    if let declined = lastNackReason, outbox.unconfirmedCount == 0 {
+      return AMQPError(.unavailable, options.operation, declined)
+    }
     return connection.timeout(options.operation, "the broker has not confirmed the task in time")
   }
 
   /// Sends tasks while there is room.
   ///
   /// - Returns: why no more was sent: the source's state, or nil when the window is full or nothing may be sent now.
-  private mutating func fill(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) -> SourceItem? {
+  private mutating func fillOutbox(from source: inout some TaskSource & ~Copyable) throws(AMQPError)
+    -> SourceItem?
+  {
     try outbox.flush()
     while outbox.hasRoom {
       let item = source.next()
@@ -179,23 +188,23 @@ package struct Publisher: ~Copyable {
     return nil
   }
 
-  private mutating func settle(
-    _ task: PublishTask, _ error: AMQPError?, _ source: inout some TaskSource & ~Copyable
+  private mutating func handleResult(
+    of task: PublishTask, error: AMQPError?, source: inout some TaskSource & ~Copyable
   ) throws(AMQPError) {
-    if let error, error.kind.needsCorrection, !options.mixesExchanges {
+    if let error, error.kind.needsCorrection, !options.allowsMultipleExchanges {
       // All tasks go to this queue.
-      outbox.putBack(task)
+      outbox.reinsert(task)
       throw error
     }
-    guard let error, error.kind.isRecoverable, source.waitsForQueues else {
-      return source.settled(task, error)
+    guard let error, error.kind.isRecoverable, source.retriesTransientFailures else {
+      return source.handleResult(of: task, error: error)
     }
-    let retryDelay = outbox.keep(task, after: error)
-    guard retryDelay != nil else { return source.settled(task, error) }
-    if declined == nil, options.retryTimeout != .zero {
-      report(.declined(reason: error.detail, timeout: options.retryTimeout ?? .zero))
+    let retryDelay = outbox.scheduleRetry(of: task, after: error)
+    guard retryDelay != nil else { return source.handleResult(of: task, error: error) }
+    if lastNackReason == nil, options.retryTimeout != .zero {
+      report(.nacked(reason: error.detail, timeout: options.retryTimeout ?? .zero))
     }
-    declined = error.detail
+    lastNackReason = error.detail
   }
 
   // MARK: Errors and signals
@@ -203,30 +212,31 @@ package struct Publisher: ~Copyable {
   /// Drops the connection after an error, if there is a next attempt.
   ///
   /// - Throws: the error, if there is no next attempt.
-  private mutating func retry(after error: AMQPError) throws(AMQPError) {
+  private mutating func scheduleReconnect(after error: AMQPError) throws(AMQPError) {
     guard Signals.stopSignal == nil else { throw error }
-    let unconfirmed = outbox.uncertain
+    let unconfirmed = outbox.inDoubtCount
     lastError = error
     guard error.kind.isRecoverable else { throw error }
     guard let delay = outbox.handleDisconnect(error) else { throw error }
-    assert(outbox.unconfirmed == 0, "no task can be in flight without a connection")
+    assert(outbox.unconfirmedCount == 0, "no task can be in flight without a connection")
     report(.disconnected(error, unconfirmedCount: unconfirmed, retryDelay: delay))
   }
 
   /// Starts the time limit for the outstanding confirms, the first time that a signal to stop is seen.
   private mutating func startStopTimeoutIfSignalled() {
-    guard stopEnd == nil, Signals.stopSignal != nil else { return }
-    stopEnd = .after(options.confirmTimeout)
+    guard shutdownDeadline == nil, Signals.stopSignal != nil else { return }
+    shutdownDeadline = .after(options.confirmTimeout)
   }
 
   /// When to check again whether stopping has taken too long; `never` before a signal.
   ///
   /// - Throws: `interrupted` when it has, after a second signal, or when nothing is in flight.
-  private func stopDeadline() throws(AMQPError) -> Instant {
-    guard let signal = Signals.stopSignal, let end = stopEnd else { return .never }
+  private func checkShutdown() throws(AMQPError) -> Instant {
+    guard let signal = Signals.stopSignal, let end = shutdownDeadline else { return .never }
     // Not for the next attempt of a queue that has refused its tasks.
-    let maySend = options.receivesAnswers || outbox.refused == 0 || outbox.pending > outbox.refused
-    let isWaiting = outbox.unconfirmed > 0 || (outbox.isOpen && maySend)
+    let maySend =
+      options.receivesReplies || outbox.backingOffCount == 0 || outbox.pendingCount > outbox.backingOffCount
+    let isWaiting = outbox.unconfirmedCount > 0 || (outbox.isOpen && maySend)
     guard !end.hasPassed, !Interruption.hasInterruptedRequests, isWaiting else {
       throw Self.stopped(by: signal)
     }

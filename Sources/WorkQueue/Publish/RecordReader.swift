@@ -10,7 +10,7 @@ package struct RecordReader: ~Copyable {
     case record([UInt8])
 
     /// For a message: "stdin", or the path in quotes.
-    package var name: String {
+    package var displayName: String {
       switch self {
       case .standardInput: "stdin"
       case .file(let path): "'\(path)'"
@@ -19,26 +19,26 @@ package struct RecordReader: ~Copyable {
     }
   }
 
-  package enum Reading: Equatable {
+  package enum ReadResult: Equatable {
     case record([UInt8])
     /// Nothing yet: this descriptor becomes readable when there is.
-    case wait(descriptor: Int32)
+    case wouldBlock(descriptor: Int32)
     case end
     /// This input cannot be read; the next call continues with the next input.
     case unreadable(Input, AMQPError)
   }
 
-  private static let chunk = 65_536
+  private static let chunkSize = 65_536
 
   private var inputs: Fifo<Input>
   /// The delimiter of records; empty means that each input is one record.
   private let delimiter: [UInt8]
-  private var current: (input: Input, descriptor: Int32)?
+  private var openInput: (input: Input, descriptor: Int32)?
   private var splitter: RecordSplitter
   /// The bytes of a list in UTF-16, as PowerShell writes it, until it is complete; empty before the first ones of any list.
-  private var utf16: [UInt8]?
+  private var utf16Buffer: [UInt8]?
   package private(set) var bytesRead = 0
-  package private(set) var inputsOpened = 0
+  package private(set) var openedInputCount = 0
 
   package init(_ inputs: [Input], delimiter: [UInt8]) {
     self.inputs = Fifo(inputs)
@@ -47,41 +47,45 @@ package struct RecordReader: ~Copyable {
   }
 
   deinit {
-    if let current, current.input != .standardInput { close(current.descriptor) }
+    if let current = openInput, current.input != .standardInput { close(current.descriptor) }
   }
 
-  package mutating func next() -> Reading {
+  package mutating func next() -> ReadResult {
     while true {
       if let record = splitter.next() { return .record(record) }
-      guard let current else {
-        if let record = splitter.rest() { return .record(record) }
+      guard let current = openInput else {
+        if let record = splitter.takeRemainder() { return .record(record) }
         guard let input = inputs.popFirst() else { return .end }
         if let reading = open(input) { return reading }
         continue
       }
       // A poll that a signal interrupts says nothing: a read would then wait, and the signal would have no effect.
-      guard isReady(current.descriptor, for: POLLIN) else { return .wait(descriptor: current.descriptor) }
-      let count = read(current.descriptor)
-      if count == -EINTR { return .wait(descriptor: current.descriptor) }
+      guard isReady(current.descriptor, for: POLLIN) else {
+        return .wouldBlock(descriptor: current.descriptor)
+      }
+      let count = readChunk(from: current.descriptor)
+      if count == -EINTR { return .wouldBlock(descriptor: current.descriptor) }
       // After EAGAIN: another process has read it.
       if count > 0 || count == -EAGAIN { continue }
       if current.input != .standardInput { close(current.descriptor) }
-      self.current = nil
+      self.openInput = nil
       if count < 0 {
-        _ = splitter.rest()
-        return unreadable(current.input, -count)
+        _ = splitter.takeRemainder()
+        return unreadableResult(for: current.input, errno: -count)
       }
       // Without a delimiter, an empty input is a record, too.
-      if delimiter.isEmpty { return .record(splitter.rest() ?? []) }
-      if let utf16 = utf16.take() {
-        guard let text = TextEncoding.text(utf16: utf16) else { return unreadable(current.input, EILSEQ) }
+      if delimiter.isEmpty { return .record(splitter.takeRemainder() ?? []) }
+      if let utf16 = utf16Buffer.take() {
+        guard let text = TextEncoding.transcodeToUTF8(utf16: utf16) else {
+          return unreadableResult(for: current.input, errno: EILSEQ)
+        }
         unsafe text.withUnsafeBytes { unsafe splitter.append($0) }
       }
     }
   }
 
   /// The next record that is in memory already; the end when there is none.
-  package mutating func nextBuffered() -> Reading {
+  package mutating func nextBuffered() -> ReadResult {
     if let record = splitter.next() { return .record(record) }
     guard case .record? = inputs.first, let input = inputs.popFirst() else { return .end }
     return open(input) ?? .end
@@ -92,12 +96,12 @@ package struct RecordReader: ~Copyable {
     EventLoop.wait(for: [descriptor, Interruption.connectDescriptor], until: deadline)
   }
 
-  private mutating func open(_ input: Input) -> Reading? {
-    inputsOpened += 1
-    utf16 = splitter.isText ? [] : nil
+  private mutating func open(_ input: Input) -> ReadResult? {
+    openedInputCount += 1
+    utf16Buffer = splitter.isText ? [] : nil
     switch input {
     case .record(let bytes): return .record(bytes)
-    case .standardInput: current = (input, STDIN_FILENO)
+    case .standardInput: openInput = (input, STDIN_FILENO)
     case .file(let path):
       // Otherwise a FIFO would wait for its first writer here.
       var descriptor = unsafe Glibc.open(path.cString, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
@@ -105,14 +109,14 @@ package struct RecordReader: ~Copyable {
         // A file server has a lease on the file, and gives it up only for an open that waits.
         descriptor = unsafe Glibc.open(path.cString, O_RDONLY | O_CLOEXEC)
       }
-      guard descriptor >= 0 else { return unreadable(input, errno) }
-      current = (input, descriptor)
+      guard descriptor >= 0 else { return unreadableResult(for: input, errno: errno) }
+      openInput = (input, descriptor)
     }
     return nil
   }
 
-  private func unreadable(_ input: Input, _ code: Int32) -> Reading {
-    let operation = "read \(input.name)"
+  private func unreadableResult(for input: Input, errno code: Int32) -> ReadResult {
+    let operation = "read \(input.displayName)"
     let error =
       code == EILSEQ
       ? AMQPError(.badFile, operation, "only its beginning is UTF-16; save all of it as UTF-8")
@@ -121,15 +125,19 @@ package struct RecordReader: ~Copyable {
   }
 
   /// - Returns: the number of bytes; after an error the errno, negative.
-  private mutating func read(_ descriptor: Int32) -> Int32 {
-    unsafe withUnsafeTemporaryAllocation(byteCount: Self.chunk, alignment: 16) { memory in
-      let count = unsafe Glibc.read(descriptor, memory.baseAddress, Self.chunk)
+  private mutating func readChunk(from descriptor: Int32) -> Int32 {
+    unsafe withUnsafeTemporaryAllocation(byteCount: Self.chunkSize, alignment: 16) { memory in
+      let count = unsafe Glibc.read(descriptor, memory.baseAddress, Self.chunkSize)
       guard count >= 0 else { return -errno }
       let bytes = unsafe UnsafeRawBufferPointer(rebasing: memory[..<count])
       bytesRead += count
       let hasMark = unsafe bytes.starts(with: [0xff, 0xfe]) || bytes.starts(with: [0xfe, 0xff])
-      if utf16?.isEmpty == true, !hasMark { utf16 = nil }
-      if utf16 == nil { unsafe splitter.append(bytes) } else { unsafe utf16?.append(contentsOf: bytes) }
+      if utf16Buffer?.isEmpty == true, !hasMark { utf16Buffer = nil }
+      if utf16Buffer == nil {
+        unsafe splitter.append(bytes)
+      } else {
+        unsafe utf16Buffer?.append(contentsOf: bytes)
+      }
       return Int32(count)
     }
   }

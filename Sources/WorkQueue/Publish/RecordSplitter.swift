@@ -9,9 +9,9 @@ package struct RecordSplitter {
   let isText: Bool
   private var buffer: [UInt8] = []
   /// Where the incomplete record begins.
-  private var start = 0
+  private var recordStart = 0
   /// No delimiter begins before this position.
-  private var searched = 0
+  private var searchStart = 0
 
   /// With an empty delimiter the whole stream is one record.
   package init(delimiter: [UInt8]) {
@@ -21,10 +21,10 @@ package struct RecordSplitter {
 
   /// Takes the next bytes of the input, copied.
   package mutating func append(_ bytes: UnsafeRawBufferPointer) {
-    if start > 0 {
-      buffer.removeFirst(start)
-      searched -= start
-      start = 0
+    if recordStart > 0 {
+      buffer.removeFirst(recordStart)
+      searchStart -= recordStart
+      recordStart = 0
     }
     unsafe buffer.append(contentsOf: bytes)
   }
@@ -33,41 +33,43 @@ package struct RecordSplitter {
   package mutating func next() -> [UInt8]? {
     guard !delimiter.isEmpty, let end = findDelimiter() else { return nil }
     defer {
-      start = end + delimiter.count
-      searched = start
+      recordStart = end + delimiter.count
+      searchStart = recordStart
     }
-    return text(buffer[start..<end])
+    return makeRecord(from: buffer[recordStart..<end])
   }
 
   /// The record after the last delimiter, when the stream has ended; nil when there is none.
-  package mutating func rest() -> [UInt8]? {
+  package mutating func takeRemainder() -> [UInt8]? {
     defer {
       buffer = []
-      (start, searched) = (0, 0)
+      (recordStart, searchStart) = (0, 0)
     }
-    guard start < buffer.count else { return nil }
-    let record = start == 0 && !isText ? buffer : text(buffer[start...])
+    guard recordStart < buffer.count else { return nil }
+    let record = recordStart == 0 && !isText ? buffer : makeRecord(from: buffer[recordStart...])
     return record.isEmpty ? nil : record
   }
 
-  private func text(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
-    Array(isText ? TextEncoding.withoutMark(bytes) : bytes)
+  private func makeRecord(from bytes: ArraySlice<UInt8>) -> [UInt8] {
+    Array(isText ? TextEncoding.droppingByteOrderMark(bytes) : bytes)
   }
 
   /// Finds the delimiter's first byte by memchr(3), and then compares the rest.
   private mutating func findDelimiter() -> Int? {
     unsafe buffer.withUnsafeBytes { bytes in
-      while searched + delimiter.count <= bytes.count, let base = bytes.baseAddress {
-        let rest = bytes.count - searched
-        guard let found = unsafe memchr(base + searched, Int32(delimiter[0]), rest) else {
-          searched = bytes.count
+      while searchStart + delimiter.count <= bytes.count, let base = bytes.baseAddress {
+        let rest = bytes.count - searchStart
+        guard let found = unsafe memchr(base + searchStart, Int32(delimiter[0]), rest) else {
+          searchStart = bytes.count
           return nil
         }
-        searched = unsafe UnsafeRawPointer(found) - base
+        searchStart = unsafe UnsafeRawPointer(found) - base
         // The delimiter may continue in the next chunk: search again from here.
-        guard searched + delimiter.count <= bytes.count else { return nil }
-        if unsafe bytes[searched..<searched + delimiter.count].elementsEqual(delimiter) { return searched }
-        searched += 1
+        guard searchStart + delimiter.count <= bytes.count else { return nil }
+        if unsafe bytes[searchStart..<searchStart + delimiter.count].elementsEqual(delimiter) {
+          return searchStart
+        }
+        searchStart += 1
       }
       return nil
     }

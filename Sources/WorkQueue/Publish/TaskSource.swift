@@ -7,58 +7,58 @@ package protocol TaskSource: ~Copyable {
   /// The next task, if there is one without waiting.
   mutating func next() -> SourceItem
   /// The broker has replied to a task: `error` is why no queue has it, and nil when one has.
-  mutating func settled(_ task: PublishTask, _ error: AMQPError?)
+  mutating func handleResult(of task: PublishTask, error: AMQPError?)
   /// Whether a task that its queue refuses for now is tried again; otherwise the source keeps it.
-  var waitsForQueues: Bool { get }
+  var retriesTransientFailures: Bool { get }
   /// The run has ended before the reply to a task.
-  mutating func abandoned(_ task: PublishTask, by error: AMQPError)
+  mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError)
 
   // MARK: Calls
 
-  mutating func answered(_ answer: Message)
+  mutating func handleReply(_ answer: Message)
   /// The answers to all published tasks are lost with the connection: they are to be published again.
-  mutating func disconnected()
+  mutating func handleDisconnect()
   /// When the first answer is too late, or `past` after it has ended the calls whose answers are. `obstacle` is why a task
   /// is unconfirmed.
-  mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Instant
+  mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant
   /// Whether answers to published tasks are still to come.
-  var awaitsAnswers: Bool { get }
+  var awaitsReplies: Bool { get }
   /// Whether every call has ended, and no other follows.
-  var isAnswered: Bool { get }
+  var hasFinishedAllCalls: Bool { get }
 }
 
 extension TaskSource where Self: ~Copyable {
-  package var waitsForQueues: Bool { true }
-  package mutating func abandoned(_ task: PublishTask, by error: AMQPError) {}
+  package var retriesTransientFailures: Bool { true }
+  package mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError) {}
 
   // For tasks without answers.
-  package mutating func answered(_ answer: Message) {}
-  package mutating func disconnected() {}
-  package mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Instant { .never }
-  package var awaitsAnswers: Bool { false }
-  package var isAnswered: Bool { false }
+  package mutating func handleReply(_ answer: Message) {}
+  package mutating func handleDisconnect() {}
+  package mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant { .never }
+  package var awaitsReplies: Bool { false }
+  package var hasFinishedAllCalls: Bool { false }
 }
 
 /// A task to be published; a class, because it is passed on many times.
-package final class PublishTask: Parcel {
+package final class PublishTask: PendingPublish {
   /// The source's own number for it.
   package let number: Int
   /// What it was made of, if that is still needed.
-  package let record: [UInt8]
+  package let inputRecord: [UInt8]
   /// Whether nobody waits for its answer any more: then it is not sent, nor sent again.
-  package var isGivenUp = false
-  override var isWanted: Bool { !isGivenUp }
+  package var isCancelled = false
+  override var isAwaited: Bool { !isCancelled }
 
   /// Without headers that a broker has added: it would take an old `x-death` for a cycle, and drop the task.
-  package init(number: Int, _ envelope: Envelope, record: [UInt8] = []) {
-    (self.number, self.record) = (number, record)
+  package init(number: Int, envelope: Envelope, inputRecord: [UInt8] = []) {
+    (self.number, self.inputRecord) = (number, inputRecord)
     var envelope = envelope
     if envelope.message.properties.headers != nil { envelope.message.removeBrokerHeaders() }
     let needs: QueueSetup.Target? = envelope.delay.map { delay in
       let week = ISOWeek(secondsSince1970: time(nil))
       return .delayQueue(.delay(of: envelope.routingKey, by: delay, in: week))
     }
-    super.init(envelope, needs: needs)
+    super.init(envelope, requiredQueue: needs)
   }
 }
 
@@ -67,9 +67,9 @@ package enum SourceItem {
   /// None yet: this descriptor becomes readable when there may be one.
   ///
   /// The descriptor is nil if the source waits for the results of earlier tasks, not for input.
-  case wait(descriptor: Int32?)
+  case wouldBlock(descriptor: Int32?)
   case end
 
   /// The source has no task until the broker responds or a deadline passes, and no descriptor to watch.
-  static var waitForBroker: SourceItem { .wait(descriptor: nil) }
+  static var waitForBroker: SourceItem { .wouldBlock(descriptor: nil) }
 }

@@ -1,12 +1,12 @@
 /// What text files begin with on Windows, and how other data than text in UTF-8 is recognised.
 package enum TextEncoding {
-  private static let mark: [UInt8] = [0xef, 0xbb, 0xbf]
-  private static let marks: [(bytes: [UInt8], name: String)] = [
+  private static let utf8ByteOrderMark: [UInt8] = [0xef, 0xbb, 0xbf]
+  private static let otherByteOrderMarks: [(bytes: [UInt8], name: String)] = [
     ([0xff, 0xfe, 0, 0], "UTF-32"), ([0, 0, 0xfe, 0xff], "UTF-32"), ([0xff, 0xfe], "UTF-16"),
     ([0xfe, 0xff], "UTF-16"),
   ]
   /// What files begin with that are no text, and how their text is had.
-  private static let files: [(bytes: [UInt8], objection: String)] = [
+  private static let binaryFileSignatures: [(bytes: [UInt8], objection: String)] = [
     ([0x1f, 0x8b], "gzip data: unpack it with zcat"),
     ([0x28, 0xb5, 0x2f, 0xfd], "zstd data: unpack it with zstdcat"),
     ([0xfd, 0x37, 0x7a, 0x58, 0x5a, 0], "xz data: unpack it with xzcat"),
@@ -16,13 +16,14 @@ package enum TextEncoding {
     (Array("%PDF-".utf8), "a PDF: convert it with pdftotext"),
   ]
 
-  package static func withoutMark(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-    text.first == 0xef && text.starts(with: mark) ? text.dropFirst(mark.count) : text
+  package static func droppingByteOrderMark(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    text.first == 0xef && text.starts(with: utf8ByteOrderMark)
+      ? text.dropFirst(utf8ByteOrderMark.count) : text
   }
 
   /// The text of a list that begins with the mark of UTF-16, or the same bytes if they are UTF-32; nil when it goes on as
   /// something else.
-  static func text(utf16 list: [UInt8]) -> [UInt8]? {
+  static func transcodeToUTF8(utf16 list: [UInt8]) -> [UInt8]? {
     if list.starts(with: [0xff, 0xfe, 0, 0]) { return list }
     let isBigEndian = list[0] == 0xfe
     // A line in ASCII that a program has added would be a few Chinese characters.
@@ -42,9 +43,10 @@ package enum TextEncoding {
   ///
   /// sort(1) puts half a newline of UTF-16 first.
   package static func objection(toFirst line: [UInt8]) -> String? {
-    if let file = files.first(where: { line.starts(with: $0.bytes) }) { return file.objection }
+    if let file = binaryFileSignatures.first(where: { line.starts(with: $0.bytes) }) { return file.objection }
     let name =
-      marks.first { line.starts(with: $0.bytes) }?.name ?? (isUTF16(line) || line == [0] ? "UTF-16" : nil)
+      otherByteOrderMarks.first { line.starts(with: $0.bytes) }?.name
+      ?? (isUTF16(line) || line == [0] ? "UTF-16" : nil)
     return name.map { "\($0) text: convert it, for example with iconv -f \($0) -t UTF-8" }
   }
 

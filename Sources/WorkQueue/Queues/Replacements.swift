@@ -28,7 +28,7 @@ struct Replacements {
 }
 
 /// A copy of a task for another queue, or for the end of its own.
-final class MovedTask: Parcel {
+final class MovedTask: PendingPublish {
   enum Purpose {
     /// It only shows whether copies can be published.
     case probe

@@ -12,7 +12,7 @@ package struct ReplaySchedule {
 
   /// The destinations whose new tasks are spooled without an attempt to publish them.
   ///
-  /// Each element is an `Envelope.destination`.
+  /// Each element is an `Envelope.destinationKey`.
   package private(set) var blockedDestinations: Set<[String]> = []
   /// The time of the next replay, which is `.never` while the broker accepts every task.
   package private(set) var nextReplay: Instant = .never

@@ -62,7 +62,7 @@ package struct SpoolReplay {
     self.options = options
     self.environment = environment
     self.report = report
-    tasks = SpooledTasks(waitsForQueues: purpose == .flushOnly, environment: environment)
+    tasks = SpooledTasks(retriesTransientFailures: purpose == .flushOnly, environment: environment)
   }
 
   /// The destinations whose tasks stay in the spool because they accept nothing for now.
@@ -121,7 +121,7 @@ package struct SpoolReplay {
     // Flushing an empty spool needs no broker. New tasks do, so the check is made on their behalf, too.
     if hasTasks || purpose == .beforeNewTasks {
       do throws(AMQPError) {
-        try publisher.checkAlarm()
+        try publisher.checkForResourceAlarm()
       } catch {
         brokerError = error
         return .acquired

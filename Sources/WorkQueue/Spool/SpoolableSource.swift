@@ -4,7 +4,7 @@ package import SystemSupport
 /// A source of new tasks that holds back the tasks that cannot be published now, so that they can be spooled.
 package protocol SpoolableSource: TaskSource, ~Copyable {
   /// Whether nothing more can be read, because the input has ended or the command was asked to stop.
-  var isAtEnd: Bool { get }
+  var hasStoppedReading: Bool { get }
   /// Whether results can no longer be written, which stops the command as a signal does.
   var hasOutputFailed: Bool { get }
   /// The schedule of replays, which the source and `SpooledPublish` share.
@@ -16,7 +16,7 @@ package protocol SpoolableSource: TaskSource, ~Copyable {
   var obstacle: AMQPError? { get set }
 
   /// Returns whether a new connection may follow this error at once.
-  func mayConnectAgain(after error: AMQPError) -> Bool
+  func mayReconnectAtOnce(after error: AMQPError) -> Bool
   /// Records that a new connection is made at once, which limits how soon the next one may follow.
   mutating func recordReconnect()
 
@@ -34,7 +34,7 @@ package protocol SpoolableSource: TaskSource, ~Copyable {
   /// Tells the source that these tasks could be neither published nor spooled.
   mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError)
   /// Tells the source that the publish ends early, because of an error that spooling cannot bridge.
-  mutating func ended(by error: AMQPError)
+  mutating func abort(with error: AMQPError)
 }
 
 /// The reasons why tasks could be neither published nor spooled.

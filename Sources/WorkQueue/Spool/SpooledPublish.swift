@@ -103,7 +103,7 @@ package struct SpooledPublish: ~Copyable {
       if canPublish { publish(&source, using: &publisher) }
       if let error = fatalBrokerError {
         try spool(.heldBackTasks, of: &source)
-        source.ended(by: error)
+        source.abort(with: error)
         return
       }
       if !canPublish { scheduleReplayAfterOutage(for: &source) }
@@ -117,7 +117,7 @@ package struct SpooledPublish: ~Copyable {
       }
       // A signal may also have arrived while the source was waiting for input.
       if !isStopping, !environment.isStopRequested() { replayIfDue(for: &source, using: &publisher) }
-    } while !source.isAtEnd
+    } while !source.hasStoppedReading
     if let firstError { throw firstError }
   }
 
@@ -157,7 +157,7 @@ package struct SpooledPublish: ~Copyable {
         unreportedError = nil
         source.spooled(tasks)
       }
-      guard !source.isAtEnd, let deadline, environment.now() < deadline else { return }
+      guard !source.hasStoppedReading, let deadline, environment.now() < deadline else { return }
     }
   }
 
@@ -178,7 +178,7 @@ package struct SpooledPublish: ~Copyable {
 
   private func scheduleReplayAfterOutage(for source: inout some SpoolableSource & ~Copyable) {
     source.refusals.recordOutage(at: environment.now())
-    guard let brokerError, source.mayConnectAgain(after: brokerError) else { return }
+    guard let brokerError, source.mayReconnectAtOnce(after: brokerError) else { return }
     source.recordReconnect()
     source.refusals.scheduleImmediateReplay()
   }
@@ -188,8 +188,9 @@ package struct SpooledPublish: ~Copyable {
     using publisher: inout some SpoolPublisher & ~Copyable
   ) {
     // The other process may have ended its replay before our last tasks were in the spool.
-    let mayLeaveTasksBehind = source.isAtEnd && isBehindAnotherProcess
-    let isScheduled = source.refusals.isReplayDue(at: environment.now(), isAtEndOfInput: source.isAtEnd)
+    let mayLeaveTasksBehind = source.hasStoppedReading && isBehindAnotherProcess
+    let isScheduled = source.refusals.isReplayDue(
+      at: environment.now(), isAtEndOfInput: source.hasStoppedReading)
     guard mayLeaveTasksBehind || isScheduled else { return }
     let wasPublishing = canPublish
     let lock = replay(for: &source, using: &publisher, lockDeadline: .past)
@@ -251,7 +252,7 @@ package struct SpooledPublish: ~Copyable {
   ) -> Int {
     guard brokerError == nil else { return 0 }
     do throws(AMQPError) {
-      return try publisher.waiting(in: queues)
+      return try publisher.fetchReadyCount(in: queues)
     } catch {
       brokerError = error
       return 0

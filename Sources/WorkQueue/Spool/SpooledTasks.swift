@@ -51,7 +51,7 @@ struct SpooledTasks: TaskSource {
   }
 
   /// Whether the publisher retries a task that its queue does not accept for now.
-  let waitsForQueues: Bool
+  let retriesTransientFailures: Bool
   private let environment: PublishEnvironment
   private var group: Group = Group(maxTasks: 1)
   /// Whether any task of any group has had a result, which shows that the broker responds.
@@ -66,8 +66,8 @@ struct SpooledTasks: TaskSource {
   /// The last error that blocks a destination until somebody corrects its cause, such as a missing permission.
   private(set) var persistentError: AMQPError?
 
-  init(waitsForQueues: Bool = false, environment: PublishEnvironment = PublishEnvironment()) {
-    self.waitsForQueues = waitsForQueues
+  init(retriesTransientFailures: Bool = false, environment: PublishEnvironment = PublishEnvironment()) {
+    self.retriesTransientFailures = retriesTransientFailures
     self.environment = environment
   }
 
@@ -80,7 +80,7 @@ struct SpooledTasks: TaskSource {
   mutating func add(_ envelopes: [Envelope], of segment: String) {
     var tasks: [PublishTask] = []
     for envelope in envelopes {
-      let task = PublishTask(number: group.taskCount, envelope)
+      let task = PublishTask(number: group.taskCount, envelope: envelope)
       tasks.append(task)
       group.taskCount += 1
       group.bodyBytes += envelope.message.body.count
@@ -90,7 +90,7 @@ struct SpooledTasks: TaskSource {
   }
 
   private mutating func enqueue(_ task: PublishTask) {
-    let destination = task.envelope.destination
+    let destination = task.envelope.destinationKey
     guard blockedDestinations[destination] == nil else { return }
     if hasBrokerResponded {
       group.sendable.append(task)
@@ -135,7 +135,7 @@ struct SpooledTasks: TaskSource {
   /// After a confirm timeout, this destination may be the only one that does not respond.
   var onlyUnconfirmedDestination: [String]? {
     let unconfirmed = group.segments.flatMap(\.tasks).filter { group.results[$0.number] == nil }
-    let destinations = Set(unconfirmed.map(\.envelope.destination)).subtracting(blockedDestinations.keys)
+    let destinations = Set(unconfirmed.map(\.envelope.destinationKey)).subtracting(blockedDestinations.keys)
     return destinations.count == 1 ? destinations.first : nil
   }
 
@@ -151,7 +151,7 @@ struct SpooledTasks: TaskSource {
       guard let task = popSendableTask() else {
         return group.deferred.isEmpty ? .end : .waitForBroker
       }
-      if blockedDestinations[task.envelope.destination] == nil { return .task(task) }
+      if blockedDestinations[task.envelope.destinationKey] == nil { return .task(task) }
     }
     return .end
   }
@@ -162,7 +162,7 @@ struct SpooledTasks: TaskSource {
   }
 
   /// Records that a task was published or rejected, or that its destination accepts nothing for now.
-  mutating func settled(_ task: PublishTask, _ error: AMQPError?) {
+  mutating func handleResult(of task: PublishTask, error: AMQPError?) {
     assert(task.number < group.taskCount, "a result must belong to a task of the current group")
     assert(group.results[task.number] == nil, "a task must have only one final result")
     hasBrokerResponded = true
@@ -175,7 +175,7 @@ struct SpooledTasks: TaskSource {
       group.results[task.number] = .rejected(error)
       return
     }
-    block(task.envelope.destination, because: error)
+    block(task.envelope.destinationKey, because: error)
     if !error.isTransient { persistentError = error }
   }
 }

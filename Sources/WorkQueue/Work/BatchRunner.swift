@@ -61,7 +61,7 @@ final class BatchRunner: CommandRunner {
   private func run(_ batch: [Job]) {
     batchCount += 1
     do throws(Outcome) {
-      let collectsOutput = environment.options.answers.next != nil
+      let collectsOutput = environment.options.answers.nextQueue != nil
       let child = try pool.command.start(batch, format, number: batchCount, isAnswered: collectsOutput)
       let process = pool.add(child, workingOn: batch)
       for task in batch { log.recordAssignment(of: task, to: process) }
@@ -87,7 +87,7 @@ final class BatchRunner: CommandRunner {
     for (task, line) in process.answered { log.record(JobResult(task, outcome, line, took: duration)) }
 
     if pool.isSuccess(outcome), !tasksWithoutLine.isEmpty {
-      let batchOutput = SharedAnswer(taskCount: tasksWithoutLine.count)
+      let batchOutput = BatchOutput(taskCount: tasksWithoutLine.count)
       for task in tasksWithoutLine {
         log.record(JobResult(task, outcome, took: duration, answer: output, shared: batchOutput))
       }

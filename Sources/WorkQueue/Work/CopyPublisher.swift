@@ -9,13 +9,13 @@ internal import SystemSupport
 /// 3. It does not change tasks. The settler gets an event for each publish that has ended, and follows the task's plan.
 final class CopyPublisher {
   enum Event {
-    case confirmed(Outgoing)
+    case confirmed(TaskPublish)
     /// The publish will not be tried again.
-    case failed(Outgoing, Failure)
+    case failed(TaskPublish, Failure)
     /// The broker has refused a publish, and may accept this version, which lacks the optional headers.
-    case shrunk(Outgoing)
+    case shrunk(TaskPublish)
     /// The publish has failed for now, and is not retried because its task is orphaned, and another worker may have it.
-    case orphaned(Outgoing)
+    case orphaned(TaskPublish)
     /// A bounded run has met an error that only a person can correct, and publishes nothing more.
     case fatal(AMQPError)
   }
@@ -50,9 +50,9 @@ final class CopyPublisher {
   private let environment: WorkerEnvironment
   private let tasks: Tasks
   private let sourceBroker: SourceBroker
-  private var outbox: Outbox<Outgoing>
+  private var outbox: Outbox<TaskPublish>
   /// Adds the queues that receive copies to the registry, where `status` and `failed` find them.
-  private let recorder: QueueRecorder
+  private let registryWriter: QueueRecorder
   /// The broker that the pending publishes go to.
   private var brokerAddress: Address?
   private var delayReport: DelayReport?
@@ -66,7 +66,7 @@ final class CopyPublisher {
     self.tasks = tasks
     self.sourceBroker = sourceBroker
     lastConfirmTime = environment.timer.currentTime()
-    recorder = QueueRecorder(environment.connectionOptions)
+    registryWriter = QueueRecorder(environment.connectionOptions)
     let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     outbox = Outbox(options) { [report = environment.report] event in
       switch event {
@@ -74,17 +74,18 @@ final class CopyPublisher {
       case .blocked(let reason, _): report(.copiesBlocked(reason: reason))
       case .unblocked: report(.copiesUnblocked)
       // The worker reports failed publishes itself, with the number of tasks that they hold up.
-      case .connected, .declaring, .declined, .disconnected: break
+      case .connected, .declaring, .nacked, .disconnected: break
       }
     }
   }
 
   /// Returns the options of an outbox through which a worker publishes.
   static func outboxOptions(environment: WorkerEnvironment, sourceBroker: SourceBroker) -> OutboxOptions {
-    var options = OutboxOptions(sourceBroker.publishingTargets, environment.connectionOptions)
-    options.connection.name += " retries"
+    var options = OutboxOptions(
+      brokers: sourceBroker.publishingTargets, connectionOptions: environment.connectionOptions)
+    options.connectionOptions.name += " retries"
     options.operation = "publish copies"
-    options.areCopies = true
+    options.isRepublishing = true
     options.confirmTimeout = confirmTimeout
     options.newQueueType = environment.options.newQueueType
     return options
@@ -93,13 +94,13 @@ final class CopyPublisher {
   // MARK: The event loop
 
   var nextDeadline: Instant {
-    guard hasFailed else { return min(outbox.nextDeadline, recorder.nextDeadline) }
+    guard hasFailed else { return min(outbox.nextDeadline, registryWriter.nextDeadline) }
     // The settler must requeue a task that has begun to publish after the failure.
-    return tasks.publishing > 0 ? .past : recorder.nextDeadline
+    return tasks.publishing > 0 ? .past : registryWriter.nextDeadline
   }
 
   func watch(on loop: inout EventLoop) {
-    loop.watch(recorder.connection)
+    loop.watch(registryWriter.connection)
     // After a fatal error nothing reads the outbox's connection, so it would be readable for ever.
     if !hasFailed { outbox.watch(on: &loop) }
   }
@@ -107,16 +108,16 @@ final class CopyPublisher {
   /// Closes the connections; with `flushesRegistry`, this first waits until the registry has the names of the queues.
   func close(flushesRegistry: Bool) {
     outbox.disconnect()
-    if flushesRegistry { recorder.finish() }
+    if flushesRegistry { registryWriter.finish() }
   }
 
   // MARK: Publishing
 
   /// Adds a publish, which the next `advance(emit:)` sends.
-  func add(_ publish: Outgoing) {
-    assert(publish.isWanted, "the task waits for its publish")
+  func add(_ publish: TaskPublish) {
+    assert(publish.isAwaited, "the task waits for its publish")
     // After a fail-over, the tasks come from another broker than the one that this outbox is connected to.
-    if outbox.pending == 0, sourceBroker.address != brokerAddress {
+    if outbox.pendingCount == 0, sourceBroker.address != brokerAddress {
       brokerAddress = sourceBroker.address
       outbox.connector.dropConnectionIfBrokersChanged()
     }
@@ -125,16 +126,16 @@ final class CopyPublisher {
 
   /// Sends what can be sent, and emits an event for each publish that has ended; `emit` may add further publishes.
   func advance(emit: (Event) -> Void) {
-    recorder.step()
+    registryWriter.step()
     guard !hasFailed else { return }
     do throws(AMQPError) {
       try outbox.flush()
-      while let (publish, error) = try outbox.next() { handleResponse(error, to: publish, emit: emit) }
+      while let (publish, error) = try outbox.nextResult() { handleResponse(error, to: publish, emit: emit) }
       try outbox.flush()
     } catch {
       handleDisconnect(error, emit: emit)
     }
-    if let delayReport, outbox.pending == 0 {
+    if let delayReport, outbox.pendingCount == 0 {
       self.delayReport = nil
       // Without a confirm, the delayed publishes were only cancelled.
       if delayReport.hasRecovered { environment.report(.copiesPublished) }
@@ -144,8 +145,8 @@ final class CopyPublisher {
   /// Forgets that publishes were reported as delayed, because their tasks are requeued and no recovery will follow.
   func forgetReportedDelay() { delayReport = nil }
 
-  private func handleResponse(_ error: AMQPError?, to publish: Outgoing, emit: (Event) -> Void) {
-    if publish.destination == .question {
+  private func handleResponse(_ error: AMQPError?, to publish: TaskPublish, emit: (Event) -> Void) {
+    if publish.destination == .replyQueueCheck {
       // The caller has gone only if its reply queue is reported as NOT_FOUND. After any other response, the task runs.
       return emit(.failed(publish, Failure(branch: error?.kind == .notFound ? .refused : .late, reason: "")))
     }
@@ -156,14 +157,14 @@ final class CopyPublisher {
     switch error.kind {
     // The broker or the protocol refuses the message itself, so sending the same message again would not help.
     case .invalid, .tooLarge:
-      if publish.waits, publish.isWanted, let smaller = publish.withoutDetails {
+      if publish.retriesUntilShutdown, publish.isAwaited, let smaller = publish.withoutOptionalHeaders {
         return emit(.shrunk(smaller))
       }
       emit(.failed(publish, Failure(branch: .refused, reason: error.detail)))
     // The reply queue is gone, and with it the caller.
-    case .unroutable where publish.destination == .caller:
+    case .unroutable where publish.destination == .replyQueue:
       emit(.failed(publish, Failure(branch: .late, reason: error.detail, isUnroutable: true)))
-    case _ where !publish.waits:
+    case _ where !publish.retriesUntilShutdown:
       let isUnroutable = error.kind == .unroutable
       emit(.failed(publish, Failure(branch: .refused, reason: error.detail, isUnroutable: isUnroutable)))
     default:
@@ -171,27 +172,27 @@ final class CopyPublisher {
     }
   }
 
-  private func recordConfirm(of publish: Outgoing) {
+  private func recordConfirm(of publish: TaskPublish) {
     delayReport?.hasRecovered = true
     // A reply bypasses the queues, so its confirm does not show that the broker accepts copies.
-    if publish.destination != .caller { lastConfirmTime = environment.timer.currentTime() }
-    let isInRegisteredQueue = publish.destination.delay != nil || publish.destination == .failedQueue
+    if publish.destination != .replyQueue { lastConfirmTime = environment.timer.currentTime() }
+    let isInRegisteredQueue = publish.destination.retryDelay != nil || publish.destination == .failedQueue
     if isInRegisteredQueue, let brokerAddress {
-      recorder.note(publish.routingKey, of: publish.job.queue.name, at: brokerAddress)
+      registryWriter.note(publish.routingKey, of: publish.task.queue.name, at: brokerAddress)
     }
   }
 
   /// Schedules another try at a publish whose queue was deleted, is full, has no leader, or is not permitted.
-  private func retry(_ publish: Outgoing, after error: AMQPError, emit: (Event) -> Void) {
-    guard publish.isWanted else { return }
+  private func retry(_ publish: TaskPublish, after error: AMQPError, emit: (Event) -> Void) {
+    guard publish.isAwaited else { return }
     if isFatal(error) { return fail(with: error, emit: emit) }
-    if publish.job.isStale { return emit(.orphaned(publish)) }
+    if publish.task.isStale { return emit(.orphaned(publish)) }
     // The file with the URL may name a user with more permissions by now.
-    if error.kind == .accessRefused, outbox.unconfirmed == 0 {
+    if error.kind == .accessRefused, outbox.unconfirmedCount == 0 {
       outbox.connector.dropConnectionIfBrokersChanged()
     }
-    let delay = outbox.keep(publish, after: error)
-    let operation = "publish the copy of task \(publish.job.number) to '\(publish.routingKey)'"
+    let delay = outbox.scheduleRetry(of: publish, after: error)
+    let operation = "publish the copy of task \(publish.task.number) to '\(publish.routingKey)'"
     reportDelay(AMQPError(.preconditionFailed, operation, error.detail), retryDelay: delay)
   }
 
@@ -199,21 +200,21 @@ final class CopyPublisher {
   func handleDisconnect(_ error: AMQPError, emit: (Event) -> Void) {
     let wasOpen = outbox.connector.isOpen
     let delay = outbox.handleDisconnect(error)
-    let orphanedPublishes = outbox.backlog.remove { $0.isWanted && $0.job.isStale }
+    let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.isStale }
     for publish in orphanedPublishes { emit(.orphaned(publish)) }
 
     // A malformed direct reply-to token crashes RabbitMQ's channel, and would do so again. Dropping the valid replies with it
     // loses nothing, because their callers send their calls again.
     let hasChannelCrashed = error.reason == .crash
-    let abandonedPublishes = outbox.backlog.remove { publish in
-      !publish.waits || (hasChannelCrashed && DirectReply.isToken(publish.queue))
+    let abandonedPublishes = outbox.backlog.removeUnsent { publish in
+      !publish.retriesUntilShutdown || (hasChannelCrashed && DirectReply.isToken(publish.queue))
     }
     for publish in abandonedPublishes {
-      let isLate = wasOpen || publish.destination == .question
+      let isLate = wasOpen || publish.destination == .replyQueueCheck
       emit(.failed(publish, Failure(branch: isLate ? .late : .refused, reason: error.detail)))
     }
 
-    guard outbox.pending > 0, tasks.publishing > 0 else { return }
+    guard outbox.pendingCount > 0, tasks.publishing > 0 else { return }
     if isFatal(error) { fail(with: error, emit: emit) } else { reportDelay(error, retryDelay: delay) }
   }
 

@@ -13,7 +13,7 @@ package final class JobResult {
   /// The command's output, if `--reply` or `--then` needs it; otherwise empty.
   private(set) var answer: [UInt8]
   /// The output of the whole batch, if the task has no output of its own.
-  let shared: SharedAnswer?
+  let shared: BatchOutput?
   /// What becomes of the task.
   ///
   /// This is set before the result is reported. Afterwards it changes only if a publish fails, through
@@ -27,7 +27,7 @@ package final class JobResult {
   /// A result line from descriptor 3 replaces the exit status in `outcome`, and its reply replaces the output.
   init(
     _ job: Job, _ outcome: Outcome, _ line: ResultLine? = nil, took: Duration = .zero, stderr: [UInt8] = [],
-    answer: [UInt8] = [], shared: SharedAnswer? = nil
+    answer: [UInt8] = [], shared: BatchOutput? = nil
   ) {
     self.job = job
     self.outcome = line.map { .exited($0.status) } ?? outcome

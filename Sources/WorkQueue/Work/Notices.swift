@@ -17,32 +17,32 @@ final class Notices {
 
   /// The queue of `--then`.
   private let nextQueue: String?
-  private var outbox: Outbox<Parcel>
+  private var outbox: Outbox<PendingPublish>
   /// The encoded completions that are not in the outbox yet, by the name of their completion queue.
   private var unsentLines: [String: [UInt8]] = [:]
   private var nextSendTime: Instant = .past
 
   init(environment: WorkerEnvironment, sourceBroker: SourceBroker) {
     var options = CopyPublisher.outboxOptions(environment: environment, sourceBroker: sourceBroker)
-    options.connection.name = environment.connectionOptions.name + " notices"
+    options.connectionOptions.name = environment.connectionOptions.name + " notices"
     options.operation = "report how tasks have ended"
     options.retryTimeout = Self.retryTimeout
     outbox = Outbox(options) { _ in }
     // The limit is for a queue: an unreachable broker is retried for ever.
     outbox.connector.retryTimeout = nil
-    nextQueue = environment.options.answers.next
+    nextQueue = environment.options.answers.nextQueue
   }
 
   var connection: Connection? { outbox.connector.connection }
   /// Whether any completion is still buffered or unconfirmed.
   ///
   /// Status replies include this, so that a waiting publisher does not conclude that its tasks are lost.
-  var hasUnconfirmedCompletions: Bool { !unsentLines.isEmpty || outbox.pending > 0 }
+  var hasUnconfirmedCompletions: Bool { !unsentLines.isEmpty || outbox.pendingCount > 0 }
   var nextDeadline: Instant {
-    let outboxDeadline = outbox.pending == 0 ? connection?.nextDeadline ?? .never : outbox.nextDeadline
+    let outboxDeadline = outbox.pendingCount == 0 ? connection?.nextDeadline ?? .never : outbox.nextDeadline
     return unsentLines.isEmpty || !hasRoom ? outboxDeadline : min(outboxDeadline, nextSendTime)
   }
-  private var hasRoom: Bool { outbox.pending == 0 || outbox.hasRoom }
+  private var hasRoom: Bool { outbox.pendingCount == 0 || outbox.hasRoom }
 
   /// Buffers the completion of a task that leaves the worker, if a publisher waits for the task and it will not run again.
   func add(_ task: Job, _ key: TaskCounts.Group) {
@@ -72,9 +72,9 @@ final class Notices {
     do throws(AMQPError) {
       try outbox.flush()
       connection?.flush()
-      while let (publish, error) = try outbox.next() {
+      while let (publish, error) = try outbox.nextResult() {
         // Any other error means that the completion queue is gone, so nobody waits any more.
-        if let error, error.kind.isRecoverable { _ = outbox.keep(publish, after: error) }
+        if let error, error.kind.isRecoverable { _ = outbox.scheduleRetry(of: publish, after: error) }
       }
     } catch {
       _ = outbox.handleDisconnect(error)
@@ -86,7 +86,7 @@ final class Notices {
     // The queue's name comes from the task. Somebody who may publish tasks must not make workers write to any queue.
     for (queue, lines) in unsentLines where queue.contains(".worker.") {
       let message = Message(body: lines, properties: Message.Properties(deliveryMode: .persistent))
-      outbox.add(Parcel(Envelope(message, routingKey: queue)))
+      outbox.add(PendingPublish(Envelope(message, routingKey: queue)))
     }
     unsentLines.removeAll(keepingCapacity: true)
   }
@@ -95,7 +95,7 @@ final class Notices {
   func finish(within timeout: Duration) {
     let deadline = Instant.after(timeout)
     send(isLast: true)
-    while outbox.pending > 0, !deadline.hasPassed {
+    while outbox.pendingCount > 0, !deadline.hasPassed {
       var loop = EventLoop()
       loop.watch(connection)
       loop.wait(until: min(deadline, outbox.nextDeadline))

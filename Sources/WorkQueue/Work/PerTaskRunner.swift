@@ -3,12 +3,12 @@ internal import SystemSupport
 /// Starts the command once for each task; its exit status is the task's result.
 final class PerTaskRunner: CommandRunner {
   let pool: ProcessPool
-  private let outputOptions: AnswerOptions
+  private let outputRouting: OutputRouting
   private let log: AttemptLog
 
-  init(pool: ProcessPool, outputOptions: AnswerOptions, log: AttemptLog) {
+  init(pool: ProcessPool, outputRouting: OutputRouting, log: AttemptLog) {
     self.pool = pool
-    self.outputOptions = outputOptions
+    self.outputRouting = outputRouting
     self.log = log
   }
 
@@ -18,7 +18,7 @@ final class PerTaskRunner: CommandRunner {
 
   func start(_ task: Job) {
     do throws(Outcome) {
-      let child = try pool.command.start(task, isAnswered: outputOptions.areWanted(by: task.delivery))
+      let child = try pool.command.start(task, isAnswered: outputRouting.needsOutput(of: task.delivery))
       log.recordAssignment(of: task, to: pool.add(child, workingOn: [task]))
     } catch {
       log.recordWithoutRun(error, for: task)

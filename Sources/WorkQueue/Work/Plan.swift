@@ -17,7 +17,7 @@ enum Plan: Equatable {
   ///
   /// `refused` follows if the broker will never accept the message, and `late` if the publish has timed out or failed for now.
   /// If `late` is nil, the publish is retried until the worker stops; only a reply whose caller has gone continues with `then`.
-  indirect case publish(Outgoing.Destination, then: Plan, refused: Plan, late: Plan?)
+  indirect case publish(TaskPublish.Destination, then: Plan, refused: Plan, late: Plan?)
 
   /// Whether the next step is a publish.
   var publishes: Bool { if case .publish = self { true } else { false } }

@@ -24,11 +24,11 @@ struct Planner {
   }
 
   private let policy: RetryPolicy
-  private let outputOptions: AnswerOptions
+  private let outputRouting: OutputRouting
 
-  init(policy: RetryPolicy, outputOptions: AnswerOptions) {
+  init(policy: RetryPolicy, outputRouting: OutputRouting) {
     self.policy = policy
-    self.outputOptions = outputOptions
+    self.outputRouting = outputRouting
   }
 
   // MARK: Before a run
@@ -45,10 +45,10 @@ struct Planner {
     if let starts { return Self.replace(recording: starts, countingAs: .uncounted, otherwise: run) }
 
     let isRetriedCall =
-      outputOptions.servesCallers && task.delivery.attempt > 1 && task.delivery.callTimeout != nil
+      outputRouting.servesCallers && task.delivery.attempt > 1 && task.delivery.callTimeout != nil
     guard isRetriedCall else { return run }
     // The caller may have gone while the task waited for its retry.
-    return .publish(.question, then: run, refused: .endWithoutRun(.abandoned), late: run)
+    return .publish(.replyQueueCheck, then: run, refused: .endWithoutRun(.abandoned), late: run)
   }
 
   /// Returns the plan that puts a task back into its queue because it was not run, or was interrupted.
@@ -89,7 +89,7 @@ struct Planner {
 
     var settlement = byPolicy
     // A retry is useless if the caller stops waiting before it is due.
-    if let delay = byPolicy.delay, outputOptions.servesCallers,
+    if let delay = byPolicy.delay, outputRouting.servesCallers,
       task.callTimeout(after: delay, from: now()) == .zero
     {
       settlement = .park
@@ -110,12 +110,12 @@ struct Planner {
       case .drop: .settle(.dropped, as: .dropped)
       case .park: Self.republish(to: .failedQueue, countingAs: .parked)
       case .retry where policy.isRetriedByBroker(task.history): .settle(.failed, as: .retried)
-      case .retry(let delay): Self.republish(to: .delay(delay), countingAs: .retried)
+      case .retry(let delay): Self.republish(to: .retryQueue(delay: delay), countingAs: .retried)
       case .requeue: planRequeue(of: task)
       case .release where result.isLost: .settle(.released, as: .released)
       case .release: planRelease(of: task, on: brokerVersion)
       }
-    for destination in outputOptions.destinations(for: result).reversed() {
+    for destination in outputRouting.destinations(for: result).reversed() {
       // A task whose output is refused is not done, so it is parked.
       let isDone = result.settlement == .acknowledge
       let refused = isDone ? Self.republish(to: .failedQueue, countingAs: .parked) : plan
@@ -132,7 +132,8 @@ struct Planner {
     let needsCopy = policy.maxAttempts > 0 || task.history.mustNotReturn
     guard needsCopy else { return requeueOriginal }
     // If the copy keeps failing, the original would be requeued for ever or dropped by its queue, so it waits like a retry.
-    let retry = Self.republish(to: .delay(policy.delay(after: task.attempt)), countingAs: .retried)
+    let retry = Self.republish(
+      to: .retryQueue(delay: policy.delay(after: task.attempt)), countingAs: .retried)
     let isNearLimit = task.history.isNearLimit
     return .publish(
       .workQueue, then: .settle(.done, as: .requeued),
@@ -146,11 +147,13 @@ struct Planner {
   private static func replace(recording starts: Int, countingAs key: TaskCounts.Group, otherwise: Plan)
     -> Plan
   {
-    .publish(.replacement(starts: starts), then: .settle(.done, as: key), refused: otherwise, late: otherwise)
+    .publish(
+      .replacement(recordedStarts: starts), then: .settle(.done, as: key), refused: otherwise, late: otherwise
+    )
   }
 
   /// Returns a plan that acks the original only when its copy is confirmed, so that a crash leaves both and never neither.
-  private static func republish(to destination: Outgoing.Destination, countingAs key: TaskCounts.Group)
+  private static func republish(to destination: TaskPublish.Destination, countingAs key: TaskCounts.Group)
     -> Plan
   {
     .publish(destination, then: .settle(.done, as: key), refused: .hold, late: nil)

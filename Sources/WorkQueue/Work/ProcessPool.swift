@@ -106,7 +106,7 @@ final class ProcessPool {
       hasReportedUnreadInput = true
       environment.report(.unread)
     }
-    if !hasReportedEmptyOutput, let nextQueue = environment.options.answers.next, output.isEmpty {
+    if !hasReportedEmptyOutput, let nextQueue = environment.options.answers.nextQueue, output.isEmpty {
       hasReportedEmptyOutput = true
       environment.report(.emptyOutput(next: nextQueue))
     }

@@ -98,7 +98,7 @@ struct RetainedResult {
   private let reason: String?
   private let stderr: [UInt8]
   private let output: [UInt8]
-  private let batchOutput: SharedAnswer?
+  private let batchOutput: BatchOutput?
   private let wasProbe: Bool
 
   init(_ result: JobResult, plan: Plan) {

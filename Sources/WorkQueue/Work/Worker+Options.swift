@@ -35,7 +35,7 @@ extension Worker {
     package var dot = Duration.seconds(1)
     package var policy = RetryPolicy()
     /// Where the commands' answers go.
-    package var answers = AnswerOptions()
+    package var answers = OutputRouting()
     /// Where tasks are parked; nil means a queue for each work queue.
     package var failedQueue: String?
     package var bounds = Bounds()

@@ -11,7 +11,7 @@ struct CallSettings: Equatable {
 struct Call {
   let settings: Settings
 
-  func run() throws { try Publish.stoppingInOrder(settings, callAll) }
+  func run() throws { try Publish.withGracefulStop(settings: settings, body: callAll) }
 
   private func callAll() throws {
     let (publish, console) = (settings.publish, settings.output.console)
@@ -19,17 +19,19 @@ struct Call {
     let queue = try settings.connection.queueName()
     let inputs = try input.inputs(settings.operands, orDefault: nil, console)
     try input.checkFiles()
-    let reader = TaskReader(inputs, input, try TaskTemplate(publish, queue: queue, console), held)
+    let reader = TaskReader(
+      inputs: inputs, settings: input,
+      template: try TaskTemplate(settings: publish, queue: queue, console: console), console: held)
     var connection = settings.connection
     connection.totalConnectTimeout = settings.call.timeout
     let brokers = try connection.resolveBrokers(console: console)
-    let report = CallReport(settings, held)
+    let report = CallReport(settings: settings, console: held)
     let callOptions = CallOptions(
       queue: queue, concurrency: settings.call.jobs, timeout: settings.call.timeout, isBatch: input.isBatch)
     var calls = CallTracker(source: reader, options: callOptions, report: report.handle)
-    var publisher = Publisher(options(brokers, console)) { event in
-      guard case .blocked(let reason, _) = event else { return Publish.report(event, console) }
-      Publish.report(.blocked(reason: reason, timeout: settings.call.timeout), console)
+    var publisher = Publisher(outboxOptions(for: brokers, console: console)) { event in
+      guard case .blocked(let reason, _) = event else { return Publish.report(event, to: console) }
+      Publish.report(.blocked(reason: reason, timeout: settings.call.timeout), to: console)
     }
     do throws(AMQPError) {
       try publisher.publish(&calls)
@@ -38,36 +40,40 @@ struct Call {
     }
     held.showHeld()
     if let signal = Signals.stopSignal {
-      Publish.end(by: signal, at: brokers.locations, report.resultAfterSignal(of: calls), settings.output)
+      Publish.terminate(
+        bySignal: signal, at: brokers.locations, summary: report.resultAfterSignal(of: calls),
+        output: settings.output)
     }
     publisher.close()
     if let failure = report.failure(calls, at: brokers.locations) { throw failure }
   }
 
-  private func options(_ brokers: BrokerList, _ console: Console) -> OutboxOptions {
-    var options = OutboxOptions(brokers, settings.connection.connectionOptions(for: "call", console: console))
-    options.receivesAnswers = true
+  private func outboxOptions(for brokers: BrokerList, console: Console) -> OutboxOptions {
+    var options = OutboxOptions(
+      brokers: brokers,
+      connectionOptions: settings.connection.connectionOptions(for: "call", console: console))
+    options.receivesReplies = true
     // The last attempt leaves time for an answer.
     options.retryTimeout = min(settings.publish.retryFor, settings.call.timeout * 9 / 10)
-    options.mixesExchanges = settings.publish.input.isJSON
+    options.allowsMultipleExchanges = settings.publish.input.isJSON
     // The call's own limit comes first.
     options.confirmTimeout = settings.call.timeout + .seconds(1)
-    options.connection.rpcTimeout = options.confirmTimeout
+    options.connectionOptions.rpcTimeout = options.confirmTimeout
     return options
   }
 }
 
 extension TaskReader: CallSource {
-  var lastRecordNumber: Int { number }
+  var lastRecordNumber: Int { recordNumber }
 
   mutating func readRequest() -> CallRequest {
-    switch next() {
+    switch nextRecord() {
     case .end: return .end
-    case .wait(let descriptor): return .wait(descriptor: descriptor)
+    case .wouldBlock(let descriptor): return .wouldBlock(descriptor: descriptor)
     case .unreadable(_, let error): return .unreadableInput(error)
     case .record(let record):
       do throws(JSONRecord.Invalid) {
-        return .task(try task(record))
+        return .task(try makeTask(from: record))
       } catch {
         return .invalidRecord(reason: error.reason)
       }

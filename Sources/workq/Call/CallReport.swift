@@ -10,7 +10,7 @@ final class CallReport {
   private var lastRecord = 0
   private var hasWarned = false
 
-  init(_ settings: Settings, _ console: Console) {
+  init(settings: Settings, console: Console) {
     self.settings = settings
     self.console = console
   }
@@ -25,14 +25,14 @@ final class CallReport {
   }
 
   /// A call has ended: JSON is printed at once.
-  func ended(_ call: PendingCall, _ end: PendingCall.End) {
+  func ended(_ call: PendingCall, _ end: PendingCall.Result) {
     guard settings.output.isJSON else { return }
     var object: JSONObject = [
       .event: end.failure == nil ? "answered" : "failed", .record: isBatch ? call.number : nil,
       .queue: call.queue,
-      .messageID: call.messageID, .seconds: .now - call.started, .error: end.failure,
+      .messageID: call.messageID, .seconds: .now - call.startTime, .error: end.failure,
     ]
-    if case .answered(let answer) = end {
+    if case .replied(let answer) = end {
       object.set(answer.body, .body, orBase64: .bodyBase64)
       object[.exitStatus] = end.status
       object[.contentType] = answer.properties.contentType
@@ -42,7 +42,7 @@ final class CallReport {
   }
 
   /// All calls before this one are printed, too.
-  func print(_ call: PendingCall, _ end: PendingCall.End) {
+  func print(_ call: PendingCall, _ end: PendingCall.Result) {
     if isBatch, let reason = end.failure {
       let failure = reason + end.lastLine
       console.warning(call.number > 0 ? "record \(call.number): \(failure)" : failure)
@@ -50,7 +50,7 @@ final class CallReport {
     // An unreadable file is no record.
     guard !settings.output.isJSON, call.number > 0 || !isBatch else { return }
     var body: [UInt8] = []
-    if case .answered(let answer) = end, !isBatch || end.failure == nil { body = answer.body }
+    if case .replied(let answer) = end, !isBatch || end.failure == nil { body = answer.body }
     let delimiter = settings.publish.input.separator
     // A single answer is printed as it is.
     if !delimiter.isEmpty {
@@ -73,7 +73,7 @@ final class CallReport {
 
   /// Says how far the calls had come when a signal stopped the command.
   func resultAfterSignal(of calls: borrowing CallTracker<TaskReader>) -> String {
-    let unread = calls.firstUnreadRecord.map { ": \(PublishTally.unread(from: $0))" } ?? ""
+    let unread = calls.firstUnreadRecord.map { ": \(PublishTally.unreadInputMessage(fromRecord: $0))" } ?? ""
     return "\(calls.endedCount - calls.failedCount) of \(calls.endedCount) calls succeeded\(unread)"
   }
 
@@ -84,19 +84,20 @@ final class CallReport {
       let counts = "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed"
       guard let end = calls.publisherError else { return Failure(.tasksFailed, counts) }
       let failure = Failure(end, at: location)
-      let unread = calls.firstUnreadRecord.map { "; \(PublishTally.unread(from: $0))" } ?? ""
+      let unread =
+        calls.firstUnreadRecord.map { "; \(PublishTally.unreadInputMessage(fromRecord: $0))" } ?? ""
       let noun = calls.failedCount == 1 ? "call" : "calls"
       return Failure(failure.status, "\(failure.message); \(calls.failedCount) \(noun) failed\(unread)")
     }
-    guard let last = calls.lastEndedCall, let end = last.end, let reason = end.failure else { return nil }
+    guard let last = calls.lastEndedCall, let end = last.result, let reason = end.failure else { return nil }
     switch end {
-    case .answered:
+    case .replied:
       // With `--on-exit 0=park`, a status of 0 is a failure, too.
       return Failure(
         .tasksFailed, code: end.status == 0 ? 1 : end.status,
         "\(location): the task failed: \(reason)\(end.lastLine)")
     case .refused(let cause): return Failure(cause.exitStatus, "\(location): \(reason)")
-    case .late:
+    case .timedOut:
       let time = settings.call.timeout.formatted
       return Failure(
         .temporary,
@@ -110,15 +111,15 @@ final class CallReport {
   }
 }
 
-extension PendingCall.End {
+extension PendingCall.Result {
   /// The reason why the call has failed, or nil if it has succeeded.
   var failure: String? {
     guard isFailure else { return nil }
     switch self {
-    case .answered(let reply):
+    case .replied(let reply):
       return reply.properties.headers?[TaskHeaders.reason]?.scalarText ?? "exit status \(status ?? 1)"
     case .refused(let cause): return cause.message
-    case .late: return "no reply in time"
+    case .timedOut: return "no reply in time"
     case .lost(let error, let mayRun):
       return mayRun ? "\(error.detail); the task may still run" : error.detail
     }
@@ -126,7 +127,7 @@ extension PendingCall.End {
 
   /// The last line that the worker's command wrote to stderr, ready to be appended to `failure`.
   var lastLine: String {
-    guard case .answered(let reply) = self, let line = TaskHeaders.lastLine(reply.properties.headers)
+    guard case .replied(let reply) = self, let line = TaskHeaders.lastLine(reply.properties.headers)
     else { return "" }
     return ": \(Quoted.plain(String(line)))"
   }

@@ -35,7 +35,7 @@ struct SecretFile {
     }
     var reader = RecordReader([.file(path)], delimiter: [UInt8(ascii: "\n")])
     var reading = reader.next()
-    while case .wait(let descriptor) = reading, Signals.stopSignal == nil {
+    while case .wouldBlock(let descriptor) = reading, Signals.stopSignal == nil {
       RecordReader.wait(for: descriptor)
       reading = reader.next()
     }

@@ -14,15 +14,15 @@ struct JSONRecord {
   private static let array = "an array; write one object per line: jq -c '.[]'"
 
   /// Parses one line; missing keys have the template's values.
-  static func envelope(
-    _ line: [UInt8], _ template: TaskTemplate, _ ids: inout MessageID
+  static func parseEnvelope(
+    _ line: [UInt8], template: TaskTemplate, messageIDs ids: inout MessageIDGenerator
   ) throws(Invalid) -> Envelope {
-    var (values, template) = (try byKey(try object(line)), template)
+    var (values, template) = (try normalizingKeys(of: try parseObject(line)), template)
     let encoded = values.removeValue(forKey: "body-base64")
     guard let body = values.removeValue(forKey: "body") ?? encoded else {
       throw Invalid(reason: "it has neither body nor body_base64; to publish lines unchanged, use --lines")
     }
-    for (key, value) in values { try set(key, value, in: &template) }
+    for (key, value) in values { try apply(key: key, value: value, to: &template) }
     if values["exchange"] != nil && values["routing-key"] == nil { template.routingKey = "" }
     if values["routing-key"] != nil && values["exchange"] == nil && template.exchange.isEmpty {
       throw Invalid(reason: "its routing_key needs an exchange")
@@ -33,11 +33,11 @@ struct JSONRecord {
     if !template.routingKey.hasSuffix(".failed"), origin != .text(template.routingKey) {
       template.properties.headers?.entries.removeAll { TaskHeaders.tellsOfFailure($0.name) }
     }
-    try check(template)
-    return template.envelope(try Self.body(body, isBase64: encoded != nil), &ids)
+    try validate(template)
+    return template.makeEnvelope(body: try Self.parseBody(body, isBase64: encoded != nil), messageIDs: &ids)
   }
 
-  private static func object(_ line: [UInt8]) throws(Invalid) -> [String: JSONValue] {
+  private static func parseObject(_ line: [UInt8]) throws(Invalid) -> [String: JSONValue] {
     let value: JSONValue
     do throws(JSONParser.Malformed) {
       value = try JSONParser.value(line)
@@ -57,7 +57,9 @@ struct JSONRecord {
       return "not UTF-8: convert it, for example with iconv -f ISO-8859-1 -t UTF-8"
     }
     if let part = unfinished(line, error) { return part }
-    guard line.first(where: { !isBlank($0) }) == UInt8(ascii: "{") else { return "it is not a JSON object" }
+    guard line.first(where: { !isWhitespace($0) }) == UInt8(ascii: "{") else {
+      return "it is not a JSON object"
+    }
     let next = String(decoding: line[error.index...], as: UTF8.self).prefix(1)
     return "unexpected \(Quoted.bytes(Array(next.utf8))) at byte \(error.index + 1)"
   }
@@ -65,14 +67,14 @@ struct JSONRecord {
   /// Why a line is only the beginning of an array or an object; nil when it is not.
   private static func unfinished(_ line: [UInt8], _ error: JSONParser.Malformed) -> String? {
     guard error.index == line.count else { return nil }
-    return switch line.first(where: { !isBlank($0) }) {
+    return switch line.first(where: { !isWhitespace($0) }) {
     case UInt8(ascii: "["): array
     case UInt8(ascii: "{"): "an object over several lines; write one object per line: jq -c ."
     default: nil
     }
   }
 
-  static func isBlank(_ byte: UInt8) -> Bool { " \t\r\n".utf8.contains(byte) }
+  static func isWhitespace(_ byte: UInt8) -> Bool { " \t\r\n".utf8.contains(byte) }
 
   /// Why no line of an input is a record, when it begins with this one: an array or an object over several lines.
   static func objection(toFirst line: [UInt8]) -> String? {
@@ -84,10 +86,10 @@ struct JSONRecord {
     }
   }
 
-  static func isObject(_ line: [UInt8]) -> Bool { (try? object(line)) != nil }
+  static func isObject(_ line: [UInt8]) -> Bool { (try? parseObject(line)) != nil }
 
   /// The values by normalised key; keys have no order, so they must not contradict each other.
-  private static func byKey(_ object: [String: JSONValue]) throws(Invalid) -> [String: JSONValue] {
+  private static func normalizingKeys(of object: [String: JSONValue]) throws(Invalid) -> [String: JSONValue] {
     var values: [String: JSONValue] = [:]
     for (name, value) in object where value != .null || name.hasPrefix("body") {
       let key = name.replacing("_", with: "-")
@@ -105,7 +107,7 @@ struct JSONRecord {
     return values
   }
 
-  private static func check(_ template: TaskTemplate) throws(Invalid) {
+  private static func validate(_ template: TaskTemplate) throws(Invalid) {
     if let destinationError = template.destinationError { throw Invalid(reason: destinationError) }
     do throws(AMQPError) {
       try template.properties.checkShortStringLengths()
@@ -115,7 +117,7 @@ struct JSONRecord {
     }
   }
 
-  private static func body(_ value: JSONValue, isBase64: Bool) throws(Invalid) -> [UInt8] {
+  private static func parseBody(_ value: JSONValue, isBase64: Bool) throws(Invalid) -> [UInt8] {
     guard case .text(let text) = value else {
       let remedy = value == .null || isBase64 ? "" : "; to convert it, use jq -c '.body |= tojson'"
       throw Invalid(reason: "its body\(isBase64 ? "_base64" : "") is not a string\(remedy)")
@@ -125,8 +127,7 @@ struct JSONRecord {
     return bytes
   }
 
-  private static func set(_ key: String, _ value: JSONValue, in template: inout TaskTemplate) throws(Invalid)
-  {
+  private static func apply(key: String, value: JSONValue, to template: inout TaskTemplate) throws(Invalid) {
     switch key {
     case "delivery":  // peek's information about the delivery
       guard case .object = value else { throw unsuitable(key, "an object") }
@@ -139,22 +140,25 @@ struct JSONRecord {
       for entry in own.entries { table[entry.name] = entry.value }
       template.properties.headers = table
     case "persistent", "transient":
-      guard let isOn = Bool(plain(value)) else { throw unsuitable(key, "true or false") }
+      guard let isOn = Bool(unquotedText(of: value)) else { throw unsuitable(key, "true or false") }
       template.properties.deliveryMode = isOn == (key == "persistent") ? .persistent : .transient
     case "priority":
-      guard let number = UInt8(plain(value)) else { throw unsuitable(key, "a number from 0 to 255") }
+      guard let number = UInt8(unquotedText(of: value)) else {
+        throw unsuitable(key, "a number from 0 to 255")
+      }
       template.properties.priority = number
-    case "timestamp": template.properties.timestamp = try time(key, value)
-    case "ttl": template.properties.expiration = "\(try duration(key, value).roundedMilliseconds)"
+    case "timestamp": template.properties.timestamp = try parseTimestamp(key: key, value: value)
+    case "ttl":
+      template.properties.expiration = "\(try parseDuration(key: key, value: value).roundedMilliseconds)"
     case "delay":
-      let delay = try duration(key, value)
+      let delay = try parseDuration(key: key, value: value)
       guard delay <= DelayQueue.longestDelay else {
         throw Invalid(reason: "its delay is longer than 10 years")
       }
       template.delay = delay
-    case "queue": (template.exchange, template.routingKey) = ("", try text(key, value))
-    case "exchange": template.exchange = try name(key, value)
-    case "routing-key": template.routingKey = try name(key, value)
+    case "queue": (template.exchange, template.routingKey) = ("", try parseString(key: key, value: value))
+    case "exchange": template.exchange = try parseName(key: key, value: value)
+    case "routing-key": template.routingKey = try parseName(key: key, value: value)
     default:
       // The key of the property expiration is ttl.
       guard let property = Message.Properties.Property(rawValue: key), property.isText,
@@ -162,23 +166,25 @@ struct JSONRecord {
       else {
         throw Invalid(reason: "\(Quoted.bytes(Array(key.prefix(40).utf8))) is not a property; use headers")
       }
-      template.properties[property] = .text(try text(key, value))
+      template.properties[property] = .text(try parseString(key: key, value: value))
     }
   }
 
   // MARK: Values
 
-  private static func text(_ key: String, _ value: JSONValue) throws(Invalid) -> String {
+  private static func parseString(key: String, value: JSONValue) throws(Invalid) -> String {
     guard case .text(let text) = value else { throw unsuitable(key, "a string") }
     return text
   }
 
-  private static func name(_ key: String, _ value: JSONValue) throws(Invalid) -> String {
-    try checked(try text(key, value), "its \(key.replacing("-", with: "_"))")
+  private static func parseName(key: String, value: JSONValue) throws(Invalid) -> String {
+    try validatedName(
+      try parseString(key: key, value: value), describedAs: "its \(key.replacing("-", with: "_"))")
   }
 
   /// Refuses what the options refuse, too: control characters, and more than 255 bytes.
-  fileprivate static func checked(_ name: String, _ what: @autoclosure () -> String) throws(Invalid) -> String
+  fileprivate static func validatedName(_ name: String, describedAs what: @autoclosure () -> String)
+    throws(Invalid) -> String
   {
     if let control = Publish.control(in: name) {
       throw Invalid(reason: "\(what()) contains \(control); remove it")
@@ -190,13 +196,13 @@ struct JSONRecord {
   }
 
   /// A number or a truth value as it is typed: spreadsheets and forms write them as text.
-  private static func plain(_ value: JSONValue) -> String {
+  private static func unquotedText(of value: JSONValue) -> String {
     if case .text(let text) = value { text } else { String(decoding: value.bytes, as: UTF8.self) }
   }
 
   /// Seconds since 1970, also with a fraction; with thirteen digits they are milliseconds.
-  private static func time(_ key: String, _ value: JSONValue) throws(Invalid) -> UInt64 {
-    let text = plain(value)
+  private static func parseTimestamp(key: String, value: JSONValue) throws(Invalid) -> UInt64 {
+    let text = unquotedText(of: value)
     let fraction = Double(text).flatMap { (0..<0x1p53).contains($0) ? UInt64($0) : nil }
     // The regular expression comes last: it takes longer than the rest of a record.
     guard let time = fraction ?? UInt64(text) ?? WallClock.secondsSince1970(iso8601: text) else {
@@ -205,8 +211,8 @@ struct JSONRecord {
     return (1_000_000_000_000..<10_000_000_000_000).contains(time) ? time / 1000 : time
   }
 
-  private static func duration(_ key: String, _ value: JSONValue) throws(Invalid) -> Duration {
-    guard let span = Duration(argument: plain(value)) else {
+  private static func parseDuration(key: String, value: JSONValue) throws(Invalid) -> Duration {
+    guard let span = Duration(argument: unquotedText(of: value)) else {
       throw unsuitable(key, "a duration: 500ms, 30s, 5m, 2h, 1d or seconds")
     }
     return span
@@ -221,7 +227,7 @@ extension JSONValue {
   /// The same value in a table of headers.
   ///
   /// - Throws: when RabbitMQ cannot represent a number. It reads a large unsigned 64-bit integer as a negative one.
-  func field() throws(JSONRecord.Invalid) -> FieldValue {
+  func asFieldValue() throws(JSONRecord.Invalid) -> FieldValue {
     switch self {
     case .null: return .void
     case .boolean(let it): return .boolean(it)
@@ -233,7 +239,7 @@ extension JSONValue {
     case .number(let it): return .double(it)
     case .text(let it): return .text(it)
     case .array(let it):
-      return .array(try it.map { (value) throws(JSONRecord.Invalid) in try value.field() })
+      return .array(try it.map { (value) throws(JSONRecord.Invalid) in try value.asFieldValue() })
     case .object(let it): return .table(try FieldTable(it))
     }
   }
@@ -251,7 +257,7 @@ extension FieldTable {
   init(_ object: [String: JSONValue]) throws(JSONRecord.Invalid) {
     self.init()
     for (name, value) in object.sorted(by: { $0.key < $1.key }) {
-      self[try JSONRecord.checked(name, "the name of a header")] = try value.field()
+      self[try JSONRecord.validatedName(name, describedAs: "the name of a header")] = try value.asFieldValue()
     }
   }
 }

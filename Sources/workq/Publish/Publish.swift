@@ -7,14 +7,14 @@ internal import WorkQueue
 struct Publish {
   let settings: Settings
 
-  private var publish: PublishSettings { settings.publish }
-  private var isBatch: Bool { publish.input.isBatch }
+  private var publishSettings: PublishSettings { settings.publish }
+  private var isBatch: Bool { publishSettings.input.isBatch }
   private var console: Console { settings.output.console }
 
-  func run() throws { try Self.stoppingInOrder(settings, publishAll) }
+  func run() throws { try Self.withGracefulStop(settings: settings, body: publishAll) }
 
   /// Runs a command so that a signal stops it in order; it ends the process if there is only one task, and no spool.
-  static func stoppingInOrder(_ settings: Settings, _ body: () throws -> Void) throws {
+  static func withGracefulStop(settings: Settings, body: () throws -> Void) throws {
     let publish = settings.publish
     guard publish.input.isBatch || publish.spool.isUsed || publish.wait != nil else { return try body() }
     let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
@@ -25,48 +25,52 @@ struct Publish {
 
   private func publishAll() throws {
     let brokers = try settings.connection.resolveBrokers(console: console)
-    let options = try outboxOptions(brokers)
-    let isBridged = publish.spool.isUsed && !Console.errorIsTerminal
+    let options = try outboxOptions(for: brokers)
+    let isBridged = publishSettings.spool.isUsed && !Console.errorIsTerminal
     func report(_ event: OutboxEvent) {
       switch event {
       // Cron need not mail an alarm that the spool bridges.
       case .blocked where isBridged, .unblocked where isBridged: break
-      default: Self.report(event, console)
+      default: Self.report(event, to: console)
       }
-      if case .queueSetup(.created(let queue)) = event { advise(onNew: queue) }
+      if case .queueSetup(.created(let queue)) = event { printAdvice(forCreatedQueue: queue) }
     }
     var publisher = Publisher(options, report: report)
     defer { publisher.close() }
-    if publish.spool.onlyFlushes { return try flush(&publisher, brokers) }
+    if publishSettings.spool.onlyFlushes { return try flush(&publisher, brokers) }
     let queue = try settings.connection.queueName()
-    var template = try TaskTemplate(publish, queue: queue, console)
-    let wait = publish.wait.map { _ in
-      PublishWait(settings: settings, waiter: TaskWaiter(queue, on: brokers, options.connection))
+    var template = try TaskTemplate(settings: publishSettings, queue: queue, console: console)
+    let wait = publishSettings.wait.map { _ in
+      PublishWait(settings: settings, waiter: TaskWaiter(queue, on: brokers, options.connectionOptions))
     }
     template.ends = wait?.waiter.queue
-    let spool = publish.spool.isUsed ? publish.spool.location(for: brokers.addresses[0]) : nil
+    let spool = publishSettings.spool.isUsed ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
     // The last that can fail before the start, because it reads stdin.
-    var source = try source(template)
+    var source = try openInput(template: template)
     source.waiter = wait?.waiter
-    let counted = publish.unlessWaiting.map { _ in
+    let counted = publishSettings.unlessWaiting.map { _ in
       // Tasks with the same delay count, too.
-      let delays = publish.hasDelay ? [publish.delay ?? .zero] : []
+      let delays = publishSettings.hasDelay ? [publishSettings.delay ?? .zero] : []
       return QueueFamily(queue: queue, delays: delays, now: WallClock.secondsSince1970).only(.work, .delay)
     }
     if let spool {
       try send(&source, &publisher, spool, counted)
     } else {
-      send(&source, &publisher, counted)
+      publishDirectly(from: &source, publisher: &publisher, countedQueues: counted)
     }
     if let signal = Signals.stopSignal {
       // Records that were read and not published go to the file of --failed-to or the spool.
-      source.ended(by: Publisher.stopped(by: signal))
+      source.abort(with: Publisher.stopped(by: signal))
       try source.finish()
-      Self.end(by: signal, at: brokers.locations, source.tally.result, settings.output)
+      Self.terminate(
+        bySignal: signal, at: brokers.locations, summary: source.tally.summaryAfterSignal,
+        output: settings.output)
     }
-    if let code = source.outputError { try end(&source, byOutput: code, brokers) }
+    if let code = source.outputError {
+      try exitAfterStdoutError(source: &source, errorNumber: code, brokers: brokers)
+    }
     var failure = source.tally.failure(
-      at: brokers.locations, isBatch: isBatch, retries: publish.retryFor > .zero)
+      at: brokers.locations, isBatch: isBatch, isRetryEnabled: publishSettings.retryFor > .zero)
     do throws(Failure) {
       try source.finish()
     } catch {
@@ -74,13 +78,13 @@ struct Publish {
         error.status, [error.message, failure?.message].compactMap { $0 }.joined(separator: "; "))
     }
     if failure == nil, let progress = source.progress {
-      let spooled = source.tally.spooled
+      let spooled = source.tally.spooledCount
       let others = spooled > 0 ? "; \(NumberFormat.tasks(spooled)) spooled" : ""
-      console.warning(progress.summary(published: source.tally.published) + others)
+      console.warning(progress.summary(published: source.tally.publishedCount) + others)
     }
-    if source.tally.end == nil, let wait {
+    if source.tally.abortError == nil, let wait {
       publisher.close()
-      if source.tally.published == 0 {
+      if source.tally.publishedCount == 0 {
         wait.waiter.close(connects: true)
       } else {
         failure = wait.run(at: brokers.locations, after: failure)
@@ -92,27 +96,32 @@ struct Publish {
   }
 
   /// Publishes all tasks, or nothing when too many are waiting in the counted queues.
-  private func send(_ source: inout PublishInput, _ publisher: inout Publisher, _ counted: QueueFamily?) {
+  private func publishDirectly(
+    from source: inout PublishInput, publisher: inout Publisher, countedQueues counted: QueueFamily?
+  ) {
     do throws(AMQPError) {
       if let counted {
-        let waitingCount = try publisher.waiting(in: counted)
-        guard waitingCount < publish.waitingLimit else {
+        let waitingCount = try publisher.fetchReadyCount(in: counted)
+        guard waitingCount < publishSettings.waitingLimit else {
           return source.report.reportSkip(queue: counted.queue, waitingCount: waitingCount)
         }
       }
       if let queue = source.waiter?.queue { try publisher.declareEnds(queue) }
     } catch {
-      if Signals.stopSignal == nil { source.ended(by: error) }
+      if Signals.stopSignal == nil { source.abort(with: error) }
       return
     }
-    if let period = publish.oncePeriod { return publishOnce(in: period, &source, publisher) }
+    if let period = publishSettings.oncePeriod {
+      return publishOnce(per: period, from: &source, publisher: publisher)
+    }
     while true {
       do throws(AMQPError) {
         return try publisher.publish(&source)
       } catch {
         // What was not confirmed is in the file of --failed-to; the rest of the input need not get there.
-        guard let failedTo = publish.input.failedTo, !source.isAtEnd, source.mayConnectAgain(after: error)
-        else { return source.ended(by: error) }
+        guard let failedTo = publishSettings.input.failedTo, !source.hasStoppedReading,
+          source.mayReconnectAtOnce(after: error)
+        else { return source.abort(with: error) }
         source.recordReconnect()
         console.warning(
           "\(error.sentence); writing unconfirmed records to '\(failedTo)', and reconnecting for the rest")
@@ -126,7 +135,7 @@ struct Publish {
   ) throws {
     let report = SpoolReport(settings: settings, spool: spool)
     var spooled = SpooledPublish(options: spoolOptions(for: spool), report: report.print)
-    let limit = counted.map { SpooledPublish.WaitingLimit(queues: $0, count: publish.waitingLimit) }
+    let limit = counted.map { SpooledPublish.WaitingLimit(queues: $0, count: publishSettings.waitingLimit) }
     do throws(SpoolingError) {
       let result = try spooled.run(&source, using: &publisher, unless: limit)
       if case .skipped(let queue, let waitingCount) = result {
@@ -134,19 +143,19 @@ struct Publish {
       }
     } catch {
       let failure = Failure(error)
-      source.ended(by: .spool(message: failure.message))
+      source.abort(with: .spool(message: failure.message))
       try source.finish()
-      let accepted = source.tally.published + source.tally.spooled
+      let accepted = source.tally.publishedCount + source.tally.spooledCount
       let note = accepted > 0 ? "; published or spooled before that: \(NumberFormat.tasks(accepted))" : ""
       throw Failure(failure.status, failure.message + note)
     }
   }
 
   private func flush(_ publisher: inout Publisher, _ brokers: BrokerList) throws {
-    let spool = publish.spool.location(for: brokers.addresses[0])
+    let spool = publishSettings.spool.location(for: brokers.addresses[0])
     guard !spool.isMissing else {
       let message = "nothing to publish: there is no spool '\(spool.directory)'"
-      if publish.spool.directory != nil { return console.warning(message) }
+      if publishSettings.spool.directory != nil { return console.warning(message) }
       // Cron stays silent.
       return console.isVerbose ? console.debug(message) : console.note(message)
     }
@@ -162,14 +171,14 @@ struct Publish {
 
   private func spoolOptions(for spool: SpoolLocation) -> SpoolOptions {
     // A process that holds the lock and has the same options waits no longer than this for the broker.
-    let lockTimeout = settings.connection.connectTimeout + publish.confirmTimeout
+    let lockTimeout = settings.connection.connectTimeout + publishSettings.confirmTimeout
     return SpoolOptions(
       directory: spool.directory, replayedDirectories: spool.directories, lockTimeout: lockTimeout)
   }
 
   /// Prints the result of a command that a signal has stopped, and ends it by the signal.
-  static func end(
-    by signal: Int32, at location: String, _ result: String, _ output: OutputSettings
+  static func terminate(
+    bySignal signal: Int32, at location: String, summary result: String, output: OutputSettings
   ) -> Never {
     let message = "\(location): stopped by \(Signals.name(of: signal)): \(result)"
     output.console.error(message, 128 + signal)
@@ -178,72 +187,78 @@ struct Publish {
   }
 
   /// Ends the command when stdout cannot be written; silently when its reader is gone.
-  private func end(_ source: inout PublishInput, byOutput code: Int32, _ brokers: BrokerList) throws -> Never
+  private func exitAfterStdoutError(source: inout PublishInput, errorNumber code: Int32, brokers: BrokerList)
+    throws -> Never
   {
     let error = PublishError.output(SystemError(code: code))
-    if isBatch { source.ended(by: error) }
+    if isBatch { source.abort(with: error) }
     try source.finish()
     if code == EPIPE { Signals.die(by: SIGPIPE) }
     let fate =
       source.tally.failure(at: brokers.locations, isBatch: isBatch)?.message
-      ?? "the task was \(source.tally.spooled > 0 ? "spooled" : "published")"
+      ?? "the task was \(source.tally.spooledCount > 0 ? "spooled" : "published")"
     console.error(isBatch ? fate : "\(error.sentence); \(fate)", ExitStatus.ioError.rawValue)
     exit(ExitStatus.ioError.rawValue)
   }
 
-  private func source(_ template: TaskTemplate) throws -> PublishInput {
-    let input = publish.input
+  private func openInput(template: TaskTemplate) throws -> PublishInput {
+    let input = publishSettings.input
     let size = try input.checkFiles()
     let hasInput = StandardStreams.stdinIsRedirected
     if let warning = try OptionalValueAdvice.warningAboutWait(settings, hasInput: hasInput) {
       console.warning(warning)
     }
-    let hasDefault = publish.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
+    let hasDefault = publishSettings.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
     let inputs = try input.inputs(settings.operands, orDefault: hasDefault ? "Hello World!" : nil, console)
     let console = console.keepingFailure()
     return PublishInput(
-      TaskReader(inputs, input, template, hasQueue: settings.connection.queue != nil, console),
-      PublishReport(settings: settings, console: console), failures: try FailedRecords(input),
+      reader: TaskReader(
+        inputs: inputs, settings: input, template: template, hasQueueOption: settings.connection.queue != nil,
+        console: console),
+      report: PublishReport(settings: settings, console: console),
+      failedRecordsFile: try FailedRecordsFile(input),
       progress: isBatch && settings.output.hasProgress ? PublishProgress(totalBytes: size) : nil)
   }
 
-  private func outboxOptions(_ brokers: BrokerList) throws -> OutboxOptions {
+  private func outboxOptions(for brokers: BrokerList) throws -> OutboxOptions {
     var options = OutboxOptions(
-      brokers, settings.connection.connectionOptions(for: "publish", console: console))
+      brokers: brokers,
+      connectionOptions: settings.connection.connectionOptions(for: "publish", console: console))
     // That of --wait holds for the whole command.
-    let limit = publish.wait.flatMap(\.self) ?? .seconds(Int.max)
-    let confirmTimeout = min(publish.confirmTimeout, limit)
-    options.connection.rpcTimeout = confirmTimeout
-    options.missingQueue = publish.declares ? .create : .check
+    let limit = publishSettings.wait.flatMap(\.self) ?? .seconds(Int.max)
+    let confirmTimeout = min(publishSettings.confirmTimeout, limit)
+    options.connectionOptions.rpcTimeout = confirmTimeout
+    options.missingQueuePolicy = publishSettings.declares ? .create : .resendIfExists
     options.newQueueType = try settings.connection.newQueueType()
     options.leavesHeadroom = true
-    options.retryTimeout = min(publish.retryFor, limit)
+    options.retryTimeout = min(publishSettings.retryFor, limit)
     // The spool takes what a queue declines.
-    if !publish.spool.isUsed {
+    if !publishSettings.spool.isUsed {
       // Other queues of an exchange would get the task again.
-      options.electionTime = publish.exchange == nil ? .seconds(1) : .zero
-      options.blockedTimeout = publish.retryFor
+      options.leaderElectionTimeout = publishSettings.exchange == nil ? .seconds(1) : .zero
+      options.blockedTimeout = publishSettings.retryFor
     }
     // Without confirms it is unknown what must be stored.
-    options.confirms = publish.confirms || publish.spool.isUsed || publish.input.failedTo != nil
-    options.mixesExchanges = publish.input.isJSON || publish.spool.isUsed
+    options.usesConfirms =
+      publishSettings.confirms || publishSettings.spool.isUsed || publishSettings.input.failedTo != nil
+    options.allowsMultipleExchanges = publishSettings.input.isJSON || publishSettings.spool.isUsed
     options.confirmTimeout = confirmTimeout
     return options
   }
 
   /// Says what may not be meant by a publish that has created its queue, also in a script: that happens once.
-  private func advise(onNew queue: String) {
+  private func printAdvice(forCreatedQueue queue: String) {
     if !Console.errorIsTerminal {
       for note in settings.notes { console.info(note) }
     }
-    guard publish.properties.priority ?? 0 > 0 else { return }
+    guard publishSettings.properties.priority ?? 0 > 0 else { return }
     let name = Quoted.shellWord(queue)
     console.info(
       "--priority has an effect only if '\(queue)' is a quorum queue or has priorities (to add them: workq "
         + "purge --delete \(name) && workq declare --max-priority 10 \(name); then publish the task again)")
   }
 
-  static func report(_ event: OutboxEvent, _ console: Console) {
+  static func report(_ event: OutboxEvent, to console: Console) {
     switch event {
     case .connected(let broker, let address):
       console.debug("connected to \(broker) at \(address.location)")
@@ -256,7 +271,7 @@ struct Publish {
         "the broker blocks publishers (\(Alarm.description(of: reason))); waiting up to \(timeout.formatted)")
     case .unblocked:
       console.warning("the broker accepts tasks again")
-    case .declined(let reason, let timeout):
+    case .nacked(let reason, let timeout):
       console.warning("the broker refused a task: \(reason); trying again for up to \(timeout.formatted)")
     case .disconnected(let error, let unconfirmed, let retry):
       let again = unconfirmed > 0 ? "; unconfirmed tasks (\(unconfirmed)) will be sent again" : ""

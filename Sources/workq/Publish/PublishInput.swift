@@ -14,34 +14,34 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   let report: PublishReport
   private var reader: TaskReader
-  private var failures: FailedRecords?
+  private var failedRecordsFile: FailedRecordsFile?
   /// Number of tasks that were given to the publisher, and have no result.
-  private var open = 0
+  private var unsettledCount = 0
   /// To be spooled, and the size of their bodies.
   private var toSpool: [PublishTask] = []
   private var bytesToSpool = 0
   /// Why one of them needs it until somebody has corrected its queue.
   var obstacle: AMQPError?
   /// When failures are reported although the input goes on.
-  private var noticeAt = Instant.after(.seconds(1))
+  private var failureWarningTime = Instant.after(.seconds(1))
   var refusals: ReplaySchedule = ReplaySchedule()
   /// Whether nothing more can be read: the input has ended, or the command was asked to stop.
-  private(set) var isAtEnd = false
+  private(set) var hasStoppedReading = false
   private var hasReadAll = false
   private(set) var tally = PublishTally()
   /// When a lost connection may be followed by another one at once.
-  private var nextConnection = Instant.now
+  private var earliestReconnectTime = Instant.now
   var progress: PublishProgress?
   /// What waits for the ends of the tasks.
   var waiter: TaskWaiter?
 
   init(
-    _ reader: consuming TaskReader, _ report: PublishReport, failures: consuming FailedRecords?,
+    reader: consuming TaskReader, report: PublishReport, failedRecordsFile: consuming FailedRecordsFile?,
     progress: PublishProgress?
   ) {
     (self.report, self.progress) = (report, progress)
     self.reader = reader
-    self.failures = failures
+    self.failedRecordsFile = failedRecordsFile
   }
 
   /// Whether tasks that the broker cannot accept now go to the spool.
@@ -62,12 +62,13 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// The next task to publish; `end` also when tasks are for the spool, and no other is there now.
   mutating func next() -> SourceItem {
     while Signals.stopSignal == nil, outputError == nil, hasRoom, !isFlushDue {
-      switch nextRead() {
-      case .task(let task) where refusals.blockedDestinations.contains(task.envelope.destination): keep(task)
+      switch readNextTask() {
+      case .task(let task) where refusals.blockedDestinations.contains(task.envelope.destinationKey):
+        keep(task)
       case .task(let task):
-        open += 1
+        unsettledCount += 1
         return .task(task)
-      case .wait where !toSpool.isEmpty && open == 0: return .end
+      case .wouldBlock where !toSpool.isEmpty && unsettledCount == 0: return .end
       case let item: return item
       }
     }
@@ -76,108 +77,112 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// Whether the publisher is needed for the spool; a queue that is tried for long would keep it from the input.
   private var isFlushDue: Bool {
-    refusals.nextReplay.hasPassed && (open == 0 || report.settings.publish.retryFor == .zero)
+    refusals.nextReplay.hasPassed && (unsettledCount == 0 || report.settings.publish.retryFor == .zero)
   }
 
-  mutating func checkDeadlines(_ obstacle: () -> AMQPError) -> Instant {
-    if tally.failed > 0, noticeAt.hasPassed {
-      noticeAt = .never
+  mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant {
+    if tally.failedCount > 0, failureWarningTime.hasPassed {
+      failureWarningTime = .never
       // Nobody may wait for the end of this input.
-      if report.settings.publish.input.isBatch, !isAtEnd {
-        report.console.warning("not published so far: \(tally.failures)")
+      if report.settings.publish.input.isBatch, !hasStoppedReading {
+        report.console.warning("not published so far: \(tally.failureSummary)")
       }
     }
     let nextReplay = refusals.nextReplay
-    return min(nextReplay.hasPassed ? .never : nextReplay, tally.failed > 0 ? noticeAt : .never)
+    return min(
+      nextReplay.hasPassed ? .never : nextReplay, tally.failedCount > 0 ? failureWarningTime : .never)
   }
 
   /// The next task; after a signal to stop, only from what was read already.
-  private mutating func nextRead() -> SourceItem {
+  private mutating func readNextTask() -> SourceItem {
     while true {
-      let isStopped = Signals.stopSignal != nil || isSpooled && outputError != nil && tally.end == nil
-      switch reader.next(isStopped: isStopped) {
+      let isStopped = Signals.stopSignal != nil || isSpooled && outputError != nil && tally.abortError == nil
+      switch reader.nextRecord(bufferedOnly: isStopped) {
       case .end:
-        isAtEnd = true
+        hasStoppedReading = true
         hasReadAll = hasReadAll || !isStopped
         return .end
-      case .wait(let descriptor): return .wait(descriptor: descriptor)
-      case .unreadable(let input, let error): tally.unreadable(input, error)
+      case .wouldBlock(let descriptor): return .wouldBlock(descriptor: descriptor)
+      case .unreadable(let input, let error): tally.recordReadFailure(of: input, error: error)
       case .record(let record):
-        failures?.begin()
+        failedRecordsFile?.truncateOnce()
         do throws(JSONRecord.Invalid) {
-          return .task(try reader.task(record))
+          return .task(try reader.makeTask(from: record))
         } catch {
-          failed(
-            reader.number, nil, record, .broker(AMQPError(.invalid, AMQPError.publishOperation, error.reason))
+          recordFailure(
+            recordNumber: reader.recordNumber, envelope: nil, record: record,
+            error: .broker(AMQPError(.invalid, AMQPError.publishOperation, error.reason))
           )
         }
       }
     }
   }
 
-  mutating func settled(_ task: PublishTask, _ error: AMQPError?) {
+  mutating func handleResult(of task: PublishTask, error: AMQPError?) {
     if let error {
-      abandoned(task, by: error)
-      if toSpool.last === task { refusals.block(task.envelope.destination, at: .now) }
+      handleAbandonedTask(task, error: error)
+      if toSpool.last === task { refusals.block(task.envelope.destinationKey, at: .now) }
     } else {
-      open -= 1
-      tally.published += 1
+      unsettledCount -= 1
+      tally.publishedCount += 1
       waiter?.expect(task)
-      report.published(task)
+      report.reportPublished(task)
     }
-    progress?.update(published: tally.published, bytesRead: reader.bytesRead)
+    progress?.update(published: tally.publishedCount, bytesRead: reader.bytesRead)
   }
 
-  mutating func abandoned(_ task: PublishTask, by error: AMQPError) {
-    open -= 1
-    guard isSpooled, error.kind.isRecoverable else { return failed(task, .broker(error)) }
+  mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError) {
+    unsettledCount -= 1
+    guard isSpooled, error.kind.isRecoverable else { return recordFailure(of: task, error: .broker(error)) }
     keep(task)
     if !error.isTransient { obstacle = error }
   }
 
   /// The task could be neither published nor spooled.
-  mutating func failed(_ task: PublishTask, _ error: PublishError) {
-    failed(task.number, task.envelope, task.record, error)
+  mutating func recordFailure(of task: PublishTask, error: PublishError) {
+    recordFailure(recordNumber: task.number, envelope: task.envelope, record: task.inputRecord, error: error)
   }
 
-  private mutating func failed(_ number: Int, _ task: Envelope?, _ record: [UInt8], _ error: PublishError) {
-    report.failed(number, task, error.detail)
-    tally.failed(number, error)
-    failures?.write(record)
+  private mutating func recordFailure(
+    recordNumber number: Int, envelope task: Envelope?, record: [UInt8], error: PublishError
+  ) {
+    report.reportFailed(recordNumber: number, envelope: task, reason: error.detail)
+    tally.recordFailure(recordNumber: number, error: error)
+    failedRecordsFile?.write(record)
   }
 
   /// Records that an error of the broker has ended the run before the end of the input.
-  mutating func ended(by error: AMQPError) {
-    ended(by: .broker(error))
+  mutating func abort(with error: AMQPError) {
+    abort(with: .broker(error))
   }
 
   /// The run ended before the input: with `--failed-to`, the rest of the input has failed, too.
-  mutating func ended(by error: PublishError) {
-    tally.end = error
-    defer { if !hasReadAll { tally.firstUnread = reader.number + 1 } }
-    guard failures != nil else { return }
+  mutating func abort(with error: PublishError) {
+    tally.abortError = error
+    defer { if !hasReadAll { tally.firstUnreadRecordNumber = reader.recordNumber + 1 } }
+    guard failedRecordsFile != nil else { return }
     // A command whose input goes on would seem to publish.
     var noticeAt = Instant.after(.seconds(1))
     while true {
-      if noticeAt.hasPassed, let path = failures?.path {
+      if noticeAt.hasPassed, let path = failedRecordsFile?.path {
         noticeAt = .never
         report.console.warning("\(error.sentence); writing the rest of the input to '\(path)'")
       }
-      switch nextRead() {
-      case .task(let task): failed(task, error)
-      case .wait(let descriptor): RecordReader.wait(for: descriptor, until: noticeAt)
+      switch readNextTask() {
+      case .task(let task): recordFailure(of: task, error: error)
+      case .wouldBlock(let descriptor): RecordReader.wait(for: descriptor, until: noticeAt)
       case .end: return
       }
     }
   }
 
   /// Whether to connect again at once: after a lost connection, once in a second.
-  func mayConnectAgain(after error: AMQPError) -> Bool {
-    error.kind == .lost && Signals.stopSignal == nil && nextConnection.hasPassed
+  func mayReconnectAtOnce(after error: AMQPError) -> Bool {
+    error.kind == .lost && Signals.stopSignal == nil && earliestReconnectTime.hasPassed
   }
 
   mutating func recordReconnect() {
-    nextConnection = .after(.seconds(1))
+    earliestReconnectTime = .after(.seconds(1))
   }
 
   /// Restarts the progress line, so that its rate does not include the time of the replay.
@@ -191,10 +196,10 @@ struct PublishInput: ~Copyable, SpoolableSource {
     // Those that were in flight come back one by one.
     toSpool.sort { $0.number < $1.number }
     while let deadline, hasRoom {
-      switch nextRead() {
+      switch readNextTask() {
       case .task(let task): keep(task)
-      case .wait where !toSpool.isEmpty || deadline.hasPassed, .end: return toSpool
-      case .wait(let descriptor): RecordReader.wait(for: descriptor, until: deadline)
+      case .wouldBlock where !toSpool.isEmpty || deadline.hasPassed, .end: return toSpool
+      case .wouldBlock(let descriptor): RecordReader.wait(for: descriptor, until: deadline)
       }
     }
     return toSpool
@@ -203,19 +208,19 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// These tasks are in the spool, and count as accepted.
   mutating func spooled(_ tasks: [PublishTask]) {
     for task in tasks {
-      tally.spooled += 1
-      report.spooled(task)
+      tally.spooledCount += 1
+      report.reportSpooled(task)
     }
   }
 
   mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError) {
     let reason = PublishError.spool(message: Failure(error).message)
-    for task in tasks { failed(task, reason) }
+    for task in tasks { recordFailure(of: task, error: reason) }
   }
 
   /// Completes the file of failed records.
   mutating func finish() throws(Failure) {
     BottomLine.end()
-    try failures.take()?.close()
+    try failedRecordsFile.take()?.close()
   }
 }

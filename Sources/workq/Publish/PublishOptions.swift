@@ -232,7 +232,7 @@ extension Publish {
           ]
         ) { (settings, value) throws(UsageError) in
           settings.publish.oncePeriod = try OptionValue.duration(
-            value, atLeast: OnceMark.shortestPeriod, atMost: OnceMark.longestPeriod)
+            value, atLeast: DeduplicationToken.shortestPeriod, atMost: DeduplicationToken.longestPeriod)
         },
         .value(
           "once-key", "text", "Compare <text> instead of the body", needs: ["once-per"]

@@ -7,14 +7,14 @@ struct PublishReport {
   let settings: Settings
   let console: Console
 
-  func published(_ task: PublishTask) { accepted(task, "published", "[x] Sent") }
+  func reportPublished(_ task: PublishTask) { reportAccepted(task, event: "published", label: "[x] Sent") }
 
   /// The broker could not accept it now: it went to the spool.
-  func spooled(_ task: PublishTask) { accepted(task, "spooled", "[ ] Spooled") }
+  func reportSpooled(_ task: PublishTask) { reportAccepted(task, event: "spooled", label: "[ ] Spooled") }
 
-  private func accepted(_ task: PublishTask, _ event: String, _ label: String) {
+  private func reportAccepted(_ task: PublishTask, event: String, label: String) {
     if settings.output.isJSON {
-      print(event, task.number, task.envelope)
+      printJSON(event: event, recordNumber: task.number, envelope: task.envelope)
     } else if settings.publish.printsID {
       console.print(task.envelope.message.properties.messageID ?? "")
     } else if !settings.publish.input.isBatch, Console.outputIsTerminal, !console.isQuiet {
@@ -27,30 +27,33 @@ struct PublishReport {
   }
 
   /// A record was not published; without an envelope it is no task.
-  func failed(_ number: Int, _ envelope: Envelope?, _ reason: String) {
-    if settings.output.isJSON { print("failed", number, envelope, reason) }
+  func reportFailed(recordNumber number: Int, envelope: Envelope?, reason: String) {
+    if settings.output.isJSON {
+      printJSON(event: "failed", recordNumber: number, envelope: envelope, error: reason)
+    }
   }
 
   /// Reports that nothing is published, because the limit of `--unless-waiting` is reached.
   func reportSkip(queue: String, waitingCount: Int) {
     reportSkip(
-      "'\(queue)' already has \(NumberFormat.tasks(waitingCount)) waiting",
-      [.event: "skipped", .queue: queue, .waiting: waitingCount])
+      reason: "'\(queue)' already has \(NumberFormat.tasks(waitingCount)) waiting",
+      json: [.event: "skipped", .queue: queue, .waiting: waitingCount])
   }
 
   /// Nothing is published, because of `--once-per`.
-  func skipped(queue: String, publishedIn period: Duration, mark: String) {
+  func reportDuplicate(queue: String, period: Duration, tokenQueue mark: String) {
     let advice = "(to allow it again: workq purge \(Quoted.shellWord(mark)))"
     reportSkip(
-      "already published in the last \(period.formatted) \(advice)", [.event: "skipped", .queue: queue])
+      reason: "already published in the last \(period.formatted) \(advice)",
+      json: [.event: "skipped", .queue: queue])
   }
 
-  private func reportSkip(_ reason: String, _ object: JSONObject) {
+  private func reportSkip(reason: String, json object: JSONObject) {
     if console.isVerbose { console.debug("skipped: \(reason)") } else { console.note("skipped: \(reason)") }
     if settings.output.isJSON { console.print(object) }
   }
 
-  private func print(_ event: String, _ number: Int, _ envelope: Envelope?, _ error: String? = nil) {
+  private func printJSON(event: String, recordNumber number: Int, envelope: Envelope?, error: String? = nil) {
     let isQueue = envelope?.exchange.isEmpty == true
     let (exchange, key, message) = (envelope?.exchange, envelope?.routingKey, envelope?.message)
     let object: JSONObject = [
@@ -65,65 +68,66 @@ struct PublishReport {
 /// The results of a command's tasks, in numbers.
 struct PublishTally {
   /// Tasks that failed for the same reason.
-  private struct Group {
+  private struct FailureGroup {
     let error: PublishError
     var count = 0
     /// The first records, as ranges.
-    var ranges: [ClosedRange<Int>] = []
+    var recordRanges: [ClosedRange<Int>] = []
   }
 
-  var published = 0
-  var spooled = 0
-  private(set) var failed = 0
+  var publishedCount = 0
+  var spooledCount = 0
+  private(set) var failedCount = 0
   /// For the first ten reasons.
-  private var groups: [Group] = []
+  private var failureGroups: [FailureGroup] = []
   /// Why the first input that could not be read completely could not.
-  private(set) var unreadable: Failure?
+  private(set) var readFailure: Failure?
   /// What ended the run before the end of the input.
-  var end: PublishError?
+  var abortError: PublishError?
   /// The first record that was not read, because the run ended.
-  var firstUnread: Int?
+  var firstUnreadRecordNumber: Int?
 
-  var first: PublishError? { groups.first?.error }
+  var firstError: PublishError? { failureGroups.first?.error }
 
-  mutating func failed(_ number: Int, _ error: AMQPError) {
-    failed(number, .broker(error))
+  mutating func recordFailure(recordNumber number: Int, error: AMQPError) {
+    recordFailure(recordNumber: number, error: .broker(error))
   }
 
-  mutating func failed(_ number: Int, _ error: PublishError) {
-    failed += 1
-    let index = groups.firstIndex { $0.error.hasSameReason(as: error) } ?? groups.count
-    if index == groups.count {
+  mutating func recordFailure(recordNumber number: Int, error: PublishError) {
+    failedCount += 1
+    let index = failureGroups.firstIndex { $0.error.hasSameReason(as: error) } ?? failureGroups.count
+    if index == failureGroups.count {
       guard index < 10 else { return }
-      groups.append(Group(error: error))
+      failureGroups.append(FailureGroup(error: error))
     }
-    groups[index].count += 1
-    if let last = groups[index].ranges.last, last.upperBound == number - 1 {
-      groups[index].ranges[groups[index].ranges.count - 1] = last.lowerBound...number
-    } else if groups[index].ranges.count < 10 {
-      groups[index].ranges.append(number...number)
+    failureGroups[index].count += 1
+    if let last = failureGroups[index].recordRanges.last, last.upperBound == number - 1 {
+      failureGroups[index].recordRanges[failureGroups[index].recordRanges.count - 1] =
+        last.lowerBound...number
+    } else if failureGroups[index].recordRanges.count < 10 {
+      failureGroups[index].recordRanges.append(number...number)
     }
   }
 
-  mutating func unreadable(_ input: RecordReader.Input, _ error: AMQPError) {
-    guard unreadable == nil else { return }
+  mutating func recordReadFailure(of input: RecordReader.Input, error: AMQPError) {
+    guard readFailure == nil else { return }
     let isStandardInput = input == .standardInput && error.kind == .badFile
-    unreadable = Failure(isStandardInput ? .ioError : ExitStatus(error.kind), error.sentence)
+    readFailure = Failure(isStandardInput ? .ioError : ExitStatus(error.kind), error.sentence)
   }
 
   /// For a message: "records 2, 5-6 (the queue is full); record 9 (it is not a JSON object)".
-  var failures: String {
-    var parts = groups.map { group in
+  var failureSummary: String {
+    var parts = failureGroups.map { group in
       // Those that were tried again failed later.
-      let shown = group.ranges.sorted { $0.lowerBound < $1.lowerBound }.map {
+      let shown = group.recordRanges.sorted { $0.lowerBound < $1.lowerBound }.map {
         $0.count == 1 ? "\($0.lowerBound)" : "\($0.lowerBound)-\($0.upperBound)"
       }
-      let rest = group.count - group.ranges.reduce(0) { $0 + $1.count }
+      let rest = group.count - group.recordRanges.reduce(0) { $0 + $1.count }
       let more = rest > 0 ? " and \(rest) more" : ""
       let noun = group.count == 1 ? "record" : "records"
       return "\(noun) \(shown.joined(separator: ", "))\(more) (\(group.error.detail))"
     }
-    let rest = failed - groups.reduce(0) { $0 + $1.count }
+    let rest = failedCount - failureGroups.reduce(0) { $0 + $1.count }
     if rest > 0 { parts.append("\(rest) more for other reasons") }
     return parts.joined(separator: "; ")
   }
@@ -132,39 +136,48 @@ struct PublishTally {
 /// The result of a publish: an exit code, and a line if not all tasks were published.
 extension PublishTally {
   /// Why the command fails; nil when all tasks were published or spooled.
-  func failure(at location: String, isBatch: Bool, retries: Bool = true) -> Failure? {
-    guard end != nil || failed > 0 || unreadable != nil else { return nil }
+  func failure(at location: String, isBatch: Bool, isRetryEnabled retries: Bool = true) -> Failure? {
+    guard abortError != nil || failedCount > 0 || readFailure != nil else { return nil }
     guard isBatch else { return failureOfOnlyTask(at: location) }
-    var why = unreadable?.message
-    if let end {
+    var why = readFailure?.message
+    if let end = abortError {
       let isLost = end.brokerError?.kind == .lost && !retries
       let advice = isLost ? "to reconnect, use --retry-for" : end.brokerError.flatMap(Failure.hint)
       let hint = advice.map { " (\($0))" } ?? ""
       why = "\(end.sentence)\(hint)"
     }
-    let counts = "\(published) published\(alsoSpooled), \(failed) not"
-    return Failure(published + spooled > 0 ? .partial : status, summary("\(location): \(counts)", why))
+    let counts = "\(publishedCount) published\(spooledSuffix), \(failedCount) not"
+    return Failure(
+      publishedCount + spooledCount > 0 ? .partial : exitStatus,
+      summary(counts: "\(location): \(counts)", reason: why))
   }
 
   /// What a publish has done that a signal has ended.
-  var result: String {
-    summary("\(published) of \(published + spooled + failed) published\(alsoSpooled)", nil)
+  var summaryAfterSignal: String {
+    summary(
+      counts: "\(publishedCount) of \(publishedCount + spooledCount + failedCount) published\(spooledSuffix)",
+      reason: nil)
   }
 
-  private func summary(_ start: String, _ next: String?) -> String {
-    [start, next, failed > 0 ? failures : nil, firstUnread.map(Self.unread(from:))].compactMap { $0 }
+  private func summary(counts start: String, reason next: String?) -> String {
+    [
+      start, next, failedCount > 0 ? failureSummary : nil,
+      firstUnreadRecordNumber.map(Self.unreadInputMessage(fromRecord:)),
+    ].compactMap { $0 }
       .joined(separator: ": ")
   }
 
-  static func unread(from record: Int) -> String { "the input was not read from record \(record) on" }
+  static func unreadInputMessage(fromRecord record: Int) -> String {
+    "the input was not read from record \(record) on"
+  }
 
-  private var alsoSpooled: String { spooled > 0 ? ", \(spooled) spooled" : "" }
+  private var spooledSuffix: String { spooledCount > 0 ? ", \(spooledCount) spooled" : "" }
 
   private func failureOfOnlyTask(at location: String) -> Failure? {
-    guard let cause = end ?? first else { return unreadable }
+    guard let cause = abortError ?? firstError else { return readFailure }
     guard let error = cause.brokerError else { return Failure(cause.exitStatus, cause.sentence) }
-    if end != nil {
-      return Failure(AMQPError(error.kind, error.operation, first?.detail ?? error.detail), at: location)
+    if abortError != nil {
+      return Failure(AMQPError(error.kind, error.operation, firstError?.detail ?? error.detail), at: location)
     }
     let isAboutTask = error.isFromPublish
     guard isAboutTask || error.kind == .notFound else { return Failure(error, at: location) }
@@ -174,11 +187,11 @@ extension PublishTally {
       default: Failure.messageLimit(error)
       }
     let message = "\(location): not published: \(error.detail)"
-    return Failure(status, advice.map { "\(message) (\($0))" } ?? message)
+    return Failure(exitStatus, advice.map { "\(message) (\($0))" } ?? message)
   }
 
-  private var status: ExitStatus {
-    (end ?? first)?.exitStatus ?? unreadable?.status ?? .ok
+  private var exitStatus: ExitStatus {
+    (abortError ?? firstError)?.exitStatus ?? readFailure?.status ?? .ok
   }
 }
 

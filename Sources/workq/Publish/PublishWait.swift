@@ -33,7 +33,7 @@ struct PublishWait {
         "\(NumberFormat.tasks(tasks.left)) \(tasks.left == 1 ? "continues" : "continue") "
         + "(to see how many are waiting: workq status \(queue))"
       let place = refused.map { "\($0.message); \(location)" } ?? location
-      Publish.end(by: signal, at: place, rest, output)
+      Publish.terminate(bySignal: signal, at: place, summary: rest, output: output)
     }
     if output.isJSON { console.print([.event: "ended", .tasks: tasks.count, .done: tasks.done]) }
     let elapsed = (Instant.now - start).formatted
@@ -48,7 +48,8 @@ struct PublishWait {
     if tasks.failed > 0 {
       var failures = PublishTally()
       for failure in tasks.failures {
-        failures.failed(failure.number, AMQPError(.invalid, "work", failure.reason))
+        failures.recordFailure(
+          recordNumber: failure.number, error: AMQPError(.invalid, "work", failure.reason))
       }
       let isParked = tasks.failures.contains {
         !["lost: ", "dropped: "].contains(where: $0.reason.hasPrefix)
@@ -56,8 +57,8 @@ struct PublishWait {
       let hint = isParked ? "; for details: workq failed\(waiter.hasOthers ? "" : " \(queue)")" : ""
       parts.append(
         isBatch
-          ? "\(NumberFormat.grouped(tasks.failed)) of \(NumberFormat.tasks(tasks.count)) failed: \(failures.failures)\(hint)"
-          : "the task has failed: \(failures.first?.detail ?? "")\(hint)")
+          ? "\(NumberFormat.grouped(tasks.failed)) of \(NumberFormat.tasks(tasks.count)) failed: \(failures.failureSummary)\(hint)"
+          : "the task has failed: \(failures.firstError?.detail ?? "")\(hint)")
     }
     if tasks.left > 0 {
       parts.append(

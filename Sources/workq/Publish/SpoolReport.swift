@@ -27,8 +27,8 @@ struct SpoolReport {
   /// Describes the errors of the tasks in a file, and numbers the tasks by their position in that file.
   static func describeRejections(_ errors: [AMQPError]) -> String {
     var tally = PublishTally()
-    for (index, error) in errors.enumerated() { tally.failed(index + 1, error) }
-    return "the broker refused \(NumberFormat.tasks(errors.count)): \(tally.failures)"
+    for (index, error) in errors.enumerated() { tally.recordFailure(recordNumber: index + 1, error: error) }
+    return "the broker refused \(NumberFormat.tasks(errors.count)): \(tally.failureSummary)"
   }
 
   private func printReasonForKeepingTasks(_ error: AMQPError) {
@@ -51,7 +51,7 @@ struct SpoolReport {
     if let signal = Signals.stopSignal {
       let counts =
         "\(NumberFormat.tasks(summary.publishedCount)) published; the others stay in \(directories)"
-      Publish.end(by: signal, at: location, counts, settings.output)
+      Publish.terminate(bySignal: signal, at: location, summary: counts, output: settings.output)
     }
     guard summary.lock == .acquired else {
       throw Failure(.temporary, "another publish is using the spool \(directories)")

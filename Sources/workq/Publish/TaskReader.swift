@@ -3,117 +3,134 @@ internal import WorkQueue
 
 /// Reads the tasks of a command: records, which become tasks by the template and their JSON.
 struct TaskReader: ~Copyable {
-  private static let cr = UInt8(ascii: "\r")
+  private static let carriageReturn = UInt8(ascii: "\r")
 
-  private let input: InputSettings
+  private let inputSettings: InputSettings
   private let template: TaskTemplate
   /// Whether an option names the queue, which records need not heed.
-  private let hasQueue: Bool
+  private let hasQueueOption: Bool
   private let console: Console
   private var reader: RecordReader
-  private var ids = MessageID()
+  private var messageIDs = MessageIDGenerator()
   /// The number of the last record, from 1.
-  private(set) var number = 0
+  private(set) var recordNumber = 0
   /// The number of the input whose first line was checked, the number of that line, and why all its records fail.
-  private var (checked, first) = (0, 0)
+  private var (checkedInputNumber, firstRecordNumber) = (0, 0)
   private var objection: String?
   /// Whether the last record was UTF-16, of which a newline leaves a half in the next one.
-  private var isUTF16 = false
-  private var (hasReportedCR, hasReportedEmpty, hasReportedQueue) = (false, false, false)
+  private var lastRecordWasUTF16 = false
+  private var (hasReportedCR, hasReportedEmptyRecord, hasReportedQueueOverride) = (false, false, false)
   /// Whether the lines of the input end with CR LF, as the first one does.
-  private var dropsCR = false
+  private var stripsTrailingCR = false
   /// The blank lines of an input until another line follows, and that line.
-  private var (blanks, following): ((count: Int, input: Int), RecordReader.Reading?) = ((0, 0), nil)
+  private var (pendingBlankLines, recordAfterBlankLines):
+    ((count: Int, input: Int), RecordReader.ReadResult?) = ((0, 0), nil)
   /// The first record, until there is another one.
-  private var only: [UInt8]?
+  private var soleRecord: [UInt8]?
 
   init(
-    _ inputs: [RecordReader.Input], _ input: InputSettings, _ template: TaskTemplate, hasQueue: Bool = false,
-    _ console: Console
+    inputs: [RecordReader.Input], settings input: InputSettings, template: TaskTemplate,
+    hasQueueOption: Bool = false,
+    console: Console
   ) {
-    (self.input, self.template, self.hasQueue, self.console) = (input, template, hasQueue, console)
+    (self.inputSettings, self.template, self.hasQueueOption, self.console) = (
+      input, template, hasQueueOption, console
+    )
     reader = RecordReader(inputs, delimiter: input.separator)
   }
 
   var bytesRead: Int { reader.bytesRead }
 
   /// The next record; with `isStopped`, only from what was read already.
-  mutating func next(isStopped: Bool = false) -> RecordReader.Reading {
+  mutating func nextRecord(bufferedOnly isStopped: Bool = false) -> RecordReader.ReadResult {
     while true {
-      let reading = read(isStopped: isStopped)
+      let reading = readSkippingTrailingBlankLines(bufferedOnly: isStopped)
       guard case .record(var bytes) = reading else {
-        if reading == .end, !isStopped { noteOnly() }
+        if reading == .end, !isStopped { suggestDelimiterForSoleRecord() }
         return reading
       }
-      number += 1
-      only = number == 1 && input.splits && !input.isJSON ? bytes : nil
+      recordNumber += 1
+      soleRecord = recordNumber == 1 && inputSettings.splits && !inputSettings.isJSON ? bytes : nil
       // As jq does; lines keep their numbers.
-      if input.isJSON && bytes.allSatisfy(JSONRecord.isBlank) { continue }
-      if reader.inputsOpened != checked {
+      if inputSettings.isJSON && bytes.allSatisfy(JSONRecord.isWhitespace) { continue }
+      if reader.openedInputCount != checkedInputNumber {
         // An empty line says nothing.
-        if bytes.isEmpty { objection = nil } else { check(first: bytes) }
-      } else if input.isJSON, objection != nil, number == first + 1, JSONRecord.isObject(bytes) {
+        if bytes.isEmpty { objection = nil } else { detectFormat(firstRecord: bytes) }
+      } else if inputSettings.isJSON, objection != nil, recordNumber == firstRecordNumber + 1,
+        JSONRecord.isObject(bytes)
+      {
         // Only the first line was cut off.
         objection = nil
       }
-      if input.areLines, objection == nil { checkEnd(of: bytes) }
-      if dropsCR, bytes.last == Self.cr { bytes.removeLast() }
+      if inputSettings.areLines, objection == nil { warnAboutEmptyLineOrCR(bytes) }
+      if stripsTrailingCR, bytes.last == Self.carriageReturn { bytes.removeLast() }
       return .record(bytes)
     }
   }
 
   /// The next record; blank lines at the end are none, as those of `echo "$list"` and of editors.
-  private mutating func read(isStopped: Bool) -> RecordReader.Reading {
-    while following == nil {
+  private mutating func readSkippingTrailingBlankLines(bufferedOnly isStopped: Bool)
+    -> RecordReader.ReadResult
+  {
+    while recordAfterBlankLines == nil {
       let reading = isStopped ? reader.nextBuffered() : reader.next()
-      guard input.areLines else { return reading }
+      guard inputSettings.areLines else { return reading }
       // Those that were left belong to the input before.
-      if blanks.input != reader.inputsOpened { blanks = (0, reader.inputsOpened) }
+      if pendingBlankLines.input != reader.openedInputCount {
+        pendingBlankLines = (0, reader.openedInputCount)
+      }
       switch reading {
-      case .record(let line) where line.isEmpty || line == [Self.cr]: blanks.count += 1
-      case .record where blanks.count > 0: following = reading
-      case .record, .wait: return reading
+      case .record(let line) where line.isEmpty || line == [Self.carriageReturn]: pendingBlankLines.count += 1
+      case .record where pendingBlankLines.count > 0: recordAfterBlankLines = reading
+      case .record, .wouldBlock: return reading
       case .end, .unreadable:
-        if number == 0, blanks.count > 0, reading == .end, !isStopped {
+        if recordNumber == 0, pendingBlankLines.count > 0, reading == .end, !isStopped {
           console.note("no task published: the list is empty (to publish an empty task: workq publish '')")
         }
-        blanks.count = 0
+        pendingBlankLines.count = 0
         return reading
       }
     }
-    guard blanks.count > 0 else { return following.take() ?? .end }
-    blanks.count -= 1
+    guard pendingBlankLines.count > 0 else { return recordAfterBlankLines.take() ?? .end }
+    pendingBlankLines.count -= 1
     return .record([])
   }
 
   /// Checks by the first record of an input whether it is text as it must be.
-  private mutating func check(first record: [UInt8]) {
-    (checked, first) = (reader.inputsOpened, number)
-    dropsCR = input.areLines && record.last == Self.cr && !record.dropLast().contains(Self.cr)
-    guard input.splits, input.separator != [0] else { return }
+  private mutating func detectFormat(firstRecord record: [UInt8]) {
+    (checkedInputNumber, firstRecordNumber) = (reader.openedInputCount, recordNumber)
+    stripsTrailingCR =
+      inputSettings.areLines && record.last == Self.carriageReturn
+      && !record.dropLast().contains(Self.carriageReturn)
+    guard inputSettings.splits, inputSettings.separator != [0] else { return }
     objection = TextEncoding.objection(toFirst: record)
-    if input.isJSON { objection = objection ?? JSONRecord.objection(toFirst: record) }
+    if inputSettings.isJSON { objection = objection ?? JSONRecord.objection(toFirst: record) }
   }
 
-  private mutating func checkEnd(of line: [UInt8]) {
-    if line.isEmpty, !hasReportedEmpty {
-      hasReportedEmpty = true
-      console.note("record \(number) is empty, and becomes an empty task (to remove empty lines: grep .)")
+  private mutating func warnAboutEmptyLineOrCR(_ line: [UInt8]) {
+    if line.isEmpty, !hasReportedEmptyRecord {
+      hasReportedEmptyRecord = true
+      console.note(
+        "record \(recordNumber) is empty, and becomes an empty task (to remove empty lines: grep .)")
     }
-    guard !hasReportedCR, !dropsCR, line.last == Self.cr || number == first && line.contains(Self.cr) else {
+    guard !hasReportedCR, !stripsTrailingCR,
+      line.last == Self.carriageReturn
+        || recordNumber == firstRecordNumber && line.contains(Self.carriageReturn)
+    else {
       return
     }
     hasReportedCR = true
     console.warning(
-      line.dropLast().contains(Self.cr)
+      line.dropLast().contains(Self.carriageReturn)
         ? #"the lines end with CR alone, so they become one task (to split them, use -D '\r', not --lines)"#
-        : #"record \#(number) ends with CR LF, and its task with CR (to remove CR from all: tr -d '\r')"#)
+        : #"record \#(recordNumber) ends with CR LF, and its task with CR (to remove CR from all: tr -d '\r')"#
+    )
   }
 
   /// Says at the end of an input of one record what may separate the tasks there.
-  private mutating func noteOnly() {
-    guard let record = only.take(), Console.errorIsTerminal else { return }
-    let areLines = input.separator == [UInt8(ascii: "\n")]
+  private mutating func suggestDelimiterForSoleRecord() {
+    guard let record = soleRecord.take(), Console.errorIsTerminal else { return }
+    let areLines = inputSettings.separator == [UInt8(ascii: "\n")]
     let count = record.count { $0 == (areLines ? 0 : UInt8(ascii: "\n")) }
     guard count > 1 else { return }
     console.note(
@@ -122,27 +139,32 @@ struct TaskReader: ~Copyable {
         : "publishing \(count) lines as one task (for one task per line, use --lines)")
   }
 
-  mutating func task(_ record: [UInt8]) throws(JSONRecord.Invalid) -> PublishTask {
+  mutating func makeTask(from record: [UInt8]) throws(JSONRecord.Invalid) -> PublishTask {
     if let objection { throw JSONRecord.Invalid(reason: objection) }
-    if input.splits, input.separator != [0] {
-      isUTF16 = TextEncoding.isUTF16(record) || isUTF16 && record.first == 0
-      if isUTF16 {
+    if inputSettings.splits, inputSettings.separator != [0] {
+      lastRecordWasUTF16 = TextEncoding.isUTF16(record) || lastRecordWasUTF16 && record.first == 0
+      if lastRecordWasUTF16 {
         throw JSONRecord.Invalid(reason: "UTF-16 text among other lines; save the whole list as UTF-8")
       }
     }
     var envelope =
-      input.isJSON ? try JSONRecord.envelope(record, template, &ids) : template.envelope(record, &ids)
-    if hasQueue, !hasReportedQueue, envelope.exchange.isEmpty, envelope.routingKey != template.routingKey {
-      hasReportedQueue = true
+      inputSettings.isJSON
+      ? try JSONRecord.parseEnvelope(record, template: template, messageIDs: &messageIDs)
+      : template.makeEnvelope(body: record, messageIDs: &messageIDs)
+    if hasQueueOption, !hasReportedQueueOverride, envelope.exchange.isEmpty,
+      envelope.routingKey != template.routingKey
+    {
+      hasReportedQueueOverride = true
       console.warning(
-        "record \(number) goes to the queue that it names, '\(envelope.routingKey)'; "
+        "record \(recordNumber) goes to the queue that it names, '\(envelope.routingKey)'; "
           + "--queue is only for records that name none (to use it: jq -c 'del(.queue)')")
     }
     if let queue = template.ends {
       var headers = envelope.message.properties.headers ?? FieldTable()
-      headers[TaskHeaders.waiter] = TaskEnd.header(number, queue)
+      headers[TaskHeaders.waiter] = TaskEnd.header(recordNumber, queue)
       envelope.message.properties.headers = headers
     }
-    return PublishTask(number: number, envelope, record: input.failedTo == nil ? [] : record)
+    return PublishTask(
+      number: recordNumber, envelope: envelope, inputRecord: inputSettings.failedTo == nil ? [] : record)
   }
 }

@@ -22,7 +22,7 @@ struct TaskTemplate {
   }
 
   /// A task with this body, with an id and a timestamp if it has none.
-  func envelope(_ body: [UInt8], _ ids: inout MessageID) -> Envelope {
+  func makeEnvelope(body: [UInt8], messageIDs ids: inout MessageIDGenerator) -> Envelope {
     var properties = properties
     if properties.messageID == nil { properties.messageID = ids.next() }
     if properties.timestamp == nil { properties.timestamp = UInt64(time(nil)) }
@@ -40,7 +40,7 @@ struct TaskTemplate {
 
 extension TaskTemplate {
   /// The template by the options, the environment's trace and the queue.
-  init(_ publish: PublishSettings, queue: String, _ console: Console) throws(Failure) {
+  init(settings publish: PublishSettings, queue: String, console: Console) throws(Failure) {
     self.init(properties: publish.properties, routingKey: queue, delay: publish.delay)
     properties.deliveryMode = properties.deliveryMode ?? .persistent
     if let exchange = publish.exchange { (self.exchange, routingKey) = (exchange, publish.routingKey ?? "") }

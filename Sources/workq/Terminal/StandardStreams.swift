@@ -56,7 +56,7 @@ enum StandardStreams {
         return bytes
       case .unreadable(_, let error):
         throw Failure(.ioError, error.sentence)
-      case .wait(let descriptor):
+      case .wouldBlock(let descriptor):
         if let signal = Signals.stopSignal { Signals.die(by: signal) }
         RecordReader.wait(for: descriptor, until: noticeAt)
         if noticeAt.hasPassed {

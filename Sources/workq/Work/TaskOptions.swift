@@ -167,11 +167,11 @@ extension Work {
         .flag(
           "reply", common: true, "Send the command's output back to `workq call`",
           "It goes to the queue that the task names (`reply_to`). See REPLIES in workq-work(1)."
-        ) { $0.work.worker.answers.replies = true },
+        ) { $0.work.worker.answers.sendsReplies = true },
         .value(
           "then", "queue", "If the command succeeds, publish its output to this queue",
           "A missing queue is created. See REPLIES in workq-work(1).",
-          apply: OptionValue.queue { $0.work.worker.answers.next = $1 }),
+          apply: OptionValue.queue { $0.work.worker.answers.nextQueue = $1 }),
       ])
   }
 }

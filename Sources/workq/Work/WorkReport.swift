@@ -212,12 +212,12 @@ struct WorkReport {
     case .unanswered(let job, let queue, let reason, _):
       LossReport.undeliveredOutput(of: job, to: queue, reason: reason)
     case .copiesWait(let error, let tasks, let retry):
-      "cannot \(options.answers == AnswerOptions() ? "retry or park" : "reply to, retry or park") "
+      "cannot \(options.answers == OutputRouting() ? "retry or park" : "reply to, retry or park") "
         + "\(NumberFormat.tasks(tasks)): \(error.operation): \(error.detail); "
         + (options.acknowledges ? "the broker keeps the originals; " : "")
         + "trying again in \(retry.formatted)"
     case .copiesPublished:
-      options.answers == AnswerOptions()
+      options.answers == OutputRouting()
         ? "failed tasks can be retried and parked again"
         : "replies can be sent again, and failed tasks retried and parked"
     case .copiesBlocked(let reason):

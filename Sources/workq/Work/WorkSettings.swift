@@ -47,7 +47,8 @@ struct WorkSettings: Equatable {
     let options = [
       ("--argument", work.command.takesArgument), ("--replace", work.command.replacesPlaceholders),
       ("--resident", work.resident != nil), ("--batch", work.batch != nil),
-      ("--reply", isFake && worker.answers.replies), ("--then", isFake && worker.answers.next != nil),
+      ("--reply", isFake && worker.answers.sendsReplies),
+      ("--then", isFake && worker.answers.nextQueue != nil),
     ]
     if command.isEmpty, let option = options.first(where: { $0.1 }) {
       throw UsageError("\(option.0) needs a command, after '--'")
@@ -198,7 +199,7 @@ struct WorkSettings: Equatable {
       throw Failure(.usage, "--also needs other queues: one is given twice")
     }
     for queue in options.queues {
-      guard options.answers.next != queue else {
+      guard options.answers.nextQueue != queue else {
         throw Failure(.usage, "--then needs another queue: each task of '\(queue)' would add another one")
       }
       let failedQueue = options.failedQueue(of: queue)

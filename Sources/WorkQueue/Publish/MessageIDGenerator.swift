@@ -4,20 +4,20 @@ internal import SystemSupport
 /// Makes message ids: random UUIDs (version 4) as text.
 ///
 /// Foundation's UUIDs need a system call and a printf(3) each: a fifth of the CPU time of publishing a small task.
-package struct MessageID: ~Copyable {
+package struct MessageIDGenerator: ~Copyable {
   /// As many random bytes as one system call returns.
-  private var random = [UInt64](repeating: 0, count: 32)
-  private var used = 32
+  private var randomWords = [UInt64](repeating: 0, count: 32)
+  private var usedWordCount = 32
 
   package init() {}
 
   /// A new id: "b6f0a7f2-4d5b-4c36-9d3e-5b1f6f0c9a11".
   package mutating func next() -> String {
-    if used == random.count { refill() }
+    if usedWordCount == randomWords.count { refill() }
     // The first digit of the third group is the version, and the first two bits of the fourth one are the variant.
-    var high = random[used] & ~0xf000 | 0x4000
-    var low = random[used + 1] >> 2 | 1 << 63
-    used += 2
+    var high = randomWords[usedWordCount] & ~0xf000 | 0x4000
+    var low = randomWords[usedWordCount + 1] >> 2 | 1 << 63
+    usedWordCount += 2
     return unsafe String(unsafeUninitializedCapacity: 36) { text in
       for index in 0..<36 {
         guard index != 8, index != 13, index != 18, index != 23 else {
@@ -33,14 +33,14 @@ package struct MessageID: ~Copyable {
   }
 
   /// The id of a message that follows from another one: the same for the same id and queue.
-  package static func derived(from id: String, for queue: String) -> String {
+  package static func derivedID(from id: String, for queue: String) -> String {
     let (digits, ends) = (Array("\(id)\0\(queue)".utf8).digest, [8, 12, 16, 20, 32])
     return zip([0] + ends, ends).map { String(digits.dropFirst($0).prefix($1 - $0)) }.joined(separator: "-")
   }
 
   private mutating func refill() {
-    let code = unsafe random.withUnsafeMutableBytes { unsafe getentropy($0.baseAddress, $0.count) }
+    let code = unsafe randomWords.withUnsafeMutableBytes { unsafe getentropy($0.baseAddress, $0.count) }
     precondition(code == 0, "the system has no random numbers")
-    used = 0
+    usedWordCount = 0
   }
 }

@@ -5,7 +5,7 @@ internal import SystemSupport
 ///
 /// Who has the exclusive queue `lock` may publish. Then the mark, a message in a queue of its own, says for most of the
 /// period that it was done. The names are the same in all versions of workq, and on all machines.
-package struct OnceMark: Equatable, Sendable {
+package struct DeduplicationToken: Equatable, Sendable {
   package static let shortestPeriod = Duration.seconds(10)
   /// The queue outlives its mark.
   package static let longestPeriod = DelayQueue.longestDelay - expiryMargin
@@ -14,21 +14,21 @@ package struct OnceMark: Equatable, Sendable {
   private static let expiryMargin = Duration.seconds(3600)
 
   package let period: Duration
-  private let stem: String
+  private let queueNamePrefix: String
 
   /// With a key, the body does not count.
   package init(queue: String, period: Duration, key: [UInt8]?, body: [UInt8]) {
     let text = key.map { Array("key:".utf8) + $0 } ?? Array("body:".utf8) + body
     self.period = period
-    stem = "\(queue).once.\(period.milliseconds)ms.\(text.digest)"
+    queueNamePrefix = "\(queue).once.\(period.milliseconds)ms.\(text.digest)"
   }
 
   /// The queue that has the mark.
   ///
   /// It is classic, whatever the virtual host's default: only there does a declaration renew `x-expires`, and an
   /// exact count come with the answer.
-  func queue(_ slot: Int) -> Queue {
-    var queue = Queue(name: "\(stem).\(slot)")
+  func tokenQueue(slot: Int) -> Queue {
+    var queue = Queue(name: "\(queueNamePrefix).\(slot)")
     queue.arguments = [
       "x-queue-type": .text("classic"), "x-expires": .int64((period + Self.expiryMargin).milliseconds),
     ]
@@ -36,8 +36,8 @@ package struct OnceMark: Equatable, Sendable {
   }
 
   /// The queue that only one connection can have.
-  func lock(_ slot: Int) -> Queue {
-    var queue = Queue(name: "\(stem).\(slot).lock", arguments: ["x-queue-type": .text("classic")])
+  func lockQueue(slot: Int) -> Queue {
+    var queue = Queue(name: "\(queueNamePrefix).\(slot).lock", arguments: ["x-queue-type": .text("classic")])
     (queue.isExclusive, queue.isDurable) = (true, false)
     return queue
   }

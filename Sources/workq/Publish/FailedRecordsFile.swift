@@ -4,13 +4,13 @@ internal import SystemSupport
 /// The file of `--failed-to`: records that were not published, ready to be published again.
 ///
 /// It keeps its contents until the first record of the input is read.
-struct FailedRecords: ~Copyable {
+struct FailedRecordsFile: ~Copyable {
   let path: FilePath
   private let descriptor: Int32
   private let delimiter: [UInt8]
-  private var hasBegun = false
+  private var hasTruncated = false
   /// The errno of the first failure; 0 when there was none.
-  private var code: Int32 = 0
+  private var errorNumber: Int32 = 0
 
   /// Opens the file, or creates it; nil without the option.
   ///
@@ -18,8 +18,8 @@ struct FailedRecords: ~Copyable {
   init?(_ input: InputSettings) throws(Failure) {
     guard let path = input.failedTo else { return nil }
     let new = unsafe open(path.cString, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
-    guard new >= 0 else { throw Self.failed(path, errno) }
-    if (input.files + ["/dev/stdin"]).contains(where: { Self.isSame($0, new) }) {
+    guard new >= 0 else { throw Self.writeFailure(path: path, errorNumber: errno) }
+    if (input.files + ["/dev/stdin"]).contains(where: { Self.isSameRegularFile($0, descriptor: new) }) {
       Glibc.close(new)
       throw Failure(.usage, "--failed-to '\(path)' is also an input, and would be overwritten")
     }
@@ -31,9 +31,9 @@ struct FailedRecords: ~Copyable {
   /// Empties the file, the first time.
   ///
   /// A new file takes its place: the input may be a pipe from a program that still reads the old one.
-  mutating func begin() {
-    guard !hasBegun else { return }
-    hasBegun = true
+  mutating func truncateOnce() {
+    guard !hasTruncated else { return }
+    hasTruncated = true
     var (old, entry) = (stat(), stat())
     // A terminal or pipe has no length.
     guard unsafe fstat(descriptor, &old) == 0, old.st_size > 0 else { return }
@@ -49,11 +49,11 @@ struct FailedRecords: ~Copyable {
   }
 
   mutating func write(_ record: [UInt8]) {
-    guard code == 0 else { return }
+    guard errorNumber == 0 else { return }
     let end = lseek(descriptor, 0, SEEK_CUR)
-    code = StandardStreams.write(record + delimiter, to: descriptor)
+    errorNumber = StandardStreams.write(record + delimiter, to: descriptor)
     // A part of a record would be another one.
-    if code != 0 { _ = ftruncate(descriptor, end) }
+    if errorNumber != 0 { _ = ftruncate(descriptor, end) }
   }
 
   /// Flushes the records to the disk, or removes the file if it is empty.
@@ -62,21 +62,21 @@ struct FailedRecords: ~Copyable {
   consuming func close() throws(Failure) {
     var (status, entry) = (stat(), stat())
     let isFile = unsafe fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
-    if code == 0 && isFile && fsync(descriptor) != 0 { code = errno }
+    if errorNumber == 0 && isFile && fsync(descriptor) != 0 { errorNumber = errno }
     Glibc.close(descriptor)
     // A link to another place stays.
     if isFile, status.st_size == 0, unsafe lstat(path.cString, &entry) == 0, entry.st_ino == status.st_ino {
       unsafe unlink(path.cString)
     }
-    if code != 0 { throw Self.failed(path, code) }
+    if errorNumber != 0 { throw Self.writeFailure(path: path, errorNumber: errorNumber) }
   }
 
-  private static func failed(_ path: FilePath, _ code: Int32) -> Failure {
+  private static func writeFailure(path: FilePath, errorNumber code: Int32) -> Failure {
     let reason = unsafe String(cString: strerror(code))
     return Failure(.cannotCreate, "cannot write the failed records to '\(path)': \(reason)")
   }
 
-  private static func isSame(_ input: FilePath, _ descriptor: Int32) -> Bool {
+  private static func isSameRegularFile(_ input: FilePath, descriptor: Int32) -> Bool {
     var (one, other) = (stat(), stat())
     guard unsafe stat(input.cString, &one) == 0, unsafe fstat(descriptor, &other) == 0
     else { return false }

@@ -3,37 +3,39 @@ internal import Glibc
 internal import SystemSupport
 
 /// Where the output of a command goes when its task has ended.
-package struct AnswerOptions: Equatable, Sendable {
+package struct OutputRouting: Equatable, Sendable {
   /// Whether it is sent to the queue that the task names (`reply_to`).
-  package var replies = false
+  package var sendsReplies = false
   /// The queue for which it becomes a task after a success; nil means none.
-  package var next: String?
+  package var nextQueue: String?
 
   package init() {}
 
   /// Whether callers wait for this worker, or for those behind it.
-  var servesCallers: Bool { replies || next != nil }
+  var servesCallers: Bool { sendsReplies || nextQueue != nil }
 
   /// Whether anybody gets the output of this task's command.
-  func areWanted(by delivery: Delivery) -> Bool { next != nil || replies && delivery.replyTo != nil }
+  func needsOutput(of delivery: Delivery) -> Bool {
+    nextQueue != nil || sendsReplies && delivery.replyTo != nil
+  }
 
   /// Where something is published before a task is settled for good: its answer, and the task that its output becomes.
-  func destinations(for result: JobResult) -> [Outgoing.Destination] {
-    let isPassedOn = next != nil && result.settlement == .acknowledge
+  func destinations(for result: JobResult) -> [TaskPublish.Destination] {
+    let isPassedOn = nextQueue != nil && result.settlement == .acknowledge
     let isAnswered =
-      replies && result.job.delivery.replyTo != nil && result.outcome != .abandoned
+      sendsReplies && result.job.delivery.replyTo != nil && result.outcome != .abandoned
       && [.acknowledge, .park, .drop].contains(result.settlement)
-    return (isAnswered ? [.caller] : []) + (isPassedOn ? [.nextQueue] : [])
+    return (isAnswered ? [.replyQueue] : []) + (isPassedOn ? [.nextQueue] : [])
   }
 }
 
 /// The output of a batch, which is one task for the next queue: the first of the batch's tasks publishes it, and the others wait
 /// for that.
-final class SharedAnswer {
+final class BatchOutput {
   /// The publish of the output.
   ///
   /// The reference is weak, so that a retained result does not keep a task's body in memory.
-  weak var outgoing: Outgoing?
+  weak var publish: TaskPublish?
   var isPublished = false
   /// The number of tasks that share the output.
   let taskCount: Int
@@ -70,15 +72,15 @@ extension Job {
   ///
   /// Repeated ones have the same message id.
   func answer(
-    to destination: Outgoing.Destination, _ queue: String, _ answers: AnswerOptions, at now: Instant
+    to destination: TaskPublish.Destination, _ queue: String, _ answers: OutputRouting, at now: Instant
   ) -> Message {
     let task = delivery.message.properties
     var properties = Message.Properties(deliveryMode: .persistent)
     properties.correlationID = task.correlationID ?? task.messageID
-    properties.messageID = task.messageID.map { MessageID.derived(from: $0, for: queue) }
+    properties.messageID = task.messageID.map { MessageIDGenerator.derivedID(from: $0, for: queue) }
     properties.timestamp = UInt64(time(nil))
     var headers = FieldTable()
-    if destination == .caller {
+    if destination == .replyQueue {
       if DirectReply.isToken(queue) { properties.deliveryMode = .transient }
       result?.outcome.record(in: &headers)
       if let result, result.settlement != .acknowledge {
@@ -88,7 +90,7 @@ extension Job {
     } else {
       if task.deliveryMode == .transient { properties.deliveryMode = .transient }
       // Without an answer from here, the last queue's worker gives it, as long as the caller waits.
-      if !answers.replies {
+      if !answers.sendsReplies {
         properties.replyTo = delivery.replyTo
         properties.expiration = callTimeout(after: .zero, from: now).map { "\(max(1, $0.milliseconds))" }
       }
@@ -100,7 +102,7 @@ extension Job {
     }
     properties.headers = headers.entries.isEmpty ? nil : headers
     // A caller gets what is said of its own task.
-    let isOthers = destination == .caller && result?.shared != nil
+    let isOthers = destination == .replyQueue && result?.shared != nil
     return Message(body: isOthers ? [] : result?.answer ?? [], properties: properties)
   }
 }

@@ -6,58 +6,59 @@ internal import SystemSupport
 ///    another.
 /// 2. One that has refused or returned a message, or not replied to it, is on trial until it takes one: the next one follows
 ///    when all others have their replies, and a pause is over.
-final class Lane {
+final class DestinationState {
   /// What tells the queue of a message from others.
-  struct Target: Hashable {
+  struct Key: Hashable {
     let exchange: String
     let routingKey: String
-    let needs: QueueSetup.Target?
+    let requiredQueue: QueueSetup.Target?
   }
 
   /// How much of its messages may be in flight: more gains nothing, and makes a report of unknown results longer.
-  static var room: Int { 8_000_000 }
+  static var maxInFlightWeight: Int { 8_000_000 }
 
-  struct Trial {
+  struct BackoffState {
     /// Whether a message was returned because there is no such queue.
-    var isMissing = false
+    var isQueueMissing = false
     /// Whether it has not replied to one in time, while others did.
-    var isSilent = false
+    var isUnresponsive = false
     /// Number of brokers that were left because of it.
-    var brokersLeft = 0
+    var failoverCount = 0
     /// When the next message may be sent; after the last retry, they are sent at once, and each gets its reply.
     var retries = RetrySchedule()
   }
 
-  let target: Target
-  /// How much is in flight, by `Parcel.weight`.
-  var inFlight: Int = 0 {
-    didSet { assert(inFlight >= 0, "a lane cannot release more weight than it has in flight") }
+  let key: Key
+  /// How much is in flight, by `PendingPublish.weight`.
+  var inFlightWeight: Int = 0 {
+    didSet { assert(inFlightWeight >= 0, "a lane cannot release more weight than it has in flight") }
   }
-  private var current: Trial?
+  private var activeBackoff: BackoffState?
 
-  init(_ target: Target) { self.target = target }
+  init(_ target: Key) { self.key = target }
 
   /// Whether a message has this target; to make one and compare it costs more.
-  func leads(to parcel: Parcel) -> Bool {
-    parcel.queue == target.routingKey && parcel.envelope.exchange == target.exchange
-      && parcel.needs == target.needs
+  func matches(_ parcel: PendingPublish) -> Bool {
+    parcel.queue == key.routingKey && parcel.envelope.exchange == key.exchange
+      && parcel.requiredQueue == key.requiredQueue
   }
 
-  var isOnTrial: Bool { current != nil }
+  var isBackingOff: Bool { activeBackoff != nil }
   /// To change it begins one.
-  var trial: Trial {
-    get { current ?? Trial() }
-    set { current = newValue }
+  var backoff: BackoffState {
+    get { activeBackoff ?? BackoffState() }
+    set { activeBackoff = newValue }
   }
 
   /// The queue has taken a message.
-  func endTrial() { if isOnTrial { current = nil } }
+  func resetBackoff() { if isBackingOff { activeBackoff = nil } }
 
   /// When the next message may be sent; `never` if a reply must come first.
-  var opening: Instant {
-    guard isOnTrial else { return inFlight < Self.room ? .past : .never }
+  var nextSendTime: Instant {
+    guard isBackingOff else { return inFlightWeight < Self.maxInFlightWeight ? .past : .never }
     return min(
-      inFlight == 0 ? trial.retries.nextAttemptAt : .never, trial.isSilent ? .never : trial.retries.deadline)
+      inFlightWeight == 0 ? backoff.retries.nextAttemptAt : .never,
+      backoff.isUnresponsive ? .never : backoff.retries.deadline)
   }
 
   /// Delays the next attempt, unless it is delayed.
@@ -65,9 +66,9 @@ final class Lane {
   /// `silence` is for how long it has not replied: that is a part of `retryFor`.
   ///
   /// - Returns: the time until then; nil when `retryFor` is over, and there is no next attempt.
-  func scheduleRetry(for retryFor: Duration?, after silence: Duration) -> Duration? {
-    trial.isMissing = false
-    trial.retries.setDeadlineIfNeeded(timeout: retryFor, since: .after(.zero - silence))
-    return trial.retries.scheduleNextAttempt()
+  func scheduleRetry(timeout retryFor: Duration?, unresponsiveFor silence: Duration) -> Duration? {
+    backoff.isQueueMissing = false
+    backoff.retries.setDeadlineIfNeeded(timeout: retryFor, since: .after(.zero - silence))
+    return backoff.retries.scheduleNextAttempt()
   }
 }
