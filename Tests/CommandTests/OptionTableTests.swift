@@ -131,10 +131,10 @@ import WorkQueue
   /// workq 1.0 accepted the values of `--watch` and `--dead-letter` as separate arguments.
   @Test func `accepts an optional value after =, and separately only for --watch and --dead-letter`() throws {
     let bare = try CommandLines.settings(["publish", "--spool", "x"])
-    #expect(bare.publish.spool == SpoolSettings(isUsed: true))
+    #expect(bare.publish.spool == SpoolSettings(isEnabled: true))
     #expect(bare.operands == ["x"])
     let named = try CommandLines.settings(["publish", "--spool=/a=b", "--", "--spool=x"])
-    #expect(named.publish.spool == SpoolSettings(isUsed: true, directory: "/a=b"))
+    #expect(named.publish.spool == SpoolSettings(isEnabled: true, directory: "/a=b"))
     #expect(named.operands == ["--spool=x"])
     let watches: [([String], Duration, [String])] = [
       (["--watch"], .seconds(2), []), (["--watch", "5s", "q"], .seconds(5), ["q"]),

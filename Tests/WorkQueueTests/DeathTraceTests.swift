@@ -42,10 +42,10 @@ import Testing
       _ = dead.search()
     }
     var finder = DeathTrace(in: directory)
-    let start = disk.clock()
-    disk.clock = { start + 50_000_000_000 }
+    let start = disk.wallClockNanoseconds()
+    disk.wallClockNanoseconds = { start + 50_000_000_000 }
     var second = DeathTrace(in: directory, disk: disk)
-    disk.clock = { start + 70_000_000_000 }
+    disk.wallClockNanoseconds = { start + 70_000_000_000 }
     var third = DeathTrace(in: directory, disk: disk)
     let answers = [finder.search(), second.search(), third.search()]
     #expect(answers == [true, true, false])

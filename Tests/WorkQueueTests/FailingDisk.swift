@@ -20,7 +20,7 @@ final class FailingDisk {
   private let deathAt: Int
   /// Keeps the contents of removed files: on the disk they exist until their directory is synced.
   private let attic: String
-  private(set) var calls: [Disk.Call] = []
+  private(set) var calls: [Disk.SystemCall] = []
   private var unsyncedFiles: Set<String> = []
   /// Changes of file names that have not reached the disk, oldest first.
   private var changes: [Change] = []
@@ -52,7 +52,7 @@ final class FailingDisk {
   }
 
   /// Records what a call that is about to succeed changes, and how to undo it.
-  private func note(_ call: Disk.Call) {
+  private func note(_ call: Disk.SystemCall) {
     let (path, files) = (call.path.description, FileManager.default)
     switch call.name {
     case .makeDirectory, .open:

@@ -89,7 +89,7 @@ import Testing
     try spool.replace(segment, with: rest)
   }
 
-  private static let callsOfARun: [Disk.Call] = {
+  private static let callsOfARun: [Disk.SystemCall] = {
     guard let scratch = try? Scratch(), let disk = try? FailingDisk(attic: "\(scratch.path)/attic") else {
       return []
     }

@@ -36,7 +36,7 @@ import Testing
       hasFailed = calls > fails
       fails += 1
       guard hasFailed else { continue }
-      #expect(error?.code == code, "call \(fails): \(String(describing: error))")
+      #expect(error?.errorNumber == code, "call \(fails): \(String(describing: error))")
       #expect(error?.path.description.hasPrefix(directory) == true)
       #expect(error?.detail == String(cString: strerror(code)))
       try expect(scratch.names(), equals: before, "call \(fails)")
@@ -95,7 +95,7 @@ import Testing
     try scratch.write([], to: "spool")
     for path in [directory, "\(directory)/below"] {
       let error = failure { () throws(SpoolError) in _ = try Spool(directory: path) }
-      #expect(error?.code == ENOTDIR)
+      #expect(error?.errorNumber == ENOTDIR)
       #expect(error?.detail == String(cString: strerror(ENOTDIR)))
     }
     let error = failure { () throws(SpoolError) in _ = try Spool(directory: "") }
@@ -129,7 +129,7 @@ import Testing
     try disk.remount("ro")
     for path in ["\(disk.path)/spool", "\(disk.path)/other"] {
       let error = failure { () throws(SpoolError) in _ = try Spool(directory: path) }
-      #expect(error?.code == EROFS)
+      #expect(error?.errorNumber == EROFS)
       #expect(error?.detail == String(cString: strerror(EROFS)))
     }
   }
@@ -141,7 +141,7 @@ import Testing
     try spool.add([task("first")])
     let large = task(String(repeating: "x", count: 1 << 20))
     let error = failure { () throws(SpoolError) in try spool.add([task("second"), large]) }
-    #expect(error?.code == ENOSPC)
+    #expect(error?.errorNumber == ENOSPC)
     try expect(scratch.names(in: "disk/spool").count, equals: 2)
     try spool.add([task("third")])
     try expect(texts(spool), equals: ["first", "third"])

@@ -17,8 +17,8 @@ import Testing
     var heldBack: [PublishTask] = []
     var hasStoppedReading: Bool = false
     var hasOutputFailed: Bool = false
-    var refusals: ReplaySchedule = ReplaySchedule()
-    var obstacle: AMQPError?
+    var replaySchedule: ReplaySchedule = ReplaySchedule()
+    var persistentSpoolReason: AMQPError?
     var reconnectCount: Int = 0
     var spooledCount: Int = 0
     var failedCount: Int = 0
@@ -34,7 +34,9 @@ import Testing
 
     mutating func next() -> SourceItem {
       while let task = read() {
-        guard refusals.blockedDestinations.contains(task.envelope.destinationKey) else { return .task(task) }
+        guard replaySchedule.blockedDestinations.contains(task.envelope.destinationKey) else {
+          return .task(task)
+        }
         heldBack.append(task)
       }
       return .end
@@ -43,14 +45,14 @@ import Testing
     mutating func handleResult(of task: PublishTask, error: AMQPError?) {
       guard let error else { return }
       handleAbandonedTask(task, error: error)
-      refusals.block(task.envelope.destinationKey, at: system.now)
+      replaySchedule.block(task.envelope.destinationKey, at: system.now)
     }
 
     mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError) {
       if error.kind.isRecoverable { heldBack.append(task) } else { failedCount += 1 }
     }
 
-    mutating func rest(until deadline: Instant?) -> [PublishTask] {
+    mutating func takeTasksToSpool(readingUntil deadline: Instant?) -> [PublishTask] {
       while let deadline, system.now < deadline, let task = read() {
         heldBack.append(task)
         system.advance(by: readTime)
@@ -62,7 +64,7 @@ import Testing
     func mayReconnectAtOnce(after error: AMQPError) -> Bool { error.kind == .lost }
     mutating func recordReconnect() { reconnectCount += 1 }
     mutating func didFinishFirstReplay() {}
-    mutating func spooled(_ tasks: [PublishTask]) { spooledCount += tasks.count }
+    mutating func recordSpooled(_ tasks: [PublishTask]) { spooledCount += tasks.count }
     mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError) {
       failedCount += tasks.count
     }
@@ -82,7 +84,7 @@ import Testing
   private func publish(_ bodies: String..., unlessWaiting count: Int? = nil) throws -> SpooledPublish.Result {
     input.unread = bodies[...]
     let queues = QueueFamily(queue: "a", others: [])
-    let limit = count.map { SpooledPublish.WaitingLimit(queues: queues, count: $0) }
+    let limit = count.map { SpooledPublish.BacklogLimit(queues: queues, count: $0) }
     var publish = SpooledPublish(
       options: spool.options, environment: spool.system.environment, report: spool.record)
     return try publish.run(&input, using: &publisher, unless: limit)
@@ -166,7 +168,7 @@ import Testing
     publisher.alarm = { SpoolFixture.unreachable }
     let error = #expect(throws: SpoolingError.self) { try publish("a1") }
     #expect(error?.brokerError == SpoolFixture.unreachable)
-    #expect(error?.spoolError.code == ENOSPC)
+    #expect(error?.spoolError.errorNumber == ENOSPC)
     #expect(input.spooledCount == 0)
     #expect(input.failedCount == 1)
   }
@@ -175,7 +177,7 @@ import Testing
     try spool.add(["a1", "a2", "b1"])
     publisher.respond = { _ in .fail(SpoolFixture.queueFull) }
     publisher.readyCount = 3
-    try expect(publish("a3", unlessWaiting: 5), equals: .skipped(queue: "a", waitingCount: 5))
+    try expect(publish("a3", unlessWaiting: 5), equals: .skipped(queue: "a", backlogCount: 5))
     #expect(input.unread == ["a3"])
     try expect(publish("a3", unlessWaiting: 6), equals: .finished)
     #expect(input.spooledCount == 1)

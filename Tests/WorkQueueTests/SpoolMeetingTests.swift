@@ -87,7 +87,7 @@ import Testing
       let scratch = try Scratch()
       let path = "\(scratch.path)/spool"
       var plain = Disk()
-      plain.clock = { 1_000 }
+      plain.wallClockNanoseconds = { 1_000 }
       var disk = plain
       var calls = -3  // The first three calls open the directory.
       _ = try Spool(directory: path)

@@ -87,11 +87,11 @@ import Testing
     try spool.add(["a1", "a2"])
     publisher.respond = { [tooLarge] in $0 == "a1" ? .fail(tooLarge) : .confirm }
     let summary = try flush()
-    let path = try #require(summary.filesSetAside.first)
-    #expect(summary.filesSetAsideEarlier == [])
-    #expect(spool.events == [.rejectedTasksSetAside(path: path, errors: [tooLarge])])
+    let path = try #require(summary.quarantinedFiles.first)
+    #expect(summary.filesQuarantinedEarlier == [])
+    #expect(spool.events == [.rejectedTasksQuarantined(path: path, errors: [tooLarge])])
     try expect(spool.contents(), equals: [])
-    try expect(flush().filesSetAsideEarlier, equals: [path])
+    try expect(flush().filesQuarantinedEarlier, equals: [path])
     let name = URL(filePath: "\(path)").lastPathComponent
     try expect(spool.open().read(name), equals: [SpoolFixture.envelope("a1")])
   }
@@ -100,16 +100,16 @@ import Testing
     try spool.add(["a1"], ["a2"], ["a3"])
     publisher.respond = { [tooLarge] in $0 == "a2" ? .fail(tooLarge) : .confirm }
     spool.options.disk.intercept = { $0.name == .write ? ENOSPC : nil }
-    #expect(failure { () throws(SpoolError) in try flush() }?.code == ENOSPC)
+    #expect(failure { () throws(SpoolError) in try flush() }?.errorNumber == ENOSPC)
     try expect(spool.contents(), equals: [["a2"]])
   }
 
   @Test func `sets a damaged segment aside, and publishes the others`() throws {
     try spool.add(["a1"], ["a2"])
     try spool.scratch.write([1, 2, 3], to: "spool/\(spool.open().segments()[0])")
-    let path = try #require(try flush().filesSetAside.first)
+    let path = try #require(try flush().quarantinedFiles.first)
     let reason = "it is not a spool file, or it is incomplete"
-    #expect(spool.events == [.corruptSegmentSetAside(path: path, reason: reason)])
+    #expect(spool.events == [.corruptSegmentQuarantined(path: path, reason: reason)])
     #expect(publisher.confirmed == ["a2"])
   }
 
@@ -117,7 +117,7 @@ import Testing
     try spool.add(["a1"], ["a2"])
     let unreadable = try spool.options.directory + "/\(spool.open().segments()[0])"
     spool.options.disk.intercept = { $0.path == unreadable ? EIO : nil }
-    #expect(failure { () throws(SpoolError) in try flush() }?.code == EIO)
+    #expect(failure { () throws(SpoolError) in try flush() }?.errorNumber == EIO)
     try expect(spool.contents(), equals: [["a1"]])
   }
 

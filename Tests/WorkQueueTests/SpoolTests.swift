@@ -32,7 +32,8 @@ import Testing
     let spool = try Spool(directory: directory)
     try spool.add([task("1"), task("2")])
     let segment = try #require(try spool.segments().first)
-    try scratch.write([UInt8](repeating: 1, count: 10_000), to: "spool/\(SpoolName.rest(of: segment))")
+    try scratch.write(
+      [UInt8](repeating: 1, count: 10_000), to: "spool/\(SpoolName.remainderDraft(of: segment))")
     try spool.replace(segment, with: [task("2")])
     try expect(textsBySegment(spool), equals: [["2"]])
   }
@@ -43,7 +44,7 @@ import Testing
     try spool.add([task("1")])
     try expect(textsBySegment(spool), equals: [["1"]])
     #expect(access((name + "/spool/lock").cString, F_OK) == 0)
-    let path = try spool.setAside(try spool.segments()[0])
+    let path = try spool.quarantine(try spool.segments()[0])
     #expect(access(path.cString, F_OK) == 0)
     for file in [path, name + "/spool/lock"] { #expect(unlink(file.cString) == 0) }
     for directory in [name + "/spool", name] { #expect(rmdir(directory.cString) == 0) }
@@ -82,7 +83,7 @@ import Testing
     let name = SpoolName.segment(1)
     try FileManager.default.createSymbolicLink(
       atPath: "\(directory)/\(name)", withDestinationPath: "\(directory)/\(try spool.segments()[0])")
-    #expect(failure { () throws(SpoolError) in _ = try spool.read(name) }?.code == ELOOP)
+    #expect(failure { () throws(SpoolError) in _ = try spool.read(name) }?.errorNumber == ELOOP)
   }
 
   // MARK: Order
@@ -91,7 +92,7 @@ import Testing
     var disk = Disk()
     let times: [UInt64] = [5_000, 4_000, 0, 6_000, 6_000, 1, .max - 3, 7]
     for (index, time) in times.enumerated() {
-      disk.clock = { time }
+      disk.wallClockNanoseconds = { time }
       let spool = try Spool(directory: directory, disk: disk)
       try spool.add([task("\(index)")])
     }
@@ -106,9 +107,9 @@ import Testing
 
   @Test func `numbers a new segment after segments that are set aside or being written`() throws {
     var disk = Disk()
-    disk.clock = { 10 }
+    disk.wallClockNanoseconds = { 10 }
     let spool = try Spool(directory: directory, disk: disk)
-    for name in [SpoolName.setAside(SpoolName.segment(20)), SpoolName.draft(of: SpoolName.segment(30))] {
+    for name in [SpoolName.quarantined(SpoolName.segment(20)), SpoolName.draft(of: SpoolName.segment(30))] {
       try scratch.write([], to: "spool/\(name)")
       try spool.add([task("x")])
     }
@@ -156,7 +157,7 @@ import Testing
     try scratch.write(bytes, to: "spool/\(segments[1])")
     let error = failure { () throws(SpoolError) in _ = try spool.read(segments[1]) }
     #expect(error?.isCorrupt == true)
-    let path = try spool.setAside(segments[1])
+    let path = try spool.quarantine(segments[1])
     #expect(path.description == "\(directory)/\(segments[1]).corrupt")
     try expect(scratch.bytes("spool/\(segments[1]).corrupt"), equals: bytes)
     try expect(textsBySegment(spool), equals: [["a"], ["c"]])
@@ -167,7 +168,7 @@ import Testing
     try spool.add([task("a"), task("refused"), task("b")])
     let segment = try spool.segments()[0]
     for _ in 1...2 {
-      let aside = try spool.setAside([task("refused")], of: segment)
+      let aside = try spool.quarantine([task("refused")], of: segment)
       try spool.replace(segment, with: [task("a"), task("b")])
       let name = aside.description.dropLast(".corrupt".count)
       #expect(!FileManager.default.fileExists(atPath: String(name)))
@@ -186,7 +187,7 @@ import Testing
     for name in names {
       let error = failure { () throws(SpoolError) in _ = try spool.read(name) }
       #expect(error?.isCorrupt == true)
-      _ = try spool.setAside(name)
+      _ = try spool.quarantine(name)
     }
     try expect(spool.segments(), equals: [])
   }
@@ -194,9 +195,9 @@ import Testing
   @Test func `reports an error when a missing segment is read, removed or set aside`() throws {
     let spool = try Spool(directory: directory)
     let name = SpoolName.segment(1)
-    #expect(failure { () throws(SpoolError) in _ = try spool.read(name) }?.code == ENOENT)
-    #expect(failure { () throws(SpoolError) in try spool.remove(name) }?.code == ENOENT)
-    #expect(failure { () throws(SpoolError) in _ = try spool.setAside(name) }?.code == ENOENT)
+    #expect(failure { () throws(SpoolError) in _ = try spool.read(name) }?.errorNumber == ENOENT)
+    #expect(failure { () throws(SpoolError) in try spool.remove(name) }?.errorNumber == ENOENT)
+    #expect(failure { () throws(SpoolError) in _ = try spool.quarantine(name) }?.errorNumber == ENOENT)
   }
 
   @Test func `refuses deeply nested headers, and writes nothing`() throws {

@@ -23,7 +23,7 @@ package enum Outcome: Error, Equatable {
   case abandoned
   /// The command cannot be run for any task.
   ///
-  /// `isTemporary` when memory or processes are short.
+  /// `isDraft` when memory or processes are short.
   case unrunnable(String, isTemporary: Bool)
 
   /// Whether it says nothing of the command: that was stopped, or could not be run.

@@ -4,7 +4,7 @@ internal import SystemSupport
 
 /// All system calls of a spool, in one place, so that a test can intercept each of them.
 struct Disk {
-  struct Call: Equatable {
+  struct SystemCall: Equatable {
     enum Name {
       case access, list, lock, makeDirectory, open, read, remove, rename, status, sync, write
     }
@@ -18,10 +18,10 @@ struct Disk {
   /// A hook that tests set, and that is called before each system call.
   ///
   /// If the hook returns an errno, the system call is not made, and fails with that errno.
-  var intercept: (Call) -> Int32? = { _ in nil }
+  var intercept: (SystemCall) -> Int32? = { _ in nil }
 
   /// Returns the time of the wall clock, in nanoseconds since 1970.
-  var clock: () -> UInt64 = {
+  var wallClockNanoseconds: () -> UInt64 = {
     var time = timespec()
     unsafe clock_gettime(CLOCK_REALTIME, &time)
     return UInt64(max(time.tv_sec, 0)) * 1_000_000_000 + UInt64(time.tv_nsec)
@@ -38,16 +38,16 @@ struct Disk {
   /// Opens a file, and follows a symbolic link only to a directory.
   ///
   /// A new file has mode 0600.
-  func open(_ path: FilePath, _ flags: Int32) throws(FileError) -> OpenFile {
+  func open(_ path: FilePath, flags: Int32) throws(FileError) -> OpenFile {
     let flags = flags | O_CLOEXEC | (flags & O_DIRECTORY == 0 ? O_NOFOLLOW : 0)
-    let descriptor = try run(.open, path) { unsafe Glibc.open(path.cString, flags, 0o600) }
+    let descriptor = try perform(.open, on: path) { unsafe Glibc.open(path.cString, flags, 0o600) }
     return OpenFile(path: path, descriptor: Int32(descriptor))
   }
 
   func write(_ bytes: [UInt8], to file: borrowing OpenFile) throws(FileError) {
     var rest = bytes[...]
     while !rest.isEmpty {
-      let count = try run(.write, file.path) {
+      let count = try perform(.write, on: file.path) {
         unsafe rest.withUnsafeBytes { unsafe Glibc.write(file.descriptor, $0.baseAddress, $0.count) }
       }
       rest = rest.dropFirst(count)
@@ -59,7 +59,7 @@ struct Disk {
     var bytes = [UInt8](repeating: 0, count: count)
     var filled = 0
     while filled < count {
-      let result = try run(.read, file.path) {
+      let result = try perform(.read, on: file.path) {
         unsafe bytes.withUnsafeMutableBytes {
           let rest = unsafe UnsafeMutableRawBufferPointer(rebasing: $0[filled...])
           return unsafe Glibc.read(file.descriptor, rest.baseAddress, rest.count)
@@ -73,33 +73,35 @@ struct Disk {
 
   /// Waits until everything written has reached the disk (fsync).
   func sync(_ file: borrowing OpenFile) throws(FileError) {
-    try run(.sync, file.path) { fsync(file.descriptor) }
+    try perform(.sync, on: file.path) { fsync(file.descriptor) }
   }
 
   /// Tries to lock the file with flock(2), and returns whether that has succeeded.
   ///
   /// Closing the file releases the lock.
-  func lock(_ file: borrowing OpenFile) throws(FileError) -> Bool {
-    try run(.lock, file.path, expecting: EWOULDBLOCK) { flock(file.descriptor, LOCK_EX | LOCK_NB) } == 0
+  func tryLock(_ file: borrowing OpenFile) throws(FileError) -> Bool {
+    try perform(.lock, on: file.path, allowingErrno: EWOULDBLOCK) {
+      flock(file.descriptor, LOCK_EX | LOCK_NB)
+    } == 0
   }
 
   /// Returns the file's size, which is nil unless it is a regular file, and its number of hard links.
   func status(_ file: borrowing OpenFile) throws(FileError) -> (size: Int?, names: Int) {
     var status = stat()
-    try run(.status, file.path) { unsafe fstat(file.descriptor, &status) }
+    try perform(.status, on: file.path) { unsafe fstat(file.descriptor, &status) }
     return (status.st_mode & S_IFMT == S_IFREG ? Int(status.st_size) : nil, Int(status.st_nlink))
   }
 
   func rename(_ path: FilePath, to target: FilePath) throws(FileError) {
-    try run(.rename, path, to: target) { unsafe Glibc.rename(path.cString, target.cString) }
+    try perform(.rename, on: path, to: target) { unsafe Glibc.rename(path.cString, target.cString) }
   }
 
   func remove(_ path: FilePath) throws(FileError) {
-    try run(.remove, path) { unsafe unlink(path.cString) }
+    try perform(.remove, on: path) { unsafe unlink(path.cString) }
   }
 
   func exists(_ path: FilePath) throws(FileError) -> Bool {
-    try run(.access, path, expecting: ENOENT) { unsafe access(path.cString, F_OK) } == 0
+    try perform(.access, on: path, allowingErrno: ENOENT) { unsafe access(path.cString, F_OK) } == 0
   }
 
   /// Creates a directory and its parents with mode 0700.
@@ -107,7 +109,7 @@ struct Disk {
   /// Directories that exist are not changed.
   func makeDirectories(_ path: FilePath) throws(FileError) {
     if let parent = Self.parent(of: path), try !exists(parent) { try makeDirectories(parent) }
-    try run(.makeDirectory, path, expecting: EEXIST) { unsafe mkdir(path.cString, 0o700) }
+    try perform(.makeDirectory, on: path, allowingErrno: EEXIST) { unsafe mkdir(path.cString, 0o700) }
   }
 
   /// Returns the parent directory according to the path's text, or nil for "/" and ".".
@@ -120,18 +122,18 @@ struct Disk {
 
   /// Throws unless files can be listed, created and removed in the directory.
   func checkIsWritable(directory: FilePath) throws(FileError) {
-    try run(.access, directory) { unsafe access(directory.cString, R_OK | W_OK | X_OK) }
+    try perform(.access, on: directory) { unsafe access(directory.cString, R_OK | W_OK | X_OK) }
   }
 
   /// Waits until the directory's entries have reached the disk (fsync).
   func sync(directory: FilePath) throws(FileError) {
-    try sync(try open(directory, O_RDONLY | O_DIRECTORY))
+    try sync(try open(directory, flags: O_RDONLY | O_DIRECTORY))
   }
 
   /// Returns the names in a directory, in no particular order.
   func list(_ directory: FilePath) throws(FileError) -> [String] {
     var names: [String] = []
-    try run(.list, directory) {
+    try perform(.list, on: directory) {
       guard let stream = unsafe opendir(directory.cString) else { return -1 }
       defer { unsafe closedir(stream) }
       names = []
@@ -153,12 +155,13 @@ struct Disk {
   ///
   /// - Returns: The result of `body`, or -1 if it has failed with the errno `expected`.
   @discardableResult
-  private func run<Result: SignedInteger>(
-    _ name: Call.Name, _ path: FilePath, to target: FilePath? = nil, expecting expected: Int32? = nil,
+  private func perform<Result: SignedInteger>(
+    _ name: SystemCall.Name, on path: FilePath, to target: FilePath? = nil,
+    allowingErrno expected: Int32? = nil,
     _ body: () -> Result
   ) throws(FileError) -> Int {
     while true {
-      var code = intercept(Call(name: name, path: path, target: target)) ?? 0
+      var code = intercept(SystemCall(name: name, path: path, target: target)) ?? 0
       if code == 0 {
         let result = Int(body())
         if result >= 0 { return result }

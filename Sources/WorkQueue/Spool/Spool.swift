@@ -22,7 +22,7 @@ package struct Spool: ~Copyable {
   init(directory: FilePath, disk: Disk) throws(SpoolError) {
     self.directory = directory
     self.disk = disk
-    guard !directory.bytes.isEmpty else { throw SpoolError(directory, "its name is empty") }
+    guard !directory.bytes.isEmpty else { throw SpoolError(path: directory, detail: "its name is empty") }
     lockFile = try inSpool(Self.openLockFile(in: directory, on: disk))
   }
 
@@ -32,13 +32,13 @@ package struct Spool: ~Copyable {
     let path = directory + "/\(SpoolName.lock)"
     if try !disk.exists(path) {
       try disk.makeDirectories(directory)
-      try Self.syncAncestors(of: directory, disk)
+      try Self.syncAncestors(of: directory, on: disk)
     }
     try disk.checkIsWritable(directory: directory)
-    return try disk.open(path, O_RDWR | O_CREAT)
+    return try disk.open(path, flags: O_RDWR | O_CREAT)
   }
 
-  private static func syncAncestors(of directory: FilePath, _ disk: Disk) throws(FileError) {
+  private static func syncAncestors(of directory: FilePath, on disk: Disk) throws(FileError) {
     var path = directory
     while let parent = Disk.parent(of: path) {
       do throws(FileError) {
@@ -60,7 +60,7 @@ package struct Spool: ~Copyable {
   ///   a signal asks to stop.
   package func lock(until deadline: Instant) throws(SpoolError) -> Bool {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
-    while try !inSpool(disk.lock(lockFile)) {
+    while try !inSpool(disk.tryLock(lockFile)) {
       guard !deadline.hasPassed, Signals.stopSignal == nil else { return false }
       EventLoop.wait(until: min(deadline, .after(backoff.nextDelay())))
     }
@@ -71,16 +71,18 @@ package struct Spool: ~Copyable {
   /// Removes the drafts of dead processes, and the segments whose replacement has already been written.
   private func removeLeftovers() throws(FileError) {
     let names = try disk.list(directory)
-    for name in names where SpoolName.isTemporary(name) {
+    for name in names where SpoolName.isDraft(name) {
       do throws(FileError) {
-        let draft = try disk.open(path(name), O_WRONLY)
-        if try disk.lock(draft) { try disk.remove(draft.path) }
+        let draft = try disk.open(path(name), flags: O_WRONLY)
+        if try disk.tryLock(draft) { try disk.remove(draft.path) }
       } catch let error where error.code == ENOENT {
         // The draft's writer is alive, and has just renamed the draft.
       }
     }
     for name in names {
-      guard let replaced = SpoolName.replaced(by: name), names.contains(replaced) else { continue }
+      guard let replaced = SpoolName.legacySegment(replacedBy: name), names.contains(replaced) else {
+        continue
+      }
       try disk.sync(directory: directory)
       try disk.remove(path(replaced))
     }
@@ -98,7 +100,7 @@ package struct Spool: ~Copyable {
   /// - Throws: An error whose `isCorrupt` is true if any byte differs from what was written.
   package func read(_ segment: String) throws(SpoolError) -> [Envelope] {
     // The file may be a FIFO, which has no size, and which would block us without O_NONBLOCK.
-    let file = try inSpool(disk.open(path(segment), O_RDONLY | O_NONBLOCK))
+    let file = try inSpool(disk.open(path(segment), flags: O_RDONLY | O_NONBLOCK))
     let size = try inSpool(disk.status(file)).size ?? 0
     return try SpoolFile.decode(file.path, size: size) { count throws(SpoolError) in
       try inSpool(disk.read(count, from: file))
@@ -114,15 +116,16 @@ package struct Spool: ~Copyable {
     guard !envelopes.isEmpty else { return }
     var last = try inSpool(disk.list(directory)).compactMap { SpoolName.number(of: $0) }.max() ?? 0
     while last < .max {
-      let number = max(disk.clock(), last + 1)
+      let number = max(disk.wallClockNanoseconds(), last + 1)
       let segment = SpoolName.segment(number)
       assert(SpoolName.isSegment(segment), "new tasks must get a name under which they are replayed")
-      if let draft = try inSpool(claim(segment)) {
+      if let draft = try inSpool(createDraft(reserving: segment)) {
         return try store(envelopes, in: draft, as: path(segment), isNew: true)
       }
       last = number
     }
-    throw SpoolError(directory, "it has no file name left: one of its files has the highest number")
+    throw SpoolError(
+      path: directory, detail: "it has no file name left: one of its files has the highest number")
   }
 
   /// Removes a segment.
@@ -143,21 +146,21 @@ package struct Spool: ~Copyable {
     guard !rest.isEmpty else { return try remove(segment) }
     let replacement = SpoolName.replacement(of: segment)
     assert(SpoolName.isSegment(replacement), "remaining tasks must get a name under which they are replayed")
-    try store(rest, besides: replacement, as: path(replacement))
+    try store(rest, viaRemainderDraftOf: replacement, as: path(replacement))
     if replacement != segment { try remove(segment) }
   }
 
   /// Renames a corrupt segment, so that it is ignored and can be inspected.
-  package func setAside(_ segment: String) throws(SpoolError) -> FilePath {
-    let target = try inSpool(pathAside(of: segment, isPart: false))
+  package func quarantine(_ segment: String) throws(SpoolError) -> FilePath {
+    let target = try inSpool(quarantinePath(for: segment, isPart: false))
     try inSpool(disk.rename(path(segment), to: target))
     return target
   }
 
   /// Stores tasks of a segment apart from it, so that they are ignored and can be inspected.
-  package func setAside(_ envelopes: [Envelope], of segment: String) throws(SpoolError) -> FilePath {
-    let target = try inSpool(pathAside(of: segment, isPart: true))
-    try store(envelopes, besides: segment, as: target)
+  package func quarantine(_ envelopes: [Envelope], of segment: String) throws(SpoolError) -> FilePath {
+    let target = try inSpool(quarantinePath(for: segment, isPart: true))
+    try store(envelopes, viaRemainderDraftOf: segment, as: target)
     return target
   }
 
@@ -166,13 +169,13 @@ package struct Spool: ~Copyable {
   /// Without its ending, the path is a free name for a segment, so that the user can rename the file to have it
   /// replayed. If only a part of a segment is set aside, the remaining tasks keep the segment's name, and the
   /// part gets the next free number.
-  private func pathAside(of segment: String, isPart: Bool) throws(FileError) -> FilePath {
+  private func quarantinePath(for segment: String, isPart: Bool) throws(FileError) -> FilePath {
     assert(SpoolName.isSegment(segment), "only the tasks of a segment can be set aside")
     var name = segment
     var number = SpoolName.number(of: segment) ?? 0
     var isTaken = isPart
     while true {
-      let target = path(SpoolName.setAside(name))
+      let target = path(SpoolName.quarantined(name))
       if !isTaken, try !disk.exists(target) { return target }
       number += 1
       name = SpoolName.segment(number)
@@ -181,8 +184,8 @@ package struct Spool: ~Copyable {
   }
 
   /// The files that were set aside, oldest first.
-  package func filesSetAside() throws(SpoolError) -> [FilePath] {
-    try inSpool(disk.list(directory)).filter { SpoolName.isSetAside($0) }.sorted().map { path($0) }
+  package func quarantinedFiles() throws(SpoolError) -> [FilePath] {
+    try inSpool(disk.list(directory)).filter { SpoolName.isQuarantined($0) }.sorted().map { path($0) }
   }
 
   // MARK: Writing
@@ -191,24 +194,24 @@ package struct Spool: ~Copyable {
     do throws(AMQPError) {
       return try SpoolFile.encode(envelopes)
     } catch {
-      throw SpoolError(directory, error.detail)
+      throw SpoolError(path: directory, detail: error.detail)
     }
   }
 
   /// Creates and locks the draft of a new segment, which reserves the segment's name.
   ///
   /// - Returns: The draft, or nil if another process has taken the name.
-  private func claim(_ segment: String) throws(FileError) -> Disk.OpenFile? {
+  private func createDraft(reserving segment: String) throws(FileError) -> Disk.OpenFile? {
     let draft: Disk.OpenFile
     do throws(FileError) {
-      draft = try disk.open(path(SpoolName.draft(of: segment)), O_WRONLY | O_CREAT | O_EXCL)
+      draft = try disk.open(path(SpoolName.draft(of: segment)), flags: O_WRONLY | O_CREAT | O_EXCL)
     } catch let error where error.code == EEXIST {
       return nil
     }
     do throws(FileError) {
       // The lock on a draft shows that its writer is alive. Another process that has seen this draft before it
       // was locked may have removed it as a leftover.
-      guard try disk.lock(draft), try disk.status(draft).names > 0 else { return nil }
+      guard try disk.tryLock(draft), try disk.status(draft).names > 0 else { return nil }
       guard try disk.exists(path(segment)) else { return draft }
     } catch {
       try? disk.remove(draft.path)
@@ -222,9 +225,10 @@ package struct Spool: ~Copyable {
   ///
   /// The caller must hold the spool's lock.
   private func store(
-    _ envelopes: [Envelope], besides segment: String, as target: FilePath
+    _ envelopes: [Envelope], viaRemainderDraftOf segment: String, as target: FilePath
   ) throws(SpoolError) {
-    let draft = try inSpool(disk.open(path(SpoolName.rest(of: segment)), O_WRONLY | O_CREAT | O_TRUNC))
+    let draft = try inSpool(
+      disk.open(path(SpoolName.remainderDraft(of: segment)), flags: O_WRONLY | O_CREAT | O_TRUNC))
     try store(envelopes, in: draft, as: target, isNew: false)
   }
 
@@ -269,15 +273,15 @@ package struct SpoolError: Error, Equatable, Sendable {
   /// What is wrong: the system's message, if there is one.
   package let detail: String
   /// The errno; 0 if no system call failed.
-  let code: Int32
+  let errorNumber: Int32
   /// Whether a file's contents are not those that were written, or it is no spool file.
   package let isCorrupt: Bool
 
   init(_ error: FileError) {
-    self.init(error.path, SystemError(code: error.code).description, code: error.code)
+    self.init(path: error.path, detail: SystemError(code: error.code).description, errno: error.code)
   }
 
-  init(_ path: FilePath, _ detail: String, code: Int32 = 0, isCorrupt: Bool = false) {
-    (self.path, self.detail, self.code, self.isCorrupt) = (path, detail, code, isCorrupt)
+  init(path: FilePath, detail: String, errno code: Int32 = 0, isCorrupt: Bool = false) {
+    (self.path, self.detail, self.errorNumber, self.isCorrupt) = (path, detail, code, isCorrupt)
   }
 }

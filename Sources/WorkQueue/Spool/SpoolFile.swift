@@ -45,7 +45,7 @@ enum SpoolFile {
     var rest = size - header(version: 2, size: 0).count
     let first = rest < 0 ? [] : try read(size - rest)
     guard let version = [1, 2].first(where: { header(version: $0, size: rest) == first }) else {
-      throw SpoolError(path, "it is not a spool file, or it is incomplete", isCorrupt: true)
+      throw SpoolError(path: path, detail: "it is not a spool file, or it is incomplete", isCorrupt: true)
     }
     let startSize = version == 1 ? 16 : 28
     var envelopes: [Envelope] = []
@@ -53,29 +53,29 @@ enum SpoolFile {
       let task = "task \(envelopes.count + 1)"
       let start = try read(startSize)
       guard start.count == startSize else {
-        throw SpoolError(path, "\(task) is incomplete", isCorrupt: true)
+        throw SpoolError(path: path, detail: "\(task) is incomplete", isCorrupt: true)
       }
       rest -= startSize
       var parts: [[UInt8]] = []
       for place in version == 1 ? [4..<8, 8..<16] : [4..<8, 8..<12, 12..<20] {
         guard let length = Int(exactly: start.number(at: place)), length <= rest else {
-          throw SpoolError(path, "the lengths of \(task) are wrong", isCorrupt: true)
+          throw SpoolError(path: path, detail: "the lengths of \(task) are wrong", isCorrupt: true)
         }
         parts.append(try read(length))
         rest -= length
       }
       guard checksum([Array(start.dropFirst(4))] + parts) == start.number(at: 0..<4),
         let envelope = version == 1
-          ? Envelope(former: parts[0], body: parts[1])
-          : envelope(parts, delay: Int64(bitPattern: start.number(at: 20..<28)))
-      else { throw SpoolError(path, "\(task) is damaged", isCorrupt: true) }
+          ? Envelope(legacyEncoding: parts[0], body: parts[1])
+          : decodeEnvelope(parts: parts, delayMilliseconds: Int64(bitPattern: start.number(at: 20..<28)))
+      else { throw SpoolError(path: path, detail: "\(task) is damaged", isCorrupt: true) }
       envelopes.append(envelope)
     }
     return envelopes
   }
 
   /// Decodes the method, the content header and the body of a record, or returns nil if they are malformed.
-  private static func envelope(_ parts: [[UInt8]], delay: Int64) -> Envelope? {
+  private static func decodeEnvelope(parts: [[UInt8]], delayMilliseconds delay: Int64) -> Envelope? {
     let encoded = EncodedMessage(method: parts[0], header: parts[1])
     guard let it = encoded.decode(body: parts[2]) else { return nil }
     return Envelope(

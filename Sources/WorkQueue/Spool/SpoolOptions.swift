@@ -29,9 +29,9 @@ package enum SpoolEvent: Equatable, Sendable {
   /// The spool, or one of its files, could not be replayed. New tasks are published nevertheless.
   case replayFailed(SpoolError)
   /// A damaged segment was renamed to `path`.
-  case corruptSegmentSetAside(path: FilePath, reason: String)
+  case corruptSegmentQuarantined(path: FilePath, reason: String)
   /// Tasks that can never be published were stored in `path`. There is one error for each task, in their order.
-  case rejectedTasksSetAside(path: FilePath, errors: [AMQPError])
+  case rejectedTasksQuarantined(path: FilePath, errors: [AMQPError])
 }
 
 /// The operations of `Publisher` that the spool uses, so that a test can do without a broker.

@@ -35,9 +35,9 @@ package struct SpoolReplay {
     /// The destinations whose tasks stay in the spool, each with the reason.
     package let blockedDestinations: [[String]: String]
     /// All files in the spool that are set aside.
-    package let filesSetAside: [FilePath]
+    package let quarantinedFiles: [FilePath]
     /// The files that an earlier replay has set aside, which no event of this replay has named.
-    package let filesSetAsideEarlier: [FilePath]
+    package let filesQuarantinedEarlier: [FilePath]
   }
 
   private let purpose: Purpose
@@ -81,12 +81,12 @@ package struct SpoolReplay {
     let lock = try replay.run(using: &publisher, lockDeadline: environment.now() + options.lockTimeout)
     var filesSetAside: [FilePath] = []
     for directory in options.replayedDirectories {
-      filesSetAside += try Spool(directory: directory, disk: options.disk).filesSetAside()
+      filesSetAside += try Spool(directory: directory, disk: options.disk).quarantinedFiles()
     }
     return Summary(
       lock: lock, publishedCount: replay.tasks.publishedCount, brokerError: replay.brokerError,
-      blockedDestinations: replay.tasks.blockedDestinations, filesSetAside: filesSetAside,
-      filesSetAsideEarlier: filesSetAside.filter { !replay.reportedFiles.contains($0) })
+      blockedDestinations: replay.tasks.blockedDestinations, quarantinedFiles: filesSetAside,
+      filesQuarantinedEarlier: filesSetAside.filter { !replay.reportedFiles.contains($0) })
   }
 
   /// Publishes the tasks of each directory, until the broker fails or a signal asks to stop.
@@ -148,9 +148,9 @@ package struct SpoolReplay {
         do throws(SpoolError) {
           tasks.add(try spool.read(segment), of: segment)
         } catch let error where error.isCorrupt {
-          let path = try spool.setAside(segment)
+          let path = try spool.quarantine(segment)
           reportedFiles.append(path)
-          report(.corruptSegmentSetAside(path: path, reason: error.detail))
+          report(.corruptSegmentQuarantined(path: path, reason: error.detail))
         } catch {
           firstReadError = firstReadError ?? error
         }
@@ -204,9 +204,9 @@ package struct SpoolReplay {
     _ result: SpooledTasks.SegmentResult, in spool: borrowing Spool
   ) throws(SpoolError) {
     if !result.rejected.isEmpty {
-      let path = try spool.setAside(result.rejected.map(\.envelope), of: result.segment)
+      let path = try spool.quarantine(result.rejected.map(\.envelope), of: result.segment)
       reportedFiles.append(path)
-      report(.rejectedTasksSetAside(path: path, errors: result.rejected.map(\.error)))
+      report(.rejectedTasksQuarantined(path: path, errors: result.rejected.map(\.error)))
     }
     try spool.replace(result.segment, with: result.remaining)
   }

@@ -11,9 +11,9 @@ package protocol SpoolableSource: TaskSource, ~Copyable {
   ///
   /// The source blocks a destination that does not accept a task, and holds back the tasks of blocked
   /// destinations. When a replay is due, its `next()` returns `.end`, so that the publisher becomes free.
-  var refusals: ReplaySchedule { get set }
+  var replaySchedule: ReplaySchedule { get set }
   /// An error that has held back a task and lasts until somebody corrects its cause, if it is still unreported.
-  var obstacle: AMQPError? { get set }
+  var persistentSpoolReason: AMQPError? { get set }
 
   /// Returns whether a new connection may follow this error at once.
   func mayReconnectAtOnce(after error: AMQPError) -> Bool
@@ -25,12 +25,12 @@ package protocol SpoolableSource: TaskSource, ~Copyable {
   /// - Parameter deadline: If this is not nil, the source also reads more tasks. It waits for input until the
   ///   deadline as long as it has no task to return.
   /// - Returns: The tasks for one segment of the spool, which may be none.
-  mutating func rest(until deadline: Instant?) -> [PublishTask]
+  mutating func takeTasksToSpool(readingUntil deadline: Instant?) -> [PublishTask]
 
   /// Tells the source that the replay before its first task is over.
   mutating func didFinishFirstReplay()
   /// Tells the source that these tasks are on the disk.
-  mutating func spooled(_ tasks: [PublishTask])
+  mutating func recordSpooled(_ tasks: [PublishTask])
   /// Tells the source that these tasks could be neither published nor spooled.
   mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError)
   /// Tells the source that the publish ends early, because of an error that spooling cannot bridge.

@@ -12,7 +12,7 @@ internal import SystemSupport
 /// 5. A spool that cannot be used is reported, and keeps no task from the broker.
 package struct SpooledPublish: ~Copyable {
   /// The condition under which nothing is published, as `--unless-waiting` sets it.
-  package struct WaitingLimit {
+  package struct BacklogLimit {
     /// The queues whose ready tasks are counted.
     package let queues: QueueFamily
     /// The number of ready and spooled tasks from which the publish is skipped.
@@ -28,8 +28,8 @@ package struct SpooledPublish: ~Copyable {
   package enum Result: Equatable {
     /// The source has been told what became of each task that was read.
     case finished
-    /// No task was read, because the `WaitingLimit` was reached.
-    case skipped(queue: String, waitingCount: Int)
+    /// No task was read, because the `BacklogLimit` was reached.
+    case skipped(queue: String, backlogCount: Int)
   }
 
   /// Which tasks are spooled.
@@ -74,7 +74,7 @@ package struct SpooledPublish: ~Copyable {
   ///   the input is published before the error is thrown.
   package mutating func run(
     _ source: inout some SpoolableSource & ~Copyable, using publisher: inout some SpoolPublisher & ~Copyable,
-    unless limit: WaitingLimit? = nil
+    unless limit: BacklogLimit? = nil
   ) throws(SpoolingError) -> Result {
     let lock = replay(for: &source, using: &publisher, lockDeadline: environment.now() + options.lockTimeout)
     isBehindAnotherProcess = lock == .unavailable
@@ -85,7 +85,7 @@ package struct SpooledPublish: ~Copyable {
       let waitingCount = spooledCount + readyCount
       // A fatal error must end the command with a failure, however many tasks are waiting.
       if fatalBrokerError == nil, waitingCount >= limit.count {
-        return .skipped(queue: limit.queues.queue, waitingCount: waitingCount)
+        return .skipped(queue: limit.queues.queue, backlogCount: waitingCount)
       }
     }
     try publishOrSpool(&source, using: &publisher)
@@ -109,7 +109,7 @@ package struct SpooledPublish: ~Copyable {
       if !canPublish { scheduleReplayAfterOutage(for: &source) }
       let isStopping = environment.isStopRequested() || source.hasOutputFailed
       do throws(SpoolingError) {
-        try spool(scope(isStopping: isStopping, nextReplay: source.refusals.nextReplay), of: &source)
+        try spool(scope(isStopping: isStopping, nextReplay: source.replaySchedule.nextReplay), of: &source)
       } catch {
         // As long as the broker accepts tasks, the rest of the input can be published without the spool.
         guard canPublish else { throw error }
@@ -147,15 +147,15 @@ package struct SpooledPublish: ~Copyable {
       case .heldBackTasks: nil
       case .input(let deadline): deadline
       }
-    var unreportedError = brokerError ?? source.obstacle
-    source.obstacle = nil
+    var unreportedError = brokerError ?? source.persistentSpoolReason
+    source.persistentSpoolReason = nil
     while true {
-      let tasks = source.rest(until: deadline)
+      let tasks = source.takeTasksToSpool(readingUntil: deadline)
       if !tasks.isEmpty {
         try store(tasks, of: &source)
         if let error = unreportedError { report(.keepingTasks(because: error)) }
         unreportedError = nil
-        source.spooled(tasks)
+        source.recordSpooled(tasks)
       }
       guard !source.hasStoppedReading, let deadline, environment.now() < deadline else { return }
     }
@@ -177,10 +177,10 @@ package struct SpooledPublish: ~Copyable {
   // MARK: Replays
 
   private func scheduleReplayAfterOutage(for source: inout some SpoolableSource & ~Copyable) {
-    source.refusals.recordOutage(at: environment.now())
+    source.replaySchedule.recordOutage(at: environment.now())
     guard let brokerError, source.mayReconnectAtOnce(after: brokerError) else { return }
     source.recordReconnect()
-    source.refusals.scheduleImmediateReplay()
+    source.replaySchedule.scheduleImmediateReplay()
   }
 
   private mutating func replayIfDue(
@@ -189,7 +189,7 @@ package struct SpooledPublish: ~Copyable {
   ) {
     // The other process may have ended its replay before our last tasks were in the spool.
     let mayLeaveTasksBehind = source.hasStoppedReading && isBehindAnotherProcess
-    let isScheduled = source.refusals.isReplayDue(
+    let isScheduled = source.replaySchedule.isReplayDue(
       at: environment.now(), isAtEndOfInput: source.hasStoppedReading)
     guard mayLeaveTasksBehind || isScheduled else { return }
     let wasPublishing = canPublish
@@ -221,9 +221,9 @@ package struct SpooledPublish: ~Copyable {
     case .unavailable:
       assert(brokerError == nil, "a replay must not wait for a lock after an error of the broker")
       report(.lockedByAnotherProcess)
-      blockedDestinations = source.refusals.blockedDestinations
+      blockedDestinations = source.replaySchedule.blockedDestinations
     }
-    source.refusals.recordReplay(leavingBlocked: blockedDestinations, at: environment.now())
+    source.replaySchedule.recordReplay(leavingBlocked: blockedDestinations, at: environment.now())
     return lock
   }
 

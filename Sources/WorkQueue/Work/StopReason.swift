@@ -7,7 +7,7 @@ package enum StopReason: Equatable, Sendable {
   case bound
   /// This number of tasks has failed in a row, and a bounded run does not wait until that is over.
   case failing(tasks: Int)
-  /// The command cannot be run; `isTemporary` when memory or processes are short, or the program is being written.
+  /// The command cannot be run; `isDraft` when memory or processes are short, or the program is being written.
   case unrunnable(String, isTemporary: Bool)
   /// An error that a new connection would not resolve, or that lasted too long.
   case failure(AMQPError)

@@ -152,23 +152,24 @@ struct DeathTrace: ~Copyable {
       }
     }
     if file == nil {
-      let own = try disk.open(directory + "/\(getpid())-\(disk.clock())", O_CREAT | O_RDWR)
-      _ = try disk.lock(own)
+      let own = try disk.open(
+        directory + "/\(getpid())-\(disk.wallClockNanoseconds())", flags: O_CREAT | O_RDWR)
+      _ = try disk.tryLock(own)
       file = consume own
     }
     return isFound
   }
 
   private func isDeath(_ name: String, _ path: FilePath) throws(FileError) -> Bool {
-    let now = disk.clock()
+    let now = disk.wallClockNanoseconds()
     if name.hasPrefix(Self.mark), let time = UInt64(name.dropFirst(Self.mark.count)) {
       // Also after the clock was set back.
       let isRecent = Duration.nanoseconds(max(now, time) - min(now, time)) < Self.concern
       if !isRecent { try disk.remove(path) }
       return isRecent
     }
-    let other = try disk.open(path, O_RDWR)
-    guard try disk.lock(other) else { return false }
+    let other = try disk.open(path, flags: O_RDWR)
+    guard try disk.tryLock(other) else { return false }
     try disk.rename(
       path, to: FilePath(bytes: Array(path.bytes.dropLast(name.utf8.count))) + "\(Self.mark)\(now)")
     return true

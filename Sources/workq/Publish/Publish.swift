@@ -16,7 +16,7 @@ struct Publish {
   /// Runs a command so that a signal stops it in order; it ends the process if there is only one task, and no spool.
   static func withGracefulStop(settings: Settings, body: () throws -> Void) throws {
     let publish = settings.publish
-    guard publish.input.isBatch || publish.spool.isUsed || publish.wait != nil else { return try body() }
+    guard publish.input.isBatch || publish.spool.isEnabled || publish.wait != nil else { return try body() }
     let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
     try body()
     // Signals are caught until here.
@@ -26,7 +26,7 @@ struct Publish {
   private func publishAll() throws {
     let brokers = try settings.connection.resolveBrokers(console: console)
     let options = try outboxOptions(for: brokers)
-    let isBridged = publishSettings.spool.isUsed && !Console.errorIsTerminal
+    let isBridged = publishSettings.spool.isEnabled && !Console.errorIsTerminal
     func report(_ event: OutboxEvent) {
       switch event {
       // Cron need not mail an alarm that the spool bridges.
@@ -37,14 +37,15 @@ struct Publish {
     }
     var publisher = Publisher(options, report: report)
     defer { publisher.close() }
-    if publishSettings.spool.onlyFlushes { return try flush(&publisher, brokers) }
+    if publishSettings.spool.onlyFlushes { return try flushSpool(publisher: &publisher, brokers: brokers) }
     let queue = try settings.connection.queueName()
     var template = try TaskTemplate(settings: publishSettings, queue: queue, console: console)
     let wait = publishSettings.wait.map { _ in
       PublishWait(settings: settings, waiter: TaskWaiter(queue, on: brokers, options.connectionOptions))
     }
     template.ends = wait?.waiter.queue
-    let spool = publishSettings.spool.isUsed ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
+    let spool =
+      publishSettings.spool.isEnabled ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
     // The last that can fail before the start, because it reads stdin.
     var source = try openInput(template: template)
     source.waiter = wait?.waiter
@@ -54,7 +55,7 @@ struct Publish {
       return QueueFamily(queue: queue, delays: delays, now: WallClock.secondsSince1970).only(.work, .delay)
     }
     if let spool {
-      try send(&source, &publisher, spool, counted)
+      try publishOrSpool(from: &source, publisher: &publisher, spool: spool, countedQueues: counted)
     } else {
       publishDirectly(from: &source, publisher: &publisher, countedQueues: counted)
     }
@@ -129,13 +130,13 @@ struct Publish {
     }
   }
 
-  private func send(
-    _ source: inout PublishInput, _ publisher: inout Publisher, _ spool: SpoolLocation,
-    _ counted: QueueFamily?
+  private func publishOrSpool(
+    from source: inout PublishInput, publisher: inout Publisher, spool: SpoolLocation,
+    countedQueues counted: QueueFamily?
   ) throws {
     let report = SpoolReport(settings: settings, spool: spool)
     var spooled = SpooledPublish(options: spoolOptions(for: spool), report: report.print)
-    let limit = counted.map { SpooledPublish.WaitingLimit(queues: $0, count: publishSettings.waitingLimit) }
+    let limit = counted.map { SpooledPublish.BacklogLimit(queues: $0, count: publishSettings.waitingLimit) }
     do throws(SpoolingError) {
       let result = try spooled.run(&source, using: &publisher, unless: limit)
       if case .skipped(let queue, let waitingCount) = result {
@@ -151,7 +152,7 @@ struct Publish {
     }
   }
 
-  private func flush(_ publisher: inout Publisher, _ brokers: BrokerList) throws {
+  private func flushSpool(publisher: inout Publisher, brokers: BrokerList) throws {
     let spool = publishSettings.spool.location(for: brokers.addresses[0])
     guard !spool.isMissing else {
       let message = "nothing to publish: there is no spool '\(spool.directory)'"
@@ -233,15 +234,15 @@ struct Publish {
     options.leavesHeadroom = true
     options.retryTimeout = min(publishSettings.retryFor, limit)
     // The spool takes what a queue declines.
-    if !publishSettings.spool.isUsed {
+    if !publishSettings.spool.isEnabled {
       // Other queues of an exchange would get the task again.
       options.leaderElectionTimeout = publishSettings.exchange == nil ? .seconds(1) : .zero
       options.blockedTimeout = publishSettings.retryFor
     }
     // Without confirms it is unknown what must be stored.
     options.usesConfirms =
-      publishSettings.confirms || publishSettings.spool.isUsed || publishSettings.input.failedTo != nil
-    options.allowsMultipleExchanges = publishSettings.input.isJSON || publishSettings.spool.isUsed
+      publishSettings.confirms || publishSettings.spool.isEnabled || publishSettings.input.failedTo != nil
+    options.allowsMultipleExchanges = publishSettings.input.isJSON || publishSettings.spool.isEnabled
     options.confirmTimeout = confirmTimeout
     return options
   }

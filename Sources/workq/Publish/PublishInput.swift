@@ -18,13 +18,13 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// Number of tasks that were given to the publisher, and have no result.
   private var unsettledCount = 0
   /// To be spooled, and the size of their bodies.
-  private var toSpool: [PublishTask] = []
+  private var tasksToSpool: [PublishTask] = []
   private var bytesToSpool = 0
   /// Why one of them needs it until somebody has corrected its queue.
-  var obstacle: AMQPError?
+  var persistentSpoolReason: AMQPError?
   /// When failures are reported although the input goes on.
   private var failureWarningTime = Instant.after(.seconds(1))
-  var refusals: ReplaySchedule = ReplaySchedule()
+  var replaySchedule: ReplaySchedule = ReplaySchedule()
   /// Whether nothing more can be read: the input has ended, or the command was asked to stop.
   private(set) var hasStoppedReading = false
   private var hasReadAll = false
@@ -45,30 +45,32 @@ struct PublishInput: ~Copyable, SpoolableSource {
   }
 
   /// Whether tasks that the broker cannot accept now go to the spool.
-  private var isSpooled: Bool { report.settings.publish.spool.isUsed }
+  private var usesSpool: Bool { report.settings.publish.spool.isEnabled }
 
   /// Why stdout cannot be written; nothing more is published then.
   var outputError: Int32? { report.console.outputError }
   var hasOutputFailed: Bool { outputError != nil }
 
   /// Whether another task may wait for the spool.
-  private var hasRoom: Bool { toSpool.count < Self.largestRest && bytesToSpool < Self.mostBytes }
+  private var canBufferForSpool: Bool {
+    tasksToSpool.count < Self.largestRest && bytesToSpool < Self.mostBytes
+  }
 
-  private mutating func keep(_ task: PublishTask) {
-    toSpool.append(task)
+  private mutating func bufferForSpool(_ task: PublishTask) {
+    tasksToSpool.append(task)
     bytesToSpool += task.envelope.message.body.count
   }
 
   /// The next task to publish; `end` also when tasks are for the spool, and no other is there now.
   mutating func next() -> SourceItem {
-    while Signals.stopSignal == nil, outputError == nil, hasRoom, !isFlushDue {
+    while Signals.stopSignal == nil, outputError == nil, canBufferForSpool, !isSpoolFlushDue {
       switch readNextTask() {
-      case .task(let task) where refusals.blockedDestinations.contains(task.envelope.destinationKey):
-        keep(task)
+      case .task(let task) where replaySchedule.blockedDestinations.contains(task.envelope.destinationKey):
+        bufferForSpool(task)
       case .task(let task):
         unsettledCount += 1
         return .task(task)
-      case .wouldBlock where !toSpool.isEmpty && unsettledCount == 0: return .end
+      case .wouldBlock where !tasksToSpool.isEmpty && unsettledCount == 0: return .end
       case let item: return item
       }
     }
@@ -76,8 +78,8 @@ struct PublishInput: ~Copyable, SpoolableSource {
   }
 
   /// Whether the publisher is needed for the spool; a queue that is tried for long would keep it from the input.
-  private var isFlushDue: Bool {
-    refusals.nextReplay.hasPassed && (unsettledCount == 0 || report.settings.publish.retryFor == .zero)
+  private var isSpoolFlushDue: Bool {
+    replaySchedule.nextReplay.hasPassed && (unsettledCount == 0 || report.settings.publish.retryFor == .zero)
   }
 
   mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant {
@@ -88,7 +90,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
         report.console.warning("not published so far: \(tally.failureSummary)")
       }
     }
-    let nextReplay = refusals.nextReplay
+    let nextReplay = replaySchedule.nextReplay
     return min(
       nextReplay.hasPassed ? .never : nextReplay, tally.failedCount > 0 ? failureWarningTime : .never)
   }
@@ -96,7 +98,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// The next task; after a signal to stop, only from what was read already.
   private mutating func readNextTask() -> SourceItem {
     while true {
-      let isStopped = Signals.stopSignal != nil || isSpooled && outputError != nil && tally.abortError == nil
+      let isStopped = Signals.stopSignal != nil || usesSpool && outputError != nil && tally.abortError == nil
       switch reader.nextRecord(bufferedOnly: isStopped) {
       case .end:
         hasStoppedReading = true
@@ -121,7 +123,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   mutating func handleResult(of task: PublishTask, error: AMQPError?) {
     if let error {
       handleAbandonedTask(task, error: error)
-      if toSpool.last === task { refusals.block(task.envelope.destinationKey, at: .now) }
+      if tasksToSpool.last === task { replaySchedule.block(task.envelope.destinationKey, at: .now) }
     } else {
       unsettledCount -= 1
       tally.publishedCount += 1
@@ -133,9 +135,9 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError) {
     unsettledCount -= 1
-    guard isSpooled, error.kind.isRecoverable else { return recordFailure(of: task, error: .broker(error)) }
-    keep(task)
-    if !error.isTransient { obstacle = error }
+    guard usesSpool, error.kind.isRecoverable else { return recordFailure(of: task, error: .broker(error)) }
+    bufferForSpool(task)
+    if !error.isTransient { persistentSpoolReason = error }
   }
 
   /// The task could be neither published nor spooled.
@@ -191,22 +193,22 @@ struct PublishInput: ~Copyable, SpoolableSource {
   }
 
   /// The tasks for the spool: those that could not be published, and those that arrive until the deadline, if there is one.
-  mutating func rest(until deadline: Instant?) -> [PublishTask] {
-    defer { (toSpool, bytesToSpool) = ([], 0) }
+  mutating func takeTasksToSpool(readingUntil deadline: Instant?) -> [PublishTask] {
+    defer { (tasksToSpool, bytesToSpool) = ([], 0) }
     // Those that were in flight come back one by one.
-    toSpool.sort { $0.number < $1.number }
-    while let deadline, hasRoom {
+    tasksToSpool.sort { $0.number < $1.number }
+    while let deadline, canBufferForSpool {
       switch readNextTask() {
-      case .task(let task): keep(task)
-      case .wouldBlock where !toSpool.isEmpty || deadline.hasPassed, .end: return toSpool
+      case .task(let task): bufferForSpool(task)
+      case .wouldBlock where !tasksToSpool.isEmpty || deadline.hasPassed, .end: return tasksToSpool
       case .wouldBlock(let descriptor): RecordReader.wait(for: descriptor, until: deadline)
       }
     }
-    return toSpool
+    return tasksToSpool
   }
 
   /// These tasks are in the spool, and count as accepted.
-  mutating func spooled(_ tasks: [PublishTask]) {
+  mutating func recordSpooled(_ tasks: [PublishTask]) {
     for task in tasks {
       tally.spooledCount += 1
       report.reportSpooled(task)

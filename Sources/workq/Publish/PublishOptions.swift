@@ -258,15 +258,15 @@ extension Publish {
           default: "$XDG_STATE_HOME/workq/spool/HOST_PORT_VHOST",
           "Store tasks on disk while no broker is reachable",
           "The next `workq publish` with the same directory publishes them."
-        ) { (settings, value) throws(UsageError) in try settings.useSpool(value) },
+        ) { (settings, value) throws(UsageError) in try settings.enableSpool(directory: value) },
         .value("spool-directory", "dir", complete: .directory, "The same as --spool=<dir>") {
-          (settings, value) throws(UsageError) in try settings.useSpool(value)
+          (settings, value) throws(UsageError) in try settings.enableSpool(directory: value)
         },
         .flag(
           "flush-spool", "Publish the tasks in the spool, and nothing else",
           "Options that describe tasks or name a queue have no effect."
         ) {
-          $0.publish.spool.isUsed = true
+          $0.publish.spool.isEnabled = true
           $0.publish.spool.onlyFlushes = true
         },
       ])

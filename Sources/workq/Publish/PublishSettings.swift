@@ -38,7 +38,7 @@ struct PublishSettings: Equatable {
 
 /// Where tasks are stored while the broker is unreachable.
 struct SpoolSettings: Equatable {
-  var isUsed = false
+  var isEnabled = false
   /// nil means the broker's default directory.
   var directory: FilePath?
   /// Whether to send only the spooled tasks.
@@ -53,8 +53,8 @@ struct SpoolSettings: Equatable {
 
 extension Settings {
   /// Uses the spool in this directory, or in the default one.
-  mutating func useSpool(_ directory: String?) throws(UsageError) {
-    publish.spool.isUsed = true
+  mutating func enableSpool(directory: String?) throws(UsageError) {
+    publish.spool.isEnabled = true
     guard let directory else { return }
     guard !directory.isEmpty else { throw UsageError("the directory's name is empty") }
     publish.spool.directory = FilePath(bytes: directory.octets)
@@ -88,7 +88,7 @@ extension Publish {
       "--delay and --exchange cannot be used together: a delayed task needs a queue")
     let idle = [
       ("--ttl has no effect with --delay", publish.hasDelay && publish.properties.expiration != nil),
-      ("--no-confirm has no effect with --spool", !publish.confirms && spool.isUsed),
+      ("--no-confirm has no effect with --spool", !publish.confirms && spool.isEnabled),
       ("--no-confirm has no effect with --failed-to", !publish.confirms && publish.input.failedTo != nil),
       ("--unless-waiting 0 would never publish anything; using 1", publish.unlessWaiting == 0),
     ]

@@ -17,9 +17,9 @@ struct SpoolReport {
       console.debug("another publish is using the spool '\(spool.directory)'; storing the tasks there, too")
     case .replayFailed(let error):
       console.alwaysWarn(Failure(error).message)
-    case .corruptSegmentSetAside(let path, let reason):
+    case .corruptSegmentQuarantined(let path, let reason):
       console.alwaysWarn("cannot publish the tasks in '\(path)': \(reason)")
-    case .rejectedTasksSetAside(let path, let errors):
+    case .rejectedTasksQuarantined(let path, let errors):
       console.alwaysWarn("cannot publish the tasks in '\(path)': \(Self.describeRejections(errors))")
     }
   }
@@ -56,14 +56,14 @@ struct SpoolReport {
     guard summary.lock == .acquired else {
       throw Failure(.temporary, "another publish is using the spool \(directories)")
     }
-    for path in summary.filesSetAsideEarlier {
+    for path in summary.filesQuarantinedEarlier {
       console.alwaysWarn(
         "'\(path)' has tasks that could not be published before "
           + "(remove the file; or, to try again, remove .corrupt from its name)")
     }
     if let error = summary.brokerError { throw Failure(error, at: location) }
     let kept = Self.describeBlockedDestinations(summary.blockedDestinations)
-    guard summary.filesSetAside.isEmpty else {
+    guard summary.quarantinedFiles.isEmpty else {
       let setAside = "some spooled tasks could not be published; their files are listed above"
       throw Failure(.dataError, [setAside, kept].compactMap { $0 }.joined(separator: "; other "))
     }

@@ -51,7 +51,7 @@ enum FormerSpool {
 }
 
 /// A spool that 1.0 has written.
-@Suite(.alone) struct FormerSpoolTests {
+@Suite(.alone) struct LegacySpoolTests {
   private let scratch: Scratch
   private var directory: String { "\(scratch.path)/spool" }
 
@@ -134,15 +134,15 @@ enum FormerSpool {
 
   @Test func `decodes a damaged table without a crash, and refuses extra bytes after a table`() throws {
     let good = try table()
-    #expect(Envelope(former: good, body: Array("all".utf8)) == FormerSpool.envelopes[0])
+    #expect(Envelope(legacyEncoding: good, body: Array("all".utf8)) == FormerSpool.envelopes[0])
     var random = SeededRandom(seed: 1)
     for _ in Fuzz.cases(500) {
       var bytes = good
       for _ in 0..<Int.random(in: 1...4, using: &random) {
         bytes[.random(in: bytes.indices, using: &random)] = .random(in: 0...255, using: &random)
       }
-      _ = Envelope(former: bytes, body: [])
-      #expect(Envelope(former: bytes + [0], body: []) == nil)
+      _ = Envelope(legacyEncoding: bytes, body: [])
+      #expect(Envelope(legacyEncoding: bytes + [0], body: []) == nil)
     }
   }
 
@@ -150,7 +150,7 @@ enum FormerSpool {
     func counted(_ text: String) -> [UInt8] { [0, 0, 0, UInt8(text.utf8.count)] + text.utf8 }
     func envelope(_ entries: [String: [UInt8]]) -> Envelope? {
       let start: [UInt8] = [0, 0, 0, UInt8(entries.count)]
-      return Envelope(former: entries.reduce(start) { $0 + counted($1.key) + $1.value }, body: [])
+      return Envelope(legacyEncoding: entries.reduce(start) { $0 + counted($1.key) + $1.value }, body: [])
     }
     let good = ["exchange": Array("S".utf8) + counted(""), "routing_key": Array("S".utf8) + counted("q")]
     #expect(envelope(good) == Envelope(Message(body: []), routingKey: "q"))
