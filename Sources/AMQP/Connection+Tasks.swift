@@ -100,32 +100,32 @@ extension Connection {
   /// Tells the broker what becomes of a task; with `multiple`, of all that were delivered up to it.
   ///
   /// A tag of an earlier session is ignored: the broker has already redelivered that task.
-  package func settle(_ tag: Delivery.Tag, as end: Delivery.End, multiple: Bool = false) {
+  package func settle(_ tag: Delivery.Tag, as end: Delivery.Disposition, multiple: Bool = false) {
     guard tag.session == session else { return }
     // The only error is a method that is larger than a frame, and these have ten bytes.
     switch end {
-    case .done:
+    case .ack:
       var ack = amqp_basic_ack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0)
       try? unsafe writer.appendMethod(AMQP_BASIC_ACK_METHOD, on: taskChannel.number, fields: &ack)
-    case .released:
+    case .nackRequeue:
       var nack = amqp_basic_nack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0, requeue: 1)
       try? unsafe writer.appendMethod(AMQP_BASIC_NACK_METHOD, on: taskChannel.number, fields: &nack)
-    case .failed, .dropped:
-      var reject = amqp_basic_reject_t(delivery_tag: tag.number, requeue: end == .failed ? 1 : 0)
+    case .rejectRequeue, .reject:
+      var reject = amqp_basic_reject_t(delivery_tag: tag.number, requeue: end == .rejectRequeue ? 1 : 0)
       try? unsafe writer.appendMethod(AMQP_BASIC_REJECT_METHOD, on: taskChannel.number, fields: &reject)
     }
   }
 }
 
 extension Delivery {
-  package enum End: Sendable {
+  package enum Disposition: Sendable {
     /// Acknowledged.
-    case done
+    case ack
     /// Requeued without a failure (`basic.nack`): from RabbitMQ 4.3 on, this brings no task nearer to a delivery limit.
-    case released
+    case nackRequeue
     /// Requeued after a failure (`basic.reject`).
-    case failed
+    case rejectRequeue
     /// Dropped, or dead-lettered if the queue says so (`basic.reject`).
-    case dropped
+    case reject
   }
 }

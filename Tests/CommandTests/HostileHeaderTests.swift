@@ -49,7 +49,7 @@ import Testing
       var bytes: [UInt8] = []
       format.append(job, number: 1, to: &bytes)
     }
-    _ = RetryPolicy().delay(after: task.attempt)
+    _ = RetryPolicy().delay(afterAttempt: task.attempt)
     let answer = PendingCall.Result.replied(task.message)
     _ = (answer.status, answer.failure)
   }

@@ -12,7 +12,7 @@ import Testing
     isConnected: Bool = true
   ) -> WorkerState {
     var counts = TaskCounts()
-    (counts[.done], counts[.parked], counts.scheduled) = (done, parked, scheduled)
+    (counts[.done], counts[.parked], counts.scheduledRetryCount) = (done, parked, scheduled)
     return WorkerState(
       address: isConnected ? .localDefault : nil, running: running, prefetched: 0, waiting: waiting,
       counts: counts, uptime: .seconds(seconds))

@@ -181,7 +181,7 @@ import Testing
     try turn(wantsTasks: false) { consumer, _ in consumer.isUnsubscribed }
     let job = try #require(worker.tasks.next())
     #expect(job.claim == .open)
-    worker.tasks.finish(job, .done)
+    worker.tasks.finish(job, .ack)
     try turn { [script] _, _ in script.acks == [1] }
   }
 

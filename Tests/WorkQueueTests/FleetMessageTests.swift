@@ -67,7 +67,7 @@ import Testing
       (#"{"task":7,"progress":"half"}"#, 7, "half"), (#"{"progress":0.5}"#, nil, "0.5"),
     ] as [(String, Int?, String)])
   func `a line of progress has a text, and maybe a task`(line: String, task: Int?, text: String) {
-    #expect(ResultLine(Array(line.utf8)[...]) == ResultLine(task: task, progress: text))
+    #expect(ResultLine(Array(line.utf8)[...]) == ResultLine(taskNumber: task, progress: text))
   }
 
   @Test(arguments: [

@@ -39,7 +39,7 @@ import Testing
     #expect(!job.isStale)
     #expect(held.running == 1)
     #expect(held.run(of: again, from: queue) == nil, "an equal task runs, too")
-    held.finish(job, .done)
+    held.finish(job, .ack)
     #expect(queue.news.takeAll(oldestUnsettledTag: nil).acks.map(\.tag) == [again.tag])
   }
 
@@ -63,8 +63,8 @@ import Testing
     let second = run(delivery(2, id: nil))
     held.sessionEnded(of: queue)
     #expect(held.run(of: again, from: queue) == nil, "which one is not known")
-    held.finish(second, .released)
-    held.expect(first, .settle(.done, as: .done))
+    held.finish(second, .nackRequeue)
+    held.expect(first, .settle(.ack, as: .done))
     #expect(held.run(of: again, from: queue) == nil, "it could be a newer task that says the same")
   }
 

@@ -44,7 +44,7 @@ import Testing
     argument: String, misleading: [String], names: [String]
   ) {
     for body in misleading {
-      let refusal = #expect(throws: Outcome.self, "\(body)") { try replaced(["rm", "-r", argument], body) }
+      let refusal = #expect(throws: RunResult.self, "\(body)") { try replaced(["rm", "-r", argument], body) }
       #expect(refusal?.description.hasSuffix("so '\(argument)' would name something else") == true)
     }
     for body in names {

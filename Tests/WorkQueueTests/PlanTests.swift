@@ -14,12 +14,12 @@ import Testing
 
   /// A task of this number of attempts that has just ended.
   private func plan(
-    _ outcome: Outcome, attempt: Int = 1, _ set: (inout Worker.Options) -> Void = { _ in }
+    _ outcome: RunResult, attempt: Int = 1, _ set: (inout Worker.Options) -> Void = { _ in }
   ) -> Plan {
     let planner = WorkerFixture(configure: set).settler.planner
     let job = job()
     job.start(number: 1, attempt: attempt, at: .now)
-    let result = JobResult(job, outcome)
+    let result = AttemptResult(of: job, runResult: outcome)
     result.apply(planner.verdict(on: result, isProbe: false, at: .now))
     return planner.plan(after: result, on: nil)
   }
@@ -28,12 +28,12 @@ import Testing
     #expect(
       plan(.exited(1))
         == .publish(
-          .retryQueue(delay: .seconds(10)), then: .settle(.done, as: .retried), refused: .hold, late: nil))
+          .retryQueue(delay: .seconds(10)), then: .settle(.ack, as: .retried), refused: .hold, late: nil))
     #expect(
       plan(.exited(1), attempt: 5)
-        == .publish(.failedQueue, then: .settle(.done, as: .parked), refused: .hold, late: nil))
-    #expect(plan(.exited(0)) == .settle(.done, as: .done))
-    #expect(plan(.interrupted) == .settle(.released, as: .released))
+        == .publish(.failedQueue, then: .settle(.ack, as: .parked), refused: .hold, late: nil))
+    #expect(plan(.exited(0)) == .settle(.ack, as: .done))
+    #expect(plan(.interrupted) == .settle(.nackRequeue, as: .released))
   }
 
   @Test func `a task is parked when the next queue refuses its output for ever`() {
@@ -45,7 +45,7 @@ import Testing
       return
     }
     #expect(refused.publishes)
-    #expect(then == .settle(.done, as: .done))
+    #expect(then == .settle(.ack, as: .done))
   }
 
   @Test func `a task that may kill its worker is replaced first, and run as it is if that fails`() {
@@ -53,8 +53,8 @@ import Testing
     #expect(
       plan
         == .publish(
-          .replacement(recordedStarts: 1), then: .settle(.done, as: .uncounted), refused: .start, late: .start
-        ))
+          .replacement(recordedStarts: 1), then: .settle(.ack, as: .uncounted), refused: .start, late: .start)
+    )
   }
 
   /// The broker refuses the connection for copies: that says nothing of the caller.
@@ -66,7 +66,7 @@ import Testing
     let job = job()
     worker.tasks.add(job)
     settler.follow(
-      .publish(.replyQueueCheck, then: .start, refused: .endWithoutRun(.abandoned), late: .start), for: job)
+      .publish(.replyQueueCheck, then: .start, refused: .endWithoutRun(.callerGone), late: .start), for: job)
     while job.state == .publishing {
       settler.advancePublishes()
       var loop = EventLoop()
@@ -86,7 +86,7 @@ import Testing
       worker.tasks.add(job)
       worker.tasks.move(job, to: .running)
       _ = worker.settler.finishAttempt(
-        JobResult(job, .exited(0), answer: [1], shared: shared), isProbe: false)
+        AttemptResult(of: job, runResult: .exited(0), output: [1], batchOutput: shared), isProbe: false)
       return job
     }
   }
@@ -152,11 +152,11 @@ import Testing
 
   @Test func `a cancelled task is parked when it has failed, whatever else happens to failed tasks`() {
     for action in [RetryPolicy.Action.drop, .retry, .requeue] {
-      let planner = WorkerFixture { $0.policy.onFailure = action }.settler.planner
+      let planner = WorkerFixture { $0.policy.failureAction = action }.settler.planner
       let job = job()
       job.cancellers.append(("caller", .localDefault))
-      let result = JobResult(job, .exited(1))
-      #expect(planner.verdict(on: result, isProbe: false, at: .now).settlement == .park)
+      let result = AttemptResult(of: job, runResult: .exited(1))
+      #expect(planner.verdict(on: result, isProbe: false, at: .now).decision == .park)
     }
   }
 
@@ -185,7 +185,7 @@ import Testing
       (habit, isQuorum, trouble) = (pick(Habit.allCases), pick([true, false]), pick([0, 20]))
       var policy = RetryPolicy()
       policy.maxAttempts = pick([1, 5, 0])
-      policy.onFailure = pick([.retry, .requeue, .park])
+      policy.failureAction = pick([.retry, .requeue, .park])
       var options = Worker.Options()
       options.policy = policy
       self.options = options
@@ -224,7 +224,7 @@ import Testing
           }
           plan = end(job, isHit(trouble / 4) ? .interrupted : .exited(habit == .fails ? 1 : 0))
         case .endWithoutRun(let outcome): plan = end(job, outcome)
-        case .settle(.done, _): return
+        case .settle(.ack, _): return
         case .settle, .hold: return copies.insert((message, returns + 1), at: 0)
         case .publish(let destination, let then, let refused, let late):
           job.plan = plan
@@ -239,11 +239,11 @@ import Testing
       }
     }
 
-    private mutating func end(_ job: Job, _ outcome: Outcome) -> Plan {
+    private mutating func end(_ job: Job, _ outcome: RunResult) -> Plan {
       job.start(number: runs, attempt: options.policy.attempt(of: job.delivery), at: .now)
-      let result = JobResult(job, outcome)
+      let result = AttemptResult(of: job, runResult: outcome)
       result.apply(planner.verdict(on: result, isProbe: false, at: .now))
-      if result.settlement == .acknowledge { done += 1 }
+      if result.decision == .ack { done += 1 }
       job.result = result
       return planner.plan(after: result, on: nil)
     }
@@ -260,7 +260,7 @@ import Testing
         if life.copies.isEmpty, life.done + life.parked == 0 { break }
       }
       let policy = life.options.policy
-      let attempts = policy.onFailure == .park ? 1 : policy.maxAttempts
+      let attempts = policy.failureAction == .park ? 1 : policy.maxAttempts
       let isRight =
         switch life.habit {
         case .succeeds:

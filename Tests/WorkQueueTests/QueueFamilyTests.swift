@@ -54,8 +54,8 @@ import Testing
   @Test func `lists every delay of a retry, including those that only commands request`() {
     func delays(_ first: Int, _ longest: Int) -> [Int64] {
       var policy = RetryPolicy()
-      (policy.delay, policy.maxDelay) = (.seconds(first), .seconds(longest))
-      return policy.delays.map(\.components.seconds)
+      (policy.initialDelay, policy.maxDelay) = (.seconds(first), .seconds(longest))
+      return policy.possibleDelays.map(\.components.seconds)
     }
     let usual = [10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600]
     let beyond = [

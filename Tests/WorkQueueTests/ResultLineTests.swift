@@ -9,17 +9,18 @@ import Testing
 
   @Test(
     arguments: [
-      ("0", ResultLine(status: 0)), ("255", ResultLine(status: 255)), ("007", ResultLine(status: 7)),
-      ("1\r", ResultLine(status: 1)), ("0 ", ResultLine(status: 0)),
-      ("#17 0", ResultLine(task: 17, status: 0)),
-      ("75 retry-in=37", ResultLine(status: 75, retryIn: .seconds(37))),
-      ("75 retry-in=500ms", ResultLine(status: 75, retryIn: .milliseconds(500))),
+      ("0", ResultLine(exitStatus: 0)), ("255", ResultLine(exitStatus: 255)),
+      ("007", ResultLine(exitStatus: 7)),
+      ("1\r", ResultLine(exitStatus: 1)), ("0 ", ResultLine(exitStatus: 0)),
+      ("#17 0", ResultLine(taskNumber: 17, exitStatus: 0)),
+      ("75 retry-in=37", ResultLine(exitStatus: 75, retryDelay: .seconds(37))),
+      ("75 retry-in=500ms", ResultLine(exitStatus: 75, retryDelay: .milliseconds(500))),
       (
         "#2 75 retry-in=5m try later: it is full",
-        ResultLine(task: 2, status: 75, retryIn: .seconds(300), reason: "try later: it is full")
+        ResultLine(taskNumber: 2, exitStatus: 75, retryDelay: .seconds(300), reason: "try later: it is full")
       ),
-      ("65 not a picture", ResultLine(status: 65, reason: "not a picture")),
-      ("1 a retry-in=5s", ResultLine(status: 1, reason: "a retry-in=5s")),
+      ("65 not a picture", ResultLine(exitStatus: 65, reason: "not a picture")),
+      ("1 a retry-in=5s", ResultLine(exitStatus: 1, reason: "a retry-in=5s")),
     ] as [(String, ResultLine)])
   func `reads a status with an optional task number, delay and reason`(text: String, line: ResultLine) {
     #expect(read(text) == line)
@@ -33,7 +34,7 @@ import Testing
   ])
   func `reads an object with the keys of workq's JSON, or with the short ones`(text: String) {
     let line = ResultLine(
-      task: 2, status: 75, retryIn: .milliseconds(1500), reason: "full", reply: Array("é".utf8))
+      taskNumber: 2, exitStatus: 75, retryDelay: .milliseconds(1500), reason: "full", output: Array("é".utf8))
     #expect(read(text) == line)
   }
 
@@ -74,9 +75,9 @@ import Testing
     _ channel: ResultChannel, takesRest: Bool = false
   ) -> (results: [ResultLine], complaint: String?) {
     var results: [ResultLine] = []
-    let complaint = channel.read(turns: 16, takesRest: takesRest) { result in
+    let complaint = channel.readLines(maxReads: 16, includingPartialLine: takesRest) { result in
       results.append(result)
-      return result.status != 99
+      return result.exitStatus != 99
     }
     return (results, complaint)
   }
@@ -85,13 +86,13 @@ import Testing
     let channel = try ResultChannel()
     #expect(read(channel).results == [])
     try write("0\n1 o", to: channel)
-    #expect(read(channel).results == [ResultLine(status: 0)])
+    #expect(read(channel).results == [ResultLine(exitStatus: 0)])
     #expect(read(channel).results == [])
     try write("n\n2\n#3 4", to: channel)
-    #expect(read(channel).results == [ResultLine(status: 1, reason: "on"), ResultLine(status: 2)])
+    #expect(read(channel).results == [ResultLine(exitStatus: 1, reason: "on"), ResultLine(exitStatus: 2)])
     #expect(read(channel).results == [])
     let rest = read(channel, takesRest: true)
-    #expect(rest.results == [ResultLine(task: 3, status: 4)])
+    #expect(rest.results == [ResultLine(taskNumber: 3, exitStatus: 4)])
     #expect(rest.complaint == nil)
   }
 
@@ -102,7 +103,7 @@ import Testing
     #expect(read(channel).complaint == "no result on descriptor 3: '\(quoted)'")
     try write("2\n", to: channel)
     #expect(read(channel).results == [])
-    #expect(channel.isMuted)
+    #expect(channel.hasRejectedLine)
   }
 
   @Test func `limits an incomplete line to 4096 bytes, and reports that the line is too long`() throws {

@@ -20,8 +20,8 @@ import Testing
 
   private func retain(_ delivery: Delivery, outputSize: Int = 0, in results: inout RetainedResults) {
     let job = Job(delivery, from: TaskQueue("q"), at: .now)
-    let result = JobResult(job, .exited(0), answer: Array(repeating: 0, count: outputSize))
-    let retained = RetainedResult(result, plan: .settle(.done, as: .done))
+    let result = AttemptResult(of: job, runResult: .exited(0), output: Array(repeating: 0, count: outputSize))
+    let retained = RetainedResult(result, plan: .settle(.ack, as: .done))
     results.insert(.result(retained), for: delivery, from: "q")
   }
 
@@ -63,7 +63,8 @@ import Testing
     let shared = BatchOutput(taskCount: ids.count)
     for id in ids {
       let job = Job(delivery(id), from: TaskQueue("q"), at: .now)
-      let result = JobResult(job, .exited(0), answer: Array(repeating: 0, count: 100), shared: shared)
+      let result = AttemptResult(
+        of: job, runResult: .exited(0), output: Array(repeating: 0, count: 100), batchOutput: shared)
       results.insert(.result(RetainedResult(result, plan: .hold)), for: job.delivery, from: "q")
     }
     expect(ids.filter { takes(delivery($0), &results) }, equals: ids)
@@ -85,13 +86,13 @@ import Testing
     let first = Job(delivery("a"), from: TaskQueue("q"), at: .now)
     first.start(number: 7, attempt: 3, at: .now)
     first.isStarted = true
-    let failure = JobResult(first, .exited(2), stderr: Array("no space".utf8))
-    failure.reason = "disk full"
+    let failure = AttemptResult(of: first, runResult: .exited(2), stderr: Array("no space".utf8))
+    failure.reportedReason = "disk full"
     failure.decide(.retry(after: .seconds(40)), isProbe: false)
     let second = Job(delivery("a"), from: TaskQueue("q"), at: .now)
     RetainedResult(failure, plan: .hold).restore(to: second)
     let restored = try #require(second.result)
-    #expect(restored.settlement == failure.settlement)
+    #expect(restored.decision == failure.decision)
     #expect(second.number == 7)
     #expect(
       second.delivery.copy(after: restored, on: "host", at: 5)

@@ -60,7 +60,7 @@ import Testing
     chmod(file.path, 0o755)
     let command = Command(options(file.path))
     try FileManager.default.removeItem(atPath: file.path)
-    let failure = #expect(throws: Outcome.self) { try command.start(job()) }
+    let failure = #expect(throws: RunResult.self) { try command.start(job()) }
     guard case .unrunnable(_, isTemporary: true) = failure else {
       Issue.record("\(String(describing: failure))")
       return
@@ -139,7 +139,7 @@ import Testing
     try expect(run(options, []).output, equals: "<>\n")
     try expect(run(options, [0xff]).output, equals: "<\u{fffd}>\n")
     for body in [[0x61, 0], [UInt8](repeating: 65, count: 131_072)] {
-      #expect(throws: Outcome.self) { try run(options, body) }
+      #expect(throws: RunResult.self) { try run(options, body) }
     }
     try expect(run(options, [UInt8](repeating: 65, count: 131_071)).output.utf8.count, equals: 131_074)
   }
@@ -149,16 +149,16 @@ import Testing
     options.program = .shell
     let result = try run(options, Array("echo $WORKQ_QUEUE; cat; exit 3".utf8))
     #expect(result == Result(status: 3 << 8, output: "q\n", error: ""))
-    #expect(throws: Outcome.self) { try run(options, [0x61, 0]) }
+    #expect(throws: RunResult.self) { try run(options, [0x61, 0]) }
   }
 
   @Test func `reports why a command cannot be run`() throws {
-    func failure(_ name: String) -> Outcome? {
+    func failure(_ name: String) -> RunResult? {
       do {
         _ = try run(options(name))
         return nil
       } catch {
-        return error as? Outcome
+        return error as? RunResult
       }
     }
     let file = try TemporaryFile(executable: "no program")

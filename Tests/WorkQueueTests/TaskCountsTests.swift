@@ -8,15 +8,15 @@ import Testing
   @Test func `counts all tasks as ended except those that were requeued without a failure`() {
     var counts = TaskCounts()
     (counts[.done], counts[.retried], counts[.requeued], counts[.parked]) = (1, 2, 4, 8)
-    (counts[.dropped], counts[.stale], counts[.released]) = (16, 32, 64)
-    #expect(counts.ended == 63)
+    (counts[.dropped], counts[.orphaned], counts[.released]) = (16, 32, 64)
+    #expect(counts.finishedCount == 63)
   }
 
   @Test func `groups failures by reason, and counts those beyond 20 reasons together`() {
     var counts = TaskCounts()
-    for number in 1...25 { counts.count(.parked) { "exit status \(number)" } }
-    counts.count(.dropped) { "exit status 1" }
-    #expect(counts.failures["exit status 1"] == 2)
-    #expect(counts.failures["other reasons"] == 5)
+    for number in 1...25 { counts.increment(.parked) { "exit status \(number)" } }
+    counts.increment(.dropped) { "exit status 1" }
+    #expect(counts.failureCountsByReason["exit status 1"] == 2)
+    #expect(counts.failureCountsByReason["other reasons"] == 5)
   }
 }

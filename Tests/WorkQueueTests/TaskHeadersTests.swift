@@ -20,13 +20,13 @@ import Testing
 
   /// The copy of a task after a failure.
   private func copy(
-    _ delivery: Delivery, _ outcome: Outcome = .exited(3), attempts: Int = 1, stderr: [UInt8] = [],
+    _ delivery: Delivery, _ outcome: RunResult = .exited(3), attempts: Int = 1, stderr: [UInt8] = [],
     after seconds: UInt64 = 0
   ) -> Message {
     let job = Job(delivery, from: TaskQueue("q"), at: .now)
     job.start(number: 1, attempt: attempts, at: .now)
-    let line = outcome == .exited(3) ? ResultLine(status: 3, reason: "why") : nil
-    let result = JobResult(job, outcome, line, stderr: stderr)
+    let line = outcome == .exited(3) ? ResultLine(exitStatus: 3, reason: "why") : nil
+    let result = AttemptResult(of: job, runResult: outcome, line: line, stderr: stderr)
     return delivery.copy(after: result, on: "here", at: 1_700_000_000 + seconds)
   }
 
@@ -118,7 +118,7 @@ import Testing
   @Test func `a copy omits recorded starts when a run has ended, but not when the workers died`() {
     let task = delivery(headers: [TaskHeaders.starts: .int64(5)])
     #expect(copy(task).properties.headers?[TaskHeaders.starts] == nil)
-    let died = copy(task, .workersDied(starts: 5))
+    let died = copy(task, .workersDied(startCount: 5))
     #expect(died.properties.headers?[TaskHeaders.starts] == .int64(5))
   }
 

@@ -10,7 +10,7 @@ import Testing
   private let held = Tasks(LoopTimer())
 
   private func takeNews() -> (
-    returns: [(tag: Delivery.Tag, end: Delivery.End)], acks: [AckBuffer.Acknowledgement]
+    returns: [(tag: Delivery.Tag, end: Delivery.Disposition)], acks: [AckBuffer.Acknowledgement]
   ) {
     queue.news.takeAll(oldestUnsettledTag: held.firstOpen(of: queue)?.delivery.tag.number)
   }
@@ -38,14 +38,14 @@ import Testing
     #expect(held.hasRoom)
     held.move(jobs[1], to: .prefetched)
     #expect(!held.hasRoom)
-    held.finish(jobs[0], .released)
+    held.finish(jobs[0], .nackRequeue)
     #expect(held.hasRoom)
   }
 
   @Test func `tasks start in the order of delivery, and one that waits again after all others`() {
     let jobs = add(4)
     held.move(jobs[0], to: .publishing)
-    held.finish(jobs[2], .released)
+    held.finish(jobs[2], .nackRequeue)
     held.move(jobs[0], to: .prefetched)
     var order: [Int] = []
     while let next = held.next() {
@@ -82,18 +82,18 @@ import Testing
 
   @Test func `finished tasks are acknowledged together, except those after an unfinished one`() {
     let jobs = add(6)
-    for index in [0, 1, 3, 4] { held.finish(jobs[index], .done) }
+    for index in [0, 1, 3, 4] { held.finish(jobs[index], .ack) }
     #expect(acks() == ["2 and all before", "4", "5"])
-    held.finish(jobs[2], .done)
+    held.finish(jobs[2], .ack)
     #expect(acks() == ["3"])
     #expect(acks() == [])
   }
 
   @Test func `a task that returns to its queue does not prevent an acknowledgement of several`() {
     let jobs = add(3)
-    held.finish(jobs[1], .failed)
-    held.finish(jobs[0], .done)
-    held.finish(jobs[2], .done)
+    held.finish(jobs[1], .rejectRequeue)
+    held.finish(jobs[0], .ack)
+    held.finish(jobs[2], .ack)
     let (returns, acks) = takeNews()
     #expect(returns.map(\.tag.number) == [2])
     #expect(acks.map(\.tag) == [jobs[2].delivery.tag])
@@ -105,7 +105,7 @@ import Testing
   func `every task is in one state, and each end is reported to the broker once`(seed: UInt64) {
     var random = SeededRandom(seed: seed)
     var (session, delivered) = (1, 0)
-    var (states, ends) = ([(job: Job, state: TaskState)](), [Delivery.Tag: Delivery.End]())
+    var (states, ends) = ([(job: Job, state: TaskState)](), [Delivery.Tag: Delivery.Disposition]())
     /// What the broker would redeliver, if this session ended.
     var unsettled: Set<Delivery.Tag> = []
     for step in 1...400 {
@@ -133,7 +133,7 @@ import Testing
         }
       case 9..<12:
         if let index, state != .settled {
-          let end = [Delivery.End.done, .released, .failed, .dropped].randomElement(
+          let end = [Delivery.Disposition.ack, .nackRequeue, .rejectRequeue, .reject].randomElement(
             using: &random)!
           held.finish(states[index].job, end)
           states[index].state = .settled
@@ -152,7 +152,7 @@ import Testing
         for ack in acks {
           let covered = unsettled.filter { ack.multiple ? $0.number <= ack.tag.number : $0 == ack.tag }
           #expect(covered.contains(ack.tag), "an acknowledgement of nothing is an error of the protocol")
-          #expect(covered.allSatisfy { ends[$0] == .done })
+          #expect(covered.allSatisfy { ends[$0] == .ack })
           unsettled.subtract(covered)
         }
         let open = states.filter { $0.state != .settled && $0.job.delivery.tag.session == session }
@@ -178,7 +178,7 @@ import Testing
     var isAcknowledged = [Bool](repeating: false, count: count + 1)
     var (isEnded, reached, wrong) = (isAcknowledged, 0, 0)
     for (index, number) in (1...count).shuffled(using: &random).enumerated() {
-      held.finish(jobs[number - 1], .done)
+      held.finish(jobs[number - 1], .ack)
       isEnded[number] = true
       guard index % 100 == 99 else { continue }
       for ack in takeNews().acks {

@@ -25,7 +25,7 @@ import Testing
 
   private func throttle(_ rate: Throttle.Rate? = nil, pauseAfter: Int? = nil) -> Throttle {
     var policy = RetryPolicy()
-    (policy.delay, policy.maxDelay) = (.seconds(100), .seconds(300))
+    (policy.initialDelay, policy.maxDelay) = (.seconds(100), .seconds(300))
     return Throttle(rate: rate, pauseAfter: pauseAfter, policy: policy, timer: clock)
   }
 

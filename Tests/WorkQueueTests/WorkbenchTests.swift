@@ -83,7 +83,7 @@ import Testing
     #expect(worker.deliver("a.", isRedelivered: true) == .redeliveryOfOwnTask)
     worker.runTurn(after: .seconds(1))
     #expect(takeDispositions(from: worker) == ["ack 2"])
-    #expect(worker.queues[0].attempts.started == 1)
+    #expect(worker.queues[0].attempts.startedCount == 1)
   }
 
   @Test func `requeues a prefetched task at half the consumer timeout, and warns once about a running task`()

@@ -6,7 +6,7 @@ struct AckBuffer {
   typealias Acknowledgement = (tag: Delivery.Tag, multiple: Bool)
 
   private var ackTags: [Delivery.Tag] = []
-  private var rejections: [(tag: Delivery.Tag, end: Delivery.End)] = []
+  private var rejections: [(tag: Delivery.Tag, end: Delivery.Disposition)] = []
   /// Number of tasks among them that are done: they are lost with the connection.
   private(set) var resultCount = 0
   /// Number of methods sent in this session, and whether one was about a task that is done.
@@ -17,8 +17,8 @@ struct AckBuffer {
 
   var isEmpty: Bool { ackTags.isEmpty && rejections.isEmpty }
 
-  mutating func add(_ tag: Delivery.Tag, as end: Delivery.End, isResult: Bool) {
-    if end == .done { ackTags.append(tag) } else { rejections.append((tag, end)) }
+  mutating func add(_ tag: Delivery.Tag, as end: Delivery.Disposition, isResult: Bool) {
+    if end == .ack { ackTags.append(tag) } else { rejections.append((tag, end)) }
     if isResult { resultCount += 1 }
   }
 
@@ -28,7 +28,7 @@ struct AckBuffer {
   /// are sent first.
   mutating func takeAll(
     oldestUnsettledTag open: UInt64?
-  ) -> (returns: [(tag: Delivery.Tag, end: Delivery.End)], acks: [Acknowledgement]) {
+  ) -> (returns: [(tag: Delivery.Tag, end: Delivery.Disposition)], acks: [Acknowledgement]) {
     let open = open ?? .max
     var acks: [Acknowledgement] = []
     for tag in ackTags where tag.number > open { acks.append((tag, false)) }
@@ -48,7 +48,7 @@ struct AckBuffer {
   mutating func flush(to connection: Connection, oldestUnsettledTag open: UInt64?) {
     let (returns, acks) = takeAll(oldestUnsettledTag: open)
     for (tag, end) in returns { connection.settle(tag, as: end) }
-    for ack in acks { connection.settle(ack.tag, as: .done, multiple: ack.multiple) }
+    for ack in acks { connection.settle(ack.tag, as: .ack, multiple: ack.multiple) }
     // The only error is a method that is larger than a frame, and this one has ten bytes.
     if needsBarrier { try? connection.sendBarrier() }
     needsBarrier = false

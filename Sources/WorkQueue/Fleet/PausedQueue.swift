@@ -137,7 +137,7 @@ struct PausedQueue {
     guard hold == .placed else { return }
     do throws(AMQPError) {
       if let message = try connection.getTask(of: holder.name, within: .seconds(1)) {
-        connection.settle(message.tag, as: .done)
+        connection.settle(message.tag, as: .ack)
       }
       try connection.perform(.delete(holder.name, ifEmpty: true))
     } catch {

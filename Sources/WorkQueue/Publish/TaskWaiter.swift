@@ -117,7 +117,7 @@ package final class TaskWaiter {
           report(.ended(end), tasks)
         }
       }
-      connector.connection?.settle(notice.tag, as: .done)
+      connector.connection?.settle(notice.tag, as: .ack)
       (looks, wasEmpty) = (Backoff(from: .seconds(6), to: .seconds(60)), false)
       nextLook = .after(looks.nextDelay())
     case .channelClosed(let error, _): throw error
@@ -188,7 +188,7 @@ package final class TaskWaiter {
     }
     // Not before: the broker logs each of these that is missing.
     let listed = try QueueList.read(at: link.address, link.options)[queue] ?? []
-    let retries = QueueFamily(queue: queue, retryDelays: RetryPolicy().delays, listed: listed, now: 0)
+    let retries = QueueFamily(queue: queue, retryDelays: RetryPolicy().possibleDelays, listed: listed, now: 0)
     return try !holdsTasks(retries.only(.retry, .delay), &link)
   }
 

@@ -12,7 +12,7 @@ final class Corrector {
   private let runs: Runs<Run>
   private var task: Delivery?
   /// Why the command could not be started.
-  private var failure: Outcome?
+  private var failure: RunResult?
   /// How many tasks may be received at once: more only after as many that are not selected.
   private(set) var mostTasks = 1
 
@@ -28,7 +28,7 @@ final class Corrector {
 
   func start(_ task: Delivery) {
     (self.task, mostTasks) = (task, 1)
-    do throws(Outcome) {
+    do throws(RunResult) {
       runs.add(Run(try command.start(ParkedTask(delivery: task, queueName: workQueue), isAnswered: true)))
     } catch { failure = error }
   }
@@ -41,7 +41,7 @@ final class Corrector {
   func stop() { runs.interrupt() }
 
   /// The task whose command has ended, and its new body, or why there is none; nil while it runs.
-  func next(_ ready: DescriptorSet) -> (task: Delivery, result: Result<[UInt8], Outcome>)? {
+  func next(_ ready: DescriptorSet) -> (task: Delivery, result: Result<[UInt8], RunResult>)? {
     guard let task else { return nil }
     runs.readOutput(ready)
     while let change = Child.nextChange() {
@@ -52,7 +52,7 @@ final class Corrector {
     }
     _ = runs.takeDue(.now)
     let run = runs.takeEnded().first
-    guard let outcome = failure.take() ?? run?.outcome else { return nil }
+    guard let outcome = failure.take() ?? run?.result else { return nil }
     self.task = nil
     guard outcome == .exited(0), let run else { return (task, .failure(outcome)) }
     var body = run.child.output.answer(upTo: .max)

@@ -21,7 +21,7 @@ package struct LastFailure: Equatable, Sendable {
     let recorded = headers?[TaskHeaders.reason]?.scalarText
     reason =
       exitStatus.map { recorded ?? "exit status \($0)" }
-      ?? signal.map { Outcome.signalled(Int32(clamping: $0)).description }
+      ?? signal.map { RunResult.signalled(Int32(clamping: $0)).description }
       ?? recorded.map(Self.current) ?? dead?.cause
   }
 
@@ -31,7 +31,7 @@ package struct LastFailure: Equatable, Sendable {
     guard reason.hasPrefix(prefix), reason.hasSuffix(suffix),
       let seconds = Double(reason.dropFirst(prefix.count).dropLast(suffix.count)), (0..<1e9).contains(seconds)
     else { return reason }
-    return Outcome.timedOut(.seconds(seconds)).description
+    return RunResult.timedOut(.seconds(seconds)).description
   }
 }
 

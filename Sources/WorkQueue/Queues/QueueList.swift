@@ -67,7 +67,7 @@ package final class QueueList {
       if !hasRecords { try connection.sendBarrier() }
       hasRecords = true
       add(record.message.body)
-      connection.settle(record.tag, as: .done)
+      connection.settle(record.tag, as: .ack)
     case .barrierReached: isComplete = true
     case .channelClosed(let error, _): throw error
     case nil where quietEnd.hasPassed:

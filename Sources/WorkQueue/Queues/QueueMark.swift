@@ -28,7 +28,7 @@ struct QueueMark {
       return nil
     }
     var policy = RetryPolicy()
-    (policy.delay, policy.maxDelay) = (.milliseconds(first), .milliseconds(last))
+    (policy.initialDelay, policy.maxDelay) = (.milliseconds(first), .milliseconds(last))
     var bytes: [UInt8] = []
     while let byte = next(2) { bytes.append(UInt8(truncatingIfNeeded: byte)) }
     workQueue = String(name[..<start.lowerBound])
@@ -39,7 +39,7 @@ struct QueueMark {
   /// Which queue each of its further keys stands for.
   var keys: [String: String] {
     var keys = ["\(Self.key)/\(workQueue)/failed": failedQueue]
-    for delay in policy.delays {
+    for delay in policy.possibleDelays {
       keys["\(Self.key)/\(workQueue)/\(delay.milliseconds)"] =
         DelayQueue.retry(of: workQueue, after: delay).name
     }

@@ -139,7 +139,7 @@ extension Connection {
       guard let task = try connection.getTask(of: name, within: timeout) else { return status }
       // Afterwards the queue might not count the returned task yet.
       guard var others = try connection.status(ofQueue: name, retryTimeout: timeout) else { return nil }
-      connection.settle(task.tag, as: .released)
+      connection.settle(task.tag, as: .nackRequeue)
       others.readyCount += 1
       return others
     } catch {

@@ -242,7 +242,7 @@ struct QueueScan {
       try connection.closeChannel()
     } else {
       for tag in [open.slots.last { $0.element != nil }?.tag, another?.tag.number].compactMap(\.self) {
-        connection.settle(.init(session: session, number: tag), as: .released, multiple: true)
+        connection.settle(.init(session: session, number: tag), as: .nackRequeue, multiple: true)
       }
     }
     let start = Instant.now

@@ -28,7 +28,7 @@ final class Child {
   /// Where we read its results, stdout and stderr.
   var readEnds: [Int32] { [results.readEnd] + output.readEnds }
   /// Whether all of them are read as soon as something arrives.
-  var isHeard: Bool { !results.isMuted && !output.isHeldUp }
+  var isHeard: Bool { !results.hasRejectedLine && !output.isHeldUp }
 
   init(pid: pid_t, output: CommandOutput, results: ResultChannel, pipe: TaskPipe?) {
     (self.pid, self.output, self.results, self.pipe) = (pid, output, results, pipe)

@@ -76,14 +76,15 @@ package final class Command {
     wasFound = (try? ProgramPath.find(name)) != nil
     let broker = options.broker.map { Array("\(TaskEnvironment.brokerName)=\($0)".utf8) }
     let variables: [[UInt8]] =
-      TaskEnvironment.base(of: options.environment) + [ResultChannel.variable, broker].compactMap(\.self)
+      TaskEnvironment.base(of: options.environment)
+      + [ResultChannel.environmentEntry, broker].compactMap(\.self)
     (arguments, environment) = (words.flatMap { $0 + [0] }, variables.flatMap { $0 + [0] })
   }
 
   /// Starts the command on a task; with `isAnswered`, its stdout is the answer.
   ///
   /// - Throws: the task's outcome, as the other functions do: the command cannot get it, or cannot be run.
-  func start(_ task: some CommandTask, isAnswered: Bool = false) throws(Outcome) -> Child {
+  func start(_ task: some CommandTask, isAnswered: Bool = false) throws(RunResult) -> Child {
     let body = task.message.body
     if let objection = objection(to: body) { throw objection }
     var arguments = arguments
@@ -102,7 +103,7 @@ package final class Command {
   /// A single task is passed unchanged, even if the format cannot represent it.
   func start(
     _ tasks: [some CommandTask], _ format: TaskFormat, number: Int, isAnswered: Bool = false
-  ) throws(Outcome) -> Child {
+  ) throws(RunResult) -> Child {
     let bodies = tasks.map(\.message.body)
     var (input, arguments) = ([UInt8](), arguments)
     if options.hasInput, bodies.count == 1, format.objection(to: bodies[0]) != nil {
@@ -119,13 +120,13 @@ package final class Command {
   /// Starts the command with a pipe for its stdin, for any number of tasks; `number` prefixes its output.
   ///
   /// `queue` is nil when it gets tasks of several queues.
-  func startResident(queue: String?, number: Int) throws(Outcome) -> Child {
+  func startResident(queue: String?, number: Int) throws(RunResult) -> Child {
     let variables = queue.map { Array("WORKQ_QUEUE=\($0)\0".utf8) } ?? []
     return try start(arguments, variables, input: nil, number: number)
   }
 
   /// Why the command cannot get a body as an argument or a command line; nil when it can, or need not.
-  func objection(to body: [UInt8]) -> Outcome? {
+  func objection(to body: [UInt8]) -> RunResult? {
     let isShell = options.program == .shell
     guard isShell || options.takesArgument || options.replacesPlaceholders else { return nil }
     let what = isShell ? "a command line" : "an argument"
@@ -138,7 +139,7 @@ package final class Command {
   /// Starts the command with these bytes on its stdin, or with a pipe.
   private func start(
     _ arguments: [UInt8], _ variables: [UInt8], input: [UInt8]?, number: Int, isAnswered: Bool = false
-  ) throws(Outcome) -> Child {
+  ) throws(RunResult) -> Child {
     do throws(SystemError) {
       let stdin: Int32
       var pipe: TaskPipe?
@@ -166,11 +167,11 @@ package final class Command {
       }
       return child
     } catch {
-      throw outcome(of: error)
+      throw runResult(forSpawnError: error)
     }
   }
 
-  private func outcome(of error: SystemError) -> Outcome {
+  private func runResult(forSpawnError error: SystemError) -> RunResult {
     // exec(2) counts a pointer for each string, too; and a run of a short task needs a page for its variables.
     let strings = arguments + environment
     let size = strings.count + strings.count { $0 == 0 } * MemoryLayout<Int>.size

@@ -21,9 +21,9 @@ package enum Placeholders {
   ///
   /// - Throws: when one would be another path than its author can have meant: an empty body makes `data` of `data/{}`,
   ///   and `..` what is above.
-  static func replaced(in arguments: [[UInt8]], by body: [UInt8]) throws(Outcome) -> [[UInt8]] {
+  static func replaced(in arguments: [[UInt8]], by body: [UInt8]) throws(RunResult) -> [[UInt8]] {
     try arguments.prefix(1)
-      + arguments.dropFirst().map { (word) throws(Outcome) in try replaced(in: word, by: line(body)) }
+      + arguments.dropFirst().map { (word) throws(RunResult) in try replaced(in: word, by: line(body)) }
   }
 
   /// A body without one newline at its end, which is the line's end.
@@ -31,7 +31,7 @@ package enum Placeholders {
     body.last == UInt8(ascii: "\n") ? body.dropLast() : body[...]
   }
 
-  private static func replaced(in word: [UInt8], by value: ArraySlice<UInt8>) throws(Outcome) -> [UInt8] {
+  private static func replaced(in word: [UInt8], by value: ArraySlice<UInt8>) throws(RunResult) -> [UInt8] {
     var (result, rest) = ([UInt8](), word[...])
     while let byte = rest.first {
       guard byte == UInt8(ascii: "{"), let found = all.first(where: { rest.starts(with: $0.text) }) else {

@@ -8,15 +8,15 @@ internal import SystemSupport
 /// `[#TASK ]progress=TEXT`, or an object with `progress` and maybe `task`.
 struct ResultLine: Equatable {
   /// The number of the task; nil means the oldest without a result.
-  var task: Int?
+  var taskNumber: Int?
   /// Has the meaning of a command's exit status.
-  var status: Int32 = 0
+  var exitStatus: Int32 = 0
   /// Minimum delay of the next attempt.
-  var retryIn: Duration?
+  var retryDelay: Duration?
   /// Why it failed, for messages.
   var reason: String?
   /// The answer to the task.
-  var reply: [UInt8]?
+  var output: [UInt8]?
   /// How far the task is, if it still runs: the line is then no result.
   var progress: String?
 }
@@ -38,12 +38,12 @@ extension ResultLine {
   init?(_ line: ArraySlice<UInt8>) {
     guard line.count <= Self.longest(line) else { return nil }
     // Most lines are a status alone.
-    if let status = Self.status(line) {
-      self.init(status: status)
+    if let status = Self.parseExitStatus(line) {
+      self.init(exitStatus: status)
       return
     }
     if line.first == UInt8(ascii: "{") {
-      self.init(object: line)
+      self.init(jsonLine: line)
       return
     }
     var rest = line
@@ -51,48 +51,50 @@ extension ResultLine {
     if rest.last == UInt8(ascii: "\r") { rest.removeLast() }
     var task: Int?
     if rest.first == UInt8(ascii: "#") {
-      guard let number = Self.number(Self.takeWord(&rest).dropFirst()), number > 0 else { return nil }
+      guard let number = Self.parseNumber(Self.popWord(from: &rest).dropFirst()), number > 0 else {
+        return nil
+      }
       task = number
     }
     if rest.starts(with: Self.progressPrefix) {
       let text = rest.dropFirst(Self.progressPrefix.count)
-      self.init(task: task, progress: Self.sanitised(text, upTo: Self.longestProgress))
+      self.init(taskNumber: task, progress: Self.sanitised(text, upTo: Self.longestProgress))
       return
     }
-    guard let status = Self.status(Self.takeWord(&rest)) else { return nil }
-    self.init(task: task, status: status)
+    guard let status = Self.parseExitStatus(Self.popWord(from: &rest)) else { return nil }
+    self.init(taskNumber: task, exitStatus: status)
     if rest.starts(with: Self.retryPrefix) {
-      let text = Self.takeWord(&rest).dropFirst(Self.retryPrefix.count)
+      let text = Self.popWord(from: &rest).dropFirst(Self.retryPrefix.count)
       guard let span = Duration(argument: String(decoding: text, as: UTF8.self)) else { return nil }
-      retryIn = span
+      retryDelay = span
     }
-    reason = Self.reason(rest)
+    reason = Self.parseReason(rest)
   }
 
-  private init?(object line: ArraySlice<UInt8>) {
+  private init?(jsonLine line: ArraySlice<UInt8>) {
     guard case .object(var values)? = try? JSONParser.value(Array(line)) else { return nil }
     let given = values.removeValue(forKey: "exit_status") ?? values.removeValue(forKey: "status")
     if given == nil, let progress = values["progress"] {
       self.init(progress: Self.sanitised(Self.bytes(of: progress)[...], upTo: Self.longestProgress))
-      if case .integer(let number)? = values["task"] { task = Int(number) }
+      if case .integer(let number)? = values["task"] { taskNumber = Int(number) }
       return
     }
     guard case .integer(let status)? = given, (0...255).contains(status) else { return nil }
-    self.init(status: Int32(status))
+    self.init(exitStatus: Int32(status))
     for (key, value) in values {
       switch (key, value) {
       case (_, .null): break
-      case ("task", .integer(let number)) where number > 0: task = Int(number)
+      case ("task", .integer(let number)) where number > 0: taskNumber = Int(number)
       case ("error", .text(let text)), ("reason", .text(let text)):
-        reason = Self.reason(Array(text.utf8)[...])
-      case ("body", .text(let text)), ("reply", .text(let text)): reply = Array(text.utf8)
+        reason = Self.parseReason(Array(text.utf8)[...])
+      case ("body", .text(let text)), ("reply", .text(let text)): output = Array(text.utf8)
       case ("body_base64", .text(let text)), ("reply_base64", .text(let text)):
         guard let bytes = Base64.decoded(text) else { return nil }
-        reply = bytes
+        output = bytes
       case ("retry_in_seconds", _), ("retry_in", _):
         guard let span = Duration(argument: String(decoding: Self.bytes(of: value), as: UTF8.self))
         else { return nil }
-        retryIn = span
+        retryDelay = span
       default: return nil
       }
     }
@@ -109,22 +111,22 @@ extension ResultLine {
   }
 
   /// Takes the next word, and the blanks after it.
-  private static func takeWord(_ rest: inout ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+  private static func popWord(from rest: inout ArraySlice<UInt8>) -> ArraySlice<UInt8> {
     let word = rest.prefix { $0 != space }
     rest = rest.dropFirst(word.count).drop { $0 == space }
     return word
   }
 
-  private static func status(_ digits: ArraySlice<UInt8>) -> Int32? {
-    number(digits).flatMap { $0 <= 255 ? Int32($0) : nil }
+  private static func parseExitStatus(_ digits: ArraySlice<UInt8>) -> Int32? {
+    parseNumber(digits).flatMap { $0 <= 255 ? Int32($0) : nil }
   }
 
-  private static func number(_ digits: ArraySlice<UInt8>) -> Int? {
+  private static func parseNumber(_ digits: ArraySlice<UInt8>) -> Int? {
     // Int() also accepts a sign.
     digits.allSatisfy { (0x30...0x39).contains($0) } ? Int(String(decoding: digits, as: UTF8.self)) : nil
   }
 
-  private static func reason(_ bytes: ArraySlice<UInt8>) -> String? {
+  private static func parseReason(_ bytes: ArraySlice<UInt8>) -> String? {
     let text = sanitised(bytes, upTo: longestReason)
     return text.isEmpty ? nil : text
   }
@@ -158,17 +160,17 @@ extension ResultLine {
 /// open.
 final class ResultChannel {
   /// The command's descriptor, and the variable that names it.
-  static let descriptor: Int32 = 3
-  static let variable = Array("WORKQ_RESULT_FD=3".utf8)
+  static let childDescriptor: Int32 = 3
+  static let environmentEntry = Array("WORKQ_RESULT_FD=3".utf8)
   /// Maximum bytes per read.
   private static let turn = 65_536
 
   let readEnd: Int32
   let writeEnd: Int32
   /// The beginning of a line whose end is not read yet.
-  private var bytes: [UInt8] = []
+  private var partialLine: [UInt8] = []
   /// Whether a line was refused: what follows it is not read.
-  private(set) var isMuted = false
+  private(set) var hasRejectedLine = false
 
   init() throws(SystemError) {
     (readEnd, writeEnd) = try Files.makePipe()
@@ -186,26 +188,30 @@ final class ResultChannel {
   ///   - takesRest: whether the last line needs no newline, because the command has ended.
   ///   - take: gets each line, and tells whether it belongs to a task.
   /// - Returns: the reason, if a line was malformed or refused.
-  func read(turns: Int, takesRest: Bool = false, _ take: (ResultLine) -> Bool) -> String? {
-    guard !isMuted else { return nil }
+  func readLines(
+    maxReads turns: Int, includingPartialLine takesRest: Bool = false, accept take: (ResultLine) -> Bool
+  ) -> String? {
+    guard !hasRejectedLine else { return nil }
     for _ in 0..<turns {
-      var searched = bytes.count
-      bytes += Files.read(Self.turn, from: readEnd)
-      guard bytes.count > searched else { break }
+      var searched = partialLine.count
+      partialLine += Files.read(Self.turn, from: readEnd)
+      guard partialLine.count > searched else { break }
       var start = 0
-      while let end = bytes[searched...].firstIndex(of: UInt8(ascii: "\n")) {
-        if let complaint = refusal(of: bytes[start..<end], take) { return complaint }
+      while let end = partialLine[searched...].firstIndex(of: UInt8(ascii: "\n")) {
+        if let complaint = refusal(of: partialLine[start..<end], take) { return complaint }
         (start, searched) = (end + 1, end + 1)
       }
-      bytes.removeFirst(start)
-      if bytes.count > ResultLine.longest(bytes[...]) { return refusal(of: bytes[...], take) }
+      partialLine.removeFirst(start)
+      if partialLine.count > ResultLine.longest(partialLine[...]) {
+        return refusal(of: partialLine[...], take)
+      }
     }
-    return takesRest && !bytes.isEmpty ? refusal(of: bytes[...], take) : nil
+    return takesRest && !partialLine.isEmpty ? refusal(of: partialLine[...], take) : nil
   }
 
   private func refusal(of line: ArraySlice<UInt8>, _ take: (ResultLine) -> Bool) -> String? {
     if let line = ResultLine(line), take(line) { return nil }
-    isMuted = true
+    hasRejectedLine = true
     return Self.complaint(about: line)
   }
 
@@ -214,6 +220,6 @@ final class ResultChannel {
     let quoted = ResultLine.sanitised(line, upTo: 80)
     let longest = ResultLine.longest(line)
     let what = line.count > longest ? "a line of more than \(longest) bytes on" : "no result on"
-    return "\(what) descriptor \(descriptor): '\(quoted)\(line.count > 80 ? "…" : "")'"
+    return "\(what) descriptor \(childDescriptor): '\(quoted)\(line.count > 80 ? "…" : "")'"
   }
 }

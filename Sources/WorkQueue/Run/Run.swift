@@ -11,9 +11,9 @@ class Run {
   /// Whether it was asked to end, for the reason that is its outcome.
   fileprivate(set) var isEnding = false
   /// How it has ended; `interrupted` while it runs.
-  fileprivate(set) var outcome = Outcome.interrupted
+  fileprivate(set) var result = RunResult.interrupted
   /// Whether it has ended by itself, with an exit status.
-  var hasExited: Bool { if case .exited = outcome { true } else { false } }
+  var hasExited: Bool { if case .exited = result { true } else { false } }
   let started = Instant.now
   /// When it was reaped; `never` while it runs.
   fileprivate(set) var ended = Instant.never
@@ -40,7 +40,7 @@ class Run {
   fileprivate func reap() -> Int32 {
     guard sparesBackgroundProcesses, !isEnding else { return child.reap() }
     let (status, group) = child.reapLeader()
-    if case .signalled = Outcome(waitStatus: status) {
+    if case .signalled = RunResult(waitStatus: status) {
       group?.kill()
     } else if group?.hasProcesses == true {
       backgroundGroup = group
@@ -124,9 +124,9 @@ final class Runs<Member: Run> {
   }
 
   /// Asks a command to end, unless it was asked before; it is killed after `killAfter`.
-  func end(_ run: Member, _ outcome: Outcome = .interrupted) {
+  func end(_ run: Member, _ outcome: RunResult = .interrupted) {
     guard !run.isEnding else { return }
-    (run.isEnding, run.outcome, run.due) = (true, outcome, .after(killAfter))
+    (run.isEnding, run.result, run.due) = (true, outcome, .after(killAfter))
     if !run.child.terminate() { reportOnce(run) }
     run.endInput()
   }
@@ -175,9 +175,9 @@ final class Runs<Member: Run> {
     if run.isEnding {
       checkGroup(of: run, run.ended)
     } else {
-      run.outcome = Outcome(waitStatus: status)
+      run.result = RunResult(waitStatus: status)
       // A Ctrl-C that was only for us.
-      if run.outcome == .signalled(run.child.earlySignal) { run.outcome = .interrupted }
+      if run.result == .signalled(run.child.earlySignal) { run.result = .interrupted }
       removeFromRunning(run)
       lingering.append(run)
       if run.backgroundGroup == nil { finishOutput(of: run) }
@@ -191,8 +191,8 @@ final class Runs<Member: Run> {
     lingering.removeAll { $0 === run }
     ended.append(run)
     let isComplete = run.child.output.end()
-    if !isComplete, run.outcome != .interrupted {
-      run.outcome = .noResult("its output does not fit in TMPDIR")
+    if !isComplete, run.result != .interrupted {
+      run.result = .noResult("its output does not fit in TMPDIR")
     }
   }
 
@@ -234,7 +234,7 @@ final class Runs<Member: Run> {
     for run in running where !run.isInGroup {
       run.isInGroup = run.child.isHeard && group.insert(run.child.readEnds)
       guard !run.isInGroup else { continue }
-      if !run.child.results.isMuted { loop.watch(run.child.results.readEnd) }
+      if !run.child.results.hasRejectedLine { loop.watch(run.child.results.readEnd) }
       run.child.output.watch(on: &loop)
     }
     for run in lingering { run.child.output.watch(on: &loop) }

@@ -11,7 +11,7 @@ extension Connection {
   func waitUntilQueueAppliesAcks(queue: String, by deadline: Instant) -> Bool {
     do throws(AMQPError) {
       let more = try getTask(of: queue, within: deadline.remaining ?? .zero)
-      if let more { settle(more.tag, as: .released) }
+      if let more { settle(more.tag, as: .nackRequeue) }
       try perform(.declarePassive(queue), by: deadline)
       return true
     } catch {

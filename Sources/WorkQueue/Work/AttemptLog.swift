@@ -8,7 +8,7 @@ internal import SystemSupport
 final class AttemptLog {
   private let environment: WorkerEnvironment
   private let tasks: Tasks
-  private var results: Fifo<JobResult> = Fifo()
+  private var results: Fifo<AttemptResult> = Fifo()
 
   init(environment: WorkerEnvironment, tasks: Tasks) {
     self.environment = environment
@@ -23,7 +23,7 @@ final class AttemptLog {
     task.isStarted = true
     environment.timer.setNeedsAnotherPass()
     if !environment.options.acknowledges { tasks.acknowledge(task) }
-    task.queue.attempts.start(isRedelivered: task.history.wasDelivered)
+    task.queue.attempts.recordStart(isRedelivered: task.history.wasDelivered)
     environment.report(.started(task))
   }
 
@@ -33,20 +33,22 @@ final class AttemptLog {
     if !task.isStarted { recordStart(of: task) }
   }
 
-  func record(_ result: JobResult) {
-    assert(result.job.state == .running, "an attempt has one result")
+  func record(_ result: AttemptResult) {
+    assert(result.task.state == .running, "an attempt has one result")
     results.append(result)
   }
 
   /// Records the result of an attempt that took no time, because no process is working on the task.
-  func recordWithoutRun(_ outcome: Outcome, for task: Job) { record(JobResult(task, outcome)) }
+  func recordWithoutRun(_ outcome: RunResult, for task: Job) {
+    record(AttemptResult(of: task, runResult: outcome))
+  }
 
   /// Records the result of an attempt that has lasted until now.
-  func recordEndingNow(_ outcome: Outcome, for task: Job, line: ResultLine? = nil, stderr: [UInt8] = []) {
+  func recordEndingNow(_ outcome: RunResult, for task: Job, line: ResultLine? = nil, stderr: [UInt8] = []) {
     let duration = environment.timer.currentTime() - task.started
-    record(JobResult(task, outcome, line, took: duration, stderr: stderr))
+    record(AttemptResult(of: task, runResult: outcome, line: line, duration: duration, stderr: stderr))
   }
 
   /// Removes and returns the oldest result.
-  func popResult() -> JobResult? { results.popFirst() }
+  func popResult() -> AttemptResult? { results.popFirst() }
 }

@@ -60,7 +60,7 @@ final class BatchRunner: CommandRunner {
 
   private func run(_ batch: [Job]) {
     batchCount += 1
-    do throws(Outcome) {
+    do throws(RunResult) {
       let collectsOutput = environment.options.answers.nextQueue != nil
       let child = try pool.command.start(batch, format, number: batchCount, isAnswered: collectsOutput)
       let process = pool.add(child, workingOn: batch)
@@ -79,17 +79,21 @@ final class BatchRunner: CommandRunner {
   }
 
   func collectResults(of process: TaskProcess) {
-    let outcome = process.outcome
+    let outcome = process.result
     let duration = process.ended - process.started
     let output = pool.collectOutput(of: process)
     let tasksWithoutLine = process.takeAll()
     unassigned.batches.runEnded(environment.timer.currentTime())
-    for (task, line) in process.answered { log.record(JobResult(task, outcome, line, took: duration)) }
+    for (task, line) in process.answered {
+      log.record(AttemptResult(of: task, runResult: outcome, line: line, duration: duration))
+    }
 
     if pool.isSuccess(outcome), !tasksWithoutLine.isEmpty {
       let batchOutput = BatchOutput(taskCount: tasksWithoutLine.count)
       for task in tasksWithoutLine {
-        log.record(JobResult(task, outcome, took: duration, answer: output, shared: batchOutput))
+        log.record(
+          AttemptResult(
+            of: task, runResult: outcome, duration: duration, output: output, batchOutput: batchOutput))
       }
       return
     }
@@ -98,7 +102,8 @@ final class BatchRunner: CommandRunner {
     let ranAlone = process.answered.isEmpty && tasksWithoutLine.count == 1
     if outcome == .interrupted || ranAlone {
       for task in tasksWithoutLine {
-        log.record(JobResult(task, outcome, took: duration, stderr: process.child.output.tail))
+        log.record(
+          AttemptResult(of: task, runResult: outcome, duration: duration, stderr: process.child.output.tail))
       }
       return
     }

@@ -29,14 +29,16 @@ final class FakeRunner: TaskRunner {
   func start(_ task: Job) {
     log.recordStart(of: task)
     let duration = Self.duration(of: task.message.body, dot: timePerDot)
-    guard duration > .zero else { return log.record(JobResult(task, .simulated)) }
+    guard duration > .zero else { return log.record(AttemptResult(of: task, runResult: .simulated)) }
     running.append((task, task.started + duration))
   }
 
   func advance(to now: Instant) {
     let finished = running.filter { $0.deadline <= now }.sorted { $0.deadline < $1.deadline }
     running.removeAll { $0.deadline <= now }
-    for (task, _) in finished { log.record(JobResult(task, .simulated, took: now - task.started)) }
+    for (task, _) in finished {
+      log.record(AttemptResult(of: task, runResult: .simulated, duration: now - task.started))
+    }
   }
 
   func cancel(_ task: Job) {

@@ -45,7 +45,7 @@ final class Notices {
   private var hasRoom: Bool { outbox.pendingCount == 0 || outbox.hasRoom }
 
   /// Buffers the completion of a task that leaves the worker, if a publisher waits for the task and it will not run again.
-  func add(_ task: Job, _ key: TaskCounts.Group) {
+  func add(_ task: Job, _ key: TaskCounts.Counter) {
     guard let (number, queue) = TaskEnd.address(in: task.delivery.message.properties.headers) else { return }
     let completion: TaskEnd
     switch key {
@@ -59,7 +59,7 @@ final class Notices {
       completion = TaskEnd(number: number, .parked, task.result?.failureReason ?? "")
     case .dropped:
       completion = TaskEnd(number: number, .dropped, task.result?.failureReason ?? "")
-    case .retried, .requeued, .released, .held, .stale, .unsettled, .uncounted:
+    case .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
       return
     }
     unsentLines[queue, default: []] += completion.line.utf8

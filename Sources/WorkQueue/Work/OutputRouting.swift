@@ -20,11 +20,11 @@ package struct OutputRouting: Equatable, Sendable {
   }
 
   /// Where something is published before a task is settled for good: its answer, and the task that its output becomes.
-  func destinations(for result: JobResult) -> [TaskPublish.Destination] {
-    let isPassedOn = nextQueue != nil && result.settlement == .acknowledge
+  func destinations(for result: AttemptResult) -> [TaskPublish.Destination] {
+    let isPassedOn = nextQueue != nil && result.decision == .ack
     let isAnswered =
-      sendsReplies && result.job.delivery.replyTo != nil && result.outcome != .abandoned
-      && [.acknowledge, .park, .drop].contains(result.settlement)
+      sendsReplies && result.task.delivery.replyTo != nil && result.runResult != .callerGone
+      && [.ack, .park, .drop].contains(result.decision)
     return (isAnswered ? [.replyQueue] : []) + (isPassedOn ? [.nextQueue] : [])
   }
 }
@@ -66,7 +66,7 @@ extension Job {
   }
 
   /// Whether who waits for its end waits for that of its output in the next queue; a batch has one output for many tasks.
-  var passesWaiter: Bool { result?.shared == nil }
+  var passesWaiter: Bool { result?.batchOutput == nil }
 
   /// The output of its command as an answer, or as a task of the next queue.
   ///
@@ -82,9 +82,9 @@ extension Job {
     var headers = FieldTable()
     if destination == .replyQueue {
       if DirectReply.isToken(queue) { properties.deliveryMode = .transient }
-      result?.outcome.record(in: &headers)
-      if let result, result.settlement != .acknowledge {
-        headers[TaskHeaders.reason] = .text(result.reason ?? result.outcome.description)
+      result?.runResult.record(in: &headers)
+      if let result, result.decision != .ack {
+        headers[TaskHeaders.reason] = .text(result.reportedReason ?? result.runResult.description)
         headers[TaskHeaders.stderr] = TaskHeaders.text(result.stderr)
       }
     } else {
@@ -102,7 +102,7 @@ extension Job {
     }
     properties.headers = headers.entries.isEmpty ? nil : headers
     // A caller gets what is said of its own task.
-    let isOthers = destination == .replyQueue && result?.shared != nil
-    return Message(body: isOthers ? [] : result?.answer ?? [], properties: properties)
+    let isOthers = destination == .replyQueue && result?.batchOutput != nil
+    return Message(body: isOthers ? [] : result?.output ?? [], properties: properties)
   }
 }

@@ -17,7 +17,7 @@ final class PerTaskRunner: CommandRunner {
   var nextDeadline: Instant { pool.nextDeadline }
 
   func start(_ task: Job) {
-    do throws(Outcome) {
+    do throws(RunResult) {
       let child = try pool.command.start(task, isAnswered: outputRouting.needsOutput(of: task.delivery))
       log.recordAssignment(of: task, to: pool.add(child, workingOn: [task]))
     } catch {
@@ -39,9 +39,9 @@ final class PerTaskRunner: CommandRunner {
     assert(tasks.count == 1, "a process has one task")
     for task in tasks {
       log.record(
-        JobResult(
-          task, process.outcome, line, took: process.ended - process.started,
-          stderr: process.child.output.tail, answer: output))
+        AttemptResult(
+          of: task, runResult: process.result, line: line, duration: process.ended - process.started,
+          stderr: process.child.output.tail, output: output))
     }
   }
 }

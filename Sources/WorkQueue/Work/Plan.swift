@@ -8,9 +8,9 @@ enum Plan: Equatable {
   /// Run the task.
   case start
   /// Begin an attempt that ends at once with this result, without running the command.
-  case endWithoutRun(Outcome)
+  case endWithoutRun(RunResult)
   /// Ack, nack or reject the delivery, count the task, and forget it.
-  case settle(Delivery.End, as: TaskCounts.Group)
+  case settle(Delivery.Disposition, as: TaskCounts.Counter)
   /// Keep the task unacked until the worker stops or the consumer timeout is near, and then requeue it.
   case hold
   /// Publish a message, and continue with `then` when the broker has confirmed it.

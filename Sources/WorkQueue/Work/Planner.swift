@@ -5,21 +5,21 @@ internal import SystemSupport
 ///
 /// The planner changes nothing and reads no clock. How a task ends is described by one type for each stage:
 ///
-/// 1. `Outcome` is what happened to the attempt, such as an exit status.
+/// 1. `RunResult` is what happened to the attempt, such as an exit status.
 /// 2. `RetryPolicy.Action` is what the user has configured for that, such as `--on-exit 3=park`.
-/// 3. `Settlement` is the decision for this attempt: a retry becomes parking when the attempts are used up.
-/// 4. `Plan` has the steps. Its last step names a `Delivery.End`, which is the AMQP method for the original, and a
-///    `TaskCounts.Group`, under which the task is counted.
+/// 3. `Decision` is the decision for this attempt: a retry becomes parking when the attempts are used up.
+/// 4. `Plan` has the steps. Its last step names a `Delivery.Disposition`, which is the AMQP method for the original, and a
+///    `TaskCounts.Counter`, under which the task is counted.
 /// 5. `TaskEnd.Fate` is what `publish --wait` is told, if the task will not run again.
 struct Planner {
   /// The planner's judgement of a finished attempt.
   struct Verdict: Equatable {
     /// The attempt's result, or a failure if the attempt has succeeded with an output that is too large to publish.
-    let outcome: Outcome
+    let runResult: RunResult
     /// What the retry policy alone decides, which says whether the command works.
-    let policySettlement: Settlement
+    let policyDecision: Decision
     /// What becomes of the task, which also depends on its caller, on `workq cancel` and on whether its queue still exists.
-    let settlement: Settlement
+    let decision: Decision
     let isProbe: Bool
   }
 
@@ -38,17 +38,18 @@ struct Planner {
   /// `starts` is given for a possible poison message. That task is first replaced by a copy whose header records this number of
   /// starts, so that the count survives a crash of the worker.
   func planRun(of task: Job, recording starts: Int?) -> Plan {
-    if task.history.hasKilledWorkers { return .endWithoutRun(.workersDied(starts: task.history.starts)) }
+    if task.history.hasKilledWorkers { return .endWithoutRun(.workersDied(startCount: task.history.starts)) }
     let attempt = policy.attempt(of: task.delivery)
     let run: Plan =
-      policy.isExhausted(before: attempt) ? .endWithoutRun(.attemptsExceeded(times: attempt - 1)) : .start
+      policy.isExhausted(beforeAttempt: attempt)
+      ? .endWithoutRun(.attemptsExceeded(attemptCount: attempt - 1)) : .start
     if let starts { return Self.replace(recording: starts, countingAs: .uncounted, otherwise: run) }
 
     let isRetriedCall =
       outputRouting.servesCallers && task.delivery.attempt > 1 && task.delivery.callTimeout != nil
     guard isRetriedCall else { return run }
     // The caller may have gone while the task waited for its retry.
-    return .publish(.replyQueueCheck, then: run, refused: .endWithoutRun(.abandoned), late: run)
+    return .publish(.replyQueueCheck, then: run, refused: .endWithoutRun(.callerGone), late: run)
   }
 
   /// Returns the plan that puts a task back into its queue because it was not run, or was interrupted.
@@ -63,7 +64,7 @@ struct Planner {
     // A task that has a plan was published before its run, and a failed replacement must not be tried again and again.
     guard needsReplacement, task.plan == nil else {
       // An orphaned task is not counted, because its queue may be gone.
-      return .settle(.released, as: isAcked || isUnacked ? .released : .uncounted)
+      return .settle(.nackRequeue, as: isAcked || isUnacked ? .released : .uncounted)
     }
     // The last recorded start has not crashed a worker, so it is taken back.
     return Self.replace(recording: max(0, task.history.starts - 1), countingAs: .released, otherwise: .start)
@@ -74,50 +75,51 @@ struct Planner {
   /// Judges a finished attempt; `isProbe` if the task was the probe during a pause of `--pause-after`.
   ///
   /// `now` is read only for a call that would be retried.
-  func verdict(on result: JobResult, isProbe: Bool, at now: @autoclosure () -> Instant) -> Verdict {
-    let task = result.job
-    func policySettlement(of outcome: Outcome) -> Settlement {
-      policy.settlement(
-        of: outcome, attempt: result.attempts(includingThisOne: !isProbe), retryIn: result.retryIn,
+  func verdict(on result: AttemptResult, isProbe: Bool, at now: @autoclosure () -> Instant) -> Verdict {
+    let task = result.task
+    func policySettlement(of outcome: RunResult) -> Decision {
+      policy.decision(
+        for: outcome, attempt: result.attemptCount(includingThisOne: !isProbe),
+        requestedDelay: result.requestedRetryDelay,
         isProbe: isProbe)
     }
-    var outcome = result.outcome
-    if result.hasOversizedOutput, policySettlement(of: outcome) == .acknowledge {
+    var outcome = result.runResult
+    if result.hasOversizedOutput, policySettlement(of: outcome) == .ack {
       outcome = .invalidTask("its output has more than \(CommandOutput.largestAnswer >> 20) MiB")
     }
     let byPolicy = policySettlement(of: outcome)
 
     var settlement = byPolicy
     // A retry is useless if the caller stops waiting before it is due.
-    if let delay = byPolicy.delay, outputRouting.servesCallers,
+    if let delay = byPolicy.retryDelay, outputRouting.servesCallers,
       task.callTimeout(after: delay, from: now()) == .zero
     {
       settlement = .park
     }
     // A cancelled task must not run again, even if it failed by itself before the signal reached it.
-    if task.isCancelled, settlement != .acknowledge, settlement != .release { settlement = .park }
+    if task.isCancelled, settlement != .ack, settlement != .release { settlement = .park }
     // Deleting a queue deletes its tasks, and a copy would bring this task back.
-    if task.claim == .queueDeleted, settlement != .acknowledge { settlement = .drop }
-    return Verdict(outcome: outcome, policySettlement: byPolicy, settlement: settlement, isProbe: isProbe)
+    if task.claim == .queueDeleted, settlement != .ack { settlement = .drop }
+    return Verdict(runResult: outcome, policyDecision: byPolicy, decision: settlement, isProbe: isProbe)
   }
 
   /// Returns the plan that carries out the decision about a finished attempt: first its outputs, then the task itself.
-  func plan(after result: JobResult, on brokerVersion: BrokerVersion?) -> Plan {
-    let task = result.job
+  func plan(after result: AttemptResult, on brokerVersion: BrokerVersion?) -> Plan {
+    let task = result.task
     var plan: Plan =
-      switch result.settlement {
-      case .acknowledge: .settle(.done, as: .done)
-      case .drop: .settle(.dropped, as: .dropped)
+      switch result.decision {
+      case .ack: .settle(.ack, as: .done)
+      case .drop: .settle(.reject, as: .dropped)
       case .park: Self.republish(to: .failedQueue, countingAs: .parked)
-      case .retry where policy.isRetriedByBroker(task.history): .settle(.failed, as: .retried)
+      case .retry where policy.isRetriedByBroker(task.history): .settle(.rejectRequeue, as: .retried)
       case .retry(let delay): Self.republish(to: .retryQueue(delay: delay), countingAs: .retried)
       case .requeue: planRequeue(of: task)
-      case .release where result.isLost: .settle(.released, as: .released)
+      case .release where result.isLost: .settle(.nackRequeue, as: .released)
       case .release: planRelease(of: task, on: brokerVersion)
       }
     for destination in outputRouting.destinations(for: result).reversed() {
       // A task whose output is refused is not done, so it is parked.
-      let isDone = result.settlement == .acknowledge
+      let isDone = result.decision == .ack
       let refused = isDone ? Self.republish(to: .failedQueue, countingAs: .parked) : plan
       plan = .publish(destination, then: plan, refused: refused, late: nil)
     }
@@ -127,16 +129,16 @@ struct Planner {
   /// Returns the plan that puts a failed task back into its queue without a delay.
   private func planRequeue(of task: Job) -> Plan {
     // With `--retry-by broker`, only a failed probe is requeued, and a reject would make the queue count that as an attempt.
-    let requeueOriginal = Plan.settle(policy.retriesByBroker ? .released : .failed, as: .requeued)
+    let requeueOriginal = Plan.settle(policy.retriesByBroker ? .nackRequeue : .rejectRequeue, as: .requeued)
     // A requeued original cannot carry a count of attempts, and gets closer to a quorum queue's delivery limit.
     let needsCopy = policy.maxAttempts > 0 || task.history.mustNotReturn
     guard needsCopy else { return requeueOriginal }
     // If the copy keeps failing, the original would be requeued for ever or dropped by its queue, so it waits like a retry.
     let retry = Self.republish(
-      to: .retryQueue(delay: policy.delay(after: task.attempt)), countingAs: .retried)
+      to: .retryQueue(delay: policy.delay(afterAttempt: task.attempt)), countingAs: .retried)
     let isNearLimit = task.history.isNearLimit
     return .publish(
-      .workQueue, then: .settle(.done, as: .requeued),
+      .workQueue, then: .settle(.ack, as: .requeued),
       refused: isNearLimit || task.history.isReturned ? retry : requeueOriginal,
       late: isNearLimit ? retry : requeueOriginal)
   }
@@ -144,18 +146,17 @@ struct Planner {
   // MARK: Building blocks
 
   /// Returns a plan that publishes a copy to the tail of the task's own queue, and then acks the original.
-  private static func replace(recording starts: Int, countingAs key: TaskCounts.Group, otherwise: Plan)
+  private static func replace(recording starts: Int, countingAs key: TaskCounts.Counter, otherwise: Plan)
     -> Plan
   {
     .publish(
-      .replacement(recordedStarts: starts), then: .settle(.done, as: key), refused: otherwise, late: otherwise
-    )
+      .replacement(recordedStarts: starts), then: .settle(.ack, as: key), refused: otherwise, late: otherwise)
   }
 
   /// Returns a plan that acks the original only when its copy is confirmed, so that a crash leaves both and never neither.
-  private static func republish(to destination: TaskPublish.Destination, countingAs key: TaskCounts.Group)
+  private static func republish(to destination: TaskPublish.Destination, countingAs key: TaskCounts.Counter)
     -> Plan
   {
-    .publish(destination, then: .settle(.done, as: key), refused: .hold, late: nil)
+    .publish(destination, then: .settle(.ack, as: key), refused: .hold, late: nil)
   }
 }

@@ -59,7 +59,7 @@ final class ProcessPool {
     terminate(process, with: .timedOut(timeout), blaming: process.oldest)
   }
 
-  private func terminate(_ process: TaskProcess, with outcome: Outcome, blaming task: Job?) {
+  private func terminate(_ process: TaskProcess, with outcome: RunResult, blaming task: Job?) {
     if !process.isEnding { process.victim = task }
     runs.end(process, outcome)
   }
@@ -75,7 +75,9 @@ final class ProcessPool {
     let isReaped = process.ended != .never
     // The last line about a single task needs no newline.
     let acceptsUnterminatedLine = isReaped && runsOneTaskPerProcess
-    let reason = process.child.results.read(turns: maxReads, takesRest: acceptsUnterminatedLine) { line in
+    let reason = process.child.results.readLines(
+      maxReads: maxReads, includingPartialLine: acceptsUnterminatedLine
+    ) { line in
       if process.noteProgress(line) { return true }
       return accept(line)
     }
@@ -90,9 +92,9 @@ final class ProcessPool {
   // MARK: Exited processes
 
   /// Returns whether a command has exited with a status that counts as success.
-  func isSuccess(_ outcome: Outcome) -> Bool {
+  func isSuccess(_ outcome: RunResult) -> Bool {
     guard case .exited(let status) = outcome else { return false }
-    return status == 0 || environment.options.policy.onExit[status] == .acknowledge
+    return status == 0 || environment.options.policy.actionsByExitStatus[status] == .ack
   }
 
   /// Returns the output that was collected for `--reply` or `--then`, and reports a success that looks like a mistake.
@@ -101,7 +103,7 @@ final class ProcessPool {
   /// has not read its task, or has printed nothing for the next queue.
   func collectOutput(of process: TaskProcess) -> [UInt8] {
     let output = process.child.output.answer(upTo: CommandOutput.largestAnswer + 1)
-    guard process.outcome == .exited(0) else { return output }
+    guard process.result == .exited(0) else { return output }
     if !hasReportedUnreadInput, process.child.hasReadNothing {
       hasReportedUnreadInput = true
       environment.report(.unread)
@@ -121,7 +123,7 @@ final class ProcessPool {
     guard let group = process.backgroundGroup else { return }
     // The result line of a single task replaces the command's exit status.
     let resultLine = runsOneTaskPerProcess && process.hasExited ? process.answered.first?.line : nil
-    let hasSucceeded = isSuccess(resultLine.map { .exited($0.status) } ?? process.outcome)
+    let hasSucceeded = isSuccess(resultLine.map { .exited($0.exitStatus) } ?? process.result)
     let resultsWait = !hasSucceeded || process.child.output.isCollected
     if !resultsWait { runs.finishOutput(of: process) }
     // The user hears about a failed command anyway, and its task does not count as done.

@@ -97,7 +97,7 @@ final class ResidentRunner: CommandRunner {
   private func startProcess() -> TaskProcess? {
     processCount += 1
     let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
-    do throws(Outcome) {
+    do throws(RunResult) {
       let process = TaskProcess(try pool.command.startResident(queue: onlyQueue, number: processCount))
       pool.runs.add(process)
       return process
@@ -159,9 +159,9 @@ final class ResidentRunner: CommandRunner {
   ///
   /// - Returns: False if the line is for none of the tasks that the process has read.
   private func accept(_ line: ResultLine, from process: TaskProcess) -> Bool {
-    guard let task = process.take(line.task) else { return false }
+    guard let task = process.take(line.taskNumber) else { return false }
     // A line that arrives after the process was terminated because of this task does not undo the failure.
-    log.recordEndingNow(process.outcome, for: task, line: process.victim === task ? nil : line)
+    log.recordEndingNow(process.result, for: task, line: process.victim === task ? nil : line)
     startDelay.hadResult()
     if process.isOpen, process.results >= limits.maxTasksPerProcess { process.close() }
     return true
@@ -173,7 +173,7 @@ final class ResidentRunner: CommandRunner {
     let wasTerminated = process.isEnding || pool.runs.isInterrupted
     let unreadTasks = wasTerminated ? [] : process.takeUnread()
     var unfinishedTasks = process.takeAll()
-    var outcome = process.outcome
+    var outcome = process.result
     if !wasTerminated, let oldest = unfinishedTasks.first, assignBlame(forExitOf: process, to: oldest) {
       outcome = .noResult("ended without a result: \(outcome.description)")
     }
@@ -203,7 +203,7 @@ final class ResidentRunner: CommandRunner {
 
   /// Delays the next start, or gives up the unassigned tasks after too many failed starts in a row.
   private func handleFailedStart(of process: TaskProcess) {
-    let reason = process.outcome.description
+    let reason = process.result.description
     guard let delay = startDelay.failed(process.started, environment.timer.currentTime()) else { return }
     guard startDelay.isExhausted else {
       return environment.report(.commandEnded(reason: reason, retry: delay))

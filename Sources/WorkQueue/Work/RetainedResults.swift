@@ -92,8 +92,8 @@ struct RetainedResult {
   private let taskNumber: Int
   private let attempt: Int
   private let wasStarted: Bool
-  private let outcome: Outcome
-  private let settlement: Settlement
+  private let runResult: RunResult
+  private let decision: Decision
   private let duration: Duration
   private let reason: String?
   private let stderr: [UInt8]
@@ -101,18 +101,18 @@ struct RetainedResult {
   private let batchOutput: BatchOutput?
   private let wasProbe: Bool
 
-  init(_ result: JobResult, plan: Plan) {
+  init(_ result: AttemptResult, plan: Plan) {
     self.plan = plan
-    taskNumber = result.job.number
-    attempt = result.job.attempt
-    wasStarted = result.job.isStarted
-    outcome = result.outcome
-    settlement = result.settlement
-    duration = result.took
-    reason = result.reason
+    taskNumber = result.task.number
+    attempt = result.task.attempt
+    wasStarted = result.task.isStarted
+    runResult = result.runResult
+    decision = result.decision
+    duration = result.duration
+    reason = result.reportedReason
     stderr = result.stderr
-    output = result.answer
-    batchOutput = result.shared
+    output = result.output
+    batchOutput = result.batchOutput
     wasProbe = result.isProbe
   }
 
@@ -126,9 +126,11 @@ struct RetainedResult {
     assert(job.result == nil, "a redelivery has no result of its own")
     job.start(number: taskNumber, attempt: attempt, at: job.received)
     job.isStarted = wasStarted
-    let result = JobResult(job, outcome, took: duration, stderr: stderr, answer: output, shared: batchOutput)
-    result.reason = reason
-    result.decide(settlement, isProbe: wasProbe)
+    let result = AttemptResult(
+      of: job, runResult: runResult, duration: duration, stderr: stderr, output: output,
+      batchOutput: batchOutput)
+    result.reportedReason = reason
+    result.decide(decision, isProbe: wasProbe)
     job.result = result
   }
 }

@@ -85,17 +85,17 @@ extension Delivery {
 
   /// The task for publishing again: its body and properties, without the broker's headers, and with those of this
   /// failure, on this host and at this time, in seconds since 1970.
-  func copy(after failure: JobResult, on host: String, at time: UInt64) -> Message {
-    let queue = failure.job.queue.name
+  func copy(after failure: AttemptResult, on host: String, at time: UInt64) -> Message {
+    let queue = failure.task.queue.name
     return republished(in: queue) { headers in
       defer { headers[TaskHeaders.queue] = .text(queue) }
       // The run has ended, so the recorded starts are no longer evidence of dead workers.
-      if case .workersDied = failure.outcome {} else { headers[TaskHeaders.starts] = nil }
-      headers[TaskHeaders.attempts] = .int64(Int64(failure.attempts))
+      if case .workersDied = failure.runResult {} else { headers[TaskHeaders.starts] = nil }
+      headers[TaskHeaders.attempts] = .int64(Int64(failure.attemptCount))
       // It was not run: why its last run failed is still what counts.
-      if case .attemptsExceeded = failure.outcome, headers[TaskHeaders.reason] != nil { return }
-      headers[TaskHeaders.reason] = .text(failure.reason ?? failure.outcome.description)
-      failure.outcome.record(in: &headers)
+      if case .attemptsExceeded = failure.runResult, headers[TaskHeaders.reason] != nil { return }
+      headers[TaskHeaders.reason] = .text(failure.reportedReason ?? failure.runResult.description)
+      failure.runResult.record(in: &headers)
       if headers[TaskHeaders.firstFailure] == nil { headers[TaskHeaders.firstFailure] = .timestamp(time) }
       headers[TaskHeaders.lastFailure] = .timestamp(time)
       headers[TaskHeaders.host] = .text(host)
@@ -128,7 +128,7 @@ extension Delivery {
   }
 }
 
-extension Outcome {
+extension RunResult {
   /// Sets the headers of the command's exit status, or of the signal that ended it.
   func record(in headers: inout FieldTable) {
     (headers[TaskHeaders.exitStatus], headers[TaskHeaders.signal]) = (nil, nil)

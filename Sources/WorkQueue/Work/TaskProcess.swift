@@ -51,7 +51,7 @@ final class TaskProcess: Run {
   /// - Returns: false if the line is a result.
   func noteProgress(_ line: ResultLine) -> Bool {
     guard let progress = line.progress else { return false }
-    let meant = tasks.elements.filter { line.task == nil || $0.number == line.task }
+    let meant = tasks.elements.filter { line.taskNumber == nil || $0.number == line.taskNumber }
     // A batch is worked on as a whole.
     for task in child.pipe == nil ? meant[...] : meant.prefix(1) { task.job.progress = progress }
     return true
@@ -71,7 +71,7 @@ final class TaskProcess: Run {
   ///
   /// - Returns: False if the line is for none of the process's tasks, or the process is being terminated.
   func keepUntilExit(_ line: ResultLine) -> Bool {
-    guard !isEnding, let task = take(line.task) else { return false }
+    guard !isEnding, let task = take(line.taskNumber) else { return false }
     answered.append((task, line))
     return true
   }

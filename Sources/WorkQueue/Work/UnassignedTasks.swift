@@ -38,7 +38,7 @@ struct UnassignedTasks {
   }
 
   /// Ends the matching tasks without a run.
-  mutating func end(with outcome: Outcome, where predicate: (Job) -> Bool = { _ in true }) {
+  mutating func end(with outcome: RunResult, where predicate: (Job) -> Bool = { _ in true }) {
     for task in batches.remove(where: predicate) { log.recordWithoutRun(outcome, for: task) }
   }
 

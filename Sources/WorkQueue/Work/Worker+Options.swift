@@ -64,7 +64,7 @@ extension Worker {
     func warnings(for broker: String) -> [WorkerEvent] {
       let version = BrokerVersion(serverVersion: broker)
       var warnings: [WorkerEvent] = []
-      if policy.requeues, policy.maxAttempts == 0, version?.hasDefaultDeliveryLimit == true {
+      if policy.mayRequeue, policy.maxAttempts == 0, version?.hasDefaultDeliveryLimit == true {
         warnings.append(.requeuesForEver(broker: broker))
       }
       if acknowledges, let version, !version.supportsPerConsumerTimeout, let command,

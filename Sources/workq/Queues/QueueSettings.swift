@@ -100,11 +100,12 @@ struct QueueFamilySettings: Equatable {
   /// The queue with its waiting queues and its failed queue, those of the list among them.
   func family(of queue: String, listed: Set<String> = []) -> QueueFamily {
     var retries = retries
-    retries.maxDelay = max(retries.maxDelay, retries.delay)
+    retries.maxDelay = max(retries.maxDelay, retries.initialDelay)
     // One that is named takes the place of others.
     let listed = failedQueue == nil ? listed : listed.filter { DelayQueue(name: $0) != nil }
     return QueueFamily(
-      queue: queue, retryDelays: retries.delays, delays: delays, failedQueue: failedQueue, listed: listed,
+      queue: queue, retryDelays: retries.possibleDelays, delays: delays, failedQueue: failedQueue,
+      listed: listed,
       now: WallClock.secondsSince1970)
   }
 
@@ -133,7 +134,7 @@ extension QueueFamilySettings {
       .value(
         "retry-delay", "duration", common: true, default: "10s",
         "The workers' delay before the first retry",
-        apply: OptionValue.duration { $0.queueFamily.retries.delay = $1 }),
+        apply: OptionValue.duration { $0.queueFamily.retries.initialDelay = $1 }),
       .value(
         "retry-max-delay", "duration", common: true, default: "1h",
         "The --retry-max-delay of the queue's workers",

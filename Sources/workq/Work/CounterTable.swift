@@ -3,7 +3,7 @@ internal import WorkQueue
 /// Says for each counter of tasks where the worker shows it.
 ///
 /// Every output has an exhaustive switch here, so a new counter does not compile until each output has a decision about it.
-extension TaskCounts.Group {
+extension TaskCounts.Counter {
   /// The key in the events `state` and `stopped`; nil if the counter has none.
   var jsonKey: JSONKey? {
     switch self {
@@ -13,17 +13,17 @@ extension TaskCounts.Group {
     case .parked: .parked
     case .dropped: .dropped
     case .released: .released
-    case .held: .held
-    case .stale: .stale
-    case .unsettled, .uncounted: nil
+    case .unpublishable: .held
+    case .orphaned: .stale
+    case .publishAbandoned, .uncounted: nil
     }
   }
 
   /// Whether the raw value is an `outcome` label of the Prometheus counter `workq_tasks_total`.
   var isMetricOutcome: Bool {
     switch self {
-    case .done, .retried, .requeued, .parked, .dropped, .released, .stale: true
-    case .held, .unsettled, .uncounted: false
+    case .done, .retried, .requeued, .parked, .dropped, .released, .orphaned: true
+    case .unpublishable, .publishAbandoned, .uncounted: false
     }
   }
 
@@ -31,7 +31,8 @@ extension TaskCounts.Group {
   fileprivate var isFinalFailure: Bool {
     switch self {
     case .parked, .dropped: true
-    case .done, .retried, .requeued, .released, .held, .stale, .unsettled, .uncounted: false
+    case .done, .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
+      false
     }
   }
 }
@@ -46,20 +47,22 @@ extension TaskCounts {
   }
 
   /// The number of tasks that have failed for good.
-  var finalFailureCount: Int { Group.allCases.filter(\.isFinalFailure).reduce(0) { $0 + self[$1] } }
+  var finalFailureCount: Int { Counter.allCases.filter(\.isFinalFailure).reduce(0) { $0 + self[$1] } }
 
   /// What the worker's last line lists after the tasks that are done.
   var summaryPhrases: [String] {
     phrases { key in
       switch key {
-      case .retried: Phrase(position: 1, count: scheduled, label: "scheduled for retry")
-      case .requeued: Phrase(position: 2, count: self[.requeued] + self[.released] - lost, label: "requeued")
-      case .released: Phrase(position: 3, count: lost, label: "lost")
+      case .retried: Phrase(position: 1, count: scheduledRetryCount, label: "scheduled for retry")
+      case .requeued:
+        Phrase(position: 2, count: self[.requeued] + self[.released] - lostCount, label: "requeued")
+      case .released: Phrase(position: 3, count: lostCount, label: "lost")
       case .parked: Phrase(position: 4, count: self[key], label: "parked")
       case .dropped: Phrase(position: 5, count: self[key], label: "dropped")
-      case .held: Phrase(position: 6, count: self[key], label: "held")
-      case .stale: Phrase(position: 7, count: self[key] - settledAfterRedelivery, label: "to be redelivered")
-      case .done, .unsettled, .uncounted: nil
+      case .unpublishable: Phrase(position: 6, count: self[key], label: "held")
+      case .orphaned:
+        Phrase(position: 7, count: self[key] - settledAfterRedelivery, label: "to be redelivered")
+      case .done, .publishAbandoned, .uncounted: nil
       }
     }
   }
@@ -68,11 +71,11 @@ extension TaskCounts {
   var statePhrases: [String] {
     phrases { key in
       switch key {
-      case .retried: Phrase(position: 1, count: scheduled, label: "scheduled for retry")
+      case .retried: Phrase(position: 1, count: scheduledRetryCount, label: "scheduled for retry")
       case .parked: Phrase(position: 2, count: self[key], label: "parked")
       case .dropped: Phrase(position: 3, count: self[key], label: "dropped")
       case .requeued: Phrase(position: 4, count: self[key], label: "requeued")
-      case .done, .released, .held, .stale, .unsettled, .uncounted: nil
+      case .done, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted: nil
       }
     }
   }
@@ -86,15 +89,17 @@ extension TaskCounts {
       case .parked:
         Phrase(position: 1, count: self[key], label: "parked in \(failedQueues.joined(separator: " or "))")
       case .dropped: Phrase(position: 2, count: self[key], label: "dropped")
-      case .retried: Phrase(position: 3, count: failsOnRetry ? scheduled : 0, label: "scheduled for retry")
-      case .held: Phrase(position: 4, count: self[.held] + self[.unsettled], label: unpublishedLabel)
-      case .done, .requeued, .released, .stale, .unsettled, .uncounted: nil
+      case .retried:
+        Phrase(position: 3, count: failsOnRetry ? scheduledRetryCount : 0, label: "scheduled for retry")
+      case .unpublishable:
+        Phrase(position: 4, count: self[.unpublishable] + self[.publishAbandoned], label: unpublishedLabel)
+      case .done, .requeued, .released, .orphaned, .publishAbandoned, .uncounted: nil
       }
     }
   }
 
-  private func phrases(_ phrase: (Group) -> Phrase?) -> [String] {
-    let nonZero = Group.allCases.compactMap(phrase).filter { $0.count > 0 }
+  private func phrases(_ phrase: (Counter) -> Phrase?) -> [String] {
+    let nonZero = Counter.allCases.compactMap(phrase).filter { $0.count > 0 }
     return nonZero.sorted { $0.position < $1.position }.map { "\($0.count) \($0.label)" }
   }
 }

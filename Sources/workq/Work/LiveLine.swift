@@ -39,13 +39,15 @@ final class LiveLine: WorkerListener {
     let failed = counts.finalFailureCount
     let waiting = isStopping ? nil : state.waiting.map { $0 + state.prefetched }
     let left = waiting.map { $0 + state.running }
-    ended.add(UInt32(clamping: counts.ended), at: state.uptime)
+    ended.add(UInt32(clamping: counts.finishedCount), at: state.uptime)
     if let left { self.left.add(UInt32(clamping: left), at: state.uptime) }
     let rate = Self.rate(ended)
     var parts: [Part] = state.address == nil ? [("not connected", 0)] : []
     parts.append(("\(NumberFormat.grouped(counts[.done])) done", 0))
     if failed > 0 { parts.append(("\(NumberFormat.grouped(failed)) failed", 1)) }
-    if counts.scheduled > 0 { parts.append(("\(NumberFormat.grouped(counts.scheduled)) to retry", 3)) }
+    if counts.scheduledRetryCount > 0 {
+      parts.append(("\(NumberFormat.grouped(counts.scheduledRetryCount)) to retry", 3))
+    }
     parts.append(("\(NumberFormat.grouped(state.running)) running", 5))
     if state.running == 1, let progress = state.oldest.first?.progress { parts.append((progress, 6)) }
     if let waiting { parts.append(("\(NumberFormat.grouped(waiting)) waiting", 2)) }

@@ -116,25 +116,25 @@ final class Metrics: WorkerListener {
       add(name, type, help) { [("", [], "\(value($0))")] }
     }
     add("tasks_total", "counter", "Tasks by outcome.") { queue in
-      let outcomes = TaskCounts.Group.allCases.filter(\.isMetricOutcome)
+      let outcomes = TaskCounts.Counter.allCases.filter(\.isMetricOutcome)
       return outcomes.map { ("", [("outcome", $0.rawValue)], "\(queue.results.tally[$0])") }
     }
-    add("attempts_total", "counter", "Attempts started.") { $0.results.attempts.started }
+    add("attempts_total", "counter", "Attempts started.") { $0.results.attempts.startedCount }
     add("redelivered_total", "counter", "Attempts of tasks that were redelivered.") {
-      $0.results.attempts.redelivered
+      $0.results.attempts.redeliveredCount
     }
     add("reconnects_total", "counter", "Reconnections to a broker.") { _ in reconnects }
     add("run_seconds", "histogram", "Run times of tasks.") { queue in
       let attempts = queue.results.attempts
       var (samples, sum) = ([Sample](), 0)
-      for (index, count) in attempts.buckets.enumerated() {
+      for (index, count) in attempts.bucketCounts.enumerated() {
         sum += count
-        let isLast = index == AttemptCounts.bounds.count
-        let bound = isLast ? "+Inf" : "\(AttemptCounts.bounds[index] / .seconds(1))"
+        let isLast = index == AttemptCounts.bucketUpperBounds.count
+        let bound = isLast ? "+Inf" : "\(AttemptCounts.bucketUpperBounds[index] / .seconds(1))"
         samples.append(("_bucket", [("le", bound)], "\(sum)"))
       }
       return samples + [
-        ("_sum", [], "\(attempts.totalTime / .seconds(1))"), ("_count", [], "\(sum)"),
+        ("_sum", [], "\(attempts.totalDuration / .seconds(1))"), ("_count", [], "\(sum)"),
       ]
     }
     add("running_tasks", "gauge", "Tasks that are running.") { $0.running }

@@ -77,7 +77,9 @@ extension Work {
         .value(
           "retry-delay", "duration", common: true, default: "10s",
           "Delay of the first retry; doubles each time", "At most 10 years.",
-          apply: OptionValue.duration(atMost: DelayQueue.longestDelay) { $0.work.worker.policy.delay = $1 }),
+          apply: OptionValue.duration(atMost: DelayQueue.longestDelay) {
+            $0.work.worker.policy.initialDelay = $1
+          }),
         .value(
           "retry-max-delay", "duration", default: "1h", "Maximum delay before a retry",
           "If --retry-delay is longer, workq uses that.",
@@ -101,7 +103,7 @@ extension Work {
               use: "use STATUS=ack, retry, requeue, park or drop, with a STATUS from 0 to 255")
           }
           for case .some(let status) in statuses {
-            settings.work.worker.policy.onExit[Int32(status)] = action
+            settings.work.worker.policy.actionsByExitStatus[Int32(status)] = action
           }
         },
         .value(
@@ -109,7 +111,7 @@ extension Work {
           "What to do after any other failure: retry, requeue, park or drop",
           apply: OptionValue.choice([
             ("retry", .retry), ("requeue", .requeue), ("park", .park), ("drop", .drop),
-          ]) { $0.work.worker.policy.onFailure = $1 }),
+          ]) { $0.work.worker.policy.failureAction = $1 }),
         .value(
           "failed-queue", "name", "Queue for parked tasks",
           "The default is `QUEUE.failed`. A missing queue is created.",

@@ -101,30 +101,30 @@ extension WorkReport {
     return object
   }
 
-  private func ended(_ job: Job, _ end: JobResult) -> JSONObject {
+  private func ended(_ job: Job, _ end: AttemptResult) -> JSONObject {
     var object: JSONObject = [
-      .attempt: job.attempt, .seconds: end.took, .messageID: job.messageID,
+      .attempt: job.attempt, .seconds: end.duration, .messageID: job.messageID,
       .bodyStart: TaskLine.start(of: job.delivery.message.body),
     ]
     object[.event] =
-      switch (end.isStale, end.settlement, end.outcome) {
+      switch (end.isOrphaned, end.decision, end.runResult) {
       case (true, _, _): "stale"
-      case (_, .acknowledge, _): "done"
+      case (_, .ack, _): "done"
       case (_, _, .interrupted): "interrupted"
       default: "failed"
       }
-    switch end.outcome {
+    switch end.runResult {
     case .simulated: break
-    case .interrupted where end.isStale: break  // it was not started
+    case .interrupted where end.isOrphaned: break  // it was not started
     case .exited(let status): object[.exitStatus] = status
     case .signalled(let number): object[.signal] = number
-    default: object[.error] = end.outcome.description
+    default: object[.error] = end.runResult.description
     }
-    if let reason = end.reason { object[.error] = reason }
+    if let reason = end.reportedReason { object[.error] = reason }
     // A stale task has no action: the broker redelivers it.
-    guard !end.isStale else { return object }
-    switch end.settlement {
-    case .acknowledge: object[.action] = "ack"
+    guard !end.isOrphaned else { return object }
+    switch end.decision {
+    case .ack: object[.action] = "ack"
     case .retry where options.policy.isRetriedByBroker(job.history): object[.action] = "retry"
     case .retry(let delay): (object[.action], object[.retryInSeconds]) = ("retry", delay)
     case .requeue: object[.action] = "requeue"
@@ -140,9 +140,9 @@ extension WorkReport {
   ) -> JSONObject {
     var object: JSONObject = [
       .event: event, .tasks: running, .broker: address?.location, .seconds: duration,
-      .scheduled: tally.scheduled,
+      .scheduled: tally.scheduledRetryCount,
     ]
-    for counter in TaskCounts.Group.allCases {
+    for counter in TaskCounts.Counter.allCases {
       if let key = counter.jsonKey { object[key] = tally[counter] }
     }
     return object

@@ -24,7 +24,7 @@ struct WorkReport {
 
   func report(_ event: WorkerEvent) {
     if case .ended(_, let end) = event {
-      if end.settlement != .acknowledge, options.command?.output == .passthrough { console.checkReader() }
+      if end.decision != .ack, options.command?.output == .passthrough { console.checkReader() }
     } else {
       for end in batch?.take() ?? [] { report(end) }
     }
@@ -81,7 +81,7 @@ struct WorkReport {
     switch event {
     case .waiting: console.print(" [*] Waiting for messages. To exit press CTRL+C")
     case .started(let job): console.print(" [x] Received \(Quoted.bytes(job.delivery.message.body))")
-    case .ended(_, let end) where end.outcome == .simulated: console.print(" [x] Done")
+    case .ended(_, let end) where end.runResult == .simulated: console.print(" [x] Done")
     default: break
     }
   }
@@ -123,19 +123,19 @@ struct WorkReport {
 
   // MARK: Ends
 
-  private func reportEnd(_ job: Job, _ end: JobResult) {
-    switch end.outcome {
+  private func reportEnd(_ job: Job, _ end: AttemptResult) {
+    switch end.runResult {
     case .interrupted where isFake || !job.isStarted: break  // reported for all of them together
     case .simulated:
-      if end.isStale {
+      if end.isOrphaned {
         console.warning("connection lost before the task was acknowledged; it may run again")
       }
     // The worker says that the command cannot be run.
     case .unrunnable where !console.isVerbose: break
     // Successes are counted: there may be thousands in a second.
-    case _ where end.settlement == .acknowledge && !console.isVerbose && job.claim.isValid: break
+    case _ where end.decision == .ack && !console.isVerbose && job.claim.isValid: break
     default:
-      let line = (text: text(of: end), isProblem: end.settlement != .acknowledge || !job.claim.isValid)
+      let line = (text: text(of: end), isProblem: end.decision != .ack || !job.claim.isValid)
       if let batch { return batch.add(line, of: job) }
       report(("\(job.title): \(line.text)", line.isProblem))
     }
@@ -160,7 +160,7 @@ struct WorkReport {
 
   private func reportSummary(_ tally: TaskCounts, _ duration: Duration) {
     let summary = tally.summary(after: duration)
-    if isFake || options.bounds.isBounded && tally.ended + tally[.released] == 0 {
+    if isFake || options.bounds.isBounded && tally.finishedCount + tally[.released] == 0 {
       console.debug(summary)
     } else {
       console.info(summary)

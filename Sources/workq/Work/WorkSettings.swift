@@ -65,7 +65,7 @@ struct WorkSettings: Equatable {
       !work.also.isEmpty && work.prefetch == 0,
       "--also cannot be used with --prefetch 0: the worker would get all tasks of all queues at once")
     try refuse(
-      !worker.acknowledges && worker.policy.requeues,
+      !worker.acknowledges && worker.policy.mayRequeue,
       "--no-ack cannot be used with 'requeue': the broker no longer has the task")
     if worker.policy.retriesByBroker { try work.checkRetriesByBroker() }
   }
@@ -80,10 +80,10 @@ struct WorkSettings: Equatable {
       ("--argument", command.takesArgument), ("--replace", command.replacesPlaceholders),
       ("--stdin", command.readsBody), ("--timeout", command.timeout != nil),
       ("--kill-after", command.killAfter != usual.killAfter), ("--output", output != nil),
-      ("--pass-url", passesURL), ("--on-exit", !policy.onExit.isEmpty),
-      ("--on-failure", policy.onFailure != usualPolicy.onFailure),
+      ("--pass-url", passesURL), ("--on-exit", !policy.actionsByExitStatus.isEmpty),
+      ("--on-failure", policy.failureAction != usualPolicy.failureAction),
       ("--max-attempts", policy.maxAttempts != usualPolicy.maxAttempts),
-      ("--retry-delay", policy.delay != usualPolicy.delay),
+      ("--retry-delay", policy.initialDelay != usualPolicy.initialDelay),
       ("--retry-max-delay", policy.maxDelay != usualPolicy.maxDelay),
       ("--retry-by", policy.retriesByBroker), ("--pause-after", worker.pauseAfter != nil),
       ("--max-failures", worker.maxFailures != nil), ("--fail-on-retry", failsOnRetry),
@@ -111,16 +111,16 @@ struct WorkSettings: Equatable {
   }
 
   private func checkRetriesByBroker() throws(UsageError) {
-    let (policy, usual, most) = (worker.policy, RetryPolicy(), RetryPolicy.mostAttemptsByBroker)
+    let (policy, usual, most) = (worker.policy, RetryPolicy(), RetryPolicy.maxAttemptsByBroker)
     try refuse(
       !(1...most).contains(policy.maxAttempts), "--retry-by broker is limited by the queue's delivery limit",
       use: "use --max-attempts 1 to \(most)")
     try refuse(!worker.acknowledges, "--retry-by broker cannot be used with --no-ack")
     try refuse(
-      policy.requeues,
+      policy.mayRequeue,
       "--retry-by broker cannot be used with 'requeue': the queue would delay requeued tasks, too")
     try refuse(
-      policy.delay != usual.delay || policy.maxDelay != usual.maxDelay,
+      policy.initialDelay != usual.initialDelay || policy.maxDelay != usual.maxDelay,
       "with --retry-by broker, the queue sets the delays", use: "use workq declare --retry-delay")
     try refuse(
       worker.bounds.waitsForRetries || failsOnRetry,
@@ -164,7 +164,7 @@ struct WorkSettings: Equatable {
       options.prefetch = options.prefetch == 0 ? most : min(options.prefetch, most)
     }
     if let dot { options.dot = dot }
-    options.policy.maxDelay = max(options.policy.maxDelay, options.policy.delay)
+    options.policy.maxDelay = max(options.policy.maxDelay, options.policy.initialDelay)
     try checkQueues(options)
     options.newQueueType = try settings.connection.newQueueType()
     if isShell || !settings.operands.isEmpty { options.command = commandOptions(settings) }

@@ -1,7 +1,7 @@
 /// How a task is settled after an attempt.
-package enum Settlement: Equatable, Sendable {
+package enum Decision: Equatable, Sendable {
   /// Done: acknowledged (`basic.ack`).
-  case acknowledge
+  case ack
   /// Retried after this time: a copy waits in the broker, and the original is acknowledged; or, if the policy says
   /// so, after a time that the queue decides (`basic.reject` with requeue).
   case retry(after: Duration)
@@ -15,11 +15,11 @@ package enum Settlement: Equatable, Sendable {
   case release
 
   /// When the task is run again, if it is.
-  var delay: Duration? {
+  var retryDelay: Duration? {
     switch self {
     case .retry(let delay): delay
     case .requeue: .zero
-    case .acknowledge, .park, .drop, .release: nil
+    case .ack, .park, .drop, .release: nil
     }
   }
 }

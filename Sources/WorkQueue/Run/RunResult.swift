@@ -1,5 +1,5 @@
 /// How an attempt ended; thrown if it has not begun.
-package enum Outcome: Error, Equatable {
+package enum RunResult: Error, Equatable {
   /// Faked work, which always succeeds.
   case simulated
   case exited(Int32)
@@ -16,18 +16,18 @@ package enum Outcome: Error, Equatable {
   /// Not started: the command cannot get this task, for this reason; or nobody can get its answer.
   case invalidTask(String)
   /// Not started: the task has had this many attempts already.
-  case attemptsExceeded(times: Int)
+  case attemptsExceeded(attemptCount: Int)
   /// Not started: this many workers died after starting the task.
-  case workersDied(starts: Int)
+  case workersDied(startCount: Int)
   /// Not started again: it is a call whose caller does not wait any more.
-  case abandoned
+  case callerGone
   /// The command cannot be run for any task.
   ///
   /// `isDraft` when memory or processes are short.
   case unrunnable(String, isTemporary: Bool)
 
   /// Whether it says nothing of the command: that was stopped, or could not be run.
-  var isNone: Bool {
+  var isInconclusive: Bool {
     switch self {
     case .interrupted, .cancelled, .unrunnable: true
     default: false
@@ -49,18 +49,18 @@ package enum Outcome: Error, Equatable {
       "exit status \(status): killed by \(Signals.name(of: status - 128))"
     case .exited(let status): "exit status \(status)"
     case .signalled(let signal): "killed by \(Signals.name(of: signal))"
-    case .timedOut(let limit): "timed out after \(Self.text(limit))"
+    case .timedOut(let limit): "timed out after \(Self.formattedTimeout(limit))"
     case .interrupted: "stopped because the worker exits"
     case .cancelled: "cancelled"
     case .noResult(let reason), .invalidTask(let reason), .unrunnable(let reason, _): reason
-    case .abandoned: "nobody waits for the reply any more"
+    case .callerGone: "nobody waits for the reply any more"
     case .attemptsExceeded(let times): "it has had \(times == 1 ? "1 attempt" : "\(times) attempts")"
     case .workersDied(let starts): "its workers died: \(starts) unfinished starts"
     }
   }
 
   /// "0.3 s", "90 s", "5 min", "2 h".
-  private static func text(_ limit: Duration) -> String {
+  private static func formattedTimeout(_ limit: Duration) -> String {
     let seconds = limit / .seconds(1)
     for (unit, size) in [("h", 3600.0), ("min", 60)] {
       let count = seconds / size

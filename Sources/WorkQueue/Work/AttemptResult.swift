@@ -1,24 +1,24 @@
 /// How one attempt at a task has ended, and what the worker has decided to do with the task.
-package final class JobResult {
-  package let job: Job
-  package private(set) var outcome: Outcome
+package final class AttemptResult {
+  package let task: Job
+  package private(set) var runResult: RunResult
   /// How long the work ran; zero if it was not started.
-  package let took: Duration
+  package let duration: Duration
   /// The last bytes of the command's stderr.
   let stderr: [UInt8]
   /// The reason for the failure that the command has written to descriptor 3.
-  package internal(set) var reason: String?
+  package internal(set) var reportedReason: String?
   /// The minimum delay before the next attempt that the command has requested on descriptor 3.
-  let retryIn: Duration?
+  let requestedRetryDelay: Duration?
   /// The command's output, if `--reply` or `--then` needs it; otherwise empty.
-  private(set) var answer: [UInt8]
+  private(set) var output: [UInt8]
   /// The output of the whole batch, if the task has no output of its own.
-  let shared: BatchOutput?
+  let batchOutput: BatchOutput?
   /// What becomes of the task.
   ///
   /// This is set before the result is reported. Afterwards it changes only if a publish fails, through
   /// `revertToRelease()` or `parkForRefusedOutput(reason:)`.
-  package private(set) var settlement: Settlement = .release
+  package private(set) var decision: Decision = .release
   /// Whether the task was the probe during a pause of `--pause-after`, whose failure uses no attempt.
   package private(set) var isProbe: Bool = false
 
@@ -26,61 +26,62 @@ package final class JobResult {
   ///
   /// A result line from descriptor 3 replaces the exit status in `outcome`, and its reply replaces the output.
   init(
-    _ job: Job, _ outcome: Outcome, _ line: ResultLine? = nil, took: Duration = .zero, stderr: [UInt8] = [],
-    answer: [UInt8] = [], shared: BatchOutput? = nil
+    of job: Job, runResult outcome: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
+    stderr: [UInt8] = [],
+    output: [UInt8] = [], batchOutput: BatchOutput? = nil
   ) {
-    self.job = job
-    self.outcome = line.map { .exited($0.status) } ?? outcome
-    self.took = took
+    self.task = job
+    self.runResult = line.map { .exited($0.exitStatus) } ?? outcome
+    self.duration = duration
     self.stderr = stderr
-    self.answer = line?.reply ?? answer
-    self.shared = shared
-    reason = line?.reason
-    retryIn = line?.retryIn
+    self.output = line?.output ?? output
+    self.batchOutput = batchOutput
+    reportedReason = line?.reason
+    requestedRetryDelay = line?.retryDelay
   }
 
   /// The number of attempts that the task has used up, including this attempt if it counts.
-  var attempts: Int { attempts(includingThisOne: !isProbe || settlement == .park) }
+  var attemptCount: Int { attemptCount(includingThisOne: !isProbe || decision == .park) }
 
   /// Returns the number of attempts that the task has used up, if this attempt counts or if it does not.
-  func attempts(includingThisOne: Bool) -> Int {
-    switch outcome {
+  func attemptCount(includingThisOne: Bool) -> Int {
+    switch runResult {
     case .attemptsExceeded(let times): times
-    case .workersDied(let starts): job.attempt - 1 + starts
-    case .cancelled where !job.isStarted: job.attempt - 1
-    default: includingThisOne ? job.attempt : job.attempt - 1
+    case .workersDied(let starts): task.attempt - 1 + starts
+    case .cancelled where !task.isStarted: task.attempt - 1
+    default: includingThisOne ? task.attempt : task.attempt - 1
     }
   }
 
   /// Whether the task is lost: it was acked at its start (`--no-ack`), and then interrupted.
-  package var isLost: Bool { settlement == .release && job.claim == .acknowledged && took > .zero }
+  package var isLost: Bool { decision == .release && task.claim == .acknowledged && duration > .zero }
   /// Whether the task's channel has closed, so that the broker redelivers the task whatever this result is.
-  package var isStale: Bool { job.isStale }
+  package var isOrphaned: Bool { task.isStale }
   /// Why the attempt failed: in the command's words if it gave a reason, otherwise in the worker's.
-  var failureReason: String { reason ?? outcome.description }
+  var failureReason: String { reportedReason ?? runResult.description }
 
-  var hasOversizedOutput: Bool { answer.count > CommandOutput.largestAnswer }
+  var hasOversizedOutput: Bool { output.count > CommandOutput.largestAnswer }
 
   /// Records what becomes of the task.
-  func decide(_ settlement: Settlement, isProbe: Bool) {
-    self.settlement = settlement
+  func decide(_ settlement: Decision, isProbe: Bool) {
+    self.decision = settlement
     self.isProbe = isProbe
   }
 
   /// Records the planner's verdict, and drops an output that is too large to publish.
   func apply(_ verdict: Planner.Verdict) {
-    if hasOversizedOutput { answer = [] }
-    outcome = verdict.outcome
-    decide(verdict.settlement, isProbe: verdict.isProbe)
+    if hasOversizedOutput { output = [] }
+    runResult = verdict.runResult
+    decide(verdict.decision, isProbe: verdict.isProbe)
   }
 
   /// Gives up the decision, because the worker requeues the original without waiting for its publishes.
-  func revertToRelease() { settlement = .release }
+  func revertToRelease() { decision = .release }
 
   /// Turns a success into a parked task, because the broker will never accept the task's output.
   func parkForRefusedOutput(reason: String) {
-    assert(settlement == .acknowledge, "a failed task keeps its decision when its output is refused")
-    outcome = .invalidTask("cannot send its output: \(reason)")
-    settlement = .park
+    assert(decision == .ack, "a failed task keeps its decision when its output is refused")
+    runResult = .invalidTask("cannot send its output: \(reason)")
+    decision = .park
   }
 }
