@@ -8,39 +8,41 @@ import Testing
 @Suite(.units) struct AwaitedTasksTests {
   private func tasks(_ numbers: ClosedRange<Int>) -> AwaitedTasks {
     var tasks = AwaitedTasks()
-    for number in numbers { tasks.expect(number) }
+    for number in numbers { tasks.add(number) }
     return tasks
   }
 
   @Test func `an end that comes twice counts once`() {
     var tasks = tasks(1...3)
-    let news = [1, 1, 2, 2].map { tasks.take(TaskEnd(number: $0, .done)) }
+    let news = [1, 1, 2, 2].map { tasks.record(Completion(taskNumber: $0, status: .done)) }
     #expect(news == [true, false, true, false])
-    #expect(tasks.done == 2)
-    #expect(tasks.open == [3])
+    #expect(tasks.doneCount == 2)
+    #expect(tasks.pendingNumbers == [3])
   }
 
   @Test func `a parked task can still be done, and a done one stays it`() {
     var tasks = tasks(1...1)
-    _ = tasks.take(TaskEnd(number: 1, .parked, "exit status 3"))
+    _ = tasks.record(Completion(taskNumber: 1, status: .parked, reason: "exit status 3"))
     #expect(tasks.failures.map(\.reason) == ["exit status 3"])
-    _ = tasks.take(TaskEnd(number: 1, .done))
-    _ = tasks.take(TaskEnd(number: 1, .parked, "exit status 3"))
+    _ = tasks.record(Completion(taskNumber: 1, status: .done))
+    _ = tasks.record(Completion(taskNumber: 1, status: .parked, reason: "exit status 3"))
     #expect(tasks.failures.map(\.reason) == [])
-    #expect(tasks.done == 1)
+    #expect(tasks.doneCount == 1)
   }
 
   @Test func `ignores tasks of others`() {
     var tasks = tasks(5...5)
-    let news = [-1, 0, 4, 6, .max].map { tasks.take(TaskEnd(number: $0, .done)) }
+    let news = [-1, 0, 4, 6, .max].map { tasks.record(Completion(taskNumber: $0, status: .done)) }
     #expect(!news.contains(true))
-    #expect(tasks.left == 1)
+    #expect(tasks.pendingCount == 1)
   }
 
   @Test func `keeps 250 reasons, and counts the others together`() {
     var tasks = tasks(1...260)
-    for number in 1...260 { _ = tasks.take(TaskEnd(number: number, .parked, "reason \(number)")) }
-    #expect(tasks.failed == 260)
+    for number in 1...260 {
+      _ = tasks.record(Completion(taskNumber: number, status: .parked, reason: "reason \(number)"))
+    }
+    #expect(tasks.failedCount == 260)
     let reasons = tasks.failures.map(\.reason)
     #expect(reasons[249] == "reason 250")
     #expect(Set(reasons[250...]) == ["other reasons"])
@@ -48,18 +50,21 @@ import Testing
 
   @Test func `one message has the ends of many tasks`() {
     let ends = [
-      TaskEnd(number: 17, .done), TaskEnd(number: 18, .parked, "exit status 3\nand more"),
-      TaskEnd(number: 19, .passed, "next queue"),
+      Completion(taskNumber: 17, status: .done),
+      Completion(taskNumber: 18, status: .parked, reason: "exit status 3\nand more"),
+      Completion(taskNumber: 19, status: .forwarded, reason: "next queue"),
     ]
-    let message = Message(body: Array((ends.map(\.line).joined() + "nonsense\n7\n").utf8))
-    let reasons = TaskEnd.all(in: message).map(\.reason)
+    let message = Message(body: Array((ends.map(\.encodedLine).joined() + "nonsense\n7\n").utf8))
+    let reasons = Completion.all(in: message).map(\.reason)
     #expect(reasons == ["", "exit status 3 and more", "next queue"])
   }
 
   @Test func `a task names its number and the queue for its end`() {
-    let address = TaskEnd.address(in: [TaskHeaders.waiter: TaskEnd.header(7, "a queue.worker.1")])
+    let address = Completion.waiter(in: [
+      TaskHeaders.waiter: Completion.waiterHeader(taskNumber: 7, queue: "a queue.worker.1")
+    ])
     #expect(address?.number == 7)
     #expect(address?.queue == "a queue.worker.1")
-    #expect(TaskEnd.address(in: [TaskHeaders.waiter: .text("x")]) == nil)
+    #expect(Completion.waiter(in: [TaskHeaders.waiter: .text("x")]) == nil)
   }
 }

@@ -20,7 +20,7 @@ package final class QueueSetup {
     case delayQueue(DelayQueue)
     case failedQueue(String)
     /// A new queue for the ends of tasks (`publish --wait`), which expires a day after its last use.
-    case ends(String)
+    case completionQueue(String)
   }
 
   enum Step: Equatable, Error {
@@ -87,7 +87,7 @@ package final class QueueSetup {
         Self.failedQueueDeclaration(name, version: BrokerVersion(serverVersion: serverVersion)), isNew: true)
       found.isNew = true
       return found
-    case .ends(let name):
+    case .completionQueue(let name):
       var queue = Self.failedQueueDeclaration(name, version: BrokerVersion(serverVersion: serverVersion))
       queue.arguments["x-expires"] = .int64(86_400_000)
       return try declareQuorumOrClassic(queue, isNew: true)

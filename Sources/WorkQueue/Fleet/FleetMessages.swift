@@ -63,7 +63,7 @@ package struct FleetAnswer: Equatable, Sendable {
   /// Whether a request has paused it.
   package var isPaused = false
   /// How many ends of tasks it has still to say (`publish --wait`), at least; nil for workers of earlier versions, which say none.
-  package var ends: Int?
+  package var pendingCompletionCount: Int?
   /// Number of running tasks, with those that are left over from a lost connection, and of those that have not started.
   package var (running, waiting) = (0, 0)
   package var tasks: [FleetTask] = []
@@ -91,7 +91,8 @@ package struct FleetAnswer: Equatable, Sendable {
   private func message(_ tasks: [JSONValue], isRest: Bool) -> Message {
     let value = JSONValue(keys: [
       "host": host, "pid": pid, "instance": instance, "queue": queue, "consuming": isConsuming,
-      "paused": isPaused, "ends": ends, "running": running, "waiting": waiting, "rest": isRest,
+      "paused": isPaused, "ends": pendingCompletionCount, "running": running, "waiting": waiting,
+      "rest": isRest,
       "tasks": JSONValue.array(tasks),
     ])
     var properties = Message.Properties(deliveryMode: .transient)
@@ -106,7 +107,7 @@ package struct FleetAnswer: Equatable, Sendable {
       let pid = values["pid"]?.whole
     else { return nil }
     (self.host, self.pid, instance) = (host, pid, values["instance"]?.whole ?? 0)
-    (queue, ends) = (values["queue"]?.text, values["ends"]?.whole)
+    (queue, pendingCompletionCount) = (values["queue"]?.text, values["ends"]?.whole)
     isRest = values["rest"] == .boolean(true)
     (isConsuming, isPaused) = (values["consuming"] == .boolean(true), values["paused"] == .boolean(true))
     (running, waiting) = (Self.count(values["running"]), Self.count(values["waiting"]))

@@ -1,44 +1,48 @@
 /// The tasks of a publish that waits for their ends, with one byte for each.
 package struct AwaitedTasks {
-  private static let (unknown, open, done, firstFailure) = (UInt8(0), UInt8(1), UInt8(2), 3)
+  private static let (unknownState, pendingState, doneState, firstFailureState) = (
+    UInt8(0), UInt8(1), UInt8(2), 3
+  )
   private static let mostReasons = 250
 
   /// By their numbers; from `firstFailure` on it is the place of a reason.
   private var states: [UInt8] = []
   private var reasons: [String] = []
-  package private(set) var (left, done, failed) = (0, 0, 0)
+  package private(set) var (pendingCount, doneCount, failedCount) = (0, 0, 0)
 
   package init() {}
 
-  package var count: Int { left + done + failed }
+  package var count: Int { pendingCount + doneCount + failedCount }
 
   /// A task is published.
-  package mutating func expect(_ number: Int) {
-    if number >= states.count { states += repeatElement(Self.unknown, count: number + 1 - states.count) }
-    states[number] = Self.open
-    left += 1
+  package mutating func add(_ number: Int) {
+    if number >= states.count { states += repeatElement(Self.unknownState, count: number + 1 - states.count) }
+    states[number] = Self.pendingState
+    pendingCount += 1
   }
 
   /// Takes an end; one that was parked can still be done, because somebody has brought it back.
   ///
   /// - Returns: whether it is news.
-  package mutating func take(_ end: TaskEnd) -> Bool {
-    guard states.indices.contains(end.number), case let state = states[end.number], state != Self.unknown,
-      state != Self.done, state == Self.open || end.fate == .done
+  package mutating func record(_ end: Completion) -> Bool {
+    guard states.indices.contains(end.taskNumber), case let state = states[end.taskNumber],
+      state != Self.unknownState,
+      state != Self.doneState, state == Self.pendingState || end.status == .done
     else { return false }
-    if state == Self.open { left -= 1 } else { failed -= 1 }
-    if end.fate == .done {
-      done += 1
-      states[end.number] = Self.done
+    if state == Self.pendingState { pendingCount -= 1 } else { failedCount -= 1 }
+    if end.status == .done {
+      doneCount += 1
+      states[end.taskNumber] = Self.doneState
     } else {
-      failed += 1
-      states[end.number] = UInt8(
-        Self.firstFailure + place(of: end.fate == .parked ? end.reason : "\(end.fate.rawValue): \(end.reason)"))
+      failedCount += 1
+      states[end.taskNumber] = UInt8(
+        Self.firstFailureState
+          + internReason(end.status == .parked ? end.reason : "\(end.status.rawValue): \(end.reason)"))
     }
     return true
   }
 
-  private mutating func place(of reason: String) -> Int {
+  private mutating func internReason(_ reason: String) -> Int {
     if let place = reasons.firstIndex(of: reason) { return place }
     if reasons.count <= Self.mostReasons {
       reasons.append(reasons.count < Self.mostReasons ? reason : "other reasons")
@@ -47,11 +51,11 @@ package struct AwaitedTasks {
   }
 
   /// Numbers of the tasks without an end.
-  package var open: [Int] { states.indices.filter { states[$0] == Self.open } }
+  package var pendingNumbers: [Int] { states.indices.filter { states[$0] == Self.pendingState } }
 
   /// The tasks that have failed, and why.
   package var failures: some Sequence<(number: Int, reason: String)> {
-    states.indices.lazy.filter { states[$0] >= Self.firstFailure }
-      .map { ($0, reasons[Int(states[$0]) - Self.firstFailure]) }
+    states.indices.lazy.filter { states[$0] >= Self.firstFailureState }
+      .map { ($0, reasons[Int(states[$0]) - Self.firstFailureState]) }
   }
 }

@@ -34,8 +34,10 @@ package struct Publisher: ~Copyable {
   }
 
   /// Declares the queue in which workers say how the tasks end.
-  package mutating func declareEnds(_ name: String) throws(AMQPError) {
-    try withRetryingConnection { (connection) throws(AMQPError) in _ = try connection.setUp(.ends(name)) }
+  package mutating func declareCompletionQueue(_ name: String) throws(AMQPError) {
+    try withRetryingConnection { (connection) throws(AMQPError) in
+      _ = try connection.setUp(.completionQueue(name))
+    }
   }
 
   /// Asks a broker something before the first task is published.

@@ -10,59 +10,61 @@ package import SystemSupport
 ///    full queue shows them nowhere.
 package final class TaskWaiter {
   package enum Event {
-    case ended(TaskEnd)
+    case completed(Completion)
     /// The connection is lost; the next attempt is in `retry`.
-    case disconnected(AMQPError, retry: Duration)
+    case disconnected(AMQPError, retryDelay: Duration)
     /// Tasks wait in this queue, and nobody takes them.
     case noWorker(queue: String)
     /// Some of the queue's consumers do not say how tasks end: other programs, or workers that nobody can ask or of earlier
     /// versions.
-    case silent(Int, queue: String)
+    case nonReportingConsumers(Int, queue: String)
     /// Why the rest of the tasks cannot be looked for.
-    case unseen(AMQPError)
+    case lossCheckFailed(AMQPError)
     /// Time has passed.
-    case waiting
+    case tick
   }
 
   package typealias Report = (Event, AwaitedTasks) -> Void
 
-  private static let tick = Duration.milliseconds(500)
+  private static let tickInterval = Duration.milliseconds(500)
 
   package let workQueue: String
   /// The name of the queue for the ends.
-  package let queue: String
+  package let completionQueue: String
   package private(set) var tasks = AwaitedTasks()
   /// How many are lost.
-  package private(set) var lost = 0
+  package private(set) var lostCount = 0
   /// Whether the tasks have passed through other queues, too.
-  package var hasOthers: Bool { usesExchange || queues.keys.contains { $0 != workQueue } }
+  package var involvesOtherQueues: Bool {
+    usesExchange || delayQueuesByWorkQueue.keys.contains { $0 != workQueue }
+  }
   private var connector: ReconnectingConnection
   /// The queues of the tasks, each with those in which its tasks are delayed.
-  private var queues: [String: Set<String>] = [:]
+  private var delayQueuesByWorkQueue: [String: Set<String>] = [:]
   /// Whether tasks were published to an exchange, so that other queues may have them.
   private var usesExchange = false
 
   /// When to look for the rest, and whether the last look has found none.
-  private var looks = Backoff(from: .seconds(6), to: .seconds(60))
-  private var (nextLook, wasEmpty) = (Instant.never, false)
+  private var lossCheckBackoff = Backoff(from: .seconds(6), to: .seconds(60))
+  private var (nextLossCheckAt, didLastCheckFindNoTasks) = (Instant.never, false)
   /// How many looks have found consumers of a queue that do not say how tasks end.
-  private var silentLooks: [String: Int] = [:]
+  private var nonReportingCheckCounts: [String: Int] = [:]
   /// Queues without a worker, each of which is reported once.
-  private var deserted: Set<String> = []
-  private var hasReportedUnseen = false
+  private var queuesReportedWithoutWorker: Set<String> = []
+  private var hasReportedLossCheckFailure = false
 
   /// For the tasks of a publish to `workQueue`; the documented permissions of workers allow such a name for the queue.
-  package init(_ workQueue: String, on brokers: BrokerList, _ options: Connection.Options) {
+  package init(workQueue: String, brokers: BrokerList, options: Connection.Options) {
     self.workQueue = workQueue
-    queue = "\(workQueue).worker.\(String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16))"
+    completionQueue = "\(workQueue).worker.\(String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16))"
     connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: nil)
   }
 
   /// A task is published.
-  package func expect(_ task: PublishTask) {
-    tasks.expect(task.number)
+  package func add(_ task: PublishTask) {
+    tasks.add(task.number)
     if task.envelope.exchange.isEmpty {
-      queues[task.queue, default: []].insert(task.routingKey)
+      delayQueuesByWorkQueue[task.queue, default: []].insert(task.routingKey)
     } else {
       usesExchange = true
     }
@@ -71,55 +73,56 @@ package final class TaskWaiter {
   /// Waits until all tasks have ended, a signal arrives or the time is over.
   ///
   /// - Throws: why the ends cannot be read any more.
-  package func wait(until end: Instant, _ report: Report) throws(AMQPError) {
+  package func wait(until end: Instant, report: Report) throws(AMQPError) {
     Signals.interruptRequests(afterSignalCount: 1)
-    while tasks.left > 0, Signals.stopSignal == nil, !end.hasPassed {
+    while tasks.pendingCount > 0, Signals.stopSignal == nil, !end.hasPassed {
       do throws(AMQPError) {
         try connector.connectIfDue()
-        while let event = try connector.nextEvent() { try take(event, report) }
-        if nextLook.hasPassed { try look(report) }
+        while let event = try connector.nextEvent() { try handle(event, report: report) }
+        if nextLossCheckAt.hasPassed { try checkForLostTasks(report: report) }
       } catch {
         guard error.isTransient else { throw error }
-        (nextLook, wasEmpty) = (.never, false)
-        report(.disconnected(error, retry: connector.handleDisconnect(error) ?? .zero), tasks)
+        (nextLossCheckAt, didLastCheckFindNoTasks) = (.never, false)
+        report(.disconnected(error, retryDelay: connector.handleDisconnect(error) ?? .zero), tasks)
       }
-      report(.waiting, tasks)
-      guard tasks.left > 0 else { break }
+      report(.tick, tasks)
+      guard tasks.pendingCount > 0 else { break }
       var loop = EventLoop()
       loop.watch(connector.connection)
       loop.watch(Interruption.connectDescriptor)
       let nextAttempt = connector.connection == nil ? connector.nextAttemptAt : .never
-      loop.wait(until: min(end, nextAttempt, .after(Self.tick)))
+      loop.wait(until: min(end, nextAttempt, .after(Self.tickInterval)))
     }
   }
 
   /// Deletes the queue: workers say nothing more then.
-  package func close(connects: Bool = false) {
+  package func deleteQueueAndClose(connectIfNeeded connects: Bool = false) {
     if connects { _ = try? connector.open() }
     // Without a connection, it expires.
-    try? connector.connection?.send(.delete(queue))
+    try? connector.connection?.send(.delete(completionQueue))
     connector.connection?.close(isInterruptible: false)
     connector.dropConnection()
   }
 
-  private func take(_ event: AMQP.Event, _ report: Report) throws(AMQPError) {
+  private func handle(_ event: AMQP.Event, report: Report) throws(AMQPError) {
     switch event {
     case .opened, .consumerCancelled:
-      try connector.connection?.consume(queue: queue, consumerTag: "", prefetch: 1000, manualAck: true)
+      try connector.connection?.consume(
+        queue: completionQueue, consumerTag: "", prefetch: 1000, manualAck: true)
     case .consumeOK:
       connector.recordSuccess()
-      nextLook = .after(looks.nextDelay())
+      nextLossCheckAt = .after(lossCheckBackoff.nextDelay())
     case .delivered(let notice):
-      for end in TaskEnd.all(in: notice.message) {
-        if end.fate == .passed {
-          queues[end.reason] = queues[end.reason] ?? []
-        } else if tasks.take(end) {
-          report(.ended(end), tasks)
+      for end in Completion.all(in: notice.message) {
+        if end.status == .forwarded {
+          delayQueuesByWorkQueue[end.reason] = delayQueuesByWorkQueue[end.reason] ?? []
+        } else if tasks.record(end) {
+          report(.completed(end), tasks)
         }
       }
       connector.connection?.settle(notice.tag, as: .ack)
-      (looks, wasEmpty) = (Backoff(from: .seconds(6), to: .seconds(60)), false)
-      nextLook = .after(looks.nextDelay())
+      (lossCheckBackoff, didLastCheckFindNoTasks) = (Backoff(from: .seconds(6), to: .seconds(60)), false)
+      nextLossCheckAt = .after(lossCheckBackoff.nextDelay())
     case .channelClosed(let error, _): throw error
     default: break
     }
@@ -128,39 +131,43 @@ package final class TaskWaiter {
   // MARK: Lost tasks
 
   /// Looks for the rest of the tasks; what is nowhere twice, and has no end meanwhile, is lost.
-  private func look(_ report: Report) throws(AMQPError) {
+  private func checkForLostTasks(report: Report) throws(AMQPError) {
     guard let address = connector.connection?.address else { return }
-    nextLook = .after(looks.nextDelay())
-    let wasEmptyBefore = wasEmpty
-    do throws(AMQPError) { wasEmpty = try findsNone(at: address, report) } catch {
-      wasEmpty = false
-      guard !error.isTransient, !hasReportedUnseen else { return }
-      hasReportedUnseen = true
-      return report(.unseen(error), tasks)
+    nextLossCheckAt = .after(lossCheckBackoff.nextDelay())
+    let wasEmptyBefore = didLastCheckFindNoTasks
+    do throws(AMQPError) {
+      didLastCheckFindNoTasks = try checkAllQueuesAreIdle(at: address, report: report)
+    } catch {
+      didLastCheckFindNoTasks = false
+      guard !error.isTransient, !hasReportedLossCheckFailure else { return }
+      hasReportedLossCheckFailure = true
+      return report(.lossCheckFailed(error), tasks)
     }
-    while let event = try connector.nextEvent() { try take(event, report) }
-    guard wasEmpty, wasEmptyBefore else { return }
+    while let event = try connector.nextEvent() { try handle(event, report: report) }
+    guard didLastCheckFindNoTasks, wasEmptyBefore else { return }
     let reason = "no queue contains it, and no worker runs it; it may be done"
-    for number in tasks.open {
-      let end = TaskEnd(number: number, .lost, reason)
-      _ = tasks.take(end)
-      lost += 1
-      report(.ended(end), tasks)
+    for number in tasks.pendingNumbers {
+      let end = Completion(taskNumber: number, status: .lost, reason: reason)
+      _ = tasks.record(end)
+      lostCount += 1
+      report(.completed(end), tasks)
     }
   }
 
   /// Whether nothing waits in the queues of the tasks, and nothing runs.
-  private func findsNone(at address: Address, _ report: Report) throws(AMQPError) -> Bool {
+  private func checkAllQueuesAreIdle(at address: Address, report: Report) throws(AMQPError) -> Bool {
     var link = try Connection.open(to: address, options: connector.options)
     defer { link.close() }
     var isEmpty = !usesExchange
-    for queue in queues.keys where link.blockedReason == nil {
-      if try !isIdle(queue, &link, report) { isEmpty = false }
+    for queue in delayQueuesByWorkQueue.keys where link.blockedReason == nil {
+      if try !checkQueueIsIdle(queue, on: &link, report: report) { isEmpty = false }
     }
     return isEmpty && link.blockedReason == nil
   }
 
-  private func isIdle(_ queue: String, _ link: inout Connection, _ report: Report) throws(AMQPError) -> Bool {
+  private func checkQueueIsIdle(_ queue: String, on link: inout Connection, report: Report) throws(AMQPError)
+    -> Bool
+  {
     // Workers come first: a task that fails meanwhile is in a queue then.
     var fleet = Fleet(of: queue)
     do throws(AMQPError) { fleet = try Fleet.collect(of: queue, on: &link)[0] } catch {
@@ -168,17 +175,21 @@ package final class TaskWaiter {
     }
     // What is asked behind these requests has no answer during an alarm.
     guard link.blockedReason == nil else { return false }
-    let silent = fleet.strangers + fleet.answers.count { $0.ends == nil }
+    let silent = fleet.strangers + fleet.answers.count { $0.pendingCompletionCount == nil }
     if silent > 0 {
-      silentLooks[queue, default: 0] += 1
+      nonReportingCheckCounts[queue, default: 0] += 1
       // Only at the second look: a worker that connects needs a moment.
-      if silentLooks[queue] == 2 { report(.silent(silent, queue: queue), tasks) }
+      if nonReportingCheckCounts[queue] == 2 { report(.nonReportingConsumers(silent, queue: queue), tasks) }
     }
-    guard try !holdsTasks(QueueFamily(queue: queue, others: queues[queue] ?? []), &link) else {
-      if fleet.consumers == 0, deserted.insert(queue).inserted { report(.noWorker(queue: queue), tasks) }
+    guard
+      try !mayContainTasks(QueueFamily(queue: queue, others: delayQueuesByWorkQueue[queue] ?? []), on: &link)
+    else {
+      if fleet.consumers == 0, queuesReportedWithoutWorker.insert(queue).inserted {
+        report(.noWorker(queue: queue), tasks)
+      }
       return false
     }
-    let isRunning = fleet.answers.contains { $0.running + $0.waiting + ($0.ends ?? 0) > 0 }
+    let isRunning = fleet.answers.contains { $0.running + $0.waiting + ($0.pendingCompletionCount ?? 0) > 0 }
     guard fleet.strangers == 0, !isRunning else { return false }
     // It may delay a retry itself (`work --retry-by broker`), which nobody sees.
     if BrokerVersion(serverVersion: link.serverVersion)?.supportsDelayedRetry == true,
@@ -189,10 +200,10 @@ package final class TaskWaiter {
     // Not before: the broker logs each of these that is missing.
     let listed = try QueueList.read(at: link.address, link.options)[queue] ?? []
     let retries = QueueFamily(queue: queue, retryDelays: RetryPolicy().possibleDelays, listed: listed, now: 0)
-    return try !holdsTasks(retries.only(.retry, .delay), &link)
+    return try !mayContainTasks(retries.only(.retry, .delay), on: &link)
   }
 
-  private func holdsTasks(_ family: QueueFamily, _ link: inout Connection) throws(AMQPError) -> Bool {
+  private func mayContainTasks(_ family: QueueFamily, on link: inout Connection) throws(AMQPError) -> Bool {
     var probe = QueueProbe(of: [family])
     return try probe.take(&link).contains { $0.error != nil || $0.status.map { $0.readyCount > 0 } == true }
   }

@@ -10,7 +10,7 @@ internal import SystemSupport
 /// 3. `Decision` is the decision for this attempt: a retry becomes parking when the attempts are used up.
 /// 4. `Plan` has the steps. Its last step names a `Delivery.Disposition`, which is the AMQP method for the original, and a
 ///    `TaskCounts.Counter`, under which the task is counted.
-/// 5. `TaskEnd.Fate` is what `publish --wait` is told, if the task will not run again.
+/// 5. `Completion.Status` is what `publish --wait` is told, if the task will not run again.
 struct Planner {
   /// The planner's judgement of a finished attempt.
   struct Verdict: Equatable {

@@ -26,7 +26,7 @@ package enum TaskHeaders {
   package static let stderr = "x-workq-stderr"
   /// How long the caller of a retried call still waits when the retry is due, in milliseconds.
   package static let callTimeout = "x-workq-call-timeout"
-  /// Who waits for the task's end: see `TaskEnd`.
+  /// Who waits for the task's end: see `Completion`.
   package static let waiter = "x-workq-waiter"
   /// The queue that the task was taken from, and where it was published first.
   package static let queue = "x-workq-queue"

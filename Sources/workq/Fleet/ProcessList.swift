@@ -106,7 +106,7 @@ struct ProcessReport: WatchReport {
     let hosts = Set(answers.map(\.host)).count
     let running = answers.reduce(0) { $0 + $1.running }
     let waiting = answers.reduce(0) { $0 + $1.waiting }
-    let ended = answers.reduce(0) { $0 + max(0, ($1.ends ?? 0) - $1.running - $1.waiting) }
+    let ended = answers.reduce(0) { $0 + max(0, ($1.pendingCompletionCount ?? 0) - $1.running - $1.waiting) }
     let paused = Set(answers.filter(\.isPaused).map(\.process)).count
     let parts = [
       "\(workers) \(workers == 1 ? "worker" : "workers") on \(hosts) \(hosts == 1 ? "host" : "hosts")",

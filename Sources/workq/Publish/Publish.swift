@@ -16,7 +16,9 @@ struct Publish {
   /// Runs a command so that a signal stops it in order; it ends the process if there is only one task, and no spool.
   static func withGracefulStop(settings: Settings, body: () throws -> Void) throws {
     let publish = settings.publish
-    guard publish.input.isBatch || publish.spool.isEnabled || publish.wait != nil else { return try body() }
+    guard publish.input.isBatch || publish.spool.isEnabled || publish.completionTimeout != nil else {
+      return try body()
+    }
     let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
     try body()
     // Signals are caught until here.
@@ -40,10 +42,12 @@ struct Publish {
     if publishSettings.spool.onlyFlushes { return try flushSpool(publisher: &publisher, brokers: brokers) }
     let queue = try settings.connection.queueName()
     var template = try TaskTemplate(settings: publishSettings, queue: queue, console: console)
-    let wait = publishSettings.wait.map { _ in
-      PublishWait(settings: settings, waiter: TaskWaiter(queue, on: brokers, options.connectionOptions))
+    let wait = publishSettings.completionTimeout.map { _ in
+      PublishWait(
+        settings: settings,
+        waiter: TaskWaiter(workQueue: queue, brokers: brokers, options: options.connectionOptions))
     }
-    template.ends = wait?.waiter.queue
+    template.completionQueue = wait?.waiter.completionQueue
     let spool =
       publishSettings.spool.isEnabled ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
     // The last that can fail before the start, because it reads stdin.
@@ -86,9 +90,9 @@ struct Publish {
     if source.tally.abortError == nil, let wait {
       publisher.close()
       if source.tally.publishedCount == 0 {
-        wait.waiter.close(connects: true)
+        wait.waiter.deleteQueueAndClose(connectIfNeeded: true)
       } else {
-        failure = wait.run(at: brokers.locations, after: failure)
+        failure = wait.waitForCompletions(at: brokers.locations, publishFailure: failure)
       }
     }
     if let failure { throw failure }
@@ -107,7 +111,7 @@ struct Publish {
           return source.report.reportSkip(queue: counted.queue, waitingCount: waitingCount)
         }
       }
-      if let queue = source.waiter?.queue { try publisher.declareEnds(queue) }
+      if let queue = source.waiter?.completionQueue { try publisher.declareCompletionQueue(queue) }
     } catch {
       if Signals.stopSignal == nil { source.abort(with: error) }
       return
@@ -226,7 +230,7 @@ struct Publish {
       brokers: brokers,
       connectionOptions: settings.connection.connectionOptions(for: "publish", console: console))
     // That of --wait holds for the whole command.
-    let limit = publishSettings.wait.flatMap(\.self) ?? .seconds(Int.max)
+    let limit = publishSettings.completionTimeout.flatMap(\.self) ?? .seconds(Int.max)
     let confirmTimeout = min(publishSettings.confirmTimeout, limit)
     options.connectionOptions.rpcTimeout = confirmTimeout
     options.missingQueuePolicy = publishSettings.declares ? .create : .resendIfExists

@@ -127,7 +127,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
     } else {
       unsettledCount -= 1
       tally.publishedCount += 1
-      waiter?.expect(task)
+      waiter?.add(task)
       report.reportPublished(task)
     }
     progress?.update(published: tally.publishedCount, bytesRead: reader.bytesRead)

@@ -210,7 +210,7 @@ extension Publish {
             "flush-spool": "", "unless-waiting": "",
           ]
         ) { (settings, value) throws(UsageError) in
-          settings.publish.wait = .some(
+          settings.publish.completionTimeout = .some(
             try value.map { (text) throws(UsageError) in try OptionValue.duration(text) })
         },
         .value(

@@ -16,7 +16,9 @@ struct PublishSettings: Equatable {
   /// How long to retry after temporary errors, if that is given.
   var givenRetryFor: Duration?
   /// The same; who waits for workers can wait for a broker, too.
-  var retryFor: Duration { givenRetryFor ?? wait.map { min($0 ?? .seconds(60), .seconds(60)) } ?? .zero }
+  var retryFor: Duration {
+    givenRetryFor ?? completionTimeout.map { min($0 ?? .seconds(60), .seconds(60)) } ?? .zero
+  }
   /// If this number of tasks are waiting, nothing is published.
   var unlessWaiting: UInt32?
   /// The limit of `--unless-waiting` as it is applied.
@@ -29,7 +31,7 @@ struct PublishSettings: Equatable {
   var onceKey: [UInt8]?
   var printsID = false
   /// Whether to wait for the ends of the tasks, and for how long; nil in it means no limit.
-  var wait: Duration??
+  var completionTimeout: Duration??
   var spool = SpoolSettings()
 
   /// Whether tasks are delayed: not by `--delay 0`.

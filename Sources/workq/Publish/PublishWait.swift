@@ -6,38 +6,40 @@ internal import WorkQueue
 struct PublishWait {
   let settings: Settings
   let waiter: TaskWaiter
-  private let start = Instant.now
+  private let startTime = Instant.now
 
   private var output: OutputSettings { settings.output }
   private var console: Console { output.console }
   private var isBatch: Bool { settings.publish.input.isBatch }
 
   /// - Returns: why not all tasks are done; nil when they are. Records that were refused before decide the exit code.
-  func run(at location: String, after refused: Failure?) -> Failure? {
+  func waitForCompletions(at location: String, publishFailure refused: Failure?) -> Failure? {
     func failure(_ end: Failure) -> Failure {
       refused.map { Failure($0.status, "\($0.message); \(end.message)") } ?? end
     }
-    let limit = settings.publish.wait.flatMap(\.self)
+    let limit = settings.publish.completionTimeout.flatMap(\.self)
     do throws(AMQPError) {
-      try waiter.wait(until: limit.map { start + $0 } ?? .never) { event, tasks in report(event, tasks) }
+      try waiter.wait(until: limit.map { startTime + $0 } ?? .never) { event, tasks in
+        report(event, tasks: tasks)
+      }
     } catch {
       BottomLine.end()
       return failure(
         Failure(AMQPError(error.kind, "wait for the tasks, which continue", error.detail), at: location))
     }
-    waiter.close()
+    waiter.deleteQueueAndClose()
     BottomLine.end()
     let (tasks, queue) = (waiter.tasks, Quoted.shellWord(waiter.workQueue))
     if let signal = Signals.stopSignal {
       let rest =
-        "\(NumberFormat.tasks(tasks.left)) \(tasks.left == 1 ? "continues" : "continue") "
+        "\(NumberFormat.tasks(tasks.pendingCount)) \(tasks.pendingCount == 1 ? "continues" : "continue") "
         + "(to see how many are waiting: workq status \(queue))"
       let place = refused.map { "\($0.message); \(location)" } ?? location
       Publish.terminate(bySignal: signal, at: place, summary: rest, output: output)
     }
-    if output.isJSON { console.print([.event: "ended", .tasks: tasks.count, .done: tasks.done]) }
-    let elapsed = (Instant.now - start).formatted
-    guard tasks.done < tasks.count else {
+    if output.isJSON { console.print([.event: "ended", .tasks: tasks.count, .done: tasks.doneCount]) }
+    let elapsed = (Instant.now - startTime).formatted
+    guard tasks.doneCount < tasks.count else {
       if output.hasProgress {
         console.info(
           "\(isBatch ? "all \(NumberFormat.tasks(tasks.count)) are" : "the task is") done, after \(elapsed)")
@@ -45,7 +47,7 @@ struct PublishWait {
       return refused
     }
     var parts: [String] = []
-    if tasks.failed > 0 {
+    if tasks.failedCount > 0 {
       var failures = PublishTally()
       for failure in tasks.failures {
         failures.recordFailure(
@@ -54,28 +56,31 @@ struct PublishWait {
       let isParked = tasks.failures.contains {
         !["lost: ", "dropped: "].contains(where: $0.reason.hasPrefix)
       }
-      let hint = isParked ? "; for details: workq failed\(waiter.hasOthers ? "" : " \(queue)")" : ""
+      let hint = isParked ? "; for details: workq failed\(waiter.involvesOtherQueues ? "" : " \(queue)")" : ""
       parts.append(
         isBatch
-          ? "\(NumberFormat.grouped(tasks.failed)) of \(NumberFormat.tasks(tasks.count)) failed: \(failures.failureSummary)\(hint)"
+          ? "\(NumberFormat.grouped(tasks.failedCount)) of \(NumberFormat.tasks(tasks.count)) failed: \(failures.failureSummary)\(hint)"
           : "the task has failed: \(failures.firstError?.detail ?? "")\(hint)")
     }
-    if tasks.left > 0 {
+    if tasks.pendingCount > 0 {
       parts.append(
-        "\(NumberFormat.tasks(tasks.left)) not done after \(elapsed) "
+        "\(NumberFormat.tasks(tasks.pendingCount)) not done after \(elapsed) "
           + "(to see how many are waiting: workq status \(queue))")
     }
-    let status = tasks.failed == waiter.lost ? ExitStatus.temporary : .tasksFailed
+    let status = tasks.failedCount == waiter.lostCount ? ExitStatus.temporary : .tasksFailed
     return failure(Failure(status, "\(location): \(parts.joined(separator: "; "))"))
   }
 
-  private func report(_ event: TaskWaiter.Event, _ tasks: AwaitedTasks) {
+  private func report(_ event: TaskWaiter.Event, tasks: AwaitedTasks) {
     switch event {
-    case .waiting: if output.hasProgress { BottomLine.draw(Self.line(tasks, after: Instant.now - start)) }
-    case .ended(let end):
+    case .tick:
+      if output.hasProgress {
+        BottomLine.draw(Self.progressText(for: tasks, elapsed: Instant.now - startTime))
+      }
+    case .completed(let end):
       guard output.isJSON else { return }
       console.print([
-        .event: end.fate.rawValue, .record: isBatch ? end.number : nil,
+        .event: end.status.rawValue, .record: isBatch ? end.taskNumber : nil,
         .error: end.reason.isEmpty ? nil : end.reason,
       ])
     case .disconnected(let error, let retry):
@@ -83,22 +88,24 @@ struct PublishWait {
     case .noWorker(let queue):
       console.warning(
         "'\(queue)' has no worker (to start one: workq work -q \(Quoted.shellWord(queue)) -- COMMAND)")
-    case .silent(let count, let queue):
+    case .nonReportingConsumers(let count, let queue):
       console.warning(
         "\(count == 1 ? "1 consumer" : "\(count) consumers") of '\(queue)' may not report finished tasks: "
           + "another program, or an earlier version of workq (to limit the wait, use --wait=DURATION)")
-    case .unseen(let error):
+    case .lossCheckFailed(let error):
       console.warning("\(error.sentence); lost tasks would not be noticed")
     }
   }
 
   /// The line at the bottom: "1,204 done, 3 failed, 793 left, about 12 s".
-  static func line(_ tasks: AwaitedTasks, after elapsed: Duration) -> String {
-    var parts = ["\(NumberFormat.grouped(tasks.done)) done"]
-    if tasks.failed > 0 { parts.append("\(NumberFormat.grouped(tasks.failed)) failed") }
-    parts.append("\(NumberFormat.grouped(tasks.left)) left")
-    let ended = tasks.count - tasks.left
-    if ended > 0 { parts.append("about \((elapsed * (Double(tasks.left) / Double(ended))).formatted)") }
+  static func progressText(for tasks: AwaitedTasks, elapsed: Duration) -> String {
+    var parts = ["\(NumberFormat.grouped(tasks.doneCount)) done"]
+    if tasks.failedCount > 0 { parts.append("\(NumberFormat.grouped(tasks.failedCount)) failed") }
+    parts.append("\(NumberFormat.grouped(tasks.pendingCount)) left")
+    let ended = tasks.count - tasks.pendingCount
+    if ended > 0 {
+      parts.append("about \((elapsed * (Double(tasks.pendingCount) / Double(ended))).formatted)")
+    }
     return parts.joined(separator: ", ")
   }
 }

@@ -159,9 +159,9 @@ struct TaskReader: ~Copyable {
         "record \(recordNumber) goes to the queue that it names, '\(envelope.routingKey)'; "
           + "--queue is only for records that name none (to use it: jq -c 'del(.queue)')")
     }
-    if let queue = template.ends {
+    if let queue = template.completionQueue {
       var headers = envelope.message.properties.headers ?? FieldTable()
-      headers[TaskHeaders.waiter] = TaskEnd.header(recordNumber, queue)
+      headers[TaskHeaders.waiter] = Completion.waiterHeader(taskNumber: recordNumber, queue: queue)
       envelope.message.properties.headers = headers
     }
     return PublishTask(

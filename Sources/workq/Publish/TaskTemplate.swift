@@ -10,7 +10,7 @@ struct TaskTemplate {
   var routingKey: String
   var delay: Duration?
   /// The queue in which workers say how the tasks end; nil when nobody waits.
-  var ends: String?
+  var completionQueue: String?
 
   /// Why the destination is invalid; nil when it is valid.
   var destinationError: String? {

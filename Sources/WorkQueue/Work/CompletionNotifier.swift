@@ -7,7 +7,7 @@ internal import SystemSupport
 ///    Only a worker that ends more than fifty tasks a second collects completions for some milliseconds, because each message costs
 ///    the broker as much as a task.
 /// 2. The notifier has a connection of its own. RabbitMQ stops reading that connection during an alarm, and acks must get through.
-final class Notices {
+final class CompletionNotifier {
   /// The average time between two messages.
   private static let sendInterval: Duration = .milliseconds(20)
   /// How much idle time may be saved up for a burst of messages.
@@ -45,24 +45,26 @@ final class Notices {
   private var hasRoom: Bool { outbox.pendingCount == 0 || outbox.hasRoom }
 
   /// Buffers the completion of a task that leaves the worker, if a publisher waits for the task and it will not run again.
-  func add(_ task: Job, _ key: TaskCounts.Counter) {
-    guard let (number, queue) = TaskEnd.address(in: task.delivery.message.properties.headers) else { return }
-    let completion: TaskEnd
+  func add(_ task: Job, countedAs key: TaskCounts.Counter) {
+    guard let (number, queue) = Completion.waiter(in: task.delivery.message.properties.headers) else {
+      return
+    }
+    let completion: Completion
     switch key {
     case .done:
       if let nextQueue, task.passesWaiter {
-        completion = TaskEnd(number: number, .passed, nextQueue)
+        completion = Completion(taskNumber: number, status: .forwarded, reason: nextQueue)
       } else {
-        completion = TaskEnd(number: number, .done)
+        completion = Completion(taskNumber: number, status: .done)
       }
     case .parked:
-      completion = TaskEnd(number: number, .parked, task.result?.failureReason ?? "")
+      completion = Completion(taskNumber: number, status: .parked, reason: task.result?.failureReason ?? "")
     case .dropped:
-      completion = TaskEnd(number: number, .dropped, task.result?.failureReason ?? "")
+      completion = Completion(taskNumber: number, status: .dropped, reason: task.result?.failureReason ?? "")
     case .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
       return
     }
-    unsentLines[queue, default: []] += completion.line.utf8
+    unsentLines[queue, default: []] += completion.encodedLine.utf8
   }
 
   /// Sends the buffered completions if the rate allows it, or with `isLast` in any case, and reads the confirms.
