@@ -29,7 +29,8 @@ import Testing
   }
 
   @Test func `workq-work(1) explains exactly the environment variables that a command receives`() throws {
-    let names = Set(TaskEnvironment.names + TaskEnvironment.processNames + ["WORKQ_HEADER_NAME"])
+    let names = Set(
+      TaskEnvironment.taskVariableNames + TaskEnvironment.processVariableNames + ["WORKQ_HEADER_NAME"])
     try expect(ManualPage("workq-work.1").variables(in: "THE COMMAND'S ENVIRONMENT"), equals: names)
   }
 

@@ -18,8 +18,8 @@ import Testing
   }
 
   private func queue(_ numbers: ClosedRange<Int>, size: Int = 4, expectsNone: Bool = false) -> BatchQueue {
-    var queue = BatchQueue(size: size, wait: .seconds(10), expectsNone: expectsNone)
-    for number in numbers { queue.append(job(number), now) }
+    var queue = BatchQueue(batchSize: size, fillTimeout: .seconds(10), expectsNoMoreTasks: expectsNone)
+    for number in numbers { queue.append(job(number), at: now) }
     return queue
   }
 
@@ -27,59 +27,59 @@ import Testing
 
   @Test func `tasks of two queues are in different batches`() {
     var queue = queue(1...2)
-    queue.append(job(3, from: other), now)
-    queue.append(job(4, from: other), now)
-    queue.append(job(5), now)
-    queue.stop()
-    let batches = (1...3).map { _ in numbers(queue.popFirst(now)) }
+    queue.append(job(3, from: other), at: now)
+    queue.append(job(4, from: other), at: now)
+    queue.append(job(5), at: now)
+    queue.stopFilling()
+    let batches = (1...3).map { _ in numbers(queue.popBatch(at: now)) }
     #expect(batches == [[1, 2], [3, 4], [5]])
   }
 
   @Test func `a batch is complete at its maximum size, and the remaining tasks wait for the timeout`() {
     var queue = queue(1...6)
-    #expect(numbers(queue.popFirst(now)) == [1, 2, 3, 4])
-    #expect(numbers(queue.popFirst(now)) == nil)
+    #expect(numbers(queue.popBatch(at: now)) == [1, 2, 3, 4])
+    #expect(numbers(queue.popBatch(at: now)) == nil)
     #expect(queue.nextDeadline == now + .seconds(10))
-    #expect(numbers(queue.popFirst(now + .seconds(10))) == [5, 6])
+    #expect(numbers(queue.popBatch(at: now + .seconds(10))) == [5, 6])
     #expect(queue.nextDeadline == .never)
   }
 
   @Test func `a batch is complete when its bodies reach 16 MiB`() {
-    var queue = BatchQueue(size: 100, wait: .seconds(10), expectsNone: false)
-    for number in 1...3 { queue.append(job(number, size: 8 << 20), now) }
-    #expect(numbers(queue.popFirst(now)) == [1, 2])
-    #expect(!queue.hasComplete)
+    var queue = BatchQueue(batchSize: 100, fillTimeout: .seconds(10), expectsNoMoreTasks: false)
+    for number in 1...3 { queue.append(job(number, size: 8 << 20), at: now) }
+    #expect(numbers(queue.popBatch(at: now)) == [1, 2])
+    #expect(!queue.hasCompleteBatch)
   }
 
   @Test func `a batch waits only 20 ms when no task is expected, and is complete at once at shutdown`() {
     var draining = queue(1...2, expectsNone: true)
     #expect(draining.nextDeadline == now + .milliseconds(20))
-    draining.stop()
-    #expect(draining.hasComplete)
+    draining.stopFilling()
+    #expect(draining.hasCompleteBatch)
     var stopped = queue(1...2)
-    stopped.stop()
-    #expect(numbers(stopped.popFirst(now)) == [1, 2])
-    stopped.append(job(3), now)
+    stopped.stopFilling()
+    #expect(numbers(stopped.popBatch(at: now)) == [1, 2])
+    stopped.append(job(3), at: now)
     #expect(stopped.nextDeadline == now + .milliseconds(20))
   }
 
   @Test func `after a run, an incomplete batch waits a moment for the tasks that the broker delivers then`() {
     var queue = queue(1...2)
     let late = now + .seconds(11)
-    queue.runEnded(late)
-    #expect(numbers(queue.popFirst(late)) == nil)
+    queue.recordFinishedRun(at: late)
+    #expect(numbers(queue.popBatch(at: late)) == nil)
     #expect(queue.nextDeadline == late + .milliseconds(20))
-    for number in 3...4 { queue.append(job(number), late) }
-    #expect(numbers(queue.popFirst(late)) == [1, 2, 3, 4])
+    for number in 3...4 { queue.append(job(number), at: late) }
+    #expect(numbers(queue.popBatch(at: late)) == [1, 2, 3, 4])
   }
 
   @Test func `the queue reruns a failed batch in halves before all other batches`() {
     var queue = queue(1...4)
-    queue.insert([job(11), job(12), job(13)], size: 2)
-    queue.insert([job(21)], size: 1)
-    #expect(numbers(queue.popFirst(now)) == [21])
-    #expect(numbers(queue.popFirst(now)) == [11, 12])
+    queue.insert([job(11), job(12), job(13)], batchSize: 2)
+    queue.insert([job(21)], batchSize: 1)
+    #expect(numbers(queue.popBatch(at: now)) == [21])
+    #expect(numbers(queue.popBatch(at: now)) == [11, 12])
     #expect(queue.remove().map(\.number) == [13, 1, 2, 3, 4])
-    #expect(numbers(queue.popFirst(now)) == nil)
+    #expect(numbers(queue.popBatch(at: now)) == nil)
   }
 }

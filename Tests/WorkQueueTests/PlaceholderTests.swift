@@ -5,7 +5,7 @@ import Testing
 
 @Suite(.units) struct PlaceholderTests {
   private func replaced(_ arguments: [String], _ body: String) throws -> [String] {
-    try Placeholders.replaced(in: arguments.map { Array($0.utf8) }, by: Array(body.utf8))
+    try Placeholders.expand(arguments: arguments.map { Array($0.utf8) }, body: Array(body.utf8))
       .map { String(decoding: $0, as: UTF8.self) }
   }
 

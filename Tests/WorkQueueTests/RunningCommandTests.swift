@@ -21,7 +21,7 @@ import Testing
     var options = Command.Options()
     options.program = .arguments(arguments.map { Array($0.utf8) })
     options.environment = [Array("PATH=\(path)".utf8)]
-    options.output = .grouped
+    options.outputMode = .grouped
     return options
   }
 
@@ -43,12 +43,12 @@ import Testing
     }
     var status: Int32?
     try waitUntil("the command exits") {
-      child.output.readLines(sink)
+      child.output.readAvailable(into: sink)
       status = child.ended()
       return status != nil
     }
     var room = Int.max
-    let isComplete = child.output.drain(&room, sink)
+    let isComplete = child.output.drain(byteBudget: &room, into: sink)
     #expect(isComplete)
     return Result(
       status: try #require(status), output: String(decoding: output, as: UTF8.self),
@@ -112,7 +112,7 @@ import Testing
     var output: [UInt8] = []
     try waitUntil("printf exits") { child.ended() != nil }
     var room = Int.max
-    #expect(child.output.drain(&room) { _, bytes in output += bytes })
+    #expect(child.output.drain(byteBudget: &room) { _, bytes in output += bytes })
     #expect(output == Array("<><a  b><$HOME><*><'\"\\><-n><".utf8) + [0xff, 0xfe] + Array(">\n".utf8))
   }
 
@@ -134,7 +134,7 @@ import Testing
 
   @Test func `passes the body as the last argument, and refuses a body that cannot be one`() throws {
     var options = options("printf", "<%s>")
-    options.takesArgument = true
+    options.passesBodyAsArgument = true
     try expect(run(options, Array("a b\nc".utf8)).output, equals: "<a b\nc>\n")
     try expect(run(options, []).output, equals: "<>\n")
     try expect(run(options, [0xff]).output, equals: "<\u{fffd}>\n")
@@ -188,7 +188,7 @@ import Testing
   }
 
   @Test func `stops a command and its process group when its owner is released`() throws {
-    var child: Child? = try Command(options("sh", "-c", "sleep 600 & wait")).start(job())
+    var child: ChildProcess? = try Command(options("sh", "-c", "sleep 600 & wait")).start(job())
     let pid = try #require(child?.pid)
     #expect(child?.ended() == nil)
     child = nil
@@ -198,7 +198,7 @@ import Testing
   @Test(arguments: [(OutputMode.grouped, "out\n"), (.captured, "out")])
   func `adds a missing final newline only to grouped output`(mode: OutputMode, output: String) throws {
     var options = options("printf", "out")
-    options.output = mode
+    options.outputMode = mode
     try expect(run(options), equals: Result(status: 0, output: output, error: ""))
   }
 
@@ -209,7 +209,7 @@ import Testing
 
   @Test func `passes tagged output on line by line until the command exits`() throws {
     var options = options("sh", "-c", "echo out; echo err >&2; printf rest")
-    options.output = .tagged
+    options.outputMode = .tagged
     let child = try Command(options).start(job(number: 9))
     var (output, error) = ([UInt8](), [UInt8]())
     let sink: CommandOutput.Sink = { stream, bytes in
@@ -217,12 +217,12 @@ import Testing
     }
     #expect(child.output.writeEnds.stdout != child.output.writeEnds.stderr)
     try waitUntil("the complete lines are passed on") {
-      child.output.readLines(sink)
+      child.output.readAvailable(into: sink)
       return output.count >= 8 && error.count >= 8
     }
     try waitUntil("the command exits") { child.ended() != nil }
     try drain(child.output, sink)
-    #expect(child.output.tail == Array("err\n".utf8))
+    #expect(child.output.stderrTail == Array("err\n".utf8))
     #expect(String(decoding: output, as: UTF8.self) == "[9] out\n[9] rest\n")
     #expect(String(decoding: error, as: UTF8.self) == "[9] err\n")
   }
@@ -230,10 +230,10 @@ import Testing
   @Test(arguments: [OutputMode.grouped, .captured])
   func `passes a command's output of 1 MB on in bounded parts`(mode: OutputMode) throws {
     var options = options("sh", "-c", "yes 1234567 | head -c 1000000")
-    options.output = mode
+    options.outputMode = mode
     let child = try Command(options).start(job())
     try waitUntil("the command exits") {
-      child.output.readLines { _, _ in }
+      child.output.readAvailable { _, _ in }
       return child.ended() != nil
     }
     var (total, largest, turns) = (0, 0, 0)
@@ -244,7 +244,7 @@ import Testing
         total += bytes
         largest = max(largest, bytes)
       }
-      return child.output.drain(&room) { _, some in bytes += some.count }
+      return child.output.drain(byteBudget: &room) { _, some in bytes += some.count }
     }
     #expect(total == 1_000_000)
     #expect(turns > 5)
@@ -254,11 +254,11 @@ import Testing
   @Test(arguments: [OutputMode.grouped, .tagged, .passthrough])
   func `keeps the last 1024 bytes of stderr`(mode: OutputMode) throws {
     var options = options("sh", "-c", "seq 1 2000 >&2")
-    options.output = mode
+    options.outputMode = mode
     let child = try Command(options).start(job())
     try waitUntil("the command exits") { child.ended() != nil }
     try drain(child.output) { _, _ in }
-    let tail = child.output.tail
+    let tail = child.output.stderrTail
     #expect(tail.count == 1024)
     #expect(tail.suffix(10) == Array("1999\n2000\n".utf8)[...])
   }
@@ -268,15 +268,17 @@ import Testing
     let files = [one, other].map { open($0.path, O_WRONLY | O_CLOEXEC) }
     let null = open("/dev/null", O_WRONLY | O_CLOEXEC)
     defer { for file in files + [null] { close(file) } }
-    #expect(OutputRelay(stdout: files[0], stderr: files[0]).hasBoth)
-    #expect(!OutputRelay(stdout: files[0], stderr: files[1]).hasBoth)
-    #expect(!OutputRelay(stdout: null, stderr: null).hasBoth, "where nothing is kept there is no order")
+    #expect(OutputRelay(stdout: files[0], stderr: files[0]).mergesStdoutAndStderr)
+    #expect(!OutputRelay(stdout: files[0], stderr: files[1]).mergesStdoutAndStderr)
+    #expect(
+      !OutputRelay(stdout: null, stderr: null).mergesStdoutAndStderr,
+      "where nothing is kept there is no order")
   }
 
   private func drain(_ output: CommandOutput, _ sink: CommandOutput.Sink) throws {
     try waitUntil("all output is passed on") {
       var room = CommandOutput.largestTurn
-      return output.drain(&room, sink)
+      return output.drain(byteBudget: &room, into: sink)
     }
   }
 
@@ -286,11 +288,11 @@ import Testing
   }
 }
 
-extension Child {
+extension ChildProcess {
   /// Its status from wait(2); nil while it runs.
   fileprivate func ended() -> Int32? {
     var information = siginfo_t()
     waitid(P_PID, id_t(pid), &information, WEXITED | WNOHANG | WNOWAIT)
-    return information.si_signo == SIGCHLD ? reap() : nil
+    return information.si_signo == SIGCHLD ? killGroupAndReap() : nil
   }
 }

@@ -45,11 +45,11 @@ import Testing
           "WORKQ_HEADER_TRACEPARENT=\(TraceContextTests.parent)", "WORKQ_HEADER_TRACESTATE=a=1",
         ]))
     let names = all.map { String($0.prefix { $0 != "=" }) }.filter { !$0.hasPrefix("WORKQ_HEADER_") }
-    #expect(Set(names) == Set(TaskEnvironment.names))
+    #expect(Set(names) == Set(TaskEnvironment.taskVariableNames))
   }
 
   @Test func `makes header names valid in a shell, and keeps the first of two equal names`() {
-    #expect(TaskEnvironment.sanitised("x-Request.id 1é") == "X_REQUEST_ID_1__")
+    #expect(TaskEnvironment.variableName(forHeader: "x-Request.id 1é") == "X_REQUEST_ID_1__")
     let set = variables(headers: ["a-b": .text("first"), "A_B": .text("second"), "": .text("nameless")])
     #expect(set.filter { $0.hasPrefix("WORKQ_HEADER_") } == ["WORKQ_HEADER_A_B=first"])
   }
@@ -91,7 +91,7 @@ import Testing
       "WORKQ_RESULT_FD=3", "WORKQ_BATCH=9", "NOTIFY_SOCKET=/run/systemd/notify", "WATCHDOG_PID=1",
       "WATCHDOG_USEC=1000000",
     ].map { Array($0.utf8) }
-    let base = TaskEnvironment.base(of: environment + [[0x4e, 0x3d, 0xff]])
+    let base = TaskEnvironment.inheritedVariables(from: environment + [[0x4e, 0x3d, 0xff]])
     #expect(base == [environment[0], environment[1], [0x4e, 0x3d, 0xff]])
   }
 }

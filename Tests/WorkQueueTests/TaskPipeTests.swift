@@ -12,18 +12,18 @@ import Testing
     signal(SIGPIPE, SIG_IGN)
     defer { signal(SIGPIPE, SIG_DFL) }
     let (readEnd, writeEnd) = try Files.makePipe(isChildInput: true)
-    let pipe = TaskPipe(writeEnd)
+    let pipe = TaskPipe(writeEnd: writeEnd)
     pipe.append { $0 += [UInt8](repeating: 65, count: 300_000) }
-    #expect(pipe.added == 300_000)
+    #expect(pipe.appendedByteCount == 300_000)
     pipe.flush()
     #expect(pipe.hasUnsent)
-    #expect(pipe.consumed == 0)
+    #expect(pipe.consumedByteCount == 0)
     var buffer = [UInt8](repeating: 0, count: 100)
     #expect(read(readEnd, &buffer, 100) == 100)
-    #expect(pipe.consumed == 100)
+    #expect(pipe.consumedByteCount == 100)
     close(readEnd)
     pipe.flush()
     #expect(pipe.hasNoReader)
-    #expect(pipe.consumed == 100)
+    #expect(pipe.consumedByteCount == 100)
   }
 }

@@ -96,12 +96,12 @@ package struct FleetPause: ~Copyable {
       }
       connector.wait(for: [signals.descriptor, signals.childDescriptor], until: next)
       signals.clearChildEvents()
-      if let status = command?.status() { return .ended(status) }
+      if let status = command?.reapIfExited() { return .ended(status) }
       for signal in signals.readSignals() {
         guard let command else { return .stopped(signal: signal) }
         if hasStopped {
           command.kill()
-        } else if command.pass(signal) {
+        } else if command.forwardSignal(signal) {
           hasStopped = true
         } else {
           // Ctrl-C may only cancel a query in psql, and the next one, too.

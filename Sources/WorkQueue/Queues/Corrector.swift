@@ -9,7 +9,7 @@ final class Corrector {
   private let command: Command
   private let workQueue: String
   private let report: (QueueWalk.Event) -> Void
-  private let runs: Runs<Run>
+  private let runs: CommandSupervisor<CommandRun>
   private var task: Delivery?
   /// Why the command could not be started.
   private var failure: RunResult?
@@ -18,8 +18,9 @@ final class Corrector {
 
   init(_ command: Command.Options, of workQueue: String, _ report: @escaping (QueueWalk.Event) -> Void) {
     (self.command, self.workQueue, self.report) = (Command(command), workQueue, report)
-    runs = Runs(
-      command, atMost: 1, show: { report(.output($0, $1)) }, reportForeign: { report(.unstoppable(pid: $0)) })
+    runs = CommandSupervisor(
+      command, concurrency: 1, outputSink: { report(.output($0, $1)) },
+      reportUnstoppable: { report(.unstoppable(pid: $0)) })
   }
 
   /// Whether the command runs: no other task is received meanwhile.
@@ -29,7 +30,8 @@ final class Corrector {
   func start(_ task: Delivery) {
     (self.task, mostTasks) = (task, 1)
     do throws(RunResult) {
-      runs.add(Run(try command.start(ParkedTask(delivery: task, queueName: workQueue), isAnswered: true)))
+      runs.add(
+        CommandRun(try command.start(ParkedTask(delivery: task, queueName: workQueue), capturesStdout: true)))
     } catch { failure = error }
   }
 
@@ -38,24 +40,24 @@ final class Corrector {
   func watch(on loop: inout EventLoop) { runs.watch(on: &loop) }
 
   /// Asks the command to end: its task stays.
-  func stop() { runs.interrupt() }
+  func stop() { runs.interruptAll() }
 
   /// The task whose command has ended, and its new body, or why there is none; nil while it runs.
   func next(_ ready: DescriptorSet) -> (task: Delivery, result: Result<[UInt8], RunResult>)? {
     guard let task else { return nil }
     runs.readOutput(ready)
-    while let change = Child.nextChange() {
+    while let change = ChildProcess.pollStateChange() {
       switch change {
-      case .ended(let pid): if runs.reap(pid: pid) == nil { Child.reap(pid) }
+      case .exited(let pid): if runs.reap(pid: pid) == nil { ChildProcess.reap(pid) }
       case .stopped(_, let signal): report(.commandStopped(signal: signal))
       }
     }
-    _ = runs.takeDue(.now)
-    let run = runs.takeEnded().first
+    _ = runs.processDeadlines(at: .now)
+    let run = runs.drainAndTakeFinished().first
     guard let outcome = failure.take() ?? run?.result else { return nil }
     self.task = nil
     guard outcome == .exited(0), let run else { return (task, .failure(outcome)) }
-    var body = run.child.output.answer(upTo: .max)
+    var body = run.child.output.capturedStdout(upTo: .max)
     let (newline, old) = (UInt8(ascii: "\n"), task.message.body)
     // Most commands end their output by a newline.
     if body.last == newline, old.last != newline { body.removeLast() }

@@ -27,20 +27,20 @@ package final class Command {
     package var program = Program.arguments([])
     package var mode = Mode.perTask
     /// Whether the body becomes the last argument.
-    package var takesArgument = false
+    package var passesBodyAsArgument = false
     /// Whether placeholders in the arguments are replaced by the body; see `Placeholders`.
     package var replacesPlaceholders = false
     /// Whether stdin has the body although it is an argument.
     ///
     /// Otherwise it is empty then: a task must not answer the questions of a command.
-    package var readsBody = false
+    package var alsoPassesBodyOnStdin = false
     /// Whether to find out if a command reads its task from stdin.
-    package var watchesInput = false
+    package var detectsUnreadStdin = false
     /// The command's environment except the task's variables, as NAME=VALUE.
     package var environment: [[UInt8]] = []
     /// Host, port and virtual host of the worker's broker; nil if the environment has its URL.
-    package var broker: String?
-    package var output = OutputMode.passthrough
+    package var brokerLocation: String?
+    package var outputMode = OutputMode.passthrough
     /// The directory for output that is kept until a task ends.
     package var temporaryDirectory = "/tmp"
     /// How long a task may take; nil means no limit.
@@ -51,8 +51,8 @@ package final class Command {
     package init() {}
 
     /// Whether stdin has the body.
-    fileprivate var hasInput: Bool {
-      program != .shell && (readsBody || !takesArgument && !replacesPlaceholders)
+    fileprivate var hasBodyOnStdin: Bool {
+      program != .shell && (alsoPassesBodyOnStdin || !passesBodyAsArgument && !replacesPlaceholders)
     }
   }
 
@@ -64,19 +64,19 @@ package final class Command {
   private let (arguments, environment): ([UInt8], [UInt8])
   /// Whether the program was found at first, and whether it was started since: then it may be missing only for a moment, as
   /// during an update.
-  private let wasFound: Bool
+  private let wasProgramFound: Bool
   private var hasStarted = false
-  private let name: [UInt8]
+  private let programName: [UInt8]
 
   init(_ options: Options) {
     self.options = options
     let words =
       if case .arguments(let list) = options.program { list } else { ["sh", "-c"].map { Array($0.utf8) } }
-    name = words.first ?? []
-    wasFound = (try? ProgramPath.find(name)) != nil
-    let broker = options.broker.map { Array("\(TaskEnvironment.brokerName)=\($0)".utf8) }
+    programName = words.first ?? []
+    wasProgramFound = (try? ProgramPath.find(programName)) != nil
+    let broker = options.brokerLocation.map { Array("\(TaskEnvironment.brokerVariableName)=\($0)".utf8) }
     let variables: [[UInt8]] =
-      TaskEnvironment.base(of: options.environment)
+      TaskEnvironment.inheritedVariables(from: options.environment)
       + [ResultChannel.environmentEntry, broker].compactMap(\.self)
     (arguments, environment) = (words.flatMap { $0 + [0] }, variables.flatMap { $0 + [0] })
   }
@@ -84,51 +84,58 @@ package final class Command {
   /// Starts the command on a task; with `isAnswered`, its stdout is the answer.
   ///
   /// - Throws: the task's outcome, as the other functions do: the command cannot get it, or cannot be run.
-  func start(_ task: some CommandTask, isAnswered: Bool = false) throws(RunResult) -> Child {
+  func start(_ task: some CommandTask, capturesStdout isAnswered: Bool = false) throws(RunResult)
+    -> ChildProcess
+  {
     let body = task.message.body
     if let objection = objection(to: body) { throw objection }
     var arguments = arguments
     if options.replacesPlaceholders, case .arguments(let list) = options.program {
-      arguments = try Placeholders.replaced(in: list, by: body).flatMap { $0 + [0] }
+      arguments = try Placeholders.expand(arguments: list, body: body).flatMap { $0 + [0] }
     }
-    if options.takesArgument { arguments += Placeholders.line(body) + [0] }
+    if options.passesBodyAsArgument { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
     if options.program == .shell { arguments += body + [0] }
-    return try start(
-      arguments, TaskEnvironment(task).bytes, input: options.hasInput ? body : [], number: task.number,
-      isAnswered: isAnswered)
+    return try spawn(
+      arguments: arguments, variables: TaskEnvironment(task).bytes, input: options.hasBodyOnStdin ? body : [],
+      number: task.number,
+      capturesStdout: isAnswered)
   }
 
   /// Starts the command on several tasks of a queue; `number` prefixes its output.
   ///
   /// A single task is passed unchanged, even if the format cannot represent it.
-  func start(
-    _ tasks: [some CommandTask], _ format: TaskFormat, number: Int, isAnswered: Bool = false
-  ) throws(RunResult) -> Child {
+  func startBatch(
+    _ tasks: [some CommandTask], format: TaskFormat, number: Int, capturesStdout isAnswered: Bool = false
+  ) throws(RunResult) -> ChildProcess {
     let bodies = tasks.map(\.message.body)
     var (input, arguments) = ([UInt8](), arguments)
-    if options.hasInput, bodies.count == 1, format.objection(to: bodies[0]) != nil {
+    if options.hasBodyOnStdin, bodies.count == 1, format.objection(to: bodies[0]) != nil {
       input = bodies[0]
-    } else if options.hasInput {
+    } else if options.hasBodyOnStdin {
       input.reserveCapacity(bodies.reduce(0) { $0 + $1.count + 1 })
       for (index, task) in tasks.enumerated() { format.append(task, number: index + 1, to: &input) }
     }
-    if options.takesArgument { for body in bodies { arguments += Placeholders.line(body) + [0] } }
+    if options.passesBodyAsArgument {
+      for body in bodies { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
+    }
     let variables = "WORKQ_QUEUE=\(tasks[0].queueName)\0WORKQ_BATCH=\(tasks.count)\0"
-    return try start(arguments, Array(variables.utf8), input: input, number: number, isAnswered: isAnswered)
+    return try spawn(
+      arguments: arguments, variables: Array(variables.utf8), input: input, number: number,
+      capturesStdout: isAnswered)
   }
 
   /// Starts the command with a pipe for its stdin, for any number of tasks; `number` prefixes its output.
   ///
   /// `queue` is nil when it gets tasks of several queues.
-  func startResident(queue: String?, number: Int) throws(RunResult) -> Child {
+  func startResident(queue: String?, number: Int) throws(RunResult) -> ChildProcess {
     let variables = queue.map { Array("WORKQ_QUEUE=\($0)\0".utf8) } ?? []
-    return try start(arguments, variables, input: nil, number: number)
+    return try spawn(arguments: arguments, variables: variables, input: nil, number: number)
   }
 
   /// Why the command cannot get a body as an argument or a command line; nil when it can, or need not.
   func objection(to body: [UInt8]) -> RunResult? {
     let isShell = options.program == .shell
-    guard isShell || options.takesArgument || options.replacesPlaceholders else { return nil }
+    guard isShell || options.passesBodyAsArgument || options.replacesPlaceholders else { return nil }
     let what = isShell ? "a command line" : "an argument"
     if body.contains(0) { return .invalidTask("the task contains a NUL byte, which \(what) cannot contain") }
     guard body.count >= Self.longestString else { return nil }
@@ -137,9 +144,10 @@ package final class Command {
   }
 
   /// Starts the command with these bytes on its stdin, or with a pipe.
-  private func start(
-    _ arguments: [UInt8], _ variables: [UInt8], input: [UInt8]?, number: Int, isAnswered: Bool = false
-  ) throws(RunResult) -> Child {
+  private func spawn(
+    arguments: [UInt8], variables: [UInt8], input: [UInt8]?, number: Int,
+    capturesStdout isAnswered: Bool = false
+  ) throws(RunResult) -> ChildProcess {
     do throws(SystemError) {
       let stdin: Int32
       var pipe: TaskPipe?
@@ -148,22 +156,23 @@ package final class Command {
       } else {
         let ends = try Files.makePipe(isChildInput: true)
         stdin = ends.read
-        pipe = TaskPipe(ends.write)
+        pipe = TaskPipe(writeEnd: ends.write)
       }
       defer { close(stdin) }
       let results = try ResultChannel()
       let output = try CommandOutput(
-        options.output, number: number, in: options.temporaryDirectory, isAnswer: isAnswered)
+        options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory,
+        capturesStdout: isAnswered)
       _ = Signals.takeLastSignal()
-      let pid = try Spawner.start(
+      let pid = try Spawner.spawn(
         arguments, environment: environment + variables,
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, results.writeEnd])
       hasStarted = true
-      let child = Child(pid: pid, output: output, results: results, pipe: pipe)
-      child.earlySignal = Signals.takeLastSignal()
-      if options.watchesInput, input?.isEmpty == false {
+      let child = ChildProcess(pid: pid, output: output, resultChannel: results, stdinPipe: pipe)
+      child.signalDuringSpawn = Signals.takeLastSignal()
+      if options.detectsUnreadStdin, input?.isEmpty == false {
         let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)
-        if duplicate >= 0 { child.input = duplicate }
+        if duplicate >= 0 { child.stdinDescriptor = duplicate }
       }
       return child
     } catch {
@@ -184,12 +193,12 @@ package final class Command {
       case ENOEXEC: "a script needs a first line like #!/bin/sh"
       case E2BIG: "the worker's environment is too long"
       case ENOSPC: "in TMPDIR, for its output"
-      default: ProgramPath.hint(for: name, error)
+      default: ProgramPath.hint(for: programName, error: error)
       }
     return .unrunnable(
-      "cannot run '\(String(decoding: name, as: UTF8.self))': \(error.description)\(hint.map { " (\($0))" } ?? "")",
+      "cannot run '\(String(decoding: programName, as: UTF8.self))': \(error.description)\(hint.map { " (\($0))" } ?? "")",
       isTemporary: error.isTransient || hasStarted && error.code != E2BIG
-        || wasFound && (try? ProgramPath.find(name)) == nil)
+        || wasProgramFound && (try? ProgramPath.find(programName)) == nil)
   }
 }
 

@@ -26,7 +26,7 @@ final class CommandOutput {
   /// The most that RabbitMQ 4 accepts by default, in bytes; a task with a larger answer is parked.
   static let largestAnswer = 16 << 20
   /// The number of last bytes of stderr that are stored with a failed task.
-  private static let tailSize = 1024
+  private static let stderrTailSize = 1024
   /// Maximum bytes passed on per turn, so that a flood delays nothing else.
   static let largestTurn = 1 << 18
   /// The most that a pipe holds after the command's end: any command can make it so large.
@@ -40,17 +40,17 @@ final class CommandOutput {
     /// We keep the command's end open, too: else its end would wake us up just before the command has exited.
     let ends: (read: Int32, write: Int32)
     /// Prefixes the lines; nil unless they are tagged.
-    var lines: TaggedLines?
+    var lineTagger: LineTagger?
     /// What is passed on when the task has ended; nil when that happens at once.
-    var kept: KeptOutput?
+    var buffer: CommandOutputBuffer?
     /// The number of bytes passed on of what is kept, or since the command ended.
-    var offset = 0
+    var forwardedByteCount = 0
     /// Whether our own output accepted no more of it when we last tried.
     var isBlocked = false
 
     /// Reads what is to be kept, up to a number of bytes.
-    func keep(upTo most: Int = CommandOutput.largestTurn) {
-      guard let kept else { return }
+    func readIntoBuffer(upTo most: Int = CommandOutput.largestTurn) {
+      guard let kept = buffer else { return }
       for _ in 0..<most / 65_536 {
         let bytes = Files.read(65_536, from: ends.read)
         kept.append(bytes)
@@ -63,30 +63,31 @@ final class CommandOutput {
   private let relay = OutputRelay.standard
   private var sources: [Source] = []
   /// The command's stdout if it is the task's answer, which is not passed on.
-  private let answer: KeptOutput?
-  private var hasEnded = false
+  private let stdoutBuffer: CommandOutputBuffer?
+  private var isCollectionFinished = false
   /// The last bytes of stderr, if we passed it on.
-  private(set) var tail: [UInt8] = []
+  private(set) var stderrTail: [UInt8] = []
 
-  /// With `isAnswer`, stdout is not passed on: see `answer(upTo:)`.
+  /// With `isAnswer`, stdout is not passed on: see `capturedStdout(upTo:)`.
   init(
-    _ mode: OutputMode, number: Int, in directory: String, isAnswer: Bool = false
+    _ mode: OutputMode, number: Int, temporaryDirectory directory: String,
+    capturesStdout isAnswer: Bool = false
   ) throws(SystemError) {
     self.mode = mode
-    answer = isAnswer ? KeptOutput(in: directory) : nil
+    stdoutBuffer = isAnswer ? CommandOutputBuffer(temporaryDirectory: directory) : nil
     // The command would run, and its output be lost.
-    if isAnswer || !isPassedOn, Files.isDiskFull(directory) { throw SystemError(code: ENOSPC) }
-    if isAnswer { sources.append(Source(stream: .stdout, ends: try Files.makePipe(), kept: answer)) }
+    if isAnswer || !isStreamed, Files.isDiskFull(directory) { throw SystemError(code: ENOSPC) }
+    if isAnswer { sources.append(Source(stream: .stdout, ends: try Files.makePipe(), buffer: stdoutBuffer)) }
     if mode == .passthrough {
-      if let ends = try relay.open() { sources.append(Source(stream: relay.stream, ends: ends)) }
+      if let ends = try relay.openChannel() { sources.append(Source(stream: relay.stream, ends: ends)) }
       return
     }
     for stream in isAnswer ? [.stderr] : [OutputStream.stdout, .stderr] {
       var source = Source(stream: stream, ends: try Files.makePipe())
       if mode == .tagged {
-        source.lines = TaggedLines(number)
+        source.lineTagger = LineTagger(number: number)
       } else {
-        source.kept = KeptOutput(in: directory)
+        source.buffer = CommandOutputBuffer(temporaryDirectory: directory)
       }
       sources.append(source)
     }
@@ -94,7 +95,7 @@ final class CommandOutput {
 
   /// The command's stdout and stderr.
   var writeEnds: (stdout: Int32, stderr: Int32) {
-    let stderr = sources.last { answer == nil || $0.kept !== answer }
+    let stderr = sources.last { stdoutBuffer == nil || $0.buffer !== stdoutBuffer }
     return (
       sources.first { $0.stream == .stdout }?.ends.write ?? STDOUT_FILENO, stderr?.ends.write ?? STDERR_FILENO
     )
@@ -112,7 +113,7 @@ final class CommandOutput {
   /// Processes that have outlived the command, such as daemons with a session of their own, may still write to it, and would
   /// end if nobody read that. So cat(1) reads on until the last of them has ended, also after our exit. It writes to our
   /// stderr, unless this output is kept for a task.
-  private func closeFirst() {
+  private func closeFirstSource() {
     let source = sources.removeFirst()
     close(source.ends.write)
     defer { close(source.ends.read) }
@@ -122,67 +123,71 @@ final class CommandOutput {
     let null = unsafe open("/dev/null", O_WRONLY | O_CLOEXEC)
     defer { close(null) }
     _ = fcntl(source.ends.read, F_SETFL, 0)  // cat waits for more
-    _ = try? Spawner.start(
+    _ = try? Spawner.spawn(
       Array("cat\0".utf8), environment: [],
-      descriptors: [source.ends.read, source.kept == nil ? STDERR_FILENO : null, null])
+      descriptors: [source.ends.read, source.buffer == nil ? STDERR_FILENO : null, null])
   }
 
   /// Gives up all outputs.
-  func leave() { while !sources.isEmpty { closeFirst() } }
+  func detach() { while !sources.isEmpty { closeFirstSource() } }
 
   /// What the command has written to stdout, if that is an answer, up to this number of bytes.
-  func answer(upTo limit: Int) -> [UInt8] { answer?.part(from: 0, limit) ?? [] }
+  func capturedStdout(upTo limit: Int) -> [UInt8] { stdoutBuffer?.contents(from: 0, maxCount: limit) ?? [] }
 
   // MARK: Passing on
 
   /// Whether output is passed on while the command runs.
-  private var isPassedOn: Bool { mode == .tagged || mode == .passthrough }
+  private var isStreamed: Bool { mode == .tagged || mode == .passthrough }
 
   /// Whether any output is collected for the task, so that what arrives after `end()` is lost.
-  var isCollected: Bool { sources.contains { $0.kept != nil } }
+  var isBuffered: Bool { sources.contains { $0.buffer != nil } }
 
   /// The command has ended: takes the rest of what is kept; later output is ignored.
   ///
   /// - Returns: whether all of it is here; otherwise, the disk was full.
   @discardableResult
-  func end() -> Bool {
-    if !hasEnded { for source in sources { source.keep(upTo: Self.largestPipe) } }
-    hasEnded = true
-    return !sources.contains { $0.kept?.isCut == true }
+  func finishCollecting() -> Bool {
+    if !isCollectionFinished { for source in sources { source.readIntoBuffer(upTo: Self.largestPipe) } }
+    isCollectionFinished = true
+    return !sources.contains { $0.buffer?.isTruncated == true }
   }
 
   /// Whether `drain` waits until our own output accepts more.
-  var isBlocked: Bool { sources.first?.isBlocked == true }
+  var isDrainBlocked: Bool { sources.first?.isBlocked == true }
   /// Whether something that the command writes waits for that.
-  var isHeldUp: Bool { sources.contains(where: \.isBlocked) }
+  var isAnySourceBlocked: Bool { sources.contains(where: \.isBlocked) }
   var readEnds: [Int32] { sources.map(\.ends.read) }
 
   /// Watches what the command writes, or our output while that is blocked; after the command's end only the latter.
   func watch(on loop: inout EventLoop) {
-    for source in hasEnded ? sources.prefix(1) : sources[...] {
+    for source in isCollectionFinished ? sources.prefix(1) : sources[...] {
       if source.isBlocked {
         loop.watch(source.stream.rawValue, forReading: false, forWriting: true)
-      } else if !hasEnded {
+      } else if !isCollectionFinished {
         loop.watch(source.ends.read)
       }
     }
   }
 
   /// Goes on with `drain` if our own output accepts more.
-  func unblock(_ ready: DescriptorSet) {
-    if isBlocked, ready.contains(sources[0].stream.rawValue) { sources[0].isBlocked = false }
+  func unblockIfWritable(_ ready: DescriptorSet) {
+    if isDrainBlocked, ready.contains(sources[0].stream.rawValue) { sources[0].isBlocked = false }
   }
 
   /// Reads what the command has written, and passes on what is to be shown now.
-  func read(_ ready: DescriptorSet, _ sink: Sink) {
+  func readIfReady(_ ready: DescriptorSet, into sink: Sink) {
     let isReady = sources.contains { ready.contains($0.isBlocked ? $0.stream.rawValue : $0.ends.read) }
-    if isReady { readLines(sink) }
+    if isReady { readAvailable(into: sink) }
   }
 
-  func readLines(_ sink: Sink) {
+  func readAvailable(into sink: Sink) {
     for index in sources.indices.reversed() {
       var room = Self.largestTurn
-      if sources[index].kept != nil { sources[index].keep() } else { _ = pass(index, &room, sink) }
+      if sources[index].buffer != nil {
+        sources[index].readIntoBuffer()
+      } else {
+        _ = forward(sourceAt: index, byteBudget: &room, into: sink)
+      }
     }
   }
 
@@ -192,23 +197,23 @@ final class CommandOutput {
   ///   - room: the number of bytes that may be passed on.
   ///   - sink: where they go.
   /// - Returns: whether that was all; false without room, or while our own output accepts no more.
-  func drain(_ room: inout Int, _ sink: Sink) -> Bool {
-    end()
+  func drain(byteBudget room: inout Int, into sink: Sink) -> Bool {
+    finishCollecting()
     while !sources.isEmpty {
-      if answer != nil, sources[0].kept === answer {
-        closeFirst()
+      if stdoutBuffer != nil, sources[0].buffer === stdoutBuffer {
+        closeFirstSource()
         continue
       }
-      if isPassedOn { room = min(room, Self.largestPipe - sources[0].offset) }
+      if isStreamed { room = min(room, Self.largestPipe - sources[0].forwardedByteCount) }
       let before = room
-      let isAll = pass(0, &room, sink)
-      sources[0].offset += before - room
-      guard isAll || isPassedOn && sources[0].offset >= Self.largestPipe else { return false }
-      var end = sources[0].lines?.finish() ?? []
+      let isAll = forward(sourceAt: 0, byteBudget: &room, into: sink)
+      sources[0].forwardedByteCount += before - room
+      guard isAll || isStreamed && sources[0].forwardedByteCount >= Self.largestPipe else { return false }
+      var end = sources[0].lineTagger?.finish() ?? []
       // So that the next task's output begins on a new line.
-      if mode == .grouped, sources[0].kept?.lacksNewline == true { end = [0x0a] }
+      if mode == .grouped, sources[0].buffer?.lacksTrailingNewline == true { end = [0x0a] }
       if !end.isEmpty { sink(sources[0].stream, end[...]) }
-      closeFirst()
+      closeFirstSource()
     }
     return true
   }
@@ -216,44 +221,45 @@ final class CommandOutput {
   /// Passes on what a source has, up to `room`.
   ///
   /// - Returns: whether that was all; false without room, or while our own output accepts no more.
-  private func pass(_ index: Int, _ room: inout Int, _ sink: Sink) -> Bool {
+  private func forward(sourceAt index: Int, byteBudget room: inout Int, into sink: Sink) -> Bool {
     let (stream, descriptor) = (sources[index].stream, sources[index].ends.read)
-    var offset = sources[index].offset
+    var offset = sources[index].forwardedByteCount
     // Captured stdout is not written now.
     let isWritten = mode != .captured || stream == .stderr
-    let size = isWritten ? sources[index].lines?.largestPiece ?? OutputRelay.pieceSize : 65_536
-    if mode == .passthrough { relay.resize(descriptor) }
+    let size = isWritten ? sources[index].lineTagger?.largestPiece ?? OutputRelay.chunkSize : 65_536
+    if mode == .passthrough { relay.copyTerminalSize(to: descriptor) }
     while room > 0 {
       sources[index].isBlocked = isWritten && !SystemSupport.isReady(stream.rawValue, for: POLLOUT)
       if sources[index].isBlocked { return false }
-      let bytes = sources[index].kept?.part(from: offset, size) ?? Files.read(size, from: descriptor)
+      let bytes =
+        sources[index].buffer?.contents(from: offset, maxCount: size) ?? Files.read(size, from: descriptor)
       guard !bytes.isEmpty else { return true }
-      if stream == .stderr || mode == .passthrough { keepTail(bytes) }
+      if stream == .stderr || mode == .passthrough { appendToStderrTail(bytes) }
       room -= bytes.count
       offset += bytes.count
-      let shown = sources[index].lines?.add(bytes[...]) ?? bytes
+      let shown = sources[index].lineTagger?.add(bytes[...]) ?? bytes
       if !shown.isEmpty { sink(stream, shown[...]) }
     }
     return false
   }
 
-  private func keepTail(_ bytes: [UInt8]) {
-    tail += bytes.suffix(Self.tailSize)
-    tail.removeFirst(max(0, tail.count - Self.tailSize))
+  private func appendToStderrTail(_ bytes: [UInt8]) {
+    stderrTail += bytes.suffix(Self.stderrTailSize)
+    stderrTail.removeFirst(max(0, stderrTail.count - Self.stderrTailSize))
   }
 }
 
 /// Splits output into lines, each prefixed with a task's number.
-struct TaggedLines {
+struct LineTagger {
   /// An incomplete line of this length, in bytes, is printed as a line.
   private static let longestLine = 65_536
 
   private let tag: [UInt8]
-  private var rest: [UInt8] = []
+  private var partialLine: [UInt8] = []
   /// Maximum bytes read at a time, so that its tagged lines fit in one write, even if all lines are empty.
-  var largestPiece: Int { OutputRelay.pieceSize / (tag.count + 1) }
+  var largestPiece: Int { OutputRelay.chunkSize / (tag.count + 1) }
 
-  init(_ number: Int) {
+  init(number: Int) {
     tag = Array("[\(number)] ".utf8)
   }
 
@@ -264,19 +270,19 @@ struct TaggedLines {
     var lines: [UInt8] = []
     var bytes = bytes
     while let end = bytes.firstIndex(of: UInt8(ascii: "\n")) {
-      lines += tag + rest + bytes[...end]
-      rest.removeAll(keepingCapacity: true)
+      lines += tag + partialLine + bytes[...end]
+      partialLine.removeAll(keepingCapacity: true)
       bytes = bytes[(end + 1)...]
     }
-    rest += bytes
-    if rest.count >= Self.longestLine { lines += finish() }
+    partialLine += bytes
+    if partialLine.count >= Self.longestLine { lines += finish() }
     return lines
   }
 
   /// The incomplete last line, with a newline added; empty when there is none.
   mutating func finish() -> [UInt8] {
-    guard !rest.isEmpty else { return [] }
-    defer { rest.removeAll(keepingCapacity: true) }
-    return tag + rest + [UInt8(ascii: "\n")]
+    guard !partialLine.isEmpty else { return [] }
+    defer { partialLine.removeAll(keepingCapacity: true) }
+    return tag + partialLine + [UInt8(ascii: "\n")]
   }
 }

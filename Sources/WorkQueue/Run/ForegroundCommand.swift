@@ -9,11 +9,11 @@ final class ForegroundCommand {
   ///
   /// - Throws: why it cannot be run.
   init(_ words: [[UInt8]], environment: [[UInt8]]) throws(SystemError) {
-    pid = try Spawner.start(words.flatMap { $0 + [0] }, environment: environment.flatMap { $0 + [0] })
+    pid = try Spawner.spawn(words.flatMap { $0 + [0] }, environment: environment.flatMap { $0 + [0] })
   }
 
   /// Its exit status, or 128 and the signal that has killed it; nil while it runs.
-  func status() -> Int32? {
+  func reapIfExited() -> Int32? {
     var status: Int32 = 0
     guard unsafe waitpid(pid, &status, WNOHANG) == pid else { return nil }
     let signal = status & 0x7f
@@ -23,7 +23,7 @@ final class ForegroundCommand {
   /// Passes a signal on, unless the terminal has sent it to the command, too.
   ///
   /// - Returns: whether it was passed on.
-  func pass(_ signal: Int32) -> Bool {
+  func forwardSignal(_ signal: Int32) -> Bool {
     // stdin may be the command's input.
     let terminal = unsafe open("/dev/tty", O_RDONLY | O_CLOEXEC | O_NOCTTY)
     defer { close(terminal) }

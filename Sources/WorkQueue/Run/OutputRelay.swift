@@ -14,45 +14,45 @@ package struct OutputRelay: Sendable {
   /// Our output, to which the bytes are written.
   let stream: OutputStream
   /// Whether stdout is the same file or terminal, and passed on, too.
-  package let hasBoth: Bool
+  package let mergesStdoutAndStderr: Bool
   private let isTerminal: Bool
 
   /// How many bytes can be written when poll(2) reports writable: a pipe then has space for a page.
-  package static let pieceSize = 4096
+  package static let chunkSize = 4096
 
   /// Depends on our stdout and stderr.
   package static let standard = OutputRelay(stdout: STDOUT_FILENO, stderr: STDERR_FILENO)
 
   init(stdout: Int32, stderr: Int32) {
-    hasBoth = Self.areSame(stdout, stderr)
+    mergesStdoutAndStderr = Self.areSameFile(stdout, stderr)
     // If both have one reader and it is gone, the write to stdout fails, which ends the worker.
-    stream = hasBoth ? .stdout : .stderr
+    stream = mergesStdoutAndStderr ? .stdout : .stderr
     isTerminal = isatty(stderr) == 1
   }
 
   /// Whether commands' stderr is passed on by us, provided that a pseudo-terminal is available.
   package static var isAvailable: Bool {
-    guard let ends = try? standard.open() else { return false }
+    guard let ends = try? standard.openChannel() else { return false }
     close(ends.read)
     close(ends.write)
     return true
   }
 
   /// Whether our stdout is a terminal, or was until it was closed: its HUP then ends the worker in order.
-  package static var isForTerminal: Bool {
+  package static var isStdoutTerminal: Bool {
     var status = stat()
     return unsafe fstat(STDOUT_FILENO, &status) == 0 && status.st_mode & S_IFMT == S_IFCHR
   }
 
   /// Whether nobody reads our stdout any more.
-  package static var hasLostReader: Bool {
-    guard !isForTerminal else { return false }
+  package static var hasStdoutLostReader: Bool {
+    guard !isStdoutTerminal else { return false }
     var entry = pollfd(fd: STDOUT_FILENO, events: 0, revents: 0)
     return unsafe poll(&entry, 1, 0) > 0 && Int32(entry.revents) & (POLLERR | POLLHUP) != 0
   }
 
   /// Whether two descriptors are the same file, so that the order of bytes matters.
-  private static func areSame(_ first: Int32, _ second: Int32) -> Bool {
+  private static func areSameFile(_ first: Int32, _ second: Int32) -> Bool {
     if isatty(first) == 1 && isatty(second) == 1 {
       return csystem_terminal_device(first) == csystem_terminal_device(second)
     }
@@ -64,7 +64,7 @@ package struct OutputRelay: Sendable {
 
   /// A channel for one run of the command; nil if no pseudo-terminal is available, so that the command gets our
   /// terminal itself.
-  func open() throws(SystemError) -> (read: Int32, write: Int32)? {
+  func openChannel() throws(SystemError) -> (read: Int32, write: Int32)? {
     guard isTerminal else { return try Files.makePipe() }
     var (read, write, settings) = (Int32(-1), Int32(-1), termios())
     guard unsafe openpty(&read, &write, nil, nil, nil) == 0 else { return nil }
@@ -74,12 +74,12 @@ package struct OutputRelay: Sendable {
     settings.c_lflag &= ~tcflag_t(ECHO)
     unsafe tcsetattr(write, TCSANOW, &settings)
     _ = fcntl(read, F_SETFL, O_NONBLOCK)
-    resize(read)
+    copyTerminalSize(to: read)
     return (read, write)
   }
 
   /// Sets a pseudo-terminal to the size of our terminal.
-  func resize(_ channel: Int32) {
+  func copyTerminalSize(to channel: Int32) {
     if isTerminal { csystem_copy_terminal_size(stream.rawValue, channel) }
   }
 }

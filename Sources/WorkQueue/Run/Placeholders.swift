@@ -7,34 +7,40 @@ package enum Placeholders {
   private static let slash = UInt8(ascii: "/")
 
   /// Each, and the part of a body that replaces it.
-  private static let all: [(text: [UInt8], part: @Sendable (ArraySlice<UInt8>) -> ArraySlice<UInt8>)] = [
-    (Array("{}".utf8), { $0 }), (Array("{/}".utf8), { name(of: $0) }), (Array("{.}".utf8), { stem(of: $0) }),
-    (Array("{/.}".utf8), { stem(of: name(of: $0)) }), (Array("{//}".utf8), { directory(of: $0) }),
-  ]
+  private static let substitutions:
+    [(text: [UInt8], part: @Sendable (ArraySlice<UInt8>) -> ArraySlice<UInt8>)] = [
+      (Array("{}".utf8), { $0 }), (Array("{/}".utf8), { lastComponent(of: $0) }),
+      (Array("{.}".utf8), { removingExtension(from: $0) }),
+      (Array("{/.}".utf8), { removingExtension(from: lastComponent(of: $0)) }),
+      (Array("{//}".utf8), { directory(of: $0) }),
+    ]
 
   /// Whether an argument has a placeholder.
   package static func occur(in argument: String) -> Bool {
-    all.contains { argument.utf8.contains($0.text) }
+    substitutions.contains { argument.utf8.contains($0.text) }
   }
 
   /// A command's arguments for a task with this body; the first, the program, stays as it is.
   ///
   /// - Throws: when one would be another path than its author can have meant: an empty body makes `data` of `data/{}`,
   ///   and `..` what is above.
-  static func replaced(in arguments: [[UInt8]], by body: [UInt8]) throws(RunResult) -> [[UInt8]] {
+  static func expand(arguments: [[UInt8]], body: [UInt8]) throws(RunResult) -> [[UInt8]] {
     try arguments.prefix(1)
-      + arguments.dropFirst().map { (word) throws(RunResult) in try replaced(in: word, by: line(body)) }
+      + arguments.dropFirst().map { (word) throws(RunResult) in
+        try expand(argument: word, value: droppingTrailingNewline(body))
+      }
   }
 
   /// A body without one newline at its end, which is the line's end.
-  static func line(_ body: [UInt8]) -> ArraySlice<UInt8> {
+  static func droppingTrailingNewline(_ body: [UInt8]) -> ArraySlice<UInt8> {
     body.last == UInt8(ascii: "\n") ? body.dropLast() : body[...]
   }
 
-  private static func replaced(in word: [UInt8], by value: ArraySlice<UInt8>) throws(RunResult) -> [UInt8] {
+  private static func expand(argument word: [UInt8], value: ArraySlice<UInt8>) throws(RunResult) -> [UInt8] {
     var (result, rest) = ([UInt8](), word[...])
     while let byte = rest.first {
-      guard byte == UInt8(ascii: "{"), let found = all.first(where: { rest.starts(with: $0.text) }) else {
+      guard byte == UInt8(ascii: "{"), let found = substitutions.first(where: { rest.starts(with: $0.text) })
+      else {
         result.append(byte)
         rest = rest.dropFirst()
         continue
@@ -54,7 +60,7 @@ package enum Placeholders {
   }
 
   /// The last component of a path; slashes at its end do not count.
-  private static func name(of path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+  private static func lastComponent(of path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
     guard let end = path.lastIndex(where: { $0 != slash }) else { return path }
     let path = path[...end]
     return path.lastIndex(of: slash).map { path[($0 + 1)...] } ?? path
@@ -62,7 +68,7 @@ package enum Placeholders {
 
   /// The directory that a path leads to; "." for a name alone.
   private static func directory(of path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-    let parent = path[..<name(of: path).startIndex]
+    let parent = path[..<lastComponent(of: path).startIndex]
     guard let end = parent.lastIndex(where: { $0 != slash }) else {
       return parent.isEmpty ? [UInt8(ascii: ".")] : [slash]
     }
@@ -70,8 +76,8 @@ package enum Placeholders {
   }
 
   /// A path without the extension of its last component; a dot at the start of the component begins no extension.
-  private static func stem(of path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-    let name = name(of: path)
+  private static func removingExtension(from path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    let name = lastComponent(of: path)
     guard let mark = name.lastIndex(of: UInt8(ascii: ".")), mark > name.startIndex else { return path }
     return path[..<mark]
   }

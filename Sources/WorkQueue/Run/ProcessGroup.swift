@@ -29,7 +29,7 @@ package final class ProcessGroup {
   ///
   /// The worker then reaps them, and gets SIGCHLD when they end. Otherwise their zombies would keep a group alive until
   /// PID 1 reaps them, which the first process of a container may never do.
-  static func adoptOrphans() { csystem_become_subreaper() }
+  static func becomeSubreaper() { csystem_become_subreaper() }
 
   /// Whether the group has a process that this user may signal.
   var hasProcesses: Bool { Glibc.kill(-id, 0) == 0 }

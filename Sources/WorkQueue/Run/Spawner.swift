@@ -21,7 +21,7 @@ enum Spawner {
   ///   - descriptors: its stdin, stdout, stderr and further ones, in their order; empty for ours.
   /// - Returns: its pid, which is also the id of its own process group.
   /// - Throws: why it cannot be started or executed.
-  static func start(
+  static func spawn(
     _ arguments: [UInt8], environment: [UInt8], descriptors: [Int32] = []
   ) throws(SystemError) -> pid_t {
     var pid: pid_t = 0
@@ -35,16 +35,16 @@ enum Spawner {
 /// Finds the program that a name stands for, as exec(3) does.
 package enum ProgramPath {
   /// What exec(3) searches without PATH.
-  private static let usualPath = "/bin:/usr/bin"
+  private static let defaultSearchPath = "/bin:/usr/bin"
 
   /// - Throws: why a program cannot be executed; the interpreter that a script names must exist, too.
-  package static func check(_ name: [UInt8]) throws(SystemError) {
+  package static func checkExecutable(_ name: [UInt8]) throws(SystemError) {
     let path = try find(name)
     if missingInterpreter(of: path) != nil { throw SystemError(code: ENOENT) }
   }
 
   /// What to know about a program that is missing: where it was looked for, or that only its interpreter is.
-  package static func hint(for name: [UInt8], _ error: SystemError) -> String? {
+  package static func hint(for name: [UInt8], error: SystemError) -> String? {
     if error.code == EACCES { return "is it a program? a script needs: chmod +x" }
     guard error.code == ENOENT else { return nil }
     if let path = try? find(name) {
@@ -77,16 +77,16 @@ package enum ProgramPath {
   package static func find(_ name: [UInt8]) throws(SystemError) -> [CChar] {
     let slash = UInt8(ascii: "/")
     guard !name.isEmpty else { throw SystemError(code: ENOENT) }
-    guard !name.contains(slash) else { return try executable(name) }
+    guard !name.contains(slash) else { return try validatedExecutablePath(name) }
     let path = unsafe getenv("PATH").map {
       unsafe Array(UnsafeRawBufferPointer(start: $0, count: strlen($0)))
     }
     var (failure, broken) = (SystemError(code: ENOENT), nil as [CChar]?)
-    for directory in (path ?? Array(usualPath.utf8)).split(
+    for directory in (path ?? Array(defaultSearchPath.utf8)).split(
       separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
     {
       do throws(SystemError) {
-        let found = try executable(directory.isEmpty ? name : Array(directory) + [slash] + name)
+        let found = try validatedExecutablePath(directory.isEmpty ? name : Array(directory) + [slash] + name)
         // exec(3) goes on after a script whose interpreter is missing.
         guard missingInterpreter(of: found) != nil else { return found }
         broken = broken ?? found
@@ -98,7 +98,7 @@ package enum ProgramPath {
     throw failure
   }
 
-  private static func executable(_ path: [UInt8]) throws(SystemError) -> [CChar] {
+  private static func validatedExecutablePath(_ path: [UInt8]) throws(SystemError) -> [CChar] {
     let path = path.map(CChar.init(bitPattern:)) + [0]
     var status = stat()
     guard unsafe stat(path, &status) == 0 else { throw SystemError(code: errno) }

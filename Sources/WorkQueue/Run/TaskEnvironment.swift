@@ -17,11 +17,11 @@ package struct TaskEnvironment {
   private(set) var bytes: [UInt8] = []
 
   /// The names that a run sets, except those of headers; an outer worker's are removed.
-  static let names =
+  static let taskVariableNames =
     ["WORKQ_QUEUE", "WORKQ_ATTEMPT", "WORKQ_REDELIVERED", "WORKQ_EXCHANGE", "WORKQ_ROUTING_KEY"]
-    + properties.map(\.name) + [TraceContext.parentVariable, TraceContext.stateVariable]
+    + propertyVariables.map(\.name) + [TraceContext.parentVariable, TraceContext.stateVariable]
 
-  private static let properties: [(name: String, property: Message.Properties.Property)] =
+  private static let propertyVariables: [(name: String, property: Message.Properties.Property)] =
     [
       .messageID, .priority, .contentType, .contentEncoding, .correlationID, .replyTo, .timestamp, .type,
       .appID,
@@ -29,13 +29,13 @@ package struct TaskEnvironment {
     .map { ("WORKQ_\($0.fieldName.uppercased())", $0) }
 
   /// The names that belong to a process instead of a task.
-  static let processNames = ["WORKQ_RESULT_FD", "WORKQ_BATCH", brokerName]
+  static let processVariableNames = ["WORKQ_RESULT_FD", "WORKQ_BATCH", brokerVariableName]
   /// The worker's broker, whose URL the command does not get.
-  package static let brokerName = "WORKQ_BROKER"
+  package static let brokerVariableName = "WORKQ_BROKER"
 
   /// The variables that all runs share: ours, without those of an outer worker, and systemd's for this one.
-  static func base(of environment: [[UInt8]]) -> [[UInt8]] {
-    let removed = names + processNames + ["NOTIFY_SOCKET"]
+  static func inheritedVariables(from environment: [[UInt8]]) -> [[UInt8]] {
+    let removed = taskVariableNames + processVariableNames + ["NOTIFY_SOCKET"]
     return environment.filter { entry in
       let name = String(decoding: entry.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
       return !removed.contains(name) && !name.hasPrefix(headerPrefix) && !name.hasPrefix("WATCHDOG_")
@@ -45,27 +45,27 @@ package struct TaskEnvironment {
   init(_ task: some CommandTask) {
     let (properties, origin) = (task.message.properties, task.origin)
     bytes.reserveCapacity(512)
-    add("WORKQ_QUEUE", task.queueName.utf8)
-    add("WORKQ_ATTEMPT", String(task.attempt).utf8)
-    add("WORKQ_REDELIVERED", (task.wasDelivered ? "1" : "0").utf8)
-    add("WORKQ_EXCHANGE", origin.exchange.octets)
-    add("WORKQ_ROUTING_KEY", origin.routingKey.octets)
-    for (name, property) in Self.properties {
-      if let value = properties[property]?.scalarText { add(name, value.octets) }
+    addVariable("WORKQ_QUEUE", value: task.queueName.utf8)
+    addVariable("WORKQ_ATTEMPT", value: String(task.attempt).utf8)
+    addVariable("WORKQ_REDELIVERED", value: (task.wasDelivered ? "1" : "0").utf8)
+    addVariable("WORKQ_EXCHANGE", value: origin.exchange.octets)
+    addVariable("WORKQ_ROUTING_KEY", value: origin.routingKey.octets)
+    for (name, property) in Self.propertyVariables {
+      if let value = properties[property]?.scalarText { addVariable(name, value: value.octets) }
     }
     guard let headers = properties.headers else { return }
     let start = bytes.count
     if let trace = TraceContext(headers) {
-      add(TraceContext.parentVariable, trace.parent.utf8)
+      addVariable(TraceContext.parentVariable, value: trace.parent.utf8)
       if let state = trace.state, state.utf8.count <= Self.longestHeader {
-        add(TraceContext.stateVariable, state.utf8)
+        addVariable(TraceContext.stateVariable, value: state.utf8)
       }
     }
-    add(headers, room: Self.headersLimit - (bytes.count - start))
+    addHeaders(headers, byteBudget: Self.headersLimit - (bytes.count - start))
   }
 
   /// Adds a variable, unless its value has a NUL.
-  private mutating func add(_ name: String, _ value: some Sequence<UInt8>) {
+  private mutating func addVariable(_ name: String, value: some Sequence<UInt8>) {
     let start = bytes.count
     bytes += name.utf8
     bytes.append(UInt8(ascii: "="))
@@ -75,10 +75,10 @@ package struct TaskEnvironment {
   }
 
   /// Adds the headers that can be represented; if two names become the same, only the first.
-  private mutating func add(_ headers: FieldTable, room: Int) {
+  private mutating func addHeaders(_ headers: FieldTable, byteBudget room: Int) {
     var (seen, room) = (Set<String>(), room)
     for entry in headers.entries {
-      let name = Self.sanitised(entry.name)
+      let name = Self.variableName(forHeader: entry.name)
       guard !name.isEmpty, !seen.contains(name), let value = Self.bytes(of: entry.value),
         value.count <= Self.longestHeader, !value.contains(0)
       else { continue }
@@ -88,12 +88,12 @@ package struct TaskEnvironment {
       room -= size
       seen.insert(name)
       bytes += Self.headerPrefix.utf8
-      add(name, value)
+      addVariable(name, value: value)
     }
   }
 
   /// A name that every shell accepts: upper case, and "_" for what is neither a letter nor a digit.
-  static func sanitised(_ name: String) -> String {
+  static func variableName(forHeader name: String) -> String {
     String(
       decoding: name.utf8.map { byte in
         switch byte {

@@ -22,7 +22,7 @@ package enum TaskFormat: String, Sendable {
   /// Adds a task to the bytes of a command's stdin, with the number that its result line has.
   func append(_ task: some CommandTask, number: Int, to bytes: inout [UInt8]) {
     switch self {
-    case .jsonl: Self.appendObject(task, number: number, to: &bytes)
+    case .jsonl: Self.appendJSONObject(task, number: number, to: &bytes)
     case .lines, .null:
       bytes.append(contentsOf: task.message.body)
       if task.message.body.last == delimiter { return }
@@ -32,40 +32,40 @@ package enum TaskFormat: String, Sendable {
 
   // MARK: JSON
 
-  private static let texts: [(key: String, property: Message.Properties.Property)] =
+  private static let textProperties: [(key: String, property: Message.Properties.Property)] =
     [.messageID, .correlationID, .replyTo, .type, .appID, .userID, .contentType, .contentEncoding]
     .map { ($0.fieldName, $0) }
 
   /// Adds a task as one object, with the keys of `peek --json`.
   ///
   /// It is written straight into the bytes that a command reads, because tens of thousands of tasks a second can pass here.
-  private static func appendObject(_ task: some CommandTask, number: Int, to bytes: inout [UInt8]) {
+  private static func appendJSONObject(_ task: some CommandTask, number: Int, to bytes: inout [UInt8]) {
     let (message, origin) = (task.message, task.origin)
     let properties = message.properties
     bytes += #"{"task":"#.utf8
     bytes += String(number).utf8
     if let text = String(validating: message.body, as: UTF8.self) {
-      append("body", .text(text), &bytes)
+      appendMember("body", value: .text(text), to: &bytes)
     } else {
-      append("body_base64", .text(Base64.encoded(message.body)), &bytes)
+      appendMember("body_base64", value: .text(Base64.encoded(message.body)), to: &bytes)
     }
-    append("attempt", .integer(Int64(task.attempt)), &bytes)
-    append("redelivered", .boolean(task.wasDelivered), &bytes)
-    append("queue", .text(task.queueName), &bytes)
-    append("exchange", .text(origin.exchange), &bytes)
-    append("routing_key", .text(origin.routingKey), &bytes)
-    for (key, property) in texts {
-      if let text = properties[property]?.text { append(key, .text(text), &bytes) }
+    appendMember("attempt", value: .integer(Int64(task.attempt)), to: &bytes)
+    appendMember("redelivered", value: .boolean(task.wasDelivered), to: &bytes)
+    appendMember("queue", value: .text(task.queueName), to: &bytes)
+    appendMember("exchange", value: .text(origin.exchange), to: &bytes)
+    appendMember("routing_key", value: .text(origin.routingKey), to: &bytes)
+    for (key, property) in textProperties {
+      if let text = properties[property]?.text { appendMember(key, value: .text(text), to: &bytes) }
     }
-    append("ttl", properties.expiration.map { .text("\($0)ms") }, &bytes)
-    append("priority", properties.priority.map { .integer(Int64($0)) }, &bytes)
-    append("timestamp", properties.timestamp.map { .unsigned($0) }, &bytes)
-    append("persistent", .boolean(properties.deliveryMode == .persistent), &bytes)
-    append("headers", properties.headers.map { JSONValue($0) }, &bytes)
+    appendMember("ttl", value: properties.expiration.map { .text("\($0)ms") }, to: &bytes)
+    appendMember("priority", value: properties.priority.map { .integer(Int64($0)) }, to: &bytes)
+    appendMember("timestamp", value: properties.timestamp.map { .unsigned($0) }, to: &bytes)
+    appendMember("persistent", value: .boolean(properties.deliveryMode == .persistent), to: &bytes)
+    appendMember("headers", value: properties.headers.map { JSONValue($0) }, to: &bytes)
     bytes.append(UInt8(ascii: "}"))
   }
 
-  private static func append(_ key: String, _ value: JSONValue?, _ bytes: inout [UInt8]) {
+  private static func appendMember(_ key: String, value: JSONValue?, to bytes: inout [UInt8]) {
     guard let value else { return }
     bytes += #",""#.utf8
     bytes += key.utf8

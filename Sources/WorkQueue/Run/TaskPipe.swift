@@ -4,22 +4,22 @@ internal import Glibc
 /// The non-blocking pipe to the stdin of a resident command, with a buffer for what it does not accept yet.
 final class TaskPipe {
   /// Number of bytes that are kept ready for the command.
-  private static let readyBytes = 65_536
+  private static let bufferTargetSize = 65_536
   /// A larger buffer is released when it is empty; in bytes.
   private static let largestKept = 1 << 20
 
   /// The write end; nil when it is closed.
   private(set) var writeEnd: Int32?
-  private var bytes: [UInt8] = []
+  private var buffer: [UInt8] = []
   /// How many of these bytes are written.
-  private var sent = 0
+  private var writeOffset = 0
   /// Number of bytes added so far.
-  private(set) var added = 0
+  private(set) var appendedByteCount = 0
   /// Whether the command has closed its stdin, or has exited.
   private(set) var hasNoReader = false
 
   /// Takes ownership of the write end of a non-blocking pipe.
-  init(_ writeEnd: Int32) {
+  init(writeEnd: Int32) {
     self.writeEnd = writeEnd
   }
 
@@ -29,42 +29,42 @@ final class TaskPipe {
 
   private var isOpen: Bool { writeEnd != nil }
   /// Whether bytes wait to be written.
-  var hasUnsent: Bool { sent < bytes.count }
+  var hasUnsent: Bool { writeOffset < buffer.count }
 
   /// Whether another task may be added: not while the pipe accepts no more.
   var hasSpace: Bool {
-    if bytes.count >= Self.readyBytes { flush() }
-    return isOpen && !hasNoReader && sent == 0 && bytes.count < Self.readyBytes
+    if buffer.count >= Self.bufferTargetSize { flush() }
+    return isOpen && !hasNoReader && writeOffset == 0 && buffer.count < Self.bufferTargetSize
   }
 
   /// Number of bytes that the command has read.
-  var consumed: Int {
+  var consumedByteCount: Int {
     let unreadCount = writeEnd.map { max(0, Int(csystem_unread($0))) } ?? 0
-    return added - (bytes.count - sent) - unreadCount
+    return appendedByteCount - (buffer.count - writeOffset) - unreadCount
   }
 
   /// Adds the bytes that `body` appends.
   func append(_ body: (inout [UInt8]) -> Void) {
-    let before = bytes.count
-    body(&bytes)
-    added += bytes.count - before
+    let before = buffer.count
+    body(&buffer)
+    appendedByteCount += buffer.count - before
   }
 
   /// Writes as many bytes as the pipe accepts.
   func flush() {
     while hasUnsent, !hasNoReader, let writeEnd {
-      let count = unsafe bytes[sent...].withUnsafeBytes {
+      let count = unsafe buffer[writeOffset...].withUnsafeBytes {
         unsafe write(writeEnd, $0.baseAddress, $0.count)
       }
       guard count >= 0 else {
         hasNoReader = errno != EAGAIN
         return
       }
-      sent += count
+      writeOffset += count
     }
     guard !hasUnsent else { return }
-    sent = 0
-    if bytes.capacity > Self.largestKept { bytes = [] } else { bytes.removeAll(keepingCapacity: true) }
+    writeOffset = 0
+    if buffer.capacity > Self.largestKept { buffer = [] } else { buffer.removeAll(keepingCapacity: true) }
   }
 
   /// Waits until it accepts more, or has no reader any more.

@@ -15,7 +15,7 @@ package struct TraceContext: Equatable, Sendable {
 
   /// - Returns: nil when there is no `parent`, or it is malformed.
   package init?(parent: String?, state: String?) {
-    guard let parent, Self.isParent(parent) else { return nil }
+    guard let parent, Self.isValidTraceparent(parent) else { return nil }
     (self.parent, self.state) = (parent, state)
   }
 
@@ -36,7 +36,7 @@ package struct TraceContext: Equatable, Sendable {
   // MARK: Format
 
   /// Hexadecimal digits, separated by dashes: 2 of version, 32 of trace id, 16 of parent id, 2 of flags.
-  private static func isParent(_ text: String) -> Bool {
+  private static func isValidTraceparent(_ text: String) -> Bool {
     let fields = text.split(separator: "-", maxSplits: 4, omittingEmptySubsequences: false)
     let digits = "0123456789abcdef".utf8
     let isHex = fields.prefix(4).allSatisfy { $0.utf8.allSatisfy { digits.contains($0) } }

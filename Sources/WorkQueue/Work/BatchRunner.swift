@@ -26,12 +26,12 @@ final class BatchRunner: CommandRunner {
   }
 
   /// How many more tasks fit into the batches that could start now.
-  private var idleSlots: Int { unassigned.batches.size * pool.freeSlots - unassigned.batches.count }
+  private var idleSlots: Int { unassigned.batches.batchSize * pool.freeSlots - unassigned.batches.count }
 
   /// One more batch than there are processes, so that the next batch fills while all processes work.
   var capacity: Int {
     let isOutOfMemory = pool.freeSlots <= 0 && unassigned.batches.isFull
-    return isOutOfMemory ? 0 : idleSlots + unassigned.batches.size
+    return isOutOfMemory ? 0 : idleSlots + unassigned.batches.batchSize
   }
   var hasIdleSlot: Bool { idleSlots > 0 }
   var nextDeadline: Instant {
@@ -47,22 +47,23 @@ final class BatchRunner: CommandRunner {
     // A task with several recorded starts may be a poison message, and must not take other tasks with it.
     let mayBePoison = task.history.starts > 1
     if fitsFormat, !mayBePoison {
-      unassigned.batches.append(task, environment.timer.currentTime())
+      unassigned.batches.append(task, at: environment.timer.currentTime())
     } else {
-      unassigned.batches.insert([task], size: 1, isFirst: false)
+      unassigned.batches.insert([task], batchSize: 1, atFront: false)
     }
   }
 
   func dispatch() {
     let now = environment.timer.currentTime()
-    while pool.freeSlots > 0, let batch = unassigned.batches.popFirst(now) { run(batch) }
+    while pool.freeSlots > 0, let batch = unassigned.batches.popBatch(at: now) { run(batch) }
   }
 
   private func run(_ batch: [Job]) {
     batchCount += 1
     do throws(RunResult) {
       let collectsOutput = environment.options.answers.nextQueue != nil
-      let child = try pool.command.start(batch, format, number: batchCount, isAnswered: collectsOutput)
+      let child = try pool.command.startBatch(
+        batch, format: format, number: batchCount, capturesStdout: collectsOutput)
       let process = pool.add(child, workingOn: batch)
       for task in batch { log.recordAssignment(of: task, to: process) }
     } catch {
@@ -80,11 +81,11 @@ final class BatchRunner: CommandRunner {
 
   func collectResults(of process: TaskProcess) {
     let outcome = process.result
-    let duration = process.ended - process.started
+    let duration = process.reapTime - process.startTime
     let output = pool.collectOutput(of: process)
     let tasksWithoutLine = process.takeAll()
-    unassigned.batches.runEnded(environment.timer.currentTime())
-    for (task, line) in process.answered {
+    unassigned.batches.recordFinishedRun(at: environment.timer.currentTime())
+    for (task, line) in process.keptResults {
       log.record(AttemptResult(of: task, runResult: outcome, line: line, duration: duration))
     }
 
@@ -99,15 +100,16 @@ final class BatchRunner: CommandRunner {
     }
     // No task publishes this output, so the user gets to see it.
     if !output.isEmpty { environment.report(.output(.stdout, output[...])) }
-    let ranAlone = process.answered.isEmpty && tasksWithoutLine.count == 1
+    let ranAlone = process.keptResults.isEmpty && tasksWithoutLine.count == 1
     if outcome == .interrupted || ranAlone {
       for task in tasksWithoutLine {
         log.record(
-          AttemptResult(of: task, runResult: outcome, duration: duration, stderr: process.child.output.tail))
+          AttemptResult(
+            of: task, runResult: outcome, duration: duration, stderr: process.child.output.stderrTail))
       }
       return
     }
-    if process.answered.isEmpty { environment.report(.split(tasksWithoutLine)) }
+    if process.keptResults.isEmpty { environment.report(.split(tasksWithoutLine)) }
     unassigned.putBack(tasksWithoutLine)
   }
 
@@ -119,6 +121,6 @@ final class BatchRunner: CommandRunner {
 
   func cancel(_ task: Job) {
     unassigned.cancel(task)
-    pool.runs.cancel { $0.has(task) }
+    pool.supervisor.cancel { $0.isWorking(on: task) }
   }
 }

@@ -18,14 +18,14 @@ final class PerTaskRunner: CommandRunner {
 
   func start(_ task: Job) {
     do throws(RunResult) {
-      let child = try pool.command.start(task, isAnswered: outputRouting.needsOutput(of: task.delivery))
+      let child = try pool.command.start(task, capturesStdout: outputRouting.needsOutput(of: task.delivery))
       log.recordAssignment(of: task, to: pool.add(child, workingOn: [task]))
     } catch {
       log.recordWithoutRun(error, for: task)
     }
   }
 
-  func cancel(_ task: Job) { pool.runs.cancel { $0.has(task) } }
+  func cancel(_ task: Job) { pool.supervisor.cancel { $0.isWorking(on: task) } }
 
   func readResultLines(of process: TaskProcess, maxReads: Int) {
     pool.readResultLines(of: process, maxReads: maxReads, accept: process.keepUntilExit)
@@ -34,14 +34,14 @@ final class PerTaskRunner: CommandRunner {
   func collectResults(of process: TaskProcess) {
     let output = pool.collectOutput(of: process)
     // A result line replaces an exit status, but not a signal or a timeout.
-    let line = process.hasExited ? process.answered.first?.line : nil
-    let tasks = process.answered.map(\.job) + process.takeAll()
+    let line = process.hasExitStatus ? process.keptResults.first?.line : nil
+    let tasks = process.keptResults.map(\.job) + process.takeAll()
     assert(tasks.count == 1, "a process has one task")
     for task in tasks {
       log.record(
         AttemptResult(
-          of: task, runResult: process.result, line: line, duration: process.ended - process.started,
-          stderr: process.child.output.tail, output: output))
+          of: task, runResult: process.result, line: line, duration: process.reapTime - process.startTime,
+          stderr: process.child.output.stderrTail, output: output))
     }
   }
 }

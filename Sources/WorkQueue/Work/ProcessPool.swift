@@ -18,7 +18,7 @@ final class ProcessPool {
   }
 
   let command: Command
-  let runs: Runs<TaskProcess>
+  let supervisor: CommandSupervisor<TaskProcess>
   private let environment: WorkerEnvironment
   private var backgroundProcesses: BackgroundProcesses<ExitedCommand> = BackgroundProcesses()
   private var hasReportedUnreadInput: Bool = false
@@ -27,41 +27,41 @@ final class ProcessPool {
   init(command options: Command.Options, environment: WorkerEnvironment) {
     self.environment = environment
     command = Command(options)
-    runs = Runs(
-      options, atMost: environment.options.jobs, show: { environment.report(.output($0, $1)) },
-      reportForeign: { environment.report(.unstoppable(pid: $0)) })
-    ProcessGroup.adoptOrphans()
+    supervisor = CommandSupervisor(
+      options, concurrency: environment.options.jobs, outputSink: { environment.report(.output($0, $1)) },
+      reportUnstoppable: { environment.report(.unstoppable(pid: $0)) })
+    ProcessGroup.becomeSubreaper()
   }
 
   /// How many more processes may run (`--jobs`).
-  var freeSlots: Int { environment.options.jobs - runs.count }
+  var freeSlots: Int { environment.options.jobs - supervisor.count }
   /// Whether all processes have exited, including those that a command has left in the background.
-  var isEmpty: Bool { runs.count == 0 && backgroundProcesses.isEmpty }
-  var nextDeadline: Instant { min(runs.nextDeadline, backgroundProcesses.nextDeadline) }
+  var isEmpty: Bool { supervisor.count == 0 && backgroundProcesses.isEmpty }
+  var nextDeadline: Instant { min(supervisor.nextDeadline, backgroundProcesses.nextDeadline) }
 
   private var runsOneTaskPerProcess: Bool { command.options.mode == .perTask }
 
   // MARK: Running processes
 
   /// Adds a child that has got all its tasks at its start, and starts its `--timeout`.
-  func add(_ child: Child, workingOn tasks: [Job]) -> TaskProcess {
+  func add(_ child: ChildProcess, workingOn tasks: [Job]) -> TaskProcess {
     assert(freeSlots > 0, "no more processes run than --jobs allows")
     let process = TaskProcess(child)
     process.add(tasks, isBatch: !runsOneTaskPerProcess)
-    if let timeout = command.options.timeout { process.setLimit(process.since + timeout) }
-    runs.add(process)
+    if let timeout = command.options.timeout { process.setDeadline(process.timeLimitStart + timeout) }
+    supervisor.add(process)
     return process
   }
 
   /// Terminates a process whose oldest task has exceeded `--timeout`.
   func terminateForTimeout(_ process: TaskProcess) {
     guard let timeout = command.options.timeout else { return }
-    terminate(process, with: .timedOut(timeout), blaming: process.oldest)
+    terminate(process, with: .timedOut(timeout), blaming: process.oldestTask)
   }
 
   private func terminate(_ process: TaskProcess, with outcome: RunResult, blaming task: Job?) {
-    if !process.isEnding { process.victim = task }
-    runs.end(process, outcome)
+    if !process.isTerminating { process.blamedTask = task }
+    supervisor.terminate(process, result: outcome)
   }
 
   /// Reads lines from a process's descriptor 3, and terminates the process if a line is invalid.
@@ -72,19 +72,19 @@ final class ProcessPool {
   func readResultLines(
     of process: TaskProcess, maxReads: Int, accept: (ResultLine) -> Bool
   ) -> InvalidLine? {
-    let isReaped = process.ended != .never
+    let isReaped = process.reapTime != .never
     // The last line about a single task needs no newline.
     let acceptsUnterminatedLine = isReaped && runsOneTaskPerProcess
-    let reason = process.child.results.readLines(
+    let reason = process.child.resultChannel.readLines(
       maxReads: maxReads, includingPartialLine: acceptsUnterminatedLine
     ) { line in
-      if process.noteProgress(line) { return true }
+      if process.recordProgress(line) { return true }
       return accept(line)
     }
     // If a signal has killed the process, that is a better reason for the failure than a line that it cut off.
-    let wasKilled = isReaped && !process.hasExited
+    let wasKilled = isReaped && !process.hasExitStatus
     guard let reason, !wasKilled else { return nil }
-    let invalidLine = InvalidLine(reason: reason, blamedTask: process.oldestRead)
+    let invalidLine = InvalidLine(reason: reason, blamedTask: process.oldestTaskIfRead)
     terminate(process, with: .noResult(reason), blaming: invalidLine.blamedTask)
     return invalidLine
   }
@@ -102,9 +102,9 @@ final class ProcessPool {
   /// The output has one byte more than can be published if it is too large. Each kind of mistake is reported once: the command
   /// has not read its task, or has printed nothing for the next queue.
   func collectOutput(of process: TaskProcess) -> [UInt8] {
-    let output = process.child.output.answer(upTo: CommandOutput.largestAnswer + 1)
+    let output = process.child.output.capturedStdout(upTo: CommandOutput.largestAnswer + 1)
     guard process.result == .exited(0) else { return output }
-    if !hasReportedUnreadInput, process.child.hasReadNothing {
+    if !hasReportedUnreadInput, process.child.isStdinUnread {
       hasReportedUnreadInput = true
       environment.report(.unread)
     }
@@ -122,16 +122,16 @@ final class ProcessPool {
   func beginGracePeriod(after process: TaskProcess) {
     guard let group = process.backgroundGroup else { return }
     // The result line of a single task replaces the command's exit status.
-    let resultLine = runsOneTaskPerProcess && process.hasExited ? process.answered.first?.line : nil
+    let resultLine = runsOneTaskPerProcess && process.hasExitStatus ? process.keptResults.first?.line : nil
     let hasSucceeded = isSuccess(resultLine.map { .exited($0.exitStatus) } ?? process.result)
-    let resultsWait = !hasSucceeded || process.child.output.isCollected
-    if !resultsWait { runs.finishOutput(of: process) }
+    let resultsWait = !hasSucceeded || process.child.output.isBuffered
+    if !resultsWait { supervisor.finishOutput(of: process) }
     // The user hears about a failed command anyway, and its task does not count as done.
-    let task = process.oldest ?? process.answered.first?.job
+    let task = process.oldestTask ?? process.keptResults.first?.job
     let command = ExitedCommand(
       unsettledProcess: resultsWait ? process : nil,
       killEvent: hasSucceeded ? .killedBackgroundProcesses(task) : nil)
-    backgroundProcesses.add(group, of: command, at: process.ended)
+    backgroundProcesses.add(group, of: command, at: process.reapTime)
   }
 
   /// Kills the background processes whose time is up, and releases the results that have waited for them.
@@ -139,7 +139,7 @@ final class ProcessPool {
     guard !backgroundProcesses.isEmpty else { return }
     for (command, wasKilled) in backgroundProcesses.removeFinished(at: now) {
       if wasKilled, let event = command.killEvent { environment.report(event) }
-      if let process = command.unsettledProcess { runs.finishOutput(of: process) }
+      if let process = command.unsettledProcess { supervisor.finishOutput(of: process) }
     }
   }
 }

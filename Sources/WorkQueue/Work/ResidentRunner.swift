@@ -22,7 +22,7 @@ final class ResidentRunner: CommandRunner {
   private let tasks: Tasks
   private let log: AttemptLog
   private var unassigned: UnassignedTasks
-  private var startDelay: StartDelay = StartDelay()
+  private var restartBackoff: RestartBackoff = RestartBackoff()
   /// The number of processes so far, by which the command can tell its processes apart.
   private var processCount: Int = 0
   private var hasReportedMissingResult: Bool = false
@@ -48,7 +48,8 @@ final class ResidentRunner: CommandRunner {
   }
   var hasIdleSlot: Bool { tasks.running < environment.options.jobs }
   var nextDeadline: Instant {
-    let nextStart = pool.freeSlots > 0 ? max(unassigned.batches.nextDeadline, startDelay.end) : .never
+    let nextStart =
+      pool.freeSlots > 0 ? max(unassigned.batches.nextDeadline, restartBackoff.nextStartTime) : .never
     return min(pool.nextDeadline, nextStart)
   }
 
@@ -58,39 +59,41 @@ final class ResidentRunner: CommandRunner {
     if let failure = format.objection(to: task.message.body) {
       return log.recordWithoutRun(failure, for: task)
     }
-    unassigned.batches.append(task, .past)
+    unassigned.batches.append(task, at: .past)
   }
 
   /// Sends tasks to processes whose window has room, and starts processes as needed.
   func dispatch() {
     let now = environment.timer.currentTime()
-    while unassigned.batches.hasComplete {
-      guard let process = findOrStartProcess(at: now), let batch = unassigned.batches.popFirst(now) else {
+    while unassigned.batches.hasCompleteBatch {
+      guard let process = findOrStartProcess(at: now), let batch = unassigned.batches.popBatch(at: now) else {
         break
       }
       for task in batch {
         log.recordAssignment(of: task, to: process)
-        process.send(task, format)
+        process.send(task, format: format)
       }
-      if process.load == 1 { updateTimeLimit(of: process) }
+      if process.unfinishedCount == 1 { updateTimeLimit(of: process) }
     }
-    for process in pool.runs.running where process.isOpen { process.child.pipe?.flush() }
+    for process in pool.supervisor.running where process.acceptsMoreTasks { process.child.stdinPipe?.flush() }
   }
 
   /// Returns an idle process, or else starts a new one, or else returns the process with the fewest tasks.
   private func findOrStartProcess(at now: Instant) -> TaskProcess? {
     var leastBusy: TaskProcess?
-    for process in pool.runs.running where process.load < leastBusy?.load ?? .max && acceptsTask(process) {
-      if process.load == 0 { return process }
+    for process in pool.supervisor.running
+    where process.unfinishedCount < leastBusy?.unfinishedCount ?? .max && acceptsTask(process) {
+      if process.unfinishedCount == 0 { return process }
       leastBusy = process
     }
-    guard pool.freeSlots > 0, startDelay.end <= now else { return leastBusy }
+    guard pool.freeSlots > 0, restartBackoff.nextStartTime <= now else { return leastBusy }
     return startProcess() ?? leastBusy
   }
 
   private func acceptsTask(_ process: TaskProcess) -> Bool {
-    process.isOpen && process.load < limits.window
-      && process.results + process.load < limits.maxTasksPerProcess && process.child.pipe?.hasSpace == true
+    process.acceptsMoreTasks && process.unfinishedCount < limits.window
+      && process.resultCount + process.unfinishedCount < limits.maxTasksPerProcess
+      && process.child.stdinPipe?.hasSpace == true
   }
 
   /// Starts a process; if that fails, all unassigned tasks end with the reason.
@@ -99,7 +102,7 @@ final class ResidentRunner: CommandRunner {
     let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
     do throws(RunResult) {
       let process = TaskProcess(try pool.command.startResident(queue: onlyQueue, number: processCount))
-      pool.runs.add(process)
+      pool.supervisor.add(process)
       return process
     } catch {
       unassigned.end(with: error)
@@ -113,14 +116,14 @@ final class ResidentRunner: CommandRunner {
   private func updateTimeLimit(of process: TaskProcess) {
     let options = pool.command.options
     let timeForTask = options.timeout ?? (hasReportedMissingResult ? nil : Self.missingResultWarningDelay)
-    let timeForExit = process.isClosed ? options.killAfter : nil
-    let limit = process.load > 0 ? timeForTask : timeForExit
-    process.setLimit(limit.map { process.since + $0 } ?? .never)
+    let timeForExit = process.isStdinClosed ? options.killAfter : nil
+    let limit = process.unfinishedCount > 0 ? timeForTask : timeForExit
+    process.setDeadline(limit.map { process.timeLimitStart + $0 } ?? .never)
   }
 
   func handleTimeLimit(of process: TaskProcess) {
-    guard let task = process.oldest else {
-      return pool.runs.end(process, .noResult("it closed its stdin, but did not exit"))
+    guard let task = process.oldestTask else {
+      return pool.supervisor.terminate(process, result: .noResult("it closed its stdin, but did not exit"))
     }
     guard pool.command.options.timeout == nil else { return pool.terminateForTimeout(process) }
     guard !hasReportedMissingResult else { return }
@@ -131,14 +134,16 @@ final class ResidentRunner: CommandRunner {
   // MARK: Input and output
 
   func watch(on loop: inout EventLoop) {
-    pool.runs.watch(on: &loop)
-    for process in pool.runs.running where process.isOpen { process.child.pipe?.watch(on: &loop) }
+    pool.supervisor.watch(on: &loop)
+    for process in pool.supervisor.running where process.acceptsMoreTasks {
+      process.child.stdinPipe?.watch(on: &loop)
+    }
   }
 
   func read(_ ready: DescriptorSet) {
     readResultsAndOutput(ready)
-    for process in pool.runs.running where process.isOpen && process.child.pipe?.hasLostReader(ready) == true
-    {
+    for process in pool.supervisor.running
+    where process.acceptsMoreTasks && process.child.stdinPipe?.hasLostReader(ready) == true {
       // The process has closed its stdin, so another process gets the tasks that are still in the pipe.
       unassigned.putBack(process.takeUnread())
       closeInput(of: process)
@@ -159,58 +164,64 @@ final class ResidentRunner: CommandRunner {
   ///
   /// - Returns: False if the line is for none of the tasks that the process has read.
   private func accept(_ line: ResultLine, from process: TaskProcess) -> Bool {
-    guard let task = process.take(line.taskNumber) else { return false }
+    guard let task = process.takeTask(numbered: line.taskNumber) else { return false }
     // A line that arrives after the process was terminated because of this task does not undo the failure.
-    log.recordEndingNow(process.result, for: task, line: process.victim === task ? nil : line)
-    startDelay.hadResult()
-    if process.isOpen, process.results >= limits.maxTasksPerProcess { process.close() }
+    log.recordEndingNow(process.result, for: task, line: process.blamedTask === task ? nil : line)
+    restartBackoff.recordResult()
+    if process.acceptsMoreTasks, process.resultCount >= limits.maxTasksPerProcess { process.closeStdin() }
     return true
   }
 
   // MARK: Exits
 
   func collectResults(of process: TaskProcess) {
-    let wasTerminated = process.isEnding || pool.runs.isInterrupted
+    let wasTerminated = process.isTerminating || pool.supervisor.isInterrupted
     let unreadTasks = wasTerminated ? [] : process.takeUnread()
     var unfinishedTasks = process.takeAll()
     var outcome = process.result
     if !wasTerminated, let oldest = unfinishedTasks.first, assignBlame(forExitOf: process, to: oldest) {
       outcome = .noResult("ended without a result: \(outcome.description)")
     }
-    if let victim = process.victim, victim === unfinishedTasks.first {
-      log.recordEndingNow(outcome, for: unfinishedTasks.removeFirst(), stderr: process.child.output.tail)
+    if let victim = process.blamedTask, victim === unfinishedTasks.first {
+      log.recordEndingNow(
+        outcome, for: unfinishedTasks.removeFirst(), stderr: process.child.output.stderrTail)
     }
-    guard !pool.runs.isInterrupted else {
+    guard !pool.supervisor.isInterrupted else {
       for task in unfinishedTasks { log.recordEndingNow(.interrupted, for: task) }
       return
     }
     unassigned.putBack(unfinishedTasks + unreadTasks)
     // Neither a result nor a task to blame: the command cannot start, or has closed its stdin before reading a task.
-    if process.results == 0, process.victim == nil, outcome != .cancelled { handleFailedStart(of: process) }
+    if process.resultCount == 0, process.blamedTask == nil, outcome != .cancelled {
+      handleFailedStart(of: process)
+    }
   }
 
   /// Makes the oldest task of a process that has exited by itself the victim, unless the command is the likelier cause.
   ///
   /// - Returns: Whether the task is now the victim.
   private func assignBlame(forExitOf process: TaskProcess, to task: Job) -> Bool {
-    if process.results == 0 {
-      let cause = startDelay.recordEarlyExit(with: task)
+    if process.resultCount == 0 {
+      let cause = restartBackoff.recordEarlyExit(with: task)
       guard cause == .task else { return false }
     }
-    process.victim = task
+    process.blamedTask = task
     return true
   }
 
   /// Delays the next start, or gives up the unassigned tasks after too many failed starts in a row.
   private func handleFailedStart(of process: TaskProcess) {
     let reason = process.result.description
-    guard let delay = startDelay.failed(process.started, environment.timer.currentTime()) else { return }
-    guard startDelay.isExhausted else {
+    guard
+      let delay = restartBackoff.recordFailure(
+        startedAt: process.startTime, now: environment.timer.currentTime())
+    else { return }
+    guard restartBackoff.isExhausted else {
       return environment.report(.commandEnded(reason: reason, retry: delay))
     }
     let message =
-      "cannot run the command: it ended before its first result \(startDelay.failures) times in a row (\(reason))"
-    unassigned.end(with: .unrunnable(message, isTemporary: startDelay.hasWorked))
+      "cannot run the command: it ended before its first result \(restartBackoff.failureCount) times in a row (\(reason))"
+    unassigned.end(with: .unrunnable(message, isTemporary: restartBackoff.hasWorked))
   }
 
   // MARK: Stopping
@@ -221,16 +232,16 @@ final class ResidentRunner: CommandRunner {
 
   func cancel(_ task: Job) {
     unassigned.cancel(task)
-    pool.runs.cancel { $0.has(task) }
+    pool.supervisor.cancel { $0.isWorking(on: task) }
   }
 
   func closeIdleProcesses() {
-    for process in pool.runs.running where process.isOpen { closeInput(of: process) }
+    for process in pool.supervisor.running where process.acceptsMoreTasks { closeInput(of: process) }
   }
 
   /// Closes a process's stdin, which asks it to finish its tasks and exit.
   private func closeInput(of process: TaskProcess) {
-    process.close()
+    process.closeStdin()
     updateTimeLimit(of: process)
   }
 }

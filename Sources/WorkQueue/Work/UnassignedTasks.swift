@@ -24,7 +24,7 @@ struct UnassignedTasks {
         tasksToRestart.append(task)
       }
     }
-    batches.insert(tasksToRestart, size: (uncancelled.count + 1) / 2)
+    batches.insert(tasksToRestart, batchSize: (uncancelled.count + 1) / 2)
   }
 
   /// Ends the tasks of a queue as interrupted, so that they are requeued; nil selects all queues.
@@ -44,7 +44,7 @@ struct UnassignedTasks {
 
   /// Stops waiting for batches to fill; with `releasing`, the tasks are requeued instead of started.
   mutating func close(releasing: Bool) {
-    batches.stop()
+    batches.stopFilling()
     guard releasing else { return }
     isReleasing = true
     release(of: nil)

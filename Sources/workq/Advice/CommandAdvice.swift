@@ -41,8 +41,10 @@ struct CommandAdvice {
     hasTaskOnInput && script?.shell?.skipsUnterminatedLine == true
   }
 
-  private var passesTaskAsArgument: Bool { work.command.takesArgument || work.command.replacesPlaceholders }
-  private var hasTaskOnInput: Bool { !passesTaskAsArgument || work.command.readsBody }
+  private var passesTaskAsArgument: Bool {
+    work.command.passesBodyAsArgument || work.command.replacesPlaceholders
+  }
+  private var hasTaskOnInput: Bool { !passesTaskAsArgument || work.command.alsoPassesBodyOnStdin }
 
   // MARK: The task is on stdin
 
@@ -92,16 +94,16 @@ struct CommandAdvice {
     guard shell.requiredArgument != nil, !shell.usesArgumentZero else { return nil }
     let words = script.trailingWords
     let isTaskFirst =
-      work.command.takesArgument ? words.isEmpty : words.count == 1 && Placeholders.occur(in: words[0])
+      work.command.passesBodyAsArgument ? words.isEmpty : words.count == 1 && Placeholders.occur(in: words[0])
     guard isTaskFirst else { return nil }
-    let example = work.command.takesArgument ? "... -c '...' sh" : "... -c '...' sh {}"
+    let example = work.command.passesBodyAsArgument ? "... -c '...' sh" : "... -c '...' sh {}"
     return "the code gets the task as $0: to have it as $1, add a word after the code (\(example))"
   }
 
   private var readOfEmptyInput: String? {
     guard !hasTaskOnInput, let shell = script?.shell, shell.skipsUnterminatedLine, !shell.usesAnyArgument
     else { return nil }
-    let option = work.command.takesArgument ? "--argument" : "-I"
+    let option = work.command.passesBodyAsArgument ? "--argument" : "-I"
     return "the script reads its stdin, which is empty with \(option) (use \"$1\" in the script)"
   }
 }

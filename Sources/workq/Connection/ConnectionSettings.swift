@@ -67,7 +67,7 @@ struct ConnectionSettings: Equatable {
 
   /// Refuses another broker than that of the worker whose command this runs in: its URL was hidden, and another variable is left.
   private static func checkMatchesWorkerBroker(_ addresses: [Address], source: String) throws(Failure) {
-    guard let worker = Environment[TaskEnvironment.brokerName] else { return }
+    guard let worker = Environment[TaskEnvironment.brokerVariableName] else { return }
     func normalized(_ locations: String) -> Set<String> {
       let names = locations.replacing("127.0.0.1:", with: "localhost:").replacing(
         "[::1]:", with: "localhost:")

@@ -69,7 +69,7 @@ enum BottomLine {
   static func write(_ bytes: [UInt8], to descriptor: Int32, startsLine: Bool = false) -> Int32 {
     state.withLock { state in
       let (newline, isThere) = (
-        UInt8(ascii: "\n"), descriptor == STDERR_FILENO || OutputRelay.standard.hasBoth
+        UInt8(ascii: "\n"), descriptor == STDERR_FILENO || OutputRelay.standard.mergesStdoutAndStderr
       )
       guard isThere, let last = bytes.last else { return StandardStreams.write(bytes, to: descriptor) }
       let bytes = startsLine && !state.isAtLineStart ? [newline] + bytes : bytes

@@ -186,13 +186,13 @@ struct Console {
   private static func write(_ bytes: [UInt8], to descriptor: Int32, startsLine: Bool = false) {
     let code = BottomLine.write(bytes, to: descriptor, startsLine: startsLine)
     // A failure of stderr cannot be reported, and nobody reads a terminal that was closed.
-    guard code != 0, descriptor == STDOUT_FILENO, code != EIO || !OutputRelay.isForTerminal else { return }
+    guard code != 0, descriptor == STDOUT_FILENO, code != EIO || !OutputRelay.isStdoutTerminal else { return }
     end(after: code)
   }
 
   /// Exits if the reader of stdout is gone, as a write would: a command that writes there itself fails of that.
   func checkReader() {
-    if OutputRelay.hasLostReader { Self.end(after: EPIPE) }
+    if OutputRelay.hasStdoutLostReader { Self.end(after: EPIPE) }
   }
 
   private static func end(after code: Int32) -> Never {

@@ -77,10 +77,10 @@ enum StandardStreams {
     var (rest, status) = (bytes[...], stat())
     // Lines of several processes stay whole in a file.
     let isFile =
-      unsafe rest.count > OutputRelay.pieceSize && fstat(descriptor, &status) == 0
+      unsafe rest.count > OutputRelay.chunkSize && fstat(descriptor, &status) == 0
       && status.st_mode & S_IFMT == S_IFREG
     while !rest.isEmpty, Interruption.waitSendingHeartbeats(for: descriptor, events: POLLOUT) {
-      let count = unsafe rest.prefix(isFile ? .max : OutputRelay.pieceSize).withUnsafeBytes {
+      let count = unsafe rest.prefix(isFile ? .max : OutputRelay.chunkSize).withUnsafeBytes {
         unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
       }
       if count >= 0 {

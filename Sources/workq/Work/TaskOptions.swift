@@ -54,7 +54,7 @@ extension Work {
         .flag(
           "argument", common: true, "Pass the task as the command's last argument",
           "Stdin is then empty, unless you add --stdin."
-        ) { $0.work.command.takesArgument = true },
+        ) { $0.work.command.passesBodyAsArgument = true },
         .flag(
           "replace", short: "I", mark: "{}", common: true, "Replace {} in the arguments with the task",
           """
@@ -65,7 +65,7 @@ extension Work {
         ) { $0.work.command.replacesPlaceholders = true },
         .flag(
           "stdin", "With --argument or --replace: pass the task on stdin, too"
-        ) { $0.work.command.readsBody = true },
+        ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
           "shell", common: true, "Run each task as a command, with `sh -c`",
           """

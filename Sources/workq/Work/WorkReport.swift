@@ -24,7 +24,7 @@ struct WorkReport {
 
   func report(_ event: WorkerEvent) {
     if case .ended(_, let end) = event {
-      if end.decision != .ack, options.command?.output == .passthrough { console.checkReader() }
+      if end.decision != .ack, options.command?.outputMode == .passthrough { console.checkReader() }
     } else {
       for end in batch?.take() ?? [] { report(end) }
     }
@@ -65,7 +65,7 @@ struct WorkReport {
   }
 
   private func pass(_ bytes: ArraySlice<UInt8>, of stream: OutputStream) {
-    switch (options.command?.output, options.command?.mode) {
+    switch (options.command?.outputMode, options.command?.mode) {
     case (.captured, _):
       captured.add(bytes, stream)
       if stream == .stderr { console.pass(bytes, to: .stderr) }

@@ -45,7 +45,7 @@ struct WorkSettings: Equatable {
       throw UsageError("\(option) needs a command, after '--'", use: "to simulate work, add --fake instead")
     }
     let options = [
-      ("--argument", work.command.takesArgument), ("--replace", work.command.replacesPlaceholders),
+      ("--argument", work.command.passesBodyAsArgument), ("--replace", work.command.replacesPlaceholders),
       ("--resident", work.resident != nil), ("--batch", work.batch != nil),
       ("--reply", isFake && worker.answers.sendsReplies),
       ("--then", isFake && worker.answers.nextQueue != nil),
@@ -77,8 +77,8 @@ struct WorkSettings: Equatable {
   private var optionForCommand: String? {
     let (usual, policy, usualPolicy) = (Command.Options(), worker.policy, RetryPolicy())
     let options = [
-      ("--argument", command.takesArgument), ("--replace", command.replacesPlaceholders),
-      ("--stdin", command.readsBody), ("--timeout", command.timeout != nil),
+      ("--argument", command.passesBodyAsArgument), ("--replace", command.replacesPlaceholders),
+      ("--stdin", command.alsoPassesBodyOnStdin), ("--timeout", command.timeout != nil),
       ("--kill-after", command.killAfter != usual.killAfter), ("--output", output != nil),
       ("--pass-url", passesURL), ("--on-exit", !policy.actionsByExitStatus.isEmpty),
       ("--on-failure", policy.failureAction != usualPolicy.failureAction),
@@ -179,17 +179,17 @@ struct WorkSettings: Equatable {
     if let resident {
       command.mode = .resident(resident, window: window, maxTasks: maxTasks)
       // Nothing is kept until a task's end, because it is unknown which task the output belongs to.
-      command.output = output ?? (isJSON || isParallel ? .tagged : .passthrough)
+      command.outputMode = output ?? (isJSON || isParallel ? .tagged : .passthrough)
     } else {
       if let batch { command.mode = .batch(batchFormat, size: batch, wait: batchWait) }
-      command.output = output ?? (isParallel ? .grouped : .passthrough)
+      command.outputMode = output ?? (isParallel ? .grouped : .passthrough)
       // The output is in the task's event.
-      if isJSON, output == nil || output == .grouped { command.output = .captured }
+      if isJSON, output == nil || output == .grouped { command.outputMode = .captured }
     }
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
     // Who opens it again has a place of their own in it.
     let opensInput = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/dev/fd/0") }
-    command.watchesInput = Console.errorIsTerminal && !settings.output.isQuiet && !opensInput
+    command.detectsUnreadStdin = Console.errorIsTerminal && !settings.output.isQuiet && !opensInput
     return command
   }
 

@@ -5,55 +5,55 @@ internal import Glibc
 /// A running command with all processes that it has started: a process group.
 ///
 /// The group is killed when its leader is reaped, unless the caller takes the group over with `reapLeader()`.
-final class Child {
+final class ChildProcess {
   let pid: pid_t
   let output: CommandOutput
-  let results: ResultChannel
+  let resultChannel: ResultChannel
   /// Its stdin, if it gets task after task.
-  let pipe: TaskPipe?
+  let stdinPipe: TaskPipe?
   /// The file on its stdin; nil if nobody wants to know whether it is read.
-  var input: Int32?
+  var stdinDescriptor: Int32?
   /// A signal to our process group that arrived while it was started, and may have reached it, too; 0 means none.
   ///
   /// It gets its own group a moment after it exists.
-  var earlySignal: Int32 = 0
+  var signalDuringSpawn: Int32 = 0
   /// Whether its stdin is where it was at the start.
-  var hasReadNothing: Bool {
-    guard let input else { return false }
+  var isStdinUnread: Bool {
+    guard let input = stdinDescriptor else { return false }
     return lseek(input, 0, SEEK_CUR) == 0
   }
   /// The command's process group; nil once the command has been reaped.
   private var group: ProcessGroup?
-  private var hasEnded: Bool { group == nil }
+  private var isReaped: Bool { group == nil }
   /// Where we read its results, stdout and stderr.
-  var readEnds: [Int32] { [results.readEnd] + output.readEnds }
+  var readEnds: [Int32] { [resultChannel.readEnd] + output.readEnds }
   /// Whether all of them are read as soon as something arrives.
-  var isHeard: Bool { !results.hasRejectedLine && !output.isHeldUp }
+  var isReadingOutput: Bool { !resultChannel.hasRejectedLine && !output.isAnySourceBlocked }
 
-  init(pid: pid_t, output: CommandOutput, results: ResultChannel, pipe: TaskPipe?) {
-    (self.pid, self.output, self.results, self.pipe) = (pid, output, results, pipe)
+  init(pid: pid_t, output: CommandOutput, resultChannel: ResultChannel, stdinPipe: TaskPipe?) {
+    (self.pid, self.output, self.resultChannel, self.stdinPipe) = (pid, output, resultChannel, stdinPipe)
     group = ProcessGroup(leader: pid)
   }
 
   deinit {
-    if let input { close(input) }
-    if !hasEnded { reap() }
+    if let input = stdinDescriptor { close(input) }
+    if !isReaped { killGroupAndReap() }
   }
 
   /// What happened to a child of this process.
-  enum Change: Equatable {
+  enum StateChange: Equatable {
     /// It has exited, and is not reaped yet.
-    case ended(pid_t)
+    case exited(pid_t)
     case stopped(pid_t, by: Int32)
   }
 
   /// A child of this process that has exited, or was stopped by a signal since the last call; nil when there is none.
-  static func nextChange() -> Change? {
+  static func pollStateChange() -> StateChange? {
     var information = unsafe siginfo_t()
     let found = unsafe waitid(P_ALL, 0, &information, WEXITED | WSTOPPED | WNOHANG | WNOWAIT)
     guard found == 0, unsafe information.si_signo == SIGCHLD else { return nil }
     let pid = unsafe csystem_child(&information)
-    guard unsafe information.si_code == Int32(CLD_STOPPED) else { return .ended(pid) }
+    guard unsafe information.si_code == Int32(CLD_STOPPED) else { return .exited(pid) }
     let signal = unsafe csystem_child_status(&information)
     // So that each stop is reported only once.
     unsafe waitid(P_PID, id_t(pid), &information, WSTOPPED | WNOHANG)
@@ -81,20 +81,20 @@ final class Child {
   ///
   /// - Returns: false when all of its processes belong to another user, as with sudo(8).
   func terminate() -> Bool {
-    defer { signal(SIGCONT) }
-    return signal(SIGTERM)
+    defer { signalGroup(SIGCONT) }
+    return signalGroup(SIGTERM)
   }
 
   /// Kills the group.
-  func kill() { signal(SIGKILL) }
+  func kill() { signalGroup(SIGKILL) }
 
   @discardableResult
-  private func signal(_ number: Int32) -> Bool {
-    hasEnded || Glibc.kill(-pid, number) == 0 || errno != EPERM
+  private func signalGroup(_ number: Int32) -> Bool {
+    isReaped || Glibc.kill(-pid, number) == 0 || errno != EPERM
   }
 
   /// Why what is left of its group cannot be signalled: `ESRCH` if that is nothing; 0 if it can.
-  var groupError: Int32 { Glibc.kill(-pid, 0) == 0 ? 0 : errno }
+  var groupSignalErrno: Int32 { Glibc.kill(-pid, 0) == 0 ? 0 : errno }
 
   /// Reaps the command, which has exited or is killed, and kills the rest of its group.
   ///
@@ -102,7 +102,7 @@ final class Child {
   ///
   /// - Returns: its status from wait(2).
   @discardableResult
-  func reap() -> Int32 {
+  func killGroupAndReap() -> Int32 {
     kill()
     return reapLeader().status
   }
@@ -111,7 +111,7 @@ final class Child {
   ///
   /// - Returns: The status from wait(2), and the group, which the caller must kill if the group still has processes.
   func reapLeader() -> (status: Int32, group: ProcessGroup?) {
-    assert(!hasEnded, "a command is reaped once")
+    assert(!isReaped, "a command is reaped once")
     return (Self.reap(pid), group.take())
   }
 }

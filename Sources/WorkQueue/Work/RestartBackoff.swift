@@ -1,7 +1,7 @@
 internal import SystemSupport
 
 /// The back-off for a resident command whose processes exit before their first result, and the limit on such exits in a row.
-struct StartDelay {
+struct RestartBackoff {
   /// What has probably made a process exit before its first result.
   enum Cause {
     case command
@@ -9,23 +9,23 @@ struct StartDelay {
   }
 
   private static let initialDelay: Duration = .milliseconds(100)
-  static let mostFailures: Int = 5
+  static let maxFailures: Int = 5
 
   /// The failed starts in a row; processes that were started together count once.
-  private(set) var failures: Int = 0
+  private(set) var failureCount: Int = 0
   /// When the next process may be started.
-  private(set) var end: Instant = .past
+  private(set) var nextStartTime: Instant = .past
   /// Whether the command has ever written a result.
   private(set) var hasWorked: Bool = false
   /// The number of tasks that were taken for the cause of an early exit in their first attempt.
   private var blamedTaskCount: Int = 0
 
   /// Whether the command has failed too often to be started again.
-  var isExhausted: Bool { failures >= Self.mostFailures }
+  var isExhausted: Bool { failureCount >= Self.maxFailures }
 
   /// Resets the back-off, because a process has written a result.
-  mutating func hadResult() {
-    failures = 0
+  mutating func recordResult() {
+    failureCount = 0
     hasWorked = true
   }
 
@@ -39,8 +39,8 @@ struct StartDelay {
       return .command
     }
     if task.attempt == 1 { blamedTaskCount += 1 }
-    guard hasWorked || blamedTaskCount < Self.mostFailures else { return .command }
-    failures = 0
+    guard hasWorked || blamedTaskCount < Self.maxFailures else { return .command }
+    failureCount = 0
     return .task
   }
 
@@ -48,11 +48,11 @@ struct StartDelay {
   ///
   /// - Returns: The delay before the next start, or zero if there is no next start. Nil if the failure does not count, because
   ///   a process that was started at the same time has failed before.
-  mutating func failed(_ startTime: Instant, _ now: Instant) -> Duration? {
-    guard startTime >= end else { return nil }
-    failures += 1
-    let delay = isExhausted ? .zero : Self.initialDelay * (1 << (failures - 1))
-    end = now + delay
+  mutating func recordFailure(startedAt startTime: Instant, now: Instant) -> Duration? {
+    guard startTime >= nextStartTime else { return nil }
+    failureCount += 1
+    let delay = isExhausted ? .zero : Self.initialDelay * (1 << (failureCount - 1))
+    nextStartTime = now + delay
     return delay
   }
 }

@@ -2,7 +2,7 @@ internal import AMQP
 internal import SystemSupport
 
 /// Simulates work as RabbitMQ's tutorial does: a task takes time for each dot in its body, and needs no process.
-final class FakeRunner: TaskRunner {
+final class SimulatedRunner: TaskRunner {
   private let concurrency: Int
   private let timePerDot: Duration
   private let log: AttemptLog
@@ -16,7 +16,7 @@ final class FakeRunner: TaskRunner {
   }
 
   /// Returns how long the simulated work on a task takes.
-  static func duration(of body: [UInt8], dot timePerDot: Duration) -> Duration {
+  static func duration(of body: [UInt8], timePerDot: Duration) -> Duration {
     let dotCount = body.count { $0 == UInt8(ascii: ".") }
     // Multiplying a `Duration` is 128-bit arithmetic, and would cost more than the rest of an empty task.
     return dotCount == 0 ? .zero : timePerDot * dotCount
@@ -28,7 +28,7 @@ final class FakeRunner: TaskRunner {
 
   func start(_ task: Job) {
     log.recordStart(of: task)
-    let duration = Self.duration(of: task.message.body, dot: timePerDot)
+    let duration = Self.duration(of: task.message.body, timePerDot: timePerDot)
     guard duration > .zero else { return log.record(AttemptResult(of: task, runResult: .simulated)) }
     running.append((task, task.started + duration))
   }

@@ -4,13 +4,13 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct TaggedLinesTests {
+@Suite(.units) struct LineTaggerTests {
   private func bytes(_ text: String) -> ArraySlice<UInt8> { Array(text.utf8)[...] }
 
   @Test func `tags each line when its bytes arrive in pieces of any size`() {
     let text = "one\ntwo\n\nfour"
     for size in 1...text.utf8.count {
-      var (lines, result) = (TaggedLines(7), [UInt8]())
+      var (lines, result) = (LineTagger(number: 7), [UInt8]())
       var rest = bytes(text)
       while !rest.isEmpty {
         result += lines.add(rest.prefix(size))
@@ -23,7 +23,7 @@ import Testing
   }
 
   @Test func `passes on a long line before its newline arrives`() {
-    var lines = TaggedLines(1)
+    var lines = LineTagger(number: 1)
     let chunk = [UInt8](repeating: 0x41, count: 40_000)
     #expect(lines.add(chunk[...]).isEmpty)
     #expect(lines.add(chunk[...]).count == 80_000 + 5)
