@@ -40,10 +40,10 @@ import Testing
     summary.add(task, in: QueueFamily.Member(name: "q.failed", role: .failed))
     _ = FailureSummary.lines([("q", summary)], width: 80)
     _ = task.history.mustBeReplaced(on: BrokerVersion(major: 3, minor: 10))
-    _ = task.replacement(in: "q", starts: task.history.starts + 1)
+    _ = task.replacement(in: "q", starts: task.history.recordedStarts + 1)
     _ = task.message.moved(keepsAttempts: true)
-    let job = Job(task, from: TaskQueue("q"), at: .now)
-    job.start(number: 1, attempt: task.attempt, at: .now)
+    let job = HeldTask(task, from: TaskQueue("q"), at: .now)
+    job.beginAttempt(number: 1, attempt: task.attempt, at: .now)
     _ = TaskEnvironment(job).bytes
     for format in [TaskFormat.jsonl, .lines] {
       var bytes: [UInt8] = []

@@ -11,7 +11,7 @@ import Testing
     var options = Worker.Options()
     options.queues = ["first", "second"]
     let report = WorkReport(OutputSettings(), options)
-    let job = Job(task([]), from: TaskQueue("second"), at: .now)
+    let job = HeldTask(task([]), from: TaskQueue("second"), at: .now)
     let events: [WorkerEvent] = [
       .started(job), .copiedInVain(job), .replaced(job, starts: 1), .notReplaced(job, reason: ""),
       .unpublishable(job, reason: ""), .unanswered(job, queue: "answers", reason: "", isUnroutable: false),

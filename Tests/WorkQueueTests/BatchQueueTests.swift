@@ -10,10 +10,10 @@ import Testing
   private let taskQueue = TaskQueue("q")
   private let other = TaskQueue("other")
 
-  private func job(_ number: Int, size: Int = 1, from other: TaskQueue? = nil) -> Job {
+  private func job(_ number: Int, size: Int = 1, from other: TaskQueue? = nil) -> HeldTask {
     let delivery = Delivery(Message(body: [UInt8](repeating: 65, count: size)), number: number)
-    let job = Job(delivery, from: other ?? taskQueue, at: .now)
-    job.start(number: number, attempt: 1, at: .now)
+    let job = HeldTask(delivery, from: other ?? taskQueue, at: .now)
+    job.beginAttempt(number: number, attempt: 1, at: .now)
     return job
   }
 
@@ -23,7 +23,7 @@ import Testing
     return queue
   }
 
-  private func numbers(_ batch: [Job]?) -> [Int]? { batch?.map(\.number) }
+  private func numbers(_ batch: [HeldTask]?) -> [Int]? { batch?.map(\.number) }
 
   @Test func `tasks of two queues are in different batches`() {
     var queue = queue(1...2)

@@ -115,7 +115,9 @@ import Testing
       try #require(Date() < end)
       worker.timer.beginTurn()
       while let event = try consumer.nextEvent(mayConnect: true) {
-        if case .delivered(let task) = event { worker.tasks.add(Job(task, from: consumer.queue, at: .now)) }
+        if case .delivered(let task) = event {
+          worker.tasks.add(HeldTask(task, from: consumer.queue, at: .now))
+        }
         events.append(event)
       }
       try consumer.reconcile(demand: wantsTasks ? .upTo(1) : .nothing, lastConfirmTime: .past)
@@ -179,9 +181,9 @@ import Testing
     script.deliver(1)
     try turn { _, events in !events.isEmpty }
     try turn(wantsTasks: false) { consumer, _ in consumer.isUnsubscribed }
-    let job = try #require(worker.tasks.next())
-    #expect(job.claim == .open)
-    worker.tasks.finish(job, .ack)
+    let job = try #require(worker.tasks.nextToStart())
+    #expect(job.ackState == .unacked)
+    worker.tasks.settle(job, as: .ack)
     try turn { [script] _, _ in script.acks == [1] }
   }
 

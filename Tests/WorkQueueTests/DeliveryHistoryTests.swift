@@ -9,15 +9,15 @@ import Testing
     var headers = FieldTable()
     headers["x-delivery-count"] = returns.map { .int64($0) }
     headers[TaskHeaders.starts] = starts.map { .int64($0) }
-    return DeliveryHistory(headers, isRedelivered: returns ?? 0 > 0)
+    return DeliveryHistory(headers: headers, isRedelivered: returns ?? 0 > 0)
   }
 
   /// RabbitMQ 4.3 leaves the count of another queue in the headers of a task that it has dead-lettered.
   @Test func `a first delivery has no returns, whatever its headers say`() {
-    let history = DeliveryHistory(["x-delivery-count": .int64(19)])
-    #expect(history.returns == 0)
-    #expect(!history.isSuspicious)
-    #expect(!history.mustNotReturn)
+    let history = DeliveryHistory(headers: ["x-delivery-count": .int64(19)])
+    #expect(history.deliveryCount == 0)
+    #expect(!history.mayBePoison)
+    #expect(!history.mustNotBeRequeued)
   }
 
   @Test(
@@ -28,7 +28,7 @@ import Testing
   func `a task is suspicious after 10 returns, or after any return with a recorded start`(
     returns: Int64?, starts: Int64?, isSuspicious: Bool
   ) {
-    #expect(history(returns: returns, starts: starts).isSuspicious == isSuspicious)
+    #expect(history(returns: returns, starts: starts).mayBePoison == isSuspicious)
   }
 
   @Test(
@@ -37,7 +37,7 @@ import Testing
   func `a task counts as killing its workers when it was returned with 5 recorded starts`(
     returns: Int64?, starts: Int64?, hasKilled: Bool
   ) {
-    #expect(history(returns: returns, starts: starts).hasKilledWorkers == hasKilled)
+    #expect(history(returns: returns, starts: starts).isPoison == hasKilled)
   }
 
   @Test(
@@ -46,20 +46,20 @@ import Testing
   func `a task must not be returned after 10 returns or with a recorded start`(
     returns: Int64?, starts: Int64?, mustNotReturn: Bool
   ) {
-    #expect(history(returns: returns, starts: starts).mustNotReturn == mustNotReturn)
+    #expect(history(returns: returns, starts: starts).mustNotBeRequeued == mustNotReturn)
   }
 
   @Test(arguments: [FieldValue.text("10"), .int64(-10), .void, .boolean(true)])
   func `treats an invalid delivery or start count as absent`(value: FieldValue) {
     let history = DeliveryHistory(
-      ["x-delivery-count": value, TaskHeaders.starts: value], isRedelivered: true)
-    #expect((history.returns, history.starts) == (0, 0))
+      headers: ["x-delivery-count": value, TaskHeaders.starts: value], isRedelivered: true)
+    #expect((history.deliveryCount, history.recordedStarts) == (0, 0))
   }
 
   private func history(returns: Int64, starts: Int64? = nil) -> DeliveryHistory {
     var headers: FieldTable = ["x-delivery-count": .int64(returns)]
     headers[TaskHeaders.starts] = starts.map { .int64($0) }
-    return DeliveryHistory(headers, isRedelivered: true)
+    return DeliveryHistory(headers: headers, isRedelivered: true)
   }
 
   @Test(

@@ -63,7 +63,7 @@ import Testing
     try scene.count(ready: 0)
     scene.worker.deliver("no dots")
     scene.evaluate()
-    #expect(scene.worker.tasks.isEmpty)
+    #expect(scene.worker.tasks.isIdle)
     #expect(scene.monitor.wantsTasks)
   }
 

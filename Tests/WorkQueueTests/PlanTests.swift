@@ -8,8 +8,8 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct PlanTests {
-  private func job(_ message: Message = Message(body: []), isRedelivered: Bool = false) -> Job {
-    Job(Delivery(message, isRedelivered: isRedelivered), from: TaskQueue("q"), at: .now)
+  private func job(_ message: Message = Message(body: []), isRedelivered: Bool = false) -> HeldTask {
+    HeldTask(Delivery(message, isRedelivered: isRedelivered), from: TaskQueue("q"), at: .now)
   }
 
   /// A task of this number of attempts that has just ended.
@@ -18,7 +18,7 @@ import Testing
   ) -> Plan {
     let planner = WorkerFixture(configure: set).settler.planner
     let job = job()
-    job.start(number: 1, attempt: attempt, at: .now)
+    job.beginAttempt(number: 1, attempt: attempt, at: .now)
     let result = AttemptResult(of: job, runResult: outcome)
     result.apply(planner.verdict(on: result, isProbe: false, at: .now))
     return planner.plan(after: result, on: nil)
@@ -77,12 +77,12 @@ import Testing
   }
 
   /// Two tasks of a batch that has ended, whose output is to be published.
-  private func endBatch(_ worker: WorkerFixture, ids: [String?]) -> [Job] {
+  private func endBatch(_ worker: WorkerFixture, ids: [String?]) -> [HeldTask] {
     let (queue, shared) = (worker.queues[0], BatchOutput(taskCount: 2))
     return ids.enumerated().map { index, id in
       var message = Message(body: [])
       (message.properties.messageID, message.properties.timestamp) = (id, 1)
-      let job = Job(Delivery(message, number: index + 1), from: queue, at: .now)
+      let job = HeldTask(Delivery(message, number: index + 1), from: queue, at: .now)
       worker.tasks.add(job)
       worker.tasks.move(job, to: .running)
       _ = worker.settler.finishAttempt(
@@ -98,8 +98,8 @@ import Testing
     let worker = WorkerFixture(at: broker.address) { $0.answers.nextQueue = "next" }
     let settler = worker.settler
     let jobs = endBatch(worker, ids: ["1", "2"])
-    jobs[0].outgoing?.sentAt = .now
-    worker.tasks.sessionEnded(of: worker.queues[0])
+    jobs[0].currentPublish?.sentAt = .now
+    worker.tasks.orphanTasks(of: worker.queues[0])
     #expect(jobs.map(\.state) == [.publishing, .publishing])
     try waitUntil("the broker has refused the connection") {
       settler.advancePublishes()
@@ -111,8 +111,8 @@ import Testing
   @Test func `a task of a batch waits for its delivery when the one that publishes their output cannot`() {
     let worker = WorkerFixture { $0.answers.nextQueue = "next" }
     let jobs = endBatch(worker, ids: [nil, "2"])
-    jobs[0].outgoing?.sentAt = .now
-    worker.tasks.sessionEnded(of: worker.queues[0])
+    jobs[0].currentPublish?.sentAt = .now
+    worker.tasks.orphanTasks(of: worker.queues[0])
     #expect(jobs.map(\.state) == [.settled, .awaitingRedelivery])
   }
 
@@ -137,9 +137,9 @@ import Testing
     let job = endBatch(worker, ids: ["1"])[0]
     try waitUntil("the output is sent") {
       settler.advancePublishes()
-      return job.outgoing?.sentAt != .never
+      return job.currentPublish?.sentAt != .never
     }
-    worker.tasks.sessionEnded(of: worker.queues[0])
+    worker.tasks.orphanTasks(of: worker.queues[0])
     #expect(job.state == .publishing)
     isLost.signal()
     try waitUntil("the broker has declined it") {
@@ -172,7 +172,7 @@ import Testing
     let isQuorum: Bool
     let options: Worker.Options
     let planner: Planner
-    var suspects: Suspects
+    var suspects: PoisonDetector
     var copies: [(message: Message, returns: Int)] = [(Message(body: [1]), 0)]
     var (runs, deaths, done, parked, faults) = (0, 0, 0, 0, 0)
     var plans: [Plan] = []
@@ -190,7 +190,7 @@ import Testing
       options.policy = policy
       self.options = options
       planner = Planner(policy: policy, outputRouting: options.answers)
-      suspects = Suspects(options, clock: LoopTimer())
+      suspects = PoisonDetector(options: options, timer: LoopTimer())
       self.random = random
     }
 
@@ -201,7 +201,7 @@ import Testing
     }
 
     /// Delivers the first copy, and follows its plan to the end.
-    mutating func step(_ deliver: (Message, _ isRedelivered: Bool) -> Job) {
+    mutating func step(_ deliver: (Message, _ isRedelivered: Bool) -> HeldTask) {
       var (message, returns) = copies.removeFirst()
       if isQuorum, returns > 0 {
         message.properties.headers = message.properties.headers ?? FieldTable()
@@ -209,8 +209,8 @@ import Testing
       }
       let job = deliver(message, returns > 0)
       defer { job.result = nil }
-      let mayKill = suspects.screen(job, running: 0) == .mayBePoison
-      let starts = mayKill ? suspects.recordStart(of: job.history, running: 0) : nil
+      let mayKill = suspects.screen(job, runningCount: 0) == .mayBePoison
+      let starts = mayKill ? suspects.recordStart(of: job.history, runningCount: 0) : nil
       var plan = planner.planRun(of: job, recording: starts)
       while true {
         plans.append(plan)
@@ -218,7 +218,7 @@ import Testing
         case .start:
           runs += 1
           if habit == .kills || isHit(trouble / 10) {
-            suspects = Suspects(options, clock: LoopTimer())
+            suspects = PoisonDetector(options: options, timer: LoopTimer())
             deaths += 1
             return copies.insert((message, returns + 1), at: 0)
           }
@@ -239,8 +239,8 @@ import Testing
       }
     }
 
-    private mutating func end(_ job: Job, _ outcome: RunResult) -> Plan {
-      job.start(number: runs, attempt: options.policy.attempt(of: job.delivery), at: .now)
+    private mutating func end(_ job: HeldTask, _ outcome: RunResult) -> Plan {
+      job.beginAttempt(number: runs, attempt: options.policy.attempt(of: job.delivery), at: .now)
       let result = AttemptResult(of: job, runResult: outcome)
       result.apply(planner.verdict(on: result, isProbe: false, at: .now))
       if result.decision == .ack { done += 1 }

@@ -19,7 +19,7 @@ import Testing
   }
 
   private func retain(_ delivery: Delivery, outputSize: Int = 0, in results: inout RetainedResults) {
-    let job = Job(delivery, from: TaskQueue("q"), at: .now)
+    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
     let result = AttemptResult(of: job, runResult: .exited(0), output: Array(repeating: 0, count: outputSize))
     let retained = RetainedResult(result, plan: .settle(.ack, as: .done))
     results.insert(.result(retained), for: delivery, from: "q")
@@ -62,7 +62,7 @@ import Testing
     let ids = ["a", "b", "c", "d"]
     let shared = BatchOutput(taskCount: ids.count)
     for id in ids {
-      let job = Job(delivery(id), from: TaskQueue("q"), at: .now)
+      let job = HeldTask(delivery(id), from: TaskQueue("q"), at: .now)
       let result = AttemptResult(
         of: job, runResult: .exited(0), output: Array(repeating: 0, count: 100), batchOutput: shared)
       results.insert(.result(RetainedResult(result, plan: .hold)), for: job.delivery, from: "q")
@@ -83,13 +83,13 @@ import Testing
   }
 
   @Test func `a failure is restored with all that its copy records`() throws {
-    let first = Job(delivery("a"), from: TaskQueue("q"), at: .now)
-    first.start(number: 7, attempt: 3, at: .now)
-    first.isStarted = true
+    let first = HeldTask(delivery("a"), from: TaskQueue("q"), at: .now)
+    first.beginAttempt(number: 7, attempt: 3, at: .now)
+    first.hasStarted = true
     let failure = AttemptResult(of: first, runResult: .exited(2), stderr: Array("no space".utf8))
     failure.reportedReason = "disk full"
     failure.decide(.retry(after: .seconds(40)), isProbe: false)
-    let second = Job(delivery("a"), from: TaskQueue("q"), at: .now)
+    let second = HeldTask(delivery("a"), from: TaskQueue("q"), at: .now)
     RetainedResult(failure, plan: .hold).restore(to: second)
     let restored = try #require(second.result)
     #expect(restored.decision == failure.decision)

@@ -10,9 +10,9 @@ import Testing
 @Suite(.alone) struct RunningCommandTests {
   private func job(
     _ body: [UInt8] = [], _ properties: Message.Properties = .init(), number: Int = 1
-  ) -> Job {
-    let job = Job(Delivery(Message(body: body, properties: properties)), from: TaskQueue("q"), at: .now)
-    job.start(number: number, attempt: 1, at: .now)
+  ) -> HeldTask {
+    let job = HeldTask(Delivery(Message(body: body, properties: properties)), from: TaskQueue("q"), at: .now)
+    job.beginAttempt(number: number, attempt: 1, at: .now)
     return job
   }
 

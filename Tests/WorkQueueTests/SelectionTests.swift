@@ -86,7 +86,7 @@ import Testing
     subscribe(bulk)
     bulk.hasFilledPrefetch = true
     #expect(turn(freeSlots: 0, after: .seconds(60)) == [.nothing, .upTo(4)])
-    bulk.queue.news.add(Delivery().tag, as: .ack, isResult: false)
+    bulk.queue.pendingAcks.add(Delivery().tag, as: .ack, isResult: false)
     #expect(turn(freeSlots: 0) == [.nothing, .nothing])
   }
 

@@ -13,8 +13,8 @@ import Testing
     properties.headers = headers
     change(&properties)
     let delivery = Delivery(Message(body: [], properties: properties), isRedelivered: true)
-    let job = Job(delivery, from: TaskQueue("q"), at: .now)
-    job.start(number: 1, attempt: 2, at: .now)
+    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
+    job.beginAttempt(number: 1, attempt: 2, at: .now)
     let bytes = TaskEnvironment(job).bytes
     #expect(bytes.last == 0)
     return bytes.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }

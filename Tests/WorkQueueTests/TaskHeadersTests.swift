@@ -23,8 +23,8 @@ import Testing
     _ delivery: Delivery, _ outcome: RunResult = .exited(3), attempts: Int = 1, stderr: [UInt8] = [],
     after seconds: UInt64 = 0
   ) -> Message {
-    let job = Job(delivery, from: TaskQueue("q"), at: .now)
-    job.start(number: 1, attempt: attempts, at: .now)
+    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
+    job.beginAttempt(number: 1, attempt: attempts, at: .now)
     let line = outcome == .exited(3) ? ResultLine(exitStatus: 3, reason: "why") : nil
     let result = AttemptResult(of: job, runResult: outcome, line: line, stderr: stderr)
     return delivery.copy(after: result, on: "here", at: 1_700_000_000 + seconds)
@@ -95,8 +95,8 @@ import Testing
 
   @Test func `the copy of a task that was delivered says so, also without a recorded start`() {
     let copy = delivery(headers: delivery().replacement(in: "q", starts: 0).properties.headers)
-    #expect(copy.history == DeliveryHistory([TaskHeaders.starts: .int64(0)]))
-    #expect(copy.history.wasDelivered)
+    #expect(copy.history == DeliveryHistory(headers: [TaskHeaders.starts: .int64(0)]))
+    #expect(copy.history.wasDeliveredBefore)
   }
 
   @Test func `a parked task that another program brings back has all its attempts again`() {
@@ -104,10 +104,10 @@ import Testing
       "mine": .text("kept"), "x-delivery-count": .int64(1), TaskHeaders.attempts: .int64(5),
       TaskHeaders.starts: .int64(5), TaskHeaders.reason: .text("for a worker of the failed queue"),
     ]
-    #expect(delivery(headers: headers).withNewAttempts.attempt == 6)
+    #expect(delivery(headers: headers).resettingAttemptsIfParked.attempt == 6)
     var parked = headers
     parked[TaskHeaders.isParked] = .boolean(true)
-    let task = delivery(headers: parked).withNewAttempts
+    let task = delivery(headers: parked).resettingAttemptsIfParked
     #expect(
       task.message.properties.headers == [
         "mine": .text("kept"), "x-delivery-count": .int64(1),
@@ -146,7 +146,7 @@ import Testing
 
   @Test func `a copy without details omits stderr and reason, and keeps the attempts and the body`() throws {
     let copy = TaskPublish(
-      of: Job(delivery(), from: TaskQueue("q"), at: .now), message: copy(delivery(), stderr: [65]),
+      of: HeldTask(delivery(), from: TaskQueue("q"), at: .now), message: copy(delivery(), stderr: [65]),
       to: .failedQueue,
       queue: "q.failed")
     #expect(copy.message.properties.headers?[TaskHeaders.stderr] == .text("A"))

@@ -13,8 +13,8 @@ import Testing
     let delivery = Delivery(
       tag: Delivery.Tag(session: 1, number: 1), isRedelivered: true, exchange: "e", routingKey: "k",
       message: message)
-    let job = Job(delivery, from: TaskQueue("q"), at: .now)
-    job.start(number: 17, attempt: 2, at: .now)
+    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
+    job.beginAttempt(number: 17, attempt: 2, at: .now)
     var bytes: [UInt8] = []
     format.append(job, number: 17, to: &bytes)
     return bytes

@@ -11,7 +11,7 @@ import Testing
 
   /// Takes the buffered acks and nacks of the first queue, as "ack 1" and "requeue 2".
   private func takeDispositions(from worker: WorkerFixture) -> [String] {
-    let (requeues, acks) = worker.queues[0].news.takeAll(oldestUnsettledTag: 0)
+    let (requeues, acks) = worker.queues[0].pendingAcks.takeAll(oldestUnsettledTag: 0)
     return requeues.map { "requeue \($0.tag.number)" } + acks.map { "ack \($0.tag.number)" }
   }
 
@@ -77,13 +77,13 @@ import Testing
     let worker = WorkerFixture()
     worker.deliver("a.")
     worker.runTurn()
-    worker.tasks.sessionEnded(of: worker.queues[0])
+    worker.tasks.orphanTasks(of: worker.queues[0])
     worker.runTurn(after: delay)
     #expect(takeDispositions(from: worker) == [], "the first tag is void")
     #expect(worker.deliver("a.", isRedelivered: true) == .redeliveryOfOwnTask)
     worker.runTurn(after: .seconds(1))
     #expect(takeDispositions(from: worker) == ["ack 2"])
-    #expect(worker.queues[0].attempts.startedCount == 1)
+    #expect(worker.queues[0].attemptCounts.startedCount == 1)
   }
 
   @Test func `requeues a prefetched task at half the consumer timeout, and warns once about a running task`()
@@ -106,7 +106,7 @@ import Testing
     let task = try #require(worker.tasks.all(.running).first)
     worker.scheduler.cancel([task])
     #expect(task.state == .publishing)
-    #expect(task.outgoing?.destination == .failedQueue)
+    #expect(task.currentPublish?.destination == .failedQueue)
     #expect(takeDispositions(from: worker) == [])
   }
 

@@ -13,14 +13,14 @@ final class WorkerFixture {
   }
 
   let environment: WorkerEnvironment
-  let tasks: Tasks
+  let tasks: TaskTable
   let shutdown: Stop
   let gates: Gates
   let sourceBroker: SourceBroker
   let settler: Settler
   let scheduler: Workbench
   private let recording = Recording()
-  private var deliveryCount = 0
+  private var receivedCount = 0
 
   /// Creates the parts with the default options, changed by `configure`; with `time` nil, they read the real clock.
   init(
@@ -36,7 +36,7 @@ final class WorkerFixture {
     environment = WorkerEnvironment(
       options: options, brokers: brokers, connectionOptions: Connection.Options(), timer: clock
     ) { [recording] in recording.events.append($0) }
-    tasks = Tasks(clock)
+    tasks = TaskTable(timer: clock)
     shutdown = Stop(gracePeriod: options.grace, timer: clock)
     let throttle = Throttle(
       rate: options.rate, pauseAfter: options.pauseAfter, policy: options.policy, timer: clock)
@@ -67,8 +67,8 @@ final class WorkerFixture {
     var message = Message(body: Array(body.utf8))
     message.properties.messageID = body
     message.properties.timestamp = 1
-    deliveryCount += 1
-    let delivery = Delivery(message, number: deliveryCount, isRedelivered: isRedelivered)
+    receivedCount += 1
+    let delivery = Delivery(message, number: receivedCount, isRedelivered: isRedelivered)
     return scheduler.receive(delivery, from: queues[queueIndex])
   }
 

@@ -14,7 +14,7 @@ package struct LastFailure: Equatable, Sendable {
   package init(_ headers: FieldTable?) {
     exitStatus = headers?[TaskHeaders.exitStatus]?.scalarText.flatMap { Int($0) }
     signal = headers?[TaskHeaders.signal]?.scalarText.flatMap { Int($0) }
-    attempts = headers?.count(TaskHeaders.attempts) ?? 0
+    attempts = headers?.count(forHeader: TaskHeaders.attempts) ?? 0
     let dead = DeadLetter.history(headers).first
     let time = headers?[TaskHeaders.lastFailure]?.seconds ?? dead?.time
     (firstTime, self.time) = (headers?[TaskHeaders.firstFailure]?.seconds ?? time, time)
@@ -56,7 +56,8 @@ package struct DeadLetter: Equatable, Sendable {
       else { return nil }
       let keys: [FieldValue] = if case .array(let keys) = table["routing-keys"] { keys } else { [] }
       return DeadLetter(
-        queue: queue, reason: reason, count: max(1, table.count("count")), time: table["time"]?.seconds,
+        queue: queue, reason: reason, count: max(1, table.count(forHeader: "count")),
+        time: table["time"]?.seconds,
         exchange: table["exchange"]?.text ?? "", routingKey: keys.first?.text ?? queue)
     }
   }
@@ -88,7 +89,7 @@ extension Delivery {
   ///
   /// The broker's headers, which may have said so, are not in a copy.
   func copy(forEndOf queue: String) -> Message {
-    var copy = replacement(in: queue, starts: history.starts)
+    var copy = replacement(in: queue, starts: history.recordedStarts)
     guard let death = DeadLetter.history(message.properties.headers).first,
       !DelayQueue.isDelayQueueName(death.queue)
     else { return copy }

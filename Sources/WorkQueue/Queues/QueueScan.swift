@@ -136,7 +136,8 @@ struct QueueScan {
     (seen, bytes, lastEvent, questions) = (seen + 1, bytes + task.message.body.count, .now, 0)
     open.append(consumer, tag: task.tag.number)
     let headers = task.message.properties.headers
-    let count = max(headers?.count("x-delivery-count") ?? 0, headers?.count("x-acquired-count") ?? 0)
+    let count = max(
+      headers?.count(forHeader: "x-delivery-count") ?? 0, headers?.count(forHeader: "x-acquired-count") ?? 0)
     returns = task.isRedelivered ? count : 0
     return task
   }

@@ -21,7 +21,8 @@ struct Replacements {
     let history = task.history
     let isSmall = waiting <= Self.small.tasks && waiting * task.message.body.count <= Self.small.bytes
     guard !needsAll, history.mustBeReplaced(on: version) else { return needsAll }
-    let isNearLimit = history.returns >= Self.mostReturns || history.starts >= DeliveryHistory.mostStarts
+    let isNearLimit =
+      history.deliveryCount >= Self.mostReturns || history.recordedStarts >= DeliveryHistory.maxRecordedStarts
     needsAll = isSmall || isWhole && isNearLimit
     return isSmall || isNearLimit
   }

@@ -7,10 +7,10 @@ internal import SystemSupport
 /// through a change.
 final class AttemptLog {
   private let environment: WorkerEnvironment
-  private let tasks: Tasks
+  private let tasks: TaskTable
   private var results: Fifo<AttemptResult> = Fifo()
 
-  init(environment: WorkerEnvironment, tasks: Tasks) {
+  init(environment: WorkerEnvironment, tasks: TaskTable) {
     self.environment = environment
     self.tasks = tasks
   }
@@ -18,19 +18,19 @@ final class AttemptLog {
   var hasResults: Bool { !results.isEmpty }
 
   /// Counts and reports the start of the work on a task; with `--no-ack`, this also acks the task.
-  func recordStart(of task: Job) {
+  func recordStart(of task: HeldTask) {
     assert(task.state == .running, "the scheduler begins an attempt before the runner starts it")
-    task.isStarted = true
+    task.hasStarted = true
     environment.timer.setNeedsAnotherPass()
-    if !environment.options.acknowledges { tasks.acknowledge(task) }
-    task.queue.attempts.recordStart(isRedelivered: task.history.wasDelivered)
+    if !environment.options.acknowledges { tasks.ackAtStart(task) }
+    task.queue.attemptCounts.recordStart(isRedelivered: task.history.wasDeliveredBefore)
     environment.report(.started(task))
   }
 
   /// Records that a process has got a task, which is the task's start unless an earlier process has had it.
-  func recordAssignment(of task: Job, to process: TaskProcess) {
+  func recordAssignment(of task: HeldTask, to process: TaskProcess) {
     task.commandPID = process.child.pid
-    if !task.isStarted { recordStart(of: task) }
+    if !task.hasStarted { recordStart(of: task) }
   }
 
   func record(_ result: AttemptResult) {
@@ -39,13 +39,15 @@ final class AttemptLog {
   }
 
   /// Records the result of an attempt that took no time, because no process is working on the task.
-  func recordWithoutRun(_ outcome: RunResult, for task: Job) {
+  func recordWithoutRun(_ outcome: RunResult, for task: HeldTask) {
     record(AttemptResult(of: task, runResult: outcome))
   }
 
   /// Records the result of an attempt that has lasted until now.
-  func recordEndingNow(_ outcome: RunResult, for task: Job, line: ResultLine? = nil, stderr: [UInt8] = []) {
-    let duration = environment.timer.currentTime() - task.started
+  func recordEndingNow(
+    _ outcome: RunResult, for task: HeldTask, line: ResultLine? = nil, stderr: [UInt8] = []
+  ) {
+    let duration = environment.timer.currentTime() - task.startTime
     record(AttemptResult(of: task, runResult: outcome, line: line, duration: duration, stderr: stderr))
   }
 

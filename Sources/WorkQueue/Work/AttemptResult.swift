@@ -1,6 +1,6 @@
 /// How one attempt at a task has ended, and what the worker has decided to do with the task.
 package final class AttemptResult {
-  package let task: Job
+  package let task: HeldTask
   package private(set) var runResult: RunResult
   /// How long the work ran; zero if it was not started.
   package let duration: Duration
@@ -26,7 +26,7 @@ package final class AttemptResult {
   ///
   /// A result line from descriptor 3 replaces the exit status in `outcome`, and its reply replaces the output.
   init(
-    of job: Job, runResult outcome: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
+    of job: HeldTask, runResult outcome: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
     stderr: [UInt8] = [],
     output: [UInt8] = [], batchOutput: BatchOutput? = nil
   ) {
@@ -48,15 +48,15 @@ package final class AttemptResult {
     switch runResult {
     case .attemptsExceeded(let times): times
     case .workersDied(let starts): task.attempt - 1 + starts
-    case .cancelled where !task.isStarted: task.attempt - 1
+    case .cancelled where !task.hasStarted: task.attempt - 1
     default: includingThisOne ? task.attempt : task.attempt - 1
     }
   }
 
   /// Whether the task is lost: it was acked at its start (`--no-ack`), and then interrupted.
-  package var isLost: Bool { decision == .release && task.claim == .acknowledged && duration > .zero }
+  package var isLost: Bool { decision == .release && task.ackState == .ackedAtStart && duration > .zero }
   /// Whether the task's channel has closed, so that the broker redelivers the task whatever this result is.
-  package var isOrphaned: Bool { task.isStale }
+  package var isOrphaned: Bool { task.isOrphaned }
   /// Why the attempt failed: in the command's words if it gave a reason, otherwise in the worker's.
   var failureReason: String { reportedReason ?? runResult.description }
 

@@ -15,7 +15,7 @@ struct BatchQueue {
   /// Whether no more tasks are expected.
   private var expectsNoMoreTasks: Bool
   /// Each with the size of its batch, and until when it waits for others; `past` if it does not.
-  private var tasks = Fifo<(job: Job, size: Int, end: Instant)>()
+  private var tasks = Fifo<(job: HeldTask, size: Int, end: Instant)>()
   private var byteCount = 0
   /// Until when tasks wait in any case.
   private var minFillDeadline = Instant.past
@@ -34,14 +34,14 @@ struct BatchQueue {
   }
   var hasCompleteBatch: Bool { nextDeadline == .past }
 
-  mutating func append(_ job: Job, at now: Instant) {
+  mutating func append(_ job: HeldTask, at now: Instant) {
     tasks.append(
       (job, batchSize, now + (expectsNoMoreTasks ? min(fillTimeout, Self.shortFillTimeout) : fillTimeout)))
     byteCount += job.message.body.count
   }
 
   /// Adds tasks before those that wait for others, or before all; at most `size` of them run together.
-  mutating func insert(_ jobs: [Job], batchSize size: Int, atFront isFirst: Bool = true) {
+  mutating func insert(_ jobs: [HeldTask], batchSize size: Int, atFront isFirst: Bool = true) {
     let others = isFirst ? [] : tasks.remove { $0.end == .past }
     tasks.prepend(others + jobs.map { ($0, min(size, self.batchSize), .past) })
     byteCount += jobs.reduce(0) { $0 + $1.message.body.count }
@@ -59,9 +59,9 @@ struct BatchQueue {
   }
 
   /// Takes out the next complete batch.
-  mutating func popBatch(at now: Instant) -> [Job]? {
+  mutating func popBatch(at now: Instant) -> [HeldTask]? {
     guard nextDeadline <= now, let first = tasks.first else { return nil }
-    var (batch, bytes) = ([Job](), 0)
+    var (batch, bytes) = ([HeldTask](), 0)
     // The command learns of one queue.
     while let next = tasks.first, next.size == first.size, next.job.queue === first.job.queue,
       batch.count < first.size, bytes < Self.maxBytes
@@ -74,7 +74,7 @@ struct BatchQueue {
     return batch
   }
 
-  mutating func remove(where isWanted: (Job) -> Bool = { _ in true }) -> [Job] {
+  mutating func remove(where isWanted: (HeldTask) -> Bool = { _ in true }) -> [HeldTask] {
     let jobs = tasks.remove { isWanted($0.job) }.map(\.job)
     byteCount -= jobs.reduce(0) { $0 + $1.message.body.count }
     return jobs

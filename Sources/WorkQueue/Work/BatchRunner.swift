@@ -40,12 +40,12 @@ final class BatchRunner: CommandRunner {
 
   // MARK: Starting
 
-  func start(_ task: Job) {
+  func start(_ task: HeldTask) {
     let body = task.message.body
     if let failure = pool.command.objection(to: body) { return log.recordWithoutRun(failure, for: task) }
     let fitsFormat = format.objection(to: body) == nil
     // A task with several recorded starts may be a poison message, and must not take other tasks with it.
-    let mayBePoison = task.history.starts > 1
+    let mayBePoison = task.history.recordedStarts > 1
     if fitsFormat, !mayBePoison {
       unassigned.batches.append(task, at: environment.timer.currentTime())
     } else {
@@ -58,7 +58,7 @@ final class BatchRunner: CommandRunner {
     while pool.freeSlots > 0, let batch = unassigned.batches.popBatch(at: now) { run(batch) }
   }
 
-  private func run(_ batch: [Job]) {
+  private func run(_ batch: [HeldTask]) {
     batchCount += 1
     do throws(RunResult) {
       let collectsOutput = environment.options.answers.nextQueue != nil
@@ -119,7 +119,7 @@ final class BatchRunner: CommandRunner {
 
   func stopAccepting(releasingUnstarted: Bool) { unassigned.close(releasing: releasingUnstarted) }
 
-  func cancel(_ task: Job) {
+  func cancel(_ task: HeldTask) {
     unassigned.cancel(task)
     pool.supervisor.cancel { $0.isWorking(on: task) }
   }

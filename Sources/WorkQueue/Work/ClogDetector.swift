@@ -21,14 +21,14 @@ struct ClogDetector {
   ///
   /// - Returns: The tasks that should give up their slots now, or none if the subscription can stay.
   mutating func observe(
-    _ blockingTasks: [Job], prefetch: UInt16, lastConfirmTime: Instant, timer clock: LoopTimer
+    _ blockingTasks: [HeldTask], prefetch: UInt16, lastConfirmTime: Instant, timer clock: LoopTimer
   )
-    -> [Job]
+    -> [HeldTask]
   {
     // A full queue of `--then` is meant to slow the worker down, because every further task would wait for that queue, too.
-    let candidates = blockingTasks.filter { $0.outgoing?.destination != .nextQueue }
+    let candidates = blockingTasks.filter { $0.currentPublish?.destination != .nextQueue }
     let isClogged = prefetch > 0 && 2 * candidates.count >= prefetch
-    guard isClogged, candidates.reduce(0, { $0 + $1.size }) < Self.maxCloggingBytes else {
+    guard isClogged, candidates.reduce(0, { $0 + $1.estimatedByteCount }) < Self.maxCloggingBytes else {
       cloggedSince = nil
       return []
     }

@@ -45,14 +45,14 @@ final class CompletionNotifier {
   private var hasRoom: Bool { outbox.pendingCount == 0 || outbox.hasRoom }
 
   /// Buffers the completion of a task that leaves the worker, if a publisher waits for the task and it will not run again.
-  func add(_ task: Job, countedAs key: TaskCounts.Counter) {
+  func add(_ task: HeldTask, countedAs key: TaskCounts.Counter) {
     guard let (number, queue) = Completion.waiter(in: task.delivery.message.properties.headers) else {
       return
     }
     let completion: Completion
     switch key {
     case .done:
-      if let nextQueue, task.passesWaiter {
+      if let nextQueue, task.forwardsWaiterHeader {
         completion = Completion(taskNumber: number, status: .forwarded, reason: nextQueue)
       } else {
         completion = Completion(taskNumber: number, status: .done)

@@ -28,7 +28,7 @@ final class ConnectionManager {
 
   private let queue: TaskQueue
   private let environment: WorkerEnvironment
-  private let tasks: Tasks
+  private let tasks: TaskTable
   private let shutdown: Stop
   private let sourceBroker: SourceBroker
   var connector: ReconnectingConnection
@@ -53,7 +53,8 @@ final class ConnectionManager {
   private(set) var lastStatusRequestTime: Instant
 
   init(
-    queue: TaskQueue, environment: WorkerEnvironment, tasks: Tasks, shutdown: Stop, sourceBroker: SourceBroker
+    queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Stop,
+    sourceBroker: SourceBroker
   ) {
     self.queue = queue
     self.environment = environment
@@ -144,8 +145,9 @@ final class ConnectionManager {
 
   /// Sends the queue's buffered acks, nacks and rejects.
   func flushAcks() {
-    guard !queue.news.isEmpty, let current = connection else { return }
-    queue.news.flush(to: current, oldestUnsettledTag: tasks.firstOpen(of: queue)?.delivery.tag.number)
+    guard !queue.pendingAcks.isEmpty, let current = connection else { return }
+    queue.pendingAcks.flush(
+      to: current, oldestUnsettledTag: tasks.oldestUnacked(of: queue)?.delivery.tag.number)
     readCountAtLastAck = current.readCount
   }
 
@@ -162,7 +164,7 @@ final class ConnectionManager {
 
   /// Drops the connection after an error, and schedules the next attempt; the caller then reports the result.
   func scheduleReconnect(after error: AMQPError) -> Disconnect {
-    let unsentResultCount = queue.news.resultCount
+    let unsentResultCount = queue.pendingAcks.resultCount
     if unsentResultCount > 0 || mayHaveLostAcks(to: error) {
       queue.hasUnreportedResults = true
     }
@@ -174,7 +176,7 @@ final class ConnectionManager {
     let failoverDelay = connector.handleDisconnect(error)
     var delay = isReconnect ? connector.scheduleRetry() : failoverDelay
     // The time for reconnecting does not run out while tasks are running, because only their redeliveries can be acked.
-    let needsRedeliveries = environment.options.acknowledges && tasks.running > 0
+    let needsRedeliveries = environment.options.acknowledges && tasks.runningCount > 0
     if delay == nil, needsRedeliveries, connector.retryTimeout != .zero {
       delay = connector.scheduleRetry(respectsTimeout: false)
     }
@@ -211,7 +213,8 @@ final class ConnectionManager {
   /// silence therefore counts only if the broker owed a response or a heartbeat. The exit code of a bounded run vouches for its
   /// tasks, so there any doubt counts.
   private func mayHaveLostAcks(to error: AMQPError) -> Bool {
-    guard let current = connection, queue.news.hasFlushedResults, readCountAtLastAck == current.readCount
+    guard let current = connection, queue.pendingAcks.hasFlushedResults,
+      readCountAtLastAck == current.readCount
     else { return false }
     if environment.options.bounds.isBounded { return true }
     return isStatusPending || error.kind == .timedOut || current.hasMissedHeartbeats
@@ -225,7 +228,7 @@ final class ConnectionManager {
     defer { connector.dropConnection() }
     guard let connection else { return true }
     // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be outstanding.
-    let maxOutstandingAcks = min(queue.news.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
+    let maxOutstandingAcks = min(queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
     var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.maxUnbufferedAcks
 
     func attemptClose(by deadline: Instant) -> Bool {
@@ -246,7 +249,7 @@ final class ConnectionManager {
     Signals.interruptRequests(afterSignalCount: 1)
     let isClosed = attemptClose(by: .after(Self.quietCloseTimeout))
     // Lost nacks do no harm, because the broker requeues unacked tasks anyway.
-    if isClosed || !queue.news.hasFlushedResults { return true }
+    if isClosed || !queue.pendingAcks.hasFlushedResults { return true }
     environment.report(.closing(timeout: Self.closeTimeout))
     return attemptClose(by: .after(Self.closeTimeout))
   }

@@ -50,7 +50,7 @@ final class Consumer: MonitoredConsumer {
   let queue: TaskQueue
   let connectionManager: ConnectionManager
   private let environment: WorkerEnvironment
-  private let tasks: Tasks
+  private let tasks: TaskTable
   private let shutdown: Stop
   private let gates: Gates
   private let sourceBroker: SourceBroker
@@ -72,7 +72,7 @@ final class Consumer: MonitoredConsumer {
   private var isQueueMissing: Bool = false
 
   init(
-    queue: TaskQueue, environment: WorkerEnvironment, tasks: Tasks, shutdown: Stop, gates: Gates,
+    queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Stop, gates: Gates,
     sourceBroker: SourceBroker
   ) {
     self.queue = queue
@@ -97,7 +97,7 @@ final class Consumer: MonitoredConsumer {
   var wasConnected: Bool { connectionManager.wasConnected }
   var awaitsDefinitionFlush: Bool { connectionManager.connector.isUnflushed(queue.name) }
   var awaitsRedeliveries: Bool {
-    queue.stale > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
+    queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
   var isSubscribed: Bool { session.subscription == .active }
   var isUnsubscribed: Bool { session.subscription == .inactive }
@@ -221,15 +221,15 @@ final class Consumer: MonitoredConsumer {
   /// task is still running. Staying subscribed is safe while the prefetch is used up and no ack is buffered, because the broker
   /// cannot deliver anything.
   private var postponesCancel: Bool {
-    guard shutdown.isUnderway, queue.news.isEmpty, session.prefetch > 0 else { return false }
-    return tasks.all { $0.claim == .open && $0.queue === queue }.count >= session.prefetch
+    guard shutdown.isUnderway, queue.pendingAcks.isEmpty, session.prefetch > 0 else { return false }
+    return tasks.all { $0.ackState == .unacked && $0.queue === queue }.count >= session.prefetch
   }
 
   /// Cancels a subscription whose prefetch is clogged, so that the next `reconcile(demand:lastConfirmTime:)` makes a new one.
   private func renewSubscriptionIfClogged(lastConfirmTime: Instant) throws(AMQPError) {
     guard !shutdown.isUnderway else { return }
     let cloggingTasks = clogDetector.observe(
-      tasks.blocking(queue), prefetch: session.prefetch, lastConfirmTime: lastConfirmTime,
+      tasks.tasksBlockingPrefetch(of: queue), prefetch: session.prefetch, lastConfirmTime: lastConfirmTime,
       timer: environment.timer)
     guard !cloggingTasks.isEmpty else { return }
     tasks.releasePrefetchSlots(of: cloggingTasks)
@@ -364,8 +364,8 @@ final class Consumer: MonitoredConsumer {
 
   /// Begins to check that the queue exists, and to create it if it does not.
   private func findQueue() throws(AMQPError) {
-    connectionManager.connector.knownQueues.forget(queue.target)
-    connectionManager.connector.startQueueSetup(queue.target)
+    connectionManager.connector.knownQueues.forget(queue.setupTarget)
+    connectionManager.connector.startQueueSetup(queue.setupTarget)
     try subscribeIfFound()
   }
 
@@ -385,7 +385,7 @@ final class Consumer: MonitoredConsumer {
   }
 
   private func subscribeIfFound() throws(AMQPError) {
-    switch connectionManager.connector.knownQueues.cachedResult(for: queue.target) {
+    switch connectionManager.connector.knownQueues.cachedResult(for: queue.setupTarget) {
     case nil:
       break  // The setup awaits another response.
     case .success:
@@ -395,7 +395,7 @@ final class Consumer: MonitoredConsumer {
       if !gates.gate(of: queue).admitsDeliveries { connectionManager.announce() }
     case .failure(let error):
       guard error.isTransient || error.kind == .notFound else { throw error }
-      guard queue.stale > 0 else {
+      guard queue.orphanCount > 0 else {
         guard error.kind == .notFound else { throw error }
         throw AMQPError(.notFound, "consume from queue '\(queue.name)'", "there is no such queue")
       }
@@ -425,7 +425,7 @@ final class Consumer: MonitoredConsumer {
     {
       requestStatus()
     }
-    guard isSubscribed, tasks.isEmpty else { return }
+    guard isSubscribed, tasks.isIdle else { return }
     if environment.timer.isDueOrSchedule(
       max(lastActivityTime, connectionManager.lastStatusRequestTime) + Self.maxSilence)
     {
@@ -437,7 +437,7 @@ final class Consumer: MonitoredConsumer {
   private var isUnusedByChoice: Bool {
     guard demand == .nothing, isUnsubscribed, isConnected, !shutdown.isUnderway else { return false }
     let isHeldBack = !gates.gate(of: queue).admitsDeliveries || environment.hasMultipleQueues
-    return isHeldBack && tasks.firstOpen(of: queue) == nil
+    return isHeldBack && tasks.oldestUnacked(of: queue) == nil
   }
 
   private func handleStatusResponse(_ response: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
@@ -447,14 +447,14 @@ final class Consumer: MonitoredConsumer {
     case .success(let status):
       // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`.
       let hasBeenSilent =
-        isSubscribed && tasks.isEmpty && lastActivityTime + Self.maxSilence <= environment.timer.turnTime
+        isSubscribed && tasks.isIdle && lastActivityTime + Self.maxSilence <= environment.timer.turnTime
       guard hasBeenSilent, status.readyCount > 0, status.consumerCount == 0 else { break }
       reportInterruption(.cancelled(queue: queue.name))
       try cancelSubscription()
     case .failure(let error):
       if error.kind == .notFound { return .queueDeleted }
       // Only an idle drain depends on the response. Otherwise the tasks keep running, and the request is repeated.
-      if environment.options.bounds.drains, tasks.isEmpty { throw error }
+      if environment.options.bounds.drains, tasks.isIdle { throw error }
     }
     return nil
   }

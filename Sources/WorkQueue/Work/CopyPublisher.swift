@@ -48,7 +48,7 @@ final class CopyPublisher {
   private static let repeatedReportFactor: Int = 10
 
   private let environment: WorkerEnvironment
-  private let tasks: Tasks
+  private let tasks: TaskTable
   private let sourceBroker: SourceBroker
   private var outbox: Outbox<TaskPublish>
   /// Adds the queues that receive copies to the registry, where `status` and `failed` find them.
@@ -61,7 +61,7 @@ final class CopyPublisher {
   /// When the broker last confirmed a publish other than a reply.
   private(set) var lastConfirmTime: Instant
 
-  init(environment: WorkerEnvironment, tasks: Tasks, sourceBroker: SourceBroker) {
+  init(environment: WorkerEnvironment, tasks: TaskTable, sourceBroker: SourceBroker) {
     self.environment = environment
     self.tasks = tasks
     self.sourceBroker = sourceBroker
@@ -96,7 +96,7 @@ final class CopyPublisher {
   var nextDeadline: Instant {
     guard hasFailed else { return min(outbox.nextDeadline, registryWriter.nextDeadline) }
     // The settler must requeue a task that has begun to publish after the failure.
-    return tasks.publishing > 0 ? .past : registryWriter.nextDeadline
+    return tasks.publishingCount > 0 ? .past : registryWriter.nextDeadline
   }
 
   func watch(on loop: inout EventLoop) {
@@ -186,7 +186,7 @@ final class CopyPublisher {
   private func retry(_ publish: TaskPublish, after error: AMQPError, emit: (Event) -> Void) {
     guard publish.isAwaited else { return }
     if isFatal(error) { return fail(with: error, emit: emit) }
-    if publish.task.isStale { return emit(.orphaned(publish)) }
+    if publish.task.isOrphaned { return emit(.orphaned(publish)) }
     // The file with the URL may name a user with more permissions by now.
     if error.kind == .accessRefused, outbox.unconfirmedCount == 0 {
       outbox.connector.dropConnectionIfBrokersChanged()
@@ -200,7 +200,7 @@ final class CopyPublisher {
   func handleDisconnect(_ error: AMQPError, emit: (Event) -> Void) {
     let wasOpen = outbox.connector.isOpen
     let delay = outbox.handleDisconnect(error)
-    let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.isStale }
+    let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.isOrphaned }
     for publish in orphanedPublishes { emit(.orphaned(publish)) }
 
     // A malformed direct reply-to token crashes RabbitMQ's channel, and would do so again. Dropping the valid replies with it
@@ -214,7 +214,7 @@ final class CopyPublisher {
       emit(.failed(publish, Failure(branch: isLate ? .late : .refused, reason: error.detail)))
     }
 
-    guard outbox.pendingCount > 0, tasks.publishing > 0 else { return }
+    guard outbox.pendingCount > 0, tasks.publishingCount > 0 else { return }
     if isFatal(error) { fail(with: error, emit: emit) } else { reportDelay(error, retryDelay: delay) }
   }
 
@@ -229,7 +229,7 @@ final class CopyPublisher {
   }
 
   private func reportDelay(_ error: AMQPError, retryDelay: Duration?) {
-    let taskCount = tasks.publishing
+    let taskCount = tasks.publishingCount
     if let delayReport, delayReport.reason == error.detail,
       taskCount < Self.repeatedReportFactor * delayReport.taskCount
     {

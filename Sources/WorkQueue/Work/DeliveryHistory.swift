@@ -9,42 +9,44 @@ package import AMQP
 /// (`x-workq-starts`). A classic queue counts nothing: it only marks a task as redelivered.
 package struct DeliveryHistory: Equatable, Sendable {
   /// From this count on a task is replaced before it is run or returned.
-  package static let suspiciousReturns = 10
+  package static let suspiciousDeliveryCount = 10
   /// From this count on it is replaced even while it only waits: 20 is the limit of RabbitMQ 4.
-  static let mostReturns = 15
+  static let criticalDeliveryCount = 15
   /// A task with this many recorded starts and no end is parked when it is redelivered.
-  package static let mostStarts = 5
+  package static let maxRecordedStarts = 5
 
   /// Returned deliveries of this copy of the task, counted by the broker; a dead-lettered one has brought along the count
   /// of another queue until it is returned here.
-  package let returns: Int
+  package let deliveryCount: Int
   /// Recorded starts.
-  package let starts: Int
+  package let recordedStarts: Int
   /// Whether the task was delivered before, also as the original of this copy.
-  package let wasDelivered: Bool
+  package let wasDeliveredBefore: Bool
   /// Whether this copy of the task was returned, and its worker may have died.
-  var isReturned: Bool
+  var isRedelivered: Bool
   /// Whether it was returned to a queue that counts nothing, and no start is recorded.
-  let isUncounted: Bool
+  let isUncountedRedelivery: Bool
 
-  package init(_ headers: FieldTable?, isRedelivered: Bool = false) {
-    returns = isRedelivered ? headers?.count("x-delivery-count") ?? 0 : 0
-    starts = headers?.count(TaskHeaders.starts) ?? 0
-    isReturned = isRedelivered
-    wasDelivered = isRedelivered || headers?[TaskHeaders.starts] != nil
-    isUncounted =
-      isRedelivered && starts == 0 && headers?["x-delivery-count"] == nil
+  package init(headers: FieldTable?, isRedelivered: Bool = false) {
+    deliveryCount = isRedelivered ? headers?.count(forHeader: "x-delivery-count") ?? 0 : 0
+    recordedStarts = headers?.count(forHeader: TaskHeaders.starts) ?? 0
+    self.isRedelivered = isRedelivered
+    wasDeliveredBefore = isRedelivered || headers?[TaskHeaders.starts] != nil
+    isUncountedRedelivery =
+      isRedelivered && recordedStarts == 0 && headers?["x-delivery-count"] == nil
       && headers?["x-acquired-count"] == nil
   }
 
   /// Whether the start of its next run must be recorded first.
-  package var isSuspicious: Bool { returns >= Self.suspiciousReturns || starts > 0 && isReturned }
+  package var mayBePoison: Bool {
+    deliveryCount >= Self.suspiciousDeliveryCount || recordedStarts > 0 && isRedelivered
+  }
 
   /// Whether enough runs were started and none has ended.
-  var hasKilledWorkers: Bool { starts >= Self.mostStarts && isReturned }
+  var isPoison: Bool { recordedStarts >= Self.maxRecordedStarts && isRedelivered }
 
   /// Whether the task must not be returned again, because that would get near the limit or look like a dead worker.
-  package var mustNotReturn: Bool { returns >= Self.suspiciousReturns || starts > 0 }
+  package var mustNotBeRequeued: Bool { deliveryCount >= Self.suspiciousDeliveryCount || recordedStarts > 0 }
 
   /// Whether a task that was not run must not be returned, because one more return may lose it, or make it look like one
   /// that kills its workers.
@@ -53,16 +55,17 @@ package struct DeliveryHistory: Equatable, Sendable {
   /// from RabbitMQ 4.3 on, only a look that breaks off counts.
   package func mustBeReplaced(on version: BrokerVersion?) -> Bool {
     guard let version else { return false }
-    return starts >= Self.mostStarts || returns >= (version.countsEveryRequeue ? 1 : Self.suspiciousReturns)
+    return recordedStarts >= Self.maxRecordedStarts
+      || deliveryCount >= (version.countsEveryRequeue ? 1 : Self.suspiciousDeliveryCount)
   }
 
   /// Whether it must be replaced even while it only waits.
-  var isNearLimit: Bool { returns >= Self.mostReturns }
+  var isNearDeliveryLimit: Bool { deliveryCount >= Self.criticalDeliveryCount }
 }
 
 extension Delivery {
   /// The history of the task's deliveries, up to this one.
   package var history: DeliveryHistory {
-    DeliveryHistory(message.properties.headers, isRedelivered: isRedelivered)
+    DeliveryHistory(headers: message.properties.headers, isRedelivered: isRedelivered)
   }
 }

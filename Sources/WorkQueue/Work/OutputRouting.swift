@@ -54,25 +54,27 @@ extension Delivery {
   var callTimeout: Duration? {
     let properties = message.properties
     guard let replyTo, DirectReply.isToken(replyTo) else { return nil }
-    if let left = properties.headers?.count(TaskHeaders.callTimeout), left > 0 { return .milliseconds(left) }
+    if let left = properties.headers?.count(forHeader: TaskHeaders.callTimeout), left > 0 {
+      return .milliseconds(left)
+    }
     return properties.expiration.flatMap { Int64($0) }.map { .milliseconds($0) }
   }
 }
 
-extension Job {
+extension HeldTask {
   /// How long the task's caller still waits after another delay; nil when the task is no call.
-  func callTimeout(after delay: Duration, from now: Instant) -> Duration? {
-    delivery.callTimeout.map { max(.zero, $0 - (now - received) - delay) }
+  func remainingCallTime(after delay: Duration, from now: Instant) -> Duration? {
+    delivery.callTimeout.map { max(.zero, $0 - (now - deliveryTime) - delay) }
   }
 
   /// Whether who waits for its end waits for that of its output in the next queue; a batch has one output for many tasks.
-  var passesWaiter: Bool { result?.batchOutput == nil }
+  var forwardsWaiterHeader: Bool { result?.batchOutput == nil }
 
   /// The output of its command as an answer, or as a task of the next queue.
   ///
   /// Repeated ones have the same message id.
-  func answer(
-    to destination: TaskPublish.Destination, _ queue: String, _ answers: OutputRouting, at now: Instant
+  func outputMessage(
+    for destination: TaskPublish.Destination, queue: String, options answers: OutputRouting, at now: Instant
   ) -> Message {
     let task = delivery.message.properties
     var properties = Message.Properties(deliveryMode: .persistent)
@@ -85,19 +87,21 @@ extension Job {
       result?.runResult.record(in: &headers)
       if let result, result.decision != .ack {
         headers[TaskHeaders.reason] = .text(result.reportedReason ?? result.runResult.description)
-        headers[TaskHeaders.stderr] = TaskHeaders.text(result.stderr)
+        headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: result.stderr)
       }
     } else {
       if task.deliveryMode == .transient { properties.deliveryMode = .transient }
       // Without an answer from here, the last queue's worker gives it, as long as the caller waits.
       if !answers.sendsReplies {
         properties.replyTo = delivery.replyTo
-        properties.expiration = callTimeout(after: .zero, from: now).map { "\(max(1, $0.milliseconds))" }
+        properties.expiration = remainingCallTime(after: .zero, from: now).map {
+          "\(max(1, $0.milliseconds))"
+        }
       }
       headers = task.headers ?? headers
       headers.entries.removeAll {
-        TaskHeaders.isBrokers($0.name) || TaskHeaders.isRoute($0.name)
-          || $0.name.hasPrefix("x-workq-") && !(passesWaiter && $0.name == TaskHeaders.waiter)
+        TaskHeaders.isBrokerHeader($0.name) || TaskHeaders.isRoutingHeader($0.name)
+          || $0.name.hasPrefix("x-workq-") && !(forwardsWaiterHeader && $0.name == TaskHeaders.waiter)
       }
     }
     properties.headers = headers.entries.isEmpty ? nil : headers

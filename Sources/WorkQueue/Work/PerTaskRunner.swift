@@ -16,7 +16,7 @@ final class PerTaskRunner: CommandRunner {
   var hasIdleSlot: Bool { pool.freeSlots > 0 }
   var nextDeadline: Instant { pool.nextDeadline }
 
-  func start(_ task: Job) {
+  func start(_ task: HeldTask) {
     do throws(RunResult) {
       let child = try pool.command.start(task, capturesStdout: outputRouting.needsOutput(of: task.delivery))
       log.recordAssignment(of: task, to: pool.add(child, workingOn: [task]))
@@ -25,7 +25,7 @@ final class PerTaskRunner: CommandRunner {
     }
   }
 
-  func cancel(_ task: Job) { pool.supervisor.cancel { $0.isWorking(on: task) } }
+  func cancel(_ task: HeldTask) { pool.supervisor.cancel { $0.isWorking(on: task) } }
 
   func readResultLines(of process: TaskProcess, maxReads: Int) {
     pool.readResultLines(of: process, maxReads: maxReads, accept: process.keepUntilExit)

@@ -37,8 +37,8 @@ struct Planner {
   ///
   /// `starts` is given for a possible poison message. That task is first replaced by a copy whose header records this number of
   /// starts, so that the count survives a crash of the worker.
-  func planRun(of task: Job, recording starts: Int?) -> Plan {
-    if task.history.hasKilledWorkers { return .endWithoutRun(.workersDied(startCount: task.history.starts)) }
+  func planRun(of task: HeldTask, recording starts: Int?) -> Plan {
+    if task.history.isPoison { return .endWithoutRun(.workersDied(startCount: task.history.recordedStarts)) }
     let attempt = policy.attempt(of: task.delivery)
     let run: Plan =
       policy.isExhausted(beforeAttempt: attempt)
@@ -56,10 +56,10 @@ struct Planner {
   ///
   /// Usually that is a nack. The task is replaced by a copy instead if it was acked at its start, or if one more requeue could
   /// exceed a quorum queue's delivery limit or make the task look like a poison message.
-  func planRelease(of task: Job, on brokerVersion: BrokerVersion?) -> Plan {
-    let isAcked = task.claim == .acknowledged
-    let isUnacked = task.claim == .open
-    let isRequeueRisky = task.history.mustNotReturn || task.history.mustBeReplaced(on: brokerVersion)
+  func planRelease(of task: HeldTask, on brokerVersion: BrokerVersion?) -> Plan {
+    let isAcked = task.ackState == .ackedAtStart
+    let isUnacked = task.ackState == .unacked
+    let isRequeueRisky = task.history.mustNotBeRequeued || task.history.mustBeReplaced(on: brokerVersion)
     let needsReplacement = isAcked || (isUnacked && isRequeueRisky && !policy.retriesByBroker)
     // A task that has a plan was published before its run, and a failed replacement must not be tried again and again.
     guard needsReplacement, task.plan == nil else {
@@ -67,7 +67,8 @@ struct Planner {
       return .settle(.nackRequeue, as: isAcked || isUnacked ? .released : .uncounted)
     }
     // The last recorded start has not crashed a worker, so it is taken back.
-    return Self.replace(recording: max(0, task.history.starts - 1), countingAs: .released, otherwise: .start)
+    return Self.replace(
+      recording: max(0, task.history.recordedStarts - 1), countingAs: .released, otherwise: .start)
   }
 
   // MARK: After a run
@@ -92,14 +93,14 @@ struct Planner {
     var settlement = byPolicy
     // A retry is useless if the caller stops waiting before it is due.
     if let delay = byPolicy.retryDelay, outputRouting.servesCallers,
-      task.callTimeout(after: delay, from: now()) == .zero
+      task.remainingCallTime(after: delay, from: now()) == .zero
     {
       settlement = .park
     }
     // A cancelled task must not run again, even if it failed by itself before the signal reached it.
     if task.isCancelled, settlement != .ack, settlement != .release { settlement = .park }
     // Deleting a queue deletes its tasks, and a copy would bring this task back.
-    if task.claim == .queueDeleted, settlement != .ack { settlement = .drop }
+    if task.ackState == .queueDeleted, settlement != .ack { settlement = .drop }
     return Verdict(runResult: outcome, policyDecision: byPolicy, decision: settlement, isProbe: isProbe)
   }
 
@@ -127,19 +128,19 @@ struct Planner {
   }
 
   /// Returns the plan that puts a failed task back into its queue without a delay.
-  private func planRequeue(of task: Job) -> Plan {
+  private func planRequeue(of task: HeldTask) -> Plan {
     // With `--retry-by broker`, only a failed probe is requeued, and a reject would make the queue count that as an attempt.
     let requeueOriginal = Plan.settle(policy.retriesByBroker ? .nackRequeue : .rejectRequeue, as: .requeued)
     // A requeued original cannot carry a count of attempts, and gets closer to a quorum queue's delivery limit.
-    let needsCopy = policy.maxAttempts > 0 || task.history.mustNotReturn
+    let needsCopy = policy.maxAttempts > 0 || task.history.mustNotBeRequeued
     guard needsCopy else { return requeueOriginal }
     // If the copy keeps failing, the original would be requeued for ever or dropped by its queue, so it waits like a retry.
     let retry = Self.republish(
       to: .retryQueue(delay: policy.delay(afterAttempt: task.attempt)), countingAs: .retried)
-    let isNearLimit = task.history.isNearLimit
+    let isNearLimit = task.history.isNearDeliveryLimit
     return .publish(
       .workQueue, then: .settle(.ack, as: .requeued),
-      refused: isNearLimit || task.history.isReturned ? retry : requeueOriginal,
+      refused: isNearLimit || task.history.isRedelivered ? retry : requeueOriginal,
       late: isNearLimit ? retry : requeueOriginal)
   }
 

@@ -6,7 +6,7 @@ final class ProcessPool {
   struct InvalidLine {
     let reason: String
     /// The task that fails because of the line; nil if the process had not read any task.
-    let blamedTask: Job?
+    let blamedTask: HeldTask?
   }
 
   /// What is left to do for a command when its background processes are gone.
@@ -44,7 +44,7 @@ final class ProcessPool {
   // MARK: Running processes
 
   /// Adds a child that has got all its tasks at its start, and starts its `--timeout`.
-  func add(_ child: ChildProcess, workingOn tasks: [Job]) -> TaskProcess {
+  func add(_ child: ChildProcess, workingOn tasks: [HeldTask]) -> TaskProcess {
     assert(freeSlots > 0, "no more processes run than --jobs allows")
     let process = TaskProcess(child)
     process.add(tasks, isBatch: !runsOneTaskPerProcess)
@@ -59,7 +59,7 @@ final class ProcessPool {
     terminate(process, with: .timedOut(timeout), blaming: process.oldestTask)
   }
 
-  private func terminate(_ process: TaskProcess, with outcome: RunResult, blaming task: Job?) {
+  private func terminate(_ process: TaskProcess, with outcome: RunResult, blaming task: HeldTask?) {
     if !process.isTerminating { process.blamedTask = task }
     supervisor.terminate(process, result: outcome)
   }

@@ -19,7 +19,7 @@ final class ResidentRunner: CommandRunner {
   private let format: TaskFormat
   private let limits: Limits
   private let environment: WorkerEnvironment
-  private let tasks: Tasks
+  private let tasks: TaskTable
   private let log: AttemptLog
   private var unassigned: UnassignedTasks
   private var restartBackoff: RestartBackoff = RestartBackoff()
@@ -29,7 +29,7 @@ final class ResidentRunner: CommandRunner {
   private var hasReportedStrayLine: Bool = false
 
   init(
-    pool: ProcessPool, format: TaskFormat, limits: Limits, environment: WorkerEnvironment, tasks: Tasks,
+    pool: ProcessPool, format: TaskFormat, limits: Limits, environment: WorkerEnvironment, tasks: TaskTable,
     log: AttemptLog
   ) {
     self.pool = pool
@@ -43,10 +43,10 @@ final class ResidentRunner: CommandRunner {
 
   var capacity: Int {
     let isBacklogFull = pool.freeSlots <= 0 && unassigned.batches.isFull
-    if isBacklogFull || tasks.areLarge { return 0 }
-    return environment.options.jobs * limits.window - tasks.running
+    if isBacklogFull || tasks.areRunningTasksLarge { return 0 }
+    return environment.options.jobs * limits.window - tasks.runningCount
   }
-  var hasIdleSlot: Bool { tasks.running < environment.options.jobs }
+  var hasIdleSlot: Bool { tasks.runningCount < environment.options.jobs }
   var nextDeadline: Instant {
     let nextStart =
       pool.freeSlots > 0 ? max(unassigned.batches.nextDeadline, restartBackoff.nextStartTime) : .never
@@ -55,7 +55,7 @@ final class ResidentRunner: CommandRunner {
 
   // MARK: Starting
 
-  func start(_ task: Job) {
+  func start(_ task: HeldTask) {
     if let failure = format.objection(to: task.message.body) {
       return log.recordWithoutRun(failure, for: task)
     }
@@ -200,7 +200,7 @@ final class ResidentRunner: CommandRunner {
   /// Makes the oldest task of a process that has exited by itself the victim, unless the command is the likelier cause.
   ///
   /// - Returns: Whether the task is now the victim.
-  private func assignBlame(forExitOf process: TaskProcess, to task: Job) -> Bool {
+  private func assignBlame(forExitOf process: TaskProcess, to task: HeldTask) -> Bool {
     if process.resultCount == 0 {
       let cause = restartBackoff.recordEarlyExit(with: task)
       guard cause == .task else { return false }
@@ -230,7 +230,7 @@ final class ResidentRunner: CommandRunner {
 
   func stopAccepting(releasingUnstarted: Bool) { unassigned.close(releasing: releasingUnstarted) }
 
-  func cancel(_ task: Job) {
+  func cancel(_ task: HeldTask) {
     unassigned.cancel(task)
     pool.supervisor.cancel { $0.isWorking(on: task) }
   }

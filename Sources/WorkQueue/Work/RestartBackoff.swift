@@ -33,9 +33,9 @@ struct RestartBackoff {
   ///
   /// A task is the cause when this happens to it a second time. But if the command has never written a result, and many tasks
   /// were blamed already, the command is the cause.
-  mutating func recordEarlyExit(with task: Job) -> Cause {
-    guard task.endedProcess || task.attempt > 1 else {
-      task.endedProcess = true
+  mutating func recordEarlyExit(with task: HeldTask) -> Cause {
+    guard task.hasSeenEarlyExit || task.attempt > 1 else {
+      task.hasSeenEarlyExit = true
       return .command
     }
     if task.attempt == 1 { blamedTaskCount += 1 }

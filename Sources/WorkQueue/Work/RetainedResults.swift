@@ -57,7 +57,7 @@ struct RetainedResults {
   ///
   /// One run thus settles one delivery.
   mutating func removeEntry(for delivery: Delivery, from queue: String) -> Entry? {
-    guard !entries.isEmpty, delivery.history.wasDelivered else { return nil }
+    guard !entries.isEmpty, delivery.history.wasDeliveredBefore else { return nil }
     return removeEntry(fingerprint: Self.fingerprint(of: delivery, from: queue))
   }
 
@@ -105,7 +105,7 @@ struct RetainedResult {
     self.plan = plan
     taskNumber = result.task.number
     attempt = result.task.attempt
-    wasStarted = result.task.isStarted
+    wasStarted = result.task.hasStarted
     runResult = result.runResult
     decision = result.decision
     duration = result.duration
@@ -122,10 +122,10 @@ struct RetainedResult {
   }
 
   /// Gives the job of a redelivery this result, as if the attempt had run for that job.
-  func restore(to job: Job) {
+  func restore(to job: HeldTask) {
     assert(job.result == nil, "a redelivery has no result of its own")
-    job.start(number: taskNumber, attempt: attempt, at: job.received)
-    job.isStarted = wasStarted
+    job.beginAttempt(number: taskNumber, attempt: attempt, at: job.deliveryTime)
+    job.hasStarted = wasStarted
     let result = AttemptResult(
       of: job, runResult: runResult, duration: duration, stderr: stderr, output: output,
       batchOutput: batchOutput)

@@ -15,7 +15,7 @@ struct RetryCalendar {
   static func key(_ task: Message) -> Int {
     var hasher = Hasher()
     hasher.combine(task.properties.messageID)
-    hasher.combine(task.properties.headers?.count(TaskHeaders.attempts) ?? 0)
+    hasher.combine(task.properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0)
     task.hashBody(into: &hasher)
     return hasher.finalize()
   }

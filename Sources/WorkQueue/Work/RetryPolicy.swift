@@ -34,14 +34,14 @@ package struct RetryPolicy: Equatable, Sendable {
   ///
   /// A classic queue does neither; it may have taken the place of the quorum queue.
   package func isRetriedByBroker(_ history: DeliveryHistory) -> Bool {
-    retriesByBroker && !history.isUncounted
+    retriesByBroker && !history.isUncountedRedelivery
   }
 
   /// The number of the attempt that this delivery leads to, from 1.
   ///
   /// The broker counts its own retries; a dead worker or a lost connection counts, too.
   func attempt(of delivery: Delivery) -> Int {
-    delivery.attempt + (retriesByBroker ? delivery.history.returns : 0)
+    delivery.attempt + (retriesByBroker ? delivery.history.deliveryCount : 0)
   }
 
   /// Whether the task must not be started again.

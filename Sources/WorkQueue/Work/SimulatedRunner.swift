@@ -7,7 +7,7 @@ final class SimulatedRunner: TaskRunner {
   private let timePerDot: Duration
   private let log: AttemptLog
   /// The running tasks, in the order of their starts.
-  private var running: [(task: Job, deadline: Instant)] = []
+  private var running: [(task: HeldTask, deadline: Instant)] = []
 
   init(concurrency: Int, timePerDot: Duration, log: AttemptLog) {
     self.concurrency = concurrency
@@ -26,22 +26,22 @@ final class SimulatedRunner: TaskRunner {
   var hasIdleSlot: Bool { capacity > 0 }
   var nextDeadline: Instant { running.reduce(.never) { min($0, $1.deadline) } }
 
-  func start(_ task: Job) {
+  func start(_ task: HeldTask) {
     log.recordStart(of: task)
     let duration = Self.duration(of: task.message.body, timePerDot: timePerDot)
     guard duration > .zero else { return log.record(AttemptResult(of: task, runResult: .simulated)) }
-    running.append((task, task.started + duration))
+    running.append((task, task.startTime + duration))
   }
 
   func advance(to now: Instant) {
     let finished = running.filter { $0.deadline <= now }.sorted { $0.deadline < $1.deadline }
     running.removeAll { $0.deadline <= now }
     for (task, _) in finished {
-      log.record(AttemptResult(of: task, runResult: .simulated, duration: now - task.started))
+      log.record(AttemptResult(of: task, runResult: .simulated, duration: now - task.startTime))
     }
   }
 
-  func cancel(_ task: Job) {
+  func cancel(_ task: HeldTask) {
     running.removeAll { $0.task === task }
     log.recordEndingNow(.cancelled, for: task)
   }

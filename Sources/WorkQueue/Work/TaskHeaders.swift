@@ -34,38 +34,38 @@ package enum TaskHeaders {
   package static let routingKey = "x-workq-routing-key"
 
   /// Whether the header is about failures; the origin of the task is not.
-  package static func tellsOfFailure(_ name: String) -> Bool {
+  package static func isFailureHeader(_ name: String) -> Bool {
     name.hasPrefix("x-workq-") && ![exchange, routingKey, waiter].contains(name)
   }
 
   /// A command's output; nil when there is none.
-  static func text(_ output: [UInt8]) -> FieldValue? {
+  static func fieldValue(forOutput output: [UInt8]) -> FieldValue? {
     output.isEmpty ? nil : .text(String(decoding: output, as: UTF8.self))
   }
 
   /// The last line that a failed command has written to stderr.
-  package static func lastLine(_ headers: FieldTable?) -> Substring? {
+  package static func lastStderrLine(in headers: FieldTable?) -> Substring? {
     headers?[stderr]?.scalarText?.split(whereSeparator: \.isNewline).last
   }
 
   /// Headers that the broker adds to a message, and would misread in a copy.
-  static func isBrokers(_ name: String) -> Bool {
+  static func isBrokerHeader(_ name: String) -> Bool {
     ["x-death", "x-delivery-count", "x-acquired-count", "x-stream-offset"].contains(name)
       || name.hasPrefix("x-first-death-") || name.hasPrefix("x-last-death-")
   }
 
   /// Headers that name more queues for a message, which a copy must not reach again.
-  static func isRoute(_ name: String) -> Bool { name == "CC" || name == "BCC" }
+  static func isRoutingHeader(_ name: String) -> Bool { name == "CC" || name == "BCC" }
 }
 
 extension Delivery {
   /// The number of this attempt, from 1: an attempt is a run of the command that ended.
   ///
   /// A quorum queue counts deliveries, and a task may be delivered many times without a run; see `DeliveryHistory`.
-  package var attempt: Int { (message.properties.headers?.count(TaskHeaders.attempts) ?? 0) + 1 }
+  package var attempt: Int { (message.properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0) + 1 }
 
   /// The task as if it had never run, if something else than `workq retry` has brought it back from a failed queue.
-  var withNewAttempts: Delivery {
+  var resettingAttemptsIfParked: Delivery {
     guard message.properties.headers?[TaskHeaders.isParked] != nil else { return self }
     var message = message
     for name in [TaskHeaders.isParked, TaskHeaders.attempts, TaskHeaders.starts] {
@@ -99,7 +99,7 @@ extension Delivery {
       if headers[TaskHeaders.firstFailure] == nil { headers[TaskHeaders.firstFailure] = .timestamp(time) }
       headers[TaskHeaders.lastFailure] = .timestamp(time)
       headers[TaskHeaders.host] = .text(host)
-      headers[TaskHeaders.stderr] = TaskHeaders.text(failure.stderr)
+      headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: failure.stderr)
     }
   }
 
@@ -116,7 +116,7 @@ extension Delivery {
     // The broker refuses another user's id, and a TTL would expire the task in the waiting queue.
     (copy.properties.userID, copy.properties.expiration) = (nil, nil)
     var headers = copy.properties.headers ?? FieldTable()
-    headers.entries.removeAll { TaskHeaders.isBrokers($0.name) || TaskHeaders.isRoute($0.name) }
+    headers.entries.removeAll { TaskHeaders.isBrokerHeader($0.name) || TaskHeaders.isRoutingHeader($0.name) }
     let origin = origin
     if origin != ("", queue) {
       headers[TaskHeaders.exchange] = .text(origin.exchange)
@@ -143,7 +143,7 @@ extension RunResult {
 extension Message {
   /// Removes the headers that a broker has added.
   mutating func removeBrokerHeaders() {
-    properties.headers?.entries.removeAll { TaskHeaders.isBrokers($0.name) }
+    properties.headers?.entries.removeAll { TaskHeaders.isBrokerHeader($0.name) }
     if properties.headers?.entries.isEmpty == true { properties.headers = nil }
   }
 }
@@ -152,7 +152,7 @@ extension FieldTable {
   /// A header's value as a count; 0 for a value that is no number.
   ///
   /// More than 2³²-1 is no honest count; sums of such numbers cannot overflow.
-  func count(_ name: String) -> Int {
+  func count(forHeader name: String) -> Int {
     Int(min(max(0, self[name]?.integer ?? 0), Int128(UInt32.max)))
   }
 }

@@ -3,11 +3,11 @@ internal import SystemSupport
 /// A running command and its tasks: one, a batch, or with a pipe to its stdin a stream of them.
 final class TaskProcess: CommandRun {
   /// The tasks without a result, by their number for the command, and by the offset in the pipe where they begin.
-  private var tasks = TagWindow<(job: Job, number: Int, start: UInt64)>()
+  private var tasks = TagWindow<(job: HeldTask, number: Int, start: UInt64)>()
   /// The results that count when the command has ended.
-  var keptResults: [(job: Job, line: ResultLine)] = []
+  var keptResults: [(job: HeldTask, line: ResultLine)] = []
   /// The task because of which it was asked to stop, and which gets its outcome.
-  var blamedTask: Job?
+  var blamedTask: HeldTask?
 
   /// Number of bytes that it had read when it was last looked at.
   private var consumedByteCount: UInt64 = 0
@@ -21,9 +21,9 @@ final class TaskProcess: CommandRun {
   /// Number of tasks without a result.
   var unfinishedCount: Int { tasks.count }
   /// The oldest task without a result.
-  var oldestTask: Job? { tasks.first?.element.job }
+  var oldestTask: HeldTask? { tasks.first?.element.job }
   /// The same, if the command has begun to read it.
-  var oldestTaskIfRead: Job? {
+  var oldestTaskIfRead: HeldTask? {
     tasks.first.flatMap { hasRead(offset: $0.element.start) ? $0.element.job : nil }
   }
 
@@ -37,13 +37,13 @@ final class TaskProcess: CommandRun {
   }
 
   /// Whether it works on a task; one that has all its results goes on with each of its tasks.
-  func isWorking(on job: Job) -> Bool {
+  func isWorking(on job: HeldTask) -> Bool {
     tasks.elements.contains { $0.job === job }
       || unfinishedCount == 0 && keptResults.contains { $0.job === job }
   }
 
   /// Adds the tasks that the command got with its start.
-  func add(_ jobs: [Job], isBatch: Bool) {
+  func add(_ jobs: [HeldTask], isBatch: Bool) {
     for (index, job) in jobs.enumerated() {
       tasks.append((job, isBatch ? index + 1 : job.number, UInt64(index)), tag: UInt64(index))
     }
@@ -61,7 +61,7 @@ final class TaskProcess: CommandRun {
   }
 
   /// Takes out the task that a line is for; nil when there is none, or none that was read.
-  func takeTask(numbered number: Int?) -> Job? {
+  func takeTask(numbered number: Int?) -> HeldTask? {
     let first = tasks.first?.element
     let found = number == nil ? first : tasks.elements.first { $0.number == number }
     guard let found, hasRead(offset: found.start), tasks.remove(found.start) != nil else { return nil }
@@ -80,7 +80,7 @@ final class TaskProcess: CommandRun {
   }
 
   /// Takes out all tasks, the oldest first.
-  func takeAll() -> [Job] { tasks.removeAll().map(\.job) }
+  func takeAll() -> [HeldTask] { tasks.removeAll().map(\.job) }
 
   // MARK: Pipe
 
@@ -88,7 +88,7 @@ final class TaskProcess: CommandRun {
   var acceptsMoreTasks: Bool { !isStdinClosed && !isTerminating && reapTime == .never }
 
   /// Sends it a task, which counts as started when the command has read its first byte.
-  func send(_ job: Job, format: TaskFormat) {
+  func send(_ job: HeldTask, format: TaskFormat) {
     guard let pipe = child.stdinPipe else { return }
     if unfinishedCount == 0 { timeLimitStart = .now }
     let start = UInt64(pipe.appendedByteCount)
@@ -109,7 +109,7 @@ final class TaskProcess: CommandRun {
   }
 
   /// Takes out the tasks that the command cannot have begun to read, when it reads no more.
-  func takeUnread() -> [Job] {
+  func takeUnread() -> [HeldTask] {
     guard let pipe = child.stdinPipe else { return [] }
     let consumed = UInt64(pipe.consumedByteCount)
     let unread = tasks.elements.filter { $0.start >= consumed }

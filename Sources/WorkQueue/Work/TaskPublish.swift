@@ -31,13 +31,13 @@ final class TaskPublish: PendingPublish {
   /// After a run there is no limit: the task would fail again and again meanwhile.
   private static let timeoutBeforeRun = Duration.seconds(5)
 
-  let task: Job
+  let task: HeldTask
   /// Until when it is tried to publish it.
   let deadline: Instant
   let destination: Destination
 
   var message: Message { envelope.message }
-  override var isAwaited: Bool { task.state == .publishing && task.outgoing === self }
+  override var isAwaited: Bool { task.state == .publishing && task.currentPublish === self }
 
   /// When to go on without it.
   ///
@@ -54,7 +54,7 @@ final class TaskPublish: PendingPublish {
   override var alwaysCreatesQueue: Bool { destination == .nextQueue }
 
   init(
-    of job: Job, message: Message, to destination: Destination, queue: String, deadline: Instant = .never
+    of job: HeldTask, message: Message, to destination: Destination, queue: String, deadline: Instant = .never
   ) {
     self.task = job
     self.deadline = deadline
@@ -70,7 +70,7 @@ final class TaskPublish: PendingPublish {
   }
 
   /// What is published for a task; after its run, headers say how that ended.
-  convenience init(for job: Job, to destination: Destination, options: Worker.Options, at now: Instant) {
+  convenience init(for job: HeldTask, to destination: Destination, options: Worker.Options, at now: Instant) {
     let deadline = destination.isBeforeRun ? now + Self.timeoutBeforeRun : .never
     let (queue, delivery) = (job.queue.name, job.delivery)
     switch destination {
@@ -88,7 +88,9 @@ final class TaskPublish: PendingPublish {
     case .replyQueue, .nextQueue:
       let queue = destination == .replyQueue ? delivery.replyTo : options.answers.nextQueue
       self.init(
-        of: job, message: job.answer(to: destination, queue ?? "", options.answers, at: now), to: destination,
+        of: job,
+        message: job.outputMessage(for: destination, queue: queue ?? "", options: options.answers, at: now),
+        to: destination,
         queue: queue ?? "")
     case .workQueue, .retryQueue:
       self.init(
@@ -102,14 +104,14 @@ final class TaskPublish: PendingPublish {
   }
 
   private static func copy(
-    of job: Job, for destination: Destination, options: Worker.Options, at now: Instant
+    of job: HeldTask, for destination: Destination, options: Worker.Options, at now: Instant
   ) -> Message {
     guard let result = job.result else { return job.delivery.message }
     var message = job.delivery.copy(after: result, on: options.host, at: UInt64(time(nil)))
     if destination == .failedQueue {
       message.properties.headers?[TaskHeaders.isParked] = .boolean(true)
     } else if options.answers.servesCallers {
-      message.properties.headers?[TaskHeaders.callTimeout] = job.callTimeout(
+      message.properties.headers?[TaskHeaders.callTimeout] = job.remainingCallTime(
         after: destination.retryDelay ?? .zero, from: now
       ).map { .int64($0.milliseconds) }
     }

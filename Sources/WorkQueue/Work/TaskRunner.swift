@@ -13,7 +13,7 @@ protocol TaskRunner: AnyObject {
   var nextDeadline: Instant { get }
 
   /// Accepts a task; a task that cannot be started has a result at once.
-  func start(_ task: Job)
+  func start(_ task: HeldTask)
   /// Gives the accepted tasks that no process has yet to processes.
   func dispatch()
   /// Applies time limits, and records the results of the work that has finished.
@@ -26,7 +26,7 @@ protocol TaskRunner: AnyObject {
   /// With `releasingUnstarted`, tasks that no process has are requeued, now and later. Otherwise they still run.
   func stopAccepting(releasingUnstarted: Bool)
   /// Stops the work on one task for `workq cancel`; other tasks of the same process start again.
-  func cancel(_ task: Job)
+  func cancel(_ task: HeldTask)
   /// Stops the work on all tasks, so that they are requeued.
   func interrupt()
 }

@@ -47,25 +47,25 @@ enum TaskState: CaseIterable {
 }
 
 /// Whether the broker still expects an ack, nack or reject for the delivery of a held task.
-package enum Claim: Equatable, Sendable {
+package enum AckState: Equatable, Sendable {
   /// The delivery tag is valid, and the broker waits for the task to be settled.
-  case open
+  case unacked
   /// The queue was deleted together with its unacked tasks, so the task is not redelivered.
   case queueDeleted
   /// The task was acked when it started (`--no-ack`), so it is lost unless it finishes in this worker.
-  case acknowledged
+  case ackedAtStart
   /// The delivery's channel has closed, so its tag is void and the broker redelivers the task.
-  case connectionLost
+  case orphaned
 
   /// Whether the result of the task's attempt decides what becomes of the task.
-  package var isValid: Bool { self != .queueDeleted && self != .connectionLost }
+  package var isResultEffective: Bool { self != .queueDeleted && self != .orphaned }
 
   /// Returns whether a delivery in this state may move to `next`.
-  func allowsTransition(to next: Claim) -> Bool {
+  func allowsTransition(to next: AckState) -> Bool {
     switch (self, next) {
-    case (.open, .acknowledged), (.open, .connectionLost):
+    case (.unacked, .ackedAtStart), (.unacked, .orphaned):
       return true
-    case (.connectionLost, .open), (.connectionLost, .queueDeleted):
+    case (.orphaned, .unacked), (.orphaned, .queueDeleted):
       return true
     default:
       return false

@@ -13,12 +13,12 @@ struct UnassignedTasks {
   /// Takes back tasks that a process has not finished, to start them before all others; a batch is split in halves.
   ///
   /// Cancelled tasks end instead. So do orphaned tasks, because the broker redelivers them anyway.
-  mutating func putBack(_ tasks: [Job]) {
+  mutating func putBack(_ tasks: [HeldTask]) {
     for task in tasks where task.isCancelled { log.recordEndingNow(.cancelled, for: task) }
     let uncancelled = tasks.filter { !$0.isCancelled }
-    var tasksToRestart: [Job] = []
+    var tasksToRestart: [HeldTask] = []
     for task in uncancelled {
-      if isReleasing || task.isStale {
+      if isReleasing || task.isOrphaned {
         log.recordWithoutRun(.interrupted, for: task)
       } else {
         tasksToRestart.append(task)
@@ -33,12 +33,12 @@ struct UnassignedTasks {
   }
 
   /// Ends a task as cancelled, if it is here.
-  mutating func cancel(_ task: Job) {
+  mutating func cancel(_ task: HeldTask) {
     end(with: .cancelled) { $0 === task }
   }
 
   /// Ends the matching tasks without a run.
-  mutating func end(with outcome: RunResult, where predicate: (Job) -> Bool = { _ in true }) {
+  mutating func end(with outcome: RunResult, where predicate: (HeldTask) -> Bool = { _ in true }) {
     for task in batches.remove(where: predicate) { log.recordWithoutRun(outcome, for: task) }
   }
 

@@ -24,7 +24,7 @@ final class WorkerEnvironment {
     self.connectionOptions = connectionOptions
     self.timer = timer
     self.report = report
-    queues = options.queues.map { TaskQueue($0, options, at: brokers.addresses.first) }
+    queues = options.queues.map { TaskQueue($0, options: options, at: brokers.addresses.first) }
   }
 
   /// Whether the worker has several queues (`--also`), so that `Selection` decides which queue may deliver.

@@ -11,7 +11,7 @@ package struct WorkerState {
   /// Number of tasks waiting in the queue, when last counted; nil before.
   package let waiting: Int?
   /// The running tasks that were started first, at most ten.
-  package var oldest: [Job] = []
+  package var oldest: [HeldTask] = []
   /// When the next retry is due that the worker waits for; nil when it waits for none.
   package var nextRetry: Duration?
   package let counts: TaskCounts

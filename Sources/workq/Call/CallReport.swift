@@ -127,7 +127,7 @@ extension PendingCall.Result {
 
   /// The last line that the worker's command wrote to stderr, ready to be appended to `failure`.
   var lastLine: String {
-    guard case .replied(let reply) = self, let line = TaskHeaders.lastLine(reply.properties.headers)
+    guard case .replied(let reply) = self, let line = TaskHeaders.lastStderrLine(in: reply.properties.headers)
     else { return "" }
     return ": \(Quoted.plain(String(line)))"
   }

@@ -31,7 +31,7 @@ struct JSONRecord {
     var origin: JSONValue?
     if case .object(let delivery) = values["delivery"] { origin = delivery["routing_key"] }
     if !template.routingKey.hasSuffix(".failed"), origin != .text(template.routingKey) {
-      template.properties.headers?.entries.removeAll { TaskHeaders.tellsOfFailure($0.name) }
+      template.properties.headers?.entries.removeAll { TaskHeaders.isFailureHeader($0.name) }
     }
     try validate(template)
     return template.makeEnvelope(body: try Self.parseBody(body, isBase64: encoded != nil), messageIDs: &ids)

@@ -43,7 +43,7 @@ enum DeclareAdvice {
           + "tasks run (to keep them, add --type quorum or --dead-letter)")
     }
     // Workers replace a task with a fresh copy before it can reach a higher limit.
-    let lowestSafeLimit = Int64(DeliveryHistory.suspiciousReturns)
+    let lowestSafeLimit = Int64(DeliveryHistory.suspiciousDeliveryCount)
     if case .int64(let limit) = arguments["x-delivery-limit"], (0..<lowestSafeLimit).contains(limit) {
       notes.append(
         "with --delivery-limit \(limit), lost connections and killed workers can make the broker drop a task "

@@ -58,7 +58,7 @@ struct TaskLine {
   /// The beginning of the body, and the last line that a failed command has written to stderr.
   static func sample(_ task: Delivery) -> String {
     let body = beginning(of: task.message.body)
-    return TaskHeaders.lastLine(task.message.properties.headers).map {
+    return TaskHeaders.lastStderrLine(in: task.message.properties.headers).map {
       "\(body): \(Quoted.plain(String($0)))"
     } ?? body
   }

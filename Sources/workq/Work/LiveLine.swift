@@ -78,11 +78,11 @@ final class LiveLine: WorkerListener {
   }
 }
 
-extension Job {
+extension HeldTask {
   /// "[17] resize cat.jpg".
   var title: String { "[\(number)] \(TaskLine.name(of: delivery.message.body))" }
   /// How long it runs.
-  var time: Duration { .now - started }
+  var time: Duration { .now - startTime }
   /// ", 40% page 12", if its command says so.
   var remark: String { progress.map { ", \($0)" } ?? "" }
 }

@@ -41,7 +41,7 @@ final class LossReport {
   }
 
   /// Says that the output of a task could not be published to its reply queue or to the queue of `--then`.
-  static func undeliveredOutput(of job: Job, to queue: String, reason: String) -> String {
+  static func undeliveredOutput(of job: HeldTask, to queue: String, reason: String) -> String {
     "cannot send the output of task \(job.number) to queue '\(queue)': \(reason)"
   }
 }

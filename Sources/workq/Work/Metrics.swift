@@ -117,15 +117,15 @@ final class Metrics: WorkerListener {
     }
     add("tasks_total", "counter", "Tasks by outcome.") { queue in
       let outcomes = TaskCounts.Counter.allCases.filter(\.isMetricOutcome)
-      return outcomes.map { ("", [("outcome", $0.rawValue)], "\(queue.results.tally[$0])") }
+      return outcomes.map { ("", [("outcome", $0.rawValue)], "\(queue.results.counts[$0])") }
     }
-    add("attempts_total", "counter", "Attempts started.") { $0.results.attempts.startedCount }
+    add("attempts_total", "counter", "Attempts started.") { $0.results.attemptCounts.startedCount }
     add("redelivered_total", "counter", "Attempts of tasks that were redelivered.") {
-      $0.results.attempts.redeliveredCount
+      $0.results.attemptCounts.redeliveredCount
     }
     add("reconnects_total", "counter", "Reconnections to a broker.") { _ in reconnects }
     add("run_seconds", "histogram", "Run times of tasks.") { queue in
-      let attempts = queue.results.attempts
+      let attempts = queue.results.attemptCounts
       var (samples, sum) = ([Sample](), 0)
       for (index, count) in attempts.bucketCounts.enumerated() {
         sum += count

@@ -12,7 +12,7 @@ extension WorkReport {
   }
 
   /// An event about a task; one that was not run has no number.
-  private func about(_ job: Job, _ keys: JSONObject) -> JSONObject {
+  private func about(_ job: HeldTask, _ keys: JSONObject) -> JSONObject {
     var object = keys
     object[.queue] = job.queue.name
     if job.number > 0 { object[.task] = job.number }
@@ -91,17 +91,17 @@ extension WorkReport {
     }
   }
 
-  private func started(_ job: Job) -> JSONObject {
+  private func started(_ job: HeldTask) -> JSONObject {
     var object: JSONObject = [
       .event: "started", .attempt: job.attempt, .messageID: job.messageID,
       .bodyStart: TaskLine.start(of: job.delivery.message.body),
-      .redelivered: job.history.wasDelivered,
+      .redelivered: job.history.wasDeliveredBefore,
     ]
     if options.command == nil { object.set(job.delivery.message.body, .body, orBase64: .bodyBase64) }
     return object
   }
 
-  private func ended(_ job: Job, _ end: AttemptResult) -> JSONObject {
+  private func ended(_ job: HeldTask, _ end: AttemptResult) -> JSONObject {
     var object: JSONObject = [
       .attempt: job.attempt, .seconds: end.duration, .messageID: job.messageID,
       .bodyStart: TaskLine.start(of: job.delivery.message.body),
@@ -171,14 +171,14 @@ final class CapturedOutput {
   private var split: [(tasks: Set<Int>, output: Part)] = []
 
   /// Keeps all of it for the first of these tasks that ends.
-  func keep(for jobs: [Job]) {
+  func keep(for jobs: [HeldTask]) {
     guard !present.streams.isEmpty else { return }
     split.append((Set(jobs.map(\.number)), present))
     present = ([:], false)
   }
 
   /// Puts what was kept for a task before the output of its own run.
-  func restore(for job: Job) {
+  func restore(for job: HeldTask) {
     let kept = split.filter { $0.tasks.contains(job.number) }
     guard !kept.isEmpty else { return }
     split.removeAll { $0.tasks.contains(job.number) }

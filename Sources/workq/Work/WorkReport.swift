@@ -44,7 +44,7 @@ struct WorkReport {
     }
     if output.isJSON, var object = object(event) {
       // One that was not started has none.
-      if case .ended(let job, _) = event, job.isStarted {
+      if case .ended(let job, _) = event, job.hasStarted {
         captured.restore(for: job)
         captured.move(to: &object)
       }
@@ -96,7 +96,8 @@ struct WorkReport {
         console.info("waiting for tasks from \(options.queueNames)\(place); press Ctrl-C to exit")
       }
     case .started(let job) where !isFake: console.debug(start(of: job))
-    case .started(let job): if job.history.wasDelivered { console.debug("the next task is redelivered") }
+    case .started(let job):
+      if job.history.wasDeliveredBefore { console.debug("the next task is redelivered") }
     case .ended(let job, let end): reportEnd(job, end)
     case .joined(let job, let hasEnded):
       let line = "\(job.title): redelivered; its result is kept, and the command is not started again"
@@ -105,7 +106,7 @@ struct WorkReport {
     case .replaced(_, let starts):
       console.debug(
         "replaced a task with a copy at the queue's end"
-          + (starts > 0 ? " (\(starts) of \(DeliveryHistory.mostStarts) unfinished starts)" : ""))
+          + (starts > 0 ? " (\(starts) of \(DeliveryHistory.maxRecordedStarts) unfinished starts)" : ""))
     case .unlistened(let reason): console.debug("ps, cancel and pause do not reach this worker: \(reason)")
     case .creating(let queue, isAgain: false): console.debug("'\(queue)' does not exist: creating it")
     case .waitingQueue(let event): event.report(to: console)
@@ -123,9 +124,9 @@ struct WorkReport {
 
   // MARK: Ends
 
-  private func reportEnd(_ job: Job, _ end: AttemptResult) {
+  private func reportEnd(_ job: HeldTask, _ end: AttemptResult) {
     switch end.runResult {
-    case .interrupted where isFake || !job.isStarted: break  // reported for all of them together
+    case .interrupted where isFake || !job.hasStarted: break  // reported for all of them together
     case .simulated:
       if end.isOrphaned {
         console.warning("connection lost before the task was acknowledged; it may run again")
@@ -133,9 +134,9 @@ struct WorkReport {
     // The worker says that the command cannot be run.
     case .unrunnable where !console.isVerbose: break
     // Successes are counted: there may be thousands in a second.
-    case _ where end.decision == .ack && !console.isVerbose && job.claim.isValid: break
+    case _ where end.decision == .ack && !console.isVerbose && job.ackState.isResultEffective: break
     default:
-      let line = (text: text(of: end), isProblem: end.decision != .ack || !job.claim.isValid)
+      let line = (text: text(of: end), isProblem: end.decision != .ack || !job.ackState.isResultEffective)
       if let batch { return batch.add(line, of: job) }
       report(("\(job.title): \(line.text)", line.isProblem))
     }

@@ -1,14 +1,14 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The tasks that the worker holds, from their delivery until `finish(_:_:isResult:)`.
+/// The tasks that the worker holds, from their delivery until `settle(_:as:isResult:)`.
 ///
 /// Every change of a task's state goes through this table, which keeps the counts by state, buffers the ack or nack of a
 /// settled task, and asks the loop for another pass of its rules.
 ///
 /// When a session ends, the broker redelivers all its unacked tasks. Such a task is called orphaned. It stays in the table
 /// only if it is running or has a result, so that the redelivery can be reattached to that run.
-final class Tasks {
+final class TaskTable {
   /// While the prefetched tasks take this many bytes, the worker stops reading from the broker, whatever the prefetch is.
   ///
   /// The broker closes a connection that has not been read for half a minute.
@@ -17,44 +17,44 @@ final class Tasks {
   /// `assertConsistency()` skips larger tables, because it would make each turn of a debug build linear in their size.
   private static let maxCheckedTasks: Int = 256
 
-  private let clock: LoopTimer
+  private let timer: LoopTimer
   /// The tasks by their sequence numbers.
-  private var tasks: TagWindow<Job> = TagWindow()
+  private var tasks: TagWindow<HeldTask> = TagWindow()
   /// The prefetched tasks in the order in which they start.
   ///
   /// A task that leaves that state is only removed when it reaches the front, so the first element is always prefetched.
-  private var startOrder: Fifo<Job> = Fifo()
-  private(set) var waiting: Int = 0
-  private(set) var running: Int = 0
-  private(set) var publishing: Int = 0
-  private(set) var stuck: Int = 0
+  private var startOrder: Fifo<HeldTask> = Fifo()
+  private(set) var prefetchedCount: Int = 0
+  private(set) var runningCount: Int = 0
+  private(set) var publishingCount: Int = 0
+  private(set) var unpublishableCount: Int = 0
   private var prefetchedBytes: Int = 0
   private var runningBytes: Int = 0
   /// The number of deliveries so far, which is the sequence number of the newest one.
-  private(set) var received: Int = 0
+  private(set) var receivedCount: Int = 0
 
-  init(_ clock: LoopTimer) { self.clock = clock }
+  init(timer clock: LoopTimer) { self.timer = clock }
 
   // MARK: Queries
 
   /// Whether no task is prefetched, running or publishing.
   ///
   /// Tasks that are unpublishable or await their redelivery do not count, because the worker can do nothing for them.
-  var isEmpty: Bool { waiting == 0 && running == 0 && publishing == 0 }
+  var isIdle: Bool { prefetchedCount == 0 && runningCount == 0 && publishingCount == 0 }
   /// Whether all that is left to do is to wait for publisher confirms.
-  var hasOnlyCopies: Bool { waiting == 0 && running == 0 && publishing > 0 }
+  var isOnlyPublishing: Bool { prefetchedCount == 0 && runningCount == 0 && publishingCount > 0 }
   /// Whether the worker may read more deliveries; it can always read one task, however large.
   var hasRoom: Bool { prefetchedBytes < Self.maxPrefetchedBytes }
   /// Whether the running tasks take so much memory that resident commands must not get more tasks.
-  var areLarge: Bool { runningBytes >= Self.maxRunningBytes }
+  var areRunningTasksLarge: Bool { runningBytes >= Self.maxRunningBytes }
   /// When the oldest held task was delivered; `never` if there is none.
-  var oldest: Instant { tasks.first?.element.received ?? .never }
+  var oldestDeliveryTime: Instant { tasks.first?.element.deliveryTime ?? .never }
 
   /// Returns the matching tasks in the order of their delivery.
-  func all(_ predicate: (Job) -> Bool) -> [Job] { tasks.elements.filter(predicate) }
+  func all(_ predicate: (HeldTask) -> Bool) -> [HeldTask] { tasks.elements.filter(predicate) }
 
   /// Returns the tasks in a state, in the order of their delivery.
-  func all(_ state: TaskState) -> [Job] { all { $0.state == state } }
+  func all(_ state: TaskState) -> [HeldTask] { all { $0.state == state } }
 
   /// Counts the tasks of one queue that are in a state.
   func count(_ state: TaskState, of queue: TaskQueue) -> Int {
@@ -62,35 +62,35 @@ final class Tasks {
   }
 
   /// Returns the oldest unacked task of a queue, before which one `basic.ack` may cover all deliveries.
-  func firstOpen(of queue: TaskQueue) -> Job? {
-    tasks.elements.first { $0.claim == .open && $0.queue === queue }
+  func oldestUnacked(of queue: TaskQueue) -> HeldTask? {
+    tasks.elements.first { $0.ackState == .unacked && $0.queue === queue }
   }
 
   /// Returns the tasks that use up a prefetch slot although they only wait for a publish; nil selects all queues.
-  func blocking(_ queue: TaskQueue? = nil) -> [Job] {
-    guard publishing + stuck > 0 else { return [] }
+  func tasksBlockingPrefetch(of queue: TaskQueue? = nil) -> [HeldTask] {
+    guard publishingCount + unpublishableCount > 0 else { return [] }
     return all { task in
       let waitsForPublish = task.state == .publishing || task.state == .unpublishable
-      return waitsForPublish && task.takesPlace && (queue == nil || task.queue === queue)
+      return waitsForPublish && task.countsAgainstPrefetch && (queue == nil || task.queue === queue)
     }
   }
 
   /// Returns the prefetched task that starts next.
-  func next() -> Job? { startOrder.first }
+  func nextToStart() -> HeldTask? { startOrder.first }
 
   // MARK: Transitions
 
   /// Adds the task of a new delivery, as a prefetched task.
-  func add(_ task: Job) {
+  func add(_ task: HeldTask) {
     insert(task)
     move(task, to: .prefetched)
   }
 
   /// Moves a task to another state; `publish` is what a publishing task waits for.
-  func move(_ task: Job, to state: TaskState, with publish: TaskPublish? = nil) {
+  func move(_ task: HeldTask, to state: TaskState, with publish: TaskPublish? = nil) {
     assert(publish == nil || state == .publishing, "only a publishing task waits for a publish")
     update(task) { task.transition(to: state) }
-    if let publish { task.outgoing = publish }
+    if let publish { task.currentPublish = publish }
     if state == .prefetched {
       startOrder.append(task)
     } else if startOrder.first === task {
@@ -99,45 +99,47 @@ final class Tasks {
   }
 
   /// Buffers the ack of a task that keeps running (`--no-ack`).
-  func acknowledge(_ task: Job) {
-    guard task.claim == .open else { return }
-    task.queue.news.add(task.delivery.tag, as: .ack, isResult: false)
-    update(task) { task.changeClaim(to: .acknowledged) }
+  func ackAtStart(_ task: HeldTask) {
+    guard task.ackState == .unacked else { return }
+    task.queue.pendingAcks.add(task.delivery.tag, as: .ack, isResult: false)
+    update(task) { task.changeAckState(to: .ackedAtStart) }
   }
 
   /// Removes a task, and buffers its ack, nack or reject if the delivery tag is still valid.
   ///
   /// With `isResult`, the task was counted as done, and must be uncounted if the session ends before the ack is sent.
-  func finish(_ task: Job, _ disposition: Delivery.Disposition, isResult: Bool = false) {
-    if task.claim == .open { task.queue.news.add(task.delivery.tag, as: disposition, isResult: isResult) }
+  func settle(_ task: HeldTask, as disposition: Delivery.Disposition, isResult: Bool = false) {
+    if task.ackState == .unacked {
+      task.queue.pendingAcks.add(task.delivery.tag, as: disposition, isResult: isResult)
+    }
     move(task, to: .settled)
     remove(task)
     // Both refer back to the task, and would keep it in memory.
-    task.outgoing = nil
+    task.currentPublish = nil
     task.result = nil
   }
 
   /// Lets other tasks have the prefetch slots of tasks that only wait for a publish.
-  func releasePrefetchSlots(of blockedTasks: [Job]) {
-    for task in blockedTasks { task.takesPlace = false }
+  func releasePrefetchSlots(of blockedTasks: [HeldTask]) {
+    for task in blockedTasks { task.countsAgainstPrefetch = false }
   }
 
   // MARK: Orphaned tasks
 
   /// Orphans the unacked tasks of a queue whose session has ended, and removes those that have no run to preserve.
-  func sessionEnded(of queue: TaskQueue) {
-    clock.setNeedsAnotherPass()
-    queue.tally.recountAsOrphaned(doneTasks: queue.news.resultCount)
-    queue.news = AckBuffer()
-    for task in all({ $0.claim == .open && $0.queue === queue }) {
-      update(task) { task.changeClaim(to: .connectionLost) }
+  func orphanTasks(of queue: TaskQueue) {
+    timer.setNeedsAnotherPass()
+    queue.counts.recountAsOrphaned(doneTasks: queue.pendingAcks.resultCount)
+    queue.pendingAcks = AckBuffer()
+    for task in all({ $0.ackState == .unacked && $0.queue === queue }) {
+      update(task) { task.changeAckState(to: .orphaned) }
       // A result may only settle a redelivery that is certainly the same task.
-      let hasReusableResult = task.result != nil && task.delivery.isDistinct
+      let hasReusableResult = task.result != nil && task.delivery.isIdentifiable
       if task.state == .running || hasReusableResult {
         suspendPlan(ofOrphan: task)
       } else {
-        if task.result != nil { queue.tally.increment(.orphaned) { nil } }
-        finish(task, .nackRequeue)
+        if task.result != nil { queue.counts.increment(.orphaned) { nil } }
+        settle(task, as: .nackRequeue)
       }
     }
   }
@@ -145,30 +147,30 @@ final class Tasks {
   /// Makes an orphaned task wait for its redelivery, unless it is running or its publish is already on the wire.
   ///
   /// A publish that was sent continues, because sending it again after the redelivery would duplicate it.
-  private func suspendPlan(ofOrphan task: Job) {
+  private func suspendPlan(ofOrphan task: HeldTask) {
     switch task.state {
     case .unpublishable:
-      expect(task, .hold)
+      awaitRedelivery(of: task, plan: .hold)
     case .publishing:
-      guard let publish = task.outgoing, let plan = task.plan else { return }
+      guard let publish = task.currentPublish, let plan = task.plan else { return }
       // The shared output of a batch is cancelled together with the task that publishes it.
-      let isPublisherDiscarded = !publish.task.delivery.isDistinct
-      if publish.sentAt == .never || isPublisherDiscarded { expect(task, plan) }
+      let isPublisherDiscarded = !publish.task.delivery.isIdentifiable
+      if publish.sentAt == .never || isPublisherDiscarded { awaitRedelivery(of: task, plan: plan) }
     case .new, .prefetched, .running, .awaitingRedelivery, .settled:
       break
     }
   }
 
   /// Records that a queue was deleted, so that its orphaned tasks will not be redelivered.
-  func deleted(_ queue: TaskQueue) {
-    for task in all({ $0.isStale && $0.queue === queue }) {
-      update(task) { task.changeClaim(to: .queueDeleted) }
+  func recordDeletion(of queue: TaskQueue) {
+    for task in all({ $0.isOrphaned && $0.queue === queue }) {
+      update(task) { task.changeAckState(to: .queueDeleted) }
     }
   }
 
   /// Keeps an orphaned task until its redelivery, which continues with `plan`.
-  func expect(_ task: Job, _ plan: Plan) {
-    assert(task.isStale, "only an orphaned task is redelivered")
+  func awaitRedelivery(of task: HeldTask, plan: Plan) {
+    assert(task.isOrphaned, "only an orphaned task is redelivered")
     task.plan = plan
     move(task, to: .awaitingRedelivery)
   }
@@ -177,66 +179,68 @@ final class Tasks {
   ///
   /// A message without an id and a timestamp could also be a newer task with the same content. Such a delivery matches only
   /// if exactly one equal task is still running. Each run settles one delivery, so two equal tasks still run twice.
-  func run(of delivery: Delivery, from queue: TaskQueue) -> Job? {
-    guard queue.stale > 0, delivery.history.wasDelivered else { return nil }
+  func orphan(matching delivery: Delivery, from queue: TaskQueue) -> HeldTask? {
+    guard queue.orphanCount > 0, delivery.history.wasDeliveredBefore else { return nil }
     let messageID = delivery.message.properties.messageID
     let content = delivery.replacement(in: queue.name, starts: 0)
     let equalOrphans = all { task in
-      task.isStale && task.queue === queue && task.messageID == messageID
+      task.isOrphaned && task.queue === queue && task.messageID == messageID
         && task.delivery.replacement(in: queue.name, starts: 0) == content
     }
-    if delivery.isDistinct { return equalOrphans.last }
+    if delivery.isIdentifiable { return equalOrphans.last }
     let runningOrphans = equalOrphans.filter { $0.state == .running }
     return runningOrphans.count == 1 ? runningOrphans[0] : nil
   }
 
   /// Attaches a redelivery to an orphaned task, which can then be acked again.
-  func join(_ task: Job, _ redelivery: Delivery) {
+  func reattach(_ task: HeldTask, redelivery: Delivery) {
     remove(task)
-    update(task) { task.deliveredAgain(redelivery, at: clock.currentTime()) }
+    update(task) { task.reattach(redelivery, at: timer.currentTime()) }
     insert(task)
   }
 
   // MARK: Bookkeeping
 
-  private func insert(_ task: Job) {
-    received += 1
-    task.place = received
-    tasks.append(task, tag: UInt64(received))
+  private func insert(_ task: HeldTask) {
+    receivedCount += 1
+    task.sequenceNumber = receivedCount
+    tasks.append(task, tag: UInt64(receivedCount))
   }
 
-  private func remove(_ task: Job) {
-    let removed = tasks.remove(UInt64(task.place))
+  private func remove(_ task: HeldTask) {
+    let removed = tasks.remove(UInt64(task.sequenceNumber))
     assert(removed === task, "a task is in the table under its sequence number")
   }
 
   /// Makes a change to a task's state or delivery, and keeps the counts right.
-  private func update(_ task: Job, by change: () -> Void) {
-    clock.setNeedsAnotherPass()
+  private func update(_ task: HeldTask, by change: () -> Void) {
+    timer.setNeedsAnotherPass()
     adjustCounts(for: task, by: -1)
     change()
     adjustCounts(for: task, by: 1)
   }
 
-  private func adjustCounts(for task: Job, by delta: Int) {
+  private func adjustCounts(for task: HeldTask, by delta: Int) {
     switch task.state {
     case .new, .settled:
       return
     case .prefetched:
-      waiting += delta
-      prefetchedBytes += delta * task.size
+      prefetchedCount += delta
+      prefetchedBytes += delta * task.estimatedByteCount
     case .running:
-      running += delta
-      runningBytes += delta * task.size
+      runningCount += delta
+      runningBytes += delta * task.estimatedByteCount
     case .publishing:
-      publishing += delta
+      publishingCount += delta
     case .unpublishable:
-      stuck += delta
+      unpublishableCount += delta
     case .awaitingRedelivery:
       break
     }
-    if task.isStale { task.queue.stale += delta }
-    assert(min(waiting, running, publishing, stuck, task.queue.stale) >= 0, "a count of tasks is negative")
+    if task.isOrphaned { task.queue.orphanCount += delta }
+    assert(
+      min(prefetchedCount, runningCount, publishingCount, unpublishableCount, task.queue.orphanCount) >= 0,
+      "a count of tasks is negative")
     assert(min(prefetchedBytes, runningBytes) >= 0, "a count of bytes is negative")
   }
 
@@ -250,33 +254,34 @@ final class Tasks {
   private func firstInconsistency(of queues: [TaskQueue]) -> String? {
     guard tasks.count <= Self.maxCheckedTasks else { return nil }
     let counts: [(TaskState, Int)] = [
-      (.prefetched, waiting), (.running, running), (.publishing, publishing), (.unpublishable, stuck),
+      (.prefetched, prefetchedCount), (.running, runningCount), (.publishing, publishingCount),
+      (.unpublishable, unpublishableCount),
     ]
     for (state, count) in counts where all(state).count != count {
       return "the count of \(state) tasks is wrong"
     }
-    for queue in queues where all({ $0.isStale && $0.queue === queue }).count != queue.stale {
+    for queue in queues where all({ $0.isOrphaned && $0.queue === queue }).count != queue.orphanCount {
       return "the count of orphaned tasks is wrong"
     }
     return tasks.elements.first { !Self.isComplete($0) }.map { "a \($0.state) task lacks what it needs" }
   }
 
   /// Returns whether a task in the table has the values that its state needs.
-  private static func isComplete(_ task: Job) -> Bool {
+  private static func isComplete(_ task: HeldTask) -> Bool {
     switch task.state {
     case .new, .settled: false
     case .prefetched: true
     case .running: task.number > 0
-    case .publishing: task.outgoing != nil && task.plan?.publishes == true
-    case .unpublishable: task.result != nil && !task.isStale
-    case .awaitingRedelivery: task.result != nil && task.plan != nil && task.isStale
+    case .publishing: task.currentPublish != nil && task.plan?.publishes == true
+    case .unpublishable: task.result != nil && !task.isOrphaned
+    case .awaitingRedelivery: task.result != nil && task.plan != nil && task.isOrphaned
     }
   }
 }
 
 extension Delivery {
   /// Whether the task can be told apart from other tasks with the same body and properties.
-  var isDistinct: Bool {
+  var isIdentifiable: Bool {
     let properties = message.properties
     let hasIDAndTimestamp = properties.messageID != nil && properties.timestamp != nil
     return hasIDAndTimestamp || properties.headers?[TaskHeaders.identity] != nil

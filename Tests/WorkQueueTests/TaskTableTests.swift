@@ -5,22 +5,22 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct TasksTests {
+@Suite(.units) struct TaskTableTests {
   private let queue = TaskQueue("q")
-  private let held = Tasks(LoopTimer())
+  private let held = TaskTable(timer: LoopTimer())
 
   private func takeNews() -> (
     returns: [(tag: Delivery.Tag, end: Delivery.Disposition)], acks: [AckBuffer.Acknowledgement]
   ) {
-    queue.news.takeAll(oldestUnsettledTag: held.firstOpen(of: queue)?.delivery.tag.number)
+    queue.pendingAcks.takeAll(oldestUnsettledTag: held.oldestUnacked(of: queue)?.delivery.tag.number)
   }
 
-  private func job(_ number: Int = 1, session: Int = 1, bytes: Int = 0) -> Job {
+  private func job(_ number: Int = 1, session: Int = 1, bytes: Int = 0) -> HeldTask {
     let message = Message(body: [UInt8](repeating: 0, count: bytes))
-    return Job(Delivery(message, number: number, session: session), from: queue, at: .now)
+    return HeldTask(Delivery(message, number: number, session: session), from: queue, at: .now)
   }
 
-  private func add(_ count: Int) -> [Job] {
+  private func add(_ count: Int) -> [HeldTask] {
     (1...count).map { number in
       let job = job(number)
       held.add(job)
@@ -38,17 +38,17 @@ import Testing
     #expect(held.hasRoom)
     held.move(jobs[1], to: .prefetched)
     #expect(!held.hasRoom)
-    held.finish(jobs[0], .nackRequeue)
+    held.settle(jobs[0], as: .nackRequeue)
     #expect(held.hasRoom)
   }
 
   @Test func `tasks start in the order of delivery, and one that waits again after all others`() {
     let jobs = add(4)
     held.move(jobs[0], to: .publishing)
-    held.finish(jobs[2], .nackRequeue)
+    held.settle(jobs[2], as: .nackRequeue)
     held.move(jobs[0], to: .prefetched)
     var order: [Int] = []
-    while let next = held.next() {
+    while let next = held.nextToStart() {
       order.append(jobs.firstIndex { $0 === next } ?? -1)
       held.move(next, to: .running)
     }
@@ -56,8 +56,8 @@ import Testing
   }
 
   @Test func `the number of empty tasks is limited`() {
-    while held.hasRoom, held.waiting < 1_000_000 { held.add(job()) }
-    #expect(held.waiting < 200_000)
+    while held.hasRoom, held.prefetchedCount < 1_000_000 { held.add(job()) }
+    #expect(held.prefetchedCount < 200_000)
   }
 
   @Test func `every state can be reached from a delivery, and leads to a settled task`() {
@@ -82,18 +82,18 @@ import Testing
 
   @Test func `finished tasks are acknowledged together, except those after an unfinished one`() {
     let jobs = add(6)
-    for index in [0, 1, 3, 4] { held.finish(jobs[index], .ack) }
+    for index in [0, 1, 3, 4] { held.settle(jobs[index], as: .ack) }
     #expect(acks() == ["2 and all before", "4", "5"])
-    held.finish(jobs[2], .ack)
+    held.settle(jobs[2], as: .ack)
     #expect(acks() == ["3"])
     #expect(acks() == [])
   }
 
   @Test func `a task that returns to its queue does not prevent an acknowledgement of several`() {
     let jobs = add(3)
-    held.finish(jobs[1], .rejectRequeue)
-    held.finish(jobs[0], .ack)
-    held.finish(jobs[2], .ack)
+    held.settle(jobs[1], as: .rejectRequeue)
+    held.settle(jobs[0], as: .ack)
+    held.settle(jobs[2], as: .ack)
     let (returns, acks) = takeNews()
     #expect(returns.map(\.tag.number) == [2])
     #expect(acks.map(\.tag) == [jobs[2].delivery.tag])
@@ -105,7 +105,7 @@ import Testing
   func `every task is in one state, and each end is reported to the broker once`(seed: UInt64) {
     var random = SeededRandom(seed: seed)
     var (session, delivered) = (1, 0)
-    var (states, ends) = ([(job: Job, state: TaskState)](), [Delivery.Tag: Delivery.Disposition]())
+    var (states, ends) = ([(job: HeldTask, state: TaskState)](), [Delivery.Tag: Delivery.Disposition]())
     /// What the broker would redeliver, if this session ended.
     var unsettled: Set<Delivery.Tag> = []
     for step in 1...400 {
@@ -119,7 +119,7 @@ import Testing
         states.append((job, .prefetched))
         unsettled.insert(job.delivery.tag)
       case 5..<7:
-        if let next = held.next() {
+        if let next = held.nextToStart() {
           #expect(states.first { $0.job === next }?.state == .prefetched)
           held.move(next, to: .running)
           for index in states.indices where states[index].job === next { states[index].state = .running }
@@ -127,7 +127,9 @@ import Testing
       case 7..<9:
         let next = [TaskState.prefetched, .running, .publishing, .unpublishable].randomElement(
           using: &random)!
-        if let index, state != .settled, states[index].job.claim == .open, state.allowsTransition(to: next) {
+        if let index, state != .settled, states[index].job.ackState == .unacked,
+          state.allowsTransition(to: next)
+        {
           held.move(states[index].job, to: next)
           states[index].state = next
         }
@@ -135,12 +137,12 @@ import Testing
         if let index, state != .settled {
           let end = [Delivery.Disposition.ack, .nackRequeue, .rejectRequeue, .reject].randomElement(
             using: &random)!
-          held.finish(states[index].job, end)
+          held.settle(states[index].job, as: end)
           states[index].state = .settled
           if states[index].job.delivery.tag.session == session { ends[states[index].job.delivery.tag] = end }
         }
       case 12 where Int.random(in: 0..<8, using: &random) == 0:
-        held.sessionEnded(of: queue)
+        held.orphanTasks(of: queue)
         (session, delivered, unsettled) = (session + 1, 0, [])
         for index in states.indices where states[index].state != .running { states[index].state = .settled }
       default:
@@ -163,10 +165,10 @@ import Testing
       for state in states { counts[state.state, default: 0] += 1 }
       let rest = held.all { _ in true }.count
       #expect(
-        [held.waiting, held.running, held.publishing, held.stuck, rest]
+        [held.prefetchedCount, held.runningCount, held.publishingCount, held.unpublishableCount, rest]
           == [TaskState.prefetched, .running, .publishing, .unpublishable].map { counts[$0] ?? 0 }
           + [states.count - (counts[.settled] ?? 0)])
-      #expect(held.isEmpty == (rest == held.stuck))
+      #expect(held.isIdle == (rest == held.unpublishableCount))
     }
   }
 
@@ -178,7 +180,7 @@ import Testing
     var isAcknowledged = [Bool](repeating: false, count: count + 1)
     var (isEnded, reached, wrong) = (isAcknowledged, 0, 0)
     for (index, number) in (1...count).shuffled(using: &random).enumerated() {
-      held.finish(jobs[number - 1], .ack)
+      held.settle(jobs[number - 1], as: .ack)
       isEnded[number] = true
       guard index % 100 == 99 else { continue }
       for ack in takeNews().acks {
@@ -194,6 +196,6 @@ import Testing
     }
     #expect(wrong == 0)
     #expect(isAcknowledged.dropFirst().allSatisfy { $0 })
-    #expect(held.isEmpty)
+    #expect(held.isIdle)
   }
 }

@@ -8,7 +8,7 @@ internal import SystemSupport
 ///    running.
 /// 2. Tasks with one recorded start run side by side, because most of them are innocent. For a minute after one has come
 ///    back with its record, each of them runs alone, so that others are not taken for such a task, too.
-struct Suspects: ~Copyable {
+struct PoisonDetector: ~Copyable {
   enum Finding {
     case harmless
     /// The task's start must be recorded in a copy before the task runs.
@@ -16,28 +16,28 @@ struct Suspects: ~Copyable {
   }
 
   /// Tasks that start within this time of one another may have been running in the same dead worker.
-  private static let closeTogether = Duration.seconds(1)
+  private static let simultaneousStartWindow = Duration.seconds(1)
   /// After this time, the next task that came back with its record may run: one that kills its worker mostly does so at
   /// once.
-  private static let trialTime = Duration.seconds(10)
+  private static let isolationDuration = Duration.seconds(10)
 
-  private let clock: LoopTimer
-  private let jobs: Int
+  private let timer: LoopTimer
+  private let concurrency: Int
   /// How many tasks one process may have.
-  private let size: Int
+  private let maxTasksPerProcess: Int
   /// Those of the last second, and whether each was the first one of its task.
   private var recordedStarts: [(time: Instant, isFirst: Bool)] = []
   /// Until when a task that has come back with its record makes others suspicious.
-  private var alarmEnd = Instant.past
+  private var heightenedSuspicionDeadline = Instant.past
   /// The last task that was run alone.
-  private weak var tried: Job?
+  private weak var lastIsolatedTask: HeldTask?
   /// The last task that was started of those that may have killed a worker.
-  private weak var suspect: Job?
+  private weak var lastSuspectedTask: HeldTask?
 
-  init(_ options: Worker.Options, clock: LoopTimer) {
-    self.clock = clock
-    jobs = options.jobs
-    size =
+  init(options: Worker.Options, timer: LoopTimer) {
+    self.timer = timer
+    concurrency = options.jobs
+    maxTasksPerProcess =
       switch options.command?.mode {
       case .batch(_, let size, _): size
       case .resident(_, let window, _): window
@@ -49,56 +49,62 @@ struct Suspects: ~Copyable {
   ///
   /// Where the queue counts nothing, every returned task is suspicious while workers die, but in a second no more of
   /// them than a worker runs at a time.
-  mutating func screen(_ job: Job, running: Int) -> Finding {
-    recordedStarts.removeAll { [clock] in $0.time + Self.closeTogether <= clock.currentTime() }
+  mutating func screen(_ job: HeldTask, runningCount running: Int) -> Finding {
+    recordedStarts.removeAll { [clock = timer] in
+      $0.time + Self.simultaneousStartWindow <= clock.currentTime()
+    }
     let history = job.history
-    if history.starts > 0, history.isReturned { alarmEnd = clock.currentTime() + DeathTrace.concern }
-    guard !history.hasKilledWorkers else { return .harmless }
-    guard history.isUncounted else { return history.isSuspicious ? .mayBePoison : .harmless }
+    if history.recordedStarts > 0, history.isRedelivered {
+      heightenedSuspicionDeadline = timer.currentTime() + CrashMarker.crashRelevanceDuration
+    }
+    guard !history.isPoison else { return .harmless }
+    guard history.isUncountedRedelivery else { return history.mayBePoison ? .mayBePoison : .harmless }
     // If one that has just started killed this worker now, the copy would be there beside its original.
-    if let suspect, suspect.state == .running, clock.currentTime() < suspect.started + Self.closeTogether {
+    if let suspect = lastSuspectedTask, suspect.state == .running,
+      timer.currentTime() < suspect.startTime + Self.simultaneousStartWindow
+    {
       return .harmless
     }
-    guard running + recordedStarts.count < jobs * size else { return .harmless }
-    let hasWorkerCrashed = job.queue.deaths.search()
+    guard running + recordedStarts.count < concurrency * maxTasksPerProcess else { return .harmless }
+    let hasWorkerCrashed = job.queue.crashMarker.placeAndCheckForCrash()
     return hasWorkerCrashed ? .mayBePoison : .harmless
   }
 
   /// Records that a suspicious task starts, which is to be replaced, while others are running.
   ///
   /// - Returns: the number of starts that its copy records.
-  mutating func recordStart(of history: DeliveryHistory, running: Int) -> Int {
-    let isFirst = history.starts == 0
+  mutating func recordStart(of history: DeliveryHistory, runningCount running: Int) -> Int {
+    let isFirst = history.recordedStarts == 0
     let alike = recordedStarts.count { $0.isFirst == isFirst }
     let mayHaveRun =
-      switch (isFirst, size) {
+      switch (isFirst, maxTasksPerProcess) {
       // With its record, it ran alone.
-      case (false, _): history.isReturned && alike == 0
-      case (true, 1): running + recordedStarts.count < jobs
+      case (false, _): history.isRedelivered && alike == 0
+      case (true, 1): running + recordedStarts.count < concurrency
       // Tasks of a batch that only fills count as running.
-      case (true, _): alike < jobs * size
+      case (true, _): alike < concurrency * maxTasksPerProcess
       }
-    guard mayHaveRun else { return history.starts }
-    recordedStarts.append((clock.currentTime(), isFirst))
-    return history.starts + 1
+    guard mayHaveRun else { return history.recordedStarts }
+    recordedStarts.append((timer.currentTime(), isFirst))
+    return history.recordedStarts + 1
   }
 
   /// Whether a task must run alone.
-  func isTrial(_ job: Job) -> Bool {
-    let starts = job.history.starts
-    return starts > 1 || (starts == 1 && clock.currentTime() < alarmEnd)
+  func mustRunIsolated(_ job: HeldTask) -> Bool {
+    let starts = job.history.recordedStarts
+    return starts > 1 || (starts == 1 && timer.currentTime() < heightenedSuspicionDeadline)
   }
 
   /// Notes a task that starts.
-  mutating func started(_ job: Job) {
-    if isTrial(job) { tried = job }
-    if job.history.isReturned || job.history.starts > 0 { suspect = job }
+  mutating func didStart(_ job: HeldTask) {
+    if mustRunIsolated(job) { lastIsolatedTask = job }
+    if job.history.isRedelivered || job.history.recordedStarts > 0 { lastSuspectedTask = job }
   }
 
   /// When the next task that must run alone may start; `past` for now.
-  var nextTrial: Instant {
-    guard let tried, tried.state == .running else { return .past }
-    return tried.started + Self.trialTime
+  var nextIsolatedRunTime: Instant {
+    guard let tried = lastIsolatedTask, tried.state == .running else { return .past }
+    return tried.startTime + Self.isolationDuration
   }
 }
 
@@ -107,17 +113,17 @@ struct Suspects: ~Copyable {
 /// A classic queue marks a task as redelivered whatever the reason, also after a look at it or a regular stop. So a
 /// worker that gets such tasks leaves a locked file, which it removes when it stops. The file of a dead worker stays, and
 /// is unlocked: who finds it gives it the time as its name, for all other workers.
-struct DeathTrace: ~Copyable {
+struct CrashMarker: ~Copyable {
   /// How long after its discovery a death concerns the other workers: by then they have its tasks.
-  static let concern = Duration.seconds(60)
+  static let crashRelevanceDuration = Duration.seconds(60)
   /// How long an answer is used.
-  private static let lease = Duration.seconds(1)
-  private static let mark = "dead-"
+  private static let cacheTimeToLive = Duration.seconds(1)
+  private static let deadPrefix = "dead-"
 
   private let directory: FilePath?
   private let disk: Disk
-  private var file: Disk.OpenFile?
-  private var answer: (isFound: Bool, end: Instant)?
+  private var ownFile: Disk.OpenFile?
+  private var cachedResult: (isFound: Bool, end: Instant)?
 
   /// The directory belongs to the work queue; nil means that no file would outlive a worker.
   init(in directory: FilePath?, disk: Disk = Disk()) {
@@ -127,57 +133,57 @@ struct DeathTrace: ~Copyable {
   /// Looks for the files of workers, and leaves one.
   ///
   /// - Returns: whether there is that of a dead one, or none can be left.
-  mutating func search() -> Bool {
-    if let answer, !answer.end.hasPassed { return answer.isFound }
+  mutating func placeAndCheckForCrash() -> Bool {
+    if let answer = cachedResult, !answer.end.hasPassed { return answer.isFound }
     var isFound = true
     do throws(FileError) {
-      isFound = try look()
+      isFound = try scanDirectory()
     } catch {
       // Without descriptors or memory, tasks cannot be replaced, either.
       guard ![EMFILE, ENFILE, ENOMEM].contains(error.code) else { return false }
     }
-    answer = (isFound, .after(Self.lease))
+    cachedResult = (isFound, .after(Self.cacheTimeToLive))
     return isFound
   }
 
-  private mutating func look() throws(FileError) -> Bool {
+  private mutating func scanDirectory() throws(FileError) -> Bool {
     guard let directory else { return true }
     try disk.makeDirectories(directory)
     var isFound = false
     for name in try disk.list(directory) where !name.hasPrefix(".") {
       do throws(FileError) {
-        if try isDeath(name, directory + "/\(name)") { isFound = true }
+        if try examineMarker(named: name, at: directory + "/\(name)") { isFound = true }
       } catch let error where error.code == ENOENT {
         // Another worker has removed or renamed it.
       }
     }
-    if file == nil {
+    if ownFile == nil {
       let own = try disk.open(
         directory + "/\(getpid())-\(disk.wallClockNanoseconds())", flags: O_CREAT | O_RDWR)
       _ = try disk.tryLock(own)
-      file = consume own
+      ownFile = consume own
     }
     return isFound
   }
 
-  private func isDeath(_ name: String, _ path: FilePath) throws(FileError) -> Bool {
+  private func examineMarker(named name: String, at path: FilePath) throws(FileError) -> Bool {
     let now = disk.wallClockNanoseconds()
-    if name.hasPrefix(Self.mark), let time = UInt64(name.dropFirst(Self.mark.count)) {
+    if name.hasPrefix(Self.deadPrefix), let time = UInt64(name.dropFirst(Self.deadPrefix.count)) {
       // Also after the clock was set back.
-      let isRecent = Duration.nanoseconds(max(now, time) - min(now, time)) < Self.concern
+      let isRecent = Duration.nanoseconds(max(now, time) - min(now, time)) < Self.crashRelevanceDuration
       if !isRecent { try disk.remove(path) }
       return isRecent
     }
     let other = try disk.open(path, flags: O_RDWR)
     guard try disk.tryLock(other) else { return false }
     try disk.rename(
-      path, to: FilePath(bytes: Array(path.bytes.dropLast(name.utf8.count))) + "\(Self.mark)\(now)")
+      path, to: FilePath(bytes: Array(path.bytes.dropLast(name.utf8.count))) + "\(Self.deadPrefix)\(now)")
     return true
   }
 
   /// Removes this worker's file: it stops as it was asked to.
   mutating func remove() {
-    guard let file = file.take() else { return }
+    guard let file = ownFile.take() else { return }
     // A file that stays makes the next worker careful, no more.
     try? disk.remove(file.path)
   }

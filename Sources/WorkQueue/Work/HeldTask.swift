@@ -4,7 +4,7 @@ package import SystemSupport
 /// A task that the worker holds, from its delivery until it is settled.
 ///
 /// This is a class, because a message is large and many parts of the worker refer to the same task.
-package final class Job {
+package final class HeldTask {
   /// The memory that a held task takes beside its body, in bytes.
   private static let estimatedOverhead: Int = 512
 
@@ -13,18 +13,18 @@ package final class Job {
   package private(set) var delivery: Delivery
   package private(set) var history: DeliveryHistory
   /// When `delivery` arrived, which is about when the broker's consumer timeout began to run.
-  private(set) var received: Instant
+  private(set) var deliveryTime: Instant
 
   // MARK: Changed by the task table
 
   private(set) var state: TaskState = .new
-  package private(set) var claim: Claim = .open
+  package private(set) var ackState: AckState = .unacked
   /// The position of `delivery` among all deliveries to this worker, counted from 1.
-  var place: Int = 0
+  var sequenceNumber: Int = 0
   /// Whether the task uses up one of the worker's prefetch slots while its publish is unconfirmed.
-  var takesPlace: Bool = true
+  var countsAgainstPrefetch: Bool = true
   /// The publish that the task waits for, or waited for last; an earlier publish of the task is cancelled.
-  var outgoing: TaskPublish?
+  var currentPublish: TaskPublish?
 
   // MARK: Changed by the scheduler and the runners
 
@@ -33,17 +33,17 @@ package final class Job {
   /// The number of this attempt, counted from 1 over all workers; 0 until the attempt begins.
   package private(set) var attempt: Int = 0
   /// When the attempt began; until then, when the task was delivered.
-  package private(set) var started: Instant
+  package private(set) var startTime: Instant
   /// Whether the work has started, which it has not if the attempt ended without a run.
-  package internal(set) var isStarted: Bool = false
+  package internal(set) var hasStarted: Bool = false
   /// Whether a resident process has exited before its first result while this was its oldest task.
-  var endedProcess: Bool = false
+  var hasSeenEarlyExit: Bool = false
   /// The process that works on the task.
   var commandPID: Int32?
   /// The last progress that the command has reported on descriptor 3.
   package internal(set) var progress: String?
   /// Whether the worker has warned that the task is close to the consumer timeout.
-  var isReportedAsLong: Bool = false
+  var hasTimeoutWarning: Bool = false
 
   // MARK: Changed by the settler
 
@@ -63,22 +63,22 @@ package final class Job {
     self.delivery = delivery
     self.queue = queue
     history = delivery.history
-    received = now
-    started = now
+    deliveryTime = now
+    startTime = now
   }
 
   package var messageID: String? { delivery.message.properties.messageID }
   /// Whether the task's channel has closed, so that the broker redelivers a task that this worker still holds.
-  var isStale: Bool { claim == .connectionLost }
+  var isOrphaned: Bool { ackState == .orphaned }
   var isCancelled: Bool { !cancellers.isEmpty }
   /// When the attempt ended; meaningful only while there is a `result`.
-  var ended: Instant { started + (result?.duration ?? .zero) }
+  var endTime: Instant { startTime + (result?.duration ?? .zero) }
   /// An estimate of the memory that the task takes, in bytes.
-  var size: Int { message.body.count + Self.estimatedOverhead }
+  var estimatedByteCount: Int { message.body.count + Self.estimatedOverhead }
 
   /// Moves the task to another state.
   ///
-  /// Only `Tasks` calls this, because it counts the tasks in each state.
+  /// Only `TaskTable` calls this, because it counts the tasks in each state.
   func transition(to next: TaskState) {
     assert(state.allowsTransition(to: next), "a task cannot move from \(state) to \(next)")
     state = next
@@ -86,32 +86,32 @@ package final class Job {
 
   /// Records whether the delivery can still be acked.
   ///
-  /// Only `Tasks` calls this, because it counts the orphaned tasks of each queue.
-  func changeClaim(to next: Claim) {
-    assert(claim.allowsTransition(to: next), "a delivery cannot move from \(claim) to \(next)")
-    claim = next
+  /// Only `TaskTable` calls this, because it counts the orphaned tasks of each queue.
+  func changeAckState(to next: AckState) {
+    assert(ackState.allowsTransition(to: next), "a delivery cannot move from \(ackState) to \(next)")
+    ackState = next
   }
 
   /// Numbers the attempt that begins now.
-  func start(number: Int, attempt: Int, at now: Instant) {
+  func beginAttempt(number: Int, attempt: Int, at now: Instant) {
     self.number = number
     self.attempt = attempt
-    started = now
+    startTime = now
   }
 
   /// Replaces the orphaned delivery by its redelivery, whose tag can be acked.
-  func deliveredAgain(_ redelivery: Delivery, at now: Instant) {
-    changeClaim(to: .open)
+  func reattach(_ redelivery: Delivery, at now: Instant) {
+    changeAckState(to: .unacked)
     delivery = redelivery
     history = redelivery.history
-    received = now
-    takesPlace = true
+    deliveryTime = now
+    countsAgainstPrefetch = true
   }
 }
 
-extension Job: CommandTask {
+extension HeldTask: CommandTask {
   var message: Message { delivery.message }
   var queueName: String { queue.name }
   var origin: (exchange: String, routingKey: String) { delivery.origin }
-  var wasDelivered: Bool { history.wasDelivered }
+  var wasDelivered: Bool { history.wasDeliveredBefore }
 }

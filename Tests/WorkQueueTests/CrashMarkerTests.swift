@@ -6,7 +6,7 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.alone) struct DeathTraceTests {
+@Suite(.alone) struct CrashMarkerTests {
   private let scratch: Scratch
 
   init() throws { scratch = try Scratch() }
@@ -14,22 +14,22 @@ import Testing
   @Test func `tells later workers of a dead one, and nobody of those that run or stopped`() {
     let directory = FilePath("\(scratch.path)/q")
     var answers: [Bool] = []
-    var running = DeathTrace(in: directory)
-    answers.append(running.search())
+    var running = CrashMarker(in: directory)
+    answers.append(running.placeAndCheckForCrash())
     do {
-      var stopped = DeathTrace(in: directory)
-      answers.append(stopped.search())
+      var stopped = CrashMarker(in: directory)
+      answers.append(stopped.placeAndCheckForCrash())
       stopped.remove()
     }
     do {
       // Its file is closed, and stays.
-      var dead = DeathTrace(in: directory)
-      answers.append(dead.search())
+      var dead = CrashMarker(in: directory)
+      answers.append(dead.placeAndCheckForCrash())
     }
     #expect(answers == [false, false, false])
-    var third = DeathTrace(in: directory)
-    var fourth = DeathTrace(in: directory)
-    answers = [third.search(), fourth.search(), third.search()]
+    var third = CrashMarker(in: directory)
+    var fourth = CrashMarker(in: directory)
+    answers = [third.placeAndCheckForCrash(), fourth.placeAndCheckForCrash(), third.placeAndCheckForCrash()]
     #expect(answers == [true, true, true])
     running.remove()
   }
@@ -38,16 +38,18 @@ import Testing
     var disk = Disk()
     let directory = FilePath("\(scratch.path)/q")
     do {
-      var dead = DeathTrace(in: directory)
-      _ = dead.search()
+      var dead = CrashMarker(in: directory)
+      _ = dead.placeAndCheckForCrash()
     }
-    var finder = DeathTrace(in: directory)
+    var finder = CrashMarker(in: directory)
     let start = disk.wallClockNanoseconds()
     disk.wallClockNanoseconds = { start + 50_000_000_000 }
-    var second = DeathTrace(in: directory, disk: disk)
+    var second = CrashMarker(in: directory, disk: disk)
     disk.wallClockNanoseconds = { start + 70_000_000_000 }
-    var third = DeathTrace(in: directory, disk: disk)
-    let answers = [finder.search(), second.search(), third.search()]
+    var third = CrashMarker(in: directory, disk: disk)
+    let answers = [
+      finder.placeAndCheckForCrash(), second.placeAndCheckForCrash(), third.placeAndCheckForCrash(),
+    ]
     #expect(answers == [true, true, false])
   }
 
@@ -55,15 +57,15 @@ import Testing
     let directory = "\(scratch.path)/q"
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     try Data().write(to: URL(filePath: "\(directory)/dead-\(UInt64.max)"))
-    var trace = DeathTrace(in: FilePath(directory))
-    let isFound = trace.search()
+    var trace = CrashMarker(in: FilePath(directory))
+    let isFound = trace.placeAndCheckForCrash()
     #expect(!isFound)
   }
 
   @Test func `is careful where no file can be left`() {
-    var none = DeathTrace(in: nil)
-    var unwritable = DeathTrace(in: "/dev/null/q")
-    let answers = [none.search(), unwritable.search()]
+    var none = CrashMarker(in: nil)
+    var unwritable = CrashMarker(in: "/dev/null/q")
+    let answers = [none.placeAndCheckForCrash(), unwritable.placeAndCheckForCrash()]
     #expect(answers == [true, true])
   }
 }
