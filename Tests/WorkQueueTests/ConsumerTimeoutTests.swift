@@ -9,13 +9,13 @@ import Testing
 
   @Test func `learns the consumer timeout from the broker's error text`() {
     var timeout = ConsumerTimeout()
-    #expect(timeout.warningTime == .seconds(1500))
+    #expect(timeout.warningAge == .seconds(1500))
     let reason = """
       PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 6000 ms. \
       This timeout value can be configured, see consumers doc guide to learn more
       """
     #expect(timeout.learn(from: error(reason)) == .seconds(6))
-    #expect(timeout.warningTime == .seconds(5))
+    #expect(timeout.warningAge == .seconds(5))
   }
 
   @Test(
@@ -28,9 +28,9 @@ import Testing
   func `knows the longest time for which the options allow to hold a task`(
     timeout: Int64, killAfter: Int64, prefetch: Int, jobs: Int, mayReturn: Bool, needed: Int64
   ) {
-    let result = ConsumerTimeout.needed(
-      timeout: .seconds(timeout), killAfter: .seconds(killAfter), prefetch: prefetch, jobs: jobs,
-      mayReturn: mayReturn)
+    let result = ConsumerTimeout.requiredLimit(
+      timeout: .seconds(timeout), killAfter: .seconds(killAfter), prefetch: prefetch, concurrency: jobs,
+      requeuesPrefetched: mayReturn)
     #expect(result == .seconds(needed))
   }
 

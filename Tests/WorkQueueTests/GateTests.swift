@@ -8,10 +8,10 @@ import Testing
   @Test func `a paused queue returns its tasks, and the worker takes others until it stops`() {
     let worker = WorkerFixture { $0.queues = ["a", "b"] }
     _ = worker.queues[0].pauses.begin(by: "process")
-    #expect(worker.queues.map { worker.gates.gate(of: $0) } == [.returnsAll, .open])
+    #expect(worker.queues.map { worker.gates.gate(of: $0) } == [.requeuesUnstarted, .open])
     #expect(worker.gates.admitAnyDeliveries)
-    worker.shutdown.begin(.bound)
-    #expect(worker.queues.map { worker.gates.gate(of: $0) } == [.returns, .returns])
+    worker.shutdown.begin(.limitReached)
+    #expect(worker.queues.map { worker.gates.gate(of: $0) } == [.requeuesPrefetched, .requeuesPrefetched])
     #expect(!worker.gates.admitAnyDeliveries)
   }
 }

@@ -17,7 +17,7 @@ import Testing
     calendar.add(failed("a", attempts: 1), after: .seconds(10))
     calendar.remove(failed("a", attempts: 1))
     calendar.add(failed("a", attempts: 2), after: .seconds(20))
-    #expect(calendar.scheduled() == 1)
+    #expect(calendar.scheduledCount() == 1)
   }
 
   @Test func `keeps a scheduled task when another task returns`() {
@@ -25,32 +25,34 @@ import Testing
     calendar.add(failed("a", attempts: 1), after: .seconds(10))
     calendar.remove(failed("b", attempts: 1))
     calendar.remove(failed("a", attempts: 2))
-    #expect(calendar.scheduled() == 1)
+    #expect(calendar.scheduledCount() == 1)
   }
 
   @Test func `expects an overdue task for 10 s, and does not count it as scheduled`() {
     let now = Instant.now
     var calendar = RetryCalendar()
     calendar.add(failed("a", attempts: 1), after: .seconds(5))
-    #expect(calendar.scheduled(after: now + .seconds(6)) == 0)
-    #expect(calendar.next(grace: RetryCalendar.gracePeriod, after: now + .seconds(6)) != nil)
-    #expect(calendar.next(grace: RetryCalendar.gracePeriod, after: now + .seconds(16)) == nil)
+    #expect(calendar.scheduledCount(after: now + .seconds(6)) == 0)
+    #expect(
+      calendar.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: now + .seconds(6)) != nil)
+    #expect(
+      calendar.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: now + .seconds(16)) == nil)
   }
 
   @Test func `expects scheduled retries when they are due within the given time`() throws {
     var calendar = RetryCalendar()
     let now = Instant.now
-    #expect(calendar.next(by: .after(.seconds(3600))) == nil)
-    #expect(calendar.next() == nil)
+    #expect(calendar.nextExpectedTime(dueBy: .after(.seconds(3600))) == nil)
+    #expect(calendar.nextExpectedTime() == nil)
     calendar.add(Message(body: [1]), after: .seconds(100))
     calendar.add(Message(body: [2]), after: .seconds(10))
-    #expect(calendar.next(by: .after(.seconds(20))) != nil)
-    #expect(calendar.next(by: .after(.seconds(5))) == nil)
-    let next = try #require(calendar.next())
+    #expect(calendar.nextExpectedTime(dueBy: .after(.seconds(20))) != nil)
+    #expect(calendar.nextExpectedTime(dueBy: .after(.seconds(5))) == nil)
+    let next = try #require(calendar.nextExpectedTime())
     #expect(next > now + .seconds(10))
     #expect(next < now + .seconds(20))
-    #expect(calendar.next(by: now + .seconds(50), after: now + .seconds(30)) == nil)
-    #expect(calendar.next(by: now + .seconds(110), after: now + .seconds(30)) != nil)
-    #expect(calendar.next(by: now + .seconds(3800), after: now + .seconds(200)) == nil)
+    #expect(calendar.nextExpectedTime(dueBy: now + .seconds(50), now: now + .seconds(30)) == nil)
+    #expect(calendar.nextExpectedTime(dueBy: now + .seconds(110), now: now + .seconds(30)) != nil)
+    #expect(calendar.nextExpectedTime(dueBy: now + .seconds(3800), now: now + .seconds(200)) == nil)
   }
 }

@@ -36,7 +36,7 @@ import Testing
     var count = 0
     while throttle.gate == .open, count < 1000 {
       count += 1
-      throttle.began(count)
+      throttle.recordAttempt(taskNumber: count)
     }
     #expect(count == burst)
     #expect(clock.nextWakeUp != .never, "it is known when the next one may start")
@@ -47,29 +47,34 @@ import Testing
     let slow = throttle(Throttle.Rate(1, in: .seconds(3600)))
     let first = slow.gate
     #expect(first == .open)
-    slow.began(1)
+    slow.recordAttempt(taskNumber: 1)
     let gate = slow.gate
-    #expect(gate == .returns)
+    #expect(gate == .requeuesPrefetched)
     let quick = throttle(Throttle.Rate(2, in: .seconds(60)))
-    quick.began(1)
+    quick.recordAttempt(taskNumber: 1)
     let other = quick.gate
-    #expect(other == .waits)
-    #expect(Throttle.Rate(2, in: .seconds(60)).prefetch == 2)
-    #expect(Throttle.Rate(1, in: .seconds(3600)).prefetch == 1)
-    #expect(Throttle.Rate(100, in: .seconds(1)).prefetch == 6000)
+    #expect(other == .holdsPrefetched)
+    #expect(Throttle.Rate(2, in: .seconds(60)).maxUsefulPrefetch == 2)
+    #expect(Throttle.Rate(1, in: .seconds(3600)).maxUsefulPrefetch == 1)
+    #expect(Throttle.Rate(100, in: .seconds(1)).maxUsefulPrefetch == 6000)
   }
 
   @Test func `an outage of the command ends with a run that began after it`() {
     let throttle = throttle()
     let running = Instant.now
     let news = (1...2).map { _ -> Bool? in
-      guard case .retry(_, let isNewReason) = throttle.commandFailed("no such file", atStart: true) else {
+      guard
+        case .retry(_, let isNewReason) = throttle.recordOutage(reason: "no such file", isSpawnFailure: true)
+      else {
         return nil
       }
       return isNewReason
     }
     #expect(news == [true, false])
-    let ends = [throttle.commandRan(at: running) != nil, throttle.commandRan(at: .now) != nil]
+    let ends = [
+      throttle.recordFinishedRun(startedAt: running) != nil,
+      throttle.recordFinishedRun(startedAt: .now) != nil,
+    ]
     #expect(ends == [false, true], "the first run began before")
     let rest = throttle.gate
     #expect(rest == .open)
@@ -79,8 +84,9 @@ import Testing
     let throttle = throttle(pauseAfter: 3)
     func ended(_ number: Int, isSuccess: Bool) -> Pause? {
       Pause(
-        throttle.ended(
-          number, isFirst: true, of: Message(body: Array("\(number)".utf8)), isSuccess: isSuccess))
+        throttle.recordResult(
+          taskNumber: number, isFirstAttempt: true, message: Message(body: Array("\(number)".utf8)),
+          isSuccess: isSuccess))
     }
     let first = [false, false, true, false, false].enumerated().map {
       ended($0.offset, isSuccess: $0.element)
@@ -89,15 +95,15 @@ import Testing
     let third = ended(6, isSuccess: false)
     #expect(third == Pause(failures: 3, delay: .seconds(100)))
     let pause = throttle.gate
-    #expect(pause == .returnsAll)
+    #expect(pause == .requeuesUnstarted)
     let other = ended(7, isSuccess: false)
     #expect(other == nil, "one that ran already changes nothing")
-    throttle.began(8)
+    throttle.recordAttempt(taskNumber: 8)
     let isProbe = throttle.isProbe(8)
     #expect(isProbe)
     let probe = ended(8, isSuccess: false)
     #expect(probe == Pause(failures: 5, delay: .seconds(200)))
-    throttle.began(9)
+    throttle.recordAttempt(taskNumber: 9)
     let success = ended(9, isSuccess: true)
     #expect(success == Pause())
     let end = throttle.gate
@@ -107,10 +113,14 @@ import Testing
   @Test func `one task that fails again and again causes no pause`() {
     let throttle = throttle(pauseAfter: 2)
     let changes = (1...9).map {
-      Pause(throttle.ended($0, isFirst: $0 == 1, of: Message(body: [1]), isSuccess: false))
+      Pause(
+        throttle.recordResult(
+          taskNumber: $0, isFirstAttempt: $0 == 1, message: Message(body: [1]), isSuccess: false))
     }
     #expect(changes.allSatisfy { $0 == nil })
-    let equal = Pause(throttle.ended(10, isFirst: true, of: Message(body: [1]), isSuccess: false))
+    let equal = Pause(
+      throttle.recordResult(
+        taskNumber: 10, isFirstAttempt: true, message: Message(body: [1]), isSuccess: false))
     #expect(equal == Pause(failures: 2, delay: .seconds(100)))
   }
 }

@@ -14,11 +14,11 @@ final class WorkerFixture {
 
   let environment: WorkerEnvironment
   let tasks: TaskTable
-  let shutdown: Stop
+  let shutdown: Shutdown
   let gates: Gates
   let sourceBroker: SourceBroker
   let settler: Settler
-  let scheduler: Workbench
+  let scheduler: TaskScheduler
   private let recording = Recording()
   private var receivedCount = 0
 
@@ -37,14 +37,14 @@ final class WorkerFixture {
       options: options, brokers: brokers, connectionOptions: Connection.Options(), timer: clock
     ) { [recording] in recording.events.append($0) }
     tasks = TaskTable(timer: clock)
-    shutdown = Stop(gracePeriod: options.grace, timer: clock)
+    shutdown = Shutdown(gracePeriod: options.grace, timer: clock)
     let throttle = Throttle(
       rate: options.rate, pauseAfter: options.pauseAfter, policy: options.policy, timer: clock)
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     sourceBroker = SourceBroker(configuredBrokers: brokers)
     settler = Settler(
       environment: environment, tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker)
-    scheduler = Workbench(
+    scheduler = TaskScheduler(
       environment: environment, tasks: tasks, shutdown: shutdown, throttle: throttle,
       sourceBroker: sourceBroker,
       settler: settler)
@@ -63,7 +63,8 @@ final class WorkerFixture {
 
   /// Gives the scheduler a delivery whose message id is its body; the tags count from 1.
   @discardableResult
-  func deliver(_ body: String, from queueIndex: Int = 0, isRedelivered: Bool = false) -> Workbench.Arrival {
+  func deliver(_ body: String, from queueIndex: Int = 0, isRedelivered: Bool = false) -> TaskScheduler.Arrival
+  {
     var message = Message(body: Array(body.utf8))
     message.properties.messageID = body
     message.properties.timestamp = 1
@@ -76,9 +77,9 @@ final class WorkerFixture {
   func runTurn(after duration: Duration = .zero) {
     advanceTime(by: duration)
     scheduler.advance()
-    scheduler.checkAges()
-    for queue in queues { scheduler.heedGate(of: queue) }
-    scheduler.start(awaitsReceipt: false)
+    scheduler.enforceConsumerTimeout()
+    for queue in queues { scheduler.requeueIfGated(queue) }
+    scheduler.startTasks(hasPendingBarrier: false)
     tasks.assertConsistency(of: queues)
   }
 }

@@ -29,7 +29,7 @@ final class ConnectionManager {
   private let queue: TaskQueue
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
-  private let shutdown: Stop
+  private let shutdown: Shutdown
   private let sourceBroker: SourceBroker
   var connector: ReconnectingConnection
 
@@ -53,7 +53,7 @@ final class ConnectionManager {
   private(set) var lastStatusRequestTime: Instant
 
   init(
-    queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Stop,
+    queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown,
     sourceBroker: SourceBroker
   ) {
     self.queue = queue

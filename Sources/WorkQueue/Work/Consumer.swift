@@ -51,7 +51,7 @@ final class Consumer: MonitoredConsumer {
   let connectionManager: ConnectionManager
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
-  private let shutdown: Stop
+  private let shutdown: Shutdown
   private let gates: Gates
   private let sourceBroker: SourceBroker
   private var listener: Listener
@@ -72,7 +72,7 @@ final class Consumer: MonitoredConsumer {
   private var isQueueMissing: Bool = false
 
   init(
-    queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Stop, gates: Gates,
+    queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, gates: Gates,
     sourceBroker: SourceBroker
   ) {
     self.queue = queue
@@ -254,7 +254,7 @@ final class Consumer: MonitoredConsumer {
     // Even the default priority is sent, because RabbitMQ refuses it for a stream, which cannot be a work queue.
     var arguments: FieldTable = ["x-priority": .int32(environment.options.priority)]
     if connectionManager.supportsConsumerTimeouts, acceptsConsumerTimeout {
-      arguments["x-consumer-timeout"] = .int64(ConsumerTimeout.longest.milliseconds)
+      arguments["x-consumer-timeout"] = .int64(ConsumerTimeout.requestedLimit.milliseconds)
     }
     try connection?.consume(
       queue: queue.name, consumerTag: consumerTag, prefetch: prefetch, manualAck: true, arguments: arguments)

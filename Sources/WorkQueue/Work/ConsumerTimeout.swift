@@ -6,15 +6,15 @@ internal import AMQP
 /// limit for a quorum queue, and a classic queue has none.
 struct ConsumerTimeout {
   /// RabbitMQ's default.
-  static let usual = Duration.seconds(1800)
+  static let brokerDefault = Duration.seconds(1800)
   /// What a worker requests: it limits its tasks itself. (RabbitMQ 4.3.6 fails with a limit of 300 years.)
-  static let longest = Duration.seconds(30 * 86_400)
+  static let requestedLimit = Duration.seconds(30 * 86_400)
 
-  var limit = usual
+  var limit = brokerDefault
   /// How long after a task's delivery a warning is reported.
-  var warningTime: Duration { limit * 5 / 6 }
+  var warningAge: Duration { limit * 5 / 6 }
   /// How long a task may wait for its start: it needs the rest of the time to run.
-  var longestWait: Duration { limit / 2 }
+  var maxPrefetchedWait: Duration { limit / 2 }
 
   /// How long a task may stay unacked while its copy cannot be published.
   var maxPublishWait: Duration { limit * 19 / 20 }
@@ -35,14 +35,15 @@ struct ConsumerTimeout {
 
   /// The longest time from a task's delivery to its acknowledgement when commands are limited to `timeout`, at most a day.
   ///
-  /// Tasks that were prefetched before it run first. One that `mayReturn` waits for `longestWait` at most.
-  static func needed(
-    timeout: Duration, killAfter: Duration, prefetch: Int, jobs: Int, mayReturn: Bool
+  /// Tasks that were prefetched before it run first. One that `mayReturn` waits for `maxPrefetchedWait` at most.
+  static func requiredLimit(
+    timeout: Duration, killAfter: Duration, prefetch: Int, concurrency jobs: Int,
+    requeuesPrefetched mayReturn: Bool
   ) -> Duration {
     let day = Duration.seconds(86_400)
     // Limited before the multiplication, so that it cannot overflow.
     let run = min(timeout, day) + min(killAfter, day)
     let wait = prefetch == 0 ? day : run * ((prefetch + jobs - 1) / jobs)
-    return min(run + min(wait, mayReturn ? usual / 2 : day), day)
+    return min(run + min(wait, mayReturn ? brokerDefault / 2 : day), day)
   }
 }

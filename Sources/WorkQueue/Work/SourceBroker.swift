@@ -36,7 +36,7 @@ final class SourceBroker {
   func recordAnnouncement() { hasBeenAnnounced = true }
 
   /// Records that the consumers request their own consumer timeout, as RabbitMQ 4.3 allows.
-  func recordRequestedTimeout() { consumerTimeout.limit = ConsumerTimeout.longest }
+  func recordRequestedTimeout() { consumerTimeout.limit = ConsumerTimeout.requestedLimit }
 
   /// Records the broker's consumer timeout if that is why it has closed a channel.
   ///

@@ -4,9 +4,9 @@ package import AMQP
 package enum StopReason: Equatable, Sendable {
   case signal(Int32)
   /// It has reached its bound.
-  case bound
+  case limitReached
   /// This number of tasks has failed in a row, and a bounded run does not wait until that is over.
-  case failing(tasks: Int)
+  case tooManyFailures(taskCount: Int)
   /// The command cannot be run; `isDraft` when memory or processes are short, or the program is being written.
   case unrunnable(String, isTemporary: Bool)
   /// An error that a new connection would not resolve, or that lasted too long.
@@ -15,7 +15,7 @@ package enum StopReason: Equatable, Sendable {
   /// Whether nothing more can be done for the tasks that the worker holds.
   var isFailure: Bool {
     switch self {
-    case .signal, .bound, .failing: false
+    case .signal, .limitReached, .tooManyFailures: false
     case .unrunnable, .failure: true
     }
   }

@@ -38,7 +38,7 @@ extension Worker {
     package var answers = OutputRouting()
     /// Where tasks are parked; nil means a queue for each work queue.
     package var failedQueue: String?
-    package var bounds = Bounds()
+    package var bounds = RunLimits()
     /// How long running tasks may take after the first signal; nil means no limit.
     package var grace: Duration?
     /// Maximum rate of starts; nil means no limit.
@@ -70,13 +70,14 @@ extension Worker {
       if acknowledges, let version, !version.supportsPerConsumerTimeout, let command,
         let timeout = command.timeout
       {
-        let prefetch = Int(bounds.prefetch(prefetch))
-        let needed = ConsumerTimeout.needed(
-          timeout: timeout, killAfter: command.killAfter, prefetch: prefetch, jobs: jobs,
-          mayReturn: command.mode == .perTask)
+        let prefetch = Int(bounds.limitedPrefetch(prefetch))
+        let needed = ConsumerTimeout.requiredLimit(
+          timeout: timeout, killAfter: command.killAfter, prefetch: prefetch, concurrency: jobs,
+          requeuesPrefetched: command.mode == .perTask)
         let name = "RabbitMQ \(version.major).\(version.minor)"
-        if needed > ConsumerTimeout.usual {
-          warnings.append(.timeoutTooShort(broker: name, needed: needed, usual: ConsumerTimeout.usual))
+        if needed > ConsumerTimeout.brokerDefault {
+          warnings.append(
+            .timeoutTooShort(broker: name, needed: needed, usual: ConsumerTimeout.brokerDefault))
         }
       }
       return warnings

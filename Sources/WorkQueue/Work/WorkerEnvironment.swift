@@ -27,6 +27,6 @@ final class WorkerEnvironment {
     queues = options.queues.map { TaskQueue($0, options: options, at: brokers.addresses.first) }
   }
 
-  /// Whether the worker has several queues (`--also`), so that `Selection` decides which queue may deliver.
+  /// Whether the worker has several queues (`--also`), so that `QueuePrioritizer` decides which queue may deliver.
   var hasMultipleQueues: Bool { queues.count > 1 }
 }

@@ -144,7 +144,7 @@ extension Work {
       options: [
         .value(
           "count", short: "c", "n", common: true, "Exit after this many tasks",
-          apply: OptionValue.integer(1...Int.max) { $0.work.worker.bounds.count = $1 }),
+          apply: OptionValue.integer(1...Int.max) { $0.work.worker.bounds.maxTaskCount = $1 }),
         .flag("drain", aliases: ["burst"], common: true, "Exit once all waiting tasks have been run") {
           $0.work.worker.bounds.drains = true
         },

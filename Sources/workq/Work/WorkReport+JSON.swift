@@ -152,7 +152,7 @@ extension WorkReport {
     var object: JSONObject = [.event: "stopping", .tasks: running, .released: released]
     switch reason {
     case .signal(let number): object[.signal] = number
-    case .bound, .failing: break
+    case .limitReached, .tooManyFailures: break
     case .unrunnable(let reason, _): object[.error] = reason
     case .failure(let failure): object[.error] = failure.detail
     }

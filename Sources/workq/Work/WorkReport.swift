@@ -153,9 +153,9 @@ struct WorkReport {
     switch reason {
     case .signal: console.warning("stopping\(last)\(rest)")
     // The reason follows.
-    case .failing, .unrunnable, .failure:
+    case .tooManyFailures, .unrunnable, .failure:
       if running + released > 0 { console.warning("stopping\(last)\(rest)") }
-    case .bound: console.debug("stopping\(last)\(rest)")
+    case .limitReached: console.debug("stopping\(last)\(rest)")
     }
   }
 

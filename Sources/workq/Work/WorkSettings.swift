@@ -160,7 +160,7 @@ struct WorkSettings: Equatable {
       prefetch ?? UInt16(clamping: options.acknowledges || !also.isEmpty ? running : 10 * running)
     if let rate = options.rate {
       // No task is held for more than a minute.
-      let most = UInt16(clamping: max(rate.prefetch, batchWait > .seconds(60) ? batch ?? 1 : 1))
+      let most = UInt16(clamping: max(rate.maxUsefulPrefetch, batchWait > .seconds(60) ? batch ?? 1 : 1))
       options.prefetch = options.prefetch == 0 ? most : min(options.prefetch, most)
     }
     if let dot { options.dot = dot }

@@ -4,24 +4,24 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct StopTests {
+@Suite(.units) struct ShutdownTests {
   private static let failure = StopReason.failure(AMQPError(.accessRefused, "publish", "no"))
 
   @Test(
     arguments: [
-      ([.bound, .bound], .bound, 1), ([.bound, .signal(15)], .signal(15), 2),
-      ([.signal(15), .bound], .signal(15), 1),
-      ([.signal(2), .signal(15)], .signal(2), 1), ([.bound, failure, .signal(15)], failure, 2),
+      ([.limitReached, .limitReached], .limitReached, 1), ([.limitReached, .signal(15)], .signal(15), 2),
+      ([.signal(15), .limitReached], .signal(15), 1),
+      ([.signal(2), .signal(15)], .signal(2), 1), ([.limitReached, failure, .signal(15)], failure, 2),
       ([.signal(15), failure], failure, 1),
     ] as [([StopReason], StopReason, Int)])
   func `keeps the most severe reason, and reports the first reason and the first signal`(
     reasons: [StopReason], reason: StopReason, news: Int
   ) {
-    let stop = Stop(gracePeriod: nil, timer: LoopTimer())
+    let stop = Shutdown(gracePeriod: nil, timer: LoopTimer())
     var told = 0
     for reason in reasons {
       stop.begin(reason)
-      if stop.takeReason() != nil { told += 1 }
+      if stop.takeUnhandledReason() != nil { told += 1 }
     }
     #expect(stop.reason == reason)
     #expect(told == news)
@@ -29,9 +29,9 @@ import Testing
 
   @Test func `the grace period ends once after a signal, and never after a bound`() {
     let clock = LoopTimer()
-    let bound = Stop(gracePeriod: .zero, timer: clock)
-    let signal = Stop(gracePeriod: .zero, timer: clock)
-    bound.begin(.bound)
+    let bound = Shutdown(gracePeriod: .zero, timer: clock)
+    let signal = Shutdown(gracePeriod: .zero, timer: clock)
+    bound.begin(.limitReached)
     signal.begin(.signal(15))
     clock.beginTurn()
     #expect(!bound.isGracePeriodOver)
@@ -42,7 +42,7 @@ import Testing
 
   @Test func `waits 30 s for confirms at a limit, and 5 s more after a signal`() {
     let worker = WorkerFixture()
-    worker.shutdown.begin(.bound)
+    worker.shutdown.begin(.limitReached)
     worker.shutdown.beginWait(for: .confirms)
     worker.advanceTime(by: .seconds(29))
     #expect(!worker.shutdown.hasTimedOut(.confirms))

@@ -5,23 +5,23 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) final class SelectionTests {
+@Suite(.units) final class QueuePrioritizerTests {
   private let worker = WorkerFixture { $0.queues = ["urgent", "bulk"] }
   private let urgent: FakeConsumer
   private let bulk: FakeConsumer
-  private var prioritizer: Selection<FakeConsumer>
+  private var prioritizer: QueuePrioritizer<FakeConsumer>
 
   init() {
     urgent = FakeConsumer(worker.queues[0])
     bulk = FakeConsumer(worker.queues[1])
-    prioritizer = Selection(consumers: [urgent, bulk], gates: worker.gates, timer: worker.timer)
+    prioritizer = QueuePrioritizer(consumers: [urgent, bulk], gates: worker.gates, timer: worker.timer)
   }
 
   /// Runs a turn, and returns what the urgent queue and the bulk queue may deliver.
   @discardableResult
   private func turn(freeSlots: Int = 4, after duration: Duration = .zero) -> [Demand] {
     worker.advanceTime(by: duration)
-    prioritizer.step(places: freeSlots, wantsTasks: true)
+    prioritizer.update(freeSlots: freeSlots, wantsTasks: true)
     return [urgent, bulk].map(prioritizer.demand)
   }
 

@@ -5,34 +5,34 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct DrainTests {
+@Suite(.units) struct ExitMonitorTests {
   /// The monitor of a worker that is subscribed to one queue.
   private final class Scene {
     let worker: WorkerFixture
     let consumer: FakeConsumer
-    var monitor: Drain<FakeConsumer>
+    var monitor: ExitMonitor<FakeConsumer>
     var retries = RetryCalendar()
     var requeueDeadline = Instant.past
 
-    init(_ setLimits: (inout Bounds) -> Void) {
+    init(_ setLimits: (inout RunLimits) -> Void) {
       worker = WorkerFixture { setLimits(&$0.bounds) }
       consumer = FakeConsumer(worker.queues[0])
       consumer.isSubscribed = true
-      monitor = Drain(
+      monitor = ExitMonitor(
         consumers: [consumer], limits: worker.environment.options.bounds, tasks: worker.tasks,
         gates: worker.gates, timer: worker.timer)
       evaluate()
     }
 
     @discardableResult
-    func evaluate(after duration: Duration = .zero) -> Drain<FakeConsumer>.Verdict {
+    func evaluate(after duration: Duration = .zero) -> ExitMonitor<FakeConsumer>.Verdict {
       worker.runTurn(after: duration)
       return monitor.evaluate(retries: retries, requeueDeadline: requeueDeadline)
     }
 
     /// Waits for the next passive declare, responds to it, and returns the verdict on that response.
     @discardableResult
-    func count(ready: UInt32, consumers: UInt32 = 1) throws -> Drain<FakeConsumer>.Verdict {
+    func count(ready: UInt32, consumers: UInt32 = 1) throws -> ExitMonitor<FakeConsumer>.Verdict {
       evaluate(after: .milliseconds(250))
       try #require(consumer.isStatusPending)
       consumer.respond(ready: ready, consumers: consumers)

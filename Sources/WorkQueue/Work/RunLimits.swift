@@ -1,7 +1,7 @@
 /// When a worker exits by itself.
-package struct Bounds: Equatable, Sendable {
+package struct RunLimits: Equatable, Sendable {
   /// After this number of tasks.
-  package var count: Int?
+  package var maxTaskCount: Int?
   /// As soon as no task waits and none runs.
   package var drains = false
   /// After this time without a task.
@@ -14,14 +14,14 @@ package struct Bounds: Equatable, Sendable {
   package init() {}
 
   /// Whether the run is bounded, so that its exit code depends on the tasks' results.
-  package var isBounded: Bool { count != nil || drains || idleTimeout != nil || maxTime != nil }
+  package var isBounded: Bool { maxTaskCount != nil || drains || idleTimeout != nil || maxTime != nil }
 
   /// Whether the run ends when the queues have no tasks, and so needs every queue to be reachable.
   var stopsWhenIdle: Bool { drains || idleTimeout != nil }
 
   /// The prefetch that receives no more tasks than will be started; 0 means no limit.
-  func prefetch(_ wanted: UInt16) -> UInt16 {
-    guard let count, count > 0, count <= Int(UInt16.max) else { return wanted }
+  func limitedPrefetch(_ wanted: UInt16) -> UInt16 {
+    guard let count = maxTaskCount, count > 0, count <= Int(UInt16.max) else { return wanted }
     return wanted == 0 ? UInt16(count) : min(wanted, UInt16(count))
   }
 }

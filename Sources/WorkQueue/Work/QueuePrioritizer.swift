@@ -9,7 +9,7 @@ internal import SystemSupport
 /// 2. If all queues are empty, each may deliver one task. The first delivery ends this phase.
 /// 3. A subscription that has received its tasks stays, so that the broker still counts the worker as a consumer. It is cancelled
 ///    before one of these tasks is acked, because the broker would fill the free prefetch slot from the same queue.
-struct Selection<Source: MonitoredConsumer> {
+struct QueuePrioritizer<Source: MonitoredConsumer> {
   private enum Phase {
     /// No queue may deliver, because there is no free slot or no usable queue.
     case undecided
@@ -57,7 +57,7 @@ struct Selection<Source: MonitoredConsumer> {
   /// - Parameters:
   ///   - freeSlots: How many more tasks the scheduler can take.
   ///   - wantsTasks: False while `--drain` needs all subscriptions cancelled for its last count.
-  mutating func step(places freeSlots: Int, wantsTasks: Bool) {
+  mutating func update(freeSlots: Int, wantsTasks: Bool) {
     // Nothing is consumed before the first queue was reached, because its tasks come before all others.
     let mayConsume = wantsTasks && consumers[0].wasConnected
     let usable = consumers.filter { mayConsume && isUsable($0) }

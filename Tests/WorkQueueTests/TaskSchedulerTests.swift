@@ -6,7 +6,7 @@ import Testing
 @testable import WorkQueue
 
 /// The scheduler with simulated work, where each dot in a task takes one second of the test's clock.
-@Suite(.units) struct WorkbenchTests {
+@Suite(.units) struct TaskSchedulerTests {
   private func running(in worker: WorkerFixture) -> [String?] { worker.tasks.all(.running).map(\.messageID) }
 
   /// Takes the buffered acks and nacks of the first queue, as "ack 1" and "requeue 2".
@@ -40,12 +40,12 @@ import Testing
   @Test func `begins the shutdown when --count tasks have started, and requeues the others`() {
     let worker = WorkerFixture { options in
       options.jobs = 5
-      options.bounds.count = 2
+      options.bounds.maxTaskCount = 2
     }
     for body in ["a.", "b.", "c."] { worker.deliver(body) }
     worker.runTurn()
-    #expect(worker.shutdown.reason == .bound)
-    worker.scheduler.stop(.bound)
+    #expect(worker.shutdown.reason == .limitReached)
+    worker.scheduler.beginShutdown(for: .limitReached)
     #expect(running(in: worker) == ["a.", "b."])
     #expect(takeDispositions(from: worker) == ["requeue 3"])
   }
@@ -115,10 +115,10 @@ import Testing
       options.queues = ["q", "other"]
       options.prefetch = 10
     }
-    #expect(worker.scheduler.places == 1)
+    #expect(worker.scheduler.freeSlots == 1)
     worker.deliver("a.", from: 1)
     worker.runTurn()
-    #expect(worker.scheduler.places == 0)
+    #expect(worker.scheduler.freeSlots == 0)
     worker.deliver("b.")
     #expect(takeDispositions(from: worker) == ["requeue 2"])
   }

@@ -3,7 +3,7 @@ internal import SystemSupport
 /// Whether and why the worker is shutting down, and how long it still waits.
 ///
 /// Any part of the worker may begin the shutdown. The worker's loop then carries it out.
-final class Stop {
+final class Shutdown {
   /// What a stopping worker waits for once no task is running, each for a limited time.
   enum Wait: Hashable {
     /// The publisher confirms of copies and outputs.
@@ -22,7 +22,7 @@ final class Stop {
   private let timer: LoopTimer
   /// The most severe reason so far; nil while the worker is not shutting down.
   private(set) var reason: StopReason?
-  private(set) var began: Instant?
+  private(set) var startTime: Instant?
   /// Whether a signal has asked the worker to stop, so that the next signal stops the worker at once.
   private(set) var hasSignal: Bool = false
   /// The reasons that the loop has yet to act on: at most the first reason and the first signal.
@@ -36,7 +36,7 @@ final class Stop {
     self.timer = timer
   }
 
-  var isUnderway: Bool { began != nil }
+  var isUnderway: Bool { startTime != nil }
   /// Whether the time that running tasks have after a signal (`--grace`) is up, and they were not interrupted yet.
   var isGracePeriodOver: Bool { timer.isDueOrSchedule(graceDeadline) }
 
@@ -46,7 +46,7 @@ final class Stop {
   func begin(_ newReason: StopReason) {
     timer.setNeedsAnotherPass()
     let isFirstReason = reason == nil
-    if isFirstReason { began = timer.currentTime() }
+    if isFirstReason { startTime = timer.currentTime() }
 
     var isFirstSignal = false
     if case .signal = newReason, !hasSignal {
@@ -58,13 +58,13 @@ final class Stop {
     }
 
     let isFirstFailure = newReason.isFailure && reason?.isFailure != true
-    let isSignalAfterLimit = isFirstSignal && reason == .bound
+    let isSignalAfterLimit = isFirstSignal && reason == .limitReached
     if isFirstReason || isFirstFailure || isSignalAfterLimit { reason = newReason }
     if isFirstReason || isFirstSignal { unhandledReasons.append(newReason) }
   }
 
   /// Removes and returns a reason that the loop has not acted on yet.
-  func takeReason() -> StopReason? { unhandledReasons.popLast() }
+  func takeUnhandledReason() -> StopReason? { unhandledReasons.popLast() }
 
   /// Records that the running tasks were interrupted, so that `isGracePeriodOver` is true only once.
   func endGracePeriod() { graceDeadline = .never }
@@ -73,7 +73,7 @@ final class Stop {
   func beginWait(for wait: Wait) {
     assert(isUnderway, "only a stopping worker limits these waits")
     guard waitDeadlines[wait] == nil else { return }
-    let isUnhurried = wait == .confirms && reason == .bound
+    let isUnhurried = wait == .confirms && reason == .limitReached
     waitDeadlines[wait] =
       timer.currentTime() + (isUnhurried ? Self.unhurriedConfirmTimeout : Self.waitTimeout)
   }

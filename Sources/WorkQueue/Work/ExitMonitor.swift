@@ -8,7 +8,7 @@ internal import SystemSupport
 ///
 /// 1. While subscribed, it needs a count of zero from a response that also counts at least one consumer.
 /// 2. It then cancels the subscriptions. `basic.cancel-ok` follows all deliveries, so if none has come, a second zero is final.
-struct Drain<Source: MonitoredConsumer> {
+struct ExitMonitor<Source: MonitoredConsumer> {
   enum Verdict {
     case keepRunning
     case limitReached
@@ -21,7 +21,7 @@ struct Drain<Source: MonitoredConsumer> {
     /// The number of deliveries before the period; nil while the worker is not idle.
     ///
     /// A simulated task can arrive and finish within one turn, so only this number shows that the period was interrupted.
-    var deliveryCount: Int?
+    var receivedCount: Int?
     /// When to send the next passive declares; nil while their responses are awaited or not yet judged.
     var nextCountTime: Instant?
     /// Since when the worker has been ready for tasks without getting one; nil while the throttle lets none start.
@@ -46,7 +46,7 @@ struct Drain<Source: MonitoredConsumer> {
   private static var publishTimeout: Duration { .seconds(30) }
 
   private let consumers: [Source]
-  private let limits: Bounds
+  private let limits: RunLimits
   private let tasks: TaskTable
   private let gates: Gates
   private let timer: LoopTimer
@@ -55,7 +55,7 @@ struct Drain<Source: MonitoredConsumer> {
   private var idlePeriod: IdlePeriod = IdlePeriod()
   private var onlyPublishingSince: Instant?
 
-  init(consumers: [Source], limits: Bounds, tasks: TaskTable, gates: Gates, timer: LoopTimer) {
+  init(consumers: [Source], limits: RunLimits, tasks: TaskTable, gates: Gates, timer: LoopTimer) {
     self.consumers = consumers
     self.limits = limits
     self.tasks = tasks
@@ -83,7 +83,7 @@ struct Drain<Source: MonitoredConsumer> {
     }
 
     updateIdlePeriod()
-    guard idlePeriod.deliveryCount != nil else { return .keepRunning }
+    guard idlePeriod.receivedCount != nil else { return .keepRunning }
     if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout {
       if timer.isDueOrSchedule(readySince + timeout) { return .limitReached }
     }
@@ -101,10 +101,10 @@ struct Drain<Source: MonitoredConsumer> {
     let isIdle = tasks.isIdle && canSeeAllQueues && mayBeIdle
 
     let deliveryCount = isIdle ? tasks.receivedCount : nil
-    if deliveryCount != idlePeriod.deliveryCount {
+    if deliveryCount != idlePeriod.receivedCount {
       // Several queues are all subscribed only after the prioritizer has found them empty, so no delivery is on its way.
       let delay = consumers.count > 1 ? .zero : Self.firstCountDelay
-      idlePeriod = IdlePeriod(deliveryCount: deliveryCount, nextCountTime: timer.turnTime + delay)
+      idlePeriod = IdlePeriod(receivedCount: deliveryCount, nextCountTime: timer.turnTime + delay)
     }
     if isIdle { idlePeriod.readySince = isThrottled ? nil : idlePeriod.readySince ?? timer.turnTime }
   }
@@ -156,10 +156,10 @@ struct Drain<Source: MonitoredConsumer> {
   /// A drain waits for all its retries if the options say so, and otherwise for those that are due within `--idle-timeout`.
   private func nextAwaitedRetry(in retries: RetryCalendar) -> Instant? {
     if limits.waitsForRetries {
-      return retries.next(grace: RetryCalendar.gracePeriod, after: timer.currentTime())
+      return retries.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: timer.currentTime())
     }
     guard let idleTimeout = limits.idleTimeout else { return nil }
     let now = timer.currentTime()
-    return retries.next(by: now + idleTimeout, after: now)
+    return retries.nextExpectedTime(dueBy: now + idleTimeout, now: now)
   }
 }

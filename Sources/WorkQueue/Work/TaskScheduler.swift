@@ -4,7 +4,7 @@ internal import SystemSupport
 /// Admits deliveries, starts tasks when they may start, and passes the results of their attempts to the settler.
 ///
 /// The scheduler knows nothing of connections. It owns the runner and the throttle.
-final class Workbench {
+final class TaskScheduler {
   /// What a delivery has turned out to be.
   enum Arrival {
     case newTask
@@ -17,7 +17,7 @@ final class Workbench {
 
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
-  private let shutdown: Stop
+  private let shutdown: Shutdown
   private let throttle: Throttle
   private let gates: Gates
   private let sourceBroker: SourceBroker
@@ -35,7 +35,7 @@ final class Workbench {
   private var nextAgeCheck: Instant = .past
 
   init(
-    environment: WorkerEnvironment, tasks: TaskTable, shutdown: Stop, throttle: Throttle,
+    environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, throttle: Throttle,
     sourceBroker: SourceBroker,
     settler: Settler
   ) {
@@ -59,7 +59,7 @@ final class Workbench {
   /// How many more tasks the queues may deliver to a worker that has several queues.
   ///
   /// Such a worker takes tasks only while one could start at once, so that no task waits here that an idle worker could run.
-  var places: Int {
+  var freeSlots: Int {
     guard runner.hasIdleSlot, gates.isAnyOpen else { return 0 }
     let usedPrefetchSlots = tasks.prefetchedCount + tasks.runningCount + tasks.tasksBlockingPrefetch().count
     let freePrefetchSlots = Int(environment.options.prefetch) - usedPrefetchSlots
@@ -78,7 +78,7 @@ final class Workbench {
     let hadRetainedResult = settler.settleFromRetainedResult(delivery, from: queue)
     if hadRetainedResult { return .redeliveryOfOwnTask }
 
-    let hasSlot = !environment.hasMultipleQueues || places > 0
+    let hasSlot = !environment.hasMultipleQueues || freeSlots > 0
     let task = HeldTask(delivery, from: queue, at: environment.timer.currentTime())
     tasks.add(task)
     guard hasSlot, gates.gate(of: queue).admitsDeliveries else {
@@ -110,13 +110,13 @@ final class Workbench {
   }
 
   /// Requeues the tasks of a queue that its gate does not let wait in the worker.
-  func heedGate(of queue: TaskQueue) {
-    // During a shutdown, `stop(_:)` releases the tasks, because it reports their number.
+  func requeueIfGated(_ queue: TaskQueue) {
+    // During a shutdown, `beginShutdown(for:)` releases the tasks, because it reports their number.
     guard !shutdown.isUnderway else { return }
     let gate = gates.gate(of: queue)
     guard !gate.admitsDeliveries else { return }
     releasePrefetched(of: queue)
-    if gate == .returnsAll { releaseUnstarted(of: queue) }
+    if gate == .requeuesUnstarted { releaseUnstarted(of: queue) }
   }
 
   /// Requeues the tasks of a queue that the runner has accepted, and that no process has.
@@ -135,11 +135,11 @@ final class Workbench {
 
   /// How many more tasks `--count` allows to start.
   private var remainingStarts: Int {
-    guard let count = environment.options.bounds.count else { return .max }
+    guard let count = environment.options.bounds.maxTaskCount else { return .max }
     return count - (begunCount - abortedCount)
   }
   /// Whether `--count` allows more tasks to start than are prefetched.
-  var wantsMore: Bool { remainingStarts > tasks.prefetchedCount }
+  var needsMoreTasks: Bool { remainingStarts > tasks.prefetchedCount }
 
   private func mayStart(_ task: HeldTask) -> Bool {
     remainingStarts > 0 && runner.capacity > 0 && gates.gate(of: task.queue) == .open
@@ -150,7 +150,7 @@ final class Workbench {
   /// - Parameter hasPendingBarrier: Whether the broker may not yet have read the ack of a task that was replaced by a copy.
   ///   Possible poison messages do not start meanwhile: if one crashed the worker, the ack could be lost, and both the original and
   ///   its copy would be in the queue.
-  func start(awaitsReceipt hasPendingBarrier: Bool) {
+  func startTasks(hasPendingBarrier: Bool) {
     while let task = tasks.nextToStart(), mayStart(task) {
       newlineGuard.inspect(
         body: task.message.body, now: environment.timer.turnTime, report: environment.report)
@@ -166,7 +166,7 @@ final class Workbench {
       run(task, plan: plan)
     }
     runner.dispatch()
-    if remainingStarts <= 0, !shutdown.isUnderway { shutdown.begin(.bound) }
+    if remainingStarts <= 0, !shutdown.isUnderway { shutdown.begin(.limitReached) }
   }
 
   /// Returns whether a task with recorded starts may start, although it may crash this worker.
@@ -195,7 +195,7 @@ final class Workbench {
   private func run(_ task: HeldTask, plan: Plan) {
     beginAttempt(of: task)
     poisonDetector.didStart(task)
-    throttle.began(task.number)
+    throttle.recordAttempt(taskNumber: task.number)
     if case .endWithoutRun(let outcome) = plan {
       log.recordWithoutRun(outcome, for: task)
     } else {
@@ -203,7 +203,7 @@ final class Workbench {
     }
     processResults()
     // If starts fail only while many processes run, each successful start resets the back-off.
-    if task.hasStarted { throttle.commandStarted(at: task.startTime).map(environment.report) }
+    if task.hasStarted { throttle.recordSpawn(at: task.startTime).map(environment.report) }
   }
 
   private func beginAttempt(of task: HeldTask) {
@@ -250,18 +250,20 @@ final class Workbench {
   /// Warns about running tasks that approach the consumer timeout, and requeues other tasks before they reach it.
   ///
   /// At the timeout, the broker closes the channel, which orphans all tasks of the queue and not only the late one.
-  func checkAges() {
+  func enforceConsumerTimeout() {
     let timeout = sourceBroker.consumerTimeout
-    guard environment.timer.isDueOrSchedule(tasks.oldestDeliveryTime + timeout.longestWait) else { return }
+    guard environment.timer.isDueOrSchedule(tasks.oldestDeliveryTime + timeout.maxPrefetchedWait) else {
+      return
+    }
     let isCheckDue = environment.timer.advanceIfDue(&nextAgeCheck, every: timeout.limit / 60)
     guard isCheckDue else { return }
     for task in tasks.all({ $0.ackState == .unacked }) {
       let age = environment.timer.turnTime - task.deliveryTime
       switch task.state {
       case .prefetched:
-        if age >= timeout.longestWait { settler.release(task) }
+        if age >= timeout.maxPrefetchedWait { settler.release(task) }
       case .running:
-        guard age >= timeout.warningTime, !task.hasTimeoutWarning else { continue }
+        guard age >= timeout.warningAge, !task.hasTimeoutWarning else { continue }
         task.hasTimeoutWarning = true
         environment.report(.longTask(task, limit: timeout.limit))
       case .publishing, .unpublishable:
@@ -301,8 +303,8 @@ final class Workbench {
   /// Backs off if the command may become runnable again, and otherwise begins the shutdown.
   private func handleUnrunnableCommand(_ reason: String, isTemporary: Bool, isSpawnFailure: Bool) {
     // A run that has reached its limit consumes no more, so it could not try the requeued task again.
-    let mayRetry = isTemporary && shutdown.reason != .bound
-    let response = mayRetry ? throttle.commandFailed(reason, atStart: isSpawnFailure) : .giveUp
+    let mayRetry = isTemporary && shutdown.reason != .limitReached
+    let response = mayRetry ? throttle.recordOutage(reason: reason, isSpawnFailure: isSpawnFailure) : .giveUp
     switch response {
     case .retry(let delay, let isNewReason):
       if isNewReason { environment.report(.unrunnable(reason, retry: delay)) }
@@ -316,25 +318,26 @@ final class Workbench {
     task.queue.counts.failedAttempts += 1
     let failureCount = environment.queues.reduce(0) { $0 + $1.counts.failedAttempts }
     guard failureCount == environment.options.maxFailures else { return }
-    shutdown.begin(.bound)
+    shutdown.begin(.limitReached)
     // Unlike at other limits, a batch that is still filling must not start.
     runner.stopAccepting(releasingUnstarted: true)
   }
 
   private func updateThrottle(after task: HeldTask, policySettlement: Decision, isProbe: Bool) {
-    throttle.commandRan(at: task.startTime).map(environment.report)
+    throttle.recordFinishedRun(startedAt: task.startTime).map(environment.report)
     // A probe that is parked or dropped has failed through its own fault, which shows that the service behind the command is up.
     let isFinal = [.ack, .park, .drop].contains(policySettlement)
     let isSuccess = policySettlement == .ack || (isProbe && isFinal)
     let isFirstAttempt = !task.history.wasDeliveredBefore && task.attempt == 1
     guard
-      let event = throttle.ended(task.number, isFirst: isFirstAttempt, of: task.message, isSuccess: isSuccess)
+      let event = throttle.recordResult(
+        taskNumber: task.number, isFirstAttempt: isFirstAttempt, message: task.message, isSuccess: isSuccess)
     else { return }
     let limits = environment.options.bounds
     if case .paused(let failureCount, _, isAgain: true) = event, limits.drains, !limits.waitsForRetries {
       // The probe has failed, too. Exit rather than pause again: cron starts a new `--drain` worker on each run, and paused
       // workers would pile up for as long as the service is down.
-      return shutdown.begin(.failing(tasks: failureCount))
+      return shutdown.begin(.tooManyFailures(taskCount: failureCount))
     }
     environment.report(event)
   }
@@ -342,10 +345,10 @@ final class Workbench {
   // MARK: Stopping
 
   /// Requeues the tasks that have not started, and reports the shutdown; running tasks may finish.
-  func stop(_ reason: StopReason) {
+  func beginShutdown(for reason: StopReason) {
     let unfinishedCount = tasks.prefetchedCount + tasks.runningCount
     // The tasks that a runner has accepted were counted for `--count`, so at a limit they still run.
-    runner.stopAccepting(releasingUnstarted: reason != .bound)
+    runner.stopAccepting(releasingUnstarted: reason != .limitReached)
     processResults()
     releasePrefetched()
     let releasedCount = unfinishedCount - tasks.prefetchedCount - tasks.runningCount
@@ -365,7 +368,7 @@ final class Workbench {
   /// Interrupts all tasks, and blocks until the commands have exited.
   ///
   /// Commands get SIGKILL after a second at most, or as soon as `receiveStopSignal` returns true.
-  func endNow(_ signals: borrowing Signals, hasSignal receiveStopSignal: () -> Bool) {
+  func terminateCommands(signals: borrowing Signals, receiveStopSignal: () -> Bool) {
     interrupt()
     var deadline = Instant.after(min(Self.exitTimeout, environment.options.command?.killAfter ?? .zero))
     var hasKilled = false
