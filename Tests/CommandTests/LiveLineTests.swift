@@ -14,7 +14,8 @@ import Testing
     var counts = TaskCounts()
     (counts[.done], counts[.parked], counts.scheduledRetryCount) = (done, parked, scheduled)
     return WorkerState(
-      address: isConnected ? .localDefault : nil, running: running, prefetched: 0, waiting: waiting,
+      brokerAddress: isConnected ? .localDefault : nil, runningCount: running, prefetchedCount: 0,
+      readyCount: waiting,
       counts: counts, uptime: .seconds(seconds))
   }
 
@@ -38,7 +39,7 @@ import Testing
     let growing = state(done: 200, waiting: 2000, seconds: 20)
     #expect(line.line(growing, columns: 80) == "200 done, 0 running, 2,000 waiting, 10/s")
     var last = state(done: 200, scheduled: 1, waiting: 0, seconds: 21)
-    last.nextRetry = .seconds(9)
+    last.timeUntilNextRetry = .seconds(9)
     #expect(line.line(last, columns: 80).hasSuffix("0 waiting, next retry in 9 s"))
   }
 

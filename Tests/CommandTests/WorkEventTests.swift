@@ -13,9 +13,11 @@ import Testing
     let report = WorkReport(OutputSettings(), options)
     let job = HeldTask(task([]), from: TaskQueue("second"), at: .now)
     let events: [WorkerEvent] = [
-      .started(job), .copiedInVain(job), .replaced(job, starts: 1), .notReplaced(job, reason: ""),
-      .unpublishable(job, reason: ""), .unanswered(job, queue: "answers", reason: "", isUnroutable: false),
-      .commandStopped(job, signal: 21), .longTask(job, limit: .zero),
+      .attemptStarted(job), .possibleDuplicate(job), .replaced(job, recordedStarts: 1),
+      .replacementFailed(job, reason: ""),
+      .unpublishable(job, reason: ""),
+      .outputUndeliverable(job, queue: "answers", reason: "", isUnroutable: false),
+      .commandStopped(job, signal: 21), .nearConsumerTimeout(job, limit: .zero),
     ]
     for event in events {
       let line = report.object(event)?.line ?? ""

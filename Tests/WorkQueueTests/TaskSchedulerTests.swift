@@ -96,7 +96,7 @@ import Testing
     worker.runTurn(after: .seconds(1))
     #expect(takeDispositions(from: worker) == ["requeue 2"])
     for _ in 1...8 { worker.runTurn(after: .seconds(100)) }
-    #expect(worker.events.count { if case .longTask = $0 { true } else { false } } == 1)
+    #expect(worker.events.count { if case .nearConsumerTimeout = $0 { true } else { false } } == 1)
   }
 
   @Test func `parks a cancelled task, and acks it only after the confirm of its copy`() throws {

@@ -14,8 +14,8 @@ import Testing
 
     init?(_ event: WorkerEvent?) {
       switch event {
-      case .paused(let failures, let delay, _): (self.failures, self.delay) = (failures, delay)
-      case .unpaused: break
+      case .pausedAfterFailures(let failures, let delay, _): (self.failures, self.delay) = (failures, delay)
+      case .resumedAfterFailures: break
       default: return nil
       }
     }

@@ -29,7 +29,7 @@ struct Pauses {
   ///
   /// - Returns: what is to be reported.
   mutating func begin(by process: String) -> WorkerEvent? {
-    let event: WorkerEvent? = isEmpty ? .fleetPaused(queue: queue, by: process) : nil
+    let event: WorkerEvent? = isEmpty ? .pausedByRequest(queue: queue, pauser: process) : nil
     if !process.isEmpty { isLost = false }
     // It is the one that had not said its name.
     let unnamed = leases.removeValue(forKey: "")
@@ -54,7 +54,7 @@ struct Pauses {
 
   private mutating func resumed(isLost: Bool) -> WorkerEvent {
     (leases, self.isLost) = ([:], false)
-    return .fleetResumed(queue: queue, isLost: isLost)
+    return .resumedByRequest(queue: queue, isPauserLost: isLost)
   }
 
   // MARK: The broker

@@ -24,7 +24,7 @@ final class AttemptLog {
     environment.timer.setNeedsAnotherPass()
     if !environment.options.acknowledges { tasks.ackAtStart(task) }
     task.queue.attemptCounts.recordStart(isRedelivered: task.history.wasDeliveredBefore)
-    environment.report(.started(task))
+    environment.report(.attemptStarted(task))
   }
 
   /// Records that a process has got a task, which is the task's start unless an earlier process has had it.

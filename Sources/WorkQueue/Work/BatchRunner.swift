@@ -109,7 +109,7 @@ final class BatchRunner: CommandRunner {
       }
       return
     }
-    if process.keptResults.isEmpty { environment.report(.split(tasksWithoutLine)) }
+    if process.keptResults.isEmpty { environment.report(.batchSplit(tasksWithoutLine)) }
     unassigned.putBack(tasksWithoutLine)
   }
 

@@ -66,7 +66,7 @@ final class ConnectionManager {
     let retryTimeout = environment.options.reconnectsFor ?? .zero
     connector = ReconnectingConnection(
       brokers: environment.brokers, options: environment.connectionOptions, retryTimeout: retryTimeout)
-    connector.knownQueues.report = { [report = environment.report] in report(.waitingQueue($0)) }
+    connector.knownQueues.report = { [report = environment.report] in report(.queueSetup($0)) }
   }
 
   /// The AMQP connection, even before the log-in is complete.
@@ -110,10 +110,10 @@ final class ConnectionManager {
     guard !isAnnounced, let address = connection?.address else { return }
     let serverVersion = connector.serverVersion
     if !sourceBroker.hasBeenAnnounced {
-      environment.report(.waiting(broker: serverVersion, address: address))
+      environment.report(.consuming(serverVersion: serverVersion, address: address))
       environment.options.warnings(for: serverVersion).forEach(environment.report)
     } else if hasConsumed {
-      environment.report(.reconnected(broker: serverVersion, address: address))
+      environment.report(.reconnected(serverVersion: serverVersion, address: address))
     }
     isAnnounced = true
     sourceBroker.recordAnnouncement()
@@ -199,9 +199,11 @@ final class ConnectionManager {
     if disconnect.wasAnnounced {
       let runningCount = tasks.count(.running, of: queue)
       environment.report(
-        .lost(error, running: runningCount, results: disconnect.unsentResultCount, retry: retryDelay))
+        .disconnected(
+          error, runningCount: runningCount, unsentResultCount: disconnect.unsentResultCount,
+          retryDelay: retryDelay))
     } else if disconnect.retryDelay != nil, isNews {
-      environment.report(.unreachable(error, retry: retryDelay))
+      environment.report(.unreachable(error, retryDelay: retryDelay))
       nextErrorReportTime = environment.timer.turnTime + Self.repeatedErrorInterval
     }
     lastError = error

@@ -288,7 +288,7 @@ final class Consumer: MonitoredConsumer {
       session.subscription = .inactive
       session.receivedCount = 0
     case .consumerCancelled:
-      reportInterruption(.cancelled(queue: queue.name))
+      reportInterruption(.consumerCancelled(queue: queue.name))
       // A new queue of the same name would take an ack of an old delivery for an ack of one of its own.
       try connection?.closeChannel()
       resetSession()
@@ -299,7 +299,8 @@ final class Consumer: MonitoredConsumer {
       return .sessionEnded
     case .channelClosed(let error, _):
       let timeout = sourceBroker.learnConsumerTimeout(from: error)
-      reportInterruption(.channelClosed(error, running: tasks.count(.running, of: queue), timeout: timeout))
+      reportInterruption(
+        .channelClosed(error, runningCount: tasks.count(.running, of: queue), consumerTimeout: timeout))
       resetSession()
       return .sessionEnded
     case .opened, .getResponse, .barrierReached, .confirmed, .returned, .blocked, .unblocked:
@@ -314,7 +315,7 @@ final class Consumer: MonitoredConsumer {
   }
 
   private func didSubscribe() {
-    if isInterruptionReported { environment.report(.resumed(queue: queue.name)) }
+    if isInterruptionReported { environment.report(.consumingResumed(queue: queue.name)) }
     isInterruptionReported = false
     connectionManager.didSubscribe()
     session.subscription = .active
@@ -374,7 +375,7 @@ final class Consumer: MonitoredConsumer {
     var event: Event?
     if case .failure(let error) = response, error.kind == .notFound {
       if environment.options.declares, !isQueueMissing {
-        environment.report(.creating(queue: queue.name, isAgain: wasConnected))
+        environment.report(.creatingQueue(queue: queue.name, isAgain: wasConnected))
       }
       isQueueMissing = true
       event = .queueDeleted
@@ -401,7 +402,7 @@ final class Consumer: MonitoredConsumer {
       }
       // Orphaned tasks are still running, and their results count if the queue comes back. So keep trying on this connection.
       let delay = connectionManager.connector.scheduleRetry(respectsTimeout: false)
-      if !isInterruptionReported { reportInterruption(.unreachable(error, retry: delay)) }
+      if !isInterruptionReported { reportInterruption(.unreachable(error, retryDelay: delay)) }
     }
   }
 
@@ -449,7 +450,7 @@ final class Consumer: MonitoredConsumer {
       let hasBeenSilent =
         isSubscribed && tasks.isIdle && lastActivityTime + Self.maxSilence <= environment.timer.turnTime
       guard hasBeenSilent, status.readyCount > 0, status.consumerCount == 0 else { break }
-      reportInterruption(.cancelled(queue: queue.name))
+      reportInterruption(.consumerCancelled(queue: queue.name))
       try cancelSubscription()
     case .failure(let error):
       if error.kind == .notFound { return .queueDeleted }

@@ -70,9 +70,9 @@ final class CopyPublisher {
     let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     outbox = Outbox(options) { [report = environment.report] event in
       switch event {
-      case .queueSetup(let event): report(.waitingQueue(event))
-      case .blocked(let reason, _): report(.copiesBlocked(reason: reason))
-      case .unblocked: report(.copiesUnblocked)
+      case .queueSetup(let event): report(.queueSetup(event))
+      case .blocked(let reason, _): report(.publishingBlocked(reason: reason))
+      case .unblocked: report(.publishingUnblocked)
       // The worker reports failed publishes itself, with the number of tasks that they hold up.
       case .connected, .declaring, .nacked, .disconnected: break
       }
@@ -138,7 +138,7 @@ final class CopyPublisher {
     if let delayReport, outbox.pendingCount == 0 {
       self.delayReport = nil
       // Without a confirm, the delayed publishes were only cancelled.
-      if delayReport.hasRecovered { environment.report(.copiesPublished) }
+      if delayReport.hasRecovered { environment.report(.publishingResumed) }
     }
   }
 
@@ -236,6 +236,6 @@ final class CopyPublisher {
       return
     }
     delayReport = DelayReport(reason: error.detail, taskCount: taskCount)
-    environment.report(.copiesWait(error, tasks: taskCount, retry: retryDelay ?? .zero))
+    environment.report(.publishingDelayed(error, taskCount: taskCount, retryDelay: retryDelay ?? .zero))
   }
 }

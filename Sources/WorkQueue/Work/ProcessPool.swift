@@ -106,11 +106,11 @@ final class ProcessPool {
     guard process.result == .exited(0) else { return output }
     if !hasReportedUnreadInput, process.child.isStdinUnread {
       hasReportedUnreadInput = true
-      environment.report(.unread)
+      environment.report(.stdinUnread)
     }
     if !hasReportedEmptyOutput, let nextQueue = environment.options.answers.nextQueue, output.isEmpty {
       hasReportedEmptyOutput = true
-      environment.report(.emptyOutput(next: nextQueue))
+      environment.report(.emptyOutput(nextQueue: nextQueue))
     }
     return output
   }

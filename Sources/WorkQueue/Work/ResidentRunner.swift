@@ -128,7 +128,7 @@ final class ResidentRunner: CommandRunner {
     guard pool.command.options.timeout == nil else { return pool.terminateForTimeout(process) }
     guard !hasReportedMissingResult else { return }
     hasReportedMissingResult = true
-    environment.report(.noResult(task, after: Self.missingResultWarningDelay))
+    environment.report(.resultOverdue(task, after: Self.missingResultWarningDelay))
   }
 
   // MARK: Input and output
@@ -155,7 +155,7 @@ final class ResidentRunner: CommandRunner {
     // No task fails because of this line, so the user would not hear about it otherwise.
     if let invalidLine, invalidLine.blamedTask == nil, !hasReportedStrayLine {
       hasReportedStrayLine = true
-      environment.report(.strayResult(invalidLine.reason))
+      environment.report(.strayResultLine(invalidLine.reason))
     }
     updateTimeLimit(of: process)
   }
@@ -217,7 +217,7 @@ final class ResidentRunner: CommandRunner {
         startedAt: process.startTime, now: environment.timer.currentTime())
     else { return }
     guard restartBackoff.isExhausted else {
-      return environment.report(.commandEnded(reason: reason, retry: delay))
+      return environment.report(.residentExitedEarly(reason: reason, retryDelay: delay))
     }
     let message =
       "cannot run the command: it ended before its first result \(restartBackoff.failureCount) times in a row (\(reason))"

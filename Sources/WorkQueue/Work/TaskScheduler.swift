@@ -265,7 +265,7 @@ final class TaskScheduler {
       case .running:
         guard age >= timeout.warningAge, !task.hasTimeoutWarning else { continue }
         task.hasTimeoutWarning = true
-        environment.report(.longTask(task, limit: timeout.limit))
+        environment.report(.nearConsumerTimeout(task, limit: timeout.limit))
       case .publishing, .unpublishable:
         if age >= timeout.maxPublishWait { settler.requeueOriginal(of: task) }
       case .new, .awaitingRedelivery, .settled:
@@ -307,7 +307,7 @@ final class TaskScheduler {
     let response = mayRetry ? throttle.recordOutage(reason: reason, isSpawnFailure: isSpawnFailure) : .giveUp
     switch response {
     case .retry(let delay, let isNewReason):
-      if isNewReason { environment.report(.unrunnable(reason, retry: delay)) }
+      if isNewReason { environment.report(.commandUnavailable(reason, retryDelay: delay)) }
     case .giveUp:
       shutdown.begin(.unrunnable(reason, isTemporary: isTemporary))
     }
@@ -334,7 +334,9 @@ final class TaskScheduler {
         taskNumber: task.number, isFirstAttempt: isFirstAttempt, message: task.message, isSuccess: isSuccess)
     else { return }
     let limits = environment.options.bounds
-    if case .paused(let failureCount, _, isAgain: true) = event, limits.drains, !limits.waitsForRetries {
+    if case .pausedAfterFailures(let failureCount, _, isAgain: true) = event, limits.drains,
+      !limits.waitsForRetries
+    {
       // The probe has failed, too. Exit rather than pause again: cron starts a new `--drain` worker on each run, and paused
       // workers would pile up for as long as the service is down.
       return shutdown.begin(.tooManyFailures(taskCount: failureCount))
@@ -352,7 +354,7 @@ final class TaskScheduler {
     processResults()
     releasePrefetched()
     let releasedCount = unfinishedCount - tasks.prefetchedCount - tasks.runningCount
-    environment.report(.stopping(reason, running: tasks.runningCount, released: releasedCount))
+    environment.report(.stopping(reason, runningCount: tasks.runningCount, releasedCount: releasedCount))
   }
 
   /// Requeues the prefetched tasks, and terminates the commands so that their tasks are requeued, too.

@@ -65,7 +65,7 @@ extension Worker {
       let version = BrokerVersion(serverVersion: broker)
       var warnings: [WorkerEvent] = []
       if policy.mayRequeue, policy.maxAttempts == 0, version?.hasDefaultDeliveryLimit == true {
-        warnings.append(.requeuesForEver(broker: broker))
+        warnings.append(.unlimitedRequeues(serverVersion: broker))
       }
       if acknowledges, let version, !version.supportsPerConsumerTimeout, let command,
         let timeout = command.timeout
@@ -77,7 +77,8 @@ extension Worker {
         let name = "RabbitMQ \(version.major).\(version.minor)"
         if needed > ConsumerTimeout.brokerDefault {
           warnings.append(
-            .timeoutTooShort(broker: name, needed: needed, usual: ConsumerTimeout.brokerDefault))
+            .consumerTimeoutTooShort(
+              serverVersion: name, required: needed, brokerDefault: ConsumerTimeout.brokerDefault))
         }
       }
       return warnings

@@ -24,7 +24,7 @@ final class LiveLine: WorkerListener {
     case .progress(let state):
       BottomLine.draw(line(state, columns: Terminal.size(of: STDERR_FILENO).columns))
     case .stopping: isStopping = true
-    case .stopped, .stoppedNow: BottomLine.end()
+    case .stopped, .exitingNow: BottomLine.end()
     default: break
     }
   }
@@ -37,19 +37,21 @@ final class LiveLine: WorkerListener {
   func line(_ state: WorkerState, columns: Int) -> String {
     let counts = state.counts
     let failed = counts.finalFailureCount
-    let waiting = isStopping ? nil : state.waiting.map { $0 + state.prefetched }
-    let left = waiting.map { $0 + state.running }
+    let waiting = isStopping ? nil : state.readyCount.map { $0 + state.prefetchedCount }
+    let left = waiting.map { $0 + state.runningCount }
     ended.add(UInt32(clamping: counts.finishedCount), at: state.uptime)
     if let left { self.left.add(UInt32(clamping: left), at: state.uptime) }
     let rate = Self.rate(ended)
-    var parts: [Part] = state.address == nil ? [("not connected", 0)] : []
+    var parts: [Part] = state.brokerAddress == nil ? [("not connected", 0)] : []
     parts.append(("\(NumberFormat.grouped(counts[.done])) done", 0))
     if failed > 0 { parts.append(("\(NumberFormat.grouped(failed)) failed", 1)) }
     if counts.scheduledRetryCount > 0 {
       parts.append(("\(NumberFormat.grouped(counts.scheduledRetryCount)) to retry", 3))
     }
-    parts.append(("\(NumberFormat.grouped(state.running)) running", 5))
-    if state.running == 1, let progress = state.oldest.first?.progress { parts.append((progress, 6)) }
+    parts.append(("\(NumberFormat.grouped(state.runningCount)) running", 5))
+    if state.runningCount == 1, let progress = state.oldestRunningTasks.first?.progress {
+      parts.append((progress, 6))
+    }
     if let waiting { parts.append(("\(NumberFormat.grouped(waiting)) waiting", 2)) }
     if rate > 0 { parts.append((NumberFormat.rate(rate), 4)) }
     if drains, let left {
@@ -57,7 +59,7 @@ final class LiveLine: WorkerListener {
       let pace = -Self.rate(self.left)
       if left > 0, pace > 0 {
         parts.append(("\(Duration.seconds((Double(left) / pace).rounded(.up)).formatted) left", 1))
-      } else if left == 0, let time = state.nextRetry {
+      } else if left == 0, let time = state.timeUntilNextRetry {
         parts.append(("next retry in \(time.formatted)", 1))
       }
     }
@@ -89,12 +91,12 @@ extension HeldTask {
 
 extension WorkerState {
   /// "connected to mq1:5672/".
-  var place: String { address.map { "connected to \($0.location)" } ?? "not connected" }
+  var place: String { brokerAddress.map { "connected to \($0.location)" } ?? "not connected" }
 
   /// "3 running, 120 done, 2 parked".
   var tasks: String {
-    var phrases = ["\(running) running", "\(counts[.done]) done"]
-    if prefetched > 0 { phrases.append("\(prefetched) prefetched") }
+    var phrases = ["\(runningCount) running", "\(counts[.done]) done"]
+    if prefetchedCount > 0 { phrases.append("\(prefetchedCount) prefetched") }
     return (phrases + counts.statePhrases).joined(separator: ", ")
   }
 }

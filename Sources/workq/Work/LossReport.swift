@@ -18,7 +18,7 @@ final class LossReport {
   /// - Returns: The message if the event is a new loss; otherwise nil.
   func record(_ event: WorkerEvent) -> String? {
     switch event {
-    case .vanished(let queue, let tasks):
+    case .queueVanished(let queue, let tasks):
       return
         "queue '\(queue)' has vanished, and had \(NumberFormat.tasks(tasks)) when last counted: somebody "
         + "deleted it, or the broker did while it was unused (declare it without --expires and --auto-delete)"
@@ -29,7 +29,7 @@ final class LossReport {
       let shellHint = runsShellLines ? "; in sh, '&>log' starts one: write '>log 2>&1'" : ""
       return "\(subject)killed a background process that the command had left running (to wait for such "
         + "processes, end the command with 'wait'\(shellHint))"
-    case .unanswered(let job, let queue, let reason, let isMissing):
+    case .outputUndeliverable(let job, let queue, let reason, let isMissing):
       guard queue != lastUnreachableQueue else { return nil }
       lastUnreachableQueue = queue
       let cure =

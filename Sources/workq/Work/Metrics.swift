@@ -65,7 +65,7 @@ final class Metrics: WorkerListener {
   /// Writes the file; a failure that lasts, such as a full disk, is reported once.
   private func update(_ state: WorkerState) {
     do throws(Failure) {
-      try write(state.queues, isConnected: state.address != nil)
+      try write(state.queues, isConnected: state.brokerAddress != nil)
       hasFailed = false
     } catch {
       if !hasFailed { Console().warning(error.message) }
@@ -73,7 +73,7 @@ final class Metrics: WorkerListener {
     }
   }
 
-  private func write(_ queues: [WorkerState.Source], isConnected: Bool) throws(Failure) {
+  private func write(_ queues: [WorkerState.QueueState], isConnected: Bool) throws(Failure) {
     let draft = file + ".new"
     let descriptor = unsafe open(draft.cString, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0o644)
     guard descriptor >= 0 else { throw Self.failure(draft, Self.reason(errno)) }
@@ -99,10 +99,11 @@ final class Metrics: WorkerListener {
   // MARK: Format
 
   /// The file's text.
-  private func text(_ queues: [WorkerState.Source], _ isConnected: Bool) -> String {
+  private func text(_ queues: [WorkerState.QueueState], _ isConnected: Bool) -> String {
     var lines: [String] = []
     typealias Sample = (suffix: String, labels: [(String, String)], value: String)
-    func add(_ name: String, _ type: String, _ help: String, _ samples: (WorkerState.Source) -> [Sample]) {
+    func add(_ name: String, _ type: String, _ help: String, _ samples: (WorkerState.QueueState) -> [Sample])
+    {
       lines += ["# HELP workq_\(name) \(help)", "# TYPE workq_\(name) \(type)"]
       for queue in queues {
         for (suffix, labels, value) in samples(queue) {
@@ -112,7 +113,7 @@ final class Metrics: WorkerListener {
         }
       }
     }
-    func add(_ name: String, _ type: String, _ help: String, _ value: (WorkerState.Source) -> Int) {
+    func add(_ name: String, _ type: String, _ help: String, _ value: (WorkerState.QueueState) -> Int) {
       add(name, type, help) { [("", [], "\(value($0))")] }
     }
     add("tasks_total", "counter", "Tasks by outcome.") { queue in

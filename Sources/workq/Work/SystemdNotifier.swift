@@ -33,12 +33,12 @@ final class SystemdNotifier: WorkerListener {
 
   func report(_ event: WorkerEvent) {
     switch event {
-    case .waiting:
+    case .consuming:
       nextExtension = .never
       send("READY=1")
     // A start that waits for the broker takes longer than systemd's start timeout.
     case .unreachable(_, let retry?) where nextExtension != .never: extendStart(by: retry)
-    case .caughtUp where nextExtension.hasPassed: extendStart(by: .zero)
+    case .flushPoint where nextExtension.hasPassed: extendStart(by: .zero)
     case .progress(let state): report(state)
     // systemd kills the worker some time after this: one that stops by itself finishes its tasks first.
     case .stopping(.signal, _, _): send("STOPPING=1")
@@ -61,7 +61,7 @@ final class SystemdNotifier: WorkerListener {
 
   /// "connected to mq1:5672/, 1 running, 120 done, 2 parked; [123] resize cat.jpg for 5 min".
   static func status(_ state: WorkerState) -> String {
-    let tasks = state.oldest.prefix(3).map { "\($0.title) for \($0.time.formatted)" }
+    let tasks = state.oldestRunningTasks.prefix(3).map { "\($0.title) for \($0.time.formatted)" }
     let oldest = tasks.isEmpty ? "" : "; \(tasks.joined(separator: ", "))"
     return "\(state.place), \(state.tasks)\(oldest)"
   }

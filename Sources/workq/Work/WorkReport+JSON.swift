@@ -21,14 +21,14 @@ extension WorkReport {
 
   private func keys(_ event: WorkerEvent) -> JSONObject? {
     switch event {
-    case .started(let job): about(job, started(job))
-    case .ended(let job, let end): about(job, ended(job, end))
-    case .joined(let job, _): about(job, [.event: "joined", .messageID: job.messageID])
-    case .copiedInVain(let job): about(job, [.event: "duplicated"])
+    case .attemptStarted(let job): about(job, started(job))
+    case .attemptEnded(let job, let end): about(job, ended(job, end))
+    case .reattached(let job, _): about(job, [.event: "joined", .messageID: job.messageID])
+    case .possibleDuplicate(let job): about(job, [.event: "duplicated"])
     case .replaced(let job, _): [.event: "replaced", .queue: job.queue.name]
-    case .notReplaced(let job, let reason): about(job, [.event: "not_replaced", .error: reason])
+    case .replacementFailed(let job, let reason): about(job, [.event: "not_replaced", .error: reason])
     case .unpublishable(let job, let reason): about(job, [.event: "unpublishable", .error: reason])
-    case .unanswered(let job, let queue, let reason, _):
+    case .outputUndeliverable(let job, let queue, let reason, _):
       about(job, [.event: "unanswered", .to: queue, .error: reason])
     case .commandStopped(let job, let signal):
       about(job, [.event: "command_stopped", .signal: signal, .messageID: job.messageID])
@@ -37,56 +37,57 @@ extension WorkReport {
       about(job, [.event: "background_killed", .messageID: job.messageID])
     case .killedBackgroundProcesses(nil): [.event: "background_killed"]
     case .leftRunning(let pid): [.event: "left_running", .pid: pid]
-    case .noResult(let job, let time):
+    case .resultOverdue(let job, let time):
       about(job, [.event: "no_result", .seconds: time, .messageID: job.messageID])
-    case .longTask(let job, let limit):
+    case .nearConsumerTimeout(let job, let limit):
       about(job, [.event: "long_task", .seconds: limit, .messageID: job.messageID])
-    case .copiesWait(let error, let tasks, let retry):
+    case .publishingDelayed(let error, let tasks, let retry):
       [.event: "publishing_failed", .error: error.detail, .tasks: tasks, .retryInSeconds: retry]
-    case .copiesBlocked(let reason): [.event: "publishing_blocked", .error: reason]
-    case .copiesUnblocked: [.event: "publishing_unblocked"]
-    case .copiesPublished: [.event: "publishing_resumed"]
-    case .waiting(_, let address): [.event: "consuming", .broker: address.location]
+    case .publishingBlocked(let reason): [.event: "publishing_blocked", .error: reason]
+    case .publishingUnblocked: [.event: "publishing_unblocked"]
+    case .publishingResumed: [.event: "publishing_resumed"]
+    case .consuming(_, let address): [.event: "consuming", .broker: address.location]
     case .reconnected(_, let address): [.event: "reconnected", .broker: address.location]
-    case .lost(let error, let running, let results, let retry):
+    case .disconnected(let error, let running, let results, let retry):
       [
         .event: "disconnected", .error: error.detail, .retryInSeconds: retry, .tasks: running,
         .stale: results,
       ]
     case .unreachable(let error, let retry):
       [.event: "unreachable", .error: error.detail, .retryInSeconds: retry]
-    case .cancelled(let queue): [.event: "cancelled", .queue: queue]
+    case .consumerCancelled(let queue): [.event: "cancelled", .queue: queue]
     case .channelClosed(let error, let running, let limit):
       [.event: "channel_closed", .error: error.detail, .tasks: running, .seconds: limit]
-    case .vanished(let queue, let tasks): [.event: "vanished", .queue: queue, .tasks: tasks]
-    case .resumed(let queue): [.event: "resumed", .queue: queue]
-    case .creating(let queue, _): [.event: "creating", .queue: queue]
-    case .waitingQueue(.created): nil  // "creating" was before
-    case .waitingQueue(.fellBackToClassic(let name, let reason)):
+    case .queueVanished(let queue, let tasks): [.event: "vanished", .queue: queue, .tasks: tasks]
+    case .consumingResumed(let queue): [.event: "resumed", .queue: queue]
+    case .creatingQueue(let queue, _): [.event: "creating", .queue: queue]
+    case .queueSetup(.created): nil  // "creating" was before
+    case .queueSetup(.fellBackToClassic(let name, let reason)):
       [.event: "classic_waiting_queue", .waitingQueue: name, .error: reason]
-    case .waitingQueue(.mayIgnoreQuorumArguments(let name, let broker)):
+    case .queueSetup(.mayIgnoreQuorumArguments(let name, let broker)):
       [.event: "classic_waiting_queue", .waitingQueue: name, .error: "\(broker) may ignore the type"]
-    case .waitingQueue(.fellBackToLegacyName(_, let former, let reason)):
+    case .queueSetup(.fellBackToLegacyName(_, let former, let reason)):
       [.event: "former_waiting_queue", .waitingQueue: former, .error: reason]
-    case .requeuesForEver: [.event: "unlimited_requeues"]
-    case .timeoutTooShort(_, let needed, _): [.event: "timeout_too_short", .seconds: needed]
-    case .runnable: [.event: "command_available"]
-    case .strayResult(let complaint): [.event: "stray_result", .error: complaint]
-    case .paused(let failures, let delay, _): [.event: "paused", .tasks: failures, .retryInSeconds: delay]
-    case .unpaused: [.event: "unpaused"]
-    case .fleetPaused(let queue, _): [.event: "fleet_paused", .queue: queue]
-    case .fleetResumed(let queue, _): [.event: "fleet_resumed", .queue: queue]
-    case .unrunnable(let reason, let retry):
+    case .unlimitedRequeues: [.event: "unlimited_requeues"]
+    case .consumerTimeoutTooShort(_, let needed, _): [.event: "timeout_too_short", .seconds: needed]
+    case .commandAvailable: [.event: "command_available"]
+    case .strayResultLine(let complaint): [.event: "stray_result", .error: complaint]
+    case .pausedAfterFailures(let failures, let delay, _):
+      [.event: "paused", .tasks: failures, .retryInSeconds: delay]
+    case .resumedAfterFailures: [.event: "unpaused"]
+    case .pausedByRequest(let queue, _): [.event: "fleet_paused", .queue: queue]
+    case .resumedByRequest(let queue, _): [.event: "fleet_resumed", .queue: queue]
+    case .commandUnavailable(let reason, let retry):
       [.event: "command_unavailable", .error: reason, .retryInSeconds: retry]
-    case .commandEnded(let reason, let retry):
+    case .residentExitedEarly(let reason, let retry):
       [.event: "command_ended", .error: reason, .retryInSeconds: retry]
     case .stopping(let reason, let running, let released): Self.stopping(reason, running, released)
-    case .graceIsOver(let running): [.event: "grace_over", .tasks: running]
+    case .gracePeriodOver(let running): [.event: "grace_over", .tasks: running]
     case .closing(let timeout): [.event: "closing", .seconds: timeout]
-    case .stoppedNow(let running): [.event: "killed", .tasks: running]
+    case .exitingNow(let running): [.event: "killed", .tasks: running]
     case .stopped(let state): Self.counted("stopped", state.counts, state.uptime)
     case .state(let state):
-      Self.counted("state", state.counts, state.uptime, running: state.running, state.address)
+      Self.counted("state", state.counts, state.uptime, running: state.runningCount, state.brokerAddress)
     default: nil
     }
   }

@@ -23,16 +23,16 @@ struct WorkReport {
   }
 
   func report(_ event: WorkerEvent) {
-    if case .ended(_, let end) = event {
+    if case .attemptEnded(_, let end) = event {
       if end.decision != .ack, options.command?.outputMode == .passthrough { console.checkReader() }
     } else {
       for end in batch?.take() ?? [] { report(end) }
     }
     switch event {
-    case .caughtUp: return console.showHeld()
+    case .flushPoint: return console.showHeld()
     case .output(let stream, let bytes): return pass(bytes, of: stream)
-    case .split(let jobs): return captured.keep(for: jobs)
-    case .unread:
+    case .batchSplit(let jobs): return captured.keep(for: jobs)
+    case .stdinUnread:
       return console.note(
         "the command may have ignored its task, which is on stdin (to pass it as an argument, use --argument)"
       )
@@ -44,7 +44,7 @@ struct WorkReport {
     }
     if output.isJSON, var object = object(event) {
       // One that was not started has none.
-      if case .ended(let job, _) = event, job.hasStarted {
+      if case .attemptEnded(let job, _) = event, job.hasStarted {
         captured.restore(for: job)
         captured.move(to: &object)
       }
@@ -59,7 +59,7 @@ struct WorkReport {
       if let loss { console.alwaysWarn(loss) } else { reportText(event) }
     }
     switch event {
-    case .started, .ended: break  // not flushed: many may come at once
+    case .attemptStarted, .attemptEnded: break  // not flushed: many may come at once
     default: console.showHeld()
     }
   }
@@ -79,27 +79,27 @@ struct WorkReport {
   private func reportTutorial(_ event: WorkerEvent) {
     guard !output.isJSON, !console.isQuiet else { return }
     switch event {
-    case .waiting: console.print(" [*] Waiting for messages. To exit press CTRL+C")
-    case .started(let job): console.print(" [x] Received \(Quoted.bytes(job.delivery.message.body))")
-    case .ended(_, let end) where end.runResult == .simulated: console.print(" [x] Done")
+    case .consuming: console.print(" [*] Waiting for messages. To exit press CTRL+C")
+    case .attemptStarted(let job): console.print(" [x] Received \(Quoted.bytes(job.delivery.message.body))")
+    case .attemptEnded(_, let end) where end.runResult == .simulated: console.print(" [x] Done")
     default: break
     }
   }
 
   private func reportText(_ event: WorkerEvent) {
     switch event {
-    case .waiting(let broker, let address):
+    case .consuming(let broker, let address):
       console.debug("connected to \(broker) at \(address.location), consuming \(options.queueNames)")
       if !isFake && !options.bounds.isBounded {
         // Tasks may be paths, which are right in another directory.
         let place = FilePath.currentDirectory.map { " in \($0)" } ?? ""
         console.info("waiting for tasks from \(options.queueNames)\(place); press Ctrl-C to exit")
       }
-    case .started(let job) where !isFake: console.debug(start(of: job))
-    case .started(let job):
+    case .attemptStarted(let job) where !isFake: console.debug(start(of: job))
+    case .attemptStarted(let job):
       if job.history.wasDeliveredBefore { console.debug("the next task is redelivered") }
-    case .ended(let job, let end): reportEnd(job, end)
-    case .joined(let job, let hasEnded):
+    case .attemptEnded(let job, let end): reportEnd(job, end)
+    case .reattached(let job, let hasEnded):
       let line = "\(job.title): redelivered; its result is kept, and the command is not started again"
       // Its end was a warning.
       if hasEnded { console.warning(line) } else { console.debug(line) }
@@ -107,13 +107,14 @@ struct WorkReport {
       console.debug(
         "replaced a task with a copy at the queue's end"
           + (starts > 0 ? " (\(starts) of \(DeliveryHistory.maxRecordedStarts) unfinished starts)" : ""))
-    case .unlistened(let reason): console.debug("ps, cancel and pause do not reach this worker: \(reason)")
-    case .creating(let queue, isAgain: false): console.debug("'\(queue)' does not exist: creating it")
-    case .waitingQueue(let event): event.report(to: console)
+    case .controlUnavailable(let reason):
+      console.debug("ps, cancel and pause do not reach this worker: \(reason)")
+    case .creatingQueue(let queue, isAgain: false): console.debug("'\(queue)' does not exist: creating it")
+    case .queueSetup(let event): event.report(to: console)
     case .state(let state):
       console.alwaysWarn(
         "\(state.place), consuming \(options.queueNames) for \(state.uptime.formatted): \(state.tasks)")
-      for task in state.oldest {
+      for task in state.oldestRunningTasks {
         console.alwaysWarn("\(task.title): running for \(task.time.formatted)\(task.remark)")
       }
     case .stopping(let reason, let running, let released): reportStop(reason, running, released)
@@ -176,25 +177,25 @@ struct WorkReport {
   private func problem(_ event: WorkerEvent) -> String? {
     switch event {
     // The connection and the queue.
-    case .lost(let error, let running, let results, let retry): lost(error, running, results, retry)
+    case .disconnected(let error, let running, let results, let retry): lost(error, running, results, retry)
     case .unreachable(let error, let retry):
       "\(error.sentence)\(retry.map { "; trying again in \($0.formatted)" } ?? "")"
     case .reconnected(let broker, let address): "connected again to \(broker) at \(address.location)"
-    case .cancelled(let queue):
+    case .consumerCancelled(let queue):
       "consuming from '\(queue)' has ended: the queue was deleted or has moved to another node"
     case .channelClosed(let error, let running, nil):
       "the broker closed the channel: \(error.detail)\(redelivery(running))"
     case .channelClosed(_, let running, let limit?):
       "a task was not acknowledged within the broker's consumer_timeout of \(limit.formatted)"
         + "\(redelivery(running)) (raise consumer_timeout in rabbitmq.conf, or set a shorter --timeout)"
-    case .creating(let queue, _):
+    case .creatingQueue(let queue, _):
       "'\(queue)' was deleted: creating it again (to wait for somebody else to do it, use --no-declare)"
-    case .resumed(let queue): "consuming from '\(queue)' again"
-    case .requeuesForEver(let broker):
+    case .consumingResumed(let queue): "consuming from '\(queue)' again"
+    case .unlimitedRequeues(let broker):
       "with --max-attempts 0, a task can be requeued without limit, but \(broker) drops or dead-letters it "
         + "after 20 returns to a quorum queue, or after its --delivery-limit; to prevent that, workq replaces "
         + "it with a copy at the queue's end after 10 returns, which is too late for a lower limit"
-    case .timeoutTooShort(let broker, let needed, let usual):
+    case .consumerTimeoutTooShort(let broker, let needed, let usual):
       "with this --timeout and --prefetch, a task can take \(needed.formatted), but \(broker) redelivers it "
         + "after its consumer_timeout, usually \(usual.formatted) (raise that in rabbitmq.conf, or with "
         + "workq declare --consumer-timeout)"
@@ -202,28 +203,28 @@ struct WorkReport {
       "waiting up to \(timeout.formatted) for the broker to confirm the last results; press Ctrl-C again to "
         + "stop now"
     // Tasks and their command.
-    case .copiedInVain(let job) where job.number > 0:
+    case .possibleDuplicate(let job) where job.number > 0:
       "task \(job.number) may run twice: the original and a copy may both be queued"
-    case .copiedInVain:
+    case .possibleDuplicate:
       "a task may run twice: the original and a copy may both be queued"
-    case .notReplaced(let job, let reason) where job.number > 0:
+    case .replacementFailed(let job, let reason) where job.number > 0:
       "cannot replace task \(job.number) with a copy: \(reason); requeueing the original"
-    case .notReplaced(_, let reason):
+    case .replacementFailed(_, let reason):
       "cannot replace an often redelivered task with a copy: \(reason); using the original"
-    case .unanswered(let job, let queue, let reason, _):
+    case .outputUndeliverable(let job, let queue, let reason, _):
       LossReport.undeliveredOutput(of: job, to: queue, reason: reason)
-    case .copiesWait(let error, let tasks, let retry):
+    case .publishingDelayed(let error, let tasks, let retry):
       "cannot \(options.answers == OutputRouting() ? "retry or park" : "reply to, retry or park") "
         + "\(NumberFormat.tasks(tasks)): \(error.operation): \(error.detail); "
         + (options.acknowledges ? "the broker keeps the originals; " : "")
         + "trying again in \(retry.formatted)"
-    case .copiesPublished:
+    case .publishingResumed:
       options.answers == OutputRouting()
         ? "failed tasks can be retried and parked again"
         : "replies can be sent again, and failed tasks retried and parked"
-    case .copiesBlocked(let reason):
+    case .publishingBlocked(let reason):
       "the broker blocks publishers (\(Alarm.description(of: reason))): failed tasks wait"
-    case .copiesUnblocked: "the broker accepts failed tasks again"
+    case .publishingUnblocked: "the broker accepts failed tasks again"
     case .unpublishable(let job, let reason):
       "cannot retry or park task \(job.number): \(reason); "
         + (options.acknowledges
@@ -238,35 +239,36 @@ struct WorkReport {
       "cannot stop a process in group \(pid): it belongs to another user; its task runs until the process "
         + "exits (to limit that time, use: sudo timeout 1h COMMAND)"
     case .leftRunning(let pid): "process group \(pid) is still running; its task will also start again"
-    case .noResult(let job, let time):
+    case .resultOverdue(let job, let time):
       "no result for task \(job.number) after \(time.formatted): does the command write a line to "
         + "descriptor 3, and flush it?"
-    case .commandEnded(let reason, let retry):
+    case .residentExitedEarly(let reason, let retry):
       "the command ended before its first result: \(reason); starting it again in \(retry.formatted)"
-    case .unrunnable(let reason, let retry):
+    case .commandUnavailable(let reason, let retry):
       "\(reason); its tasks stay in the queue; trying again in \(retry.formatted)"
-    case .runnable: "the command can be run again"
-    case .strayResult(let complaint):
+    case .commandAvailable: "the command can be run again"
+    case .strayResultLine(let complaint):
       "\(complaint), although the command had no task (workq restarts it each time)"
-    case .longTask(let job, let limit):
+    case .nearConsumerTimeout(let job, let limit):
       "task \(job.number) takes long: if the broker's consumer_timeout is \(limit.formatted), it will soon "
         + "redeliver the task (raise consumer_timeout, or set --timeout)"
-    case .paused(_, let delay, isAgain: true): "still failing: trying another task in \(delay.formatted)"
-    case .paused(let failures, let delay, _):
+    case .pausedAfterFailures(_, let delay, isAgain: true):
+      "still failing: trying another task in \(delay.formatted)"
+    case .pausedAfterFailures(let failures, let delay, _):
       "\(NumberFormat.tasks(failures)) failed in a row: pausing; trying one task in \(delay.formatted)"
-    case .unpaused: "the command works again: resuming"
-    case .fleetPaused(let queue, let process):
+    case .resumedAfterFailures: "the command works again: resuming"
+    case .pausedByRequest(let queue, let process):
       "paused by 'workq pause'\(process.isEmpty ? "" : " (\(Fleet.name(ofPauser: process)))"): "
         + "starting no tasks from '\(queue)'"
-    case .fleetResumed(let queue, isLost: true):
+    case .resumedByRequest(let queue, isPauserLost: true):
       "lost contact with 'workq pause'; resuming '\(queue)'"
-    case .fleetResumed(let queue, _): "the pause is over; resuming '\(queue)'"
-    case .graceIsOver(let running):
+    case .resumedByRequest(let queue, _): "the pause is over; resuming '\(queue)'"
+    case .gracePeriodOver(let running):
       options.acknowledges
         ? "the grace period has ended: stopping and requeueing \(NumberFormat.tasks(running))"
         : "the grace period has ended: \(NumberFormat.tasks(running)) lost (--no-ack)"
-    case .stoppedNow(0): "stopped now"
-    case .stoppedNow(let running):
+    case .exitingNow(0): "stopped now"
+    case .exitingNow(let running):
       "stopped now: \(NumberFormat.tasks(running)) \(options.acknowledges ? "requeued" : "lost (--no-ack)")"
     default: nil
     }
