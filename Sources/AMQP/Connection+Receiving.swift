@@ -20,7 +20,7 @@ extension Connection {
       let method = unsafe frame.payload.method
       if !isOpen, try unsafe login.handle(method, using: &writer) { return finishLoginStep() }
       if isOfTasks { return try unsafe handle(method) }
-      if number == listener?.number { return try unsafe handleListener(method) }
+      if number == listenerChannel?.number { return try unsafe handleListenerMethod(method) }
       if let index = pendingRequests.firstIndex(where: { $0.channel?.number == number }) {
         return try unsafe handleResponse(method, toRequestAt: index)
       }
@@ -28,7 +28,7 @@ extension Connection {
       return nil
     case AMQP_FRAME_HEADER, AMQP_FRAME_BODY:
       if isOfTasks { return try unsafe taskChannel.assembler.add(frame) }
-      return number == listener?.number ? try unsafe handleRequest(frame) : nil
+      return number == listenerChannel?.number ? try unsafe handleListenerContent(frame) : nil
     case AMQP_FRAME_HEARTBEAT: return nil
     case Int32(UInt8(ascii: "A")): throw Login.otherProtocol  // rabbitmq-c's mark for a protocol header
     default: throw AMQPError.unexpected("a frame of an unknown type")

@@ -62,7 +62,7 @@ package final class Connection {
   package internal(set) var isClosed = false
   var taskChannel: Channel
   /// The channel of `listen(on:)`.
-  var listener: Channel?
+  var listenerChannel: Channel?
   /// Open channels, for the next questions, then those that may be opened, the one that has rested for longest first.
   var freeChannels: ArraySlice<Channel>
   /// Whether another can take the place of the tasks' channel: it may still be closing.

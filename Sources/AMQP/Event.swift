@@ -32,9 +32,9 @@ package enum Event: Equatable, Sendable {
   case consumerCancelled
 
   /// A message to this process, from the queue of `listen(on:)`.
-  case requested(Delivery)
+  case listenerDelivered(Delivery)
   /// That queue is not consumed any more, for this reason if the broker gives one.
-  case listenerEnded(AMQPError?)
+  case listenerClosed(AMQPError?)
 
   // MARK: To both
 

@@ -20,7 +20,7 @@ struct Settings: Equatable {
   var listsTasks = false
   var declare = DeclareSettings()
   var purge = PurgeSettings()
-  var fleet = FleetSettings()
+  var control = ControlSettings()
   /// The arguments that are not options: a body, queues, or a command.
   var operands: [String] = []
   /// Where the options stood among the operands.

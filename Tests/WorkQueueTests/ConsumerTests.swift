@@ -201,7 +201,7 @@ import Testing
     for _ in 1...20 {
       try connection.listen(on: "q.worker.1")
       while let event = try connection.nextEvent(within: .seconds(60)) {
-        if event == .listenerEnded(nil) { break }
+        if event == .listenerClosed(nil) { break }
       }
     }
   }

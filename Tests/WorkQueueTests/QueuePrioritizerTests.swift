@@ -100,7 +100,7 @@ import Testing
   }
 
   @Test func `a paused queue is neither counted nor consumed`() {
-    _ = urgent.queue.pauses.begin(by: "process")
+    _ = urgent.queue.pauses.recordPause(by: "process")
     turn()
     #expect(!urgent.isStatusPending)
     bulk.respond(ready: 9)

@@ -65,7 +65,7 @@ import Testing
     let worker = WorkerFixture()
     for body in ["a.", "b."] { worker.deliver(body) }
     worker.runTurn()
-    _ = worker.queues[0].pauses.begin(by: "process")
+    _ = worker.queues[0].pauses.recordPause(by: "process")
     worker.runTurn()
     #expect(takeDispositions(from: worker) == ["requeue 2"])
     worker.runTurn(after: .seconds(1))

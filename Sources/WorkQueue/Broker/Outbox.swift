@@ -175,7 +175,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     case .unblocked:
       backlog.window.resetSendTimes()
       report(.unblocked)
-    case .getResponse, .consumerCancelled, .consumeOK, .requested, .listenerEnded, .barrierReached: break
+    case .getResponse, .consumerCancelled, .consumeOK, .listenerDelivered, .listenerClosed, .barrierReached:
+      break
     }
   }
 

@@ -169,13 +169,13 @@ package final class TaskWaiter {
     -> Bool
   {
     // Workers come first: a task that fails meanwhile is in a queue then.
-    var fleet = Fleet(of: queue)
-    do throws(AMQPError) { fleet = try Fleet.collect(of: queue, on: &link)[0] } catch {
+    var fleet = QueueWorkers(queue: queue)
+    do throws(AMQPError) { fleet = try QueueWorkers.collect(forQueue: queue, on: &link)[0] } catch {
       guard error.kind == .notFound else { throw error }
     }
     // What is asked behind these requests has no answer during an alarm.
     guard link.blockedReason == nil else { return false }
-    let silent = fleet.strangers + fleet.answers.count { $0.pendingCompletionCount == nil }
+    let silent = fleet.unresponsiveConsumerCount + fleet.replies.count { $0.pendingCompletionCount == nil }
     if silent > 0 {
       nonReportingCheckCounts[queue, default: 0] += 1
       // Only at the second look: a worker that connects needs a moment.
@@ -184,13 +184,15 @@ package final class TaskWaiter {
     guard
       try !mayContainTasks(QueueFamily(queue: queue, others: delayQueuesByWorkQueue[queue] ?? []), on: &link)
     else {
-      if fleet.consumers == 0, queuesReportedWithoutWorker.insert(queue).inserted {
+      if fleet.consumerCount == 0, queuesReportedWithoutWorker.insert(queue).inserted {
         report(.noWorker(queue: queue), tasks)
       }
       return false
     }
-    let isRunning = fleet.answers.contains { $0.running + $0.waiting + ($0.pendingCompletionCount ?? 0) > 0 }
-    guard fleet.strangers == 0, !isRunning else { return false }
+    let isRunning = fleet.replies.contains {
+      $0.runningCount + $0.prefetchedCount + ($0.pendingCompletionCount ?? 0) > 0
+    }
+    guard fleet.unresponsiveConsumerCount == 0, !isRunning else { return false }
     // It may delay a retry itself (`work --retry-by broker`), which nobody sees.
     if BrokerVersion(serverVersion: link.serverVersion)?.supportsDelayedRetry == true,
       try link.detectType(ofQueue: queue) == "quorum"

@@ -54,7 +54,7 @@ final class Consumer: MonitoredConsumer {
   private let shutdown: Shutdown
   private let gates: Gates
   private let sourceBroker: SourceBroker
-  private var listener: Listener
+  private var listener: ControlListener
   private var session: Session = Session() { didSet { queue.isConsumed = isSubscribed } }
   private var clogDetector: ClogDetector = ClogDetector()
   /// False once the queue has refused `x-consumer-timeout` on this connection, as classic queues do.
@@ -83,8 +83,8 @@ final class Consumer: MonitoredConsumer {
     self.sourceBroker = sourceBroker
     connectionManager = ConnectionManager(
       queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker)
-    listener = Listener(
-      queue: queue.name, isEnabled: environment.options.isListening, report: environment.report)
+    listener = ControlListener(
+      workQueue: queue.name, isEnabled: environment.options.isListening, report: environment.report)
     lastActivityTime = environment.timer.currentTime()
   }
 
@@ -156,7 +156,7 @@ final class Consumer: MonitoredConsumer {
   /// Closes the socket without `connection.close`; the broker requeues the unacked tasks.
   func dropConnection(after error: AMQPError? = nil) {
     connectionManager.connector.dropConnection()
-    listener.disconnected(error)
+    listener.handleDisconnect(error)
     resetConnectionState()
   }
 
@@ -170,7 +170,7 @@ final class Consumer: MonitoredConsumer {
     acceptsConsumerTimeout = true
     isInterruptionReported = false
     connectionManager.reset()
-    queue.pauses.connectionLost()
+    queue.pauses.handleDisconnect()
   }
 
   private func resetSession() {
@@ -190,18 +190,21 @@ final class Consumer: MonitoredConsumer {
     let hasFlushedQueue = connectionManager.connector.newQueues?.advance() == true
     if hasFlushedQueue { environment.timer.setNeedsAnotherPass() }
     let openConnection = connectionManager.connector.isOpen ? connection : nil
-    try queue.pauses.step(environment.timer, on: openConnection).map(environment.report)
+    try queue.pauses.checkMarkerIfDue(timer: environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
     if session.redeliveryDeadline == .never {
       session.redeliveryDeadline = environment.timer.turnTime + Self.redeliveryTimeoutAfterConnect
     }
-    if environment.timer.isDueOrSchedule(listener.start) { listener.step(on: openConnection) }
+    if environment.timer.isDueOrSchedule(listener.startTime) {
+      listener.declareControlQueue(on: openConnection)
+    }
 
     switch session.subscription {
     case .inactive:
       // The queue is looked for even without demand, because that establishes the connection.
       let needsQueue = demand != .nothing || !isConnected
-      guard needsQueue, queue.pauses.areKnown, connectionManager.connector.knownQueues.pendingRequest == nil
+      guard needsQueue, queue.pauses.hasCheckedMarker,
+        connectionManager.connector.knownQueues.pendingRequest == nil
       else { break }
       if session.hasFoundQueue { return try subscribe() }
       if environment.timer.isDueOrSchedule(connectionManager.connector.nextAttemptAt) { try findQueue() }
@@ -275,10 +278,10 @@ final class Consumer: MonitoredConsumer {
       lastActivityTime = environment.timer.turnTime
       connectionManager.recordDelivery()
       return .delivered(delivery)
-    case .requested(let request):
+    case .listenerDelivered(let request):
       return .controlRequest(request)
-    case .listenerEnded(let error):
-      listener.ended(error)
+    case .listenerClosed(let error):
+      listener.handleConsumerCancelled(error: error)
     case .queueResponse(let request, let response):
       return try handle(response, to: request)
     case .consumeOK:
@@ -353,7 +356,8 @@ final class Consumer: MonitoredConsumer {
       listener.handleResponse(response, on: connection)
     case .declarePassive(queue.name):
       return try handleStatusResponse(response)
-    case PauseQueue.deleteIfEmptyRequest(for: queue.name), .declarePassive(PauseQueue.name(for: queue.name)):
+    case PauseMarkerQueue.deleteIfEmptyRequest(for: queue.name),
+      .declarePassive(PauseMarkerQueue.name(for: queue.name)):
       try queue.pauses.handleResponse(to: request, response: response, on: connection).map(environment.report)
     default:
       break
@@ -411,8 +415,8 @@ final class Consumer: MonitoredConsumer {
     queue.hasUnreportedResults = false
     guard !isConnected else { return }
     connectionManager.didFindQueue()
-    queue.pauses.connected()
-    listener.connected()
+    queue.pauses.renewAfterConnect()
+    listener.scheduleStart()
     environment.timer.setNeedsAnotherPass()
   }
 

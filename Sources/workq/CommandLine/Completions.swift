@@ -48,7 +48,7 @@ enum Completions {
           option.names.map { ($0, option.summary) }
         })
     }
-    if case .queueAndTask = subcommand?.operands { return lines(RunningTasks.offers(settings)) }
+    if case .queueAndTask = subcommand?.operands { return lines(RunningTasks.shellCompletions(settings)) }
     guard subcommand == nil else { return "" }
     let subcommands = Subcommand.all.map { ($0.name, $0.summary) }
     return lines(subcommands + (isHelp ? [] : [("help", "Print the help of a subcommand")]))
@@ -64,7 +64,7 @@ enum Completions {
     case .file: ":file"
     case .directory: ":directory"
     case .values(let values): values.joined(separator: "\n")
-    case .tasks: lines(RunningTasks.offers(settings))
+    case .tasks: lines(RunningTasks.shellCompletions(settings))
     }
   }
 

@@ -107,7 +107,7 @@ private struct CommandLineParser {
         )
       }
       queue = word
-    case .queueAndCommand where scanner.isPastOptions: settings.fleet.command.append(word)
+    case .queueAndCommand where scanner.isPastOptions: settings.control.pauseCommand.append(word)
     default: settings.operands.append(word)
     }
   }
@@ -115,7 +115,7 @@ private struct CommandLineParser {
   /// Checks the number of words, and takes those for options that stand for one.
   mutating func checkWords(of subcommand: Subcommand) throws(UsageError) {
     let (name, words) = (subcommand.name, settings.operands)
-    let lacksCommand = scanner.isPastOptions && settings.fleet.command.isEmpty
+    let lacksCommand = scanner.isPastOptions && settings.control.pauseCommand.isEmpty
     switch subcommand.operands {
     case .list(let noun, let limit?) where words.count > limit:
       let given = words.map { "'\(Quoted.plain($0))'" }.joined(separator: " and ")

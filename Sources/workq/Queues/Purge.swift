@@ -161,17 +161,17 @@ struct Purge {
     }
     guard choice.ifUnused else { return }
     // A worker that stops is no consumer any more, but still has its running tasks.
-    var fleet = Fleet(of: name)
+    var fleet = QueueWorkers(queue: name)
     do {
-      fleet = try Fleet.collect(of: name, on: &link)[0]
+      fleet = try QueueWorkers.collect(forQueue: name, on: &link)[0]
     } catch {
       guard error.kind == .accessRefused else { throw error }
       // The broker still checks for consumers.
       console.warning(
         "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)")
     }
-    guard fleet.running > 0 else { return }
-    let tasks = "\(NumberFormat.tasks(fleet.running)) \(fleet.running == 1 ? "runs" : "run")"
+    guard fleet.runningCount > 0 else { return }
+    let tasks = "\(NumberFormat.tasks(fleet.runningCount)) \(fleet.runningCount == 1 ? "runs" : "run")"
     throw Failure(.temporary, "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
   }
 

@@ -11,7 +11,7 @@ extension Settings {
   ///
   /// A script gets the same answer at a terminal and elsewhere: its questions are about one queue.
   var meansAllQueues: Bool {
-    allQueues || !namesQueue && (fleet.worker != nil || !isForScripts && Console.outputIsTerminal)
+    allQueues || !namesQueue && (control.workerFilter != nil || !isForScripts && Console.outputIsTerminal)
   }
 
   private var isForScripts: Bool {

@@ -258,7 +258,7 @@ struct WorkReport {
       "\(NumberFormat.tasks(failures)) failed in a row: pausing; trying one task in \(delay.formatted)"
     case .resumedAfterFailures: "the command works again: resuming"
     case .pausedByRequest(let queue, let process):
-      "paused by 'workq pause'\(process.isEmpty ? "" : " (\(Fleet.name(ofPauser: process)))"): "
+      "paused by 'workq pause'\(process.isEmpty ? "" : " (\(QueueWorkers.displayName(ofPauser: process)))"): "
         + "starting no tasks from '\(queue)'"
     case .resumedByRequest(let queue, isPauserLost: true):
       "lost contact with 'workq pause'; resuming '\(queue)'"

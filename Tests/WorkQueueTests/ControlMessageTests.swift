@@ -6,13 +6,14 @@ import Testing
 @testable import WorkQueue
 
 /// The messages between `ps`, `cancel`, `pause` and workers.
-@Suite(.units) struct FleetMessageTests {
+@Suite(.units) struct ControlMessageTests {
   @Test(arguments: [
-    FleetRequest(.list), .init(.list, "7c"), .init(.cancel, "7c1e"), .init(.pause, "db1:42"),
-    .init(.resume, "db1:42"),
+    ControlRequest(.list), .init(.list, argument: "7c"), .init(.cancel, argument: "7c1e"),
+    .init(.pause, argument: "db1:42"),
+    .init(.resume, argument: "db1:42"),
   ])
-  func `a request is read as it was written`(request: FleetRequest) {
-    #expect(FleetRequest(request.message) == request)
+  func `a request is read as it was written`(request: ControlRequest) {
+    #expect(ControlRequest(request.message) == request)
     #expect(request.message.body.isEmpty)
   }
 
@@ -20,39 +21,41 @@ import Testing
   @Test func `workers of the same name and number are told from each other`() throws {
     let names = try (1...2).map { instance in
       var answer = answer(tasks: 1)
-      answer.instance = instance
-      return try #require(FleetAnswer(answer.messages[0])).process
+      answer.instanceID = instance
+      return try #require(ControlReply(answer.messages[0])).workerID
     }
     #expect(Set(names).count == 2)
   }
 
   @Test func `an unknown request is ignored`() {
-    var message = FleetRequest(.list).message
+    var message = ControlRequest(.list).message
     message.properties.headers = ["x-workq-request": .text("dance")]
-    #expect(FleetRequest(message) == nil)
-    #expect(FleetRequest(Message(body: [])) == nil)
+    #expect(ControlRequest(message) == nil)
+    #expect(ControlRequest(Message(body: [])) == nil)
   }
 
-  private func answer(tasks: Int) -> FleetAnswer {
-    var (answer, task) = (FleetAnswer(), FleetTask())
+  private func answer(tasks: Int) -> ControlReply {
+    var (answer, task) = (ControlReply(), ControlTaskInfo())
     (answer.host, answer.pid, answer.isConsuming) = ("db1", 42, true)
-    (task.id, task.time, task.progress, task.body) = ("7c1e", .milliseconds(1500), "40 %", "a \"b\"\n")
-    answer.running = tasks
+    (task.messageID, task.elapsed, task.progress, task.bodyPrefix) = (
+      "7c1e", .milliseconds(1500), "40 %", "a \"b\"\n"
+    )
+    answer.runningCount = tasks
     answer.tasks = Array(repeating: task, count: tasks)
     return answer
   }
 
   @Test func `an answer is read as it was written`() {
-    #expect(answer(tasks: 3).messages.map(FleetAnswer.init) == [answer(tasks: 3)])
-    #expect(FleetAnswer(FleetRequest(.list).message) == nil)
+    #expect(answer(tasks: 3).messages.map(ControlReply.init) == [answer(tasks: 3)])
+    #expect(ControlReply(ControlRequest(.list).message) == nil)
   }
 
   @Test func `an answer with many tasks needs several messages`() throws {
     let answer = answer(tasks: 2000)
     let messages = answer.messages
-    let parts = messages.compactMap(FleetAnswer.init)
+    let parts = messages.compactMap(ControlReply.init)
     #expect(parts.flatMap(\.tasks) == answer.tasks)
-    #expect(parts.map(\.isRest) == [false] + Array(repeating: true, count: messages.count - 1))
+    #expect(parts.map(\.isContinuation) == [false] + Array(repeating: true, count: messages.count - 1))
     for message in messages {
       guard case .octets(let header)? = message.properties.headers?["x-workq-answer"] else {
         throw Program.Failed(message: "there is no answer")
@@ -78,10 +81,10 @@ import Testing
 
   @Test func `a worker goes on when the last of several pauses is over`() {
     let queue = TaskQueue("q")
-    for process in ["one", "other"] { _ = queue.pauses.begin(by: process) }
-    _ = queue.pauses.end(by: "one")
+    for process in ["one", "other"] { _ = queue.pauses.recordPause(by: process) }
+    _ = queue.pauses.recordResume(by: "one")
     #expect(queue.isPaused)
-    _ = queue.pauses.end(by: "other")
+    _ = queue.pauses.recordResume(by: "other")
     #expect(!queue.isPaused)
   }
 }

@@ -6,7 +6,7 @@ struct Cancel {
   let settings: Settings
 
   /// Whether the id is that of a task, or the beginning of a random one: other ids can begin like their neighbours.
-  private static func isMeant(_ id: String?, by start: String) -> Bool {
+  private static func matches(_ id: String?, idPrefix start: String) -> Bool {
     guard let id else { return false }
     return id == start
       || id.hasPrefix(start)
@@ -14,21 +14,21 @@ struct Cancel {
   }
 
   func run() throws {
-    let limit = settings.fleet.cancelTimeout
+    let limit = settings.control.cancelTimeout
     var hasAsked = false
     try settings.withConnection(for: "cancel", isRepeatable: !hasAsked) { link, console in
-      let start = settings.fleet.id ?? ""
-      var fleet = try fleet(with: start, &link)
+      let start = settings.control.taskIDPrefix ?? ""
+      var fleet = try findWorkers(idPrefix: start, on: &link)
       let queue = fleet.queue
-      let id = try find(start, in: fleet, link.address.location)
-      if fleet.answers.contains(where: { $0.tasks.contains { $0.id == id && $0.isRedelivered } }) {
+      let id = try resolveID(prefix: start, in: fleet, location: link.address.location)
+      if fleet.replies.contains(where: { $0.tasks.contains { $0.messageID == id && $0.isRedelivered } }) {
         console.warning(
           "the task was redelivered: its earlier command may still run on a worker that has lost its connection"
         )
       }
       hasAsked = true
-      let (ends, isComplete) = try fleet.cancel(id, on: &link, within: limit)
-      for answer in ends { report(id, answer, in: queue, console) }
+      let (ends, isComplete) = try fleet.cancelTask(id: id, on: &link, within: limit)
+      for answer in ends { report(id: id, reply: answer, queue: queue, to: console) }
       // One that was parked or done elsewhere was the same task.
       let states = Set(ends.flatMap(\.tasks).map(\.state))
       guard !isComplete || states.isEmpty || states == [.redelivered] else { return }
@@ -49,13 +49,13 @@ struct Cancel {
   }
 
   /// The workers of the queue, or of the one that has such a task.
-  private func fleet(with id: String, _ link: inout Connection) throws -> Fleet {
+  private func findWorkers(idPrefix id: String, on link: inout Connection) throws -> QueueWorkers {
     guard !settings.namesQueue else {
       let queue = try settings.connection.queueNames(settings.operands)[0]
-      return try Fleet.collect(of: queue, ids: id, on: &link)[0]
+      return try QueueWorkers.collect(forQueue: queue, idPrefix: id, on: &link)[0]
     }
-    let fleets = try Fleet.collect(of: nil, ids: id, on: &link).filter { fleet in
-      fleet.answers.contains { $0.tasks.contains { Self.isMeant($0.id, by: id) } }
+    let fleets = try QueueWorkers.collect(forQueue: nil, idPrefix: id, on: &link).filter { fleet in
+      fleet.replies.contains { $0.tasks.contains { Self.matches($0.messageID, idPrefix: id) } }
     }
     guard fleets.count < 2 else {
       let names = fleets.map { "'\($0.queue)'" }.joined(separator: ", ")
@@ -70,8 +70,11 @@ struct Cancel {
   }
 
   /// The id of the only task that is meant.
-  private func find(_ start: String, in fleet: Fleet, _ location: String) throws(Failure) -> String {
-    let ids = Set(fleet.answers.flatMap(\.tasks).compactMap(\.id).filter { Self.isMeant($0, by: start) })
+  private func resolveID(prefix start: String, in fleet: QueueWorkers, location: String) throws(Failure)
+    -> String
+  {
+    let ids = Set(
+      fleet.replies.flatMap(\.tasks).compactMap(\.messageID).filter { Self.matches($0, idPrefix: start) })
     if ids.contains(start) || ids.count == 1 { return ids.contains(start) ? start : ids.first ?? start }
     guard ids.isEmpty else {
       throw Failure(
@@ -79,13 +82,13 @@ struct Cancel {
         "\(ids.count) tasks have ids that begin with '\(Quoted.plain(start))': "
           + ids.sorted().map(Quoted.plain).joined(separator: ", "))
     }
-    let note = fleet.strangersNote.map { "; \($0)" } ?? ""
+    let note = fleet.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
     throw Failure(
       .tasksFailed,
       "\(location): no worker of '\(fleet.queue)' has a task '\(Quoted.plain(start))'\(note)")
   }
 
-  private func report(_ id: String, _ answer: FleetAnswer, in queue: String, _ console: Console) {
+  private func report(id: String, reply answer: ControlReply, queue: String, to console: Console) {
     guard let task = answer.tasks.first else { return }
     let end =
       switch task.state {
@@ -94,7 +97,7 @@ struct Cancel {
       default: "cancelled and parked"
       }
     console.print(
-      ProcessReport.object(task, of: answer, in: queue),
+      ProcessReport.jsonObject(for: task, worker: answer, queue: queue),
       or: "\(Quoted.plain(id)): \(end) (\(Quoted.plain(answer.host)), process \(answer.pid))")
   }
 }
@@ -119,11 +122,11 @@ extension Cancel {
         """,
       groups: { [choice] },
       check: { (settings) throws(UsageError) in
-        if settings.fleet.id == nil, let id = settings.operands.popLast() {
-          settings.fleet.id = try OptionValue.shortText(id)
+        if settings.control.taskIDPrefix == nil, let id = settings.operands.popLast() {
+          settings.control.taskIDPrefix = try OptionValue.shortText(id)
         }
         guard settings.operands.count < 2 else { throw UsageError("cancel takes one task") }
-        guard settings.fleet.id?.isEmpty == false else {
+        guard settings.control.taskIDPrefix?.isEmpty == false else {
           throw UsageError("cancel needs a task", use: "add its id, which 'workq ps' shows")
         }
       },
@@ -136,12 +139,12 @@ extension Cancel {
       options: [
         .value("id", "id", complete: .tasks, common: true, "The task's message id, or its beginning") {
           (settings, value) throws(UsageError) in
-          settings.fleet.id = try OptionValue.shortText(value)
+          settings.control.taskIDPrefix = try OptionValue.shortText(value)
         },
         .value(
           "timeout", "duration", common: true, default: "30s", "Maximum time to wait for the command to end",
           "After that, the exit code is 75, but the worker still stops and parks the task.",
-          apply: OptionValue.duration { $0.fleet.cancelTimeout = $1 }),
+          apply: OptionValue.duration { $0.control.cancelTimeout = $1 }),
       ])
   }
 }

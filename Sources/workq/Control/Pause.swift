@@ -11,37 +11,40 @@ struct Pause {
   func run() throws {
     let queues = try settings.connection.queueNames(settings.operands)
     let names = queues.map { "'\($0)'" }.joined(separator: ", ")
-    let command = settings.fleet.command
+    let command = settings.control.pauseCommand
     if let program = command.first { try Work.check(command: program) }
     let brokers = try settings.connection.resolveBrokers(console: console)
-    var options = FleetPause.Options()
+    var options = PauseController.Options()
     // Containers can have the same host name and process number.
     let mark = String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16)
-    (options.queues, options.process) = (queues, "\(ConnectionSettings.hostAndPID) \(mark)")
+    (options.queues, options.pauserID) = (queues, "\(ConnectionSettings.hostAndPID) \(mark)")
     options.command = command.map(\.octets)
     options.environment = Environment.all
-    (options.ignoresStrangers, options.timeout) = (settings.fleet.force, settings.fleet.pauseTimeout)
+    (options.ignoresUnresponsiveConsumers, options.timeout) = (
+      settings.control.ignoresUnresponsiveConsumers, settings.control.pauseTimeout
+    )
     try settings.locatingErrors(at: brokers) {
-      var pause = FleetPause(
-        options, on: brokers, settings.connection.connectionOptions(for: "pause", console: console),
+      var pause = PauseController(
+        options, on: brokers,
+        connectionOptions: settings.connection.connectionOptions(for: "pause", console: console),
         report: report)
       let reason = try pause.run(signals: pause.catchSignals())
       BottomLine.end()
       switch reason {
-      case .ended(let status):
-        say("the workers resume", "resumed")
+      case .commandExited(let status):
+        announce("the workers resume", jsonEvent: "resumed")
         if status != 0 {
           throw Failure(.tasksFailed, code: status, "the command ended with status \(status)")
         }
       case .stopped(let signal):
-        say("the workers resume", "resumed")
+        announce("the workers resume", jsonEvent: "resumed")
         Signals.die(by: signal)
-      case .late(let running):
+      case .timedOut(let running):
         let tasks = "\(NumberFormat.tasks(running)) still \(running == 1 ? "runs" : "run")"
         throw Failure(
           .temporary,
           "\(brokers.locations): \(names) \(queues.count == 1 ? "is" : "are") not paused in time: \(tasks)")
-      case .strangers(let count, let queue):
+      case .unresponsiveConsumers(let count, let queue):
         let consumers = count == 1 ? "1 consumer does" : "\(count) consumers do"
         throw Failure(
           .tasksFailed,
@@ -51,9 +54,9 @@ struct Pause {
     }
   }
 
-  private func report(_ event: FleetPause.Event) {
+  private func report(_ event: PauseController.Event) {
     switch event {
-    case .waiting(let running, let workers):
+    case .waitingForTasks(let running, let workers):
       let text =
         "waiting for \(NumberFormat.tasks(running)) of \(workers == 1 ? "1 worker" : "\(workers) workers")"
       if output.hasProgress { BottomLine.draw(text) }
@@ -62,27 +65,30 @@ struct Pause {
       }
     case .paused(let workers):
       BottomLine.end()
-      let what = settings.fleet.command.isEmpty ? "press Ctrl-C to end the pause" : "starting the command"
-      guard workers > 0 else { return say("no workers are running; \(what)", "paused", 0) }
-      say(
+      let what =
+        settings.control.pauseCommand.isEmpty ? "press Ctrl-C to end the pause" : "starting the command"
+      guard workers > 0 else {
+        return announce("no workers are running; \(what)", jsonEvent: "paused", workerCount: 0)
+      }
+      announce(
         "\(workers == 1 ? "1 worker is" : "\(workers) workers are") paused, and no task runs; \(what)",
-        "paused", workers)
-    case .lost(let error, let retry):
+        jsonEvent: "paused", workerCount: workers)
+    case .connectionLost(let error, let retry):
       console.warning(
         "connection lost: \(error.detail); connecting again in \(retry.formatted); without contact, the workers "
           + "resume after 15 s"
       )
-    case .open(let error):
+    case .cannotPauseNewWorkers(let error):
       console.warning(
         "cannot pause workers that start from now on: \(error.detail) (permit to configure, write and read "
           + "'QUEUE.worker.0', and to read 'amq.direct')")
-    case .left(let error):
+    case .resumeFailed(let error):
       console.warning(
         "cannot tell the workers that the pause is over: \(error.detail); they resume within 30 s")
     }
   }
 
-  private func say(_ text: String, _ event: String, _ workers: Int? = nil) {
+  private func announce(_ text: String, jsonEvent event: String, workerCount workers: Int? = nil) {
     if output.isJSON {
       console.print([.event: event, .workers: workers, .time: WallClock.iso8601])
     } else {
@@ -120,9 +126,9 @@ extension Pause {
         .value(
           "timeout", "duration", common: true, "Maximum time to wait for running tasks",
           "After that, the workers resume, and the exit code is 75. The default is no limit.",
-          apply: OptionValue.duration { $0.fleet.pauseTimeout = $1 }),
+          apply: OptionValue.duration { $0.control.pauseTimeout = $1 }),
         .flag("force", short: "f", common: true, "Ignore consumers that do not answer") {
-          $0.fleet.force = true
+          $0.control.ignoresUnresponsiveConsumers = true
         },
       ])
   }

@@ -2,26 +2,28 @@ internal import AMQP
 internal import WorkQueue
 
 /// What `workq ps`, `cancel` and `pause` do.
-struct FleetSettings: Equatable {
+struct ControlSettings: Equatable {
   /// The only worker to show, by its host, or "host:pid".
-  var worker: String?
+  var workerFilter: String?
   /// The task to cancel, by the beginning of its id.
-  var id: String?
+  var taskIDPrefix: String?
   /// How long to wait for the command of a cancelled task to end.
   var cancelTimeout = Duration.seconds(30)
   /// How long to wait for running tasks before a pause; nil means no limit.
   var pauseTimeout: Duration?
   /// Whether a pause ignores consumers that do not answer.
-  var force = false
+  var ignoresUnresponsiveConsumers = false
   /// What runs while the workers pause.
-  var command: [String] = []
+  var pauseCommand: [String] = []
 }
 
-extension Fleet {
+extension QueueWorkers {
   /// What a warning says of the consumers that do not answer; nil when there are none.
-  var strangersNote: String? {
-    guard strangers > 0 else { return nil }
-    let consumers = strangers == 1 ? "1 consumer does not answer" : "\(strangers) consumers do not answer"
+  var unresponsiveConsumersWarning: String? {
+    guard unresponsiveConsumerCount > 0 else { return nil }
+    let consumers =
+      unresponsiveConsumerCount == 1
+      ? "1 consumer does not answer" : "\(unresponsiveConsumerCount) consumers do not answer"
     return
       "\(consumers) (another program, a worker that has just started, --no-control, or no permission for '\(queue).worker.*')"
   }
@@ -32,16 +34,16 @@ enum RunningTasks {
   private static let timeout = Duration.seconds(1)
 
   /// Their ids, and what they are; none when the broker does not answer soon.
-  static func offers(_ settings: Settings) -> [(String, summary: String)] {
+  static func shellCompletions(_ settings: Settings) -> [(String, summary: String)] {
     var (settings, tasks) = (settings, [(String, summary: String)]())
     (settings.output.isQuiet, settings.output.isVerbose) = (true, false)
     settings.connection.totalConnectTimeout = timeout
     // A shell shows nothing of a failure.
     try? settings.withConnection(for: "completion") { link, _ in
       let queue = try settings.namesQueue ? settings.connection.queueNames(settings.operands)[0] : nil
-      tasks = try Fleet.collect(of: queue, on: &link).flatMap(\.answers).flatMap { answer in
+      tasks = try QueueWorkers.collect(forQueue: queue, on: &link).flatMap(\.replies).flatMap { answer in
         answer.tasks.compactMap { task in
-          task.id.map { ($0, "\(TaskLine.name(of: Array(task.body.utf8))) on \(answer.host)") }
+          task.messageID.map { ($0, "\(TaskLine.name(of: Array(task.bodyPrefix.utf8))) on \(answer.host)") }
         }
       }
     }

@@ -10,13 +10,13 @@ struct ProcessList {
     let queue = try settings.meansAllQueues ? nil : settings.connection.queueNames(settings.operands)[0]
     if let interval = settings.interval {
       return try settings.watch(for: "ps", every: interval, report) { (link) throws(AMQPError) in
-        try look(at: queue, &link)
+        try collectWorkers(forQueue: queue, on: &link)
       }
     }
     try settings.withConnection(for: "ps") { link, console in
       settings.noteOtherQueues(console)
-      let fleets = try look(at: queue, &link)
-      if let worker = settings.fleet.worker, fleets.allSatisfy(\.answers.isEmpty) {
+      let fleets = try collectWorkers(forQueue: queue, on: &link)
+      if let worker = settings.control.workerFilter, fleets.allSatisfy(\.replies.isEmpty) {
         throw Failure(.tasksFailed, "\(link.address.location): no worker '\(Quoted.plain(worker))' answers")
       }
       report.report(fleets, to: console)
@@ -24,11 +24,13 @@ struct ProcessList {
   }
 
   /// The workers of one queue, or of all.
-  private func look(at queue: String?, _ link: inout Connection) throws(AMQPError) -> [Fleet] {
-    var fleets = try Fleet.collect(of: queue, on: &link)
-    if let worker = settings.fleet.worker {
+  private func collectWorkers(forQueue queue: String?, on link: inout Connection) throws(AMQPError)
+    -> [QueueWorkers]
+  {
+    var fleets = try QueueWorkers.collect(forQueue: queue, on: &link)
+    if let worker = settings.control.workerFilter {
       for index in fleets.indices {
-        fleets[index].keep { $0.isMeant(by: worker) }
+        fleets[index].keepReplies { $0.matches(workerFilter: worker) }
       }
     }
     return fleets
@@ -39,44 +41,47 @@ struct ProcessList {
 struct ProcessReport: WatchReport {
   /// Whether the fleets are those of all queues.
   let showsQueues: Bool
-  var fleets: [Fleet] = []
+  var workersByQueue: [QueueWorkers] = []
   var title = ""
   var trouble: String?
 
-  func report(_ fleets: [Fleet], to console: Console) {
+  func report(_ fleets: [QueueWorkers], to console: Console) {
     if console.isJSON {
-      for object in fleets.flatMap(Self.objects) { console.print(object) }
+      for object in fleets.flatMap(Self.jsonObjects) { console.print(object) }
     } else {
-      let table = table(fleets, width: Terminal.width)
+      let table = tableLines(fleets, width: Terminal.width)
       if table.count > 1 { table.forEach(console.print) }
       console.info(Self.summary(fleets))
     }
-    for note in fleets.compactMap(\.strangersNote) { console.warning(note) }
+    for note in fleets.compactMap(\.unresponsiveConsumersWarning) { console.warning(note) }
   }
 
-  mutating func take(_ fleets: [Fleet], at time: Duration, from address: Address) {
+  mutating func take(_ fleets: [QueueWorkers], at time: Duration, from address: Address) {
     let name = showsQueues ? "All queues" : "'\(fleets.first?.queue ?? "")'"
-    (self.fleets, title) = (fleets, "\(name) at \(address.location)  \(WallClock.localTimeOfDay)")
+    (self.workersByQueue, title) = (fleets, "\(name) at \(address.location)  \(WallClock.localTimeOfDay)")
   }
 
-  func printReading(to console: Console) { report(fleets, to: console) }
+  func printReading(to console: Console) { report(workersByQueue, to: console) }
 
   func lines(columns: Int, rows: Int) -> [ScreenLine] {
     guard !title.isEmpty else { return [] }
-    let notes = [trouble, Self.summary(fleets)].compactMap(\.self) + fleets.compactMap(\.strangersNote)
-    return ScreenLine.screen(title, table(fleets, width: columns), notes: notes, columns: columns, rows: rows)
+    let notes =
+      [trouble, Self.summary(workersByQueue)].compactMap(\.self)
+      + workersByQueue.compactMap(\.unresponsiveConsumersWarning)
+    return ScreenLine.screen(
+      title, tableLines(workersByQueue, width: columns), notes: notes, columns: columns, rows: rows)
   }
 
   // MARK: Parts
 
   /// The heading, and a line for each running task, the oldest first; `width` is nil without a terminal.
-  private func table(_ fleets: [Fleet], width: Int?) -> [String] {
-    var tasks: [(queue: String, worker: FleetAnswer, task: FleetTask)] = []
+  private func tableLines(_ fleets: [QueueWorkers], width: Int?) -> [String] {
+    var tasks: [(queue: String, worker: ControlReply, task: ControlTaskInfo)] = []
     for fleet in fleets {
-      for worker in fleet.answers { tasks += worker.tasks.map { (fleet.queue, worker, $0) } }
+      for worker in fleet.replies { tasks += worker.tasks.map { (fleet.queue, worker, $0) } }
     }
-    tasks = tasks.filter { $0.task.state != .waiting }.sorted { $0.task.time > $1.task.time }
-    let ids = tasks.map { $0.task.id.map(Quoted.plain) ?? "-" }
+    tasks = tasks.filter { $0.task.state != .prefetched }.sorted { $0.task.elapsed > $1.task.elapsed }
+    let ids = tasks.map { $0.task.messageID.map(Quoted.plain) ?? "-" }
     // As many characters as tell the tasks from each other, which is what `cancel` needs.
     let length =
       width == nil
@@ -84,9 +89,9 @@ struct ProcessReport: WatchReport {
     let rows: [[String]] = zip(ids, tasks).map { id, entry in
       let (queue, answer, task) = entry
       return (showsQueues ? [Quoted.plain(queue)] : []) + [
-        String(id.prefix(length ?? 36)), Quoted.plain(answer.host), "\(task.pid ?? answer.pid)",
-        task.time.formatted + (task.state == .stale ? " (stale)" : ""), "\(task.attempt)",
-        task.progress.map(Quoted.plain) ?? "-", TaskLine.name(of: Array(task.body.utf8)),
+        String(id.prefix(length ?? 36)), Quoted.plain(answer.host), "\(task.commandPID ?? answer.pid)",
+        task.elapsed.formatted + (task.state == .orphaned ? " (stale)" : ""), "\(task.attempt)",
+        task.progress.map(Quoted.plain) ?? "-", TaskLine.name(of: Array(task.bodyPrefix.utf8)),
       ]
     }
     let heading = ["TASK", "HOST", "PID", "SINCE", "ATTEMPT", "PROGRESS", "BODY"]
@@ -96,18 +101,21 @@ struct ProcessReport: WatchReport {
   }
 
   /// "8 workers on 3 hosts, 23 tasks run".
-  private static func summary(_ fleets: [Fleet]) -> String {
-    let answers = fleets.flatMap(\.answers)
-    let workers = Set(answers.map(\.process)).count
+  private static func summary(_ fleets: [QueueWorkers]) -> String {
+    let answers = fleets.flatMap(\.replies)
+    let workers = Set(answers.map(\.workerID)).count
     guard workers > 0 else {
       guard let fleet = fleets.first else { return "no worker is running" }
-      return fleet.strangers > 0 ? "no worker answers" : "no worker takes tasks from '\(fleet.queue)'"
+      return fleet.unresponsiveConsumerCount > 0
+        ? "no worker answers" : "no worker takes tasks from '\(fleet.queue)'"
     }
     let hosts = Set(answers.map(\.host)).count
-    let running = answers.reduce(0) { $0 + $1.running }
-    let waiting = answers.reduce(0) { $0 + $1.waiting }
-    let ended = answers.reduce(0) { $0 + max(0, ($1.pendingCompletionCount ?? 0) - $1.running - $1.waiting) }
-    let paused = Set(answers.filter(\.isPaused).map(\.process)).count
+    let running = answers.reduce(0) { $0 + $1.runningCount }
+    let waiting = answers.reduce(0) { $0 + $1.prefetchedCount }
+    let ended = answers.reduce(0) {
+      $0 + max(0, ($1.pendingCompletionCount ?? 0) - $1.runningCount - $1.prefetchedCount)
+    }
+    let paused = Set(answers.filter(\.isPaused).map(\.workerID)).count
     let parts = [
       "\(workers) \(workers == 1 ? "worker" : "workers") on \(hosts) \(hosts == 1 ? "host" : "hosts")",
       paused > 0 ? "\(paused) paused" : nil,
@@ -119,25 +127,29 @@ struct ProcessReport: WatchReport {
   }
 
   /// An object for each task that a worker has.
-  private static func objects(_ fleet: Fleet) -> [JSONObject] {
-    fleet.answers.flatMap { answer in answer.tasks.map { object($0, of: answer, in: fleet.queue) } }
+  private static func jsonObjects(for fleet: QueueWorkers) -> [JSONObject] {
+    fleet.replies.flatMap { answer in
+      answer.tasks.map { jsonObject(for: $0, worker: answer, queue: fleet.queue) }
+    }
   }
 
-  static func object(_ task: FleetTask, of answer: FleetAnswer, in queue: String) -> JSONObject {
+  static func jsonObject(for task: ControlTaskInfo, worker answer: ControlReply, queue: String) -> JSONObject
+  {
     [
-      .time: WallClock.iso8601, .queue: queue, .host: answer.host, .pid: answer.pid, .commandPID: task.pid,
-      .messageID: task.id, .state: task.state.rawValue, .seconds: task.time, .attempt: task.attempt,
+      .time: WallClock.iso8601, .queue: queue, .host: answer.host, .pid: answer.pid,
+      .commandPID: task.commandPID,
+      .messageID: task.messageID, .state: task.state.rawValue, .seconds: task.elapsed, .attempt: task.attempt,
       .redelivered: task.isRedelivered,
-      .progress: task.progress, .bodyStart: TaskLine.start(of: Array(task.body.utf8)),
+      .progress: task.progress, .bodyStart: TaskLine.start(of: Array(task.bodyPrefix.utf8)),
     ]
   }
 }
 
-extension FleetAnswer {
+extension ControlReply {
   /// Whether `worker` is its host or its process, or a number that the table shows: also that of a command.
-  fileprivate func isMeant(by worker: String) -> Bool {
+  fileprivate func matches(workerFilter worker: String) -> Bool {
     [host, "\(host):\(pid)", "\(pid)"].contains(worker)
-      || tasks.contains { $0.pid.map(String.init) == worker }
+      || tasks.contains { $0.commandPID.map(String.init) == worker }
   }
 }
 
@@ -173,7 +185,7 @@ extension ProcessList {
         .value(
           "worker", "host[:pid]", "Show only this worker; exit with 1 if it does not answer",
           "Kubernetes can use it as a probe. You can also give only a process id from the table."
-        ) { $0.fleet.worker = $1 },
+        ) { $0.control.workerFilter = $1 },
       ])
   }
 }

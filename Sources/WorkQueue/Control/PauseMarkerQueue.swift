@@ -7,17 +7,17 @@ internal import SystemSupport
 ///    know of the pause. It outlives a restart of the broker.
 /// 2. A worker asks to delete it if it is empty, before it consumes: that succeeds without a line in the broker's log if there is
 ///    no pause, and needs no message from a connection that carries tasks.
-enum PauseQueue {
+enum PauseMarkerQueue {
   /// For how long a request pauses a queue: the process that asks repeats it each second, and may die.
-  static let time = Duration.seconds(15)
+  static let timeToLive = Duration.seconds(15)
 
   /// The documented permissions of workers allow such a name.
   static func name(for workQueue: String) -> String { "\(workQueue).worker.0" }
 
-  static func queue(for workQueue: String) -> Queue {
+  static func declaration(for workQueue: String) -> Queue {
     Queue(
       name: name(for: workQueue),
-      arguments: ["x-queue-type": .text("classic"), "x-expires": .int64(time.milliseconds)])
+      arguments: ["x-queue-type": .text("classic"), "x-expires": .int64(timeToLive.milliseconds)])
   }
 
   static func deleteIfEmptyRequest(for workQueue: String) -> QueueRequest {

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// `ps`, `cancel` and `pause` reach all that they are meant for, also those that start or connect again meanwhile.
-@Suite(.live) struct FleetReachTests {
+@Suite(.live) struct ControlReachTests {
   private let (queue, other): (String, String)
 
   init() throws { (queue, other) = (try emptyQueue("reach"), try emptyQueue("other")) }

@@ -5,14 +5,14 @@ internal import SystemSupport
 ///
 /// The connection with the tasks never publishes: a broker with an alarm stops reading those that do, and would read no
 /// acknowledgements. It lets one answer pass on each connection, because that has no body.
-struct Responder: ~Copyable {
-  private static let idleTime = Duration.seconds(10)
+struct ControlResponder: ~Copyable {
+  private static let idleTimeout = Duration.seconds(10)
 
   private let options: Connection.Options
   private(set) var connection: Connection?
-  private var unsent: [(answer: Message, caller: String)] = []
+  private var unsentReplies: [(answer: Message, caller: String)] = []
   /// When the connection is closed, and how long its reply is waited for then.
-  private var end = Instant.never
+  private var closeDeadline = Instant.never
 
   init(connectionOptions: Connection.Options) {
     var options = connectionOptions
@@ -21,40 +21,40 @@ struct Responder: ~Copyable {
   }
 
   /// Sends an answer to a caller at the same broker as the request came from.
-  mutating func send(_ answer: FleetAnswer, to caller: String, at address: Address) {
-    unsent += answer.messages.map { ($0, caller) }
+  mutating func enqueue(_ answer: ControlReply, to caller: String, at address: Address) {
+    unsentReplies += answer.messages.map { ($0, caller) }
     if connection?.isClosing == true || connection?.blockedReason != nil || connection?.address != address {
       // Without a connection, the caller hears nothing, and says so.
       connection = try? Connection(to: address, options: options)
     }
-    end = .after(Self.idleTime)
+    closeDeadline = .after(Self.idleTimeout)
   }
 
   /// Sends what can be sent, and closes the connection when it is time.
-  mutating func step() {
-    guard let connection else { return drop() }
+  mutating func poll() {
+    guard let connection else { return dropConnection() }
     do throws(AMQPError) {
       while try connection.nextEvent(within: .zero) != nil {}
-      if connection.isOpen, !unsent.isEmpty {
-        for (answer, caller) in unsent {
+      if connection.isOpen, !unsentReplies.isEmpty {
+        for (answer, caller) in unsentReplies {
           _ = try connection.publish(answer, routingKey: caller, confirms: false)
         }
-        unsent = []
+        unsentReplies = []
         connection.flush()
       }
-      guard end.hasPassed else { return }
-      if connection.isClosing || !connection.isOpen { return drop() }
+      guard closeDeadline.hasPassed else { return }
+      if connection.isClosing || !connection.isOpen { return dropConnection() }
       connection.close(within: .zero)
-      end = .after(.seconds(1))
-    } catch { drop() }
+      closeDeadline = .after(.seconds(1))
+    } catch { dropConnection() }
   }
 
-  private mutating func drop() { (connection, unsent, end) = (nil, [], .never) }
+  private mutating func dropConnection() { (connection, unsentReplies, closeDeadline) = (nil, [], .never) }
 
   mutating func close() {
     connection?.close()
-    drop()
+    dropConnection()
   }
 
-  var nextDeadline: Instant { min(end, connection?.nextDeadline ?? .never) }
+  var nextDeadline: Instant { min(closeDeadline, connection?.nextDeadline ?? .never) }
 }

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// `workq ps`, `workq cancel` and `workq pause`: what they do to workers, whatever runs there.
-@Suite(.live) struct FleetTests {
+@Suite(.live) struct ControlTests {
   private let queue: String
   /// Commands that read it run until the test ends.
   private let gate: NamedPipe
