@@ -52,7 +52,7 @@ extension Settings {
   /// A waiting queue can have its name in 1.0, for which those stand that have its tasks today, the fullest first.
   func queueNames(_ operands: [String]? = nil) throws -> [String] {
     let names = try connection.queueNames(operands ?? self.operands)
-    let families = names.map { QueueFamily(formerName: $0, now: WallClock.secondsSince1970) }
+    let families = names.map { QueueFamily(legacyName: $0, now: WallClock.secondsSince1970) }
     guard families.contains(where: { $0 != nil }) else { return names }
     var present: [String] = []
     try withConnection(for: "status") { link, console in

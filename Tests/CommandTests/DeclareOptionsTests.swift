@@ -94,7 +94,7 @@ import WorkQueue
   {
     let queue = try #require(try parsed(options).queue(named: "q"))
     let broker = try #require(BrokerVersion(serverVersion: "RabbitMQ \(version).0"))
-    let notes = DeclareAdvice.notes(for: queue, on: broker)
+    let notes = DeclareAdvice.warnings(for: queue, on: broker)
     if let note {
       #expect(notes.count == 1, "\(notes)")
       #expect(notes.first?.contains(note) == true, "\(notes)")
@@ -117,8 +117,8 @@ import WorkQueue
 
   @Test func `parses a binding as EXCHANGE:KEY, where the key may be empty or contain colons`() {
     #expect(Declare.Binding(argument: "logs:a:b.#")?.exchange == "logs")
-    #expect(Declare.Binding(argument: "logs:a:b.#")?.key == "a:b.#")
-    #expect(Declare.Binding(argument: "fan:")?.key == "")
+    #expect(Declare.Binding(argument: "logs:a:b.#")?.routingKey == "a:b.#")
+    #expect(Declare.Binding(argument: "fan:")?.routingKey == "")
   }
 
   @Test(

@@ -35,13 +35,13 @@ import Testing
     let task = task(Array("body".utf8), isRedelivered: true) { $0.headers = headers }
     _ = PeekReport.lines(task, number: 1)
     _ = PeekReport.json(task, queue: "q").line
-    _ = TaskLine(width: 80).line(task)
+    _ = TaskLineFormatter(width: 80).line(for: task)
     var summary = FailureSummary()
     summary.add(task, in: QueueFamily.Member(name: "q.failed", role: .failed))
     _ = FailureSummary.lines([("q", summary)], width: 80)
     _ = task.history.mustBeReplaced(on: BrokerVersion(major: 3, minor: 10))
     _ = task.replacement(in: "q", starts: task.history.recordedStarts + 1)
-    _ = task.message.moved(keepsAttempts: true)
+    _ = task.message.copyForMove(keepingAttempts: true)
     let job = HeldTask(task, from: TaskQueue("q"), at: .now)
     job.beginAttempt(number: 1, attempt: task.attempt, at: .now)
     _ = TaskEnvironment(job).bytes

@@ -26,7 +26,7 @@ private func history(_ waiting: [UInt32]) -> History {
 
   private func screen(trouble: String? = nil) -> StatusScreen {
     StatusScreen(
-      location: "host:5672/", clock: "20:15:03", interval: .seconds(2),
+      location: "host:5672/", timeText: "20:15:03", interval: .seconds(2),
       readings: [
         reading("task_queue", .work, 1240),
         reading("task_queue.retry.10000ms", .retry, 12, delay: .seconds(10)),

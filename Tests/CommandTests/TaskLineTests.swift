@@ -17,29 +17,29 @@ import Testing
   }
 
   @Test func `a task line has all columns when the output is not a terminal`() {
-    let line = TaskLine(width: nil, now: 1000 + 7200)
+    let line = TaskLineFormatter(width: nil, now: 1000 + 7200)
     let cells = ["0b5c4a1e-7d55-4d1f-9e0e-0c7b1a8f5b3a", "    2 h", "       5", "exit status 2         "]
-    #expect(line.line(task()) == (cells + ["'resize cat.jpg'"]).joined(separator: "  "))
+    #expect(line.line(for: task()) == (cells + ["'resize cat.jpg'"]).joined(separator: "  "))
   }
 
   @Test(arguments: [(60, "0b5c…5b3a      2 h"), (40, "0b5c…5b3a")])
   func `a narrow terminal gets the reason, and a shortened id`(width: Int, start: String) {
-    let line = TaskLine(width: width, now: 1000 + 7200).line(task())
+    let line = TaskLineFormatter(width: width, now: 1000 + 7200).line(for: task())
     #expect(line.hasPrefix("\(start)  exit status 2           'res"), "\(line)")
     #expect(line.count <= width)
   }
 
   @Test(arguments: [80, 50, 20]) func `a task line is no wider than the terminal`(width: Int) {
-    let line = TaskLine(width: width, now: 2000)
-    #expect(line.line(task(String(repeating: "x", count: 300))).count == width)
+    let line = TaskLineFormatter(width: width, now: 2000)
+    #expect(line.line(for: task(String(repeating: "x", count: 300))).count == width)
     #expect(line.heading.count <= width)
   }
 
   @Test func `truncates a body after 40 characters, never inside a character`() {
     let body = String(repeating: "é", count: 41)
-    #expect(TaskLine.beginning(of: Array(body.utf8)) == "'\(String(repeating: "é", count: 40))'…")
-    #expect(TaskLine.beginning(of: Array("short".utf8)) == "'short'")
-    #expect(TaskLine.beginning(of: [0xff]) == #"b'\xff'"#)
+    #expect(TaskLineFormatter.quotedPrefix(of: Array(body.utf8)) == "'\(String(repeating: "é", count: 40))'…")
+    #expect(TaskLineFormatter.quotedPrefix(of: Array("short".utf8)) == "'short'")
+    #expect(TaskLineFormatter.quotedPrefix(of: [0xff]) == #"b'\xff'"#)
   }
 
   @Test(arguments: [
@@ -51,12 +51,12 @@ import Testing
     (String(repeating: "é", count: 300), String(repeating: "é", count: 40) + "…"),
   ])
   func `names a task by the first 40 characters of its body, on one line`(body: String, name: String) {
-    #expect(TaskLine.name(of: Array(body.utf8)) == name)
+    #expect(TaskLineFormatter.displayName(forBody: Array(body.utf8)) == name)
   }
 
   @Test func `names a task by escaped bytes when its body is not UTF-8`() {
-    #expect(TaskLine.name(of: [0xff, 0x0a, 0x41]) == #"b'\xff\nA'"#)
-    let long = TaskLine.name(of: [UInt8](repeating: 0xfe, count: 1 << 20))
+    #expect(TaskLineFormatter.displayName(forBody: [0xff, 0x0a, 0x41]) == #"b'\xff\nA'"#)
+    let long = TaskLineFormatter.displayName(forBody: [UInt8](repeating: 0xfe, count: 1 << 20))
     #expect(long == "b'\(String(repeating: #"\xfe"#, count: 40))'…")
   }
 }

@@ -19,16 +19,16 @@ import Testing
       ([:], nil),
     ] as [(FieldTable, String?)])
   func `reads the reason from the headers of any version`(headers: FieldTable, reason: String?) {
-    #expect(LastFailure(headers).reason == reason)
+    #expect(LastFailure(headers: headers).reason == reason)
   }
 
   @Test func `takes the reason from the latest x-death entry when no worker recorded a reason`() {
     let deaths = ["rejected", "expired"].map { reason in
       FieldValue.table(["reason": .text(reason), "queue": .text("mail"), "time": .timestamp(7)])
     }
-    let failure = LastFailure(["x-death": .array(deaths)])
+    let failure = LastFailure(headers: ["x-death": .array(deaths)])
     #expect(failure.reason == "rejected by a consumer of 'mail'")
-    #expect(failure.time == 7)
+    #expect(failure.lastFailureTime == 7)
   }
 }
 
@@ -54,7 +54,7 @@ import Testing
   {
     let message = message(headers, deadIn: dead)
     #expect(message.workQueue == queue)
-    var selection = QueueWalk.Selection()
+    var selection = QueueBrowser.Filter()
     for wanted in ["mail", "other"] {
       selection.workQueue = wanted
       #expect(selection.includes(message) == (queue == nil || queue == wanted))
@@ -66,10 +66,10 @@ import Testing
     let task = Delivery(
       tag: .init(session: 0, number: 1), isRedelivered: true, exchange: "", routingKey: "bad",
       message: message([:], deadIn: ["mail"]))
-    let copy = task.copy(forEndOf: "bad")
+    let copy = task.copy(forTailOf: "bad")
     #expect(copy.workQueue == "mail")
     #expect(copy.properties.headers?["x-death"] == nil)
-    #expect(LastFailure(copy.properties.headers).reason == "rejected by a consumer of 'mail'")
+    #expect(LastFailure(headers: copy.properties.headers).reason == "rejected by a consumer of 'mail'")
   }
 }
 
@@ -89,9 +89,9 @@ import Testing
     }
     #expect(summary.groups.map(\.failure.reason) == ["b", "a"])
     let group = try #require(summary.groups.first)
-    #expect(group.tasks == 3)
-    #expect(group.first == 6)
-    #expect(group.last == 9)
+    #expect(group.taskCount == 3)
+    #expect(group.firstFailureTime == 6)
+    #expect(group.lastFailureTime == 9)
     #expect(group.sample.message.body == Array("9".utf8))
   }
 
@@ -100,14 +100,14 @@ import Testing
     var message = task("a", at: 9).message
     message.properties.headers?["x-workq-first-failure"] = .timestamp(3)
     summary.add(Delivery(message), in: failed)
-    #expect(summary.groups.first?.first == 3)
-    #expect(summary.groups.first?.last == 9)
+    #expect(summary.groups.first?.firstFailureTime == 3)
+    #expect(summary.groups.first?.lastFailureTime == 9)
   }
 
   @Test func `counts all reasons beyond the first 100 together`() {
     var summary = FailureSummary()
     for number in 0..<130 { summary.add(task("\(number)", at: 1), in: failed) }
     #expect(summary.groups.count == 100)
-    #expect(summary.others == 30)
+    #expect(summary.ungroupedCount == 30)
   }
 }

@@ -21,7 +21,7 @@ import Testing
   }
 
   @Test func `a moved task keeps its properties, and loses its user ID and its failure headers`() {
-    let copy = parked.moved(keepsAttempts: false)
+    let copy = parked.copyForMove(keepingAttempts: false)
     #expect(copy.body == [1, 2])
     #expect(copy.properties.messageID == "id")
     #expect(copy.properties.expiration == "60000")
@@ -34,7 +34,7 @@ import Testing
   }
 
   @Test func `a moved task keeps its attempts on request, but not the headers of the broker`() {
-    let names = parked.moved(keepsAttempts: true).properties.headers?.entries.map(\.name)
+    let names = parked.copyForMove(keepingAttempts: true).properties.headers?.entries.map(\.name)
     #expect(
       names == ["mine", "x-workq-attempts", "x-workq-reason", "x-workq-exchange", "x-workq-routing-key"])
   }
@@ -50,13 +50,13 @@ import Testing
     let deaths = [death("b", "", "b"), death("a", "topics", "disk.full")]
     message.properties.headers = ["x-death": .array(deaths)]
     #expect(
-      message.moved(keepsAttempts: false).properties.headers == [
+      message.copyForMove(keepingAttempts: false).properties.headers == [
         "x-workq-exchange": .text("topics"), "x-workq-routing-key": .text("disk.full"),
       ])
     message.properties.headers = ["x-death": .array([death("a", "", "a")])]
-    #expect(message.moved(keepsAttempts: false).properties.headers == nil)
+    #expect(message.copyForMove(keepingAttempts: false).properties.headers == nil)
     message.properties.headers = ["x-death": .array([death("a.retry.10000ms", "", "a.retry.10000ms")])]
-    #expect(message.moved(keepsAttempts: false).properties.headers == nil)
+    #expect(message.copyForMove(keepingAttempts: false).properties.headers == nil)
   }
 
   @Test(
@@ -70,8 +70,8 @@ import Testing
     var message = Message(body: [])
     message.properties.headers = ["other": wanted]
     message.properties.headers?["h"] = found
-    var selection = QueueWalk.Selection()
-    selection.matches = [FieldTable.Entry(name: "h", value: wanted)]
+    var selection = QueueBrowser.Filter()
+    selection.requiredHeaders = [FieldTable.Entry(name: "h", value: wanted)]
     #expect(selection.includes(message) == matches)
   }
 }

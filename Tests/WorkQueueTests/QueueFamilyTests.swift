@@ -10,8 +10,8 @@ import Testing
 
   @Test func `a queue family contains the queues of workers, publishers and version 1`() {
     let family = QueueFamily(
-      queue: "q", retryDelays: [.seconds(10), .seconds(20)], delays: [.milliseconds(1500)], now: now)
-    let members = family.thorough.members.sorted()
+      workQueue: "q", retryDelays: [.seconds(10), .seconds(20)], delays: [.milliseconds(1500)], now: now)
+    let members = family.includingAllRetryQueues.members.sorted()
     #expect(
       members.map(\.name) == [
         "q", "q.retry.10000ms", "q.retry.20000ms", "q.retry.10000", "q.retry.20000",
@@ -23,21 +23,22 @@ import Testing
     #expect(members.map(\.delay) == [nil, short, long, short, long, delay, delay, nil])
     #expect(
       members.map(\.variant) == [nil, nil, nil, "1.0", "1.0", "2026w48", "1.0", nil])
-    #expect(QueueFamily(queue: "q", now: now).only(.work, .delay).members.map(\.name) == ["q"])
-    let other = QueueFamily(queue: "q", retryDelays: [short], failedQueue: "f", now: now)
-    #expect(other.only(.work, .failed).members.map(\.name) == ["q", "f"])
+    #expect(
+      QueueFamily(workQueue: "q", now: now).filtered(byRoles: .work, .delay).members.map(\.name) == ["q"])
+    let other = QueueFamily(workQueue: "q", retryDelays: [short], failedQueue: "f", now: now)
+    #expect(other.filtered(byRoles: .work, .failed).members.map(\.name) == ["q", "f"])
   }
 
   @Test func `a queue family has the queues of the list, each as what its name says`() {
     let names: Set = ["trouble", "q.retry.70000ms", "q.failed"]
-    let family = QueueFamily(queue: "q", retryDelays: [.seconds(10)], listed: names, now: now)
+    let family = QueueFamily(workQueue: "q", retryDelays: [.seconds(10)], registeredNames: names, now: now)
     #expect(family.members.sorted().map(\.name) == ["q", "q.retry.70000ms", "trouble", "q.failed"])
     #expect(family.members.sorted().map(\.role) == [.work, .retry, .failed, .failed])
   }
 
   @Test func `a queue family has a delay queue per week of the delay, and no week for a long delay`() {
     func names(_ delay: Duration) -> [String] {
-      QueueFamily(queue: "q", delays: [delay], now: now).only(.delay).members.map(\.name)
+      QueueFamily(workQueue: "q", delays: [delay], now: now).filtered(byRoles: .delay).members.map(\.name)
     }
     let weeks = ["2026w48", "2026w47", "2026w46"]
     #expect(names(.seconds(4 * 86_400)).first == "q.delay.345600000ms.2026w48")

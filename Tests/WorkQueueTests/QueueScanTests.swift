@@ -52,8 +52,8 @@ import Testing
     var options = Connection.Options()
     options.rpcTimeout = .seconds(2)
     var scan = QueueScan(
-      queue: "q", waiting: 0, on: try Connection.open(to: broker.address, options: options))
-    let count = try scan.countAgain()
+      queue: "q", readyCount: 0, on: try Connection.open(to: broker.address, options: options))
+    let count = try scan.refreshExpectedCount()
     #expect(count == 7)
   }
 
@@ -156,13 +156,13 @@ import Testing
     }
     defer { broker.stop() }
     let connection = try Connection.open(to: broker.address, options: Connection.Options())
-    var scan = QueueScan(queue: "q", waiting: 0, on: connection)
-    _ = try scan.next(upTo: 1)
-    _ = try scan.next(upTo: 0)
+    var scan = QueueScan(queue: "q", readyCount: 0, on: connection)
+    _ = try scan.receiveNext(upTo: 1)
+    _ = try scan.receiveNext(upTo: 0)
     connection.flush()
     script.isStopped.signal()
-    while !scan.isAtEnd {
-      _ = try scan.next(upTo: 0)
+    while !scan.isFinished {
+      _ = try scan.receiveNext(upTo: 0)
       var loop = EventLoop()
       loop.watch(connection)
       loop.wait(until: .after(.milliseconds(50)))

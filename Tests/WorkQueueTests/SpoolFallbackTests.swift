@@ -83,7 +83,7 @@ import Testing
   @discardableResult
   private func publish(_ bodies: String..., unlessWaiting count: Int? = nil) throws -> SpooledPublish.Result {
     input.unread = bodies[...]
-    let queues = QueueFamily(queue: "a", others: [])
+    let queues = QueueFamily(workQueue: "a", relatedNames: [])
     let limit = count.map { SpooledPublish.BacklogLimit(queues: queues, count: $0) }
     var publish = SpooledPublish(
       options: spool.options, environment: spool.system.environment, report: spool.record)

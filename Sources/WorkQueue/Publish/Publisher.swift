@@ -26,8 +26,8 @@ package struct Publisher: ~Copyable {
   /// Number of tasks waiting in these queues together; a missing queue has none.
   package mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int {
     try withRetryingConnection { (connection) throws(AMQPError) in
-      var probe = QueueProbe(of: [family])
-      let readings = try probe.take(&connection)
+      var probe = QueueStatusReader(families: [family])
+      let readings = try probe.readQueues(on: &connection)
       if let error = readings.compactMap(\.error).first { throw error }
       return readings.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
     }

@@ -182,7 +182,8 @@ package final class TaskWaiter {
       if nonReportingCheckCounts[queue] == 2 { report(.nonReportingConsumers(silent, queue: queue), tasks) }
     }
     guard
-      try !mayContainTasks(QueueFamily(queue: queue, others: delayQueuesByWorkQueue[queue] ?? []), on: &link)
+      try !mayContainTasks(
+        QueueFamily(workQueue: queue, relatedNames: delayQueuesByWorkQueue[queue] ?? []), on: &link)
     else {
       if fleet.consumerCount == 0, queuesReportedWithoutWorker.insert(queue).inserted {
         report(.noWorker(queue: queue), tasks)
@@ -200,13 +201,16 @@ package final class TaskWaiter {
       return false
     }
     // Not before: the broker logs each of these that is missing.
-    let listed = try QueueList.read(at: link.address, link.options)[queue] ?? []
-    let retries = QueueFamily(queue: queue, retryDelays: RetryPolicy().possibleDelays, listed: listed, now: 0)
-    return try !mayContainTasks(retries.only(.retry, .delay), on: &link)
+    let listed = try QueueRegistry.read(at: link.address, options: link.options)[queue] ?? []
+    let retries = QueueFamily(
+      workQueue: queue, retryDelays: RetryPolicy().possibleDelays, registeredNames: listed, now: 0)
+    return try !mayContainTasks(retries.filtered(byRoles: .retry, .delay), on: &link)
   }
 
   private func mayContainTasks(_ family: QueueFamily, on link: inout Connection) throws(AMQPError) -> Bool {
-    var probe = QueueProbe(of: [family])
-    return try probe.take(&link).contains { $0.error != nil || $0.status.map { $0.readyCount > 0 } == true }
+    var probe = QueueStatusReader(families: [family])
+    return try probe.readQueues(on: &link).contains {
+      $0.error != nil || $0.status.map { $0.readyCount > 0 } == true
+    }
   }
 }

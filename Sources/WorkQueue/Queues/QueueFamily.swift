@@ -26,13 +26,13 @@ package struct QueueFamily: Equatable, Sendable {
     }
 
     /// The waiting or failed queue of this name.
-    init(_ name: String) {
+    init(parsingName name: String) {
       let former = DelayQueue(legacyName: name)
       if let queue = former ?? DelayQueue(name: name) {
         self.init(
           name: name, role: queue.purpose == .retry ? .retry : .delay,
           delay: .milliseconds(queue.delayMilliseconds),
-          variant: former == nil ? queue.week?.description : formerVersion)
+          variant: former == nil ? queue.week?.description : legacyVersion)
       } else {
         self.init(name: name, role: .failed)
       }
@@ -40,50 +40,52 @@ package struct QueueFamily: Equatable, Sendable {
   }
 
   /// The version of workq whose names of waiting queues are also looked up.
-  private static let formerVersion = "1.0"
+  private static let legacyVersion = "1.0"
 
-  package let queue: String
+  package let workQueue: String
   package private(set) var members: [Member]
   /// The retry queues of each delay, in this order: they exist only if one of the delay before does.
-  private(set) var laterRetries: [[Member]] = []
+  private(set) var retryQueuesByDelay: [[Member]] = []
 
   /// A work queue with others of these names.
-  package init(queue: String, others: some Sequence<String>) {
-    self.queue = queue
-    members = [Member(name: queue, role: .work)] + Self.members(others)
+  package init(workQueue: String, relatedNames others: some Sequence<String>) {
+    self.workQueue = workQueue
+    members = [Member(name: workQueue, role: .work)] + Self.members(named: others)
   }
 
   /// A work queue with those that the list has, and those that usually exist for these delays at `now`, in seconds since 1970.
   ///
   /// Without `failedQueue`, the failed queue has the work queue's name and ".failed".
   package init(
-    queue: String, retryDelays: [Duration] = [], delays: [Duration] = [], failedQueue: String? = nil,
-    listed: Set<String> = [], now: Int
+    workQueue queue: String, retryDelays: [Duration] = [], delays: [Duration] = [],
+    failedQueue: String? = nil,
+    registeredNames listed: Set<String> = [], now: Int
   ) {
     let names = listed.union([failedQueue ?? "\(queue).failed"]).sorted()
     self.init(
-      queue: queue, others: names + delays.flatMap { Self.delayQueueNames(of: queue, delay: $0, now: now) })
-    laterRetries = retryDelays.map { delay in
+      workQueue: queue,
+      relatedNames: names + delays.flatMap { Self.delayQueueNames(of: queue, delay: $0, now: now) })
+    retryQueuesByDelay = retryDelays.map { delay in
       let queue = DelayQueue.retry(of: queue, after: delay)
-      return Self.members([queue.name, queue.legacyName])
+      return Self.members(named: [queue.name, queue.legacyName])
     }
   }
 
   /// The queues that have the tasks of a waiting queue today, given its name in 1.0 (`mail.retry.10000`); nil for other
   /// names.
-  package init?(formerName name: String, now: Int) {
+  package init?(legacyName name: String, now: Int) {
     guard let former = DelayQueue(legacyName: name) else { return nil }
     let (queue, delay) = (former.workQueue, Duration.milliseconds(former.delayMilliseconds))
     self.init(
-      queue: queue,
-      others: former.purpose == .retry
+      workQueue: queue,
+      relatedNames: former.purpose == .retry
         ? [former.name, name] : Self.delayQueueNames(of: queue, delay: delay, now: now))
     members.removeFirst()
   }
 
   /// There can be no queue with a longer name.
-  private static func members(_ names: some Sequence<String>) -> [Member] {
-    names.filter { $0.utf8.count <= 255 }.map { Member($0) }
+  private static func members(named names: some Sequence<String>) -> [Member] {
+    names.filter { $0.utf8.count <= 255 }.map { Member(parsingName: $0) }
   }
 
   /// The queues in which tasks with this delay may wait now; a long delay has one for all weeks.
@@ -96,18 +98,18 @@ package struct QueueFamily: Equatable, Sendable {
   }
 
   /// Only the queues of these roles.
-  package func only(_ roles: Role...) -> QueueFamily {
+  package func filtered(byRoles roles: Role...) -> QueueFamily {
     var family = self
     family.members.removeAll { !roles.contains($0.role) }
-    if !roles.contains(.retry) { family.laterRetries = [] }
+    if !roles.contains(.retry) { family.retryQueuesByDelay = [] }
     return family
   }
 
   /// The same, but all retry queues are looked up, whether or not one of the delay before exists.
-  package var thorough: QueueFamily {
+  package var includingAllRetryQueues: QueueFamily {
     var family = self
-    family.members += laterRetries.joined()
-    family.laterRetries = []
+    family.members += retryQueuesByDelay.joined()
+    family.retryQueuesByDelay = []
     return family
   }
 }
@@ -117,7 +119,7 @@ extension QueueFamily.Member: Comparable {
   package static func < (left: Self, right: Self) -> Bool {
     func key(_ member: Self) -> (Int, Duration) {
       let role = QueueFamily.Role.allCases.firstIndex(of: member.role) ?? 0
-      return (2 * role + (member.variant == QueueFamily.formerVersion ? 1 : 0), member.delay ?? .zero)
+      return (2 * role + (member.variant == QueueFamily.legacyVersion ? 1 : 0), member.delay ?? .zero)
     }
     return key(left) == key(right) ? left.name > right.name : key(left) < key(right)
   }

@@ -12,57 +12,63 @@ struct QueueScan {
     /// There is no consumer. All tasks that are open stay, or a copy replaces them before the next one begins.
     case idle
     /// The broker has not begun the consumer. Up to RabbitMQ 4.2, the channel crashes if it is cancelled before.
-    case beginning
+    case awaitingConsumeOk
     case receiving
     /// Expected tasks do not arrive: a `basic.get`, whose answer arrives behind them, finds out if others took them.
-    case asking
+    case awaitingGetResponse
     /// The consumer was cancelled: it was the last one if the queue is empty.
-    case ending(isLast: Bool)
+    case awaitingCancelOk(isLast: Bool)
     case done
   }
 
   /// How long expected tasks may take.
-  private static let quietTime = Duration.seconds(1)
+  private static let deliveryTimeout = Duration.seconds(1)
   /// How long the broker may take to requeue further tasks.
-  private static let returnTime = Duration.seconds(5)
+  private static let requeueTimeout = Duration.seconds(5)
   /// A closed channel returns the tasks of up to 32 consumers in order; some more may follow these.
-  private static let fewConsumers = 16
+  private static let prefetchGrowthThreshold = 16
 
   private let connection: Connection
   private let queue: String
   private var rpcTimeout: Duration { connection.options.rpcTimeout }
   private var phase = Phase.idle
   /// Number of tasks that wait, as far as known, including those received.
-  private var waiting: Int
+  private var expectedCount: Int
   /// Number of tasks received, and of their bytes.
-  private(set) var (seen, bytes) = (0, 0)
+  private(set) var (receivedCount, receivedByteCount) = (0, 0)
   /// Those that are neither acknowledged nor returned, with the number of their consumer; 0 for `basic.get`.
-  private(set) var open = TagWindow<Int>()
+  private(set) var unacked = TagWindow<Int>()
   /// The number of the present consumer, how many tasks it holds, and with how many it is full.
-  private var (consumers, held, capacity) = (0, 0, 0)
+  private var (consumerNumber, consumerUnackedCount, consumerPrefetch) = (0, 0, 0)
   /// How often the last task was returned before; classic queues count nothing, and return each task to its place.
-  private var returns = 0
+  private var lastDeliveryCount = 0
   /// When the last task arrived, or the last question was asked; and how many were asked since.
-  private var (lastEvent, questions) = (Instant.now, 0)
+  private var (lastActivityTime, emptinessCheckCount) = (Instant.now, 0)
   /// Whether to wait for tasks that others have.
-  private let isPatient: Bool
+  private let waitsForOtherConsumers: Bool
 
-  init(queue: String, waiting: Int, isPatient: Bool = false, on connection: Connection) {
-    (self.queue, self.waiting, self.isPatient, self.connection) = (queue, waiting, isPatient, connection)
+  init(
+    queue: String, readyCount waiting: Int, waitsForOtherConsumers: Bool = false, on connection: Connection
+  ) {
+    (self.queue, self.expectedCount, self.waitsForOtherConsumers, self.connection) = (
+      queue, waiting, waitsForOtherConsumers, connection
+    )
   }
 
-  var isAtEnd: Bool { phase == .done }
+  var isFinished: Bool { phase == .done }
   /// Whether no consumer receives what is published to the queue.
-  var isIdle: Bool { phase == .idle || isAtEnd }
+  var isIdle: Bool { phase == .idle || isFinished }
 
-  /// When to call `next(upTo:atMost:)` if no event arrives before.
+  /// When to call `receiveNext(upTo:maxPrefetch:)` if no event arrives before.
   var nextDeadline: Instant {
     switch phase {
     // A large body arrives in many parts.
-    case .receiving: seen >= waiting ? .past : max(lastEvent, connection.lastProgressAt) + Self.quietTime
-    case .asking: max(lastEvent, connection.lastProgressAt) + rpcTimeout
+    case .receiving:
+      receivedCount >= expectedCount
+        ? .past : max(lastActivityTime, connection.lastProgressAt) + Self.deliveryTimeout
+    case .awaitingGetResponse: max(lastActivityTime, connection.lastProgressAt) + rpcTimeout
     case .idle: .past
-    case .beginning, .ending, .done: .never
+    case .awaitingConsumeOk, .awaitingCancelOk, .done: .never
     }
   }
 
@@ -74,148 +80,152 @@ struct QueueScan {
   /// of them, if their order does not need more.
   ///
   /// - Throws: `unsupported` for a stream, and if the queue delivers only to another consumer; `timedOut`.
-  mutating func next(upTo goal: Int, atMost most: Int = .max) throws(AMQPError) -> Delivery? {
+  mutating func receiveNext(upTo goal: Int, maxPrefetch most: Int = .max) throws(AMQPError) -> Delivery? {
     while true {
       if phase == .idle {
-        guard let size = try nextPrefetch(upTo: goal) else {
+        guard let size = try chooseNextPrefetch(upTo: goal) else {
           phase = .done
           return nil
         }
-        try consume(seen < goal ? min(size, max(most, leastPrefetch)) : size)
+        try startConsumer(prefetch: receivedCount < goal ? min(size, max(most, leastPrefetch)) : size)
       }
-      if phase == .receiving, held >= capacity { try cancel(isLast: false) }
-      switch (phase, try nextAnswer()) {
+      if phase == .receiving, consumerUnackedCount >= consumerPrefetch { try cancelConsumer(isLast: false) }
+      switch (phase, try pollEvent()) {
       case (_, .delivered(let task)):
-        held += 1
-        return received(task, by: consumers)
-      case (.asking, .getResponse(let task)):
+        consumerUnackedCount += 1
+        return recordDelivery(task, consumerNumber: consumerNumber)
+      case (.awaitingGetResponse, .getResponse(let task)):
         phase = .receiving
-        if let task { return received(task, by: 0) }
+        if let task { return recordDelivery(task, consumerNumber: 0) }
         // A look that has them returns them soon.
-        if isPatient, open.isEmpty, questions < 5 { break }
-        waiting = seen
-        try cancel(isLast: true)
-      case (.beginning, .consumeOK): phase = .receiving
-      case (.ending(let isLast), .consumerCancelled):
+        if waitsForOtherConsumers, unacked.isEmpty, emptinessCheckCount < 5 { break }
+        expectedCount = receivedCount
+        try cancelConsumer(isLast: true)
+      case (.awaitingConsumeOk, .consumeOK): phase = .receiving
+      case (.awaitingCancelOk(let isLast), .consumerCancelled):
         phase = isLast ? .done : .idle
         return nil
       case (_, .consumerCancelled):
-        throw failure(.unavailable, "the queue was deleted or has moved to another node")
+        throw makeError(.unavailable, reason: "the queue was deleted or has moved to another node")
       case (_, nil) where !nextDeadline.hasPassed: return nil
-      case (.receiving, nil): try lookForMore()
-      case (_, nil): throw failure(.timedOut, "the broker did not answer in time")
+      case (.receiving, nil): try checkForMoreTasks()
+      case (_, nil): throw makeError(.timedOut, reason: "the broker did not answer in time")
       default: break
       }
     }
   }
 
   /// The consumer gets no more: the queue is empty behind it, or expected tasks are missing.
-  private mutating func lookForMore() throws(AMQPError) {
-    guard seen == 0 || seen < waiting else {
-      if try countAgain() == seen { try cancel(isLast: true) }
+  private mutating func checkForMoreTasks() throws(AMQPError) {
+    guard receivedCount == 0 || receivedCount < expectedCount else {
+      if try refreshExpectedCount() == receivedCount { try cancelConsumer(isLast: true) }
       return
     }
-    (lastEvent, questions) = (.now, questions + 1)
+    (lastActivityTime, emptinessCheckCount) = (.now, emptinessCheckCount + 1)
     // A slow broker has more for the consumer: a task that is got would overtake those.
-    if seen > 0, questions < 10, try ready() > 0 { return }
+    if receivedCount > 0, emptinessCheckCount < 10, try fetchReadyCount() > 0 { return }
     try connection.get(queue: queue)
-    phase = .asking
+    phase = .awaitingGetResponse
   }
 
-  private func nextAnswer() throws(AMQPError) -> Event? {
-    do throws(AMQPError) { return try connection.nextAnswer(from: queue, within: .zero) } catch {
+  private func pollEvent() throws(AMQPError) -> Event? {
+    do throws(AMQPError) { return try connection.nextEvent(gettingFrom: queue, within: .zero) } catch {
       // A stream refuses the consumer. The reason why it refuses a `basic.get` is clearer.
-      if error.kind == .unsupported, phase == .beginning {
+      if error.kind == .unsupported, phase == .awaitingConsumeOk {
         _ = try connection.getTask(of: queue, within: rpcTimeout)
       }
       throw error
     }
   }
 
-  private mutating func received(_ task: Delivery, by consumer: Int) -> Delivery {
-    (seen, bytes, lastEvent, questions) = (seen + 1, bytes + task.message.body.count, .now, 0)
-    open.append(consumer, tag: task.tag.number)
+  private mutating func recordDelivery(_ task: Delivery, consumerNumber consumer: Int) -> Delivery {
+    (receivedCount, receivedByteCount, lastActivityTime, emptinessCheckCount) = (
+      receivedCount + 1, receivedByteCount + task.message.body.count, .now, 0
+    )
+    unacked.append(consumer, tag: task.tag.number)
     let headers = task.message.properties.headers
     let count = max(
       headers?.count(forHeader: "x-delivery-count") ?? 0, headers?.count(forHeader: "x-acquired-count") ?? 0)
-    returns = task.isRedelivered ? count : 0
+    lastDeliveryCount = task.isRedelivered ? count : 0
     return task
   }
 
   /// Notes that a task is to be acknowledged.
   ///
   /// - Returns: false if it was returned.
-  mutating func remove(_ task: Delivery) -> Bool {
-    guard let consumer = open.remove(task.tag.number) else { return false }
-    if consumer == consumers { held -= 1 }
+  mutating func removeUnacked(_ task: Delivery) -> Bool {
+    guard let consumer = unacked.remove(task.tag.number) else { return false }
+    if consumer == consumerNumber { consumerUnackedCount -= 1 }
     return true
   }
 
   /// Counts the waiting tasks again, including those received.
-  mutating func countAgain() throws(AMQPError) -> Int {
-    waiting = try seen + ready()
-    return waiting
+  mutating func refreshExpectedCount() throws(AMQPError) -> Int {
+    expectedCount = try receivedCount + fetchReadyCount()
+    return expectedCount
   }
 
-  private func ready() throws(AMQPError) -> Int {
-    Int(try status()?.readyCount ?? 0)
+  private func fetchReadyCount() throws(AMQPError) -> Int {
+    Int(try fetchStatus()?.readyCount ?? 0)
   }
 
   /// The queue's state; nil when there is no such queue.
   ///
   /// While a classic queue takes back very many tasks, it answers nothing. A look would take its node for dead.
-  private func status() throws(AMQPError) -> Queue.Status? {
+  private func fetchStatus() throws(AMQPError) -> Queue.Status? {
     do throws(AMQPError) { return try connection.status(ofQueue: queue, retryTimeout: rpcTimeout) } catch {
       guard error.kind == .unavailable else { throw error }
       return try connection.perform(.declarePassive(queue))
     }
   }
 
-  private func failure(_ kind: AMQPError.Kind, _ reason: String) -> AMQPError {
+  private func makeError(_ kind: AMQPError.Kind, reason: String) -> AMQPError {
     AMQPError(kind, "get tasks of queue '\(queue)'", reason)
   }
 
   // MARK: Consumers
 
   /// How many tasks the next consumer receives; nil when the scan ends.
-  private mutating func nextPrefetch(upTo goal: Int) throws(AMQPError) -> Int? {
+  private mutating func chooseNextPrefetch(upTo goal: Int) throws(AMQPError) -> Int? {
     // The broker may count none until it has requeued the tasks of a killed process.
-    if seen == 0 { return goal > 0 ? prefetch(for: max(1, min(goal, waiting))) : nil }
-    if seen < goal {
-      let rest = try min(goal, seen < waiting ? waiting : countAgain()) - seen
-      return rest > 0 ? prefetch(for: rest) : nil
+    if receivedCount == 0 { return goal > 0 ? prefetch(forTaskCount: max(1, min(goal, expectedCount))) : nil }
+    if receivedCount < goal {
+      let rest =
+        try min(goal, receivedCount < expectedCount ? expectedCount : refreshExpectedCount()) - receivedCount
+      return rest > 0 ? prefetch(forTaskCount: rest) : nil
     }
     // A quorum queue puts returned tasks behind others that were returned before: so all of those are received, too. Each look
     // at the same tasks returns one more than the one before.
-    guard returns > 0, seen < waiting else { return nil }
-    return prefetch(for: min(waiting - seen, max(returns + 1, seen - goal)))
+    guard lastDeliveryCount > 0, receivedCount < expectedCount else { return nil }
+    return prefetch(
+      forTaskCount: min(expectedCount - receivedCount, max(lastDeliveryCount + 1, receivedCount - goal)))
   }
 
   /// The prefetch of a consumer if this number of tasks is wanted: the broker holds the bodies of all in memory.
-  private func prefetch(for wanted: Int) -> Int {
+  private func prefetch(forTaskCount wanted: Int) -> Int {
     // The first one shows how large they are.
-    guard seen > 0 else { return min(wanted, 10) }
+    guard receivedCount > 0 else { return min(wanted, 10) }
     // More than the copies that a move has in flight: these must not fill it.
-    let fitting = min(2000, (64 << 20) / max(1, bytes / seen))
+    let fitting = min(2000, (64 << 20) / max(1, receivedByteCount / receivedCount))
     return min(wanted, max(1, fitting, leastPrefetch), Int(UInt16.max))
   }
 
-  /// No more than 32 consumers may hold tasks, see `release(after:)`: so later ones hold as many as all before them.
-  private var leastPrefetch: Int { consumers < Self.fewConsumers ? 0 : open.count }
+  /// No more than 32 consumers may hold tasks, see `requeueUnacked(afterAckCount:)`: so later ones hold as many as all before them.
+  private var leastPrefetch: Int { consumerNumber < Self.prefetchGrowthThreshold ? 0 : unacked.count }
 
-  private mutating func consume(_ prefetch: Int) throws(AMQPError) {
-    (consumers, held, capacity) = (consumers + 1, 0, prefetch)
-    (phase, lastEvent) = (.beginning, .now)
+  private mutating func startConsumer(prefetch: Int) throws(AMQPError) {
+    (consumerNumber, consumerUnackedCount, consumerPrefetch) = (consumerNumber + 1, 0, prefetch)
+    (phase, lastActivityTime) = (.awaitingConsumeOk, .now)
     // Workers that are idle get new tasks before a look does. Streams have no priorities, and refuse it.
     try connection.consume(
-      queue: queue, consumerTag: "#\(1000 + consumers) \(connection.options.name)",
+      queue: queue, consumerTag: "#\(1000 + consumerNumber) \(connection.options.name)",
       prefetch: UInt16(prefetch),
       manualAck: true, arguments: ["x-priority": .int64(-1)])
   }
 
-  private mutating func cancel(isLast: Bool) throws(AMQPError) {
-    phase = .ending(isLast: isLast)
-    try connection.cancel(consumerTag: "#\(1000 + consumers) \(connection.options.name)")
+  private mutating func cancelConsumer(isLast: Bool) throws(AMQPError) {
+    phase = .awaitingCancelOk(isLast: isLast)
+    try connection.cancel(consumerTag: "#\(1000 + consumerNumber) \(connection.options.name)")
   }
 
   // MARK: Returning
@@ -227,8 +237,8 @@ struct QueueScan {
   /// delivery limit. From 4.3 on a closed channel is a failed delivery, and `basic.nack` is none.
   ///
   /// Waits until the broker has acted on this, and on the `settlements` before.
-  func release(after settlements: Int) throws(AMQPError) {
-    let (expected, session) = (waiting - seen + open.count, connection.session)
+  func requeueUnacked(afterAckCount settlements: Int) throws(AMQPError) {
+    let (expected, session) = (expectedCount - receivedCount + unacked.count, connection.session)
     var another: Delivery?
     // The broker would lose buffered acknowledgements with the channel, and answers behind them.
     do throws(AMQPError) {
@@ -242,17 +252,17 @@ struct QueueScan {
     if BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true {
       try connection.closeChannel()
     } else {
-      for tag in [open.slots.last { $0.element != nil }?.tag, another?.tag.number].compactMap(\.self) {
+      for tag in [unacked.slots.last { $0.element != nil }?.tag, another?.tag.number].compactMap(\.self) {
         connection.settle(.init(session: session, number: tag), as: .nackRequeue, multiple: true)
       }
     }
     let start = Instant.now
-    var (most, end) = (0, start + Self.returnTime)
+    var (most, end) = (0, start + Self.requeueTimeout)
     // Consumers take them at once.
-    while let status = try status(), status.readyCount < expected, !end.hasPassed,
+    while let status = try fetchStatus(), status.readyCount < expected, !end.hasPassed,
       status.consumerCount == 0 || !(start + .milliseconds(100)).hasPassed
     {
-      if status.readyCount > most { (most, end) = (Int(status.readyCount), .after(Self.returnTime)) }
+      if status.readyCount > most { (most, end) = (Int(status.readyCount), .after(Self.requeueTimeout)) }
       _ = try connection.nextEvent(within: .milliseconds(20))
     }
   }

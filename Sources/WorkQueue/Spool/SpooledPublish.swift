@@ -80,12 +80,12 @@ package struct SpooledPublish: ~Copyable {
     isBehindAnotherProcess = lock == .unavailable
     source.didFinishFirstReplay()
     if let limit {
-      let spooledCount = spooledTaskCount(for: limit.queues.queue)
+      let spooledCount = spooledTaskCount(for: limit.queues.workQueue)
       let readyCount = requestReadyCount(of: limit.queues, using: &publisher)
       let waitingCount = spooledCount + readyCount
       // A fatal error must end the command with a failure, however many tasks are waiting.
       if fatalBrokerError == nil, waitingCount >= limit.count {
-        return .skipped(queue: limit.queues.queue, backlogCount: waitingCount)
+        return .skipped(queue: limit.queues.workQueue, backlogCount: waitingCount)
       }
     }
     try publishOrSpool(&source, using: &publisher)

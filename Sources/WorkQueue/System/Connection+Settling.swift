@@ -58,7 +58,7 @@ extension Connection {
   func getTask(of queue: String, within timeout: Duration) throws(AMQPError) -> Delivery? {
     try get(queue: queue)
     let end = Instant.after(timeout)
-    while let event = try nextAnswer(from: queue, within: end.remaining ?? timeout) {
+    while let event = try nextEvent(gettingFrom: queue, within: end.remaining ?? timeout) {
       if case .getResponse(let task) = event { return task }
     }
     throw AMQPError(.timedOut, "get tasks of queue '\(queue)'", "the broker did not answer in time")
@@ -68,7 +68,7 @@ extension Connection {
   ///
   /// The queue was looked up before, so no other connection has exclusive use of it. A refusal to get tasks from a
   /// "locked" queue therefore means that it delivers only to its single consumer.
-  func nextAnswer(from queue: String, within timeout: Duration) throws(AMQPError) -> Event? {
+  func nextEvent(gettingFrom queue: String, within timeout: Duration) throws(AMQPError) -> Event? {
     let operation = "get tasks of queue '\(queue)'"
     let event: Event?
     do throws(AMQPError) {

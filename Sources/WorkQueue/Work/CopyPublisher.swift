@@ -52,7 +52,7 @@ final class CopyPublisher {
   private let sourceBroker: SourceBroker
   private var outbox: Outbox<TaskPublish>
   /// Adds the queues that receive copies to the registry, where `status` and `failed` find them.
-  private let registryWriter: QueueRecorder
+  private let registryWriter: QueueRegistryWriter
   /// The broker that the pending publishes go to.
   private var brokerAddress: Address?
   private var delayReport: DelayReport?
@@ -66,7 +66,7 @@ final class CopyPublisher {
     self.tasks = tasks
     self.sourceBroker = sourceBroker
     lastConfirmTime = environment.timer.currentTime()
-    registryWriter = QueueRecorder(environment.connectionOptions)
+    registryWriter = QueueRegistryWriter(environment.connectionOptions)
     let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     outbox = Outbox(options) { [report = environment.report] event in
       switch event {
@@ -126,7 +126,7 @@ final class CopyPublisher {
 
   /// Sends what can be sent, and emits an event for each publish that has ended; `emit` may add further publishes.
   func advance(emit: (Event) -> Void) {
-    registryWriter.step()
+    registryWriter.poll()
     guard !hasFailed else { return }
     do throws(AMQPError) {
       try outbox.flush()
@@ -178,7 +178,7 @@ final class CopyPublisher {
     if publish.destination != .replyQueue { lastConfirmTime = environment.timer.currentTime() }
     let isInRegisteredQueue = publish.destination.retryDelay != nil || publish.destination == .failedQueue
     if isInRegisteredQueue, let brokerAddress {
-      registryWriter.note(publish.routingKey, of: publish.task.queue.name, at: brokerAddress)
+      registryWriter.register(publish.routingKey, forWorkQueue: publish.task.queue.name, at: brokerAddress)
     }
   }
 

@@ -50,7 +50,7 @@ struct Cancel {
 
   /// The workers of the queue, or of the one that has such a task.
   private func findWorkers(idPrefix id: String, on link: inout Connection) throws -> QueueWorkers {
-    guard !settings.namesQueue else {
+    guard !settings.hasExplicitQueue else {
       let queue = try settings.connection.queueNames(settings.operands)[0]
       return try QueueWorkers.collect(forQueue: queue, idPrefix: id, on: &link)[0]
     }

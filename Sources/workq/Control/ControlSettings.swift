@@ -40,10 +40,12 @@ enum RunningTasks {
     settings.connection.totalConnectTimeout = timeout
     // A shell shows nothing of a failure.
     try? settings.withConnection(for: "completion") { link, _ in
-      let queue = try settings.namesQueue ? settings.connection.queueNames(settings.operands)[0] : nil
+      let queue = try settings.hasExplicitQueue ? settings.connection.queueNames(settings.operands)[0] : nil
       tasks = try QueueWorkers.collect(forQueue: queue, on: &link).flatMap(\.replies).flatMap { answer in
         answer.tasks.compactMap { task in
-          task.messageID.map { ($0, "\(TaskLine.name(of: Array(task.bodyPrefix.utf8))) on \(answer.host)") }
+          task.messageID.map {
+            ($0, "\(TaskLineFormatter.displayName(forBody: Array(task.bodyPrefix.utf8))) on \(answer.host)")
+          }
         }
       }
     }

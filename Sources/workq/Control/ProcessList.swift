@@ -6,15 +6,15 @@ struct ProcessList {
   let settings: Settings
 
   func run() throws {
-    let report = ProcessReport(showsQueues: settings.meansAllQueues)
-    let queue = try settings.meansAllQueues ? nil : settings.connection.queueNames(settings.operands)[0]
+    let report = ProcessReport(showsQueues: settings.targetsAllQueues)
+    let queue = try settings.targetsAllQueues ? nil : settings.connection.queueNames(settings.operands)[0]
     if let interval = settings.interval {
       return try settings.watch(for: "ps", every: interval, report) { (link) throws(AMQPError) in
         try collectWorkers(forQueue: queue, on: &link)
       }
     }
     try settings.withConnection(for: "ps") { link, console in
-      settings.noteOtherQueues(console)
+      settings.printAllQueuesHint(to: console)
       let fleets = try collectWorkers(forQueue: queue, on: &link)
       if let worker = settings.control.workerFilter, fleets.allSatisfy(\.replies.isEmpty) {
         throw Failure(.tasksFailed, "\(link.address.location): no worker '\(Quoted.plain(worker))' answers")
@@ -91,7 +91,8 @@ struct ProcessReport: WatchReport {
       return (showsQueues ? [Quoted.plain(queue)] : []) + [
         String(id.prefix(length ?? 36)), Quoted.plain(answer.host), "\(task.commandPID ?? answer.pid)",
         task.elapsed.formatted + (task.state == .orphaned ? " (stale)" : ""), "\(task.attempt)",
-        task.progress.map(Quoted.plain) ?? "-", TaskLine.name(of: Array(task.bodyPrefix.utf8)),
+        task.progress.map(Quoted.plain) ?? "-",
+        TaskLineFormatter.displayName(forBody: Array(task.bodyPrefix.utf8)),
       ]
     }
     let heading = ["TASK", "HOST", "PID", "SINCE", "ATTEMPT", "PROGRESS", "BODY"]
@@ -140,7 +141,7 @@ struct ProcessReport: WatchReport {
       .commandPID: task.commandPID,
       .messageID: task.messageID, .state: task.state.rawValue, .seconds: task.elapsed, .attempt: task.attempt,
       .redelivered: task.isRedelivered,
-      .progress: task.progress, .bodyStart: TaskLine.start(of: Array(task.bodyPrefix.utf8)),
+      .progress: task.progress, .bodyStart: TaskLineFormatter.textPrefix(of: Array(task.bodyPrefix.utf8)),
     ]
   }
 }

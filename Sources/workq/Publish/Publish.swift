@@ -56,7 +56,8 @@ struct Publish {
     let counted = publishSettings.unlessWaiting.map { _ in
       // Tasks with the same delay count, too.
       let delays = publishSettings.hasDelay ? [publishSettings.delay ?? .zero] : []
-      return QueueFamily(queue: queue, delays: delays, now: WallClock.secondsSince1970).only(.work, .delay)
+      return QueueFamily(workQueue: queue, delays: delays, now: WallClock.secondsSince1970).filtered(
+        byRoles: .work, .delay)
     }
     if let spool {
       try publishOrSpool(from: &source, publisher: &publisher, spool: spool, countedQueues: counted)
@@ -108,7 +109,7 @@ struct Publish {
       if let counted {
         let waitingCount = try publisher.fetchReadyCount(in: counted)
         guard waitingCount < publishSettings.waitingLimit else {
-          return source.report.reportSkip(queue: counted.queue, waitingCount: waitingCount)
+          return source.report.reportSkip(queue: counted.workQueue, waitingCount: waitingCount)
         }
       }
       if let queue = source.waiter?.completionQueue { try publisher.declareCompletionQueue(queue) }

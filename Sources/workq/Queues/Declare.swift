@@ -12,7 +12,7 @@ struct DeclareSettings: Equatable {
 /// `workq declare`: makes sure that queues exist.
 struct Declare {
   let settings: Settings
-  private let newQueues: NewQueueGuard = NewQueueGuard()
+  private let newQueueGuard: NewQueueGuard = NewQueueGuard()
   private var choice: DeclareSettings { settings.declare }
   private var properties: QueueSettings { choice.queue }
 
@@ -20,16 +20,19 @@ struct Declare {
     let names = try settings.connection.queueNames(settings.operands)
     var (remaining, missing) = (names, [String]())
     // One flush covers all queues, including those that were created before a failure.
-    defer { newQueues.waitUntilFlushed() }
+    defer { newQueueGuard.waitUntilFlushed() }
     try settings.withConnection(for: "declare") { link, console in
-      if remaining.count == names.count { advise(names, link.serverVersion, console) }
-      let recorder = QueueRecorder(link.options)
-      let failure = try settings.forEach(remaining, &link, console) { name, link in
-        if let (status, isNew) = try declare(name, recorder, &link) {
-          if try isExpiringQuorumQueue(name, link) {
+      if remaining.count == names.count {
+        warnAboutProperties(of: names, serverVersion: link.serverVersion, console: console)
+      }
+      let recorder = QueueRegistryWriter(link.options)
+      let failure = try settings.forEachContinuingOnFailure(remaining, on: &link, console: console) {
+        name, link in
+        if let (status, isNew) = try declareWithBindings(name, registryWriter: recorder, on: &link) {
+          if try isExpiringQuorumQueue(name, on: link) {
             console.warning(DeclareAdvice.expiryWarning(forQuorumQueue: name))
           }
-          report(status, isNew, console)
+          report(status, isNew: isNew, to: console)
         } else {
           missing.append("'\(name)'")
         }
@@ -44,17 +47,17 @@ struct Declare {
     }
   }
 
-  private func advise(_ names: [String], _ broker: String, _ console: Console) {
+  private func warnAboutProperties(of names: [String], serverVersion broker: String, console: Console) {
     guard let version = BrokerVersion(serverVersion: broker) else { return }
     guard let queue = names.first.flatMap({ properties.queue(named: $0) }) else { return }
-    for note in DeclareAdvice.notes(for: queue, on: version) { console.warning(note) }
+    for note in DeclareAdvice.warnings(for: queue, on: version) { console.warning(note) }
   }
 
   /// Declares one queue as the options say, with its bindings and its dead-letter queue.
   ///
   /// - Returns: nil when it is missing, with `--check`.
-  private func declare(
-    _ name: String, _ recorder: QueueRecorder, _ link: inout Connection
+  private func declareWithBindings(
+    _ name: String, registryWriter recorder: QueueRegistryWriter, on link: inout Connection
   ) throws -> (Queue.Status, isNew: Bool)? {
     let found = try Connection.verifiedStatus(ofQueue: name, on: &link)
     if choice.onlyChecks { return found.map { ($0, false) } }
@@ -62,35 +65,36 @@ struct Declare {
     if let queue = properties.queue(named: name) {
       // With other properties than its name says, a waiting queue would not return its tasks.
       let declaration = waiting?.declaration
-      try declare((properties.type == "classic" ? declaration?.asClassic : declaration) ?? queue, link)
-      if found == nil, queue.isDurable { newQueues.add(name, createdOn: link) }
+      try declare((properties.type == "classic" ? declaration?.asClassic : declaration) ?? queue, on: link)
+      if found == nil, queue.isDurable { newQueueGuard.add(name, createdOn: link) }
     } else if found == nil {
       try link.setUp(
-        waiting.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueues)
+        waiting.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
     }
     if waiting == nil, let other = properties.deadLetter?.queue(for: name) {
       // While a broker starts, a classic queue loses the tasks that it dead-letters to a quorum queue.
       let sameType = QueueSetup.Target.queue(other, type: properties.type == "classic" ? .classic : nil)
-      try link.setUp(try isQuorum(name, link) ? .failedQueue(other) : sameType, guardedBy: newQueues)
-      if other != name { recorder.note(other, of: name, at: link.address) }
+      try link.setUp(
+        try isQuorumQueue(name, on: link) ? .failedQueue(other) : sameType, guardedBy: newQueueGuard)
+      if other != name { recorder.register(other, forWorkQueue: name, at: link.address) }
     }
-    for binding in choice.bindings { try self.bind(name, binding, link) }
+    for binding in choice.bindings { try self.bind(name, to: binding, on: link) }
     return try (found ?? link.status(ofQueue: name)).map { ($0, found == nil) }
   }
 
   /// Whether the options give `x-expires` to a quorum queue.
   ///
   /// A waiting queue ignores the options.
-  private func isExpiringQuorumQueue(_ name: String, _ link: Connection) throws(AMQPError) -> Bool {
+  private func isExpiringQuorumQueue(_ name: String, on link: Connection) throws(AMQPError) -> Bool {
     guard let arguments = properties.queue(named: name)?.arguments, arguments["x-expires"] != nil,
       DelayQueue(name: name) == nil
     else { return false }
     if let type = arguments["x-queue-type"]?.text { return type == "quorum" }
-    return try isQuorum(name, link)
+    return try isQuorumQueue(name, on: link)
   }
 
   /// Whether a queue is one by its option, or by the virtual host's default type.
-  private func isQuorum(_ name: String, _ link: Connection) throws(AMQPError) -> Bool {
+  private func isQuorumQueue(_ name: String, on link: Connection) throws(AMQPError) -> Bool {
     if let type = properties.type { return type == "quorum" }
     do throws(AMQPError) { return try link.detectType(ofQueue: name) == "quorum" } catch {
       // Who may declare a queue may not always read it.
@@ -99,7 +103,7 @@ struct Declare {
     }
   }
 
-  private func declare(_ queue: Queue, _ link: Connection) throws {
+  private func declare(_ queue: Queue, on link: Connection) throws {
     do throws(AMQPError) {
       try link.perform(.declare(queue))
     } catch {
@@ -111,9 +115,9 @@ struct Declare {
     }
   }
 
-  private func bind(_ name: String, _ binding: Binding, _ link: Connection) throws {
+  private func bind(_ name: String, to binding: Binding, on link: Connection) throws {
     do throws(AMQPError) {
-      try link.perform(.bind(name, exchange: binding.exchange, routingKey: binding.key))
+      try link.perform(.bind(name, exchange: binding.exchange, routingKey: binding.routingKey))
     } catch {
       guard error.kind == .notFound else { throw error }
       throw Failure(
@@ -122,7 +126,7 @@ struct Declare {
     }
   }
 
-  private func report(_ status: Queue.Status, _ isNew: Bool, _ console: Console) {
+  private func report(_ status: Queue.Status, isNew: Bool, to console: Console) {
     console.print(
       [.queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount, .created: isNew],
       or: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) consumers")
@@ -133,12 +137,12 @@ extension Declare {
   /// An exchange and a routing key, as they are typed: "logs:error.#"; the key of "logs:" is empty.
   struct Binding: Equatable {
     let exchange: String
-    let key: String
+    let routingKey: String
 
     init?(argument: String) {
       let parts = argument.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
       guard parts.count == 2, !parts[0].isEmpty, !argument.containsEscapedOctets else { return nil }
-      (exchange, key) = (String(parts[0]), String(parts[1]))
+      (exchange, routingKey) = (String(parts[0]), String(parts[1]))
     }
   }
 }
@@ -167,7 +171,9 @@ extension Declare {
       check: { (settings) throws(UsageError) in
         let declare = settings.declare
         try declare.queue.check()
-        if let warning = DeclareAdvice.warning(on: settings) { settings.warnings.append(warning) }
+        if let warning = DeclareAdvice.deadLetterOperandWarning(for: settings) {
+          settings.warnings.append(warning)
+        }
         guard declare.onlyChecks else { return }
         guard declare.queue.queue(named: "") == nil, declare.bindings.isEmpty else {
           throw UsageError("--check only checks whether a queue exists: leave out its properties and --bind")

@@ -4,8 +4,8 @@ internal import WorkQueue
 /// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
   /// Returns a warning if the only name on the command line was taken as the value of `--dead-letter`.
-  static func warning(on settings: Settings) -> String? {
-    guard let name = settings.layout.detachedValues["dead-letter"]?.text, !settings.namesQueue else {
+  static func deadLetterOperandWarning(for settings: Settings) -> String? {
+    guard let name = settings.layout.detachedValues["dead-letter"]?.text, !settings.hasExplicitQueue else {
       return nil
     }
     return "declaring '\(ConnectionSettings.defaultQueue)', because '\(name)' is the value of --dead-letter"
@@ -22,11 +22,11 @@ enum DeclareAdvice {
   }
 
   /// One sentence for each property that the broker ignores, or that loses tasks where users do not expect it.
-  static func notes(for queue: Queue, on version: BrokerVersion) -> [String] {
-    ignoredOptions(of: queue, on: version) + unexpectedLosses(of: queue)
+  static func warnings(for queue: Queue, on version: BrokerVersion) -> [String] {
+    ignoredOptionWarnings(for: queue, on: version) + taskLossWarnings(for: queue)
   }
 
-  private static func unexpectedLosses(of queue: Queue) -> [String] {
+  private static func taskLossWarnings(for queue: Queue) -> [String] {
     var notes: [String] = []
     if queue.isAutoDelete {
       notes.append(
@@ -53,7 +53,7 @@ enum DeclareAdvice {
     return notes
   }
 
-  private static func ignoredOptions(of queue: Queue, on version: BrokerVersion) -> [String] {
+  private static func ignoredOptionWarnings(for queue: Queue, on version: BrokerVersion) -> [String] {
     let options = [
       ("x-consumer-timeout", "--consumer-timeout", version.supportsPerQueueConsumerTimeout, "3.12"),
       ("x-delayed-retry-type", "--retry-delay", version.supportsDelayedRetry, "4.3"),

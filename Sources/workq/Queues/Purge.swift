@@ -4,12 +4,12 @@ internal import WorkQueue
 
 /// What `workq purge` removes: the tasks only, or also the queue, and on which conditions.
 struct PurgeSettings: Equatable {
-  var force = false
-  var delete = false
+  var skipsConfirmation = false
+  var deletesQueue = false
   var ifEmpty = false
   var ifUnused = false
   /// Whether the queue's retry and delay queues are deleted, too.
-  var all = false
+  var includesRelatedQueues = false
 
   /// Whether the queue is deleted only on a condition.
   var isConditional: Bool { ifEmpty || ifUnused }
@@ -22,55 +22,62 @@ struct Purge {
 
   func run() throws {
     let names = try settings.queueNames()
-    guard choice.force || isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 else {
+    guard choice.skipsConfirmation || isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 else {
       throw Failure(
         .usage, "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")
     }
     var hasBegun = false
     try settings.withConnection(for: "purge", isRepeatable: !hasBegun) { link, console in
-      try settings.queueFamily.checkFailedQueue(link, console)
-      let list = try settings.readList(link, console)
-      var probe = QueueProbe(of: names.map { family(of: $0, list[$0] ?? []) })
-      let found = try probe.takeFamilies(&link)
+      try settings.queueFamily.warnIfFailedQueueIsMissing(on: link, console: console)
+      let list = try settings.readRegistry(on: link, console: console)
+      var probe = QueueStatusReader(families: names.map { family(of: $0, registeredNames: list[$0] ?? []) })
+      let found = try probe.readFamilies(on: &link)
       // A misspelt name is found before anything is removed.
-      for (name, queues) in zip(names, found) where queues[0].isMissing && !(choice.all && queues.count > 1) {
+      for (name, queues) in zip(names, found)
+      where queues[0].isMissing && !(choice.includesRelatedQueues && queues.count > 1) {
         throw AMQPError(
-          .notFound, "\(choice.delete ? "delete" : "purge") queue '\(name)'", "there is no such queue")
+          .notFound, "\(choice.deletesQueue ? "delete" : "purge") queue '\(name)'", "there is no such queue")
       }
       for queue in found.map({ $0[0] }) where choice.isConditional && !queue.isMissing {
-        try checkConditions(queue.member.name, &link, console)
+        try checkDeleteConditions(for: queue.member.name, on: &link, console: console)
       }
       hasBegun = true
-      let recorder = QueueRecorder(link.options)
+      let recorder = QueueRegistryWriter(link.options)
       // Several queues can share a failed queue.
       var seen = Set(names)
-      let failure = try settings.forEach(found, &link, console) { queues, link in
+      let failure = try settings.forEachContinuingOnFailure(found, on: &link, console: console) {
+        queues, link in
         let queue = queues[0]
         let all = queues.dropFirst().filter { seen.insert($0.member.name).inserted }
-        let others = all.filter { isOwn($0.member, of: queue.member.name) }
-        if let error = queue.error, !choice.delete { throw error }
-        guard confirms(queue, others, link, console) else { return }
+        let others = all.filter { belongsExclusively($0.member, to: queue.member.name) }
+        if let error = queue.error, !choice.deletesQueue { throw error }
+        guard confirmRemoval(of: queue, related: others, on: link, console: console) else { return }
         // Tasks of the others can return to it: they find no queue, or are removed, too.
-        if choice.delete { try remove(queue, link, console) }
-        let failure = try settings.forEach(choice.all ? others : [], &link, console) { other, link in
+        if choice.deletesQueue { try purgeOrDelete(queue, on: link, console: console) }
+        let failure = try settings.forEachContinuingOnFailure(
+          choice.includesRelatedQueues ? others : [], on: &link, console: console
+        ) { other, link in
           let name = other.member.name
-          report(other, try remove(choice.delete ? .delete(name) : .purge(name), link), console)
+          report(
+            other,
+            removedCount: try sendRemoval(choice.deletesQueue ? .delete(name) : .purge(name), on: link),
+            to: console)
         }
         if let failure { throw failure }
-        guard choice.delete else { return try remove(queue, link, console) }
-        guard choice.all else { return }
+        guard choice.deletesQueue else { return try purgeOrDelete(queue, on: link, console: console) }
+        guard choice.includesRelatedQueues else { return }
         if others.count < all.count {
-          let rest = all.filter { !isOwn($0.member, of: queue.member.name) }
+          let rest = all.filter { !belongsExclusively($0.member, to: queue.member.name) }
           console.warning(
-            "not deleted, because other queues may use it: \(Self.list(rest)) (to delete it, too, use "
+            "not deleted, because other queues may use it: \(Self.describe(rest)) (to delete it, too, use "
               + "--failed-queue)")
         } else if list[queue.member.name] != nil, queue.status?.consumerCount ?? 0 == 0 {
           // Running workers would not record their queues again.
-          recorder.note(nil, of: queue.member.name, at: link.address)
+          recorder.register(nil, forWorkQueue: queue.member.name, at: link.address)
         }
       }
       recorder.finish()
-      if choice.delete || choice.all, settings.queueFamily.delays.isEmpty {
+      if choice.deletesQueue || choice.includesRelatedQueues, settings.queueFamily.delays.isEmpty {
         console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
       }
       if let failure { throw failure }
@@ -78,48 +85,56 @@ struct Purge {
   }
 
   /// Whether a queue is certainly no other's: anybody can add to the list, and work queues can share a failed queue.
-  private func isOwn(_ member: QueueFamily.Member, of queue: String) -> Bool {
+  private func belongsExclusively(_ member: QueueFamily.Member, to queue: String) -> Bool {
     member.role == .failed
       ? ["\(queue).failed", settings.queueFamily.failedQueue].contains(member.name)
       : member.name.hasPrefix("\(queue).")
   }
 
   /// The queue with those for its waiting and failed tasks, as far as their names are known.
-  private func family(of name: String, _ listed: Set<String>) -> QueueFamily {
-    guard choice.delete || choice.all || settings.queueFamily != QueueFamilySettings() else {
+  private func family(of name: String, registeredNames listed: Set<String>) -> QueueFamily {
+    guard choice.deletesQueue || choice.includesRelatedQueues || settings.queueFamily != QueueFamilySettings()
+    else {
       // The others are only named: the list is enough, and the broker logs no missing queues.
-      return QueueFamily(queue: name, others: listed)
+      return QueueFamily(workQueue: name, relatedNames: listed)
     }
-    return settings.queueFamily.family(of: name, listed: listed).thorough
+    return settings.queueFamily.family(of: name, registeredNames: listed).includingAllRetryQueues
   }
 
   /// Says what is removed; a person is asked.
-  private func confirms(
-    _ queue: QueueReading, _ others: [QueueReading], _ link: Connection, _ console: Console
+  private func confirmRemoval(
+    of queue: QueueReading, related others: [QueueReading], on link: Connection, console: Console
   ) -> Bool {
     // Parked tasks stay where they are, and others return to the queue.
     let rest =
-      choice.delete ? others : others.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
-    if !rest.isEmpty && !choice.all {
+      choice.deletesQueue ? others : others.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
+    if !rest.isEmpty && !choice.includesRelatedQueues {
       console.warning(
-        "not \(choice.delete ? "deleted" : "purged"): \(Self.list(rest)) (to include them, use --all)")
+        "not \(choice.deletesQueue ? "deleted" : "purged"): \(Self.describe(rest)) (to include them, use --all)"
+      )
     }
-    return choice.force || console.confirms(question(queue, others, link.address.location))
+    return choice.skipsConfirmation
+      || console.confirms(confirmationPrompt(for: queue, related: others, location: link.address.location))
   }
 
-  private func remove(_ queue: QueueReading, _ link: Connection, _ console: Console) throws {
+  private func purgeOrDelete(_ queue: QueueReading, on link: Connection, console: Console) throws {
     guard !queue.isMissing else { return }
     let name = queue.member.name
-    report(queue, try choice.delete ? delete(name, link) : remove(.purge(name), link), console)
+    report(
+      queue,
+      removedCount: try choice.deletesQueue
+        ? deleteQueue(name, on: link) : sendRemoval(.purge(name), on: link), to: console)
     guard let consumers = queue.status?.consumerCount, consumers > 0 else { return }
     let holders = consumers == 1 ? "its consumer has" : "its \(consumers) consumers have"
     console.warning(
-      choice.delete
+      choice.deletesQueue
         ? "'\(name)' had consumers: a running worker creates it again"
         : "tasks of '\(name)' that \(holders) received are not purged")
   }
 
-  private func question(_ queue: QueueReading, _ others: [QueueReading], _ location: String) -> String {
+  private func confirmationPrompt(for queue: QueueReading, related others: [QueueReading], location: String)
+    -> String
+  {
     let name = queue.member.name
     let tasks =
       switch queue.status?.readyCount {
@@ -127,15 +142,16 @@ struct Purge {
       case 1: "the waiting task"
       case let count?: "the \(count) waiting tasks"
       }
-    if queue.isMissing { return "Delete \(Self.list(others)) at \(location)?" }
+    if queue.isMissing { return "Delete \(Self.describe(others)) at \(location)?" }
     let question =
-      choice.delete
+      choice.deletesQueue
       ? "Delete '\(name)' at \(location) with \(tasks) and those that workers hold"
       : "Remove \(tasks) of '\(name)' at \(location)"
-    return choice.all && !others.isEmpty ? "\(question), and \(Self.list(others))?" : "\(question)?"
+    return choice.includesRelatedQueues && !others.isEmpty
+      ? "\(question), and \(Self.describe(others))?" : "\(question)?"
   }
 
-  private static func list(_ queues: [QueueReading]) -> String {
+  private static func describe(_ queues: [QueueReading]) -> String {
     queues.map { queue in
       let tasks = queue.status.map { NumberFormat.tasks($0.readyCount) }
       return "'\(queue.member.name)' (\(tasks ?? "unavailable"))"
@@ -143,7 +159,7 @@ struct Purge {
   }
 
   /// Refuses conditions that the broker does not support for this type of queue, or that it cannot check.
-  private func checkConditions(_ name: String, _ link: inout Connection, _ console: Console) throws {
+  private func checkDeleteConditions(for name: String, on link: inout Connection, console: Console) throws {
     let location = link.address.location
     var type: String?
     do throws(AMQPError) { type = try link.detectType(ofQueue: name) } catch {
@@ -151,7 +167,8 @@ struct Purge {
       guard error.kind == .accessRefused, !choice.ifEmpty else { throw error }
     }
     if type == "quorum" {
-      throw Self.unconditional(name, "RabbitMQ has no conditions for quorum queues", at: location)
+      throw Self.unsupportedConditionFailure(
+        queue: name, reason: "RabbitMQ has no conditions for quorum queues", at: location)
     }
     // RabbitMQ deletes a stream even if it is not empty.
     if type == "stream", choice.ifEmpty {
@@ -175,13 +192,15 @@ struct Purge {
     throw Failure(.temporary, "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
   }
 
-  private static func unconditional(_ name: String, _ reason: String, at location: String) -> Failure {
+  private static func unsupportedConditionFailure(queue name: String, reason: String, at location: String)
+    -> Failure
+  {
     Failure(
       .usage,
       "\(location): '\(name)' was not deleted: \(reason) (leave out --if-empty and --if-unused)")
   }
 
-  private func remove(_ question: QueueRequest, _ link: Connection) throws(AMQPError) -> UInt32 {
+  private func sendRemoval(_ question: QueueRequest, on link: Connection) throws(AMQPError) -> UInt32 {
     do throws(AMQPError) {
       return try link.perform(question).readyCount
     } catch  where [.timedOut, .lost].contains(error.kind) {
@@ -189,26 +208,27 @@ struct Purge {
     }
   }
 
-  private func delete(_ name: String, _ link: Connection) throws -> UInt32 {
+  private func deleteQueue(_ name: String, on link: Connection) throws -> UInt32 {
     do throws(AMQPError) {
-      return try remove(.delete(name, ifUnused: choice.ifUnused, ifEmpty: choice.ifEmpty), link)
+      return try sendRemoval(.delete(name, ifUnused: choice.ifUnused, ifEmpty: choice.ifEmpty), on: link)
     } catch {
       switch error.kind {
       case .preconditionFailed:
         throw Failure(.temporary, "\(link.address.location): '\(name)' was not deleted: \(error.detail)")
       case .unsupported where choice.isConditional:
-        throw Self.unconditional(
-          name, "RabbitMQ has no conditions for its type: \(error.detail)", at: link.address.location)
+        throw Self.unsupportedConditionFailure(
+          queue: name, reason: "RabbitMQ has no conditions for its type: \(error.detail)",
+          at: link.address.location)
       default: throw error
       }
     }
   }
 
-  private func report(_ queue: QueueReading, _ removed: UInt32, _ console: Console) {
+  private func report(_ queue: QueueReading, removedCount removed: UInt32, to console: Console) {
     let (name, isKnown) = (queue.member.name, queue.error == nil)
-    let text = "\(removed) removed\(choice.delete ? ", deleted" : "")"
+    let text = "\(removed) removed\(choice.deletesQueue ? ", deleted" : "")"
     console.print(
-      [.queue: name, .removed: isKnown ? removed : nil, .deleted: choice.delete],
+      [.queue: name, .removed: isKnown ? removed : nil, .deleted: choice.deletesQueue],
       or: "\(name): \(isKnown ? text : "deleted, with an unknown number of tasks")")
   }
 }
@@ -241,8 +261,8 @@ extension Purge {
       title: "Purge options",
       introduction: "RabbitMQ does not support --if-empty and --if-unused for quorum queues (64).",
       options: [
-        .flag("force", short: "f", common: true, "Do not ask") { $0.purge.force = true },
-        .flag("delete", common: true, "Delete the queue, too") { $0.purge.delete = true },
+        .flag("force", short: "f", common: true, "Do not ask") { $0.purge.skipsConfirmation = true },
+        .flag("delete", common: true, "Delete the queue, too") { $0.purge.deletesQueue = true },
         .flag(
           "if-empty", common: true, "Delete the queue only if no task waits in it",
           "Not for streams, whose tasks RabbitMQ does not count (78).", needs: ["delete"]
@@ -253,7 +273,7 @@ extension Purge {
         .flag(
           "all", common: true, "Include its retry, delay and failed queues",
           excludes: ["if-empty": "--all deletes tasks that wait"]
-        ) { $0.purge.all = true },
+        ) { $0.purge.includesRelatedQueues = true },
       ])
   }
 }

@@ -8,7 +8,7 @@ struct QueueDifference: Equatable {
   /// The arguments whose values are milliseconds.
   ///
   /// Their options would read a bare number as seconds.
-  private static let durations: Set<String> = [
+  private static let durationArguments: Set<String> = [
     "x-consumer-timeout", "x-delayed-retry-max", "x-delayed-retry-min", "x-expires", "x-message-ttl",
   ]
 
@@ -37,8 +37,10 @@ struct QueueDifference: Equatable {
       value = isUnset ? "not set" : "different"
       return
     }
-    if Self.durations.contains(property), let milliseconds = Int64(currentValue.dropFirst().dropLast()) {
-      value = "'\(Self.argument(forMilliseconds: milliseconds))'"
+    if Self.durationArguments.contains(property),
+      let milliseconds = Int64(currentValue.dropFirst().dropLast())
+    {
+      value = "'\(Self.optionValue(forMilliseconds: milliseconds))'"
     } else {
       value = Quoted.plain(currentValue)
     }
@@ -70,7 +72,7 @@ struct QueueDifference: Equatable {
   }
 
   /// Writes a duration exactly, in the largest unit that divides it: "90s" for 90000.
-  private static func argument(forMilliseconds milliseconds: Int64) -> String {
+  private static func optionValue(forMilliseconds milliseconds: Int64) -> String {
     let units: KeyValuePairs<String, Int64> = ["d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000]
     for (suffix, length) in units where milliseconds >= length && milliseconds.isMultiple(of: length) {
       return "\(milliseconds / length)\(suffix)"

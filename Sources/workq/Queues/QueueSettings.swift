@@ -98,19 +98,19 @@ struct QueueFamilySettings: Equatable {
   private(set) var failedQueue: String?
 
   /// The queue with its waiting queues and its failed queue, those of the list among them.
-  func family(of queue: String, listed: Set<String> = []) -> QueueFamily {
+  func family(of queue: String, registeredNames listed: Set<String> = []) -> QueueFamily {
     var retries = retries
     retries.maxDelay = max(retries.maxDelay, retries.initialDelay)
     // One that is named takes the place of others.
     let listed = failedQueue == nil ? listed : listed.filter { DelayQueue(name: $0) != nil }
     return QueueFamily(
-      queue: queue, retryDelays: retries.possibleDelays, delays: delays, failedQueue: failedQueue,
-      listed: listed,
+      workQueue: queue, retryDelays: retries.possibleDelays, delays: delays, failedQueue: failedQueue,
+      registeredNames: listed,
       now: WallClock.secondsSince1970)
   }
 
   /// Warns if `--failed-queue` names a missing queue: that can be a slip.
-  func checkFailedQueue(_ link: Connection, _ console: Console) throws(AMQPError) {
+  func warnIfFailedQueueIsMissing(on link: Connection, console: Console) throws(AMQPError) {
     guard let failedQueue, try link.status(ofQueue: failedQueue) == nil else { return }
     console.warning("there is no queue '\(failedQueue)'; workers create it when they park the first task")
   }

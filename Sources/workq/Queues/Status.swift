@@ -4,18 +4,18 @@ internal import WorkQueue
 
 /// Limits for `workq status`.
 struct StatusSettings: Equatable {
-  var maxWaiting: UInt32?
-  var minConsumers: UInt32?
+  var maxReadyCount: UInt32?
+  var minConsumerCount: UInt32?
   /// The limit for the failed queue of each queue.
-  var maxFailed: UInt32?
+  var maxParkedCount: UInt32?
 
-  var isCheck: Bool { maxWaiting != nil || minConsumers != nil || maxFailed != nil }
+  var hasThresholds: Bool { maxReadyCount != nil || minConsumerCount != nil || maxParkedCount != nil }
 }
 
 /// `workq status`: shows how many tasks wait, and who consumes them.
 struct Status {
   /// How often `--watch` reads the list of queues again.
-  private static let listInterval = Duration.seconds(10)
+  private static let registryRefreshInterval = Duration.seconds(10)
 
   let settings: Settings
   private var choice: StatusSettings { settings.status }
@@ -24,68 +24,74 @@ struct Status {
   func run() throws {
     if let interval = settings.interval {
       var all: [QueueFamily] = []
-      try settings.withConnection(for: "status") { link, console in all = try settings.families(link, console)
+      try settings.withConnection(for: "status") { link, console in
+        all = try settings.discoverFamilies(on: link, console: console)
       }
-      let names = try settings.workQueues()
-      var (probe, nextList) = (QueueProbe(of: all), Instant.after(Self.listInterval))
+      let names = try settings.workQueueNames()
+      var (probe, nextList) = (QueueStatusReader(families: all), Instant.after(Self.registryRefreshInterval))
       return try settings.watch(for: "status", every: interval, StatusScreen(interval: interval)) {
         (link) throws(AMQPError) in
         // Workers add queues to the list meanwhile.
         if nextList.hasPassed {
-          nextList = .after(Self.listInterval)
-          let present = (try? QueueList.read(at: link.address, link.options)).map {
-            settings.families(names, $0)
+          nextList = .after(Self.registryRefreshInterval)
+          let present = (try? QueueRegistry.read(at: link.address, options: link.options)).map {
+            settings.families(of: names, registry: $0)
           }
-          if let present, present != all { (all, probe) = (present, QueueProbe(of: present)) }
+          if let present, present != all { (all, probe) = (present, QueueStatusReader(families: present)) }
         }
-        return try readings(&probe, &link)
+        return try readVisibleQueues(using: &probe, on: &link)
       }
     }
     try settings.withConnection(for: "status") { link, console in
-      try settings.queueFamily.checkFailedQueue(link, console)
-      let families = try choice.isCheck ? checkedFamilies(link, console) : settings.families(link, console)
-      var probe = QueueProbe(of: families, needsAccess: choice.isCheck)
-      let readings = try readings(&probe, &link)
-      if output.isJSON || !output.isQuiet && !choice.isCheck { report(readings, console) }
-      try check(readings, families.map(\.queue), link.address.location)
+      try settings.queueFamily.warnIfFailedQueueIsMissing(on: link, console: console)
+      let families =
+        try choice.hasThresholds
+        ? familiesToCheck(on: link, console: console) : settings.discoverFamilies(on: link, console: console)
+      var probe = QueueStatusReader(families: families, reportsAccessErrors: choice.hasThresholds)
+      let readings = try readVisibleQueues(using: &probe, on: &link)
+      if output.isJSON || !output.isQuiet && !choice.hasThresholds { report(readings, to: console) }
+      try check(readings, workQueues: families.map(\.workQueue), location: link.address.location)
     }
   }
 
   /// The queues that conditions are about: monitoring looks every minute, perhaps as a user with few permissions.
-  private func checkedFamilies(_ link: Connection, _ console: Console) throws -> [QueueFamily] {
+  private func familiesToCheck(on link: Connection, console: Console) throws -> [QueueFamily] {
     let families =
       try settings.allQueues
-      ? settings.families(link, console)
+      ? settings.discoverFamilies(on: link, console: console)
       : settings.queueNames().map { settings.queueFamily.family(of: $0) }
-    return families.map { choice.maxFailed == nil ? $0.only(.work) : $0.only(.work, .failed) }
+    return families.map {
+      choice.maxParkedCount == nil ? $0.filtered(byRoles: .work) : $0.filtered(byRoles: .work, .failed)
+    }
   }
 
   /// The present queues; of all queues, none that holds nothing and belongs to no work queue any more.
-  private func readings(_ probe: inout QueueProbe, _ link: inout Connection) throws(AMQPError)
+  private func readVisibleQueues(using probe: inout QueueStatusReader, on link: inout Connection)
+    throws(AMQPError)
     -> [QueueReading]
   {
-    let readings = try probe.take(&link)
-    guard settings.meansAllQueues else { return readings }
+    let readings = try probe.readQueues(on: &link)
+    guard settings.targetsAllQueues else { return readings }
     var isPresent = false
     return readings.filter { reading in
       if reading.member.role == .work { isPresent = !reading.isMissing }
-      return !settings.hides(reading) && (isPresent || reading.holdsTasks)
+      return !settings.shouldHide(reading) && (isPresent || reading.mayHoldTasks)
     }
   }
 
   /// Prints a table or JSON.
-  private func report(_ readings: [QueueReading], _ console: Console) {
+  private func report(_ readings: [QueueReading], to console: Console) {
     if output.isJSON {
       for reading in readings { console.print(reading.json) }
       return
     }
-    let rows = readings.map { [$0.member.name] + $0.figures }
+    let rows = readings.map { [$0.member.name] + $0.countCells }
     Table.lines([["QUEUE", "WAITING", "CONSUMERS"]] + rows, right: 1..<3).forEach(console.print)
     if Console.errorIsTerminal { console.info(StatusScreen.footnote) }
   }
 
   /// Fails when a queue is missing, cannot be counted or exceeds a limit.
-  private func check(_ readings: [QueueReading], _ names: [String], _ location: String) throws {
+  private func check(_ readings: [QueueReading], workQueues names: [String], location: String) throws {
     let missing = readings.filter(\.isMissing).map { "'\($0.member.name)'" }
     guard missing.isEmpty else {
       throw Failure(.configuration, "\(location): no such queue: \(missing.joined(separator: ", "))")
@@ -105,13 +111,13 @@ struct Status {
       reading.member.role == .failed || status.name.hasSuffix(".failed")
       || status.name == settings.queueFamily.failedQueue
     var complaints: [String] = []
-    if isNamed, let most = choice.maxWaiting, waiting > most {
+    if isNamed, let most = choice.maxReadyCount, waiting > most {
       complaints.append("\(waiting) waiting \(waiting == 1 ? "task" : "tasks"), more than \(most)")
     }
-    if isNamed, let least = choice.minConsumers, consumers < least {
+    if isNamed, let least = choice.minConsumerCount, consumers < least {
       complaints.append("\(consumers) \(consumers == 1 ? "consumer" : "consumers"), fewer than \(least)")
     }
-    if isFailed, let most = choice.maxFailed, waiting > most {
+    if isFailed, let most = choice.maxParkedCount, waiting > most {
       complaints.append("\(waiting) parked \(waiting == 1 ? "task" : "tasks"), more than \(most)")
     }
     return complaints.map { "'\(status.name)' has \($0)" }
@@ -127,7 +133,7 @@ extension StatusScreen {
         object[.changePerSecond] = rate.map { ($0 * 1000).rounded() / 1000 }
         console.print(object)
       } else {
-        let cells = [WallClock.localTimeOfDay, reading.member.name] + reading.figures
+        let cells = [WallClock.localTimeOfDay, reading.member.name] + reading.countCells
         console.print((cells + [rate.map(NumberFormat.change) ?? "-"]).joined(separator: "  "))
       }
     }
@@ -135,7 +141,7 @@ extension StatusScreen {
 }
 
 extension QueueReading {
-  fileprivate var figures: [String] {
+  fileprivate var countCells: [String] {
     guard let status else { return [isMissing ? "missing" : "unknown", "-"] }
     return ["\(status.readyCount)", "\(status.consumerCount)"]
   }
@@ -172,7 +178,7 @@ extension Status {
       groups: { [choice, QueueFamilySettings.group] },
       check: { (settings) throws(UsageError) in
         try settings.checkAllQueues()
-        guard settings.interval == nil || !settings.status.isCheck else {
+        guard settings.interval == nil || !settings.status.hasThresholds else {
           throw UsageError("--max-waiting, --min-consumers and --max-failed check once: leave out --watch")
         }
       },
@@ -191,13 +197,13 @@ extension Status {
         Settings.watchOption(atLeast: .milliseconds(100)),
         .value(
           "max-waiting", "n", common: true, "Exit with 75 if more tasks wait in a queue",
-          apply: OptionValue.integer(0...UInt32.max) { $0.status.maxWaiting = $1 }),
+          apply: OptionValue.integer(0...UInt32.max) { $0.status.maxReadyCount = $1 }),
         .value(
           "min-consumers", "n", common: true, "Exit with 75 if a queue has fewer consumers",
-          apply: OptionValue.integer(0...UInt32.max) { $0.status.minConsumers = $1 }),
+          apply: OptionValue.integer(0...UInt32.max) { $0.status.minConsumerCount = $1 }),
         .value(
           "max-failed", "n", common: true, "Exit with 75 if more tasks are parked",
-          apply: OptionValue.integer(0...UInt32.max) { $0.status.maxFailed = $1 }),
+          apply: OptionValue.integer(0...UInt32.max) { $0.status.maxParkedCount = $1 }),
       ])
   }
 }

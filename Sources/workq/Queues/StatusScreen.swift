@@ -6,7 +6,7 @@ struct StatusScreen: WatchReport {
   static let footnote = "not counted: running tasks (see workq ps), and delayed tasks without --delay"
 
   var location = ""
-  var clock = ""
+  var timeText = ""
   let interval: Duration
   var readings: [QueueReading] = []
   /// Those of the present queues, by their names.
@@ -15,7 +15,7 @@ struct StatusScreen: WatchReport {
   var trouble: String?
 
   mutating func take(_ readings: [QueueReading], at time: Duration, from address: Address) {
-    (self.readings, location, clock) = (readings, address.location, WallClock.localTimeOfDay)
+    (self.readings, location, timeText) = (readings, address.location, WallClock.localTimeOfDay)
     let former = histories
     histories = [:]
     for reading in readings {
@@ -29,10 +29,10 @@ struct StatusScreen: WatchReport {
     guard !location.isEmpty else { return [] }
     // The counts keep their places in a narrow terminal.
     let table = readings.map { reading in
-      [Self.name(reading).shortened(to: max(12, columns - 32))] + figures(of: reading)
+      [Self.rowLabel(for: reading).shortened(to: max(12, columns - 32))] + countCells(for: reading)
     }
     return ScreenLine.screen(
-      "\(location)  \(clock), every \(interval.formatted), Ctrl-C ends",
+      "\(location)  \(timeText), every \(interval.formatted), Ctrl-C ends",
       Table.lines([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + table, right: 1..<4), notes: notes(),
       footer: [Self.footnote], columns: columns, rows: rows)
   }
@@ -55,7 +55,7 @@ struct StatusScreen: WatchReport {
     return notes
   }
 
-  private static func name(_ reading: QueueReading) -> String {
+  private static func rowLabel(for reading: QueueReading) -> String {
     let variant = reading.member.variant.map { " (\($0))" } ?? ""
     let delay = reading.member.delay?.formatted ?? ""
     return switch reading.member.role {
@@ -66,7 +66,7 @@ struct StatusScreen: WatchReport {
     }
   }
 
-  private func figures(of reading: QueueReading) -> [String] {
+  private func countCells(for reading: QueueReading) -> [String] {
     guard let status = reading.status else { return [reading.isMissing ? "missing" : "unknown", "", ""] }
     let rate = histories[reading.member.name]?.rate.map(NumberFormat.change) ?? ""
     let consumers = reading.member.role == .work || status.consumerCount > 0 ? "\(status.consumerCount)" : ""

@@ -11,14 +11,19 @@ struct Failed {
     var held = output.console.holding()
     try settings.withConnection(for: "failed", isRepeatable: !held.hasWrittenHeld) { link, console in
       held = console.holding()
-      let families = try settings.families(link, console).map { $0.only(.work, .retry, .failed) }
-      let found = try settings.failedTasks(of: families, &link, console, for: "failed")
+      let families = try settings.discoverFamilies(on: link, console: console).map {
+        $0.filtered(byRoles: .work, .retry, .failed)
+      }
+      let found = try settings.findFailedTaskSources(
+        in: families, on: &link, console: console, subcommand: "failed")
       var (summaries, parked, retries) = ([String: FailureSummary](), [String: Int](), 0)
       func show(_ role: QueueFamily.Role) throws -> Failure? {
-        try settings.forEach(found.filter { $0.member.role == role }, &link, console) { queue, link in
+        try settings.forEachContinuingOnFailure(
+          found.filter { $0.member.role == role }, on: &link, console: console
+        ) { queue, link in
           if let error = queue.error { throw error }
           var summary = summaries[queue.workQueue] ?? FailureSummary()
-          let count = try look(at: queue, &summary, link, held)
+          let count = try browse(queue, summary: &summary, on: link, console: held)
           summaries[queue.workQueue] = summary
           if role == .retry {
             retries += count
@@ -31,24 +36,29 @@ struct Failed {
       // Some users may only see the parked tasks.
       if let failure = try show(.retry) { console.warning(failure.message) }
       if !settings.listsTasks {
-        print(families.compactMap { family in summaries[family.queue].map { (family.queue, $0) } }, held)
+        printSummaries(
+          families.compactMap { family in summaries[family.workQueue].map { (family.workQueue, $0) } },
+          to: held)
       }
       held.showHeld()
-      let others = try parked.isEmpty && failure == nil ? idleTasks(of: families, link) : ""
-      if failure == nil || !parked.isEmpty { console.info(advice(families, parked, retries) + others) }
+      let others = try parked.isEmpty && failure == nil ? noWorkerHint(for: families, on: link) : ""
+      if failure == nil || !parked.isEmpty {
+        console.info(retryAdvice(for: families, parkedCounts: parked, retryCount: retries) + others)
+      }
       if let failure { throw failure }
     }
   }
 
   /// Prints the tasks of a queue or adds them to the summary, and returns their number.
-  private func look(
-    at queue: FailedTasks, _ summary: inout FailureSummary, _ link: Connection, _ held: Console
+  private func browse(
+    _ queue: FailedTaskSource, summary: inout FailureSummary, on link: Connection, console held: Console
   ) throws -> Int {
-    let (member, line) = (queue.member, TaskLine())
-    let options = QueueWalk.Options(from: member.name, limit: .max, isFailedQueue: member.role == .failed)
+    let (member, line) = (queue.member, TaskLineFormatter())
+    let options = QueueBrowser.Options(
+      from: member.name, maxVisitCount: .max, isFailedQueue: member.role == .failed)
     var (seen, others) = (0, 0)
-    let result = try QueueWalk.look(options, on: link) { task in
-      guard queue.selection.includes(task.message) else {
+    let result = try QueueBrowser.browse(options, on: link) { task in
+      guard queue.filter.includes(task.message) else {
         others += 1
         return
       }
@@ -58,19 +68,19 @@ struct Failed {
         held.print(PeekReport.json(task, queue: member.name))
       } else {
         if seen == 0 {
-          held.print(settings.meansAllQueues ? "\(member.name):\n\(line.heading)" : line.heading)
+          held.print(settings.targetsAllQueues ? "\(member.name):\n\(line.heading)" : line.heading)
         }
-        held.print(line.line(task))
+        held.print(line.line(for: task))
       }
       seen += 1
     }
-    InspectionNote.report(result, member.name, output.console)
-    if member.role == .failed, result.visited < result.waiting {
+    ReplacementReport.report(result, queue: member.name, to: output.console)
+    if member.role == .failed, result.visitedCount < result.initialReadyCount {
       output.console.warning(
-        "saw only \(result.visited) of \(result.waiting) tasks in '\(member.name)': somebody else reads it, too"
+        "saw only \(result.visitedCount) of \(result.initialReadyCount) tasks in '\(member.name)': somebody else reads it, too"
       )
     }
-    if others > 0, !settings.meansAllQueues {
+    if others > 0, !settings.targetsAllQueues {
       output.console.info(
         "'\(member.name)' also has \(NumberFormat.tasks(others)) from other queues"
       )
@@ -78,21 +88,22 @@ struct Failed {
     return seen
   }
 
-  private func print(_ summaries: [(queue: String, summary: FailureSummary)], _ console: Console) {
+  private func printSummaries(_ summaries: [(queue: String, summary: FailureSummary)], to console: Console) {
     if output.isJSON {
       for (queue, summary) in summaries {
-        summary.json(of: settings.queueFamily.failedQueue ?? "\(queue).failed").forEach(console.print)
+        summary.jsonObjects(failedQueue: settings.queueFamily.failedQueue ?? "\(queue).failed").forEach(
+          console.print)
       }
     } else {
-      FailureSummary.lines(summaries, showsQueues: settings.meansAllQueues, width: Terminal.width)
+      FailureSummary.lines(summaries, showsQueues: settings.targetsAllQueues, width: Terminal.width)
         .forEach(console.print)
     }
   }
 
   /// A retry that is due waits in the work queue, where it looks like any other task.
-  private func idleTasks(of families: [QueueFamily], _ link: Connection) throws -> String {
-    guard families.count == 1, !settings.assumesQueue,
-      let status = try link.status(ofQueue: families[0].queue), status.readyCount > 0,
+  private func noWorkerHint(for families: [QueueFamily], on link: Connection) throws -> String {
+    guard families.count == 1, !settings.hasOnlyFailedQueueName,
+      let status = try link.status(ofQueue: families[0].workQueue), status.readyCount > 0,
       status.consumerCount == 0
     else { return "" }
     return
@@ -101,10 +112,12 @@ struct Failed {
   }
 
   /// How many tasks have failed, and what brings them back; or where there is none.
-  private func advice(_ families: [QueueFamily], _ parked: [String: Int], _ retries: Int) -> String {
+  private func retryAdvice(
+    for families: [QueueFamily], parkedCounts parked: [String: Int], retryCount retries: Int
+  ) -> String {
     let count = parked.values.reduce(0, +)
     guard count + retries > 0 else {
-      let queue = settings.assumesQueue ? settings.queueFamily.failedQueue : families[0].queue
+      let queue = settings.hasOnlyFailedQueueName ? settings.queueFamily.failedQueue : families[0].workQueue
       return "no failed tasks in \(families.count == 1 ? "'\(queue ?? "")'" : "\(families.count) queues")"
     }
     var parts: [String] = []
@@ -116,10 +129,10 @@ struct Failed {
     }
     if retries > 0 { parts.append("\(NumberFormat.tasks(retries)) waiting for a retry") }
     var command = ["workq", "retry"]
-    if settings.meansAllQueues {
+    if settings.targetsAllQueues {
       command.append("--all-queues")
     } else {
-      command.append(settings.assumesQueue ? "QUEUE" : Quoted.shellWord(families[0].queue))
+      command.append(settings.hasOnlyFailedQueueName ? "QUEUE" : Quoted.shellWord(families[0].workQueue))
       if let failed = settings.queueFamily.failedQueue {
         command += ["--failed-queue", Quoted.shellWord(failed)]
       }
@@ -131,15 +144,15 @@ struct Failed {
 }
 
 /// Reports what inspecting a queue did to the tasks that stay in it.
-enum InspectionNote {
-  static func report(_ result: QueueWalk.Result, _ queue: String, _ console: Console) {
-    if result.replaced > 0 {
+enum ReplacementReport {
+  static func report(_ result: QueueBrowser.Summary, queue: String, to console: Console) {
+    if result.replacedCount > 0 {
       let note =
-        "replaced \(NumberFormat.tasks(result.replaced)) with copies at the end of '\(queue)', so that its "
+        "replaced \(NumberFormat.tasks(result.replacedCount)) with copies at the end of '\(queue)', so that its "
         + "delivery limit does not drop any"
       if result.keepsOrder { console.debug(note) } else { console.info(note) }
     }
-    if let reason = result.replacementRefusal {
+    if let reason = result.replacementFailureReason {
       console.alwaysWarn(
         "cannot replace redelivered tasks of '\(queue)' with copies: \(reason); a delivery limit may drop "
           + "them"
@@ -150,8 +163,8 @@ enum InspectionNote {
 
 /// Failed tasks by reason, as a table or as JSON.
 extension FailureSummary {
-  private static let noReason = "no reason recorded"
-  private static let otherReasons = "other reasons"
+  private static let noReasonLabel = "no reason recorded"
+  private static let otherReasonsLabel = "other reasons"
 
   /// A row per reason, and below it a sample: the start of a body, and the last line of stderr.
   ///
@@ -163,13 +176,16 @@ extension FailureSummary {
     for (queue, summary) in summaries {
       for group in summary.groups {
         rows.append([
-          Quoted.plain(queue), NumberFormat.grouped(group.tasks), reason(of: group),
-          group.first.map(PeekReport.date) ?? "-", group.last.map(PeekReport.date) ?? "-",
+          Quoted.plain(queue), NumberFormat.grouped(group.taskCount), reasonText(of: group),
+          group.firstFailureTime.map(PeekReport.formattedDate) ?? "-",
+          group.lastFailureTime.map(PeekReport.formattedDate) ?? "-",
         ])
-        samples.append(TaskLine.sample(group.sample))
+        samples.append(TaskLineFormatter.preview(of: group.sample))
       }
-      guard summary.others > 0 else { continue }
-      rows.append([Quoted.plain(queue), NumberFormat.grouped(summary.others), otherReasons, "-", "-"])
+      guard summary.ungroupedCount > 0 else { continue }
+      rows.append([
+        Quoted.plain(queue), NumberFormat.grouped(summary.ungroupedCount), otherReasonsLabel, "-", "-",
+      ])
       samples.append("")
     }
     guard rows.count > 1 else { return [] }
@@ -184,24 +200,25 @@ extension FailureSummary {
     return lines.map { $0.clipped(to: width) }
   }
 
-  static func reason(of group: Group) -> String {
-    (group.failure.reason.map(Quoted.plain) ?? noReason)
+  static func reasonText(of group: Group) -> String {
+    (group.failure.reason.map(Quoted.plain) ?? noReasonLabel)
       + (group.queue.delay.map { " (retry within \($0.formatted))" } ?? "")
   }
 
   // MARK: As JSON
 
   /// An object for each reason; `queue` is the failed queue.
-  func json(of queue: String) -> [JSONObject] {
-    let rest: JSONObject = [.queue: queue, .error: Self.otherReasons, .tasks: others]
-    return groups.map { Self.json($0) } + (others > 0 ? [rest] : [])
+  func jsonObjects(failedQueue queue: String) -> [JSONObject] {
+    let rest: JSONObject = [.queue: queue, .error: Self.otherReasonsLabel, .tasks: ungroupedCount]
+    return groups.map { Self.json($0) } + (ungroupedCount > 0 ? [rest] : [])
   }
 
   private static func json(_ group: Group) -> JSONObject {
     [
-      .queue: group.queue.name, .error: group.failure.reason ?? noReason, .tasks: group.tasks,
+      .queue: group.queue.name, .error: group.failure.reason ?? noReasonLabel, .tasks: group.taskCount,
       .exitStatus: group.failure.exitStatus, .signal: group.failure.signal,
-      .firstTime: group.first.map(PeekReport.date), .lastTime: group.last.map(PeekReport.date),
+      .firstTime: group.firstFailureTime.map(PeekReport.formattedDate),
+      .lastTime: group.lastFailureTime.map(PeekReport.formattedDate),
       .sample: json(sample: group.sample),
     ]
   }
@@ -210,7 +227,7 @@ extension FailureSummary {
   private static func json(sample task: Delivery) -> JSONObject {
     let properties = task.message.properties
     var object: JSONObject = [
-      .messageID: properties.messageID, .attempt: LastFailure(properties.headers).attempts,
+      .messageID: properties.messageID, .attempt: LastFailure(headers: properties.headers).attemptCount,
       .stderr: properties.headers?[TaskHeaders.stderr]?.scalarText,
     ]
     object.set(task.message.body, .body, orBase64: .bodyBase64)
@@ -248,7 +265,7 @@ extension Failed {
     OptionGroup(
       title: "Failed options",
       options: [
-        TaskLine.option,
+        TaskLineFormatter.option,
         Settings.allQueuesOption,
       ])
   }

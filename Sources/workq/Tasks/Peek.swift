@@ -3,7 +3,7 @@ internal import WorkQueue
 
 /// How many tasks `workq peek` shows, and how.
 struct PeekSettings: Equatable {
-  var count = 10
+  var maxCount = 10
   /// Whether only the first body is written.
   var isRaw = false
 }
@@ -19,13 +19,17 @@ struct Peek {
     var held = settings.output.console.holding()
     try settings.withConnection(for: "peek", isRepeatable: !held.hasWrittenHeld) { link, console in
       held = console.holding()
-      let options = QueueWalk.Options(from: queue, limit: choice.isRaw ? 1 : choice.count)
+      let options = QueueBrowser.Options(from: queue, maxVisitCount: choice.isRaw ? 1 : choice.maxCount)
       var (shown, rawBody) = (0, [UInt8]?.none)
-      let result = try QueueWalk.look(options, on: link) { task in
+      let result = try QueueBrowser.browse(options, on: link) { task in
         shown += 1
-        if choice.isRaw { rawBody = task.message.body } else { show(task, number: shown, of: queue, held) }
+        if choice.isRaw {
+          rawBody = task.message.body
+        } else {
+          show(task, number: shown, of: queue, to: held)
+        }
       }
-      InspectionNote.report(result, queue, console)
+      ReplacementReport.report(result, queue: queue, to: console)
       held.showHeld()
       if choice.isRaw {
         guard let rawBody else {
@@ -35,20 +39,21 @@ struct Peek {
       }
       if shown == 0 { console.warning("no task waits in '\(queue)'") }
       // Otherwise workers took the others meanwhile.
-      if result.waiting > shown, shown == choice.count {
+      if result.initialReadyCount > shown, shown == choice.maxCount {
         console.warning(
-          "showed \(shown) of \(NumberFormat.grouped(result.waiting)) waiting tasks (for more, use --count)")
+          "showed \(shown) of \(NumberFormat.grouped(result.initialReadyCount)) waiting tasks (for more, use --count)"
+        )
       }
     }
   }
 
-  private func show(_ task: Delivery, number: Int, of queue: String, _ console: Console) {
+  private func show(_ task: Delivery, number: Int, of queue: String, to console: Console) {
     if settings.output.isJSON {
       console.print(PeekReport.json(task, queue: queue))
     } else if settings.listsTasks {
-      let line = TaskLine()
+      let line = TaskLineFormatter()
       if number == 1 { console.print(line.heading) }
-      console.print(line.line(task))
+      console.print(line.line(for: task))
     } else {
       if number > 1 { console.print("") }
       for line in PeekReport.lines(task, number: number) { console.print(line) }
@@ -85,8 +90,8 @@ extension Peek {
       options: [
         .value(
           "count", short: "c", "n", common: true, default: "10", "Maximum number of tasks to show",
-          apply: OptionValue.integer(1...Int.max) { $0.peek.count = $1 }),
-        TaskLine.option,
+          apply: OptionValue.integer(1...Int.max) { $0.peek.maxCount = $1 }),
+        TaskLineFormatter.option,
         .flag(
           "raw", common: true, "Write the first body to stdout, byte for byte",
           "If no task waits, the exit code is 75.",

@@ -16,37 +16,38 @@ enum PeekReport {
 
   /// A heading, the properties that the task has, and its body.
   static func lines(_ task: Delivery, number: Int) -> [String] {
-    let deaths = deaths(task)
+    let deaths = deathRows(of: task)
     let (before, after) = (
-      properties(task) + deaths + failure(task),
-      headers(task, hasDeaths: !deaths.isEmpty)
+      propertyRows(of: task) + deaths + failureRows(of: task),
+      headerRows(of: task, omittingDeathHeaders: !deaths.isEmpty)
         + [("body", Quoted.beginning(of: task.message.body, most: most))]
     )
     let width = (before + after).map(\.0.count).max() ?? 0
     let heading = "[\(number)]\(task.isRedelivered ? " redelivered" : "")"
     let rows = [before, after].map { $0.map { "  \($0.0.padded(to: width))  \($0.1)" } }
-    return [heading] + rows[0] + stderr(task) + rows[1]
+    return [heading] + rows[0] + stderrLines(of: task) + rows[1]
   }
 
   /// The command's stderr, indented, line by line.
-  private static func stderr(_ task: Delivery) -> [String] {
+  private static func stderrLines(of task: Delivery) -> [String] {
     guard let value = task.message.properties.headers?[TaskHeaders.stderr] else { return [] }
-    let text = beginning(of: value.text ?? value.description).split(
+    let text = truncated(value.text ?? value.description).split(
       omittingEmptySubsequences: false, whereSeparator: \.isNewline)
     let lines = text.last == "" ? text.dropLast() : text[...]
     return ["  stderr"] + lines.map { $0.isEmpty ? "" : "    \(Quoted.plain(String($0)))" }
   }
 
   /// Why the broker dead-lettered the task, the last event first.
-  private static func deaths(_ task: Delivery) -> [(String, String)] {
-    DeadLetter.history(task.message.properties.headers).map { death in
+  private static func deathRows(of task: Delivery) -> [(String, String)] {
+    DeathRecord.all(in: task.message.properties.headers).map { death in
       let count = death.count == 1 ? "" : ", \(death.count) times"
-      let first = death.time.map { "\(death.count == 1 ? ", " : ", first at ")\(date($0))" } ?? ""
-      return ("dead-lettered", "\(Quoted.plain(death.cause))\(count)\(first)")
+      let first =
+        death.firstTime.map { "\(death.count == 1 ? ", " : ", first at ")\(formattedDate($0))" } ?? ""
+      return ("dead-lettered", "\(Quoted.plain(death.explanation))\(count)\(first)")
     }
   }
 
-  private static func properties(_ task: Delivery) -> [(String, String)] {
+  private static func propertyRows(of task: Delivery) -> [(String, String)] {
     let properties = task.message.properties
     let texts = [
       ("exchange", task.exchange.isEmpty ? nil : task.exchange), ("routing key", task.routingKey),
@@ -56,18 +57,20 @@ enum PeekReport {
       ("content encoding", properties.contentEncoding),
       ("expires after", properties.expiration.map { "\($0) ms" }),
       ("priority", properties.priority.map { "\($0)" }),
-      ("published", properties.timestamp.map(date)),
+      ("published", properties.timestamp.map(formattedDate)),
       ("delivery mode", properties.deliveryMode.map { $0 == .persistent ? "persistent" : "transient" }),
     ]
     return texts.compactMap { name, text in text.map { (name, Quoted.plain($0)) } }
   }
 
-  private static func failure(_ task: Delivery) -> [(String, String)] {
+  private static func failureRows(of task: Delivery) -> [(String, String)] {
     guard let headers = task.message.properties.headers else { return [] }
     return labelledHeaders.compactMap { name, label in headers[name].map { (label, Self.text(of: $0)) } }
   }
 
-  private static func headers(_ task: Delivery, hasDeaths: Bool) -> [(String, String)] {
+  private static func headerRows(of task: Delivery, omittingDeathHeaders hasDeaths: Bool) -> [(
+    String, String
+  )] {
     (task.message.properties.headers?.entries ?? []).filter { entry in
       let isOfDeaths =
         entry.name == "x-death" || entry.name.wholeMatch(of: #/x-(first|last)-death-.*/#) != nil
@@ -78,24 +81,24 @@ enum PeekReport {
 
   private static func text(of value: FieldValue) -> String {
     guard case .timestamp(let seconds) = value else {
-      return Quoted.plain(beginning(of: value.description))
+      return Quoted.plain(truncated(value.description))
     }
-    return date(seconds)
+    return formattedDate(seconds)
   }
 
   /// A long text is cut, as a body is.
-  private static func beginning(of text: String) -> String {
+  private static func truncated(_ text: String) -> String {
     Quoted.beginning(of: Array(text.utf8), most: most) { String(decoding: $0, as: UTF8.self) }
   }
 
   /// A time as ISO 8601.
-  static func date(_ seconds: UInt64) -> String {
+  static func formattedDate(_ seconds: UInt64) -> String {
     // Later years have more than four digits.
     seconds < 253_402_300_800
       ? WallClock.iso8601(secondsSince1970: Int(seconds)) : "\(seconds) s after 1970"
   }
 
-  static func cutBetweenCharacters(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
+  static func droppingIncompleteCharacter(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
     let shorter = (0..<4).lazy.map { Array(bytes.dropLast($0)) }
     return shorter.first { String(validating: $0, as: UTF8.self) != nil } ?? Array(bytes)
   }
@@ -106,7 +109,7 @@ enum PeekReport {
   static func json(_ task: Delivery, queue: String) -> JSONObject {
     let properties = task.message.properties
     var object: JSONObject = [
-      .queue: queue, .delivery: delivery(task), .ttl: properties.expiration.map { "\($0)ms" },
+      .queue: queue, .delivery: deliveryJSON(of: task), .ttl: properties.expiration.map { "\($0)ms" },
       .persistent: properties.deliveryMode == .persistent,
     ]
     for property in Message.Properties.Property.allCases {
@@ -119,7 +122,7 @@ enum PeekReport {
   }
 
   /// How the task came to its queue.
-  private static func delivery(_ task: Delivery) -> JSONObject {
+  private static func deliveryJSON(of task: Delivery) -> JSONObject {
     let headers = task.message.properties.headers
     let object: JSONObject = [
       .exchange: task.exchange, .routingKey: task.routingKey, .redelivered: task.isRedelivered,

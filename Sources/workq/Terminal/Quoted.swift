@@ -21,7 +21,7 @@ enum Quoted {
     of body: [UInt8], most: Int = 100, as form: ([UInt8]) -> String = Quoted.bytes
   ) -> String {
     guard body.count > most else { return form(body) }
-    let beginning = PeekReport.cutBetweenCharacters(body.prefix(most))
+    let beginning = PeekReport.droppingIncompleteCharacter(body.prefix(most))
     return "\(form(beginning))… (\(NumberFormat.grouped(body.count)) bytes)"
   }
 

@@ -37,8 +37,9 @@ extension Settings {
     let brokers = try connection.resolveBrokers(console: console)
     defer { terminal.exit() }
     try locatingErrors(at: brokers) {
-      var watch = Watch(
-        every: interval, on: brokers, connection.connectionOptions(for: purpose, console: console), look: look
+      var watch = PeriodicMonitor(
+        every: interval, on: brokers, options: connection.connectionOptions(for: purpose, console: console),
+        read: look
       ) { event in
         switch event {
         case .started: terminal.enter()
@@ -46,7 +47,7 @@ extension Settings {
           report.trouble = nil
           report.take(reading, at: time, from: address)
           if !terminal.isScreen { report.printReading(to: console) }
-        case .lost(let error, let retry): report.trouble = terminal.lost(error, retry)
+        case .connectionLost(let error, let retry): report.trouble = terminal.lost(error, retry)
         case .resized: break
         case .suspended: return terminal.exit()
         }

@@ -82,7 +82,7 @@ final class LiveLine: WorkerListener {
 
 extension HeldTask {
   /// "[17] resize cat.jpg".
-  var title: String { "[\(number)] \(TaskLine.name(of: delivery.message.body))" }
+  var title: String { "[\(number)] \(TaskLineFormatter.displayName(forBody: delivery.message.body))" }
   /// How long it runs.
   var time: Duration { .now - startTime }
   /// ", 40% page 12", if its command says so.

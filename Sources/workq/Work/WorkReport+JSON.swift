@@ -95,7 +95,7 @@ extension WorkReport {
   private func started(_ job: HeldTask) -> JSONObject {
     var object: JSONObject = [
       .event: "started", .attempt: job.attempt, .messageID: job.messageID,
-      .bodyStart: TaskLine.start(of: job.delivery.message.body),
+      .bodyStart: TaskLineFormatter.textPrefix(of: job.delivery.message.body),
       .redelivered: job.history.wasDeliveredBefore,
     ]
     if options.command == nil { object.set(job.delivery.message.body, .body, orBase64: .bodyBase64) }
@@ -105,7 +105,7 @@ extension WorkReport {
   private func ended(_ job: HeldTask, _ end: AttemptResult) -> JSONObject {
     var object: JSONObject = [
       .attempt: job.attempt, .seconds: end.duration, .messageID: job.messageID,
-      .bodyStart: TaskLine.start(of: job.delivery.message.body),
+      .bodyStart: TaskLineFormatter.textPrefix(of: job.delivery.message.body),
     ]
     object[.event] =
       switch (end.isOrphaned, end.decision, end.runResult) {
@@ -199,7 +199,7 @@ final class CapturedOutput {
   /// Moves all of it into the event of the task that has ended.
   func move(to object: inout JSONObject) {
     for (stream, bytes) in present.streams where !bytes.isEmpty {
-      let whole = bytes.count == Self.limit ? PeekReport.cutBetweenCharacters(bytes[...]) : bytes
+      let whole = bytes.count == Self.limit ? PeekReport.droppingIncompleteCharacter(bytes[...]) : bytes
       switch stream {
       case .stdout: object.set(whole, .stdout, orBase64: .stdoutBase64)
       case .stderr: object.set(whole, .stderr, orBase64: .stderrBase64)

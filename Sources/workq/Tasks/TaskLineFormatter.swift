@@ -2,7 +2,7 @@ internal import AMQP
 internal import WorkQueue
 
 /// Tasks as one line each: for `failed --list`, `peek --list` and a dry run of `move` and `retry`.
-struct TaskLine {
+struct TaskLineFormatter {
   private static let bodyCharacters = 40
   private static let reasonWidth = 22
 
@@ -17,17 +17,17 @@ struct TaskLine {
     (self.width, self.now) = (width, now)
   }
 
-  var heading: String { line("ID", "AGE", "ATTEMPTS", "REASON", "BODY") }
+  var heading: String { line(id: "ID", age: "AGE", attempts: "ATTEMPTS", reason: "REASON", body: "BODY") }
 
-  func line(_ task: Delivery) -> String {
+  func line(for task: Delivery) -> String {
     let properties = task.message.properties
-    let failure = LastFailure(properties.headers)
-    let age = (failure.time ?? properties.timestamp).map { time in
+    let failure = LastFailure(headers: properties.headers)
+    let age = (failure.lastFailureTime ?? properties.timestamp).map { time in
       Duration.seconds(max(0, now - Int(clamping: time))).formatted
     }
     return line(
-      shortened(properties.messageID, to: idWidth), age ?? "-", "\(failure.attempts)",
-      shortened(failure.reason, to: Self.reasonWidth), Self.sample(task))
+      id: shortened(properties.messageID, to: idWidth), age: age ?? "-", attempts: "\(failure.attemptCount)",
+      reason: shortened(failure.reason, to: Self.reasonWidth), body: Self.preview(of: task))
   }
 
   /// At a terminal, all columns must fit; elsewhere the text is in full.
@@ -36,7 +36,7 @@ struct TaskLine {
   }
 
   private func line(
-    _ id: String, _ age: String, _ attempts: String, _ reason: String, _ body: String
+    id: String, age: String, attempts: String, reason: String, body: String
   ) -> String {
     var cells = [id.padded(to: idWidth)]
     if width ?? .max >= 50 { cells.append(age.paddedLeft(to: 7)) }
@@ -56,35 +56,35 @@ struct TaskLine {
   // MARK: Bodies
 
   /// The beginning of the body, and the last line that a failed command has written to stderr.
-  static func sample(_ task: Delivery) -> String {
-    let body = beginning(of: task.message.body)
+  static func preview(of task: Delivery) -> String {
+    let body = quotedPrefix(of: task.message.body)
     return TaskHeaders.lastStderrLine(in: task.message.properties.headers).map {
       "\(body): \(Quoted.plain(String($0)))"
     } ?? body
   }
 
   /// The body's first 40 characters; nil if it is not UTF-8.
-  static func start(of body: [UInt8]) -> String? {
+  static func textPrefix(of body: [UInt8]) -> String? {
     // A scalar has at most four bytes.
     let most = bodyCharacters * 4
-    let bytes = body.count > most ? PeekReport.cutBetweenCharacters(body.prefix(most)) : body
+    let bytes = body.count > most ? PeekReport.droppingIncompleteCharacter(body.prefix(most)) : body
     return String(validating: bytes, as: UTF8.self).map { String($0.prefix(bodyCharacters)) }
   }
 
   /// The body's first 40 characters, in quotes.
-  static func beginning(of body: [UInt8]) -> String {
-    beginning(of: body) { Quoted.bytes(Array($0.utf8)) }
+  static func quotedPrefix(of body: [UInt8]) -> String {
+    prefix(of: body) { Quoted.bytes(Array($0.utf8)) }
   }
 
   /// The body's first 40 characters as the task's name, without a newline at the end.
-  static func name(of body: [UInt8]) -> String {
+  static func displayName(forBody body: [UInt8]) -> String {
     let body = body.last == UInt8(ascii: "\n") ? Array(body.dropLast()) : body
-    return body.isEmpty ? "(empty)" : beginning(of: body, as: Quoted.plain)
+    return body.isEmpty ? "(empty)" : prefix(of: body, formattedBy: Quoted.plain)
   }
 
   /// The first 40 characters in this form, or as many bytes if the body is not UTF-8.
-  private static func beginning(of body: [UInt8], as form: (String) -> String) -> String {
-    guard let text = start(of: body) else {
+  private static func prefix(of body: [UInt8], formattedBy form: (String) -> String) -> String {
+    guard let text = textPrefix(of: body) else {
       return Quoted.bytes(Array(body.prefix(bodyCharacters))) + (body.count > bodyCharacters ? "…" : "")
     }
     return form(text) + (text.utf8.count < body.count ? "…" : "")

@@ -15,70 +15,74 @@ package struct QueueReading: Equatable, Sendable {
 
   package var isMissing: Bool { status == nil && error == nil }
   /// Whether it has tasks, as far as is known; a consumer may have them, such as another look.
-  package var holdsTasks: Bool { error != nil || status.map { $0.readyCount + $0.consumerCount > 0 } == true }
+  package var mayHoldTasks: Bool {
+    error != nil || status.map { $0.readyCount + $0.consumerCount > 0 } == true
+  }
 }
 
 /// Looks up families of queues by passive declare, which changes nothing.
 ///
 /// The broker logs each missing queue. So a repeated probe looks for new ones only from time to time.
-package struct QueueProbe {
-  private static let searchInterval = Duration.seconds(10)
+package struct QueueStatusReader {
+  private static let discoveryInterval = Duration.seconds(10)
 
-  private typealias Answers = [String: Result<Queue.Status, AMQPError>]
+  private typealias ResponsesByQueue = [String: Result<Queue.Status, AMQPError>]
 
   private let families: [QueueFamily]
-  private let needsAccess: Bool
-  private var nextSearch = Instant.past
+  private let reportsAccessErrors: Bool
+  private var nextDiscoveryTime = Instant.past
   /// The members of each family that existed last, and its work queue.
-  private var known: [[QueueFamily.Member]] = []
+  private var knownMembers: [[QueueFamily.Member]] = []
 
   /// Looks at these families.
   ///
-  /// Without `needsAccess`, the queues that belong to a work queue count as missing if the user has no permission for
+  /// Without `reportsAccessErrors`, the queues that belong to a work queue count as missing if the user has no permission for
   /// them.
-  package init(of families: [QueueFamily], needsAccess: Bool = false) {
-    (self.families, self.needsAccess) = (families, needsAccess)
+  package init(families: [QueueFamily], reportsAccessErrors: Bool = false) {
+    (self.families, self.reportsAccessErrors) = (families, reportsAccessErrors)
   }
 
-  /// The same as `takeFamilies(_:)`, and each queue only once.
-  package mutating func take(_ connection: inout Connection) throws(AMQPError) -> [QueueReading] {
+  /// The same as `readFamilies(on:)`, and each queue only once.
+  package mutating func readQueues(on connection: inout Connection) throws(AMQPError) -> [QueueReading] {
     var names: Set<String> = []
-    return try takeFamilies(&connection).joined().filter { names.insert($0.member.name).inserted }
+    return try readFamilies(on: &connection).joined().filter { names.insert($0.member.name).inserted }
   }
 
   /// Of each family the work queue, even if it is missing, followed by its other queues that exist.
   ///
   /// Connects again if the broker closes the connection because of a queue that is unavailable.
-  package mutating func takeFamilies(_ connection: inout Connection) throws(AMQPError) -> [[QueueReading]] {
-    let isSearch = nextSearch.hasPassed
-    if isSearch { (known, nextSearch) = (families.map(\.members), .after(Self.searchInterval)) }
-    var answers: Answers = [:]
-    try declarePassive(known.joined().map(\.name), into: &answers, on: &connection)
+  package mutating func readFamilies(on connection: inout Connection) throws(AMQPError) -> [[QueueReading]] {
+    let isSearch = nextDiscoveryTime.hasPassed
+    if isSearch {
+      (knownMembers, nextDiscoveryTime) = (families.map(\.members), .after(Self.discoveryInterval))
+    }
+    var answers: ResponsesByQueue = [:]
+    try declarePassive(knownMembers.joined().map(\.name), into: &answers, on: &connection)
     if isSearch {
       for (index, family) in families.enumerated() {
-        for retries in family.laterRetries {
+        for retries in family.retryQueuesByDelay {
           let names = retries.map(\.name)
           try declarePassive(names, into: &answers, on: &connection)
-          known[index] += retries
+          knownMembers[index] += retries
           guard names.contains(where: { !isMissing(answers[$0]) }) else { break }
         }
       }
     }
     var readings: [[QueueReading]] = []
-    for members in known {
+    for members in knownMembers {
       var present: [QueueReading] = []
       for member in Set(members).sorted() {
-        let reading = try read(member, answers[member.name], &connection)
+        let reading = try read(member, response: answers[member.name], on: &connection)
         if !reading.isMissing || member.role == .work { present.append(reading) }
       }
       readings.append(present)
     }
-    known = readings.map { $0.map(\.member) }
+    knownMembers = readings.map { $0.map(\.member) }
     return readings
   }
 
   private func declarePassive(
-    _ names: [String], into answers: inout Answers, on connection: inout Connection
+    _ names: [String], into answers: inout ResponsesByQueue, on connection: inout Connection
   ) throws(AMQPError) {
     while case let rest = names.filter({ answers[$0] == nil }), !rest.isEmpty {
       let some = try connection.declarePassive(queues: rest)
@@ -95,14 +99,15 @@ package struct QueueProbe {
   }
 
   private func read(
-    _ member: QueueFamily.Member, _ answer: Result<Queue.Status, AMQPError>?, _ connection: inout Connection
+    _ member: QueueFamily.Member, response answer: Result<Queue.Status, AMQPError>?,
+    on connection: inout Connection
   ) throws(AMQPError) -> QueueReading {
     do throws(AMQPError) {
       let status = try Connection.verifiedStatus(ofQueue: member.name, response: answer, on: &connection)
       return QueueReading(member: member, status: status)
     } catch {
       switch error.kind {
-      case .accessRefused where member.role != .work && !needsAccess:
+      case .accessRefused where member.role != .work && !reportsAccessErrors:
         return QueueReading(member: member, status: nil)
       // The others are still of interest.
       case .unavailable, .locked, .accessRefused:
@@ -167,7 +172,7 @@ extension Connection {
       queue: name, consumerTag: "", prefetch: 1, manualAck: true,
       arguments: ["x-stream-offset": .text("next")])
     do throws(AMQPError) {
-      while let event = try nextAnswer(from: name, within: options.rpcTimeout) {
+      while let event = try nextEvent(gettingFrom: name, within: options.rpcTimeout) {
         guard case .consumeOK = event else { continue }
         try closeChannel()
         return "stream"

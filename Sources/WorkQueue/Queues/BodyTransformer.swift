@@ -5,18 +5,18 @@ internal import SystemSupport
 ///
 /// The command may take long, so that each task is taken when it is its turn, and none is held meanwhile but those that are not
 /// selected. If the command fails or prints nothing, a copy at the queue's end replaces the task.
-final class Corrector {
+final class BodyTransformer {
   private let command: Command
   private let workQueue: String
-  private let report: (QueueWalk.Event) -> Void
+  private let report: (QueueBrowser.Event) -> Void
   private let runs: CommandSupervisor<CommandRun>
   private var task: Delivery?
   /// Why the command could not be started.
-  private var failure: RunResult?
+  private var startFailure: RunResult?
   /// How many tasks may be received at once: more only after as many that are not selected.
   private(set) var mostTasks = 1
 
-  init(_ command: Command.Options, of workQueue: String, _ report: @escaping (QueueWalk.Event) -> Void) {
+  init(_ command: Command.Options, workQueue: String, report: @escaping (QueueBrowser.Event) -> Void) {
     (self.command, self.workQueue, self.report) = (Command(command), workQueue, report)
     runs = CommandSupervisor(
       command, concurrency: 1, outputSink: { report(.output($0, $1)) },
@@ -25,25 +25,25 @@ final class Corrector {
 
   /// Whether the command runs: no other task is received meanwhile.
   var isBusy: Bool { task != nil }
-  var nextDeadline: Instant { failure == nil ? runs.nextDeadline : .past }
+  var nextDeadline: Instant { startFailure == nil ? runs.nextDeadline : .past }
 
   func start(_ task: Delivery) {
     (self.task, mostTasks) = (task, 1)
     do throws(RunResult) {
       runs.add(
         CommandRun(try command.start(ParkedTask(delivery: task, queueName: workQueue), capturesStdout: true)))
-    } catch { failure = error }
+    } catch { startFailure = error }
   }
 
-  func passedOver() { mostTasks += 1 }
+  func recordSkippedTask() { mostTasks += 1 }
 
   func watch(on loop: inout EventLoop) { runs.watch(on: &loop) }
 
   /// Asks the command to end: its task stays.
-  func stop() { runs.interruptAll() }
+  func interrupt() { runs.interruptAll() }
 
   /// The task whose command has ended, and its new body, or why there is none; nil while it runs.
-  func next(_ ready: DescriptorSet) -> (task: Delivery, result: Result<[UInt8], RunResult>)? {
+  func pollResult(ready: DescriptorSet) -> (task: Delivery, result: Result<[UInt8], RunResult>)? {
     guard let task else { return nil }
     runs.readOutput(ready)
     while let change = ChildProcess.pollStateChange() {
@@ -54,7 +54,7 @@ final class Corrector {
     }
     _ = runs.processDeadlines(at: .now)
     let run = runs.drainAndTakeFinished().first
-    guard let outcome = failure.take() ?? run?.result else { return nil }
+    guard let outcome = startFailure.take() ?? run?.result else { return nil }
     self.task = nil
     guard outcome == .exited(0), let run else { return (task, .failure(outcome)) }
     var body = run.child.output.capturedStdout(upTo: .max)
@@ -74,5 +74,5 @@ private struct ParkedTask: CommandTask {
   var origin: (exchange: String, routingKey: String) { delivery.origin }
   var wasDelivered: Bool { delivery.isRedelivered }
   var number: Int { 1 }
-  var attempt: Int { LastFailure(message.properties.headers).attempts }
+  var attempt: Int { LastFailure(headers: message.properties.headers).attemptCount }
 }

@@ -5,25 +5,25 @@ internal import SystemSupport
 /// Looks at something periodically, until a signal stops it.
 ///
 /// It reconnects with back-off, so that it also shows incidents that break connections.
-package struct Watch<Reading>: ~Copyable {
+package struct PeriodicMonitor<Reading>: ~Copyable {
   private static var longestPause: Duration { .seconds(5) }
 
   /// From one look to the next.
   private let interval: Duration
-  private let look: (inout Connection) throws(AMQPError) -> Reading
-  private let report: (WatchEvent<Reading>) -> Void
+  private let read: (inout Connection) throws(AMQPError) -> Reading
+  private let report: (MonitorEvent<Reading>) -> Void
   private var connector: ReconnectingConnection
   private var hasReadings = false
-  private let start = Instant.now
-  private var next = Instant.now
+  private let startTime = Instant.now
+  private var nextReadingTime = Instant.now
 
   /// `report` is called for each event, when it happens.
   package init(
-    every interval: Duration, on brokers: BrokerList, _ options: Connection.Options,
-    look: @escaping (inout Connection) throws(AMQPError) -> Reading,
-    report: @escaping (WatchEvent<Reading>) -> Void
+    every interval: Duration, on brokers: BrokerList, options: Connection.Options,
+    read: @escaping (inout Connection) throws(AMQPError) -> Reading,
+    report: @escaping (MonitorEvent<Reading>) -> Void
   ) {
-    (self.interval, self.look, self.report) = (interval, look, report)
+    (self.interval, self.read, self.report) = (interval, read, report)
     connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: nil)
   }
 
@@ -46,8 +46,8 @@ package struct Watch<Reading>: ~Copyable {
   package mutating func run(signals: borrowing Signals) throws(AMQPError) {
     report(.started)
     while true {
-      try turn()
-      connector.wait(for: [signals.descriptor], until: next)
+      try runTurn()
+      connector.wait(for: [signals.descriptor], until: nextReadingTime)
       for signal in signals.readSignals() {
         switch signal {
         case SIGWINCH: report(.resized)
@@ -63,11 +63,11 @@ package struct Watch<Reading>: ~Copyable {
     }
   }
 
-  private mutating func turn() throws(AMQPError) {
+  private mutating func runTurn() throws(AMQPError) {
     do throws(AMQPError) {
-      if next.hasPassed { try connector.connect() }
+      if nextReadingTime.hasPassed { try connector.connect() }
       while try connector.nextEvent() != nil {}
-      if next.hasPassed, connector.isOpen { try takeReading() }
+      if nextReadingTime.hasPassed, connector.isOpen { try readAndReport() }
     } catch  where error.kind == .interrupted {
       return  // by the signal that is handled next
     } catch {
@@ -75,33 +75,33 @@ package struct Watch<Reading>: ~Copyable {
       guard error.isTransient || hasReadings else { throw error }
       // A user waits at the terminal.
       let delay = min(connector.handleDisconnect(error) ?? .zero, Self.longestPause)
-      next = .after(delay)
-      report(.lost(error, retry: delay))
+      nextReadingTime = .after(delay)
+      report(.connectionLost(error, retryDelay: delay))
     }
   }
 
-  private mutating func takeReading() throws(AMQPError) {
+  private mutating func readAndReport() throws(AMQPError) {
     guard var connection = connector.connection else { return }
     let address = connection.address
-    let reading = try look(&connection)
+    let reading = try read(&connection)
     connector.connection = connection
     hasReadings = true
     connector.recordSuccess()
-    next = next + interval
+    nextReadingTime = nextReadingTime + interval
     // After a stall, rates need the whole interval again.
-    if next.hasPassed { next = .after(interval) }
-    report(.reading(reading, time: Instant.now - start, address))
+    if nextReadingTime.hasPassed { nextReadingTime = .after(interval) }
+    report(.reading(reading, time: Instant.now - startTime, address))
   }
 }
 
 /// Events of a watch.
-package enum WatchEvent<Reading> {
+package enum MonitorEvent<Reading> {
   /// The watch starts, or continues after it was suspended.
   case started
   /// What was seen, and the time since the start.
   case reading(Reading, time: Duration, Address)
   /// The connection is lost, or reconnecting failed; the next attempt is in `retry`.
-  case lost(AMQPError, retry: Duration)
+  case connectionLost(AMQPError, retryDelay: Duration)
   /// The terminal was resized.
   case resized
   /// The process is about to be suspended by the terminal.

@@ -4,7 +4,7 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct ReplacementsTests {
+@Suite(.units) struct ReplacementPolicyTests {
   private func task(_ number: Int, returns: Int64, size: Int = 1) -> Delivery {
     var properties = Message.Properties()
     properties.headers = ["x-delivery-count": .int64(returns)]
@@ -16,9 +16,10 @@ import Testing
   private func replaced(
     _ returns: [Int64], size: Int = 1, waiting: Int, limit: Int = 10, on version: BrokerVersion
   ) -> [UInt64] {
-    var replacements = Replacements(version: version, waiting: waiting, isWhole: limit >= waiting)
+    var replacements = ReplacementPolicy(
+      serverVersion: version, readyCount: waiting, receivesWholeQueue: limit >= waiting)
     let tasks = returns.enumerated().map { task($0.offset + 1, returns: $0.element, size: size) }
-    return tasks.filter { replacements.replaces($0) }.map(\.tag.number)
+    return tasks.filter { replacements.decideWhetherToReplace($0) }.map(\.tag.number)
   }
 
   @Test func `in a small queue, all tasks follow one that was returned once`() {

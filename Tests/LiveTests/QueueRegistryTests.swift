@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// What failed is found without the name of a queue.
-@Suite(.live) struct QueueListTests {
+@Suite(.live) struct QueueRegistryTests {
   /// A virtual host of its own, with three queues whose tasks failed in different ways while nobody looked.
   private final class Night {
     let host = freshQueue("host")

@@ -1,0 +1,24 @@
+import AMQP
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) struct LegacyRegistryQueueTests {
+  @Test func `reads what the mark of an earlier version reports`() throws {
+    let usual = try #require(LegacyRegistryQueue(name: "mail.worker.00000002710000036ee80"))
+    #expect(usual.workQueue == "mail")
+    #expect(usual.queuesByRoutingKey["workq/marks/mail/failed"] == "mail.failed")
+    #expect(usual.queuesByRoutingKey["workq/marks/mail/20000"] == "mail.retry.20000ms")
+    let other = try #require(
+      LegacyRegistryQueue(name: "a.worker.0b.worker.0000036ee80000036ee8073682e626164"))
+    #expect(other.workQueue == "a.worker.0b")
+    #expect(other.queuesByRoutingKey["workq/marks/a.worker.0b/failed"] == "sh.bad")
+  }
+
+  @Test(arguments: [
+    "mail", "mail.worker.1a2b3c4d", "mail.worker.0000000271", "mail.worker.00000036ee80000002710",
+    "mail.worker.0zzzzzzzzzz0000036ee8",
+  ])
+  func `other queues are no marks`(name: String) { #expect(LegacyRegistryQueue(name: name) == nil) }
+}
