@@ -10,7 +10,7 @@ private let sessionCounter = Atomic<Int>(0)
 /// When it ends, one of another number takes its place, so that what still arrives for it is ignored.
 struct Channel {
   /// The highest number, which the log-in agrees on.
-  static let last: amqp_channel_t = 9
+  static let maxNumber: amqp_channel_t = 9
 
   let number: amqp_channel_t
   let session = sessionCounter.wrappingAdd(1, ordering: .relaxed).newValue

@@ -184,7 +184,7 @@ extension Connection {
     var answers: [String: Result<Queue.Status, AMQPError>] = [:]
     while true {
       // Each answer moves all questions behind it.
-      while asked.count - answers.count < Int(Channel.last), let name = rest.popFirst() {
+      while asked.count - answers.count < Int(Channel.maxNumber), let name = rest.popFirst() {
         if asked.insert(name).inserted { try send(.declarePassive(name)) }
       }
       guard answers.count < asked.count else { return answers }

@@ -24,7 +24,7 @@ package final class Connection {
   }
 
   /// RabbitMQ's default for the maximum size of a frame, in bytes.
-  static let frameMax = 131_072
+  static let defaultFrameMax = 131_072
 
   package static var libraryVersion: String { unsafe String(cString: amqp_version()) }
 
@@ -116,7 +116,8 @@ package final class Connection {
     self.transport = transport
     login = Login(to: address, options: options, isPipelined: isPipelined)
     taskChannel = Channel(number: 1, rpcTimeout: options.rpcTimeout)
-    freeChannels = ArraySlice((2...Channel.last).map { Channel(number: $0, rpcTimeout: options.rpcTimeout) })
+    freeChannels = ArraySlice(
+      (2...Channel.maxNumber).map { Channel(number: $0, rpcTimeout: options.rpcTimeout) })
     Interruption.registerForKeepAlive(self)
   }
 

@@ -15,7 +15,7 @@ struct ContentAssembler {
   }
 
   /// No more than this many bytes are reserved at once, because the size that the peer announces is not trusted.
-  private static let largestReservation: UInt64 = 16 << 20
+  private static let maxReservedBytes: UInt64 = 16 << 20
 
   private var contentMethod: ContentMethod?
   /// Its properties are read in place: each task has them, and copying them is slow.
@@ -49,7 +49,7 @@ struct ContentAssembler {
     }
     guard bodySize > 0 else { return complete() }
     expectedBodySize = bodySize
-    message.body.reserveCapacity(Int(min(bodySize, Self.largestReservation)))
+    message.body.reserveCapacity(Int(min(bodySize, Self.maxReservedBytes)))
     return nil
   }
 

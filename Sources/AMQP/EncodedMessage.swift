@@ -46,7 +46,7 @@ package struct EncodedMessage: Equatable, Sendable {
   /// - Returns: nil when the bytes are not those of a message with such a body.
   package func decode(body: [UInt8]) -> (message: Message, exchange: String, routingKey: String)? {
     let start = Self.headerPrefix(bodySize: body.count)
-    guard header.starts(with: start), header.count <= Connection.frameMax else { return nil }
+    guard header.starts(with: start), header.count <= Connection.defaultFrameMax else { return nil }
     var pool = MemoryPool()
     let publish = unsafe pool.decode(method, as: amqp_basic_publish_t.self) {
       unsafe amqp_decode_method(AMQP_BASIC_PUBLISH_METHOD, $0, $1, $2)

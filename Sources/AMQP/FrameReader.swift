@@ -8,9 +8,9 @@ internal import Glibc
 @safe
 struct FrameReader: ~Copyable {
   /// A broker may exceed the negotiated frame size: it adds `x-death` to headers that already filled a frame.
-  private static let largestFrame: Int32 = 262_144
+  private static let maxFrameSize: Int32 = 262_144
   /// The library walks all channels to free memory, so this is not done for each small frame.
-  private static let mostUnreleased = 64
+  private static let maxUnreleasedFrames = 64
 
   private let state: amqp_connection_state_t
   private let buffer: UnsafeMutableRawBufferPointer
@@ -27,7 +27,7 @@ struct FrameReader: ~Copyable {
     // Without memory, each allocation of Swift's own ends the program, too.
     guard let state = unsafe amqp_new_connection() else { fatalError("out of memory") }
     unsafe self.state = state
-    unsafe buffer = .allocate(byteCount: Int(Self.largestFrame), alignment: 16)
+    unsafe buffer = .allocate(byteCount: Int(Self.maxFrameSize), alignment: 16)
   }
 
   deinit {
@@ -45,7 +45,7 @@ struct FrameReader: ~Copyable {
   ///
   /// - Throws: `protocolViolation` for a malformed or too large frame.
   mutating func next() throws(AMQPError) -> amqp_frame_t? {
-    if unreleasedFrameCount >= Self.mostUnreleased { releaseBuffers() }
+    if unreleasedFrameCount >= Self.maxUnreleasedFrames { releaseBuffers() }
     while !undecodedRange.isEmpty, remainingFrameByteCount > 0 || beginFrame() {
       var frame = unsafe amqp_frame_t()
       let start = unsafe buffer.baseAddress.unsafelyUnwrapped + undecodedRange.lowerBound
@@ -56,7 +56,7 @@ struct FrameReader: ~Copyable {
       remainingFrameByteCount -= Int(used)
       guard unsafe frame.frame_type != 0 else { continue }
       try tuneIfNeeded()
-      unreleasedFrameCount += unsafe frame.frame_type == UInt8(AMQP_FRAME_BODY) ? Self.mostUnreleased : 1
+      unreleasedFrameCount += unsafe frame.frame_type == UInt8(AMQP_FRAME_BODY) ? Self.maxUnreleasedFrames : 1
       return unsafe frame
     }
     if unreleasedFrameCount > 0 { releaseBuffers() }
@@ -81,7 +81,7 @@ struct FrameReader: ~Copyable {
     if bytes.count >= 7 {
       let size = unsafe 8 + Int(UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 3, as: UInt32.self)))
       let isHeaders = unsafe bytes[0] == UInt8(AMQP_FRAME_HEADER)
-      let mayBeDeep = unsafe isHeaders && (HeaderFlattener.smallestFrame...buffer.count).contains(size)
+      let mayBeDeep = unsafe isHeaders && (HeaderFlattener.minDeepFrameSize...buffer.count).contains(size)
       if !mayBeDeep || size <= bytes.count {
         if mayBeDeep {
           unsafe HeaderFlattener.flatten(UnsafeMutableRawBufferPointer(rebasing: bytes[..<size]))
@@ -99,7 +99,7 @@ struct FrameReader: ~Copyable {
   private mutating func tuneIfNeeded() throws(AMQPError) {
     guard !isTuned else { return }
     isTuned = true
-    let status = unsafe amqp_tune_connection(state, 0, Self.largestFrame, 0)
+    let status = unsafe amqp_tune_connection(state, 0, Self.maxFrameSize, 0)
     guard status == AMQP_STATUS_OK.rawValue else { throw AMQPError(status: status, "log in") }
   }
 

@@ -116,10 +116,10 @@ struct FrameWriter {
   ///
   /// - Returns: the number of bytes that it has written there.
   mutating func encode(
-    operation: String, maxSize limit: Int = Connection.frameMax, _ encoder: (amqp_bytes_t) -> Int32
+    operation: String, maxSize limit: Int = Connection.defaultFrameMax, _ encoder: (amqp_bytes_t) -> Int32
   ) throws(AMQPError) -> Int {
     var status: Int32 = 0
-    for room in [Self.initialScratchSize, Connection.frameMax, limit] {
+    for room in [Self.initialScratchSize, Connection.defaultFrameMax, limit] {
       if scratch.count < room { scratch = [UInt8](repeating: 0, count: room) }
       status = unsafe scratch.withUnsafeMutableBytes {
         unsafe encoder(amqp_bytes_t(len: $0.count, bytes: $0.baseAddress))

@@ -2,9 +2,9 @@
 /// and with that the connection.
 @safe
 struct HeaderFlattener {
-  private static let deepest = 100
+  private static let maxDepth = 100
   /// Smaller frames cannot hold more levels.
-  static let smallestFrame = 5 * deepest
+  static let minDeepFrameSize = 5 * maxDepth
 
   private struct Malformed: Error {}
 
@@ -41,7 +41,7 @@ struct HeaderFlattener {
       let type = try UInt8(readInteger(byteCount: 1))
       switch type {
       case UInt8(ascii: "A"), UInt8(ascii: "F"):
-        if depth < Self.deepest {
+        if depth < Self.maxDepth {
           try flatten(isTable: type == UInt8(ascii: "F"), depth: depth + 1)
         } else {
           unsafe frame[start] = UInt8(ascii: "x")

@@ -18,12 +18,12 @@ struct Login: ~Copyable {
   /// The broker's product and version, as it reports them.
   private(set) var serverVersion = ""
   /// The negotiated size of a frame, in bytes.
-  private(set) var frameMax = Connection.frameMax
+  private(set) var frameMax = Connection.defaultFrameMax
   /// The negotiated interval, in seconds; 0 means no heartbeats.
   private(set) var heartbeatSeconds: UInt16
   /// The broker's interval, in seconds: a pipelined log-in has agreed on ours before it is known.
   private(set) var serverHeartbeatSeconds = UInt16.max
-  private(set) var channelMax = Channel.last
+  private(set) var channelMax = Channel.maxNumber
 
   init(to address: Address, options: Connection.Options, isPipelined: Bool) {
     (self.address, connectionName, self.isPipelined) = (address, options.name, isPipelined)

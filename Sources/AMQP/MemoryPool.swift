@@ -96,7 +96,7 @@ extension amqp_bytes_t {
 extension FieldTable {
   /// Tables and arrays nested more deeply than this become `void`: a damaged spool file can hold thousands of levels,
   /// which would exhaust the stack when they are copied, printed or encoded.
-  static let deepest = 128
+  static let maxDepth = 128
 
   /// Copies a table out of the library's memory.
   init(_ table: amqp_table_t, depth: Int = 0) {
@@ -131,12 +131,12 @@ extension FieldValue {
       let array = unsafe value.bytes.array
       self = String(validating: array, as: UTF8.self).map { .text($0) } ?? .octets(array)
     case AMQP_FIELD_KIND_BYTES: self = unsafe .bytes(value.bytes.array)
-    case AMQP_FIELD_KIND_ARRAY where depth < FieldTable.deepest:
+    case AMQP_FIELD_KIND_ARRAY where depth < FieldTable.maxDepth:
       let array = unsafe value.array
       let items = unsafe UnsafeBufferPointer(start: array.entries, count: Int(array.num_entries))
       self = unsafe .array(items.map { unsafe FieldValue($0, depth: depth + 1) })
     case AMQP_FIELD_KIND_TIMESTAMP: self = unsafe .timestamp(value.u64)
-    case AMQP_FIELD_KIND_TABLE where depth < FieldTable.deepest:
+    case AMQP_FIELD_KIND_TABLE where depth < FieldTable.maxDepth:
       self = unsafe .table(FieldTable(value.table, depth: depth))
     default: self = .void
     }
@@ -247,7 +247,7 @@ extension MemoryPool {
     unsafe c.user_id = text(properties.userID, AMQP_BASIC_USER_ID_FLAG)
     unsafe c.app_id = text(properties.appID, AMQP_BASIC_APP_ID_FLAG)
     unsafe c._flags = amqp_flags_t(flags)
-    if longest > AMQPError.longestName { try properties.checkShortStringLengths() }
+    if longest > AMQPError.maxShortStringLength { try properties.checkShortStringLengths() }
     return unsafe c
   }
 }

@@ -85,7 +85,7 @@ extension Message.Properties {
   /// this.
   ///
   /// - Throws: `tooLarge` with both sizes.
-  package func checkHeadroom(frameMax: Int = Connection.frameMax) throws(AMQPError) {
+  package func checkHeadroom(frameMax: Int = Connection.defaultFrameMax) throws(AMQPError) {
     guard headers != nil else { return }  // The other properties fit into the smallest frame.
     let most = frameMax - min(8192, frameMax / 4)
     let size = try headerFrameSize()
@@ -127,12 +127,13 @@ extension FieldValue {
 
 extension AMQPError {
   /// AMQP's short strings have one byte for their length; for longer text the library would send a malformed frame.
-  static let longestName = 255
+  static let maxShortStringLength = 255
 
   static func checkShortString(_ text: String?, describedAs what: @autoclosure () -> String) throws(AMQPError)
   {
-    guard let text, text.utf8.count > longestName, case let count = text.octets.count, count > longestName
+    guard let text, text.utf8.count > maxShortStringLength, case let count = text.octets.count,
+      count > maxShortStringLength
     else { return }
-    throw AMQPError(.tooLarge, "send", "\(what()) has \(count) bytes, \(longestName) at most")
+    throw AMQPError(.tooLarge, "send", "\(what()) has \(count) bytes, \(maxShortStringLength) at most")
   }
 }

@@ -174,12 +174,12 @@ final class TLSSession {
     if case .failed(let error) = flush() { return .failed(error) }
     guard !hasBufferedOutput else { return .wouldBlock }
     return perform("send to the broker") {
-      unsafe SSL_write(ssl, bytes.baseAddress, Int32(min(bytes.count, Self.largestWrite)))
+      unsafe SSL_write(ssl, bytes.baseAddress, Int32(min(bytes.count, Self.maxWriteSize)))
     }
   }
 
   /// Several TLS records, so that one send(2) sends them all.
-  private static let largestWrite = 65_536
+  private static let maxWriteSize = 65_536
 
   /// Whether encrypted bytes are not sent yet.
   var hasBufferedOutput: Bool { unsafe !unsentCiphertext.isEmpty || BIO_ctrl_pending(writeBIO) > 0 }

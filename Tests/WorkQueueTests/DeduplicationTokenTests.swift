@@ -36,9 +36,8 @@ import Testing
     #expect(message.properties.deliveryMode == .persistent)
     #expect(message.properties.messageID == "7c1e")
     #expect(mark.tokenQueue(slot: 1).arguments["x-expires"] == .int64(46_800_000))
-    let longest = DeduplicationToken(queue: "q", period: DeduplicationToken.longestPeriod, key: nil, body: [])
-    #expect(
-      longest.tokenQueue(slot: 1).arguments["x-expires"] == .int64(DelayQueue.longestDelay.milliseconds))
+    let longest = DeduplicationToken(queue: "q", period: DeduplicationToken.maxPeriod, key: nil, body: [])
+    #expect(longest.tokenQueue(slot: 1).arguments["x-expires"] == .int64(DelayQueue.maxDelay.milliseconds))
   }
 }
 

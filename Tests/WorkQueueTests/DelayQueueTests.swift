@@ -47,7 +47,7 @@ import Testing
   @Test(
     arguments: [
       Duration.milliseconds(1), .seconds(1), .seconds(86_400), .seconds(35 * 86_400),
-      .seconds(36 * 86_400), DelayQueue.longestDelay,
+      .seconds(36 * 86_400), DelayQueue.maxDelay,
     ])
   func `a delay queue does not expire before the delay of a task published in its week ends`(
     delay: Duration
@@ -120,7 +120,7 @@ import Testing
     let week = ISOWeek(secondsSince1970: 1_609_718_399)
     for queue in [
       DelayQueue.retry(of: "a.b", after: .seconds(10)), .delay(of: "q", by: .seconds(90), in: week),
-      .delay(of: "q", by: DelayQueue.longestDelay, in: week),
+      .delay(of: "q", by: DelayQueue.maxDelay, in: week),
     ] {
       #expect(DelayQueue(name: queue.name) == queue)
     }

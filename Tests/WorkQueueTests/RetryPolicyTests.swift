@@ -88,7 +88,7 @@ import Testing
     policy.initialDelay = .zero
     #expect(policy.delay(afterAttempt: 9) == .zero)
     (policy.initialDelay, policy.maxDelay) = (.seconds(86_400 * 40), .seconds(86_400 * 4000))
-    #expect(policy.delay(afterAttempt: 9) == DelayQueue.longestDelay)
+    #expect(policy.delay(afterAttempt: 9) == DelayQueue.maxDelay)
   }
 
   @Test(arguments: [

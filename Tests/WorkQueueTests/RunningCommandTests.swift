@@ -277,7 +277,7 @@ import Testing
 
   private func drain(_ output: CommandOutput, _ sink: CommandOutput.Sink) throws {
     try waitUntil("all output is passed on") {
-      var room = CommandOutput.largestTurn
+      var room = CommandOutput.maxBytesPerTurn
       return output.drain(byteBudget: &room, into: sink)
     }
   }

@@ -67,7 +67,7 @@ import Testing
   }
 
   @Test func `omits values with NUL bytes and headers over the size limit`() {
-    let longest = String(repeating: "x", count: TaskEnvironment.longestHeader)
+    let longest = String(repeating: "x", count: TaskEnvironment.maxHeaderSize)
     let set = variables(headers: [
       "nul": .text("a\0b"), "long": .text(longest + "x"), "just": .text(longest), "ok": .text("1"),
     ])
@@ -80,8 +80,8 @@ import Testing
       entries: (0..<200).map { .init(name: "h\($0)", value: .text(String(repeating: "v", count: 1000))) })
     let set = variables(headers: headers).filter { $0.hasPrefix("WORKQ_HEADER_") }
     let size = set.reduce(0) { $0 + $1.utf8.count + 1 + 8 }
-    #expect(size <= TaskEnvironment.headersLimit)
-    #expect(size >= TaskEnvironment.headersLimit - 1100)
+    #expect(size <= TaskEnvironment.maxTotalHeaderSize)
+    #expect(size >= TaskEnvironment.maxTotalHeaderSize - 1100)
   }
 
   @Test func `removes inherited task and systemd variables, and keeps all others byte for byte`() {

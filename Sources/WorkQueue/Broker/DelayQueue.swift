@@ -25,10 +25,10 @@ package struct DelayQueue: Hashable, Sendable {
   }
 
   /// The longest time that RabbitMQ accepts in a queue's arguments: ten years of 365 days.
-  package static let longestDelay = Duration.seconds(3650 * 86_400)
+  package static let maxDelay = Duration.seconds(3650 * 86_400)
 
   /// A longer delay has one queue for all weeks: a status would have to look at one for each week that it lasts.
-  private static let longestDelayWithExpiry = Duration.seconds(35 * 86_400)
+  private static let maxDelayWithExpiry = Duration.seconds(35 * 86_400)
   /// Publishers use a queue's name for a week; the rest is a margin for publishers with a wrong clock.
   private static let expiryMargin = Duration.seconds(60 * 86_400)
   /// Delays are rounded up to a multiple of the longest of these steps that is at most 1 % of the delay.
@@ -62,7 +62,7 @@ package struct DelayQueue: Hashable, Sendable {
   package static func delay(of workQueue: String, by delay: Duration, in week: ISOWeek) -> DelayQueue {
     DelayQueue(
       workQueue: workQueue, purpose: .delay, delayMilliseconds: roundedDelay(delay).milliseconds,
-      legacyDelayMilliseconds: delay.milliseconds, week: delay > longestDelayWithExpiry ? nil : week)
+      legacyDelayMilliseconds: delay.milliseconds, week: delay > maxDelayWithExpiry ? nil : week)
   }
 
   /// The delay after which a task is due that is published with this one: each delay needs a queue, so there must be
@@ -70,7 +70,7 @@ package struct DelayQueue: Hashable, Sendable {
   package static func roundedDelay(_ delay: Duration) -> Duration {
     let step = (roundingSteps.last { $0 * 100 <= delay } ?? .milliseconds(1)).milliseconds
     let rounded = Duration.milliseconds((delay.milliseconds + step - 1) / step * step)
-    return min(rounded, max(delay, longestDelay))
+    return min(rounded, max(delay, maxDelay))
   }
 
   /// Whether a queue's name is that of a waiting queue.
@@ -114,7 +114,7 @@ package struct DelayQueue: Hashable, Sendable {
       ])
     if let margin {
       queue.arguments["x-expires"] = .int64(
-        min(milliseconds + margin.milliseconds, Self.longestDelay.milliseconds))
+        min(milliseconds + margin.milliseconds, Self.maxDelay.milliseconds))
     }
     return queue
   }
@@ -127,7 +127,7 @@ extension DelayQueue {
     let week = parts.last.flatMap { ISOWeek($0) }
     if week != nil { parts.removeLast() }
     guard parts.count > 2, let time = parts.popLast(), time.hasSuffix("ms"),
-      let milliseconds = Int64(time.dropLast(2)), (0...Self.longestDelay.milliseconds).contains(milliseconds),
+      let milliseconds = Int64(time.dropLast(2)), (0...Self.maxDelay.milliseconds).contains(milliseconds),
       let purpose = parts.popLast().flatMap({ Purpose(rawValue: String($0)) })
     else { return nil }
     self.init(

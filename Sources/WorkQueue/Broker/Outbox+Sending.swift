@@ -179,7 +179,8 @@ extension Outbox {
   func mayCreateQueue(of parcel: Item) -> Bool {
     let envelope = parcel.envelope
     // For an empty name, the broker would create a queue with a generated name.
-    return envelope.exchange.isEmpty && !envelope.routingKey.isEmpty && parcel.returnCount < Self.mostReturns
+    return envelope.exchange.isEmpty && !envelope.routingKey.isEmpty
+      && parcel.returnCount < Self.maxReturnCount
       && (parcel.requiredQueue != nil || parcel.alwaysCreatesQueue || options.missingQueuePolicy != .fail)
   }
 }

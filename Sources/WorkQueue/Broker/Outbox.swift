@@ -19,8 +19,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   typealias PublishResult = (parcel: Item, error: AMQPError?)
 
   /// The kernel buffers megabytes itself; more would only use memory.
-  private static var mostUnsent: Int { 1 << 20 }
-  static var mostReturns: Int { 3 }
+  private static var maxUnsentBytes: Int { 1 << 20 }
+  static var maxReturnCount: Int { 3 }
 
   let options: OutboxOptions
   let report: (OutboxEvent) -> Void
@@ -68,7 +68,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   var maySend: Bool {
     // The owner decides first about those that were refused.
     results.isEmpty && !backlog.window.hasIsolatedInFlight && connector.canPublish && !isRepublishingBlocked
-      && (connector.connection?.unsentByteCount ?? 0) < Self.mostUnsent
+      && (connector.connection?.unsentByteCount ?? 0) < Self.maxUnsentBytes
   }
   /// Whether the broker blocks copies: one that is sent arrives after the alarm, when its task may have run meanwhile.
   private var isRepublishingBlocked: Bool {
@@ -192,7 +192,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     switch error.kind {
     case .unroutable where mayCreateQueue(of: parcel):
       parcel.returnCount += 1
-      assert(parcel.returnCount <= Self.mostReturns, "a returned message is sent again only a few times")
+      assert(parcel.returnCount <= Self.maxReturnCount, "a returned message is sent again only a few times")
       parcel.destinationState.backoff.isQueueMissing = true
       for target in requiredQueues(of: parcel) { connector.knownQueues.forget(target) }
       return backlog.reinsert(parcel)

@@ -6,7 +6,7 @@ internal import SystemSupport
 /// A class, because it is passed on many times.
 package class PendingPublish {
   /// By default, RabbitMQ 4 accepts no larger bodies.
-  private static let largestSafeBody = 16 << 20
+  private static let maxSafeBodySize = 16 << 20
 
   /// The message; for a waiting queue its routing key is the work queue's name.
   package let envelope: Envelope
@@ -33,7 +33,7 @@ package class PendingPublish {
 
   init(_ envelope: Envelope, requiredQueue: QueueSetup.Target? = nil) {
     (self.envelope, self.requiredQueue, routingKey) = (envelope, requiredQueue, envelope.routingKey)
-    requiresIsolation = envelope.estimatedByteCount > Self.largestSafeBody
+    requiresIsolation = envelope.estimatedByteCount > Self.maxSafeBodySize
     weight = max(envelope.estimatedByteCount, 8000)
     let (exchange, user) = (envelope.exchange, envelope.message.properties.userID)
     authorizationKey = exchange.isEmpty && user == nil ? nil : "\(exchange) \(user ?? "")"

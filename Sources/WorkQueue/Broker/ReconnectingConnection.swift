@@ -260,17 +260,17 @@ struct RetrySchedule {
 /// How long to wait before the next attempt: by default from half a second, doubled each time, to half a minute.
 struct Backoff {
   private var baseDelay: Duration
-  private let longest: Duration
+  private let maxDelay: Duration
 
   init(from first: Duration = .milliseconds(500), to longest: Duration = .seconds(30)) {
-    (baseDelay, self.longest) = (first, longest)
+    (baseDelay, self.maxDelay) = (first, longest)
   }
 
   /// The time before the next attempt.
   ///
   /// Random, from half of it to all of it, so that workers do not all reconnect at the same moment.
   mutating func nextDelay(jitter random: Double = .random(in: 0.5...1)) -> Duration {
-    defer { baseDelay = min(baseDelay * 2, longest) }
+    defer { baseDelay = min(baseDelay * 2, maxDelay) }
     return baseDelay * random
   }
 }

@@ -74,14 +74,14 @@ package struct ControlReply: Equatable, Sendable {
 
   private static let replyHeader = "x-workq-answer"
   /// Headers must fit into one frame.
-  private static let largest = 65_536
+  private static let maxTaskListSize = 65_536
 
   /// The answer as headers of JSON: as many messages as its tasks need.
   package var messages: [Message] {
     var (lists, size) = ([[JSONValue]()], 0)
     for value in tasks.map(\.json) {
       let length = value.bytes.count + 1
-      if size > 0, size + length > Self.largest { (lists, size) = (lists + [[]], 0) }
+      if size > 0, size + length > Self.maxTaskListSize { (lists, size) = (lists + [[]], 0) }
       lists[lists.count - 1].append(value)
       size += length
     }

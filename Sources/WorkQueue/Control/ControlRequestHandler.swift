@@ -100,7 +100,7 @@ struct ControlRequestHandler: ~Copyable {
 
 extension ControlTaskInfo {
   /// What callers see of a body, in bytes; they show 40 characters.
-  private static let longestBody = 200
+  private static let maxBodyPrefixLength = 200
 
   fileprivate init(_ job: HeldTask) {
     let message = job.delivery.message
@@ -112,6 +112,6 @@ extension ControlTaskInfo {
     attempt = job.attempt > 0 ? job.attempt : job.delivery.attempt
     isRedelivered = job.history.wasDeliveredBefore
     progress = job.progress
-    bodyPrefix = String(decoding: message.body.prefix(Self.longestBody), as: UTF8.self)
+    bodyPrefix = String(decoding: message.body.prefix(Self.maxBodyPrefixLength), as: UTF8.self)
   }
 }

@@ -50,7 +50,7 @@ package struct PauseController: ~Copyable {
     Duration.milliseconds(300), Duration.seconds(1)
   )
   /// A lost connection is tried again before the workers go on.
-  private static let longestDelay = Duration.seconds(3)
+  private static let maxReconnectDelay = Duration.seconds(3)
 
   private let options: Options
   private let report: (Event) -> Void
@@ -94,7 +94,7 @@ package struct PauseController: ~Copyable {
           throw error
         }
         for index in queues.indices { queues[index].workers.isDisconnected = true }
-        let delay = min(connector.handleDisconnect(error) ?? .zero, Self.longestDelay)
+        let delay = min(connector.handleDisconnect(error) ?? .zero, Self.maxReconnectDelay)
         nextRequestTime = .after(delay)
         report(.connectionLost(error, retryDelay: delay))
       }

@@ -4,9 +4,9 @@ internal import SystemSupport
 /// One of the queues that `workq pause` holds, and what is known of its consumers.
 struct PausedQueue {
   /// A worker that has answered before, and does not for this time, has ended.
-  private static let longestSilence = Duration.seconds(5)
+  private static let silentWorkerTimeout = Duration.seconds(5)
   /// The same for one with running tasks: two heartbeats, and the longest pause between attempts to connect.
-  private static let longestSilenceOfBusy = Duration.seconds(90)
+  private static let silentBusyWorkerTimeout = Duration.seconds(90)
   /// How long a consumer may take to answer: a worker listens when it has consumed for a second.
   private static let firstReplyTimeout = Duration.seconds(8)
 
@@ -84,7 +84,7 @@ struct PausedQueue {
     on connection: Connection, ignoringUnresponsiveConsumers ignoresStrangers: Bool
   ) -> Readiness {
     guard let first = firstRequest else { return .busy }
-    workers.removeSilentWorkers(timeout: Self.longestSilence, busyTimeout: Self.longestSilenceOfBusy)
+    workers.removeSilentWorkers(timeout: Self.silentWorkerTimeout, busyTimeout: Self.silentBusyWorkerTimeout)
     let strangers = workers.unresponsiveConsumerCount
     let hasAnswered = (first.time + workers.replyTimeout(on: connection)).hasPassed
     // Nobody is missing who has consumed before, or was paused by another process.

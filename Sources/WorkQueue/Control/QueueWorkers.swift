@@ -11,7 +11,7 @@ package struct QueueWorkers: Sendable {
   private static let lateReplyTimeout = Duration.milliseconds(100)
   /// The same for the workers of all queues, whose number is not known.
   private static let allQueuesReplyTimeout = Duration.milliseconds(300)
-  private static let longestTime = Duration.seconds(10)
+  private static let maxCollectDuration = Duration.seconds(10)
   /// From this number of consumers on, answers take longer.
   private static let manyConsumersThreshold = 200
 
@@ -130,7 +130,7 @@ package struct QueueWorkers: Sendable {
       on: link)
     let quiet = (fleets.values.first ?? QueueWorkers(queue: "")).replyTimeout(on: link)
     let short = queue == nil ? allQueuesReplyTimeout + link.roundTripTime * 6 : lateReplyTimeout
-    let end = Instant.after(longestTime)
+    let end = Instant.after(maxCollectDuration)
     var (next, isUnheard) = (Instant.after(quiet), false)
     while !isUnheard, let event = try link.nextEvent(within: min(next, end).remaining ?? .zero) {
       if case .returned = event { isUnheard = true }

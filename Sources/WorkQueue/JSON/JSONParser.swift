@@ -8,7 +8,7 @@ package struct JSONParser {
     package let index: Int
   }
 
-  private static let deepest = 500
+  private static let maxDepth = 500
   private var rest: ArraySlice<UInt8>
   private var depth = 0
 
@@ -76,7 +76,7 @@ package struct JSONParser {
     depth += 1
     defer { depth -= 1 }
     rest = rest.dropFirst()
-    guard depth < Self.deepest else { throw malformed }
+    guard depth < Self.maxDepth else { throw malformed }
     var hasMore = true
     while nextByte() != end {
       guard hasMore else { throw malformed }

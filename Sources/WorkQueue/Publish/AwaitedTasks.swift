@@ -3,7 +3,7 @@ package struct AwaitedTasks {
   private static let (unknownState, pendingState, doneState, firstFailureState) = (
     UInt8(0), UInt8(1), UInt8(2), 3
   )
-  private static let mostReasons = 250
+  private static let maxReasonCount = 250
 
   /// By their numbers; from `firstFailure` on it is the place of a reason.
   private var states: [UInt8] = []
@@ -44,8 +44,8 @@ package struct AwaitedTasks {
 
   private mutating func internReason(_ reason: String) -> Int {
     if let place = reasons.firstIndex(of: reason) { return place }
-    if reasons.count <= Self.mostReasons {
-      reasons.append(reasons.count < Self.mostReasons ? reason : "other reasons")
+    if reasons.count <= Self.maxReasonCount {
+      reasons.append(reasons.count < Self.maxReasonCount ? reason : "other reasons")
     }
     return reasons.count - 1
   }

@@ -6,9 +6,9 @@ internal import SystemSupport
 /// Who has the exclusive queue `lock` may publish. Then the mark, a message in a queue of its own, says for most of the
 /// period that it was done. The names are the same in all versions of workq, and on all machines.
 package struct DeduplicationToken: Equatable, Sendable {
-  package static let shortestPeriod = Duration.seconds(10)
+  package static let minPeriod = Duration.seconds(10)
   /// The queue outlives its mark.
-  package static let longestPeriod = DelayQueue.longestDelay - expiryMargin
+  package static let maxPeriod = DelayQueue.maxDelay - expiryMargin
   /// If a queue cannot be used, because its node is down, there are others, which are named by these numbers.
   package static let slots = 1...3
   private static let expiryMargin = Duration.seconds(3600)

@@ -18,13 +18,13 @@ package struct OncePublisher: ~Copyable {
   }
 
   /// At most; in twice this time, the broker notices that the owner of the lock is frozen.
-  private static let heartbeat = Duration.seconds(10)
+  private static let maxHeartbeat = Duration.seconds(10)
   /// How long to wait at most for an answer about the mark or the lock.
-  private static let answerTimeout = Duration.seconds(10)
+  private static let maxRPCTimeout = Duration.seconds(10)
   /// How long to wait for another publisher: in a cluster of RabbitMQ 4.3, a lock outlives the node of its owner.
   private static let lockTimeout = Duration.seconds(60)
   /// How long at least to connect again after a loss, if nothing was published.
-  private static let reconnectTime = Duration.seconds(10)
+  private static let minRetryTimeout = Duration.seconds(10)
 
   private let token: DeduplicationToken
   private let report: (OutboxEvent) -> Void
@@ -38,13 +38,13 @@ package struct OncePublisher: ~Copyable {
       options.brokers.refresh().map { address in
         var address = address
         let given = address.heartbeat ?? options.connectionOptions.heartbeat
-        address.heartbeat = given > .zero ? min(given, Self.heartbeat) : Self.heartbeat
+        address.heartbeat = given > .zero ? min(given, Self.maxHeartbeat) : Self.maxHeartbeat
         return address
       }
     }
     var own = options
     own.brokers = BrokerList([], reload: addresses)
-    own.connectionOptions.rpcTimeout = min(options.connectionOptions.rpcTimeout, Self.answerTimeout)
+    own.connectionOptions.rpcTimeout = min(options.connectionOptions.rpcTimeout, Self.maxRPCTimeout)
     outbox = Outbox(own, report: report)
   }
 
@@ -68,7 +68,7 @@ package struct OncePublisher: ~Copyable {
         let isSent = ownsLock && error.kind == .timedOut && outbox.isBlocked
         guard next != .fail, !isSent else { throw error }
         // A broker that was connected, and has nothing of the task, is tried again in any case.
-        let least = !ownsLock && error.isOfOpenConnection ? Self.reconnectTime : .zero
+        let least = !ownsLock && error.isOfOpenConnection ? Self.minRetryTimeout : .zero
         outbox.setReconnectTimeout(retryFor.map { max($0, least) })
         // Another broker, if there is one, may reach what this one does not.
         let pause = outbox.handleRequestFailure(error)

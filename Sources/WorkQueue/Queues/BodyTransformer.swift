@@ -14,7 +14,7 @@ final class BodyTransformer {
   /// Why the command could not be started.
   private var startFailure: RunResult?
   /// How many tasks may be received at once: more only after as many that are not selected.
-  private(set) var mostTasks = 1
+  private(set) var maxPrefetch = 1
 
   init(_ command: Command.Options, workQueue: String, report: @escaping (QueueBrowser.Event) -> Void) {
     (self.command, self.workQueue, self.report) = (Command(command), workQueue, report)
@@ -28,14 +28,14 @@ final class BodyTransformer {
   var nextDeadline: Instant { startFailure == nil ? runs.nextDeadline : .past }
 
   func start(_ task: Delivery) {
-    (self.task, mostTasks) = (task, 1)
+    (self.task, maxPrefetch) = (task, 1)
     do throws(RunResult) {
       runs.add(
         CommandRun(try command.start(ParkedTask(delivery: task, queueName: workQueue), capturesStdout: true)))
     } catch { startFailure = error }
   }
 
-  func recordSkippedTask() { mostTasks += 1 }
+  func recordSkippedTask() { maxPrefetch += 1 }
 
   func watch(on loop: inout EventLoop) { runs.watch(on: &loop) }
 

@@ -130,7 +130,7 @@ package struct FailureSummary {
   }
 
   /// Reasons can be any text; this is the maximum number that is counted separately.
-  private static let mostGroups = 100
+  private static let maxGroupCount = 100
 
   /// By the queue's name and the reason.
   private var groupsByKey: [[String?]: Group] = [:]
@@ -142,7 +142,7 @@ package struct FailureSummary {
   package mutating func add(_ task: Delivery, in queue: QueueFamily.Member) {
     let failure = LastFailure(headers: task.message.properties.headers)
     let key = [queue.name, failure.reason]
-    guard groupsByKey[key] != nil || groupsByKey.count < Self.mostGroups else {
+    guard groupsByKey[key] != nil || groupsByKey.count < Self.maxGroupCount else {
       ungroupedCount += 1
       return
     }

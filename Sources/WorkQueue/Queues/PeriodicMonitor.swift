@@ -6,7 +6,7 @@ internal import SystemSupport
 ///
 /// It reconnects with back-off, so that it also shows incidents that break connections.
 package struct PeriodicMonitor<Reading>: ~Copyable {
-  private static var longestPause: Duration { .seconds(5) }
+  private static var maxReconnectDelay: Duration { .seconds(5) }
 
   /// From one look to the next.
   private let interval: Duration
@@ -74,7 +74,7 @@ package struct PeriodicMonitor<Reading>: ~Copyable {
       // Later, a missing permission is an incident like others.
       guard error.isTransient || hasReadings else { throw error }
       // A user waits at the terminal.
-      let delay = min(connector.handleDisconnect(error) ?? .zero, Self.longestPause)
+      let delay = min(connector.handleDisconnect(error) ?? .zero, Self.maxReconnectDelay)
       nextReadingTime = .after(delay)
       report(.connectionLost(error, retryDelay: delay))
     }

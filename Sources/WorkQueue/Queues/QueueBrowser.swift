@@ -15,7 +15,7 @@ internal import SystemSupport
 /// 6. The first signal stops the walk when the broker has confirmed the copies in flight, the second immediately.
 package final class QueueBrowser {
   /// Maximum number of unconfirmed copies of tasks that stay: if the process is killed, these are in the queue twice.
-  private static let mostCopies = 100
+  private static let maxUnconfirmedReplacements = 100
 
   private let sourceConnection: Connection
   private let options: Options
@@ -146,7 +146,7 @@ package final class QueueBrowser {
     try serviceOutbox()
     pendingAcks.flush(to: sourceConnection, oldestUnsettledTag: scan.unacked.first?.tag)
     while mayReadSource,
-      let task = try scan.receiveNext(upTo: targetReceiveCount, maxPrefetch: transformer?.mostTasks ?? .max)
+      let task = try scan.receiveNext(upTo: targetReceiveCount, maxPrefetch: transformer?.maxPrefetch ?? .max)
     {
       try handleDelivery(task, visit: visit)
     }
@@ -240,7 +240,9 @@ package final class QueueBrowser {
 
   // MARK: Copies
 
-  private var mayPublishReplacement: Bool { scan.isIdle && outbox.pendingCount < Self.mostCopies }
+  private var mayPublishReplacement: Bool {
+    scan.isIdle && outbox.pendingCount < Self.maxUnconfirmedReplacements
+  }
 
   /// No queue has this name.
   private func enqueueTestPublish() {

@@ -16,7 +16,7 @@ package final class QueueRegistryWriter {
   }
 
   /// How long its owner waits for it at the end.
-  private static let longestEnd = Duration.seconds(2)
+  private static let finishTimeout = Duration.seconds(2)
   /// How long the broker may take to store records, and for how long nothing is noted when it has not.
   private static let timeoutAndRetryDelay = Duration.seconds(60)
 
@@ -63,7 +63,7 @@ package final class QueueRegistryWriter {
 
   /// Waits until all is recorded, but not for long.
   package func finish() {
-    let end = Instant.after(Self.longestEnd)
+    let end = Instant.after(Self.finishTimeout)
     // An alarm may last for days.
     while let connection, connection.blockedReason == nil, !end.hasPassed { _ = processNextEvent(until: end) }
   }

@@ -87,7 +87,7 @@ struct QueueScan {
           phase = .done
           return nil
         }
-        try startConsumer(prefetch: receivedCount < goal ? min(size, max(most, leastPrefetch)) : size)
+        try startConsumer(prefetch: receivedCount < goal ? min(size, max(most, minPrefetch)) : size)
       }
       if phase == .receiving, consumerUnackedCount >= consumerPrefetch { try cancelConsumer(isLast: false) }
       switch (phase, try pollEvent()) {
@@ -207,11 +207,11 @@ struct QueueScan {
     guard receivedCount > 0 else { return min(wanted, 10) }
     // More than the copies that a move has in flight: these must not fill it.
     let fitting = min(2000, (64 << 20) / max(1, receivedByteCount / receivedCount))
-    return min(wanted, max(1, fitting, leastPrefetch), Int(UInt16.max))
+    return min(wanted, max(1, fitting, minPrefetch), Int(UInt16.max))
   }
 
   /// No more than 32 consumers may hold tasks, see `requeueUnacked(afterAckCount:)`: so later ones hold as many as all before them.
-  private var leastPrefetch: Int { consumerNumber < Self.prefetchGrowthThreshold ? 0 : unacked.count }
+  private var minPrefetch: Int { consumerNumber < Self.prefetchGrowthThreshold ? 0 : unacked.count }
 
   private mutating func startConsumer(prefetch: Int) throws(AMQPError) {
     (consumerNumber, consumerUnackedCount, consumerPrefetch) = (consumerNumber + 1, 0, prefetch)

@@ -6,7 +6,7 @@ internal import AMQP
 /// queue, where copies cost little, a task is replaced when it was returned once.
 struct ReplacementPolicy {
   /// Number of returns from which on a task of another queue is replaced: few queues have a lower limit.
-  private static let mostReturns = 3
+  private static let deliveryCountThreshold = 3
   private static let smallQueueLimits = (tasks: 1000, bytes: 16 << 20)
 
   let serverVersion: BrokerVersion?
@@ -26,7 +26,8 @@ struct ReplacementPolicy {
       return replacesAllRemaining
     }
     let isNearLimit =
-      history.deliveryCount >= Self.mostReturns || history.recordedStarts >= DeliveryHistory.maxRecordedStarts
+      history.deliveryCount >= Self.deliveryCountThreshold
+      || history.recordedStarts >= DeliveryHistory.maxRecordedStarts
     replacesAllRemaining = isSmall || receivesWholeQueue && isNearLimit
     return isSmall || isNearLimit
   }

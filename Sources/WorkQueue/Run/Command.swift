@@ -57,7 +57,7 @@ package final class Command {
   }
 
   /// exec(2)'s limit for one string, in bytes, including its NUL.
-  private static let longestString = 131_072
+  private static let maxArgumentSize = 131_072
 
   let options: Options
   /// Its arguments, and the variables that all runs share, each ended by a NUL.
@@ -138,9 +138,9 @@ package final class Command {
     guard isShell || options.passesBodyAsArgument || options.replacesPlaceholders else { return nil }
     let what = isShell ? "a command line" : "an argument"
     if body.contains(0) { return .invalidTask("the task contains a NUL byte, which \(what) cannot contain") }
-    guard body.count >= Self.longestString else { return nil }
+    guard body.count >= Self.maxArgumentSize else { return nil }
     return .invalidTask(
-      "the task has \(body.count) bytes, but \(what) can have at most \(Self.longestString - 1)")
+      "the task has \(body.count) bytes, but \(what) can have at most \(Self.maxArgumentSize - 1)")
   }
 
   /// Starts the command with these bytes on its stdin, or with a pipe.

@@ -24,13 +24,13 @@ final class CommandOutput {
   typealias Sink = (OutputStream, ArraySlice<UInt8>) -> Void
 
   /// The most that RabbitMQ 4 accepts by default, in bytes; a task with a larger answer is parked.
-  static let largestAnswer = 16 << 20
+  static let maxCapturedStdoutSize = 16 << 20
   /// The number of last bytes of stderr that are stored with a failed task.
   private static let stderrTailSize = 1024
   /// Maximum bytes passed on per turn, so that a flood delays nothing else.
-  static let largestTurn = 1 << 18
+  static let maxBytesPerTurn = 1 << 18
   /// The most that a pipe holds after the command's end: any command can make it so large.
-  private static let largestPipe = 1 << 20
+  private static let maxPipeCapacity = 1 << 20
 
   /// One of the command's outputs.
   private struct Source {
@@ -49,7 +49,7 @@ final class CommandOutput {
     var isBlocked = false
 
     /// Reads what is to be kept, up to a number of bytes.
-    func readIntoBuffer(upTo most: Int = CommandOutput.largestTurn) {
+    func readIntoBuffer(upTo most: Int = CommandOutput.maxBytesPerTurn) {
       guard let kept = buffer else { return }
       for _ in 0..<most / 65_536 {
         let bytes = Files.read(65_536, from: ends.read)
@@ -147,7 +147,7 @@ final class CommandOutput {
   /// - Returns: whether all of it is here; otherwise, the disk was full.
   @discardableResult
   func finishCollecting() -> Bool {
-    if !isCollectionFinished { for source in sources { source.readIntoBuffer(upTo: Self.largestPipe) } }
+    if !isCollectionFinished { for source in sources { source.readIntoBuffer(upTo: Self.maxPipeCapacity) } }
     isCollectionFinished = true
     return !sources.contains { $0.buffer?.isTruncated == true }
   }
@@ -182,7 +182,7 @@ final class CommandOutput {
 
   func readAvailable(into sink: Sink) {
     for index in sources.indices.reversed() {
-      var room = Self.largestTurn
+      var room = Self.maxBytesPerTurn
       if sources[index].buffer != nil {
         sources[index].readIntoBuffer()
       } else {
@@ -204,11 +204,11 @@ final class CommandOutput {
         closeFirstSource()
         continue
       }
-      if isStreamed { room = min(room, Self.largestPipe - sources[0].forwardedByteCount) }
+      if isStreamed { room = min(room, Self.maxPipeCapacity - sources[0].forwardedByteCount) }
       let before = room
       let isAll = forward(sourceAt: 0, byteBudget: &room, into: sink)
       sources[0].forwardedByteCount += before - room
-      guard isAll || isStreamed && sources[0].forwardedByteCount >= Self.largestPipe else { return false }
+      guard isAll || isStreamed && sources[0].forwardedByteCount >= Self.maxPipeCapacity else { return false }
       var end = sources[0].lineTagger?.finish() ?? []
       // So that the next task's output begins on a new line.
       if mode == .grouped, sources[0].buffer?.lacksTrailingNewline == true { end = [0x0a] }
@@ -226,7 +226,7 @@ final class CommandOutput {
     var offset = sources[index].forwardedByteCount
     // Captured stdout is not written now.
     let isWritten = mode != .captured || stream == .stderr
-    let size = isWritten ? sources[index].lineTagger?.largestPiece ?? OutputRelay.chunkSize : 65_536
+    let size = isWritten ? sources[index].lineTagger?.maxChunkSize ?? OutputRelay.chunkSize : 65_536
     if mode == .passthrough { relay.copyTerminalSize(to: descriptor) }
     while room > 0 {
       sources[index].isBlocked = isWritten && !SystemSupport.isReady(stream.rawValue, for: POLLOUT)
@@ -252,12 +252,12 @@ final class CommandOutput {
 /// Splits output into lines, each prefixed with a task's number.
 struct LineTagger {
   /// An incomplete line of this length, in bytes, is printed as a line.
-  private static let longestLine = 65_536
+  private static let maxLineLength = 65_536
 
   private let tag: [UInt8]
   private var partialLine: [UInt8] = []
   /// Maximum bytes read at a time, so that its tagged lines fit in one write, even if all lines are empty.
-  var largestPiece: Int { OutputRelay.chunkSize / (tag.count + 1) }
+  var maxChunkSize: Int { OutputRelay.chunkSize / (tag.count + 1) }
 
   init(number: Int) {
     tag = Array("[\(number)] ".utf8)
@@ -275,7 +275,7 @@ struct LineTagger {
       bytes = bytes[(end + 1)...]
     }
     partialLine += bytes
-    if partialLine.count >= Self.longestLine { lines += finish() }
+    if partialLine.count >= Self.maxLineLength { lines += finish() }
     return lines
   }
 

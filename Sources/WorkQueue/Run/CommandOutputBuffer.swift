@@ -5,7 +5,7 @@ internal import SystemSupport
 ///
 /// The command itself gets a pipe, not the file: a script can open `/dev/stderr` again, and would overwrite the beginning.
 final class CommandOutputBuffer {
-  private static let largestInMemory = 1 << 16
+  private static let maxSizeInMemory = 1 << 16
 
   private let temporaryDirectory: String
   private var bytes: [UInt8] = []
@@ -22,7 +22,7 @@ final class CommandOutputBuffer {
 
   func append(_ more: [UInt8]) {
     guard !isTruncated else { return }
-    if fileDescriptor == nil, size + more.count <= Self.largestInMemory {
+    if fileDescriptor == nil, size + more.count <= Self.maxSizeInMemory {
       bytes += more
       size += more.count
       return

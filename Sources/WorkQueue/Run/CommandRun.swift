@@ -217,9 +217,9 @@ final class CommandSupervisor<Member: CommandRun> {
   ///
   /// So a file of gigabytes, or a reader that does not read, delays nothing else.
   func drainAndTakeFinished() -> [Member] {
-    var (room, count) = (CommandOutput.largestTurn, 0)
+    var (room, count) = (CommandOutput.maxBytesPerTurn, 0)
     for run in draining {
-      if isInterrupted { room = CommandOutput.largestTurn }
+      if isInterrupted { room = CommandOutput.maxBytesPerTurn }
       if !run.child.output.drain(byteBudget: &room, into: outputSink) {
         guard isInterrupted else { break }
         terminate(run)  // its task runs again, because the rest of its output is lost

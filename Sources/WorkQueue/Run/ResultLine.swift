@@ -23,12 +23,12 @@ struct ResultLine: Equatable {
 
 extension ResultLine {
   /// A longer line is malformed; in bytes, without its newline.
-  private static let longestLine = 4096
+  private static let maxLineLength = 4096
   /// A longer reason is cut; in bytes.
-  private static let longestReason = 1024
-  private static let longestProgress = 100
+  private static let maxReasonLength = 1024
+  private static let maxProgressLength = 100
   /// The same for an object, whose reply may be escaped: `\u043f` is a letter of two bytes.
-  private static let longestObject = 3 * CommandOutput.largestAnswer + longestLine
+  private static let maxJSONLineLength = 3 * CommandOutput.maxCapturedStdoutSize + maxLineLength
 
   private static let space = UInt8(ascii: " ")
   private static let retryPrefix = Array("retry-in=".utf8)
@@ -36,7 +36,7 @@ extension ResultLine {
 
   /// Parses a line without its newline; nil when it is malformed.
   init?(_ line: ArraySlice<UInt8>) {
-    guard line.count <= Self.longest(line) else { return nil }
+    guard line.count <= Self.maxLength(of: line) else { return nil }
     // Most lines are a status alone.
     if let status = Self.parseExitStatus(line) {
       self.init(exitStatus: status)
@@ -58,7 +58,7 @@ extension ResultLine {
     }
     if rest.starts(with: Self.progressPrefix) {
       let text = rest.dropFirst(Self.progressPrefix.count)
-      self.init(taskNumber: task, progress: Self.sanitised(text, upTo: Self.longestProgress))
+      self.init(taskNumber: task, progress: Self.sanitised(text, upTo: Self.maxProgressLength))
       return
     }
     guard let status = Self.parseExitStatus(Self.popWord(from: &rest)) else { return nil }
@@ -75,7 +75,7 @@ extension ResultLine {
     guard case .object(var values)? = try? JSONParser.value(Array(line)) else { return nil }
     let given = values.removeValue(forKey: "exit_status") ?? values.removeValue(forKey: "status")
     if given == nil, let progress = values["progress"] {
-      self.init(progress: Self.sanitised(Self.bytes(of: progress)[...], upTo: Self.longestProgress))
+      self.init(progress: Self.sanitised(Self.bytes(of: progress)[...], upTo: Self.maxProgressLength))
       if case .integer(let number)? = values["task"] { taskNumber = Int(number) }
       return
     }
@@ -106,8 +106,8 @@ extension ResultLine {
   }
 
   /// The maximum length of a line that begins like this one.
-  static func longest(_ line: ArraySlice<UInt8>) -> Int {
-    line.first == UInt8(ascii: "{") ? longestObject : longestLine
+  static func maxLength(of line: ArraySlice<UInt8>) -> Int {
+    line.first == UInt8(ascii: "{") ? maxJSONLineLength : maxLineLength
   }
 
   /// Takes the next word, and the blanks after it.
@@ -127,7 +127,7 @@ extension ResultLine {
   }
 
   private static func parseReason(_ bytes: ArraySlice<UInt8>) -> String? {
-    let text = sanitised(bytes, upTo: longestReason)
+    let text = sanitised(bytes, upTo: maxReasonLength)
     return text.isEmpty ? nil : text
   }
 
@@ -163,7 +163,7 @@ final class ResultChannel {
   static let childDescriptor: Int32 = 3
   static let environmentEntry = Array("WORKQ_RESULT_FD=3".utf8)
   /// Maximum bytes per read.
-  private static let turn = 65_536
+  private static let maxBytesPerRead = 65_536
 
   let readEnd: Int32
   let writeEnd: Int32
@@ -194,7 +194,7 @@ final class ResultChannel {
     guard !hasRejectedLine else { return nil }
     for _ in 0..<turns {
       var searched = partialLine.count
-      partialLine += Files.read(Self.turn, from: readEnd)
+      partialLine += Files.read(Self.maxBytesPerRead, from: readEnd)
       guard partialLine.count > searched else { break }
       var start = 0
       while let end = partialLine[searched...].firstIndex(of: UInt8(ascii: "\n")) {
@@ -202,7 +202,7 @@ final class ResultChannel {
         (start, searched) = (end + 1, end + 1)
       }
       partialLine.removeFirst(start)
-      if partialLine.count > ResultLine.longest(partialLine[...]) {
+      if partialLine.count > ResultLine.maxLength(of: partialLine[...]) {
         return refusal(of: partialLine[...], take)
       }
     }
@@ -218,7 +218,7 @@ final class ResultChannel {
   /// The reason for a malformed line, which quotes it.
   static func complaint(about line: ArraySlice<UInt8>) -> String {
     let quoted = ResultLine.sanitised(line, upTo: 80)
-    let longest = ResultLine.longest(line)
+    let longest = ResultLine.maxLength(of: line)
     let what = line.count > longest ? "a line of more than \(longest) bytes on" : "no result on"
     return "\(what) descriptor \(childDescriptor): '\(quoted)\(line.count > 80 ? "…" : "")'"
   }

@@ -9,9 +9,9 @@ internal import SystemSupport
 package struct TaskEnvironment {
   private static let headerPrefix = "WORKQ_HEADER_"
   /// A header longer than this, in bytes, is omitted.
-  static let longestHeader = 16_384
+  static let maxHeaderSize = 16_384
   /// All headers of a task together get at most this many bytes.
-  static let headersLimit = 131_072
+  static let maxTotalHeaderSize = 131_072
 
   /// The variables of one run, each ended by a NUL.
   private(set) var bytes: [UInt8] = []
@@ -57,11 +57,11 @@ package struct TaskEnvironment {
     let start = bytes.count
     if let trace = TraceContext(headers) {
       addVariable(TraceContext.parentVariable, value: trace.parent.utf8)
-      if let state = trace.state, state.utf8.count <= Self.longestHeader {
+      if let state = trace.state, state.utf8.count <= Self.maxHeaderSize {
         addVariable(TraceContext.stateVariable, value: state.utf8)
       }
     }
-    addHeaders(headers, byteBudget: Self.headersLimit - (bytes.count - start))
+    addHeaders(headers, byteBudget: Self.maxTotalHeaderSize - (bytes.count - start))
   }
 
   /// Adds a variable, unless its value has a NUL.
@@ -80,7 +80,7 @@ package struct TaskEnvironment {
     for entry in headers.entries {
       let name = Self.variableName(forHeader: entry.name)
       guard !name.isEmpty, !seen.contains(name), let value = Self.bytes(of: entry.value),
-        value.count <= Self.longestHeader, !value.contains(0)
+        value.count <= Self.maxHeaderSize, !value.contains(0)
       else { continue }
       // exec(2) counts a pointer for each string, too.
       let size = Self.headerPrefix.utf8.count + name.utf8.count + value.count + 2 + MemoryLayout<Int>.size

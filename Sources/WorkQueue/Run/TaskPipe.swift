@@ -6,7 +6,7 @@ final class TaskPipe {
   /// Number of bytes that are kept ready for the command.
   private static let bufferTargetSize = 65_536
   /// A larger buffer is released when it is empty; in bytes.
-  private static let largestKept = 1 << 20
+  private static let maxRetainedCapacity = 1 << 20
 
   /// The write end; nil when it is closed.
   private(set) var writeEnd: Int32?
@@ -64,7 +64,11 @@ final class TaskPipe {
     }
     guard !hasUnsent else { return }
     writeOffset = 0
-    if buffer.capacity > Self.largestKept { buffer = [] } else { buffer.removeAll(keepingCapacity: true) }
+    if buffer.capacity > Self.maxRetainedCapacity {
+      buffer = []
+    } else {
+      buffer.removeAll(keepingCapacity: true)
+    }
   }
 
   /// Waits until it accepts more, or has no reader any more.

@@ -60,7 +60,7 @@ package final class AttemptResult {
   /// Why the attempt failed: in the command's words if it gave a reason, otherwise in the worker's.
   var failureReason: String { reportedReason ?? runResult.description }
 
-  var hasOversizedOutput: Bool { output.count > CommandOutput.largestAnswer }
+  var hasOversizedOutput: Bool { output.count > CommandOutput.maxCapturedStdoutSize }
 
   /// Records what becomes of the task.
   func decide(_ settlement: Decision, isProbe: Bool) {

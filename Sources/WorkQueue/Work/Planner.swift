@@ -86,7 +86,7 @@ struct Planner {
     }
     var outcome = result.runResult
     if result.hasOversizedOutput, policySettlement(of: outcome) == .ack {
-      outcome = .invalidTask("its output has more than \(CommandOutput.largestAnswer >> 20) MiB")
+      outcome = .invalidTask("its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB")
     }
     let byPolicy = policySettlement(of: outcome)
 

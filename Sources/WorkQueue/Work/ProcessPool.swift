@@ -102,7 +102,7 @@ final class ProcessPool {
   /// The output has one byte more than can be published if it is too large. Each kind of mistake is reported once: the command
   /// has not read its task, or has printed nothing for the next queue.
   func collectOutput(of process: TaskProcess) -> [UInt8] {
-    let output = process.child.output.capturedStdout(upTo: CommandOutput.largestAnswer + 1)
+    let output = process.child.output.capturedStdout(upTo: CommandOutput.maxCapturedStdoutSize + 1)
     guard process.result == .exited(0) else { return output }
     if !hasReportedUnreadInput, process.child.isStdinUnread {
       hasReportedUnreadInput = true

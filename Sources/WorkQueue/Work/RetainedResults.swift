@@ -34,7 +34,7 @@ struct RetainedResults {
   /// Creates an empty store.
   ///
   /// By default, it has room for two outputs of the largest size that can be published.
-  init(maxCount: Int = 10_000, maxBytes: Int = 2 * CommandOutput.largestAnswer) {
+  init(maxCount: Int = 10_000, maxBytes: Int = 2 * CommandOutput.maxCapturedStdoutSize) {
     self.maxCount = maxCount
     self.maxBytes = maxBytes
   }

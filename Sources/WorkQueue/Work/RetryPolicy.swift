@@ -93,7 +93,7 @@ package struct RetryPolicy: Equatable, Sendable {
 
   /// The delay after the attempt of this number.
   func delay(afterAttempt attempt: Int) -> Duration {
-    let limit = min(maxDelay, DelayQueue.longestDelay)
+    let limit = min(maxDelay, DelayQueue.maxDelay)
     var delay = min(initialDelay, limit)
     for _ in 1..<max(attempt, 1) {
       guard delay > .zero && delay != limit else { break }
@@ -104,7 +104,7 @@ package struct RetryPolicy: Equatable, Sendable {
 
   /// The delay for a command that requests `wanted`, rounded up: each delay needs a queue, so there must be few.
   func delay(atLeast wanted: Duration) -> Duration {
-    possibleDelays.first { $0 >= wanted } ?? DelayQueue.longestDelay
+    possibleDelays.first { $0 >= wanted } ?? DelayQueue.maxDelay
   }
 
   /// Every delay that a retry can have, the shortest first: those of `delay(afterAttempt:)`, and for commands that request more
@@ -113,7 +113,7 @@ package struct RetryPolicy: Equatable, Sendable {
   /// `status`, `failed` and `purge` find the waiting queues by them: tasks with other delays, such as those of an earlier version,
   /// return all the same, but are not shown.
   package var possibleDelays: [Duration] {
-    let longest = DelayQueue.longestDelay
+    let longest = DelayQueue.maxDelay
     var (delays, last) = ([Duration](), Duration.seconds(-1))
     while case let next = delay(afterAttempt: delays.count + 1), next > last {
       delays.append(next)

@@ -112,7 +112,7 @@ extension Call {
         .value(
           "timeout", "duration", common: true, default: "30s", "Maximum time to wait for a reply",
           "After that, the task expires, and is not retried.",
-          apply: OptionValue.duration(aboveZero: true, atMost: DelayQueue.longestDelay) {
+          apply: OptionValue.duration(aboveZero: true, atMost: DelayQueue.maxDelay) {
             $0.call.timeout = $1
           }),
         .value(

@@ -152,7 +152,7 @@ struct JSONRecord {
       template.properties.expiration = "\(try parseDuration(key: key, value: value).roundedMilliseconds)"
     case "delay":
       let delay = try parseDuration(key: key, value: value)
-      guard delay <= DelayQueue.longestDelay else {
+      guard delay <= DelayQueue.maxDelay else {
         throw Invalid(reason: "its delay is longer than 10 years")
       }
       template.delay = delay

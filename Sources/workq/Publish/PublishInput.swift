@@ -10,7 +10,7 @@ internal import WorkQueue
 /// 4. After a signal to stop nothing more is read or published.
 struct PublishInput: ~Copyable, SpoolableSource {
   /// Maximum number of tasks that wait for the spool, and the size in bytes from which on no other one waits.
-  private static let (largestRest, mostBytes) = (1000, 8 << 20)
+  private static let (maxTasksToSpool, maxBytesToSpool) = (1000, 8 << 20)
 
   let report: PublishReport
   private var reader: TaskReader
@@ -53,7 +53,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// Whether another task may wait for the spool.
   private var canBufferForSpool: Bool {
-    tasksToSpool.count < Self.largestRest && bytesToSpool < Self.mostBytes
+    tasksToSpool.count < Self.maxTasksToSpool && bytesToSpool < Self.maxBytesToSpool
   }
 
   private mutating func bufferForSpool(_ task: PublishTask) {

@@ -122,7 +122,7 @@ extension Publish {
         .value(
           "delay", "duration", common: true, "Deliver the task only after this delay",
           "The task waits in the broker. The maximum is 10 years. Cannot be used with --exchange.",
-          apply: OptionValue.duration(atMost: DelayQueue.longestDelay) { $0.publish.delay = $1 }),
+          apply: OptionValue.duration(atMost: DelayQueue.maxDelay) { $0.publish.delay = $1 }),
         text(.contentType, short: "C", "type", "MIME type of the body"),
         text(
           .contentEncoding, "encoding", "Encoding of the body, such as gzip",
@@ -232,7 +232,7 @@ extension Publish {
           ]
         ) { (settings, value) throws(UsageError) in
           settings.publish.oncePeriod = try OptionValue.duration(
-            value, atLeast: DeduplicationToken.shortestPeriod, atMost: DeduplicationToken.longestPeriod)
+            value, atLeast: DeduplicationToken.minPeriod, atMost: DeduplicationToken.maxPeriod)
         },
         .value(
           "once-key", "text", "Compare <text> instead of the body", needs: ["once-per"]

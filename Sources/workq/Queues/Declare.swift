@@ -269,11 +269,11 @@ extension Declare {
         .value(
           "retry-delay", "duration", "Delay of the queue's own retries (RabbitMQ 4.3, quorum queues)",
           "For `work --retry-by broker`. Needs --type quorum.",
-          apply: duration("x-delayed-retry-min", atMost: DelayQueue.longestDelay)),
+          apply: duration("x-delayed-retry-min", atMost: DelayQueue.maxDelay)),
         .value(
           "retry-max-delay", "duration", "Maximum delay of the queue's own retries",
           "The default is 1h, or --retry-delay if that is longer. Needs --retry-delay.",
-          apply: duration("x-delayed-retry-max", atMost: DelayQueue.longestDelay)),
+          apply: duration("x-delayed-retry-max", atMost: DelayQueue.maxDelay)),
         .flag(
           "auto-delete", "Delete the queue when its last consumer stops",
           "Its waiting tasks are lost then."

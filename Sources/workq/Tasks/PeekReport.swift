@@ -4,7 +4,7 @@ internal import WorkQueue
 /// A waiting task as text, or as JSON.
 enum PeekReport {
   /// Of a body and of each header, more bytes are not shown as text.
-  private static let most = 4096
+  private static let maxDisplayedBytes = 4096
   /// The headers that workers write, with their labels.
   private static let labelledHeaders = [
     (TaskHeaders.attempts, "attempts"), (TaskHeaders.reason, "failed because"),
@@ -20,7 +20,7 @@ enum PeekReport {
     let (before, after) = (
       propertyRows(of: task) + deaths + failureRows(of: task),
       headerRows(of: task, omittingDeathHeaders: !deaths.isEmpty)
-        + [("body", Quoted.beginning(of: task.message.body, most: most))]
+        + [("body", Quoted.beginning(of: task.message.body, most: maxDisplayedBytes))]
     )
     let width = (before + after).map(\.0.count).max() ?? 0
     let heading = "[\(number)]\(task.isRedelivered ? " redelivered" : "")"
@@ -88,7 +88,7 @@ enum PeekReport {
 
   /// A long text is cut, as a body is.
   private static func truncated(_ text: String) -> String {
-    Quoted.beginning(of: Array(text.utf8), most: most) { String(decoding: $0, as: UTF8.self) }
+    Quoted.beginning(of: Array(text.utf8), most: maxDisplayedBytes) { String(decoding: $0, as: UTF8.self) }
   }
 
   /// A time as ISO 8601.

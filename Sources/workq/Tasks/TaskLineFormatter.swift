@@ -3,7 +3,7 @@ internal import WorkQueue
 
 /// Tasks as one line each: for `failed --list`, `peek --list` and a dry run of `move` and `retry`.
 struct TaskLineFormatter {
-  private static let bodyCharacters = 40
+  private static let maxBodyCharacters = 40
   private static let reasonWidth = 22
 
   /// The width that lines are cut to; nil means in full.
@@ -66,9 +66,9 @@ struct TaskLineFormatter {
   /// The body's first 40 characters; nil if it is not UTF-8.
   static func textPrefix(of body: [UInt8]) -> String? {
     // A scalar has at most four bytes.
-    let most = bodyCharacters * 4
+    let most = maxBodyCharacters * 4
     let bytes = body.count > most ? PeekReport.droppingIncompleteCharacter(body.prefix(most)) : body
-    return String(validating: bytes, as: UTF8.self).map { String($0.prefix(bodyCharacters)) }
+    return String(validating: bytes, as: UTF8.self).map { String($0.prefix(maxBodyCharacters)) }
   }
 
   /// The body's first 40 characters, in quotes.
@@ -85,7 +85,7 @@ struct TaskLineFormatter {
   /// The first 40 characters in this form, or as many bytes if the body is not UTF-8.
   private static func prefix(of body: [UInt8], formattedBy form: (String) -> String) -> String {
     guard let text = textPrefix(of: body) else {
-      return Quoted.bytes(Array(body.prefix(bodyCharacters))) + (body.count > bodyCharacters ? "…" : "")
+      return Quoted.bytes(Array(body.prefix(maxBodyCharacters))) + (body.count > maxBodyCharacters ? "…" : "")
     }
     return form(text) + (text.utf8.count < body.count ? "…" : "")
   }

@@ -22,7 +22,7 @@ enum BottomLine {
   }
 
   /// Limits drawing in a flood of lines.
-  private static let mostRedraws = 20
+  private static let maxRedraws = 20
   private static let erasure = Array("\r\u{1b}[J".utf8)
 
   private static let state = Mutex(State())
@@ -43,7 +43,7 @@ enum BottomLine {
         return
       }
       guard isReady(STDERR_FILENO, for: POLLOUT) else { return }
-      state.redraws = mostRedraws
+      state.redraws = maxRedraws
       guard state.isAtLineStart, state.text != text || !state.isShown else {
         state.text = text
         return

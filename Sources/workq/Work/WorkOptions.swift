@@ -77,13 +77,12 @@ extension Work {
         .value(
           "retry-delay", "duration", common: true, default: "10s",
           "Delay of the first retry; doubles each time", "At most 10 years.",
-          apply: OptionValue.duration(atMost: DelayQueue.longestDelay) {
-            $0.work.worker.policy.initialDelay = $1
-          }),
+          apply: OptionValue.duration(atMost: DelayQueue.maxDelay) { $0.work.worker.policy.initialDelay = $1 }
+        ),
         .value(
           "retry-max-delay", "duration", default: "1h", "Maximum delay before a retry",
           "If --retry-delay is longer, workq uses that.",
-          apply: OptionValue.duration(atMost: DelayQueue.longestDelay) {
+          apply: OptionValue.duration(atMost: DelayQueue.maxDelay) {
             $0.work.worker.policy.maxDelay = $1
           }),
         .value(

@@ -164,7 +164,7 @@ extension WorkReport {
 /// A command's output, until its task has ended.
 final class CapturedOutput {
   /// The maximum of each stream in an event, in bytes.
-  static let limit = 16 << 20
+  static let maxBytesPerStream = 16 << 20
 
   private typealias Part = (streams: [OutputStream: [UInt8]], isTruncated: Bool)
   private var present: Part = ([:], false)
@@ -191,7 +191,7 @@ final class CapturedOutput {
   }
 
   func add(_ bytes: ArraySlice<UInt8>, _ stream: OutputStream) {
-    let fitting = bytes.prefix(Self.limit - (present.streams[stream]?.count ?? 0))
+    let fitting = bytes.prefix(Self.maxBytesPerStream - (present.streams[stream]?.count ?? 0))
     present.streams[stream, default: []] += fitting
     if fitting.count < bytes.count { present.isTruncated = true }
   }
@@ -199,7 +199,8 @@ final class CapturedOutput {
   /// Moves all of it into the event of the task that has ended.
   func move(to object: inout JSONObject) {
     for (stream, bytes) in present.streams where !bytes.isEmpty {
-      let whole = bytes.count == Self.limit ? PeekReport.droppingIncompleteCharacter(bytes[...]) : bytes
+      let whole =
+        bytes.count == Self.maxBytesPerStream ? PeekReport.droppingIncompleteCharacter(bytes[...]) : bytes
       switch stream {
       case .stdout: object.set(whole, .stdout, orBase64: .stdoutBase64)
       case .stderr: object.set(whole, .stderr, orBase64: .stderrBase64)
