@@ -10,17 +10,19 @@ extension AMQPError {
   ///
   /// The text becomes one line without control characters: it may contain Erlang terms with newlines, and data from
   /// clients.
-  init(code: UInt16, _ text: String, _ operation: String) {
+  init(replyCode code: UInt16, replyText text: String, operation: String) {
     // A status asks for dozens of queues, most of which do not exist.
     guard !text.hasPrefix("NOT_FOUND - no queue '") else {
-      self.init(.notFound, operation, "there is no such queue")
+      self.init(.notFound, operation: operation, detail: "there is no such queue")
       return
     }
     let parts = text.unicodeScalars.split {
       $0.properties.isWhitespace || $0.properties.generalCategory == .control
     }
     let detail = parts.map { String($0) }.joined(separator: " ")
-    self.init(Self.kind(code: code, Self.explanation(in: detail) ?? detail[...]), operation, detail)
+    self.init(
+      Self.kind(replyCode: code, explanation: Self.explanation(in: detail) ?? detail[...]),
+      operation: operation, detail: detail)
   }
 
   /// The text without the name of its code: "no queue 'q' in vhost '/'"; nil for a text without one.
@@ -30,9 +32,9 @@ extension AMQPError {
 
   /// 404 is the code for a queue whose node is down and for one that does not exist, 530 for a limit on connections and
   /// for a virtual host that does not exist.
-  private static func kind(code: UInt16, _ text: Substring) -> Kind {
+  private static func kind(replyCode code: UInt16, explanation text: Substring) -> Kind {
     switch (Int32(code), text) {
-    case (AMQP_CONNECTION_FORCED, _): .lost
+    case (AMQP_CONNECTION_FORCED, _): .connectionLost
     case (AMQP_CONTENT_TOO_LARGE, _): .tooLarge
     // "queue 'q' in vhost '/' in exclusive use"
     case (AMQP_ACCESS_REFUSED, #/queue '/#): .locked
@@ -50,13 +52,13 @@ extension AMQPError {
     case (AMQP_PRECONDITION_FAILED, #/message size /#): .tooLarge
     case (AMQP_PRECONDITION_FAILED, _): .preconditionFailed
     case (AMQP_RESOURCE_ERROR, _): .unavailable
-    case (AMQP_NOT_ALLOWED, _) where refusesConnection(text): .connectionRefused
+    case (AMQP_NOT_ALLOWED, _) where isConnectionRefusal(text): .connectionRefused
     case (AMQP_NOT_ALLOWED, #/number of channels opened /#): .unavailable
     // This connection still has the old consumer; a new connection does not.
-    case (AMQP_NOT_ALLOWED, #/attempt to reuse consumer tag /#): .lost
+    case (AMQP_NOT_ALLOWED, #/attempt to reuse consumer tag /#): .connectionLost
     case (AMQP_NOT_ALLOWED, _): .accessRefused
     case (AMQP_NOT_IMPLEMENTED, _): .unsupported
-    case (AMQP_INTERNAL_ERROR, _) where refusesConnection(text): .connectionRefused
+    case (AMQP_INTERNAL_ERROR, _) where isConnectionRefusal(text): .connectionRefused
     case (AMQP_INTERNAL_ERROR, #/Feature `/#): .unsupported
     case (AMQP_INTERNAL_ERROR, _) where text.hasSuffix(" the corresponding feature flag is disabled"):
       .unsupported
@@ -65,7 +67,7 @@ extension AMQPError {
       (AMQP_INTERNAL_ERROR, #/Cannot get a message from queue '|Stream coordinator unavailable |queue '/#),
       (AMQP_INTERNAL_ERROR, #/(timed out|failed) consuming |The operation to delete the queue /#):
       .unavailable
-    case (AMQP_INTERNAL_ERROR, _): .lost
+    case (AMQP_INTERNAL_ERROR, _): .connectionLost
     default: .protocolViolation
     }
   }
@@ -73,7 +75,7 @@ extension AMQPError {
   /// Whether a limit on connections is reached, or the virtual host is down.
   ///
   /// "access to vhost '/' refused for user 'u'" alone means that the user has no access.
-  private static func refusesConnection(_ text: Substring) -> Bool {
+  private static func isConnectionRefusal(_ text: Substring) -> Bool {
     text.hasPrefix("connection refused")
       || text.wholeMatch(of: #/access to vhost '.*' refused for user '.*': .*[^']/#) != nil
   }
@@ -81,13 +83,13 @@ extension AMQPError {
   /// What a text says that the kind of error does not.
   package enum Reason: Equatable, Sendable {
     /// The user may not do this ("configure", "read", "write"; nil for all) with an object ("queue", "vhost").
-    case permission(String?, object: String)
+    case permissionDenied(String?, object: String)
     case reservedName
     case missingVirtualHost
     case channelLimit
-    case messageLimit
+    case messageSizeLimit
     /// The broker no longer permits this feature, or will not for long.
-    case deprecated
+    case deprecatedFeature
     case singleActiveConsumer
     /// The queue is a stream, from which a worker cannot consume.
     case stream
@@ -98,7 +100,7 @@ extension AMQPError {
     /// The broker has waited this long for an acknowledgement.
     case consumerTimeout(Duration)
     /// An error in the broker ended the connection.
-    case crash
+    case internalError
   }
 
   /// The `detail` of an error whose `reason` is `stream`.
@@ -108,13 +110,13 @@ extension AMQPError {
 
   package var reason: Reason? {
     if detail == Self.streamDetail { return .stream }
-    let crash: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .crash : nil
+    let crash: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
     // The first regular expression takes a millisecond, and most errors are not the broker's.
     guard let text = Self.explanation(in: detail) else { return crash }
     if let match = text.prefixMatch(
       of: #/(?:(configure|read|write) )?access to (queue|exchange|topic|vhost) '/#)
     {
-      return .permission(match.1.map { String($0) }, object: String(match.2))
+      return .permissionDenied(match.1.map { String($0) }, object: String(match.2))
     }
     if let match = text.prefixMatch(of: #/invalid (?:arg|property) '([^']+)'/#) {
       return .invalidProperty(String(match.1))
@@ -125,18 +127,20 @@ extension AMQPError {
     }
     if let mismatch = PropertyMismatch(text) { return .mismatch(mismatch) }
     return switch text {
-    case #/Feature `/#: .deprecated
+    case #/Feature `/#: .deprecatedFeature
     case #/(queue|exchange) name 'amq\./#: .reservedName
     case #/vhost /# where kind == .accessRefused: .missingVirtualHost
     case #/number of channels opened /#: .channelLimit
-    case #/message size /#: .messageLimit
+    case #/message size /#: .messageSizeLimit
     case #/cannot obtain access to /#: .singleActiveConsumer
     default: crash
     }
   }
 
   /// Whether the broker has ended the connection because of a request: it refuses that, or failed at it.
-  package var refusesRequest: Bool { detail.hasPrefix("INTERNAL_ERROR") || detail.hasPrefix("NOT_ALLOWED") }
+  package var isCausedByRequest: Bool {
+    detail.hasPrefix("INTERNAL_ERROR") || detail.hasPrefix("NOT_ALLOWED")
+  }
 
   /// The type of the queue that does not have an argument: "classic"; nil if a long name has cut the text.
   package var queueType: String? {
@@ -156,7 +160,7 @@ package struct PropertyMismatch: Equatable, Sendable {
   /// "durable", "auto_delete", or an `x-` argument's name.
   package let property: String
   /// The queue's value in quotation marks, or "none"; nil if the text ends before it, because the queue has a long name.
-  package let value: String?
+  package let currentValue: String?
 
   /// Reads "inequivalent arg 'durable' for queue 'q' in vhost '/': received 'false' but current is 'true'", or with "the
   /// value '5' of type 'signedint'" and "none" in place of values.
@@ -165,6 +169,6 @@ package struct PropertyMismatch: Equatable, Sendable {
     property = String(match.1)
     // A queue's name may contain the same text; the last match is the broker's.
     let current = #/.* but current is (?:the value )?(none|'.*?')(?: of type '.*?')?/#
-    value = text[match.range.upperBound...].wholeMatch(of: current).map { String($0.1) }
+    currentValue = text[match.range.upperBound...].wholeMatch(of: current).map { String($0.1) }
   }
 }

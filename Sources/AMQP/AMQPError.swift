@@ -12,7 +12,7 @@ package struct AMQPError: Error, Equatable, Sendable {
     /// Nothing answered there in time.
     case unreachable
     /// This machine is short of descriptors or memory.
-    case shortage
+    case resourceShortage
     /// A system call that should not fail has failed, and not because of a shortage.
     case systemCall
     /// The peer is not an AMQP broker, or not ready yet.
@@ -26,7 +26,7 @@ package struct AMQPError: Error, Equatable, Sendable {
     /// A signal ended the wait for a reply.
     case interrupted
     /// The connection was lost, or the broker closed it (a shutdown).
-    case lost
+    case connectionLost
     /// The broker accepts no connection from us for now: a limit on connections is reached, or the virtual host is
     /// down.
     case connectionRefused
@@ -44,7 +44,7 @@ package struct AMQPError: Error, Equatable, Sendable {
     /// A task is unroutable (312).
     case unroutable
     /// The broker refuses a task for what it is (406).
-    case invalid
+    case invalidMessage
     /// The broker does not support this for the queue's type (540), or no longer at all (541).
     case unsupported
     /// The task or one of its properties is larger than the protocol or the broker allows.
@@ -59,7 +59,7 @@ package struct AMQPError: Error, Equatable, Sendable {
   /// Why it failed, in the broker's own text if it sent one.
   package let detail: String
   /// "cannot connect: connection refused".
-  package var sentence: String { "cannot \(operation): \(detail)" }
+  package var fullDescription: String { "cannot \(operation): \(detail)" }
 
   /// The `operation` of an error that `basic.publish` has caused.
   package static var publishOperation: String { "publish" }
@@ -67,26 +67,27 @@ package struct AMQPError: Error, Equatable, Sendable {
   /// Whether `basic.publish` has caused the error, as opposed to a request about a queue or the connection.
   package var isFromPublish: Bool { operation == Self.publishOperation }
 
-  package init(_ kind: Kind, _ operation: String, _ detail: String) {
+  package init(_ kind: Kind, operation: String, detail: String) {
     self.kind = kind
     self.operation = operation
     self.detail = detail
   }
 
   /// A system call failed with the errno `code`; `kind` is used unless the reason is a shortage.
-  package init(code: Int32, _ kind: Kind, _ operation: String) {
+  package init(errno code: Int32, kind: Kind, operation: String) {
     let cause = SystemError(code: code)
-    self.init(cause.isShortage ? .shortage : kind, operation, cause.description)
+    self.init(cause.isShortage ? .resourceShortage : kind, operation: operation, detail: cause.description)
   }
 
   /// A status below zero, as rabbitmq-c's functions return it.
-  init(status: Int32, _ operation: String) {
-    unsafe self.init(.protocolViolation, operation, String(cString: amqp_error_string2(status)))
+  init(libraryStatus status: Int32, operation: String) {
+    unsafe self.init(
+      .protocolViolation, operation: operation, detail: String(cString: amqp_error_string2(status)))
   }
 
   /// The broker sent something that the protocol does not allow at this point.
   static func unexpected(_ what: String) -> AMQPError {
-    AMQPError(.protocolViolation, "read from the broker", "it sent \(what)")
+    AMQPError(.protocolViolation, operation: "read from the broker", detail: "it sent \(what)")
   }
 
   package var isTransient: Bool { kind.isTransient }
@@ -96,7 +97,8 @@ extension AMQPError.Kind {
   /// Whether a later attempt on a new connection may succeed.
   package var isTransient: Bool {
     [
-      .unresolvable, .unreachable, .shortage, .noBroker, .timedOut, .interrupted, .lost, .connectionRefused,
+      .unresolvable, .unreachable, .resourceShortage, .noBroker, .timedOut, .interrupted, .connectionLost,
+      .connectionRefused,
       .unavailable, .locked,
     ].contains(self)
   }
@@ -106,13 +108,15 @@ extension AMQPError.Kind {
   package var isRecoverable: Bool { isTransient || [.tls, .badFile, .accessRefused].contains(self) }
 
   /// Whether a queue cannot be used until somebody has corrected it, or a permission.
-  package var needsCorrection: Bool { [.accessRefused, .preconditionFailed, .unsupported].contains(self) }
+  package var isQueueMisconfiguration: Bool {
+    [.accessRefused, .preconditionFailed, .unsupported].contains(self)
+  }
 }
 
 extension AMQPError {
   /// Why none of several nodes accepted a connection: the kind is that of the last transient error, or else of the last
   /// error, because a permanent error of one node does not make the others useless.
-  package init(_ failures: [(address: Address, error: AMQPError)]) {
+  package init(combining failures: [(address: Address, error: AMQPError)]) {
     let last = failures[failures.count - 1].error
     guard failures.count > 1 else {
       self = last
@@ -120,6 +124,6 @@ extension AMQPError {
     }
     let details = failures.map { "\($0.address.location): \($0.error.detail)" }
     let kind = failures.last { $0.error.isTransient }?.error.kind ?? last.kind
-    self.init(kind, "connect to any of these brokers", details.joined(separator: "; "))
+    self.init(kind, operation: "connect to any of these brokers", detail: details.joined(separator: "; "))
   }
 }

@@ -63,7 +63,9 @@ extension Address {
         addresses.append(try Address(url: part, isShared: isShared))
       } catch {
         guard parts.count > 1 else { throw error }
-        throw AMQPError(error.kind, error.operation, "URL \(index + 1) of \(parts.count): \(error.detail)")
+        throw AMQPError(
+          error.kind, operation: error.operation,
+          detail: "URL \(index + 1) of \(parts.count): \(error.detail)")
       }
     }
     return addresses
@@ -194,7 +196,7 @@ extension Address {
   // MARK: Text
 
   private static func badURLError(_ detail: String) -> AMQPError {
-    AMQPError(.badAddress, "read the broker's URL", "not a broker's URL: \(detail)")
+    AMQPError(.badAddress, operation: "read the broker's URL", detail: "not a broker's URL: \(detail)")
   }
 
   private static func isBlank(_ byte: UInt8) -> Bool {

@@ -58,7 +58,9 @@ package struct Address: Equatable, Sendable {
   package var location: String {
     let name = host.contains(":") ? "[\(host)]" : host
     let path = vhost == "/" ? "" : vhost
-    return "\(name):\(port)/\(path)".replacingControls { "%\($0 < 16 ? "0" : "")\(String($0, radix: 16))" }
+    return "\(name):\(port)/\(path)".replacingControlCharacters {
+      "%\($0 < 16 ? "0" : "")\(String($0, radix: 16))"
+    }
   }
 }
 

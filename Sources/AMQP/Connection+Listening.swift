@@ -9,7 +9,9 @@ extension Connection {
   /// - Throws: `unavailable` when the broker allows too few channels; `tooLarge` for a name.
   package func listen(on queue: String) throws(AMQPError) {
     guard freeChannels.count > 2 else {
-      throw AMQPError(.unavailable, "consume from queue '\(queue)'", "the broker allows too few channels")
+      throw AMQPError(
+        .unavailable, operation: "consume from queue '\(queue)'", detail: "the broker allows too few channels"
+      )
     }
     defer { pool.recycle() }
     var consume = unsafe amqp_basic_consume_t(

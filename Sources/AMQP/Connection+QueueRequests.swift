@@ -135,7 +135,7 @@ extension Connection {
     else {
       return nil
     }
-    let error = timeout(question.operation)
+    let error = timeoutError(operation: question.operation)
     try close(channel)
     return try completeRequest(at: 0, with: .failure(error))
   }
@@ -165,8 +165,8 @@ extension Connection {
         default: pendingEvents.append(event)
         }
       }
-      throw timeout(operation)
-    } catch { throw AMQPError(error.kind, operation, error.detail) }
+      throw timeoutError(operation: operation)
+    } catch { throw AMQPError(error.kind, operation: operation, detail: error.detail) }
   }
 
   /// After this time without an answer, it is of interest whether the broker answers at all.
@@ -200,7 +200,8 @@ extension Connection {
       case .barrierReached where isProbing:
         for case (.declare(let queue, isPassive: true), .some) in pendingRequests {
           let reason = "the queue does not answer; its node may be down"
-          answers[queue.name] = .failure(AMQPError(.unavailable, "inspect queue '\(queue.name)'", reason))
+          answers[queue.name] = .failure(
+            AMQPError(.unavailable, operation: "inspect queue '\(queue.name)'", detail: reason))
         }
         return answers
       case let event?: pendingEvents.append(event)

@@ -30,7 +30,7 @@ extension Connection {
       if isOfTasks { return try unsafe taskChannel.assembler.add(frame) }
       return number == listenerChannel?.number ? try unsafe handleListenerContent(frame) : nil
     case AMQP_FRAME_HEARTBEAT: return nil
-    case Int32(UInt8(ascii: "A")): throw Login.otherProtocol  // rabbitmq-c's mark for a protocol header
+    case Int32(UInt8(ascii: "A")): throw Login.protocolMismatchError  // rabbitmq-c's mark for a protocol header
     default: throw AMQPError.unexpected("a frame of an unknown type")
     }
   }
@@ -106,10 +106,11 @@ extension Connection {
       var ok = amqp_connection_close_ok_t()
       try? unsafe writer.appendMethod(AMQP_CONNECTION_CLOSE_OK_METHOD, on: 0, fields: &ok)
       flush()
-      throw unsafe AMQPError(code: close.reply_code, close.reply_text.text, "use the connection")
+      throw unsafe AMQPError(
+        replyCode: close.reply_code, replyText: close.reply_text.text, operation: "use the connection")
     case AMQP_CONNECTION_CLOSE_OK_METHOD:
       isClosed = true
-      throw AMQPError(.lost, "use the connection", "it is closed")
+      throw AMQPError(.connectionLost, operation: "use the connection", detail: "it is closed")
     case AMQP_BASIC_QOS_OK_METHOD:
       let barrier = taskChannel.pendingBarriers.popFirst() ?? nil
       return recordResponse(
@@ -132,14 +133,15 @@ extension Connection {
     try unsafe writer.appendMethod(AMQP_CHANNEL_CLOSE_OK_METHOD, on: number, fields: &ok)
     freeChannelNumber(number)
     let close = unsafe method.decoded(as: amqp_channel_close_t.self)
-    return unsafe AMQPError(code: close.reply_code, close.reply_text.text, operation)
+    return unsafe AMQPError(
+      replyCode: close.reply_code, replyText: close.reply_text.text, operation: operation)
   }
 
   /// A channel for a question, an open one if possible; or for tasks, a new one if possible.
   func takeFreeChannel(isForTasks: Bool = false) throws(AMQPError) -> Channel {
     let unopened = isForTasks ? freeChannels.firstIndex { !$0.isOpen } : nil
     guard let index = unopened ?? freeChannels.indices.first else {
-      throw timeout("open a channel")
+      throw timeoutError(operation: "open a channel")
     }
     return freeChannels.remove(at: index)
   }

@@ -193,11 +193,11 @@ package final class Connection {
           return event
         }
         if isOpen, taskChannel.responseDeadline.hasPassed {
-          throw timeout(blockedReason == nil ? "use the channel" : AMQPError.publishOperation)
+          throw timeoutError(operation: blockedReason == nil ? "use the channel" : AMQPError.publishOperation)
         }
         if let event = try failOverdueRequest() { return event }
       } catch {
-        throw !isOpen && transport.isOpen ? loginFailure(error) : error
+        throw !isOpen && transport.isOpen ? loginError(from: error) : error
       }
       guard !deadline.hasPassed else { return nil }
       let events = needsWritable ? POLLIN | POLLOUT : POLLIN
@@ -221,40 +221,46 @@ package final class Connection {
       case .transferred:
         readCount += 1
         heartbeats?.recordReceive()
-      case .endOfStream: throw AMQPError(.lost, "read from the broker", "the broker closed the connection")
+      case .endOfStream:
+        throw AMQPError(
+          .connectionLost, operation: "read from the broker", detail: "the broker closed the connection")
       case .failed(let error): throw error
       case .wouldBlock:
         // Data from the broker is read first: it may say why the broker does not read any more.
         if let failure = writer.failure { throw failure }
         if hasMissedHeartbeats {
-          throw AMQPError(.lost, "read from the broker", "the broker sent nothing for two heartbeats")
+          throw AMQPError(
+            .connectionLost, operation: "read from the broker",
+            detail: "the broker sent nothing for two heartbeats")
         }
-        if !isOpen, connectDeadline.hasPassed { throw AMQPError(.timedOut, "log in", "no answer in time") }
+        if !isOpen, connectDeadline.hasPassed {
+          throw AMQPError(.timedOut, operation: "log in", detail: "no answer in time")
+        }
         return nil
       }
     }
   }
 
   /// Why a request has no answer; `reason` is the usual one.
-  package func timeout(_ operation: String, _ reason: String? = nil) -> AMQPError {
+  package func timeoutError(operation: String, reason: String? = nil) -> AMQPError {
     let blocked = blockedReason.map { "the broker blocks publishers: \($0)" }
     let silent = writer.isEmpty ? "no answer in time" : "the broker is not reading what workq sends"
-    return AMQPError(.timedOut, operation, blocked ?? reason ?? silent)
+    return AMQPError(.timedOut, operation: operation, detail: blocked ?? reason ?? silent)
   }
 
   /// Before the log-in is complete, a bad reply most likely means that the peer is no broker, or expects TLS.
-  private func loginFailure(_ error: AMQPError) -> AMQPError {
+  private func loginError(from error: AMQPError) -> AMQPError {
     var (kind, detail) = (error.kind, error.detail)
-    if kind == .lost, let settings = address.tls {
+    if kind == .connectionLost, let settings = address.tls {
       // In TLS 1.3, the broker checks our certificate after our side has completed the handshake.
-      if let refusal = transport.refusal("log in") { return refusal }
+      if let refusal = transport.tlsHandshakeError(operation: "log in") { return refusal }
       let isNamed = settings.certificateFile != nil
       let wish =
         isNamed ? "not trust the client certificate" : "require a client certificate (see --cert and --key)"
       detail += " after the TLS handshake; the broker may \(wish)"
     }
-    if [.lost, .protocolViolation, .timedOut].contains(kind) { kind = .noBroker }
-    return AMQPError(kind, "log in", detail)
+    if [.connectionLost, .protocolViolation, .timedOut].contains(kind) { kind = .noBroker }
+    return AMQPError(kind, operation: "log in", detail: detail)
   }
 
   // MARK: Waiting

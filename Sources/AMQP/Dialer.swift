@@ -43,7 +43,7 @@ final class Dialer {
   /// Continues as far as possible without blocking.
   ///
   /// - Returns: the non-blocking socket, which the caller then owns, and its address; nil while it is not connected.
-  /// - Throws: `unresolvable`, `unreachable`, `shortage`, `noBroker` or `tls`; further calls throw the same error.
+  /// - Throws: `unresolvable`, `unreachable`, `resourceShortage`, `noBroker` or `tls`; further calls throw the same error.
   func advance() throws(AMQPError) -> (socket: Int32, endpoint: HostResolver.Endpoint)? {
     if hasFailed, let failure { throw failure }
     do throws(AMQPError) {
@@ -90,21 +90,24 @@ final class Dialer {
         close(socket)
         attempts.removeAll { $0.socket == socket }
       }
-      if deadline.hasPassed && !attempts.isEmpty { throw AMQPError(code: ETIMEDOUT, .unreachable, "connect") }
+      if deadline.hasPassed && !attempts.isEmpty {
+        throw AMQPError(errno: ETIMEDOUT, kind: .unreachable, operation: "connect")
+      }
       guard attempts.isEmpty || nextAttemptAt.hasPassed && !untriedEndpoints.isEmpty else {
         nextPollAt =
           attempts.count > 1 ? .after(.milliseconds(10)) : untriedEndpoints.isEmpty ? .never : nextAttemptAt
         return nil
       }
       guard let next = untriedEndpoints.popFirst() else {
-        throw failure ?? AMQPError(.unresolvable, "connect", "the name '\(host)' has no address")
+        throw failure
+          ?? AMQPError(.unresolvable, operation: "connect", detail: "the name '\(host)' has no address")
       }
       startAttempt(to: next)
     }
   }
 
   private func recordFailure(errno code: Int32) {
-    failure = AMQPError(code: code, .unreachable, "connect")
+    failure = AMQPError(errno: code, kind: .unreachable, operation: "connect")
     nextAttemptAt = .past
   }
 

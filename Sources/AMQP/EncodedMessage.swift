@@ -19,7 +19,8 @@ package struct EncodedMessage: Equatable, Sendable {
     try message.properties.checkShortStringLengths()
     try self.init(encoding: message, exchange: exchange, routingKey: routingKey)
     guard decode(body: message.body) != nil else {
-      throw AMQPError(.tooLarge, AMQPError.publishOperation, "the headers are nested too deep")
+      throw AMQPError(
+        .tooLarge, operation: AMQPError.publishOperation, detail: "the headers are nested too deep")
     }
   }
 

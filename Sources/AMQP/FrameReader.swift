@@ -51,7 +51,7 @@ struct FrameReader: ~Copyable {
       let start = unsafe buffer.baseAddress.unsafelyUnwrapped + undecodedRange.lowerBound
       let used = unsafe amqp_handle_input(
         state, amqp_bytes_t(len: undecodedRange.count, bytes: start), &frame)
-      guard used > 0 else { throw AMQPError(status: used, "read from the broker") }
+      guard used > 0 else { throw AMQPError(libraryStatus: used, operation: "read from the broker") }
       undecodedRange = (undecodedRange.lowerBound + Int(used))..<undecodedRange.upperBound
       remainingFrameByteCount -= Int(used)
       guard unsafe frame.frame_type != 0 else { continue }
@@ -100,7 +100,9 @@ struct FrameReader: ~Copyable {
     guard !isTuned else { return }
     isTuned = true
     let status = unsafe amqp_tune_connection(state, 0, Self.maxFrameSize, 0)
-    guard status == AMQP_STATUS_OK.rawValue else { throw AMQPError(status: status, "log in") }
+    guard status == AMQP_STATUS_OK.rawValue else {
+      throw AMQPError(libraryStatus: status, operation: "log in")
+    }
   }
 
   private mutating func releaseBuffers() {

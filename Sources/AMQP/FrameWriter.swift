@@ -82,7 +82,9 @@ struct FrameWriter {
     let payload = unsafe try encode(operation: AMQPError.publishOperation) {
       unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
     }
-    guard 12 + payload <= frameMax - 8 else { throw Self.headersTooLarge(AMQPError.publishOperation) }
+    guard 12 + payload <= frameMax - 8 else {
+      throw Self.headersTooLargeError(operation: AMQPError.publishOperation)
+    }
     beginFrame(type: UInt8(AMQP_FRAME_HEADER), channel: channel, size: 12 + payload)
     append(number: UInt32(AMQP_BASIC_CLASS) << 16)  // the class and its weight, which is 0
     append(number: UInt64(bodySize))
@@ -126,11 +128,11 @@ struct FrameWriter {
       }
       if status >= 0 { return Int(status) }
     }
-    throw Self.headersTooLarge(operation)
+    throw Self.headersTooLargeError(operation: operation)
   }
 
-  private static func headersTooLarge(_ operation: String) -> AMQPError {
-    AMQPError(.tooLarge, operation, "the headers are larger than a frame")
+  private static func headersTooLargeError(operation: String) -> AMQPError {
+    AMQPError(.tooLarge, operation: operation, detail: "the headers are larger than a frame")
   }
 
   // MARK: Sending
@@ -172,7 +174,8 @@ struct FrameWriter {
         case .transferred(let count): sent += count
         case .failed(let error): failure = error
         case .endOfStream:
-          failure = AMQPError(.lost, "send to the broker", "the broker closed the connection")
+          failure = AMQPError(
+            .connectionLost, operation: "send to the broker", detail: "the broker closed the connection")
         case .wouldBlock: return
         }
       }

@@ -34,17 +34,22 @@ internal import SystemSupport
 
   /// The host's addresses; nil while it is being resolved, until `deadline`.
   ///
-  /// - Throws: `unresolvable`, `shortage`.
+  /// - Throws: `unresolvable`, `resourceShortage`.
   func endpoints(by deadline: Instant) throws(AMQPError) -> [Endpoint]? {
     if !isDone, let descriptor { isDone = isReady(descriptor, for: POLLIN) }
     guard isDone || deadline.hasPassed else { return nil }
     switch isDone ? lookupStatus : EAI_AGAIN {
     case 0: return resolvedEndpoints
-    case EAI_AGAIN: throw AMQPError(.unresolvable, "look up '\(host)'", "no name server answered in time")
+    case EAI_AGAIN:
+      throw AMQPError(
+        .unresolvable, operation: "look up '\(host)'", detail: "no name server answered in time")
     case EAI_MEMORY:
-      throw AMQPError(.shortage, "look up '\(host)'", "there are no descriptors or memory left for it")
+      throw AMQPError(
+        .resourceShortage, operation: "look up '\(host)'",
+        detail: "there are no descriptors or memory left for it")
     case let code:
-      throw AMQPError(.unresolvable, "look up '\(host)'", unsafe String(cString: gai_strerror(code)))
+      throw AMQPError(
+        .unresolvable, operation: "look up '\(host)'", detail: unsafe String(cString: gai_strerror(code)))
     }
   }
 

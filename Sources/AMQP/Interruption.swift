@@ -95,10 +95,10 @@ package enum Interruption {
       while true {
         let count = unsafe poll(entries.baseAddress, 2, deadline.pollTimeoutMilliseconds)
         if count < 0 && errno == EINTR { continue }
-        guard count >= 0 else { throw AMQPError(code: errno, .lost, operation) }
+        guard count >= 0 else { throw AMQPError(errno: errno, kind: .connectionLost, operation: operation) }
         guard count > 0, unsafe entries[1].revents != 0 else { return }
         guard interrupt == requestDescriptor, !requestDeadline.hasPassed else {
-          throw AMQPError(.interrupted, operation, "a signal arrived")
+          throw AMQPError(.interrupted, operation: operation, detail: "a signal arrived")
         }
         // The grace period starts here.
         let ready = unsafe poll(

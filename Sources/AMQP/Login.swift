@@ -58,20 +58,24 @@ struct Login: ~Copyable {
     case (AMQP_CONNECTION_OPEN_OK_METHOD, .awaitingOpenOK): state = .done
     case (AMQP_CONNECTION_START_METHOD, _), (AMQP_CONNECTION_TUNE_METHOD, _),
       (AMQP_CONNECTION_OPEN_OK_METHOD, _), (AMQP_CONNECTION_SECURE_METHOD, _):
-      throw AMQPError(.protocolViolation, "log in", "the broker sent an unexpected answer")
+      throw AMQPError(.protocolViolation, operation: "log in", detail: "the broker sent an unexpected answer")
     default: return false
     }
     return true
   }
 
   private mutating func handleStart(_ start: amqp_connection_start_t) throws(AMQPError) {
-    guard unsafe (start.version_major, start.version_minor) == (0, 9) else { throw Self.otherProtocol }
+    guard unsafe (start.version_major, start.version_minor) == (0, 9) else {
+      throw Self.protocolMismatchError
+    }
     let properties = unsafe FieldTable(start.server_properties)
     serverVersion =
       ["product", "version"].compactMap { properties[$0]?.text }.joined(separator: " ").sanitized
     let mechanism = address.mechanism.rawValue
     guard unsafe start.mechanisms.text.split(separator: " ").contains(mechanism[...]) else {
-      throw AMQPError(.accessRefused, "log in", "the broker does not offer the log-in mechanism \(mechanism)")
+      throw AMQPError(
+        .accessRefused, operation: "log in",
+        detail: "the broker does not offer the log-in mechanism \(mechanism)")
     }
   }
 
@@ -84,12 +88,12 @@ struct Login: ~Copyable {
     guard !isPipelined else {
       // The broker would end the connection, and some take three seconds for that.
       if (channelMax, frameMax) == sent { return }
-      throw AMQPError(.unavailable, "log in", "the broker has lower limits")
+      throw AMQPError(.unavailable, operation: "log in", detail: "the broker has lower limits")
     }
     guard channelMax > 1 else {
       throw AMQPError(
-        .unavailable, "log in",
-        "the broker allows one channel per connection (channel_max), but workq needs two")
+        .unavailable, operation: "log in",
+        detail: "the broker allows one channel per connection (channel_max), but workq needs two")
     }
     heartbeatSeconds = min(heartbeatSeconds, serverHeartbeatSeconds)
   }
@@ -131,7 +135,7 @@ struct Login: ~Copyable {
     ]
   }
 
-  static var otherProtocol: AMQPError {
-    AMQPError(.noBroker, "log in", "the server there does not use AMQP 0-9-1")
+  static var protocolMismatchError: AMQPError {
+    AMQPError(.noBroker, operation: "log in", detail: "the server there does not use AMQP 0-9-1")
   }
 }

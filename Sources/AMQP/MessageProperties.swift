@@ -91,8 +91,8 @@ extension Message.Properties {
     let size = try headerFrameSize()
     guard size > most else { return }
     throw AMQPError(
-      .tooLarge, AMQPError.publishOperation,
-      "the headers have \(size) bytes, but the maximum is \(most): a frame has \(frameMax) bytes, "
+      .tooLarge, operation: AMQPError.publishOperation,
+      detail: "the headers have \(size) bytes, but the maximum is \(most): a frame has \(frameMax) bytes, "
         + "and the broker needs \(frameMax - most) of them for headers that it adds")
   }
 
@@ -134,6 +134,7 @@ extension AMQPError {
     guard let text, text.utf8.count > maxShortStringLength, case let count = text.octets.count,
       count > maxShortStringLength
     else { return }
-    throw AMQPError(.tooLarge, "send", "\(what()) has \(count) bytes, \(maxShortStringLength) at most")
+    throw AMQPError(
+      .tooLarge, operation: "send", detail: "\(what()) has \(count) bytes, \(maxShortStringLength) at most")
   }
 }

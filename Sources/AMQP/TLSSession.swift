@@ -36,7 +36,7 @@ final class TLSSession {
     serverName = settings.serverName ?? address.host
     guard let context = unsafe SSL_CTX_new(TLS_client_method()), let session = unsafe SSL_new(context),
       let written = unsafe BIO_new(BIO_s_mem())
-    else { throw Self.outOfMemory }
+    else { throw Self.outOfMemoryError }
     unsafe (self.context, self.ssl, self.writeBIO) = (context, session, written)
     unsafe SSL_set0_wbio(session, written)
     try configure()
@@ -75,7 +75,8 @@ final class TLSSession {
       // Without a name OpenSSL would accept any certificate.
       guard !serverName.isEmpty, unsafe X509_VERIFY_PARAM_set1_host(parameters, serverName, 0) == 1 else {
         throw AMQPError(
-          .tls, "connect", "the broker's certificate cannot be verified without a valid host name")
+          .tls, operation: "connect",
+          detail: "the broker's certificate cannot be verified without a valid host name")
       }
     }
     unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
@@ -97,7 +98,7 @@ final class TLSSession {
     }
     try file.checkReadable()
     guard unsafe SSL_CTX_load_verify_locations(context, file.cString, nil) == 1 else {
-      throw AMQPError(.badFile, "connect", "'\(file)' contains no CA certificates (PEM)")
+      throw AMQPError(.badFile, operation: "connect", detail: "'\(file)' contains no CA certificates (PEM)")
     }
   }
 
@@ -106,7 +107,8 @@ final class TLSSession {
     try certificate.checkReadable()
     try key.checkReadable()
     guard unsafe SSL_use_certificate_chain_file(ssl, certificate.cString) == 1 else {
-      throw AMQPError(.badFile, "connect", "'\(certificate)' contains no certificate (PEM)")
+      throw AMQPError(
+        .badFile, operation: "connect", detail: "'\(certificate)' contains no certificate (PEM)")
     }
     // Otherwise OpenSSL would ask for a pass phrase at the terminal, which cron does not have.
     unsafe SSL_set_default_passwd_cb(ssl) { _, _, _, wasAsked in
@@ -127,14 +129,14 @@ final class TLSSession {
       isEncrypted
       ? "is encrypted, and workq cannot ask for the pass phrase; to decrypt it, use 'openssl pkey'"
       : isOthers ? "is not the key of '\(certificate)'" : "contains no key (PEM)"
-    throw AMQPError(.badFile, "connect", "'\(key)' \(reason)")
+    throw AMQPError(.badFile, operation: "connect", detail: "'\(key)' \(reason)")
   }
 
   // MARK: The handshake
 
   /// Begins the handshake on a connected socket, which the caller keeps and closes.
   func beginHandshake(on descriptor: Int32) throws(AMQPError) {
-    guard let socket = unsafe BIO_new_socket(descriptor, BIO_NOCLOSE) else { throw Self.outOfMemory }
+    guard let socket = unsafe BIO_new_socket(descriptor, BIO_NOCLOSE) else { throw Self.outOfMemoryError }
     unsafe SSL_set0_rbio(ssl, socket)
     unsafe SSL_set_connect_state(ssl)
     self.descriptor = descriptor
@@ -146,15 +148,20 @@ final class TLSSession {
     switch perform("connect", { unsafe SSL_do_handshake(ssl) }) {
     case .transferred: return true
     case .wouldBlock where !deadline.hasPassed: return false
-    case .wouldBlock: throw AMQPError(.noBroker, "connect", "the TLS handshake had no answer in time")
+    case .wouldBlock:
+      throw AMQPError(.noBroker, operation: "connect", detail: "the TLS handshake had no answer in time")
     case .endOfStream, .failed:
-      if let problem = verificationFailureReason { throw AMQPError(.tls, "connect", problem) }
+      if let problem = verificationFailureReason {
+        throw AMQPError(.tls, operation: "connect", detail: problem)
+      }
       let end = "the server closed the connection during the TLS handshake"
-      throw refusal("connect") ?? AMQPError(.noBroker, "connect", end)
+      throw handshakeError(operation: "connect") ?? AMQPError(.noBroker, operation: "connect", detail: end)
     }
   }
 
-  private static var outOfMemory: AMQPError { AMQPError(.shortage, "connect", "no memory is left for TLS") }
+  private static var outOfMemoryError: AMQPError {
+    AMQPError(.resourceShortage, operation: "connect", detail: "no memory is left for TLS")
+  }
 
   // MARK: Bytes
 
@@ -229,22 +236,26 @@ final class TLSSession {
       // An end without close_notify is accepted: the frames tell whether the data is complete.
       let isEnd = lastErrorCode == 0 || ERR_GET_REASON(lastErrorCode) == SSL_R_UNEXPECTED_EOF_WHILE_READING
       return isEnd
-        ? .endOfStream : .failed(AMQPError(.lost, operation, "TLS failed: \(Self.reason(lastErrorCode))"))
+        ? .endOfStream
+        : .failed(
+          AMQPError(
+            .connectionLost, operation: operation,
+            detail: "TLS failed: \(Self.reasonText(for: lastErrorCode))"))
     }
   }
 
   // MARK: Reasons
 
   /// Why the peer refused TLS; nil when the last failure was something else.
-  func refusal(_ operation: String) -> AMQPError? {
+  func handshakeError(operation: String) -> AMQPError? {
     let (code, hasCertificate) = (lastErrorCode, settings.certificateFile != nil)
     guard code != 0, ERR_GET_LIB(code) == ERR_LIB_SSL else { return nil }
-    let text = Self.reason(code)
+    let text = Self.reasonText(for: code)
     let explanation: String
     switch ERR_GET_REASON(code) {
     case SSL_R_WRONG_VERSION_NUMBER, SSL_R_HTTP_REQUEST, SSL_R_HTTPS_PROXY_REQUEST:
       // Also a proxy whose broker is not ready.
-      return AMQPError(.noBroker, operation, "the server there does not use TLS")
+      return AMQPError(.noBroker, operation: operation, detail: "the server there does not use TLS")
     case SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_TLSV1_ALERT_PROTOCOL_VERSION, SSL_R_VERSION_TOO_LOW:
       explanation = "workq supports TLS 1.2 and 1.3, but the broker supports neither"
     case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE where !hasCertificate,
@@ -256,10 +267,10 @@ final class TLSSession {
     case SSL_R_UNEXPECTED_EOF_WHILE_READING: return nil
     default: explanation = "TLS failed: \(text)"
     }
-    return AMQPError(.tls, operation, explanation)
+    return AMQPError(.tls, operation: operation, detail: explanation)
   }
 
-  private static func reason(_ code: UInt) -> String {
+  private static func reasonText(for code: UInt) -> String {
     unsafe ERR_reason_error_string(code).map { unsafe String(cString: $0) } ?? "error \(code)"
   }
 
@@ -276,6 +287,8 @@ extension FilePath {
   /// Throws `badFile` if this process may not read the file.
   fileprivate func checkReadable() throws(AMQPError) {
     guard unsafe access(cString, R_OK) != 0 else { return }
-    throw AMQPError(.badFile, "connect", "cannot read '\(self)': \(unsafe String(cString: strerror(errno)))")
+    throw AMQPError(
+      .badFile, operation: "connect",
+      detail: "cannot read '\(self)': \(unsafe String(cString: strerror(errno)))")
   }
 }

@@ -67,7 +67,7 @@ struct Transport: ~Copyable {
   var hasBufferedInput: Bool { dialer == nil && tls?.hasBufferedInput == true }
 
   /// Why TLS ended the connection, if the peer gave a reason.
-  func refusal(_ operation: String) -> AMQPError? { tls?.refusal(operation) }
+  func tlsHandshakeError(operation: String) -> AMQPError? { tls?.handshakeError(operation: operation) }
 
   mutating func read(into buffer: UnsafeMutableRawBufferPointer) -> IOResult {
     if let dialer, let result = dial(dialer) { return result }
@@ -80,7 +80,8 @@ struct Transport: ~Copyable {
       case EINTR: continue
       case EAGAIN: return .wouldBlock
       case ECONNRESET: return .endOfStream
-      default: return .failed(AMQPError(code: errno, .lost, "read from the broker"))
+      default:
+        return .failed(AMQPError(errno: errno, kind: .connectionLost, operation: "read from the broker"))
       }
     }
   }
@@ -106,7 +107,7 @@ struct Transport: ~Copyable {
       switch errno {
       case EINTR: continue
       case EAGAIN: return .wouldBlock
-      default: return .failed(AMQPError(code: errno, .lost, "send to the broker"))
+      default: return .failed(AMQPError(errno: errno, kind: .connectionLost, operation: "send to the broker"))
       }
     }
   }

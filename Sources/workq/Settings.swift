@@ -37,7 +37,7 @@ struct Settings: Equatable {
 
 extension Settings {
   /// Runs code that uses one of the brokers; its errors get the brokers' addresses.
-  func locatingErrors(at brokers: BrokerList, _ body: () throws -> Void) throws {
+  func withBrokerLocationInErrors(_ brokers: BrokerList, body: () throws -> Void) throws {
     do {
       try body()
     } catch let error as AMQPError {
@@ -82,7 +82,7 @@ extension Settings {
       retryTimeout: .zero)
     // What a broker has answered says more than that others cannot be reached.
     var answer: AMQPError?
-    try locatingErrors(at: brokers) {
+    try withBrokerLocationInErrors(brokers) {
       while true {
         var link: Connection
         do { link = try uplink.open() } catch { throw answer ?? error }
@@ -96,7 +96,7 @@ extension Settings {
         } catch let error as AMQPError where error.isTransient && isRepeatable() {
           (uplink.connection, answer) = (link, error)
           guard uplink.handleDisconnect(error) != nil else { throw error }
-          console.debug("\(error.sentence); trying the next broker")
+          console.debug("\(error.fullDescription); trying the next broker")
         }
       }
     }

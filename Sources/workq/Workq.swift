@@ -25,21 +25,21 @@ enum Workq {
         try subcommand.run(settings)
       }
     } catch let failure as Failure {
-      exit(failure, output)
+      exit(with: failure, output: output)
     } catch let error as AMQPError {
-      exit(Failure(error, at: ConnectionSettings.hostName), output)
+      exit(with: Failure(error, at: ConnectionSettings.hostName), output: output)
     } catch let error as SignalSetupError {
-      exit(Failure(error, at: ConnectionSettings.hostName), output)
+      exit(with: Failure(error, at: ConnectionSettings.hostName), output: output)
     } catch {
-      exit(Failure(.software, "\(error)"), output)
+      exit(with: Failure(.software, message: "\(error)"), output: output)
     }
   }
 
   /// Reports why: on stderr, and with `--json` on stdout, too.
-  private static func exit(_ failure: Failure, _ output: OutputSettings) -> Never {
+  private static func exit(with failure: Failure, output: OutputSettings) -> Never {
     let message = failure.message.withoutPasswords
-    output.console.error(message, failure.code)
-    if output.isJSON { output.console.print([.error: message, .code: failure.code]) }
-    Glibc.exit(failure.code)
+    output.console.error(message, failure.exitCode)
+    if output.isJSON { output.console.print([.error: message, .code: failure.exitCode]) }
+    Glibc.exit(failure.exitCode)
   }
 }

@@ -76,7 +76,9 @@ import Testing
     for size in [5000, 130_990, 131_072, 1_000_000] {
       var message = Message(body: [2])
       message.properties.headers = ["h": .text(String(repeating: "x", count: size))]
-      #expect(throws: AMQPError(.tooLarge, "publish", "the headers are larger than a frame")) {
+      #expect(
+        throws: AMQPError(.tooLarge, operation: "publish", detail: "the headers are larger than a frame")
+      ) {
         try append(message, to: &writer)
       }
       #expect(writer.unsentByteCount == count)
@@ -113,7 +115,8 @@ import Testing
     for _ in 1...2 {
       let tookSome = writer.flush(to: &transport)
       #expect(!tookSome)
-      #expect(writer.failure == AMQPError(.lost, "send to the broker", "Broken pipe"))
+      #expect(
+        writer.failure == AMQPError(.connectionLost, operation: "send to the broker", detail: "Broken pipe"))
       #expect(writer.unsentByteCount == 8)
     }
   }

@@ -27,7 +27,7 @@ import Testing
       for: silent[0], events: POLLIN, interruptedBy: request, until: .after(.milliseconds(10)),
       operation: "test")
     #expect(!Interruption.hasInterruptedRequests)
-    #expect(throws: AMQPError(.interrupted, "test", "a signal arrived")) {
+    #expect(throws: AMQPError(.interrupted, operation: "test", detail: "a signal arrived")) {
       try Interruption.wait(
         for: silent[0], events: POLLIN, interruptedBy: request, until: .never, operation: "test")
     }

@@ -94,7 +94,7 @@ import Testing
   ) throws {
     let feed = try Feed(isPipelined: true)
     try feed.receive(Self.start())
-    let refusal = AMQPError(.unavailable, "log in", "the broker has lower limits")
+    let refusal = AMQPError(.unavailable, operation: "log in", detail: "the broker has lower limits")
     var error: AMQPError?
     do {
       try feed.receive(Self.tune(channelMax: channelMax, frameMax: frameMax))
@@ -134,20 +134,20 @@ import Testing
   func `refuses to log in when the broker does not offer the mechanism`(isPipelined: Bool) throws {
     let feed = try Feed(isPipelined: isPipelined, mechanism: .external)
     let expected = AMQPError(
-      .accessRefused, "log in", "the broker does not offer the log-in mechanism EXTERNAL")
+      .accessRefused, operation: "log in", detail: "the broker does not offer the log-in mechanism EXTERNAL")
     #expect(throws: expected) { try feed.receive(Self.start()) }
   }
 
   @Test func `refuses a broker that speaks AMQP 0-8`() throws {
     let feed = try Feed(isPipelined: false)
-    #expect(throws: Login.otherProtocol) { try feed.receive(Self.start(version: [8, 0])) }
+    #expect(throws: Login.protocolMismatchError) { try feed.receive(Self.start(version: [8, 0])) }
   }
 
   @Test(arguments: [tune(), openOK, start() + start(), start() + openOK])
   func `reports a broker reply that is out of order`(bytes: [UInt8]) throws {
     let feed = try Feed(isPipelined: false)
     let expected = AMQPError(
-      .protocolViolation, "log in", "the broker sent an unexpected answer")
+      .protocolViolation, operation: "log in", detail: "the broker sent an unexpected answer")
     #expect(throws: expected) { try feed.receive(bytes) }
   }
 }

@@ -113,10 +113,12 @@ import Testing
   @Test(arguments: (replies + "\n" + misleading).split(separator: "\n").filter { !$0.hasPrefix("#") })
   func `maps the broker's reply code and text to the kind of error`(line: Substring) throws {
     let parts = line.split(separator: " ", maxSplits: 2).map { String($0) }
-    let error = AMQPError(code: try #require(UInt16(parts[0])), parts[2], "test")
+    let error = AMQPError(replyCode: try #require(UInt16(parts[0])), replyText: parts[2], operation: "test")
     #expect("\(error.kind)" == parts[1])
     let isMissing = parts[2].hasPrefix("NOT_FOUND - no queue ")
-    #expect(error == AMQPError(error.kind, "test", isMissing ? "there is no such queue" : parts[2]))
+    #expect(
+      error
+        == AMQPError(error.kind, operation: "test", detail: isMissing ? "there is no such queue" : parts[2]))
   }
 
   /// RabbitMQ shortens a text to 255 bytes.
@@ -133,16 +135,16 @@ import Testing
   {
     let parts = line.split(separator: " ", maxSplits: 2).map { String($0) }
     let code = try #require(UInt16(parts[0]))
-    let whole = AMQPError(code: code, parts[2], "test").reason
+    let whole = AMQPError(replyCode: code, replyText: parts[2], operation: "test").reason
     // Behind the name much, little or nothing of the text is left.
     for length in [100, 180, 255] {
       let text = parts[2].replacing("'mail'", with: "'\(String(repeating: "m", count: length))'")
-      let error = AMQPError(code: code, Self.shortened(text), "test")
+      let error = AMQPError(replyCode: code, replyText: Self.shortened(text), operation: "test")
       #expect("\(error.kind)" == parts[1], "\(text)")
       let reason = error.reason
       if case .mismatch(let mismatch) = reason {
         #expect(mismatch.property == "durable")
-        #expect(mismatch.value == nil || reason == whole)
+        #expect(mismatch.currentValue == nil || reason == whole)
       } else {
         #expect(reason == whole, "\(text)")
       }
@@ -155,22 +157,23 @@ import Testing
         "NOT_ALLOWED - number of channels opened (3) has reached the negotiated channel_max (2)",
         .channelLimit
       ),
-      ("PRECONDITION_FAILED - message size 2000 is larger than configured max size 1000", .messageLimit),
-      ("INTERNAL_ERROR - Feature `f` is deprecated.", .deprecated),
+      ("PRECONDITION_FAILED - message size 2000 is larger than configured max size 1000", .messageSizeLimit),
+      ("INTERNAL_ERROR - Feature `f` is deprecated.", .deprecatedFeature),
       ("PRECONDITION_FAILED - invalid arg 'x-max-age' for queue 'q'", .invalidProperty("x-max-age")),
-      ("INTERNAL_ERROR", .crash), ("PRECONDITION_FAILED - unknown delivery tag 77", nil), ("", nil),
+      ("INTERNAL_ERROR", .internalError), ("PRECONDITION_FAILED - unknown delivery tag 77", nil), ("", nil),
       ("no 'invalid arg 'x-max-age'", nil),
     ] as [(String, AMQPError.Reason?)])
   func `reads from a text what the kind of error does not say`(text: String, reason: AMQPError.Reason?) {
-    #expect(AMQPError(.accessRefused, "test", text).reason == reason)
+    #expect(AMQPError(.accessRefused, operation: "test", detail: text).reason == reason)
   }
 
   @Test func `a failure to reach any broker of a list is transient when that of one broker is`() throws {
     let nobody = try Address.parseList("amqp://127.0.0.1:1,amqps://127.0.0.1:1?cacertfile=/nowhere")
     let errors = [
-      AMQPError(.unreachable, "connect", "no answer"), AMQPError(.badFile, "connect", "no such file"),
+      AMQPError(.unreachable, operation: "connect", detail: "no answer"),
+      AMQPError(.badFile, operation: "connect", detail: "no such file"),
     ]
-    let error = AMQPError(Array(zip(nobody, errors)).map { (address: $0, error: $1) })
+    let error = AMQPError(combining: Array(zip(nobody, errors)).map { (address: $0, error: $1) })
     #expect(error.kind == .unreachable)
     #expect(error.isTransient)
   }

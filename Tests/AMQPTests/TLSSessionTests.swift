@@ -216,7 +216,7 @@ import Testing
       writer.append(Self.pattern(100_000))
       _ = writer.flush(to: &transport)
     }
-    #expect(writer.failure?.kind == .lost)
+    #expect(writer.failure?.kind == .connectionLost)
   }
 
   @Test func `does not resume a TLS session`() throws {
@@ -238,7 +238,8 @@ import Testing
     let tls = try TLSSession(for: Address(), settings: Address.TLSSettings())
     try tls.beginHandshake(on: ours)
     try expect(tls.continueHandshake(by: .after(.seconds(60))), equals: false)
-    let expected = AMQPError(.noBroker, "connect", "the TLS handshake had no answer in time")
+    let expected = AMQPError(
+      .noBroker, operation: "connect", detail: "the TLS handshake had no answer in time")
     #expect(throws: expected) { try tls.continueHandshake(by: .now) }
   }
 }

@@ -16,7 +16,7 @@ import Testing
   private static func text(for arguments: [String]) throws -> String {
     let invocation = try Invocation.parse([Completions.request] + arguments)
     guard case .print(let text) = invocation else {
-      throw Failure(.software, "this prints nothing: \(arguments)")
+      throw Failure(.software, message: "this prints nothing: \(arguments)")
     }
     return text
   }

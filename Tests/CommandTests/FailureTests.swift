@@ -31,7 +31,7 @@ import Testing
     ),
   ])
   func `the advice about a refusal depends on what the broker refuses`(reason: String, advice: String) {
-    let hint = Failure.hint(AMQPError(.accessRefused, "test", reason))
+    let hint = Failure.hint(for: AMQPError(.accessRefused, operation: "test", detail: reason))
     #expect(hint?.contains(advice) == true, "\(hint ?? "none")")
   }
 }

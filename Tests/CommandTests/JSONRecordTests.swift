@@ -9,7 +9,7 @@ import WorkQueue
 @Suite(.units) struct JSONRecordTests {
   private let template = TaskTemplate(properties: Message.Properties(), routingKey: "default")
 
-  private func envelope(_ line: String, _ template: TaskTemplate? = nil) throws(JSONRecord.Invalid)
+  private func envelope(_ line: String, _ template: TaskTemplate? = nil) throws(JSONRecord.ParseError)
     -> Envelope
   {
     var ids = MessageIDGenerator()
@@ -18,7 +18,7 @@ import WorkQueue
   }
 
   private func reason(_ line: String, _ template: TaskTemplate? = nil) -> String? {
-    do throws(JSONRecord.Invalid) {
+    do throws(JSONRecord.ParseError) {
       _ = try envelope(line, template)
       return nil
     } catch {
@@ -186,7 +186,7 @@ import WorkQueue
   @Test func `says that a line is not UTF-8`() {
     var ids = MessageIDGenerator()
     for bytes in [[0xe9], Array("{\"body\": \"é".utf8) + [0xe9] + Array("\"}".utf8)] as [[UInt8]] {
-      let error = #expect(throws: JSONRecord.Invalid.self) {
+      let error = #expect(throws: JSONRecord.ParseError.self) {
         try JSONRecord.parseEnvelope(bytes, template: template, messageIDs: &ids)
       }
       #expect(error?.reason.hasPrefix("not UTF-8: convert it") == true)
@@ -335,7 +335,7 @@ import WorkQueue
         case 2: random.damaged(record, in: .random(in: 1...4, using: &random), by: record)
         default: random.damaged(record, in: .random(in: 1...4, using: &random))
         }
-      do throws(JSONRecord.Invalid) {
+      do throws(JSONRecord.ParseError) {
         let envelope = try JSONRecord.parseEnvelope(line, template: template, messageIDs: &ids)
         accepted[kind] += 1
         let hasTime = envelope.message.properties.expiration.map { Int($0) != nil } ?? true

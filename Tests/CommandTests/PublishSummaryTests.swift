@@ -12,7 +12,8 @@ import Testing
     return tally.failure(at: "h:1/v", isBatch: isBatch)
   }
 
-  private let lost = AMQPError(.lost, "read from the broker", "the broker closed the connection")
+  private let lost = AMQPError(
+    .connectionLost, operation: "read from the broker", detail: "the broker closed the connection")
 
   @Test func `reports no failure when all tasks are published or spooled`() {
     for path in [\PublishTally.publishedCount, \PublishTally.spooledCount] {
@@ -23,7 +24,8 @@ import Testing
 
   @Test func `the exit status is 3 for a partly published batch, otherwise that of the first failure`() {
     let refuse: (inout PublishTally) -> Void = {
-      $0.recordFailure(recordNumber: 2, error: AMQPError(.invalid, "publish", "full"))
+      $0.recordFailure(
+        recordNumber: 2, error: AMQPError(.invalidMessage, operation: "publish", detail: "full"))
     }
     let refused = failure(refuse)
     #expect(refused?.status == .dataError)
@@ -32,12 +34,14 @@ import Testing
       $0.publishedCount = 7
       refuse(&$0)
     }
-    #expect(partly?.status == .partial)
+    #expect(partly?.status == .partiallyPublished)
     #expect(partly?.message == "h:1/v: 7 published, 1 not: record 2 (full)")
-    for (kind, status) in [(.notFound, .configuration), (.timedOut, .temporary)]
+    for (kind, status) in [(.notFound, .configuration), (.timedOut, .temporaryFailure)]
       as [(AMQPError.Kind, workq.ExitStatus)]
     {
-      let found = failure { $0.recordFailure(recordNumber: 1, error: AMQPError(kind, "publish", "so")) }
+      let found = failure {
+        $0.recordFailure(recordNumber: 1, error: AMQPError(kind, operation: "publish", detail: "so"))
+      }
       #expect(found?.status == status)
     }
   }
@@ -45,7 +49,8 @@ import Testing
   @Test func `the summary names the cause, the remedy and the first record that was not read`() {
     let ended = failure {
       $0.abortError = .broker(lost)
-      $0.recordFailure(recordNumber: 1, error: AMQPError(.lost, "publish", "gone"))
+      $0.recordFailure(
+        recordNumber: 1, error: AMQPError(.connectionLost, operation: "publish", detail: "gone"))
       $0.firstUnreadRecordNumber = 2
     }
     #expect(ended?.status == .unavailable)
@@ -59,10 +64,12 @@ import Testing
   }
 
   @Test func `the advice for a missing exchange differs from that for a missing queue`() {
-    let exchange = Failure(AMQPError(.notFound, "publish", "NOT_FOUND - no exchange 'x'"), at: "h")
+    let exchange = Failure(
+      AMQPError(.notFound, operation: "publish", detail: "NOT_FOUND - no exchange 'x'"), at: "h")
     #expect(exchange.message.contains("check the exchange's name"))
     #expect(!exchange.message.contains("declare"))
-    let queue = Failure(AMQPError(.notFound, "publish to queue 'q'", "it does not exist"), at: "h")
+    let queue = Failure(
+      AMQPError(.notFound, operation: "publish to queue 'q'", detail: "it does not exist"), at: "h")
     #expect(queue.message.contains("to create a queue, use 'workq declare'"))
   }
 }

@@ -7,7 +7,7 @@ import Testing
 @testable import workq
 
 @Suite(.units) struct PublishTallyTests {
-  private let full = AMQPError(.invalid, "publish", "full")
+  private let full = AMQPError(.invalidMessage, operation: "publish", detail: "full")
 
   private func tally(_ failures: [(Int, AMQPError)]) -> PublishTally {
     var tally = PublishTally()
@@ -27,21 +27,25 @@ import Testing
   }
 
   @Test func `lists failed records by reason`() {
-    let tally = tally([(1, full), (2, AMQPError(.invalid, "publish", "bad")), (3, full)])
+    let tally = tally([
+      (1, full), (2, AMQPError(.invalidMessage, operation: "publish", detail: "bad")), (3, full),
+    ])
     #expect(tally.failureSummary == "records 1, 3 (full); record 2 (bad)")
     #expect(tally.firstError == .broker(full))
   }
 
   @Test func `lists ten reasons, and counts the failures with other reasons`() {
-    let tally = tally((1...13).map { ($0, AMQPError(.invalid, "publish", "reason \($0)")) })
+    let tally = tally(
+      (1...13).map { ($0, AMQPError(.invalidMessage, operation: "publish", detail: "reason \($0)")) })
     #expect(tally.failureSummary.hasSuffix("record 10 (reason 10); 3 more for other reasons"))
     #expect(tally.failedCount == 13)
   }
 
   @Test func `reports the first unreadable input`() {
     var tally = PublishTally()
-    tally.recordReadFailure(of: .standardInput, error: AMQPError(.badFile, "read stdin", "it broke"))
-    tally.recordReadFailure(of: .file("a"), error: AMQPError(.badFile, "read 'a'", "gone"))
+    tally.recordReadFailure(
+      of: .standardInput, error: AMQPError(.badFile, operation: "read stdin", detail: "it broke"))
+    tally.recordReadFailure(of: .file("a"), error: AMQPError(.badFile, operation: "read 'a'", detail: "gone"))
     #expect(tally.readFailure?.message == "cannot read stdin: it broke")
     #expect(tally.readFailure?.status == .ioError)
   }

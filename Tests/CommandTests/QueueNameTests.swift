@@ -6,7 +6,7 @@ import Testing
 @Suite(.units) struct QueueNameTests {
   @Test(arguments: ["mail", "my queue", "O'Brien", "workers'", "注文　一", "amq.gen-x", "a:b/c%d", "👩‍🔧"])
   func `accepts the names that people give`(name: String) {
-    #expect(QueueName.objection(to: name) == nil)
+    #expect(QueueName.validationError(for: name) == nil)
   }
 
   @Test(arguments: [
@@ -22,6 +22,8 @@ import Testing
     (String(repeating: "é", count: 128), "has 256 bytes"),
   ])
   func `names the character that does not belong into a name`(name: String, reason: String) {
-    #expect(QueueName.objection(to: name)?.contains(reason) == true, "\(QueueName.objection(to: name) ?? "")")
+    #expect(
+      QueueName.validationError(for: name)?.contains(reason) == true,
+      "\(QueueName.validationError(for: name) ?? "")")
   }
 }

@@ -6,8 +6,8 @@ import Testing
 
 @Suite(.units) struct SpoolReportTests {
   @Test func `rejected tasks are numbered by their position in the file that was set aside`() {
-    let tooLarge = AMQPError(.invalid, "publish", "too large")
-    let unroutable = AMQPError(.unroutable, "publish", "unroutable")
+    let tooLarge = AMQPError(.invalidMessage, operation: "publish", detail: "too large")
+    let unroutable = AMQPError(.unroutable, operation: "publish", detail: "unroutable")
     #expect(SpoolReport.describeRejections([tooLarge]) == "the broker refused 1 task: record 1 (too large)")
     #expect(
       SpoolReport.describeRejections([tooLarge, unroutable, tooLarge])

@@ -19,7 +19,8 @@ import Testing
   }
 
   private let system: ScriptedEnvironment = ScriptedEnvironment()
-  private let lost: AMQPError = AMQPError(.lost, "publish", "the connection was lost")
+  private let lost: AMQPError = AMQPError(
+    .connectionLost, operation: "publish", detail: "the connection was lost")
   /// The numbers of the calls in the order in which they have ended.
   private var endedNumbers: [Int] = []
   /// The numbers and the ends of the calls that were reported in order.
@@ -109,9 +110,10 @@ import Testing
     var calls = tracker(
       request(1), .invalidRecord(reason: "no JSON"), request(3, delay: .seconds(10)), request(4))
     let tasks = takeTasks(from: &calls)
-    let full = AMQPError(.unavailable, "publish", "full")
+    let full = AMQPError(.unavailable, operation: "publish", detail: "full")
     calls.handleResult(of: tasks[1], error: full)
-    calls.handleResult(of: tasks[0], error: AMQPError(.unroutable, "publish", "unroutable"))
+    calls.handleResult(
+      of: tasks[0], error: AMQPError(.unroutable, operation: "publish", detail: "unroutable"))
     let reasons: [PendingCall.UnpublishedReason] = [
       .missingQueue("q"), .invalidRecord(reason: "no JSON"), .delayTooLong, .publishFailed(full),
     ]
@@ -157,7 +159,7 @@ import Testing
     var calls = tracker(request(1), request(2), request(3), concurrency: 2)
     calls.handleResult(of: takeTasks(from: &calls)[0], error: nil)
     calls.handleDisconnect()
-    let unreachable = AMQPError(.unreachable, "connect", "connection refused")
+    let unreachable = AMQPError(.unreachable, operation: "connect", detail: "connection refused")
     calls.abandonOpenCalls(because: unreachable)
     #expect(orderedEnds == [.lost(unreachable, mayRun: true), .lost(unreachable, mayRun: false)])
     #expect(calls.firstUnreadRecord == 3)

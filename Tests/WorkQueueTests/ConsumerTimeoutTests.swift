@@ -5,7 +5,9 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct ConsumerTimeoutTests {
-  private func error(_ detail: String) -> AMQPError { AMQPError(.preconditionFailed, "use", detail) }
+  private func error(_ detail: String) -> AMQPError {
+    AMQPError(.preconditionFailed, operation: "use", detail: detail)
+  }
 
   @Test func `learns the consumer timeout from the broker's error text`() {
     var timeout = ConsumerTimeout()
@@ -40,7 +42,8 @@ import Testing
     for value in ["soon", "-1"] {
       #expect(timeout.learn(from: error("acknowledgement: Timeout value used: \(value) ms")) == nil)
     }
-    let other = AMQPError(.lost, "read", "acknowledgement Timeout value used: 1 ms")
+    let other = AMQPError(
+      .connectionLost, operation: "read", detail: "acknowledgement Timeout value used: 1 ms")
     #expect(timeout.learn(from: other) == nil)
     #expect(timeout.limit == .seconds(1800))
   }

@@ -47,16 +47,17 @@ import Testing
       // Before the task is sent: other queues, or another connection.
       (.timedOut, false, 1, false, .tryNextSlot), (.unavailable, false, 2, false, .tryNextSlot),
       (.locked, false, 3, false, .fail), (.locked, false, 3, true, .restart),
-      (.lost, false, 3, false, .restart),
+      (.connectionLost, false, 3, false, .restart),
       (.accessRefused, false, 1, false, .restart), (.preconditionFailed, false, 1, true, .fail),
       // Afterwards: the next machine tries.
-      (.timedOut, true, 1, false, .fail), (.lost, true, 1, false, .fail), (.lost, true, 1, true, .restart),
+      (.timedOut, true, 1, false, .fail), (.connectionLost, true, 1, false, .fail),
+      (.connectionLost, true, 1, true, .restart),
       (.unsupported, true, 1, true, .fail),
     ] as [(AMQPError.Kind, Bool, Int, Bool, OncePublisher.Recovery)])
   func `after an error uses other queues, begins again, or fails`(
     kind: AMQPError.Kind, ownsLock: Bool, slot: Int, retries: Bool, next: OncePublisher.Recovery
   ) {
-    let error = AMQPError(kind, "declare queue 'q'", "")
+    let error = AMQPError(kind, operation: "declare queue 'q'", detail: "")
     #expect(
       OncePublisher.Recovery(after: error, ownsLock: ownsLock, slot: slot, isRetryEnabled: retries) == next)
   }

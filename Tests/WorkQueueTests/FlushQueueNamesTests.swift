@@ -6,12 +6,15 @@ import Testing
 
 @Suite(.units) struct FlushQueueNamesTests {
   private let taken = AMQPError(
-    code: 406, "PRECONDITION_FAILED - inequivalent arg 'x-expires' for queue 'workq.flush.3' in vhost '/'", ""
+    replyCode: 406,
+    replyText: "PRECONDITION_FAILED - inequivalent arg 'x-expires' for queue 'workq.flush.3' in vhost '/'",
+    operation: ""
   )
-  private let forbidden = AMQPError(code: 403, "ACCESS_REFUSED - access to queue 'workq.flush.3' refused", "")
+  private let forbidden = AMQPError(
+    replyCode: 403, replyText: "ACCESS_REFUSED - access to queue 'workq.flush.3' refused", operation: "")
 
   @Test func `tries each name of a fixed set once while other clients have them`() {
-    let crash = AMQPError(code: 541, "INTERNAL_ERROR", "")
+    let crash = AMQPError(replyCode: 541, replyText: "INTERNAL_ERROR", operation: "")
     for collision in [taken, crash] {
       var names = FlushQueueNames(workQueue: "mail", firstSlot: 3)
       var tried = [names.current]
@@ -33,8 +36,10 @@ import Testing
 
   @Test func `tries no other name when the broker has no quorum queues or no room for a queue`() {
     let refusals = [
-      AMQPError(code: 540, "NOT_IMPLEMENTED - quorum queues", ""),
-      AMQPError(code: 406, "PRECONDITION_FAILED - cannot declare queue 'x': queue limit is reached", ""),
+      AMQPError(replyCode: 540, replyText: "NOT_IMPLEMENTED - quorum queues", operation: ""),
+      AMQPError(
+        replyCode: 406, replyText: "PRECONDITION_FAILED - cannot declare queue 'x': queue limit is reached",
+        operation: ""),
     ]
     for refusal in refusals {
       var names = FlushQueueNames(workQueue: "mail")

@@ -56,7 +56,7 @@ import Testing
         case .nack where options.usesConfirms: .unavailable
         case .nack: nil  // nobody hears of it
         case .back: .unroutable
-        case .close: .invalid
+        case .close: .invalidMessage
         }
       #expect(replies[number] == [expected], "message \(number)")
     }
@@ -75,7 +75,7 @@ import Testing
     for _ in 1...3 {
       try outbox.connector.connect()
       while !outbox.connector.isOpen { _ = try outbox.nextResult() }
-      let delay = outbox.handleDisconnect(AMQPError(.lost, "read", "cut"))
+      let delay = outbox.handleDisconnect(AMQPError(.connectionLost, operation: "read", detail: "cut"))
       // The third attempt in a row would wait for a second at least.
       try #expect(#require(delay) <= .milliseconds(500))
     }
@@ -113,7 +113,7 @@ import Testing
 
   @Test func `copies need no turn when their connection is lost and none waits`() {
     let settler = WorkerFixture().settler
-    settler.publisher.handleDisconnect(AMQPError(.lost, "read", "cut")) { _ in }
+    settler.publisher.handleDisconnect(AMQPError(.connectionLost, operation: "read", detail: "cut")) { _ in }
     settler.advancePublishes()
     #expect(settler.nextDeadline == .never)
   }

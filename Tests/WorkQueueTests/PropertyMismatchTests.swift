@@ -39,15 +39,16 @@ import Testing
   func `reads the property and its value from a 406 error`(
     reason: String, property: String, value: String?
   ) throws {
-    let error = AMQPError(.preconditionFailed, "declare", "PRECONDITION_FAILED - \(reason)")
+    let error = AMQPError(
+      .preconditionFailed, operation: "declare", detail: "PRECONDITION_FAILED - \(reason)")
     let mismatch = try #require(error.mismatch)
     #expect(mismatch.property == property)
-    #expect(mismatch.value == value)
+    #expect(mismatch.currentValue == value)
   }
 
   @Test func `reads no mismatch from other errors of the broker`() {
     for reason in ["PRECONDITION_FAILED - unknown delivery tag 77", "", "inequivalent arg 'x"] {
-      #expect(AMQPError(.preconditionFailed, "declare", reason).mismatch == nil)
+      #expect(AMQPError(.preconditionFailed, operation: "declare", detail: reason).mismatch == nil)
     }
   }
 }

@@ -9,7 +9,7 @@ import Testing
   private var target: QueueSetup.Target { .delayQueue(waiting) }
 
   private func error(_ kind: AMQPError.Kind, _ detail: String = "") -> AMQPError {
-    AMQPError(kind, "declare", detail)
+    AMQPError(kind, operation: "declare", detail: detail)
   }
 
   private var missing: AMQPError { error(.notFound) }

@@ -51,9 +51,11 @@ struct ScriptedPublisher: SpoolPublisher {
 
 /// A spool in a temporary directory, with the events that were reported about it.
 final class SpoolFixture {
-  static let queueFull: AMQPError = AMQPError(.unavailable, "publish", "the queue is full")
-  static let unreachable: AMQPError = AMQPError(.unreachable, "connect", "connection refused")
-  static let lost: AMQPError = AMQPError(.lost, "publish", "the connection was lost")
+  static let queueFull: AMQPError = AMQPError(.unavailable, operation: "publish", detail: "the queue is full")
+  static let unreachable: AMQPError = AMQPError(
+    .unreachable, operation: "connect", detail: "connection refused")
+  static let lost: AMQPError = AMQPError(
+    .connectionLost, operation: "publish", detail: "the connection was lost")
 
   let scratch: Scratch
   let system: ScriptedEnvironment = ScriptedEnvironment()

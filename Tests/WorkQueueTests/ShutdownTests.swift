@@ -5,7 +5,8 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct ShutdownTests {
-  private static let failure = StopReason.failure(AMQPError(.accessRefused, "publish", "no"))
+  private static let failure = StopReason.failure(
+    AMQPError(.accessRefused, operation: "publish", detail: "no"))
 
   @Test(
     arguments: [

@@ -61,7 +61,7 @@ import Testing
       return heldBack
     }
 
-    func mayReconnectAtOnce(after error: AMQPError) -> Bool { error.kind == .lost }
+    func mayReconnectAtOnce(after error: AMQPError) -> Bool { error.kind == .connectionLost }
     mutating func recordReconnect() { reconnectCount += 1 }
     mutating func didFinishFirstReplay() {}
     mutating func recordSpooled(_ tasks: [PublishTask]) { spooledCount += tasks.count }
@@ -145,7 +145,7 @@ import Testing
   }
 
   @Test func `an error that no later attempt can overcome ends the publish`() throws {
-    let error = AMQPError(.preconditionFailed, "declare", "other properties")
+    let error = AMQPError(.preconditionFailed, operation: "declare", detail: "other properties")
     publisher.respond = { _ in .giveUp(error) }
     try publish("a1", "a2")
     #expect(input.endError == error)
@@ -185,7 +185,7 @@ import Testing
 
   @Test func `the waiting limit does not hide an error that no later attempt can overcome`() throws {
     try spool.add(["a1"])
-    let error = AMQPError(.protocolViolation, "read from the broker", "it sent nonsense")
+    let error = AMQPError(.protocolViolation, operation: "read from the broker", detail: "it sent nonsense")
     publisher.alarm = { error }
     try expect(publish("a2", unlessWaiting: 1), equals: .finished)
     #expect(input.endError == error)

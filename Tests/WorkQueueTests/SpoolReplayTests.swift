@@ -9,8 +9,8 @@ import Testing
 @Suite(.alone) final class SpoolReplayTests {
   private let spool: SpoolFixture
   private var publisher: ScriptedPublisher = ScriptedPublisher()
-  private let tooLarge: AMQPError = AMQPError(.tooLarge, "publish", "too large")
-  private let timeout: AMQPError = AMQPError(.timedOut, "publish", "no confirm")
+  private let tooLarge: AMQPError = AMQPError(.tooLarge, operation: "publish", detail: "too large")
+  private let timeout: AMQPError = AMQPError(.timedOut, operation: "publish", detail: "no confirm")
 
   init() throws {
     spool = try SpoolFixture()
@@ -42,7 +42,7 @@ import Testing
 
   @Test func `sends nothing to a broker that blocks publishers`() throws {
     try spool.add(["a1"])
-    let alarm = AMQPError(.unavailable, "publish", "the broker blocks publishers")
+    let alarm = AMQPError(.unavailable, operation: "publish", detail: "the broker blocks publishers")
     publisher.alarm = { alarm }
     try expect(flush().brokerError, equals: alarm)
     #expect(publisher.sent == [])
@@ -67,7 +67,7 @@ import Testing
 
   @Test func `reports once that a missing permission keeps tasks in the spool`() throws {
     try spool.add(["a1"], ["b1"])
-    let forbidden = AMQPError(.accessRefused, "declare", "no")
+    let forbidden = AMQPError(.accessRefused, operation: "declare", detail: "no")
     publisher.respond = { $0 == "a1" ? .fail(forbidden) : .confirm }
     try flush()
     #expect(spool.events == [.keepingTasks(because: forbidden)])

@@ -49,12 +49,16 @@ import Testing
     #expect(first.count == 5)
     tasks.handleResult(of: first[0], error: nil)
     let flight = (first + self.flight(&tasks)).sorted { $0.number < $1.number }
-    tasks.handleResult(of: flight[1], error: AMQPError(.unavailable, "publish", "the queue is full"))
-    tasks.handleResult(of: flight[2], error: AMQPError(.invalid, "publish", "too large"))
-    tasks.handleResult(of: flight[3], error: AMQPError(.unavailable, "publish", "the queue is full"))
+    tasks.handleResult(
+      of: flight[1], error: AMQPError(.unavailable, operation: "publish", detail: "the queue is full"))
+    tasks.handleResult(
+      of: flight[2], error: AMQPError(.invalidMessage, operation: "publish", detail: "too large"))
+    tasks.handleResult(
+      of: flight[3], error: AMQPError(.unavailable, operation: "publish", detail: "the queue is full"))
     tasks.handleResult(of: flight[4], error: nil)
     // Whatever the error: the task is not refused.
-    tasks.handleAbandonedTask(flight[5], error: AMQPError(.protocolViolation, "publish", "?"))
+    tasks.handleAbandonedTask(
+      flight[5], error: AMQPError(.protocolViolation, operation: "publish", detail: "?"))
     let results = tasks.changedSegments
     tasks.beginNextGroup()
     #expect(results.map(\.segment) == ["1", "3"])
@@ -68,7 +72,7 @@ import Testing
     // Somebody must hear of what does not pass by itself.
     #expect(tasks.persistentError == nil)
     tasks.add([task("forbidden")], of: "6")
-    let forbidden = AMQPError(.accessRefused, "declare", "no")
+    let forbidden = AMQPError(.accessRefused, operation: "declare", detail: "no")
     for task in self.flight(&tasks) { tasks.handleResult(of: task, error: forbidden) }
     #expect(tasks.persistentError == forbidden)
     #expect(tasks.blockedDestinations[["", "forbidden"]] == "no")
@@ -80,7 +84,7 @@ import Testing
     tasks.add([task("q"), task("q")], of: "1")
     #expect(flight(&tasks).count == 1)
     #expect(tasks.onlyUnconfirmedDestination == ["", "q"])
-    tasks.block(["", "q"], because: AMQPError(.timedOut, "publish", "no answer"))
+    tasks.block(["", "q"], because: AMQPError(.timedOut, operation: "publish", detail: "no answer"))
     #expect(tasks.changedSegments.isEmpty)
     tasks.beginNextGroup()
     for segment in ["2", "3"] { tasks.add([task("q")], of: segment) }

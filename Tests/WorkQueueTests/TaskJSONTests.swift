@@ -58,18 +58,18 @@ import Testing
   @Test func `writes the body and a delimiter, and refuses a body that contains the delimiter`() {
     #expect(line([0x61, 0], format: .lines) == [0x61, 0, 0x0a])
     #expect(line([0x61, 0x0a], format: .null) == [0x61, 0x0a, 0])
-    #expect(TaskFormat.lines.objection(to: [0x61, 0]) == nil)
-    #expect(TaskFormat.lines.objection(to: [0x0a, 0x61])?.description.contains("newline") == true)
-    #expect(TaskFormat.null.objection(to: [0, 0])?.description.contains("NUL byte") == true)
-    #expect(TaskFormat.jsonl.objection(to: [0, 0x0a, 0]) == nil)
+    #expect(TaskFormat.lines.validationError(for: [0x61, 0]) == nil)
+    #expect(TaskFormat.lines.validationError(for: [0x0a, 0x61])?.description.contains("newline") == true)
+    #expect(TaskFormat.null.validationError(for: [0, 0])?.description.contains("NUL byte") == true)
+    #expect(TaskFormat.jsonl.validationError(for: [0, 0x0a, 0]) == nil)
   }
 
   @Test func `a body that ends with the delimiter gets no second one`() {
     for (format, delimiter) in [(TaskFormat.lines, 0x0a), (.null, 0)] as [(TaskFormat, UInt8)] {
       #expect(line([0x61, delimiter], format: format) == [0x61, delimiter])
       #expect(line([delimiter], format: format) == [delimiter])
-      #expect(format.objection(to: [0x61, delimiter]) == nil)
-      #expect(format.objection(to: [0x61, delimiter, delimiter]) != nil)
+      #expect(format.validationError(for: [0x61, delimiter]) == nil)
+      #expect(format.validationError(for: [0x61, delimiter, delimiter]) != nil)
     }
   }
 }

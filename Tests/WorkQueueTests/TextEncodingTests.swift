@@ -12,13 +12,13 @@ import Testing
   func `recognises the first line of text that is not UTF-8`(encoding: String.Encoding, name: String) throws {
     let text = try #require("resize Käse.png\nx\n".data(using: encoding))
     let line = Array(text.prefix { $0 != 0x0a })
-    #expect(TextEncoding.objection(toFirst: line)?.hasPrefix("\(name) text: convert it") == true)
+    #expect(TextEncoding.unreadableReason(firstLine: line)?.hasPrefix("\(name) text: convert it") == true)
   }
 
   @Test(arguments: ["", "a", "é\0", "a\0b", "a\0b\0c", "\0a\0b", "a\0\0b", "\0\0\0\0", "resize Käse.png\r"])
   func `accepts UTF-8, Latin-1 and records with single NUL bytes`(line: String) {
-    #expect(TextEncoding.objection(toFirst: Array(line.utf8)) == nil)
-    #expect(TextEncoding.objection(toFirst: line.unicodeScalars.map { UInt8($0.value) }) == nil)
+    #expect(TextEncoding.unreadableReason(firstLine: Array(line.utf8)) == nil)
+    #expect(TextEncoding.unreadableReason(firstLine: line.unicodeScalars.map { UInt8($0.value) }) == nil)
   }
 
   @Test(arguments: ["x\0y\0\r\0", "\0x\0y\0\r\0", "x\0y\0"])
@@ -32,7 +32,7 @@ import Testing
       (Array("%PDF-1.7".utf8), "pdftotext"),
     ] as [([UInt8], String)])
   func `recognises files that are no text`(start: [UInt8], remedy: String) {
-    #expect(TextEncoding.objection(toFirst: start)?.contains(remedy) == true)
+    #expect(TextEncoding.unreadableReason(firstLine: start)?.contains(remedy) == true)
   }
 
   @Test func `converts a list in UTF-16 that head(1) has cut, and none with a line in ASCII`() throws {

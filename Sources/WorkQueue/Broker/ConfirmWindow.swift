@@ -115,12 +115,16 @@ struct ConfirmWindow<Item: PendingPublish> {
     guard accepted else {
       return (
         parcel,
-        AMQPError(.unavailable, AMQPError.publishOperation, "the queue is full or temporarily unavailable")
+        AMQPError(
+          .unavailable, operation: AMQPError.publishOperation,
+          detail: "the queue is full or temporarily unavailable")
       )
     }
     if let risk = parcel.authorizationKey { confirmedAuthorizationKeys.insert(risk) }
     guard let reason = takeReturn(matching: parcel) else { return (parcel, nil) }
-    return (parcel, AMQPError(.unroutable, AMQPError.publishOperation, "unroutable: \(reason)"))
+    return (
+      parcel, AMQPError(.unroutable, operation: AMQPError.publishOperation, detail: "unroutable: \(reason)")
+    )
   }
 
   /// Removes a `basic.return` of a message that equals this one, and returns its reason.

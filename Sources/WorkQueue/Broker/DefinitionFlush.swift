@@ -114,7 +114,7 @@ final class DefinitionFlush {
   }
 
   private func waitForDeadline(after error: AMQPError) {
-    options.logVerbose("waiting until the broker has written the new queue to disk: \(error.sentence)")
+    options.logVerbose("waiting until the broker has written the new queue to disk: \(error.fullDescription)")
     connection?.close(within: .zero)
     disconnect(entering: .waitingForDeadline)
   }
@@ -170,7 +170,7 @@ struct FlushQueueNames {
       return true
     }
     // Another client has the queue (406), or is deleting the queue (404, 541).
-    let isCollision = error.mismatch != nil || error.kind == .notFound || error.reason == .crash
+    let isCollision = error.mismatch != nil || error.kind == .notFound || error.reason == .internalError
     guard isCollision, remainingSlotCount > 0 else { return false }
     remainingSlotCount -= 1
     slot = (slot + 1) % Self.slotCount

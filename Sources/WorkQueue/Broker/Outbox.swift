@@ -141,13 +141,15 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     }
     if connector.newQueues?.advance() == true { nextFlushAt = .past }
     let reason = "the broker has not confirmed the task in time"
-    guard confirmDeadline.hasPassed, let error = connector.connection?.timeout(options.operation, reason)
+    guard confirmDeadline.hasPassed,
+      let error = connector.connection?.timeoutError(operation: options.operation, reason: reason)
     else {
       return nil
     }
     guard let silent = backlog.abandonUnresponsiveDestination() else { throw error }
     assert(!silent.isEmpty, "an unresponsive queue must have at least the message whose confirm is late")
-    let doubtful = AMQPError(error.kind, error.operation, error.detail + "; the task may have arrived")
+    let doubtful = AMQPError(
+      error.kind, operation: error.operation, detail: error.detail + "; the task may have arrived")
     for parcel in silent { results.append((parcel, parcel.sentAt == .never ? error : doubtful)) }
     nextFlushAt = .past
     return results.popFirst()
@@ -196,7 +198,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
       parcel.destinationState.backoff.isQueueMissing = true
       for target in requiredQueues(of: parcel) { connector.knownQueues.forget(target) }
       return backlog.reinsert(parcel)
-    case .invalid, .tooLarge: connector.recordSuccess()
+    case .invalidMessage, .tooLarge: connector.recordSuccess()
     default: break
     }
     results.append(result)
@@ -222,8 +224,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     backlog.requeueUnconfirmed()
     let removed = backlog.removeUnsent { $0 === parcel }
     assert(removed.count == 1, "the message that closed the channel must have been in the backlog once")
-    let kind = error.kind == .preconditionFailed ? .invalid : error.kind
-    handleResult((parcel, AMQPError(kind, error.operation, error.detail)))
+    let kind = error.kind == .preconditionFailed ? .invalidMessage : error.kind
+    handleResult((parcel, AMQPError(kind, operation: error.operation, detail: error.detail)))
   }
 
   // MARK: Connections

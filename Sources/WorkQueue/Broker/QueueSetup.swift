@@ -80,7 +80,8 @@ package final class QueueSetup {
       return ResolvedQueue(name: name, event: refusal == nil ? .created(queue: name) : nil, isNew: true)
     case .existing(let name):
       if try exists(name) { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
-      throw .failed(AMQPError(.notFound, "inspect queue '\(name)'", "queue '\(name)' does not exist"))
+      throw .failed(
+        AMQPError(.notFound, operation: "inspect queue '\(name)'", detail: "queue '\(name)' does not exist"))
     case .failedQueue(let name):
       if try exists(name) { return ResolvedQueue(name: name) }
       var found = try declareQuorumOrClassic(

@@ -73,7 +73,7 @@ package struct ReconnectingConnection: ~Copyable {
         return connection
       } catch { try startNextAttempt(after: error) }
     }
-    throw AMQPError(connectErrors)
+    throw AMQPError(combining: connectErrors)
   }
 
   /// Starts to connect to the next broker that has not refused it.
@@ -88,7 +88,7 @@ package struct ReconnectingConnection: ~Copyable {
       } catch { connectErrors.append((address, error)) }
       (brokerCursor, self.isPipelined) = (brokerCursor + 1, pipelinesLogin)
     }
-    throw AMQPError(connectErrors)
+    throw AMQPError(combining: connectErrors)
   }
 
   /// Goes on after an attempt that failed: step by step if it was the log-in, or with the next broker.
@@ -114,7 +114,7 @@ package struct ReconnectingConnection: ~Copyable {
   mutating func recover(from error: AMQPError) throws(AMQPError) {
     guard isOpen else { return try startNextAttempt(after: error) }
     guard let question = knownQueues.pendingRequest else { throw error }
-    let error = AMQPError(error.kind, question.operation, error.detail)
+    let error = AMQPError(error.kind, operation: question.operation, detail: error.detail)
     guard [.unsupported, .unavailable].contains(error.kind) else { throw error }
     // The broker does not only refuse the question: it closes the connection. The next question follows the log-in, and
     // the answer must outlast that.

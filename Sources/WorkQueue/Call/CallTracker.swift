@@ -198,7 +198,7 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   }
 
   private mutating func abandon(_ call: PendingCall, because error: AMQPError) {
-    let mayHaveBeenSent = [.lost, .timedOut, .interrupted].contains(error.kind)
+    let mayHaveBeenSent = [.connectionLost, .timedOut, .interrupted].contains(error.kind)
     finish(call, with: .lost(error, mayRun: call.mayRun || call.isPublished || mayHaveBeenSent))
   }
 

@@ -31,7 +31,7 @@ struct ControlListener {
   mutating func handleDisconnect(_ error: AMQPError?) {
     // It carries tasks: what may have ended it is not tried again. The broker also closes a connection that opens too many
     // channels.
-    if let error, !pendingRequests.isEmpty && error.refusesRequest || error.reason == .channelLimit {
+    if let error, !pendingRequests.isEmpty && error.isCausedByRequest || error.reason == .channelLimit {
       disable(reason: error.detail)
     }
     (controlQueueName, pendingRequests, startTime) = ("", [], .never)

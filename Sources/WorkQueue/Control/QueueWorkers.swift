@@ -105,7 +105,7 @@ package struct QueueWorkers: Sendable {
       }
       if error.kind == .notFound { consumerCount = 0 }
     case .channelClosed(let error, _):
-      throw AMQPError(error.kind, "ask the workers of '\(queue)'", error.detail)
+      throw AMQPError(error.kind, operation: "ask the workers of '\(queue)'", detail: error.detail)
     default: break
     }
     return nil
@@ -121,7 +121,8 @@ package struct QueueWorkers: Sendable {
     var fleets: [String: QueueWorkers] = [:]
     if let queue {
       guard let status = try link.status(ofQueue: queue) else {
-        throw AMQPError(.notFound, "ask the workers of '\(queue)'", "there is no such queue")
+        throw AMQPError(
+          .notFound, operation: "ask the workers of '\(queue)'", detail: "there is no such queue")
       }
       fleets[queue, default: QueueWorkers(queue: queue)].consumerCount = Int(status.consumerCount)
     }
@@ -149,8 +150,8 @@ package struct QueueWorkers: Sendable {
       fleets.values.allSatisfy({ $0.replies.isEmpty && $0.unresponsiveConsumerCount > 0 })
     {
       throw AMQPError(
-        .unavailable, queue.map { "ask the workers of '\($0)'" } ?? "ask all workers",
-        "the broker blocks publishers (\(reason)), so workers get no requests")
+        .unavailable, operation: queue.map { "ask the workers of '\($0)'" } ?? "ask all workers",
+        detail: "the broker blocks publishers (\(reason)), so workers get no requests")
     }
     return fleets.values.sorted { $0.queue < $1.queue }
   }

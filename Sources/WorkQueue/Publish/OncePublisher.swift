@@ -68,7 +68,7 @@ package struct OncePublisher: ~Copyable {
         let isSent = ownsLock && error.kind == .timedOut && outbox.isBlocked
         guard next != .fail, !isSent else { throw error }
         // A broker that was connected, and has nothing of the task, is tried again in any case.
-        let least = !ownsLock && error.isOfOpenConnection ? Self.minRetryTimeout : .zero
+        let least = !ownsLock && error.isTransientAfterLogin ? Self.minRetryTimeout : .zero
         outbox.setReconnectTimeout(retryFor.map { max($0, least) })
         // Another broker, if there is one, may reach what this one does not.
         let pause = outbox.handleRequestFailure(error)
@@ -77,7 +77,7 @@ package struct OncePublisher: ~Copyable {
         if next == .tryNextSlot {
           // These do not answer, are on a node that is down, or stay locked.
           slot += 1
-          logVerbose("\(error.sentence); trying again with other queues")
+          logVerbose("\(error.fullDescription); trying again with other queues")
         } else {
           guard let pause else { throw error }
           slot = DeduplicationToken.slots.lowerBound
@@ -98,7 +98,7 @@ package struct OncePublisher: ~Copyable {
 
     /// With `retries`, the user has asked to try again: only then is a task sent again that may have been sent.
     init(after error: AMQPError, ownsLock: Bool, slot: Int, isRetryEnabled retries: Bool) {
-      let concernsQueues = !ownsLock && error.isOfOpenConnection && error.kind != .lost
+      let concernsQueues = !ownsLock && error.isTransientAfterLogin && error.kind != .connectionLost
       if concernsQueues, slot < DeduplicationToken.slots.upperBound {
         self = .tryNextSlot
       } else {
@@ -151,10 +151,14 @@ package struct OncePublisher: ~Copyable {
         outbox.watch(on: &loop)
         loop.wait(until: outbox.nextDeadline)
       }
-      throw AMQPError(.lost, AMQPError.publishOperation, "the broker has closed the connection")
+      throw AMQPError(
+        .connectionLost, operation: AMQPError.publishOperation, detail: "the broker has closed the connection"
+      )
     } catch {
-      guard [.lost, .timedOut].contains(error.kind) else { throw error }
-      throw AMQPError(error.kind, AMQPError.publishOperation, "\(error.detail); the task may have arrived")
+      guard [.connectionLost, .timedOut].contains(error.kind) else { throw error }
+      throw AMQPError(
+        error.kind, operation: AMQPError.publishOperation,
+        detail: "\(error.detail); the task may have arrived")
     }
   }
 
@@ -172,5 +176,7 @@ package struct OncePublisher: ~Copyable {
 
 extension AMQPError {
   /// Whether a broker that was connected does not answer, cannot use a queue for now, or is gone.
-  fileprivate var isOfOpenConnection: Bool { [.lost, .timedOut, .unavailable, .locked].contains(kind) }
+  fileprivate var isTransientAfterLogin: Bool {
+    [.connectionLost, .timedOut, .unavailable, .locked].contains(kind)
+  }
 }

@@ -77,8 +77,10 @@ package struct Publisher: ~Copyable {
         // A refusal shows that it reads messages, too.
         case .confirmed, .channelClosed: return
         case .blocked(let reason):
-          throw AMQPError(.unavailable, options.operation, "the broker blocks publishers: \(reason)")
-        case nil: throw connection.timeout(options.operation, "the broker does not answer")
+          throw AMQPError(
+            .unavailable, operation: options.operation, detail: "the broker blocks publishers: \(reason)")
+        case nil:
+          throw connection.timeoutError(operation: options.operation, reason: "the broker does not answer")
         default: break
         }
       }
@@ -104,7 +106,7 @@ package struct Publisher: ~Copyable {
           else { throw error }
           try scheduleReconnect(after: error)
         } catch {
-          let reason = AMQPError(error.kind, error.operation, error.detail + doubt)
+          let reason = AMQPError(error.kind, operation: error.operation, detail: error.detail + doubt)
           for task in outbox.shutDownNow() { source.handleAbandonedTask(task, error: reason) }
           assert(outbox.inDoubtCount == 0, "no task may stay in flight after the publisher has given up")
           throw error
@@ -148,7 +150,7 @@ package struct Publisher: ~Copyable {
       try handleResult(of: task, error: error, source: &source)
     }
     while let answer = outbox.replies.popFirst() { source.handleReply(answer) }
-    let answersEnd = source.expireOverdueCalls { obstacle }
+    let answersEnd = source.expireOverdueCalls { unconfirmedError }
     if source.hasFinishedAllCalls { return true }
     if case .end = item, outbox.isIdle, !options.receivesReplies { return true }
     if item == nil, outbox.hasRoom { return false }
@@ -164,14 +166,15 @@ package struct Publisher: ~Copyable {
   }
 
   /// Why the broker has not confirmed a task yet.
-  private var obstacle: AMQPError {
+  private var unconfirmedError: AMQPError {
     guard let connection = outbox.connection, connection.isOpen else {
-      return lastError ?? AMQPError(.unreachable, "connect", "no answer in time")
+      return lastError ?? AMQPError(.unreachable, operation: "connect", detail: "no answer in time")
     }
     if let declined = lastNackReason, outbox.unconfirmedCount == 0 {
-      return AMQPError(.unavailable, options.operation, declined)
+      return AMQPError(.unavailable, operation: options.operation, detail: declined)
     }
-    return connection.timeout(options.operation, "the broker has not confirmed the task in time")
+    return connection.timeoutError(
+      operation: options.operation, reason: "the broker has not confirmed the task in time")
   }
 
   /// Sends tasks while there is room.
@@ -193,7 +196,7 @@ package struct Publisher: ~Copyable {
   private mutating func handleResult(
     of task: PublishTask, error: AMQPError?, source: inout some TaskSource & ~Copyable
   ) throws(AMQPError) {
-    if let error, error.kind.needsCorrection, !options.allowsMultipleExchanges {
+    if let error, error.kind.isQueueMisconfiguration, !options.allowsMultipleExchanges {
       // All tasks go to this queue.
       outbox.reinsert(task)
       throw error
@@ -240,13 +243,14 @@ package struct Publisher: ~Copyable {
       options.receivesReplies || outbox.backingOffCount == 0 || outbox.pendingCount > outbox.backingOffCount
     let isWaiting = outbox.unconfirmedCount > 0 || (outbox.isOpen && maySend)
     guard !end.hasPassed, !Interruption.hasInterruptedRequests, isWaiting else {
-      throw Self.stopped(by: signal)
+      throw Self.interruptedError(signal: signal)
     }
     return min(end, .after(.milliseconds(100)))
   }
 
   /// Why tasks are not published after a signal to stop.
-  package static func stopped(by signal: Int32) -> AMQPError {
-    AMQPError(.interrupted, AMQPError.publishOperation, "stopped by \(Signals.name(of: signal))")
+  package static func interruptedError(signal: Int32) -> AMQPError {
+    AMQPError(
+      .interrupted, operation: AMQPError.publishOperation, detail: "stopped by \(Signals.name(of: signal))")
   }
 }

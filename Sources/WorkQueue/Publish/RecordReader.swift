@@ -119,8 +119,9 @@ package struct RecordReader: ~Copyable {
     let operation = "read \(input.displayName)"
     let error =
       code == EILSEQ
-      ? AMQPError(.badFile, operation, "only its beginning is UTF-16; save all of it as UTF-8")
-      : AMQPError(code: code, .badFile, operation)
+      ? AMQPError(
+        .badFile, operation: operation, detail: "only its beginning is UTF-16; save all of it as UTF-8")
+      : AMQPError(errno: code, kind: .badFile, operation: operation)
     return .unreadable(input, error)
   }
 

@@ -42,7 +42,7 @@ package enum TextEncoding {
   /// Why the text that begins with this line cannot be read as UTF-8; nil when it can.
   ///
   /// sort(1) puts half a newline of UTF-16 first.
-  package static func objection(toFirst line: [UInt8]) -> String? {
+  package static func unreadableReason(firstLine line: [UInt8]) -> String? {
     if let file = binaryFileSignatures.first(where: { line.starts(with: $0.bytes) }) { return file.objection }
     let name =
       otherByteOrderMarks.first { line.starts(with: $0.bytes) }?.name

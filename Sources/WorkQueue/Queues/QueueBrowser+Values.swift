@@ -42,7 +42,8 @@ extension QueueBrowser {
         _ = try source.nextEvent(within: .milliseconds(20))
       }
       let operation = target == nil ? "get tasks of" : "move from"
-      throw AMQPError(.notFound, "\(operation) queue '\(self.source)'", "there is no such queue")
+      throw AMQPError(
+        .notFound, operation: "\(operation) queue '\(self.source)'", detail: "there is no such queue")
     }
 
     /// For errors.

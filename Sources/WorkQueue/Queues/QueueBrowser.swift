@@ -90,7 +90,7 @@ package final class QueueBrowser {
     do throws(SignalSetupError) {
       return try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
     } catch {
-      throw AMQPError(code: error.cause.code, .systemCall, SignalSetupError.operation)
+      throw AMQPError(errno: error.cause.code, kind: .systemCall, operation: SignalSetupError.operation)
     }
   }
 
@@ -263,7 +263,9 @@ package final class QueueBrowser {
           if outbox.pendingCount == 0 { enqueueTestPublish() }
           return
         }
-        throw AMQPError(.unavailable, AMQPError.publishOperation, "the broker blocks publishers: \(reason)")
+        throw AMQPError(
+          .unavailable, operation: AMQPError.publishOperation,
+          detail: "the broker blocks publishers: \(reason)")
       }
       if outbox.pendingCount == 0 { isAwaitingTestPublish = false }
     } catch {
@@ -274,7 +276,8 @@ package final class QueueBrowser {
       {
         let operation = "read quorum queue '\(options.source)' without permission to publish copies of its "
         throw AMQPError(
-          error.kind, operation + "tasks, because its delivery limit counts each reading", error.detail)
+          error.kind, operation: operation + "tasks, because its delivery limit counts each reading",
+          detail: error.detail)
       }
       if !isAwaitingTestPublish { summary.replacementFailureReason = error.detail }
       (isAwaitingTestPublish, replacementPolicy, unsentReplacements) = (false, nil, Fifo())
@@ -299,7 +302,9 @@ package final class QueueBrowser {
       }
       exitReason =
         exitReason
-        ?? .publishFailed(AMQPError(isMissing ? .notFound : error.kind, options.operationDescription, reason))
+        ?? .publishFailed(
+          AMQPError(
+            isMissing ? .notFound : error.kind, operation: options.operationDescription, detail: reason))
       return keep(original)
     }
     if scan.removeUnacked(original) { pendingAcks.add(original.tag, as: .ack, isResult: true) }

@@ -48,7 +48,9 @@ package final class QueueRegistry {
     } catch {
       // A node has no copy for a moment after another one has died, or if it has joined the cluster later.
       let kind = error.kind == .preconditionFailed ? .unavailable : error.kind
-      guard kind == .notFound else { throw AMQPError(kind, "read queue '\(streamName)'", error.detail) }
+      guard kind == .notFound else {
+        throw AMQPError(kind, operation: "read queue '\(streamName)'", detail: error.detail)
+      }
     }
     list.connection.close()
     return list.relatedQueuesByWorkQueue
@@ -71,7 +73,9 @@ package final class QueueRegistry {
     case .barrierReached: isComplete = true
     case .channelClosed(let error, _): throw error
     case nil where idleDeadline.hasPassed:
-      guard isConsuming, !hasRecords else { throw connection.timeout("read queue '\(Self.streamName)'") }
+      guard isConsuming, !hasRecords else {
+        throw connection.timeoutError(operation: "read queue '\(Self.streamName)'")
+      }
       isComplete = true
     default: return
     }

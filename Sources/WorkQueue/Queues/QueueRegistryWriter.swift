@@ -105,7 +105,7 @@ package final class QueueRegistryWriter {
       try publishMissingRecords(to: list)
     case (_, .channelClosed(let error, _)): throw error
     case (_, nil) where phaseDeadline.hasPassed:
-      throw list.connection.timeout("write to queue '\(QueueRegistry.streamName)'")
+      throw list.connection.timeoutError(operation: "write to queue '\(QueueRegistry.streamName)'")
     default: break
     }
   }

@@ -180,7 +180,7 @@ struct QueueScan {
   }
 
   private func makeError(_ kind: AMQPError.Kind, reason: String) -> AMQPError {
-    AMQPError(kind, "get tasks of queue '\(queue)'", reason)
+    AMQPError(kind, operation: "get tasks of queue '\(queue)'", detail: reason)
   }
 
   // MARK: Consumers

@@ -157,7 +157,7 @@ extension Connection {
       connection = try .open(to: connection.address, options: connection.options)
       // A stream, or a queue with a single active consumer.
       if error.kind == .unsupported { return status }
-      throw AMQPError(.unavailable, error.operation, error.detail)
+      throw AMQPError(.unavailable, operation: error.operation, detail: error.detail)
     }
   }
 
@@ -177,7 +177,7 @@ extension Connection {
         try closeChannel()
         return "stream"
       }
-      throw timeout("consume from queue '\(name)'")
+      throw timeoutError(operation: "consume from queue '\(name)'")
     } catch  where [.notFound, .preconditionFailed].contains(error.kind) {
       return error.queueType
     }

@@ -88,7 +88,7 @@ package final class Command {
     -> ChildProcess
   {
     let body = task.message.body
-    if let objection = objection(to: body) { throw objection }
+    if let objection = validationError(for: body) { throw objection }
     var arguments = arguments
     if options.replacesPlaceholders, case .arguments(let list) = options.program {
       arguments = try Placeholders.expand(arguments: list, body: body).flatMap { $0 + [0] }
@@ -109,7 +109,7 @@ package final class Command {
   ) throws(RunResult) -> ChildProcess {
     let bodies = tasks.map(\.message.body)
     var (input, arguments) = ([UInt8](), arguments)
-    if options.hasBodyOnStdin, bodies.count == 1, format.objection(to: bodies[0]) != nil {
+    if options.hasBodyOnStdin, bodies.count == 1, format.validationError(for: bodies[0]) != nil {
       input = bodies[0]
     } else if options.hasBodyOnStdin {
       input.reserveCapacity(bodies.reduce(0) { $0 + $1.count + 1 })
@@ -133,7 +133,7 @@ package final class Command {
   }
 
   /// Why the command cannot get a body as an argument or a command line; nil when it can, or need not.
-  func objection(to body: [UInt8]) -> RunResult? {
+  func validationError(for body: [UInt8]) -> RunResult? {
     let isShell = options.program == .shell
     guard isShell || options.passesBodyAsArgument || options.replacesPlaceholders else { return nil }
     let what = isShell ? "a command line" : "an argument"

@@ -198,25 +198,25 @@ final class ResultChannel {
       guard partialLine.count > searched else { break }
       var start = 0
       while let end = partialLine[searched...].firstIndex(of: UInt8(ascii: "\n")) {
-        if let complaint = refusal(of: partialLine[start..<end], take) { return complaint }
+        if let complaint = process(line: partialLine[start..<end], accept: take) { return complaint }
         (start, searched) = (end + 1, end + 1)
       }
       partialLine.removeFirst(start)
       if partialLine.count > ResultLine.maxLength(of: partialLine[...]) {
-        return refusal(of: partialLine[...], take)
+        return process(line: partialLine[...], accept: take)
       }
     }
-    return takesRest && !partialLine.isEmpty ? refusal(of: partialLine[...], take) : nil
+    return takesRest && !partialLine.isEmpty ? process(line: partialLine[...], accept: take) : nil
   }
 
-  private func refusal(of line: ArraySlice<UInt8>, _ take: (ResultLine) -> Bool) -> String? {
+  private func process(line: ArraySlice<UInt8>, accept take: (ResultLine) -> Bool) -> String? {
     if let line = ResultLine(line), take(line) { return nil }
     hasRejectedLine = true
-    return Self.complaint(about: line)
+    return Self.errorMessage(forMalformedLine: line)
   }
 
   /// The reason for a malformed line, which quotes it.
-  static func complaint(about line: ArraySlice<UInt8>) -> String {
+  static func errorMessage(forMalformedLine line: ArraySlice<UInt8>) -> String {
     let quoted = ResultLine.sanitised(line, upTo: 80)
     let longest = ResultLine.maxLength(of: line)
     let what = line.count > longest ? "a line of more than \(longest) bytes on" : "no result on"

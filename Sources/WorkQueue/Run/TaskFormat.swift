@@ -13,7 +13,7 @@ package enum TaskFormat: String, Sendable {
   private var delimiter: UInt8 { self == .null ? 0 : UInt8(ascii: "\n") }
 
   /// Why a body cannot be represented in this format; nil when it can.
-  func objection(to body: [UInt8]) -> RunResult? {
+  func validationError(for body: [UInt8]) -> RunResult? {
     guard self != .jsonl, body.dropLast().contains(delimiter) else { return nil }
     let what = self == .null ? "NUL byte" : "newline"
     return .invalidTask("the task contains a \(what), which ends a task in the format '\(rawValue)'")

@@ -42,7 +42,7 @@ extension Connection {
     while let event = try nextEvent(within: deadline.remaining ?? .zero) {
       if case .barrierReached = event, !hasPendingBarrier { return }
     }
-    throw timeout("acknowledge tasks")
+    throw timeoutError(operation: "acknowledge tasks")
   }
 
   /// Gets one more task from a queue: the broker replies after it has processed the acknowledgements sent before.
@@ -61,7 +61,8 @@ extension Connection {
     while let event = try nextEvent(gettingFrom: queue, within: end.remaining ?? timeout) {
       if case .getResponse(let task) = event { return task }
     }
-    throw AMQPError(.timedOut, "get tasks of queue '\(queue)'", "the broker did not answer in time")
+    throw AMQPError(
+      .timedOut, operation: "get tasks of queue '\(queue)'", detail: "the broker did not answer in time")
   }
 
   /// The next event after tasks of a queue were requested; a refusal to deliver them is an error.
@@ -75,9 +76,10 @@ extension Connection {
       event = try nextEvent(within: timeout)
     } catch {
       // For a stream, and for a queue without a leader, the broker closes the connection.
-      throw AMQPError(error.kind, operation, error.detail)
+      throw AMQPError(error.kind, operation: operation, detail: error.detail)
     }
     guard case .channelClosed(let error, _) = event else { return event }
-    throw AMQPError(error.kind == .locked ? .unsupported : error.kind, operation, error.detail)
+    throw AMQPError(
+      error.kind == .locked ? .unsupported : error.kind, operation: operation, detail: error.detail)
   }
 }

@@ -42,8 +42,10 @@ final class BatchRunner: CommandRunner {
 
   func start(_ task: HeldTask) {
     let body = task.message.body
-    if let failure = pool.command.objection(to: body) { return log.recordWithoutRun(failure, for: task) }
-    let fitsFormat = format.objection(to: body) == nil
+    if let failure = pool.command.validationError(for: body) {
+      return log.recordWithoutRun(failure, for: task)
+    }
+    let fitsFormat = format.validationError(for: body) == nil
     // A task with several recorded starts may be a poison message, and must not take other tasks with it.
     let mayBePoison = task.history.recordedStarts > 1
     if fitsFormat, !mayBePoison {

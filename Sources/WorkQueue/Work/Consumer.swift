@@ -341,7 +341,7 @@ final class Consumer: MonitoredConsumer {
     isRefused = !connectionManager.hasConsumed && !error.isTransient
     let isStream = error.kind == .unsupported
     let detail = isStream ? AMQPError.streamDetail : error.detail
-    throw AMQPError(error.kind, "consume from queue '\(queue.name)'", detail)
+    throw AMQPError(error.kind, operation: "consume from queue '\(queue.name)'", detail: detail)
   }
 
   /// Passes the response to a queue method to the part that has sent the request.
@@ -402,7 +402,8 @@ final class Consumer: MonitoredConsumer {
       guard error.isTransient || error.kind == .notFound else { throw error }
       guard queue.orphanCount > 0 else {
         guard error.kind == .notFound else { throw error }
-        throw AMQPError(.notFound, "consume from queue '\(queue.name)'", "there is no such queue")
+        throw AMQPError(
+          .notFound, operation: "consume from queue '\(queue.name)'", detail: "there is no such queue")
       }
       // Orphaned tasks are still running, and their results count if the queue comes back. So keep trying on this connection.
       let delay = connectionManager.connector.scheduleRetry(respectsTimeout: false)

@@ -156,7 +156,7 @@ final class CopyPublisher {
     }
     switch error.kind {
     // The broker or the protocol refuses the message itself, so sending the same message again would not help.
-    case .invalid, .tooLarge:
+    case .invalidMessage, .tooLarge:
       if publish.retriesUntilShutdown, publish.isAwaited, let smaller = publish.withoutOptionalHeaders {
         return emit(.shrunk(smaller))
       }
@@ -193,7 +193,7 @@ final class CopyPublisher {
     }
     let delay = outbox.scheduleRetry(of: publish, after: error)
     let operation = "publish the copy of task \(publish.task.number) to '\(publish.routingKey)'"
-    reportDelay(AMQPError(.preconditionFailed, operation, error.detail), retryDelay: delay)
+    reportDelay(AMQPError(.preconditionFailed, operation: operation, detail: error.detail), retryDelay: delay)
   }
 
   /// Schedules a reconnect after an error of the connection, and ends the publishes that are not sent again.
@@ -205,7 +205,7 @@ final class CopyPublisher {
 
     // A malformed direct reply-to token crashes RabbitMQ's channel, and would do so again. Dropping the valid replies with it
     // loses nothing, because their callers send their calls again.
-    let hasChannelCrashed = error.reason == .crash
+    let hasChannelCrashed = error.reason == .internalError
     let abandonedPublishes = outbox.backlog.removeUnsent { publish in
       !publish.retriesUntilShutdown || (hasChannelCrashed && DirectReply.isToken(publish.queue))
     }
@@ -220,7 +220,7 @@ final class CopyPublisher {
 
   /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a permission.
   private func isFatal(_ error: AMQPError) -> Bool {
-    error.kind.needsCorrection && environment.options.bounds.isBounded
+    error.kind.isQueueMisconfiguration && environment.options.bounds.isBounded
   }
 
   private func fail(with error: AMQPError, emit: (Event) -> Void) {

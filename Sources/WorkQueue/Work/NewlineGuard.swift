@@ -46,7 +46,7 @@ struct NewlineGuard {
     return switch mode {
     case .perTask: true
     // A batch terminates each task, except one that its format cannot represent, which runs alone.
-    case .batch(let format, _, _): format.objection(to: body) != nil
+    case .batch(let format, _, _): format.validationError(for: body) != nil
     case .resident: false
     }
   }

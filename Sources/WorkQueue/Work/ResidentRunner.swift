@@ -56,7 +56,7 @@ final class ResidentRunner: CommandRunner {
   // MARK: Starting
 
   func start(_ task: HeldTask) {
-    if let failure = format.objection(to: task.message.body) {
+    if let failure = format.validationError(for: task.message.body) {
       return log.recordWithoutRun(failure, for: task)
     }
     unassigned.batches.append(task, at: .past)

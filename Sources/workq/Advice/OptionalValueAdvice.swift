@@ -22,7 +22,7 @@ enum OptionalValueAdvice {
     guard settings.operands.isEmpty else {
       return detached.isFollowedByWord ? "\(reading), not part of the task (\(remedy))" : nil
     }
-    guard hasInput else { throw Failure(.usage, "no task given: \(reading) (\(remedy))") }
+    guard hasInput else { throw Failure(.usage, message: "no task given: \(reading) (\(remedy))") }
     return "\(reading), and the task is read from stdin (\(remedy))"
   }
 

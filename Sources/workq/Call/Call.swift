@@ -72,7 +72,7 @@ extension TaskReader: CallSource {
     case .wouldBlock(let descriptor): return .wouldBlock(descriptor: descriptor)
     case .unreadable(_, let error): return .unreadableInput(error)
     case .record(let record):
-      do throws(JSONRecord.Invalid) {
+      do throws(JSONRecord.ParseError) {
         return .task(try makeTask(from: record))
       } catch {
         return .invalidRecord(reason: error.reason)

@@ -82,31 +82,33 @@ final class CallReport {
     if isBatch {
       guard calls.failedCount > 0 || calls.publisherError != nil else { return nil }
       let counts = "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed"
-      guard let end = calls.publisherError else { return Failure(.tasksFailed, counts) }
+      guard let end = calls.publisherError else { return Failure(.tasksFailed, message: counts) }
       let failure = Failure(end, at: location)
       let unread =
         calls.firstUnreadRecord.map { "; \(PublishTally.unreadInputMessage(fromRecord: $0))" } ?? ""
       let noun = calls.failedCount == 1 ? "call" : "calls"
-      return Failure(failure.status, "\(failure.message); \(calls.failedCount) \(noun) failed\(unread)")
+      return Failure(
+        failure.status, message: "\(failure.message); \(calls.failedCount) \(noun) failed\(unread)")
     }
     guard let last = calls.lastEndedCall, let end = last.result, let reason = end.failure else { return nil }
     switch end {
     case .replied:
       // With `--on-exit 0=park`, a status of 0 is a failure, too.
       return Failure(
-        .tasksFailed, code: end.status == 0 ? 1 : end.status,
-        "\(location): the task failed: \(reason)\(end.lastLine)")
-    case .refused(let cause): return Failure(cause.exitStatus, "\(location): \(reason)")
+        .tasksFailed, exitCode: end.status == 0 ? 1 : end.status,
+        message: "\(location): the task failed: \(reason)\(end.lastLine)")
+    case .refused(let cause): return Failure(cause.exitStatus, message: "\(location): \(reason)")
     case .timedOut:
       let time = settings.call.timeout.formatted
       return Failure(
-        .temporary,
-        "\(location): no reply within \(time) (is 'workq work --reply' running for '\(last.queue)'?)")
+        .temporaryFailure,
+        message: "\(location): no reply within \(time) (is 'workq work --reply' running for '\(last.queue)'?)"
+      )
     case .lost(let error, let mayRun):
       let failure = Failure(error, at: location)
       return Failure(
-        error.kind == .lost ? .temporary : failure.status,
-        mayRun ? "\(failure.message); the task may still run" : failure.message)
+        error.kind == .connectionLost ? .temporaryFailure : failure.status,
+        message: mayRun ? "\(failure.message); the task may still run" : failure.message)
     }
   }
 }
@@ -136,7 +138,7 @@ extension PendingCall.Result {
 extension PendingCall.UnpublishedReason {
   var message: String {
     switch self {
-    case .unreadableInput(let error): error.sentence
+    case .unreadableInput(let error): error.fullDescription
     case .invalidRecord(let reason): reason
     case .delayTooLong: "its delay must be shorter than --timeout"
     case .missingQueue(let queue): "there is no queue '\(queue)', so no worker could reply"

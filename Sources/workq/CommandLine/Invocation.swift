@@ -18,7 +18,7 @@ enum Invocation {
     let options = (commonGroups + [.program]).flatMap(\.options)
     var parser = CommandLineParser(arguments: arguments, scanner: OptionScanner(arguments[...], options))
     do throws(UsageError) { return try parser.invocation() } catch {
-      throw Failure(.usage, "\(error.reason) (\(error.advice ?? parser.advice))")
+      throw Failure(.usage, message: "\(error.reason) (\(error.advice ?? parser.advice))")
     }
   }
 }
@@ -81,11 +81,11 @@ private struct CommandLineParser {
     let mayBeOfTask = takesTask && isShort && (!settings.operands.isEmpty || scanner.isInCluster)
     if mayBeOfTask, ["help", "version"].contains(option.long) {
       throw UsageError(
-        "'\(Quoted.plain(scanner.argument))' is an option of workq", use: "put -- before the task")
+        "'\(Quoted.plain(scanner.argument))' is an option of workq", advice: "put -- before the task")
     }
     if option.long == "help" { return Help.text(subcommand, isShort: isShort) }
     do throws(UsageError) { try option.apply(&settings, value) } catch {
-      throw UsageError("--\(option.long): \(error.reason)", use: error.advice)
+      throw UsageError("--\(option.long): \(error.reason)", advice: error.advice)
     }
     given.append(option)
     return settings.answer
@@ -102,7 +102,7 @@ private struct CommandLineParser {
       guard queue == nil, ["--", "--shell", "--fake"].contains(where: arguments.contains) else {
         throw UsageError(
           "unexpected argument '\(Quoted.plain(word))'",
-          use:
+          advice:
             "for a queue, add a command: work \(Quoted.shellWord(word)) -- COMMAND; for a command, put -- before it"
         )
       }
@@ -123,7 +123,7 @@ private struct CommandLineParser {
     case .queueAndTask where words.count > 2:
       throw UsageError("\(name) takes a queue and the id of a task")
     case .fromTo where words.count != 2:
-      throw UsageError("\(name) needs two queues", use: "workq \(name) FROM TO")
+      throw UsageError("\(name) needs two queues", advice: "workq \(name) FROM TO")
     // "-- $COMMAND" with an empty variable must neither fake the work nor pause without end.
     case .command where words.isEmpty && lacksCommand, .queueAndCommand where lacksCommand:
       throw UsageError("there is no command after '--'")

@@ -152,15 +152,15 @@ struct UsageError: Error, Equatable {
   let reason: String
   let advice: String?
 
-  init(_ reason: String, use advice: String? = nil) {
+  init(_ reason: String, advice: String? = nil) {
     self.reason = reason
     self.advice = advice
   }
 }
 
 /// Refuses a command line for this reason.
-func refuse(
-  _ isWrong: Bool, _ reason: @autoclosure () -> String, use advice: String? = nil
+func throwUsageError(
+  if isWrong: Bool, reason: @autoclosure () -> String, advice: String? = nil
 ) throws(UsageError) {
-  if isWrong { throw UsageError(reason(), use: advice) }
+  if isWrong { throw UsageError(reason(), advice: advice) }
 }

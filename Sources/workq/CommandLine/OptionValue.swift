@@ -13,7 +13,8 @@ enum OptionValue {
   ) -> Change {
     { (settings, value) throws(UsageError) in
       let duration = try duration(value, atMost: most)
-      try refuse(aboveZero && duration == .zero, "the time is 0", use: "use more than 0")
+      try throwUsageError(
+        if: aboveZero && duration == .zero, reason: "the time is 0", advice: "use more than 0")
       set(&settings, duration)
     }
   }
@@ -26,7 +27,7 @@ enum OptionValue {
         let isOpen = range.upperBound == Number.max && Number.bitWidth == 64
         throw UsageError(
           "invalid number '\(Quoted.plain(value))'",
-          use: "use \(range.lowerBound) \(isOpen ? "or more" : "to \(range.upperBound)")")
+          advice: "use \(range.lowerBound) \(isOpen ? "or more" : "to \(range.upperBound)")")
       }
       set(&settings, number)
     }
@@ -44,13 +45,13 @@ enum OptionValue {
     _ text: String, atLeast least: Duration = .zero, atMost most: Duration? = nil
   ) throws(UsageError) -> Duration {
     guard let duration = Duration(argument: text) else {
-      throw UsageError("invalid duration '\(Quoted.plain(text))'", use: "use 500ms, 30s, 5m, 2h or 1d")
+      throw UsageError("invalid duration '\(Quoted.plain(text))'", advice: "use 500ms, 30s, 5m, 2h or 1d")
     }
     guard duration >= least else {
-      throw UsageError("'\(text)' is too short", use: "use \(least.formatted) or more")
+      throw UsageError("'\(text)' is too short", advice: "use \(least.formatted) or more")
     }
     if let most, duration > most {
-      throw UsageError("'\(text)' is too long", use: "use \(Int(most / .seconds(86_400))) days at most")
+      throw UsageError("'\(text)' is too long", advice: "use \(Int(most / .seconds(86_400))) days at most")
     }
     return duration
   }
@@ -62,7 +63,7 @@ enum OptionValue {
     if let found = choices.first(where: { $0.word == text }) { return found.choice }
     let values = choices.map(\.word)
     let list = values.dropLast().joined(separator: ", ")
-    throw UsageError("invalid value '\(Quoted.plain(text))'", use: "use \(list) or \(values.last ?? "")")
+    throw UsageError("invalid value '\(Quoted.plain(text))'", advice: "use \(list) or \(values.last ?? "")")
   }
 
   /// "10/s", "90/m", "5/h".
@@ -71,7 +72,7 @@ enum OptionValue {
     let units: [Substring: Duration] = ["s": .seconds(1), "m": .seconds(60), "h": .seconds(3600)]
     guard parts.count == 2, let tasks = Int(parts[0]), (1...1_000_000).contains(tasks),
       let time = units[parts[1]]
-    else { throw UsageError("invalid rate '\(Quoted.plain(text))'", use: "use 10/s, 90/m or 5/h") }
+    else { throw UsageError("invalid rate '\(Quoted.plain(text))'", advice: "use 10/s, 90/m or 5/h") }
     return Throttle.Rate(tasks, in: time)
   }
 
@@ -82,7 +83,7 @@ enum OptionValue {
     let digits = shift > 0 ? number.dropLast() : number[...]
     guard digits.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let size = Int64(digits),
       size <= .max >> shift
-    else { throw UsageError("invalid size '\(Quoted.plain(text))'", use: "use 512, 64k, 16M or 2G") }
+    else { throw UsageError("invalid size '\(Quoted.plain(text))'", advice: "use 512, 64k, 16M or 2G") }
     return size << shift
   }
 
@@ -92,7 +93,7 @@ enum OptionValue {
     let bytes = text.octets
     guard let mark = bytes.firstIndex(where: { "=:".utf8.contains($0) }), (1...255).contains(mark),
       let name = String(validating: bytes[..<mark], as: UTF8.self), let value = fieldValue(bytes[mark...])
-    else { throw UsageError("invalid value '\(Quoted.plain(text))'", use: "use \(forms)") }
+    else { throw UsageError("invalid value '\(Quoted.plain(text))'", advice: "use \(forms)") }
     return FieldTable.Entry(name: name, value: value)
   }
 

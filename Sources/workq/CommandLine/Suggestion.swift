@@ -22,7 +22,7 @@ enum Suggestion {
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.plain(word))'"
     if let synonym = subcommandSynonyms[word.lowercased()] {
-      return UsageError(reason, use: "use 'workq \(synonym)'")
+      return UsageError(reason, advice: "use 'workq \(synonym)'")
     }
     let hint = nearest(to: word, among: Subcommand.names + ["help"]).map { "; did you mean '\($0)'?" } ?? ""
     return UsageError("\(reason)\(hint)")
@@ -34,7 +34,7 @@ enum Suggestion {
     if let synonym = optionSynonyms[name] {
       let synonymName = String(synonym.prefix { $0 != " " })
       if options.contains(where: { $0.names.contains(synonymName) }) {
-        return UsageError(reason, use: "use \(synonym)")
+        return UsageError(reason, advice: "use \(synonym)")
       }
     }
     guard name.hasPrefix("--") else { return UsageError(reason) }

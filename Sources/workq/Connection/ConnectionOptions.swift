@@ -22,7 +22,7 @@ extension OptionGroup {
         .value("host", "host", "Use this host instead of the URL's") { (settings, value) throws(UsageError) in
           guard !value.isEmpty else { throw UsageError("the host name is empty") }
           guard !value.contains("/"), !value.contains("@") else {
-            throw UsageError("this is not a host name or an IP address", use: "for a URL, use --url")
+            throw UsageError("this is not a host name or an IP address", advice: "for a URL, use --url")
           }
           // An IPv6 address is in brackets in a URL.
           let isBracketed = value.hasPrefix("[") && value.hasSuffix("]")

@@ -76,7 +76,7 @@ struct ConnectionSettings: Equatable {
     guard normalized(worker).isDisjoint(with: normalized(addresses.locations)) else { return }
     throw Failure(
       .usage,
-      "cannot use \(addresses.locations), from \(source): this is the command of a worker at "
+      message: "cannot use \(addresses.locations), from \(source): this is the command of a worker at "
         + "\(Quoted.plain(worker)) (to use the worker's broker, start the worker with --pass-url)")
   }
 
@@ -112,7 +112,9 @@ struct ConnectionSettings: Equatable {
   /// The given queues, or that of `queueName()`.
   func queueNames(_ named: [String]) throws -> [String] {
     let names = named.isEmpty ? [queue ?? Environment["WORKQ_QUEUE"] ?? Self.defaultQueue] : named
-    if let objection = names.lazy.compactMap(QueueName.objection).first { throw Failure(.usage, objection) }
+    if let objection = names.lazy.compactMap(QueueName.validationError).first {
+      throw Failure(.usage, message: objection)
+    }
     return names
   }
 
@@ -120,7 +122,8 @@ struct ConnectionSettings: Equatable {
   func newQueueType() throws(Failure) -> DelayQueue.QueueType? {
     guard let name = Environment["WORKQ_QUEUE_TYPE"] else { return nil }
     guard let type = DelayQueue.QueueType(rawValue: name) else {
-      throw Failure(.usage, "WORKQ_QUEUE_TYPE: invalid value '\(Quoted.plain(name))' (use classic or quorum)")
+      throw Failure(
+        .usage, message: "WORKQ_QUEUE_TYPE: invalid value '\(Quoted.plain(name))' (use classic or quorum)")
     }
     return type
   }
@@ -156,14 +159,14 @@ struct ConnectionSettings: Equatable {
       // The other variables belong to all programs, which have parameters of their own.
       return try Address.parseList(text, isShared: urlVariables.dropFirst().contains(source))
     } catch {
-      throw Failure(.usage, "\(source): \(error.detail)")
+      throw Failure(.usage, message: "\(source): \(error.detail)")
     }
   }
 
   /// The addresses with the parts that have options of their own.
   private func applyingOverrides(to given: [Address], password: String?) throws(Failure) -> [Address] {
     guard username == nil || password != nil else {
-      throw Failure(.usage, "--username needs --password-file for the password")
+      throw Failure(.usage, message: "--username needs --password-file for the password")
     }
     return try given.map { (address) throws(Failure) in
       var address = address
@@ -178,7 +181,8 @@ struct ConnectionSettings: Equatable {
       }
       try overrideTLS(of: &address)
       if address.mechanism == .external && address.tls?.certificateFile == nil {
-        throw Failure(.usage, "auth_mechanism=external needs a client certificate (use --cert and --key)")
+        throw Failure(
+          .usage, message: "auth_mechanism=external needs a client certificate (use --cert and --key)")
       }
       return address
     }
@@ -187,9 +191,11 @@ struct ConnectionSettings: Equatable {
   private func overrideTLS(of address: inout Address) throws(Failure) {
     guard cacert != nil || cert != nil || key != nil || insecure else { return }
     guard var tls = address.tls else {
-      throw Failure(.usage, "--cacert, --cert, --key and --insecure need an amqps:// URL")
+      throw Failure(.usage, message: "--cacert, --cert, --key and --insecure need an amqps:// URL")
     }
-    guard (cert == nil) == (key == nil) else { throw Failure(.usage, "--cert and --key need each other") }
+    guard (cert == nil) == (key == nil) else {
+      throw Failure(.usage, message: "--cert and --key need each other")
+    }
     tls.caFile = cacert ?? tls.caFile
     tls.certificateFile = cert ?? tls.certificateFile
     tls.keyFile = key ?? tls.keyFile

@@ -6,7 +6,7 @@ enum QueueName {
   ///
   /// RabbitMQ accepts every character. But a carriage return, quotation marks or a non-breaking space come from a file
   /// or a web page, and the task would wait in a queue that nobody reads.
-  static func objection(to name: String) -> String? {
+  static func validationError(for name: String) -> String? {
     guard let first = name.unicodeScalars.first, let last = name.unicodeScalars.last else {
       return "a queue's name is empty"
     }

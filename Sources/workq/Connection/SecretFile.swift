@@ -26,7 +26,8 @@ struct SecretFile {
     if isFile && status.st_mode & tooMany != 0 {
       guard !canChangePermissions(owner: status.st_uid) else {
         let word = Quoted.shellWord(path.description)
-        throw Failure(.noInput, "other users have access to the secret in '\(path)' (run: chmod 600 \(word))")
+        throw Failure(
+          .noInput, message: "other users have access to the secret in '\(path)' (run: chmod 600 \(word))")
       }
       if !hasReportedPermissions {
         console.debug("other users have access to the secret in '\(path)', and you cannot change that")
@@ -40,14 +41,14 @@ struct SecretFile {
       reading = reader.next()
     }
     if case .unreadable(_, let error) = reading {
-      throw Failure(ExitStatus(error.kind), error.sentence)
+      throw Failure(ExitStatus(error.kind), message: error.fullDescription)
     }
     var line: [UInt8] = []
     if case .record(let bytes) = reading { line = bytes }
     if line.last == UInt8(ascii: "\r") { line.removeLast() }
-    guard !line.isEmpty else { throw Failure(.noInput, "the first line of '\(path)' is empty") }
+    guard !line.isEmpty else { throw Failure(.noInput, message: "the first line of '\(path)' is empty") }
     guard let text = String(validating: line, as: UTF8.self), !line.contains(0) else {
-      throw Failure(.noInput, "the first line of '\(path)' is not UTF-8 text")
+      throw Failure(.noInput, message: "the first line of '\(path)' is not UTF-8 text")
     }
     if !isFile { cachedLine = text }
     return text

@@ -43,8 +43,8 @@ struct Cancel {
         } else {
           "the command was stopped, but the task is redelivered (cancel it again)"
         }
-      let status = isComplete && states.isEmpty ? ExitStatus.tasksFailed : .temporary
-      throw Failure(status, "\(link.address.location): \(reason)")
+      let status = isComplete && states.isEmpty ? ExitStatus.tasksFailed : .temporaryFailure
+      throw Failure(status, message: "\(link.address.location): \(reason)")
     }
   }
 
@@ -61,12 +61,13 @@ struct Cancel {
       let names = fleets.map { "'\($0.queue)'" }.joined(separator: ", ")
       throw Failure(
         .usage,
-        "tasks of several queues have ids that begin with '\(Quoted.plain(id))': \(names) (name the queue)")
+        message:
+          "tasks of several queues have ids that begin with '\(Quoted.plain(id))': \(names) (name the queue)")
     }
     if let fleet = fleets.first { return fleet }
     throw Failure(
       .tasksFailed,
-      "\(link.address.location): no worker has a task '\(Quoted.plain(id))'")
+      message: "\(link.address.location): no worker has a task '\(Quoted.plain(id))'")
   }
 
   /// The id of the only task that is meant.
@@ -79,13 +80,13 @@ struct Cancel {
     guard ids.isEmpty else {
       throw Failure(
         .usage,
-        "\(ids.count) tasks have ids that begin with '\(Quoted.plain(start))': "
+        message: "\(ids.count) tasks have ids that begin with '\(Quoted.plain(start))': "
           + ids.sorted().map(Quoted.plain).joined(separator: ", "))
     }
     let note = fleet.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
     throw Failure(
       .tasksFailed,
-      "\(location): no worker of '\(fleet.queue)' has a task '\(Quoted.plain(start))'\(note)")
+      message: "\(location): no worker of '\(fleet.queue)' has a task '\(Quoted.plain(start))'\(note)")
   }
 
   private func report(id: String, reply answer: ControlReply, queue: String, to console: Console) {
@@ -127,7 +128,7 @@ extension Cancel {
         }
         guard settings.operands.count < 2 else { throw UsageError("cancel takes one task") }
         guard settings.control.taskIDPrefix?.isEmpty == false else {
-          throw UsageError("cancel needs a task", use: "add its id, which 'workq ps' shows")
+          throw UsageError("cancel needs a task", advice: "add its id, which 'workq ps' shows")
         }
       },
       run: { try Cancel(settings: $0).run() })

@@ -23,7 +23,7 @@ struct Pause {
     (options.ignoresUnresponsiveConsumers, options.timeout) = (
       settings.control.ignoresUnresponsiveConsumers, settings.control.pauseTimeout
     )
-    try settings.locatingErrors(at: brokers) {
+    try settings.withBrokerLocationInErrors(brokers) {
       var pause = PauseController(
         options, on: brokers,
         connectionOptions: settings.connection.connectionOptions(for: "pause", console: console),
@@ -34,7 +34,7 @@ struct Pause {
       case .commandExited(let status):
         announce("the workers resume", jsonEvent: "resumed")
         if status != 0 {
-          throw Failure(.tasksFailed, code: status, "the command ended with status \(status)")
+          throw Failure(.tasksFailed, exitCode: status, message: "the command ended with status \(status)")
         }
       case .stopped(let signal):
         announce("the workers resume", jsonEvent: "resumed")
@@ -42,13 +42,15 @@ struct Pause {
       case .timedOut(let running):
         let tasks = "\(NumberFormat.tasks(running)) still \(running == 1 ? "runs" : "run")"
         throw Failure(
-          .temporary,
-          "\(brokers.locations): \(names) \(queues.count == 1 ? "is" : "are") not paused in time: \(tasks)")
+          .temporaryFailure,
+          message:
+            "\(brokers.locations): \(names) \(queues.count == 1 ? "is" : "are") not paused in time: \(tasks)")
       case .unresponsiveConsumers(let count, let queue):
         let consumers = count == 1 ? "1 consumer does" : "\(count) consumers do"
         throw Failure(
           .tasksFailed,
-          "\(brokers.locations): cannot pause '\(queue)': \(consumers) not answer, such as another program "
+          message:
+            "\(brokers.locations): cannot pause '\(queue)': \(consumers) not answer, such as another program "
             + "or a worker with --no-control (to pause the others, use --force)")
       }
     }

@@ -17,7 +17,8 @@ struct ProcessList {
       settings.printAllQueuesHint(to: console)
       let fleets = try collectWorkers(forQueue: queue, on: &link)
       if let worker = settings.control.workerFilter, fleets.allSatisfy(\.replies.isEmpty) {
-        throw Failure(.tasksFailed, "\(link.address.location): no worker '\(Quoted.plain(worker))' answers")
+        throw Failure(
+          .tasksFailed, message: "\(link.address.location): no worker '\(Quoted.plain(worker))' answers")
       }
       report.report(fleets, to: console)
     }

@@ -21,7 +21,7 @@ struct FailedRecordsFile: ~Copyable {
     guard new >= 0 else { throw Self.writeFailure(path: path, errorNumber: errno) }
     if (input.files + ["/dev/stdin"]).contains(where: { Self.isSameRegularFile($0, descriptor: new) }) {
       Glibc.close(new)
-      throw Failure(.usage, "--failed-to '\(path)' is also an input, and would be overwritten")
+      throw Failure(.usage, message: "--failed-to '\(path)' is also an input, and would be overwritten")
     }
     self.path = path
     descriptor = new
@@ -73,7 +73,7 @@ struct FailedRecordsFile: ~Copyable {
 
   private static func writeFailure(path: FilePath, errorNumber code: Int32) -> Failure {
     let reason = unsafe String(cString: strerror(code))
-    return Failure(.cannotCreate, "cannot write the failed records to '\(path)': \(reason)")
+    return Failure(.cannotCreate, message: "cannot write the failed records to '\(path)': \(reason)")
   }
 
   private static func isSameRegularFile(_ input: FilePath, descriptor: Int32) -> Bool {

@@ -30,7 +30,7 @@ struct InputSettings: Equatable {
     guard isGiven, let word = words.first else { return }
     throw UsageError(
       "the task was given twice: as words, and by an input option",
-      use: TaskWordAdvice.areFiles(words)
+      advice: TaskWordAdvice.areFiles(words)
         ? "put -f before each file: -f \(Quoted.shellWord(word))"
         : "if an option is part of the task, put -- before the task")
   }
@@ -59,7 +59,7 @@ struct InputSettings: Equatable {
     if splits { return [.standardInput] }
     // An unset variable in a cron job must not send a wrong task.
     guard let body else {
-      throw Failure(.usage, "no task given (type it as words, or pass it on stdin; see --help)")
+      throw Failure(.usage, message: "no task given (type it as words, or pass it on stdin; see --help)")
     }
     return [.record(Array(body.utf8))]
   }
@@ -78,7 +78,7 @@ struct InputSettings: Equatable {
         if unsafe stat(path.cString, &status) == 0, status.st_mode & S_IFMT == S_IFDIR { code = EISDIR }
       }
       guard code == 0 else {
-        throw Failure(.noInput, "cannot read '\(path)': \(unsafe String(cString: strerror(code)))")
+        throw Failure(.noInput, message: "cannot read '\(path)': \(unsafe String(cString: strerror(code)))")
       }
       total = status.st_mode & S_IFMT == S_IFREG ? total.map { $0 + Int(status.st_size) } : nil
     }

@@ -27,7 +27,8 @@ extension Publish {
       // RabbitMQ 3.10 does not name the right.
       let isForbidden = error.kind == .accessRefused && error.operation.contains("'\(queue).once.")
       let right = isForbidden ? "; --once-per needs permission to configure it" : ""
-      source.handleResult(of: task, error: AMQPError(error.kind, error.operation, error.detail + right))
+      source.handleResult(
+        of: task, error: AMQPError(error.kind, operation: error.operation, detail: error.detail + right))
       source.abort(with: error)
     }
   }

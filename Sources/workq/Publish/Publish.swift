@@ -66,7 +66,7 @@ struct Publish {
     }
     if let signal = Signals.stopSignal {
       // Records that were read and not published go to the file of --failed-to or the spool.
-      source.abort(with: Publisher.stopped(by: signal))
+      source.abort(with: Publisher.interruptedError(signal: signal))
       try source.finish()
       Self.terminate(
         bySignal: signal, at: brokers.locations, summary: source.tally.summaryAfterSignal,
@@ -81,7 +81,7 @@ struct Publish {
       try source.finish()
     } catch {
       throw Failure(
-        error.status, [error.message, failure?.message].compactMap { $0 }.joined(separator: "; "))
+        error.status, message: [error.message, failure?.message].compactMap { $0 }.joined(separator: "; "))
     }
     if failure == nil, let progress = source.progress {
       let spooled = source.tally.spooledCount
@@ -130,7 +130,8 @@ struct Publish {
         else { return source.abort(with: error) }
         source.recordReconnect()
         console.warning(
-          "\(error.sentence); writing unconfirmed records to '\(failedTo)', and reconnecting for the rest")
+          "\(error.fullDescription); writing unconfirmed records to '\(failedTo)', and reconnecting for the rest"
+        )
       }
     }
   }
@@ -153,7 +154,7 @@ struct Publish {
       try source.finish()
       let accepted = source.tally.publishedCount + source.tally.spooledCount
       let note = accepted > 0 ? "; published or spooled before that: \(NumberFormat.tasks(accepted))" : ""
-      throw Failure(failure.status, failure.message + note)
+      throw Failure(failure.status, message: failure.message + note)
     }
   }
 
@@ -282,7 +283,7 @@ struct Publish {
     case .disconnected(let error, let unconfirmed, let retry):
       let again = unconfirmed > 0 ? "; unconfirmed tasks (\(unconfirmed)) will be sent again" : ""
       let next = retry == .zero ? "trying the next broker" : "trying again in \(retry.formatted)"
-      console.warning("\(error.sentence); \(next)\(again)")
+      console.warning("\(error.fullDescription); \(next)\(again)")
     }
   }
 }

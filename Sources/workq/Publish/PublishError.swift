@@ -26,7 +26,7 @@ enum PublishError: Equatable {
   /// The operation and the reason: "cannot write to stdout: No space left on device".
   var sentence: String {
     switch self {
-    case .broker(let error): error.sentence
+    case .broker(let error): error.fullDescription
     case .output: "cannot write to stdout: \(detail)"
     case .spool: "cannot use the spool: \(detail)"
     }

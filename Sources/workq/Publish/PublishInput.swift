@@ -108,12 +108,13 @@ struct PublishInput: ~Copyable, SpoolableSource {
       case .unreadable(let input, let error): tally.recordReadFailure(of: input, error: error)
       case .record(let record):
         failedRecordsFile?.truncateOnce()
-        do throws(JSONRecord.Invalid) {
+        do throws(JSONRecord.ParseError) {
           return .task(try reader.makeTask(from: record))
         } catch {
           recordFailure(
             recordNumber: reader.recordNumber, envelope: nil, record: record,
-            error: .broker(AMQPError(.invalid, AMQPError.publishOperation, error.reason))
+            error: .broker(
+              AMQPError(.invalidMessage, operation: AMQPError.publishOperation, detail: error.reason))
           )
         }
       }
@@ -180,7 +181,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// Whether to connect again at once: after a lost connection, once in a second.
   func mayReconnectAtOnce(after error: AMQPError) -> Bool {
-    error.kind == .lost && Signals.stopSignal == nil && earliestReconnectTime.hasPassed
+    error.kind == .connectionLost && Signals.stopSignal == nil && earliestReconnectTime.hasPassed
   }
 
   mutating func recordReconnect() {

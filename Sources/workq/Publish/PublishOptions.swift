@@ -54,7 +54,7 @@ extension Publish {
         ) { (settings, value) throws(UsageError) in
           guard let bytes = InputSettings.unescaped(value.octets) else {
             throw UsageError(
-              "invalid escape in '\(Quoted.plain(value))'", use: #"use \n, \t, \r, \0, \\ or \xHH"#)
+              "invalid escape in '\(Quoted.plain(value))'", advice: #"use \n, \t, \r, \0, \\ or \xHH"#)
           }
           guard !bytes.isEmpty else { throw UsageError("the delimiter is empty") }
           // A shell has removed the backslash.
@@ -151,7 +151,7 @@ extension Publish {
 
   private static func withoutControls(_ value: String) throws(UsageError) -> String {
     guard let control = control(in: value) else { return value }
-    throw UsageError("the value contains \(control)", use: "remove it")
+    throw UsageError("the value contains \(control)", advice: "remove it")
   }
 
   /// What a name must not hold: a carriage return comes from a file with CR LF, and makes another name.

@@ -112,7 +112,7 @@ struct PublishTally {
   mutating func recordReadFailure(of input: RecordReader.Input, error: AMQPError) {
     guard readFailure == nil else { return }
     let isStandardInput = input == .standardInput && error.kind == .badFile
-    readFailure = Failure(isStandardInput ? .ioError : ExitStatus(error.kind), error.sentence)
+    readFailure = Failure(isStandardInput ? .ioError : ExitStatus(error.kind), message: error.fullDescription)
   }
 
   /// For a message: "records 2, 5-6 (the queue is full); record 9 (it is not a JSON object)".
@@ -141,15 +141,15 @@ extension PublishTally {
     guard isBatch else { return failureOfOnlyTask(at: location) }
     var why = readFailure?.message
     if let end = abortError {
-      let isLost = end.brokerError?.kind == .lost && !retries
+      let isLost = end.brokerError?.kind == .connectionLost && !retries
       let advice = isLost ? "to reconnect, use --retry-for" : end.brokerError.flatMap(Failure.hint)
       let hint = advice.map { " (\($0))" } ?? ""
       why = "\(end.sentence)\(hint)"
     }
     let counts = "\(publishedCount) published\(spooledSuffix), \(failedCount) not"
     return Failure(
-      publishedCount + spooledCount > 0 ? .partial : exitStatus,
-      summary(counts: "\(location): \(counts)", reason: why))
+      publishedCount + spooledCount > 0 ? .partiallyPublished : exitStatus,
+      message: summary(counts: "\(location): \(counts)", reason: why))
   }
 
   /// What a publish has done that a signal has ended.
@@ -175,19 +175,21 @@ extension PublishTally {
 
   private func failureOfOnlyTask(at location: String) -> Failure? {
     guard let cause = abortError ?? firstError else { return readFailure }
-    guard let error = cause.brokerError else { return Failure(cause.exitStatus, cause.sentence) }
+    guard let error = cause.brokerError else { return Failure(cause.exitStatus, message: cause.sentence) }
     if abortError != nil {
-      return Failure(AMQPError(error.kind, error.operation, firstError?.detail ?? error.detail), at: location)
+      return Failure(
+        AMQPError(error.kind, operation: error.operation, detail: firstError?.detail ?? error.detail),
+        at: location)
     }
     let isAboutTask = error.isFromPublish
     guard isAboutTask || error.kind == .notFound else { return Failure(error, at: location) }
     let advice =
       switch error.kind {
-      case .notFound: isAboutTask ? Failure.hint(error) : "to create it, leave out --no-declare"
-      default: Failure.messageLimit(error)
+      case .notFound: isAboutTask ? Failure.hint(for: error) : "to create it, leave out --no-declare"
+      default: Failure.messageSizeHint(for: error)
       }
     let message = "\(location): not published: \(error.detail)"
-    return Failure(exitStatus, advice.map { "\(message) (\($0))" } ?? message)
+    return Failure(exitStatus, message: advice.map { "\(message) (\($0))" } ?? message)
   }
 
   private var exitStatus: ExitStatus {

@@ -67,14 +67,14 @@ extension Publish {
   /// Refuses options that contradict each other, and warns of those without effect that 1.0 accepted, too.
   static func check(_ settings: inout Settings) throws(UsageError) {
     let (publish, spool) = (settings.publish, settings.publish.spool)
-    try refuse(
-      publish.oncePeriod != nil && publish.input.isBatch,
-      "--once-per accepts only one task: words, stdin or a file")
+    try throwUsageError(
+      if: publish.oncePeriod != nil && publish.input.isBatch,
+      reason: "--once-per accepts only one task: words, stdin or a file")
     try publish.input.check(beside: settings.operands)
     guard !spool.onlyFlushes else {
-      try refuse(
-        !settings.operands.isEmpty || publish.input.isGiven,
-        "--flush-spool publishes only the tasks in the spool, and accepts no other")
+      try throwUsageError(
+        if: !settings.operands.isEmpty || publish.input.isGiven,
+        reason: "--flush-spool publishes only the tasks in the spool, and accepts no other")
       let given = [
         ("properties", publish.properties != Message.Properties() || publish.delay != nil),
         ("--queue", settings.connection.queue != nil), ("--exchange", publish.exchange != nil),
@@ -85,9 +85,9 @@ extension Publish {
       if !names.isEmpty { settings.warnings = ["no effect with --flush-spool: \(names)"] }
       return
     }
-    try refuse(
-      publish.exchange != nil && publish.hasDelay,
-      "--delay and --exchange cannot be used together: a delayed task needs a queue")
+    try throwUsageError(
+      if: publish.exchange != nil && publish.hasDelay,
+      reason: "--delay and --exchange cannot be used together: a delayed task needs a queue")
     let idle = [
       ("--ttl has no effect with --delay", publish.hasDelay && publish.properties.expiration != nil),
       ("--no-confirm has no effect with --spool", !publish.confirms && spool.isEnabled),

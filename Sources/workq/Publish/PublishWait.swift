@@ -15,7 +15,7 @@ struct PublishWait {
   /// - Returns: why not all tasks are done; nil when they are. Records that were refused before decide the exit code.
   func waitForCompletions(at location: String, publishFailure refused: Failure?) -> Failure? {
     func failure(_ end: Failure) -> Failure {
-      refused.map { Failure($0.status, "\($0.message); \(end.message)") } ?? end
+      refused.map { Failure($0.status, message: "\($0.message); \(end.message)") } ?? end
     }
     let limit = settings.publish.completionTimeout.flatMap(\.self)
     do throws(AMQPError) {
@@ -25,7 +25,9 @@ struct PublishWait {
     } catch {
       BottomLine.end()
       return failure(
-        Failure(AMQPError(error.kind, "wait for the tasks, which continue", error.detail), at: location))
+        Failure(
+          AMQPError(error.kind, operation: "wait for the tasks, which continue", detail: error.detail),
+          at: location))
     }
     waiter.deleteQueueAndClose()
     BottomLine.end()
@@ -51,7 +53,8 @@ struct PublishWait {
       var failures = PublishTally()
       for failure in tasks.failures {
         failures.recordFailure(
-          recordNumber: failure.number, error: AMQPError(.invalid, "work", failure.reason))
+          recordNumber: failure.number,
+          error: AMQPError(.invalidMessage, operation: "work", detail: failure.reason))
       }
       let isParked = tasks.failures.contains {
         !["lost: ", "dropped: "].contains(where: $0.reason.hasPrefix)
@@ -67,8 +70,8 @@ struct PublishWait {
         "\(NumberFormat.tasks(tasks.pendingCount)) not done after \(elapsed) "
           + "(to see how many are waiting: workq status \(queue))")
     }
-    let status = tasks.failedCount == waiter.lostCount ? ExitStatus.temporary : .tasksFailed
-    return failure(Failure(status, "\(location): \(parts.joined(separator: "; "))"))
+    let status = tasks.failedCount == waiter.lostCount ? ExitStatus.temporaryFailure : .tasksFailed
+    return failure(Failure(status, message: "\(location): \(parts.joined(separator: "; "))"))
   }
 
   private func report(_ event: TaskWaiter.Event, tasks: AwaitedTasks) {
@@ -84,7 +87,7 @@ struct PublishWait {
         .error: end.reason.isEmpty ? nil : end.reason,
       ])
     case .disconnected(let error, let retry):
-      console.warning("\(error.sentence); trying again in \(retry.formatted); the tasks continue")
+      console.warning("\(error.fullDescription); trying again in \(retry.formatted); the tasks continue")
     case .noWorker(let queue):
       console.warning(
         "'\(queue)' has no worker (to start one: workq work -q \(Quoted.shellWord(queue)) -- COMMAND)")
@@ -93,7 +96,7 @@ struct PublishWait {
         "\(count == 1 ? "1 consumer" : "\(count) consumers") of '\(queue)' may not report finished tasks: "
           + "another program, or an earlier version of workq (to limit the wait, use --wait=DURATION)")
     case .lossCheckFailed(let error):
-      console.warning("\(error.sentence); lost tasks would not be noticed")
+      console.warning("\(error.fullDescription); lost tasks would not be noticed")
     }
   }
 

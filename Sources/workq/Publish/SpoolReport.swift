@@ -32,7 +32,7 @@ struct SpoolReport {
   }
 
   private func printReasonForKeepingTasks(_ error: AMQPError) {
-    let line = "\(error.sentence); keeping the tasks in '\(spool.directory)'"
+    let line = "\(error.fullDescription); keeping the tasks in '\(spool.directory)'"
     if !error.isTransient {
       // An error that somebody has to correct must not stay unnoticed, even with `--quiet`.
       console.alwaysWarn(line)
@@ -54,7 +54,7 @@ struct SpoolReport {
       Publish.terminate(bySignal: signal, at: location, summary: counts, output: settings.output)
     }
     guard summary.lock == .acquired else {
-      throw Failure(.temporary, "another publish is using the spool \(directories)")
+      throw Failure(.temporaryFailure, message: "another publish is using the spool \(directories)")
     }
     for path in summary.filesQuarantinedEarlier {
       console.alwaysWarn(
@@ -65,9 +65,9 @@ struct SpoolReport {
     let kept = Self.describeBlockedDestinations(summary.blockedDestinations)
     guard summary.quarantinedFiles.isEmpty else {
       let setAside = "some spooled tasks could not be published; their files are listed above"
-      throw Failure(.dataError, [setAside, kept].compactMap { $0 }.joined(separator: "; other "))
+      throw Failure(.dataError, message: [setAside, kept].compactMap { $0 }.joined(separator: "; other "))
     }
-    if let kept { throw Failure(.temporary, "\(location): \(kept)") }
+    if let kept { throw Failure(.temporaryFailure, message: "\(location): \(kept)") }
   }
 
   /// Says why the tasks of each destination stay in the spool, or returns nil if no destination is blocked.
@@ -86,13 +86,13 @@ extension Failure {
   init(_ error: SpoolError) {
     self.init(
       .cannotCreate,
-      error.path == ""
+      message: error.path == ""
         ? "cannot choose a directory for the spool: HOME is not set (use --spool=DIR)"
         : "cannot use the spool: '\(error.path)': \(error.detail)")
   }
 
   init(_ error: SpoolingError) {
-    let brokerReason = error.brokerError.map { "\($0.sentence); " } ?? ""
-    self.init(.cannotCreate, brokerReason + Failure(error.spoolError).message)
+    let brokerReason = error.brokerError.map { "\($0.fullDescription); " } ?? ""
+    self.init(.cannotCreate, message: brokerReason + Failure(error.spoolError).message)
   }
 }

@@ -16,7 +16,7 @@ struct TaskReader: ~Copyable {
   private(set) var recordNumber = 0
   /// The number of the input whose first line was checked, the number of that line, and why all its records fail.
   private var (checkedInputNumber, firstRecordNumber) = (0, 0)
-  private var objection: String?
+  private var inputFormatError: String?
   /// Whether the last record was UTF-16, of which a newline leaves a half in the next one.
   private var lastRecordWasUTF16 = false
   private var (hasReportedCR, hasReportedEmptyRecord, hasReportedQueueOverride) = (false, false, false)
@@ -55,14 +55,14 @@ struct TaskReader: ~Copyable {
       if inputSettings.isJSON && bytes.allSatisfy(JSONRecord.isWhitespace) { continue }
       if reader.openedInputCount != checkedInputNumber {
         // An empty line says nothing.
-        if bytes.isEmpty { objection = nil } else { detectFormat(firstRecord: bytes) }
-      } else if inputSettings.isJSON, objection != nil, recordNumber == firstRecordNumber + 1,
+        if bytes.isEmpty { inputFormatError = nil } else { detectFormat(firstRecord: bytes) }
+      } else if inputSettings.isJSON, inputFormatError != nil, recordNumber == firstRecordNumber + 1,
         JSONRecord.isObject(bytes)
       {
         // Only the first line was cut off.
-        objection = nil
+        inputFormatError = nil
       }
-      if inputSettings.areLines, objection == nil { warnAboutEmptyLineOrCR(bytes) }
+      if inputSettings.areLines, inputFormatError == nil { warnAboutEmptyLineOrCR(bytes) }
       if stripsTrailingCR, bytes.last == Self.carriageReturn { bytes.removeLast() }
       return .record(bytes)
     }
@@ -103,8 +103,10 @@ struct TaskReader: ~Copyable {
       inputSettings.areLines && record.last == Self.carriageReturn
       && !record.dropLast().contains(Self.carriageReturn)
     guard inputSettings.splits, inputSettings.separator != [0] else { return }
-    objection = TextEncoding.objection(toFirst: record)
-    if inputSettings.isJSON { objection = objection ?? JSONRecord.objection(toFirst: record) }
+    inputFormatError = TextEncoding.unreadableReason(firstLine: record)
+    if inputSettings.isJSON {
+      inputFormatError = inputFormatError ?? JSONRecord.validationError(forFirstLine: record)
+    }
   }
 
   private mutating func warnAboutEmptyLineOrCR(_ line: [UInt8]) {
@@ -139,12 +141,12 @@ struct TaskReader: ~Copyable {
         : "publishing \(count) lines as one task (for one task per line, use --lines)")
   }
 
-  mutating func makeTask(from record: [UInt8]) throws(JSONRecord.Invalid) -> PublishTask {
-    if let objection { throw JSONRecord.Invalid(reason: objection) }
+  mutating func makeTask(from record: [UInt8]) throws(JSONRecord.ParseError) -> PublishTask {
+    if let objection = inputFormatError { throw JSONRecord.ParseError(reason: objection) }
     if inputSettings.splits, inputSettings.separator != [0] {
       lastRecordWasUTF16 = TextEncoding.isUTF16(record) || lastRecordWasUTF16 && record.first == 0
       if lastRecordWasUTF16 {
-        throw JSONRecord.Invalid(reason: "UTF-16 text among other lines; save the whole list as UTF-8")
+        throw JSONRecord.ParseError(reason: "UTF-16 text among other lines; save the whole list as UTF-8")
       }
     }
     var envelope =

@@ -14,7 +14,7 @@ struct TaskTemplate {
 
   /// Why the destination is invalid; nil when it is valid.
   var destinationError: String? {
-    if exchange.isEmpty, let objection = QueueName.objection(to: routingKey) { return objection }
+    if exchange.isEmpty, let objection = QueueName.validationError(for: routingKey) { return objection }
     guard let delay, delay.milliseconds > 0 else { return nil }
     guard exchange.isEmpty else { return "it has a delay and an exchange, but a delayed task needs a queue" }
     let name = DelayQueue.delay(of: routingKey, by: delay, in: ISOWeek(secondsSince1970: time(nil))).name
@@ -57,9 +57,9 @@ extension TaskTemplate {
       status = .dataError
       try properties.checkHeadroom()
     } catch {
-      throw Failure(status, error.detail)
+      throw Failure(status, message: error.detail)
     }
-    if let destinationError { throw Failure(.usage, destinationError) }
+    if let destinationError { throw Failure(.usage, message: destinationError) }
     if let delay, case let rounded = DelayQueue.roundedDelay(delay), rounded != delay {
       console.debug("the delay is rounded up to \(rounded.formatted)")
     }

@@ -42,7 +42,8 @@ struct Declare {
       if let failure { throw failure }
       guard missing.isEmpty else {
         throw Failure(
-          .configuration, "\(link.address.location): no such queue: \(missing.joined(separator: ", "))")
+          .configuration,
+          message: "\(link.address.location): no such queue: \(missing.joined(separator: ", "))")
       }
     }
   }
@@ -109,7 +110,7 @@ struct Declare {
     } catch {
       guard !error.isTransient else { throw error }
       let location = link.address.location
-      guard let mismatch = error.mismatch else { throw Failure(refused: error, at: location) }
+      guard let mismatch = error.mismatch else { throw Failure(declareError: error, at: location) }
       let difference = try QueueDifference.find(mismatch, declaration: queue, on: link)
       throw Failure(difference, of: queue.name, at: location)
     }
@@ -122,7 +123,9 @@ struct Declare {
       guard error.kind == .notFound else { throw error }
       throw Failure(
         .configuration,
-        "\(link.address.location): \(error.sentence) (create the exchange first; the queue exists now)")
+        message:
+          "\(link.address.location): \(error.fullDescription) (create the exchange first; the queue exists now)"
+      )
     }
   }
 
@@ -196,7 +199,7 @@ extension Declare {
           "The exchange must exist. Can be repeated."
         ) { (settings, value) throws(UsageError) in
           guard let binding = Binding(argument: value) else {
-            throw UsageError("invalid binding '\(Quoted.plain(value))'", use: "use EXCHANGE:KEY")
+            throw UsageError("invalid binding '\(Quoted.plain(value))'", advice: "use EXCHANGE:KEY")
           }
           settings.declare.bindings.append(binding)
         },
@@ -246,7 +249,7 @@ extension Declare {
           default: "<queue>.failed", "Send rejected and expired tasks to <queue>",
           "A missing <queue> is created. The next word is its name, unless it begins with a dash."
         ) { (settings, value) throws(UsageError) in
-          if let value, let objection = QueueName.objection(to: value) { throw UsageError(objection) }
+          if let value, let objection = QueueName.validationError(for: value) { throw UsageError(objection) }
           settings.declare.queue.deadLetter = QueueSettings.DeadLetter(name: value)
         },
         .value(

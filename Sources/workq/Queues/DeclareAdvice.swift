@@ -69,12 +69,12 @@ extension Failure {
   init(_ difference: QueueDifference, of queue: String, at location: String) {
     self.init(
       .configuration,
-      "\(location): queue '\(queue)' exists with other properties: its \(difference.name) is "
+      message: "\(location): queue '\(queue)' exists with other properties: its \(difference.name) is "
         + "\(difference.value) (to use it as it is: workq declare \(Quoted.shellWord(queue)))")
   }
 
   /// Explains why the broker refuses to create a queue, such as a property that its type does not have.
-  init(refused error: AMQPError, at location: String) {
+  init(declareError error: AMQPError, at location: String) {
     guard case .invalidProperty(let property) = error.reason, error.kind == .preconditionFailed else {
       self.init(error, at: location)
       return
@@ -82,7 +82,7 @@ extension Failure {
     let option = QueueSettings.option(for: property).map { " (\($0))" } ?? ""
     self.init(
       .configuration,
-      "\(location): \(error.sentence): queues of this type do not support "
+      message: "\(location): \(error.fullDescription): queues of this type do not support "
         + "\(property)\(option), or not this value")
   }
 }

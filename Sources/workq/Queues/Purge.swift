@@ -24,7 +24,8 @@ struct Purge {
     let names = try settings.queueNames()
     guard choice.skipsConfirmation || isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 else {
       throw Failure(
-        .usage, "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")
+        .usage,
+        message: "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")
     }
     var hasBegun = false
     try settings.withConnection(for: "purge", isRepeatable: !hasBegun) { link, console in
@@ -36,7 +37,8 @@ struct Purge {
       for (name, queues) in zip(names, found)
       where queues[0].isMissing && !(choice.includesRelatedQueues && queues.count > 1) {
         throw AMQPError(
-          .notFound, "\(choice.deletesQueue ? "delete" : "purge") queue '\(name)'", "there is no such queue")
+          .notFound, operation: "\(choice.deletesQueue ? "delete" : "purge") queue '\(name)'",
+          detail: "there is no such queue")
       }
       for queue in found.map({ $0[0] }) where choice.isConditional && !queue.isMissing {
         try checkDeleteConditions(for: queue.member.name, on: &link, console: console)
@@ -174,7 +176,7 @@ struct Purge {
     if type == "stream", choice.ifEmpty {
       throw Failure(
         .configuration,
-        "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
+        message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
     }
     guard choice.ifUnused else { return }
     // A worker that stops is no consumer any more, but still has its running tasks.
@@ -189,7 +191,9 @@ struct Purge {
     }
     guard fleet.runningCount > 0 else { return }
     let tasks = "\(NumberFormat.tasks(fleet.runningCount)) \(fleet.runningCount == 1 ? "runs" : "run")"
-    throw Failure(.temporary, "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
+    throw Failure(
+      .temporaryFailure,
+      message: "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
   }
 
   private static func unsupportedConditionFailure(queue name: String, reason: String, at location: String)
@@ -197,14 +201,15 @@ struct Purge {
   {
     Failure(
       .usage,
-      "\(location): '\(name)' was not deleted: \(reason) (leave out --if-empty and --if-unused)")
+      message: "\(location): '\(name)' was not deleted: \(reason) (leave out --if-empty and --if-unused)")
   }
 
   private func sendRemoval(_ question: QueueRequest, on link: Connection) throws(AMQPError) -> UInt32 {
     do throws(AMQPError) {
       return try link.perform(question).readyCount
-    } catch  where [.timedOut, .lost].contains(error.kind) {
-      throw AMQPError(error.kind, error.operation, "\(error.detail); the broker may still do it")
+    } catch  where [.timedOut, .connectionLost].contains(error.kind) {
+      throw AMQPError(
+        error.kind, operation: error.operation, detail: "\(error.detail); the broker may still do it")
     }
   }
 
@@ -214,7 +219,8 @@ struct Purge {
     } catch {
       switch error.kind {
       case .preconditionFailed:
-        throw Failure(.temporary, "\(link.address.location): '\(name)' was not deleted: \(error.detail)")
+        throw Failure(
+          .temporaryFailure, message: "\(link.address.location): '\(name)' was not deleted: \(error.detail)")
       case .unsupported where choice.isConditional:
         throw Self.unsupportedConditionFailure(
           queue: name, reason: "RabbitMQ has no conditions for its type: \(error.detail)",

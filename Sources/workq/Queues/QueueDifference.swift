@@ -19,7 +19,7 @@ struct QueueDifference: Equatable {
 
   /// - Parameters:
   ///   - property: The property that the broker has named.
-  ///   - currentValue: The existing queue's value, as in `PropertyMismatch.value`.
+  ///   - currentValue: The existing queue's value, as in `PropertyMismatch.currentValue`.
   ///   - declaration: The declaration that the broker has refused.
   init(property: String, currentValue: String?, declaration: Queue) {
     let isUnset = currentValue == "none"
@@ -54,8 +54,8 @@ struct QueueDifference: Equatable {
     _ mismatch: PropertyMismatch, declaration: Queue, on connection: Connection
   ) throws(AMQPError) -> QueueDifference {
     let first = QueueDifference(
-      property: mismatch.property, currentValue: mismatch.value, declaration: declaration)
-    guard mismatch.property == deadLetterExchange, mismatch.value == "''" else { return first }
+      property: mismatch.property, currentValue: mismatch.currentValue, declaration: declaration)
+    guard mismatch.property == deadLetterExchange, mismatch.currentValue == "''" else { return first }
     var probe = declaration
     probe.arguments[deadLetterExchange] = .text("")
     // A number is not a valid routing key, so the probe cannot create the queue if it was just deleted.
@@ -66,8 +66,8 @@ struct QueueDifference: Equatable {
     } catch {
       guard error.kind == .preconditionFailed else { throw error }
       guard let second = error.mismatch else { return first }
-      if second.property == deadLetterRoutingKey, second.value == "none" { return first }
-      return QueueDifference(property: second.property, currentValue: second.value, declaration: probe)
+      if second.property == deadLetterRoutingKey, second.currentValue == "none" { return first }
+      return QueueDifference(property: second.property, currentValue: second.currentValue, declaration: probe)
     }
   }
 

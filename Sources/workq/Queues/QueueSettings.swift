@@ -25,15 +25,17 @@ struct QueueSettings: Equatable {
   func check() throws(UsageError) {
     try checkRetry()
     guard let type, type != "classic" else { return }
-    try refuse(isTransient, "a \(type) queue is always durable: leave out --transient")
-    try refuse(isAutoDelete, "a \(type) queue cannot be deleted automatically", use: "use --expires")
+    try throwUsageError(if: isTransient, reason: "a \(type) queue is always durable: leave out --transient")
+    try throwUsageError(
+      if: isAutoDelete, reason: "a \(type) queue cannot be deleted automatically", advice: "use --expires")
   }
 
   private func checkRetry() throws(UsageError) {
     let (first, longest) = (arguments["x-delayed-retry-min"], arguments["x-delayed-retry-max"])
     guard first != nil || longest != nil else { return }
-    try refuse(type != "quorum", "only quorum queues can delay retries", use: "add --type quorum")
-    try refuse(first == nil, "--retry-max-delay needs --retry-delay")
+    try throwUsageError(
+      if: type != "quorum", reason: "only quorum queues can delay retries", advice: "add --type quorum")
+    try throwUsageError(if: first == nil, reason: "--retry-max-delay needs --retry-delay")
   }
 
   /// The requested queue; nil without options about properties.
@@ -84,7 +86,7 @@ extension OptionValue {
   /// For an option that names a queue.
   static func queue(_ set: @escaping (inout Settings, String) -> Void) -> Change {
     { (settings, value) throws(UsageError) in
-      if let objection = QueueName.objection(to: value) { throw UsageError(objection) }
+      if let objection = QueueName.validationError(for: value) { throw UsageError(objection) }
       set(&settings, value)
     }
   }

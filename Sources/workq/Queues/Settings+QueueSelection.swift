@@ -79,7 +79,7 @@ extension Settings {
       hasFailed = false
       do { try body(item, &link) } catch {
         let cause = error as? AMQPError
-        if let cause, [.interrupted, .lost, .timedOut].contains(cause.kind) { throw cause }
+        if let cause, [.interrupted, .connectionLost, .timedOut].contains(cause.kind) { throw cause }
         guard let failure = cause.map({ Failure($0, at: link.address.location) }) ?? error as? Failure else {
           throw error
         }
@@ -99,7 +99,8 @@ extension Settings {
 
   /// Refuses a queue beside `--all-queues`.
   func checkAllQueues() throws(UsageError) {
-    try refuse(
-      allQueues && (!operands.isEmpty || connection.queue != nil), "--all-queues cannot be used with a queue")
+    try throwUsageError(
+      if: allQueues && (!operands.isEmpty || connection.queue != nil),
+      reason: "--all-queues cannot be used with a queue")
   }
 }

@@ -94,17 +94,17 @@ struct Status {
   private func check(_ readings: [QueueReading], workQueues names: [String], location: String) throws {
     let missing = readings.filter(\.isMissing).map { "'\($0.member.name)'" }
     guard missing.isEmpty else {
-      throw Failure(.configuration, "\(location): no such queue: \(missing.joined(separator: ", "))")
+      throw Failure(.configuration, message: "\(location): no such queue: \(missing.joined(separator: ", "))")
     }
     if let error = readings.compactMap(\.error).first { throw Failure(error, at: location) }
-    let complaints = readings.flatMap { self.complaints($0, names) }
+    let complaints = readings.flatMap { self.thresholdViolations(of: $0, workQueues: names) }
     guard complaints.isEmpty else {
-      throw Failure(.temporary, "\(location): \(complaints.joined(separator: "; "))")
+      throw Failure(.temporaryFailure, message: "\(location): \(complaints.joined(separator: "; "))")
     }
   }
 
   /// The limits that a queue exceeds; a queue can be named by the user and be the failed queue of another.
-  private func complaints(_ reading: QueueReading, _ names: [String]) -> [String] {
+  private func thresholdViolations(of reading: QueueReading, workQueues names: [String]) -> [String] {
     guard let status = reading.status else { return [] }
     let (isNamed, waiting, consumers) = (names.contains(status.name), status.readyCount, status.consumerCount)
     let isFailed =

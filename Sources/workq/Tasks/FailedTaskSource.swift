@@ -33,7 +33,7 @@ extension Settings {
         throw missingQueueFailure(family.workQueue, at: link.address.location, subcommand: command)
       }
       guard family.workQueue != queueFamily.failedQueue else {
-        throw Failure(.usage, "--failed-queue cannot be the queue itself, '\(family.workQueue)'")
+        throw Failure(.usage, message: "--failed-queue cannot be the queue itself, '\(family.workQueue)'")
       }
       for reading in readings.reversed() where reading.member.role != .work {
         let name = reading.member.name
@@ -58,13 +58,15 @@ extension Settings {
   {
     guard queue.hasSuffix(".failed") else {
       return Failure(
-        .configuration, "\(location): there is no queue '\(queue)', and no '\(queue).failed' (check the name)"
+        .configuration,
+        message: "\(location): there is no queue '\(queue)', and no '\(queue).failed' (check the name)"
       )
     }
     let name = Quoted.shellWord(String(queue.dropLast(".failed".count)))
     return Failure(
       .configuration,
-      "\(location): there is no queue '\(queue).failed' (for the tasks in '\(queue)': workq \(command) \(name))"
+      message:
+        "\(location): there is no queue '\(queue).failed' (for the tasks in '\(queue)': workq \(command) \(name))"
     )
   }
 }

@@ -33,7 +33,7 @@ struct Peek {
       held.showHeld()
       if choice.isRaw {
         guard let rawBody else {
-          throw Failure(.temporary, "\(link.address.location): no task waits in '\(queue)'")
+          throw Failure(.temporaryFailure, message: "\(link.address.location): no task waits in '\(queue)'")
         }
         return console.print(bytes: rawBody)
       }

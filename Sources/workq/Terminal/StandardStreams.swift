@@ -42,7 +42,7 @@ enum StandardStreams {
     guard isRest || remainingStdinSize == nil || lseek(STDIN_FILENO, 0, SEEK_CUR) <= 0 else {
       throw Failure(
         .usage,
-        "no task given, and another program has read part of stdin "
+        message: "no task given, and another program has read part of stdin "
           + "(if the task is in a variable, quote it: \"$task\"; to publish the rest of stdin, use --file -)")
     }
     var reader = RecordReader([.standardInput], delimiter: [])
@@ -51,11 +51,12 @@ enum StandardStreams {
       switch reader.next() {
       case .record(let bytes):
         guard !bytes.isEmpty else {
-          throw Failure(.dataError, "nothing was published: stdin is empty (a task can be typed as words)")
+          throw Failure(
+            .dataError, message: "nothing was published: stdin is empty (a task can be typed as words)")
         }
         return bytes
       case .unreadable(_, let error):
-        throw Failure(.ioError, error.sentence)
+        throw Failure(.ioError, message: error.fullDescription)
       case .wouldBlock(let descriptor):
         if let signal = Signals.stopSignal { Signals.die(by: signal) }
         RecordReader.wait(for: descriptor, until: noticeAt)

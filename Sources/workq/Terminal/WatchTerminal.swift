@@ -36,7 +36,7 @@ extension Settings {
     let (console, terminal) = (output.console, WatchTerminal(output.console))
     let brokers = try connection.resolveBrokers(console: console)
     defer { terminal.exit() }
-    try locatingErrors(at: brokers) {
+    try withBrokerLocationInErrors(brokers) {
       var watch = PeriodicMonitor(
         every: interval, on: brokers, options: connection.connectionOptions(for: purpose, console: console),
         read: look

@@ -93,7 +93,7 @@ final class Metrics: WorkerListener {
   private static func reason(_ code: Int32) -> String { unsafe String(cString: strerror(code)) }
 
   private static func failure(_ file: FilePath, _ reason: String) -> Failure {
-    Failure(.cannotCreate, "cannot write metrics to '\(Quoted.plain("\(file)"))': \(reason)")
+    Failure(.cannotCreate, message: "cannot write metrics to '\(Quoted.plain("\(file)"))': \(reason)")
   }
 
   // MARK: Format

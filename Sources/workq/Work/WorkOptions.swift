@@ -99,7 +99,7 @@ extension Work {
           else {
             throw UsageError(
               "invalid value '\(Quoted.plain(value))'",
-              use: "use STATUS=ack, retry, requeue, park or drop, with a STATUS from 0 to 255")
+              advice: "use STATUS=ack, retry, requeue, park or drop, with a STATUS from 0 to 255")
           }
           for case .some(let status) in statuses {
             settings.work.worker.policy.actionsByExitStatus[Int32(status)] = action

@@ -179,7 +179,7 @@ struct WorkReport {
     // The connection and the queue.
     case .disconnected(let error, let running, let results, let retry): lost(error, running, results, retry)
     case .unreachable(let error, let retry):
-      "\(error.sentence)\(retry.map { "; trying again in \($0.formatted)" } ?? "")"
+      "\(error.fullDescription)\(retry.map { "; trying again in \($0.formatted)" } ?? "")"
     case .reconnected(let broker, let address): "connected again to \(broker) at \(address.location)"
     case .consumerCancelled(let queue):
       "consuming from '\(queue)' has ended: the queue was deleted or has moved to another node"

@@ -39,10 +39,14 @@ struct WorkSettings: Equatable {
   static func check(_ settings: Settings) throws(UsageError) {
     let (work, worker, command) = (settings.work, settings.work.worker, settings.operands)
     let isFake = command.isEmpty && !work.isShell
-    try refuse(work.isShell && !command.isEmpty, "--shell runs the task itself: it takes no command")
-    try refuse(work.isFake && !isFake, "--fake cannot be used with \(work.isShell ? "--shell" : "a command")")
+    try throwUsageError(
+      if: work.isShell && !command.isEmpty, reason: "--shell runs the task itself: it takes no command")
+    try throwUsageError(
+      if: work.isFake && !isFake,
+      reason: "--fake cannot be used with \(work.isShell ? "--shell" : "a command")")
     if isFake, !work.fakesKnowingly, let option = work.optionForCommand {
-      throw UsageError("\(option) needs a command, after '--'", use: "to simulate work, add --fake instead")
+      throw UsageError(
+        "\(option) needs a command, after '--'", advice: "to simulate work, add --fake instead")
     }
     let options = [
       ("--argument", work.command.passesBodyAsArgument), ("--replace", work.command.replacesPlaceholders),
@@ -54,19 +58,21 @@ struct WorkSettings: Equatable {
       throw UsageError("\(option.0) needs a command, after '--'")
     }
     if work.command.replacesPlaceholders { try checkPlaceholders(command) }
-    try refuse(
-      work.resident != nil && work.output == .grouped,
-      "--resident cannot be used with --output grouped: workq cannot tell which task the output belongs to",
-      use: "use --output passthrough or tagged")
+    try throwUsageError(
+      if: work.resident != nil && work.output == .grouped,
+      reason:
+        "--resident cannot be used with --output grouped: workq cannot tell which task the output belongs to",
+      advice: "use --output passthrough or tagged")
     if let size = work.batch, let prefetch = work.prefetch, prefetch > 0, prefetch < size {
-      throw UsageError("--prefetch \(prefetch) is too low for --batch \(size)", use: "leave --prefetch out")
+      throw UsageError(
+        "--prefetch \(prefetch) is too low for --batch \(size)", advice: "leave --prefetch out")
     }
-    try refuse(
-      !work.also.isEmpty && work.prefetch == 0,
-      "--also cannot be used with --prefetch 0: the worker would get all tasks of all queues at once")
-    try refuse(
-      !worker.acknowledges && worker.policy.mayRequeue,
-      "--no-ack cannot be used with 'requeue': the broker no longer has the task")
+    try throwUsageError(
+      if: !work.also.isEmpty && work.prefetch == 0,
+      reason: "--also cannot be used with --prefetch 0: the worker would get all tasks of all queues at once")
+    try throwUsageError(
+      if: !worker.acknowledges && worker.policy.mayRequeue,
+      reason: "--no-ack cannot be used with 'requeue': the broker no longer has the task")
     if worker.policy.retriesByBroker { try work.checkRetriesByBroker() }
   }
 
@@ -112,19 +118,21 @@ struct WorkSettings: Equatable {
 
   private func checkRetriesByBroker() throws(UsageError) {
     let (policy, usual, most) = (worker.policy, RetryPolicy(), RetryPolicy.maxAttemptsByBroker)
-    try refuse(
-      !(1...most).contains(policy.maxAttempts), "--retry-by broker is limited by the queue's delivery limit",
-      use: "use --max-attempts 1 to \(most)")
-    try refuse(!worker.acknowledges, "--retry-by broker cannot be used with --no-ack")
-    try refuse(
-      policy.mayRequeue,
-      "--retry-by broker cannot be used with 'requeue': the queue would delay requeued tasks, too")
-    try refuse(
-      policy.initialDelay != usual.initialDelay || policy.maxDelay != usual.maxDelay,
-      "with --retry-by broker, the queue sets the delays", use: "use workq declare --retry-delay")
-    try refuse(
-      worker.bounds.waitsForRetries || failsOnRetry,
-      "--retry-by broker cannot be used with --wait-for-retries or --fail-on-retry: a worker does not know "
+    try throwUsageError(
+      if: !(1...most).contains(policy.maxAttempts),
+      reason: "--retry-by broker is limited by the queue's delivery limit",
+      advice: "use --max-attempts 1 to \(most)")
+    try throwUsageError(if: !worker.acknowledges, reason: "--retry-by broker cannot be used with --no-ack")
+    try throwUsageError(
+      if: policy.mayRequeue,
+      reason: "--retry-by broker cannot be used with 'requeue': the queue would delay requeued tasks, too")
+    try throwUsageError(
+      if: policy.initialDelay != usual.initialDelay || policy.maxDelay != usual.maxDelay,
+      reason: "with --retry-by broker, the queue sets the delays", advice: "use workq declare --retry-delay")
+    try throwUsageError(
+      if: worker.bounds.waitsForRetries || failsOnRetry,
+      reason:
+        "--retry-by broker cannot be used with --wait-for-retries or --fail-on-retry: a worker does not know "
         + "when the queue delivers a retry")
   }
 
@@ -133,7 +141,7 @@ struct WorkSettings: Equatable {
     if !command.contains(where: { Placeholders.occur(in: $0) }),
       let other = command.lazy.compactMap({ $0.firstMatch(of: #/\{([#%]|[0-9]+)\}/#) }).first
     {
-      throw UsageError("--replace does not know '\(other.0)'", use: "use {}, {/}, {//}, {.} or {/.}")
+      throw UsageError("--replace does not know '\(other.0)'", advice: "use {}, {/}, {//}, {.} or {/.}")
     }
     for (index, word) in command.enumerated() {
       let name = FilePath(bytes: word.octets).lastComponent
@@ -144,7 +152,7 @@ struct WorkSettings: Equatable {
         let example = ": \(name) -c 'convert \"$1\" out/' \(name) {}"
         throw UsageError(
           "--replace would let \(name) -\(letter) run the task as code",
-          use: "put {} after the code, where it is data\(isShell ? example : "")")
+          advice: "put {} after the code, where it is data\(isShell ? example : "")")
       }
     }
   }
@@ -196,15 +204,16 @@ struct WorkSettings: Equatable {
   /// Refuses names of queues that the worker would mix up.
   private func checkQueues(_ options: Worker.Options) throws(Failure) {
     guard Set(options.queues).count == options.queues.count else {
-      throw Failure(.usage, "--also needs other queues: one is given twice")
+      throw Failure(.usage, message: "--also needs other queues: one is given twice")
     }
     for queue in options.queues {
       guard options.answers.nextQueue != queue else {
-        throw Failure(.usage, "--then needs another queue: each task of '\(queue)' would add another one")
+        throw Failure(
+          .usage, message: "--then needs another queue: each task of '\(queue)' would add another one")
       }
       let failedQueue = options.failedQueue(of: queue)
       guard failedQueue.utf8.count <= 255, !options.queues.contains(failedQueue) else {
-        throw Failure(.usage, "--failed-queue needs another name, of 255 bytes at most")
+        throw Failure(.usage, message: "--failed-queue needs another name, of 255 bytes at most")
       }
     }
   }
