@@ -13,9 +13,9 @@ struct Settings: Equatable {
   var peek = PeekSettings()
   var move = MoveSettings()
   /// Whether `--all-queues` was given.
-  var allQueues = false
+  var selectsAllQueues = false
   /// How often `--watch` looks again; nil means once.
-  var interval: Duration?
+  var watchInterval: Duration?
   /// Whether `failed` and `peek` print a line for each task.
   var listsTasks = false
   var declare = DeclareSettings()
@@ -32,7 +32,7 @@ struct Settings: Equatable {
   /// What is said at a terminal: the command line is allowed, and may mean something else.
   var notes: [String] = []
   /// What is printed instead of running the subcommand.
-  var answer: String?
+  var textToPrint: String?
 }
 
 extension Settings {
@@ -50,7 +50,7 @@ extension Settings {
   /// The named queues, or the work queue.
   ///
   /// A waiting queue can have its name in 1.0, for which those stand that have its tasks today, the fullest first.
-  func queueNames(_ operands: [String]? = nil) throws -> [String] {
+  func resolveQueueNames(_ operands: [String]? = nil) throws -> [String] {
     let names = try connection.queueNames(operands ?? self.operands)
     let families = names.map { QueueFamily(legacyName: $0, now: WallClock.secondsSince1970) }
     guard families.contains(where: { $0 != nil }) else { return names }

@@ -6,7 +6,7 @@ internal import WorkQueue
 enum Workq {
   static func main() {
     StandardStreams.reserveDescriptors()
-    let arguments = RawArguments.text()
+    let arguments = RawArguments.strings()
     var output = OutputSettings()
     // Until the options are parsed, any word `--json` or `--log=json` counts.
     let words = arguments.prefix { $0 != "--" }

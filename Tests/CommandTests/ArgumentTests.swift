@@ -112,7 +112,7 @@ import WorkQueue
   ])
   func `the argument scrubber masks the passwords of AMQP URLs`(argument: String, seen: String) {
     var bytes = Array(argument.utf8)
-    for place in ArgumentScrubber.passwords(in: bytes) { bytes[place] = UInt8(ascii: "x") }
+    for place in ArgumentScrubber.passwordRange(in: bytes) { bytes[place] = UInt8(ascii: "x") }
     #expect(String(decoding: bytes, as: UTF8.self) == seen)
   }
 }

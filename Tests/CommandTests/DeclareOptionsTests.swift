@@ -12,7 +12,7 @@ import WorkQueue
   }
 
   private func queue(_ options: String...) throws -> Queue? {
-    try parsed(options).queue(named: "q")
+    try parsed(options).declaration(named: "q")
   }
 
   @Test func `declare leaves a queue's properties unspecified when no option sets them`() throws {
@@ -67,7 +67,7 @@ import WorkQueue
       ),
     ] as [([String], FieldTable)])
   func `declare maps options to queue arguments`(options: [String], arguments: FieldTable) throws {
-    let queue = try #require(try parsed(options).queue(named: "q"))
+    let queue = try #require(try parsed(options).declaration(named: "q"))
     #expect(queue.arguments == arguments)
     #expect(queue.isDurable)
   }
@@ -92,7 +92,7 @@ import WorkQueue
     ] as [([String], String, String?)])
   func `the advice depends on the broker's version`(options: [String], version: String, note: String?) throws
   {
-    let queue = try #require(try parsed(options).queue(named: "q"))
+    let queue = try #require(try parsed(options).declaration(named: "q"))
     let broker = try #require(BrokerVersion(serverVersion: "RabbitMQ \(version).0"))
     let notes = DeclareAdvice.warnings(for: queue, on: broker)
     if let note {
@@ -127,6 +127,6 @@ import WorkQueue
       ("9999999999G", nil), ("", nil), ("k", nil), ("-1", nil), ("1.5k", nil), ("1kb", nil), ("1 k", nil),
     ] as [(String, Int64?)])
   func `parses size suffixes as powers of 1024, and refuses an invalid size`(text: String, bytes: Int64?) {
-    #expect((try? OptionValue.size(text)) == bytes)
+    #expect((try? OptionValue.parseByteCount(text)) == bytes)
   }
 }

@@ -19,7 +19,9 @@ import WorkQueue
   func `the separator determines whether a value is text`(text: String, name: String, value: FieldValue)
     throws
   {
-    try expect(OptionValue.field(text, ""), equals: FieldTable.Entry(name: name, value: value))
+    try expect(
+      OptionValue.parseTableEntry(text, acceptedForms: ""), equals: FieldTable.Entry(name: name, value: value)
+    )
   }
 
   @Test(arguments: [
@@ -28,11 +30,11 @@ import WorkQueue
     "k:=123456789012345678901234567890", "k:=+9223372036854775808",
   ])
   func `refuses a malformed name-value pair or an unrepresentable number`(text: String) {
-    #expect(throws: UsageError.self) { try OptionValue.field(text, "") }
+    #expect(throws: UsageError.self) { try OptionValue.parseTableEntry(text, acceptedForms: "") }
   }
 
   @Test func `keeps a value that is not UTF-8 as bytes`() throws {
     let argument = String(octets: Array("k=".utf8) + [0xff])
-    try expect(OptionValue.field(argument, "").value, equals: .octets([0xff]))
+    try expect(OptionValue.parseTableEntry(argument, acceptedForms: "").value, equals: .octets([0xff]))
   }
 }

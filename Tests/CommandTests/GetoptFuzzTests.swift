@@ -20,11 +20,11 @@ import Testing
   }
 
   private static func ours(_ arguments: [String], _ options: [Option]) -> Found {
-    var (found, scanner) = (Found(), OptionScanner(arguments[...], options))
+    var (found, scanner) = (Found(), OptionScanner(arguments: arguments[...], options: options))
     do throws(UsageError) {
       while let token = try scanner.next() {
         switch token {
-        case .option(let option, let value, _): found.options.append(text(option.long, value))
+        case .option(let option, let value, _): found.options.append(text(option.longName, value))
         case .word(let word): found.operands.append(word)
         }
       }
@@ -41,10 +41,10 @@ import Testing
 
     init(_ options: [Option]) {
       longs = options.enumerated().flatMap { index, option in
-        ([option.long] + option.aliases).map { ($0, index) }
+        ([option.longName] + option.aliases).map { ($0, index) }
       }
       shorts = options.reduce(into: ":") { text, option in
-        guard let short = option.short else { return }
+        guard let short = option.shortName else { return }
         text += "\(short)"
         if case .required = option.argument { text += ":" }
       }
@@ -78,8 +78,8 @@ import Testing
       let value = getopt_value().map { String(cString: $0) }
       let index =
         letter == 0
-        ? table.longs[Int(place)].option : options.firstIndex { $0.short?.value == UInt32(letter) } ?? 0
-      found.options.append(text(options[index].long, value))
+        ? table.longs[Int(place)].option : options.firstIndex { $0.shortName?.value == UInt32(letter) } ?? 0
+      found.options.append(text(options[index].longName, value))
     }
     found.operands = argv[Int(getopt_index())..<arguments.count + 1].compactMap {
       $0.map { String(cString: $0) }
@@ -92,8 +92,8 @@ import Testing
     let values = ["a", "", "-", "--", "-x", "5", "a=b", "=", "é", "-q", "--json", "x y"]
     let value = values.randomElement(using: &random) ?? ""
     let option = options.randomElement(using: &random) ?? options[0]
-    let long = ([option.long] + option.aliases).randomElement(using: &random) ?? option.long
-    let letters = options.compactMap(\.short).shuffled(using: &random).prefix(
+    let long = ([option.longName] + option.aliases).randomElement(using: &random) ?? option.longName
+    let letters = options.compactMap(\.shortName).shuffled(using: &random).prefix(
       Int.random(in: 1...3, using: &random))
     switch Int.random(in: 0..<8, using: &random) {
     case 0, 1: return "--\(long)"
@@ -108,7 +108,7 @@ import Testing
   /// Whether the parsers differ on purpose: getopt_long accepts abbreviations, and reads `-q=a` as
   /// the value `=a`.
   private static func isLeftOut(_ arguments: [String], _ options: [Option]) -> Bool {
-    let longs = options.flatMap { [$0.long] + $0.aliases }
+    let longs = options.flatMap { [$0.longName] + $0.aliases }
     return arguments.contains { argument in
       guard argument.hasPrefix("--"), argument.count > 2 else {
         return argument.hasPrefix("-") && argument.contains("=")

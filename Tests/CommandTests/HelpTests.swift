@@ -13,8 +13,8 @@ import Testing
     var texts: [String: String] = [:]
     for subcommand in [nil] + Subcommand.all.map(Optional.some) {
       let name = "workq" + (subcommand.map { "-\($0.name)" } ?? "")
-      texts[name] = Help.text(subcommand, isShort: false) + "\n"
-      texts["\(name)-h"] = Help.text(subcommand, isShort: true) + "\n"
+      texts[name] = Help.text(for: subcommand, isShort: false) + "\n"
+      texts["\(name)-h"] = Help.text(for: subcommand, isShort: true) + "\n"
     }
     return texts
   }()

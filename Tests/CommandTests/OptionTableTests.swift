@@ -34,15 +34,15 @@ import WorkQueue
   @Test(arguments: Subcommand.names)
   func `an option's printed default equals the setting without the option`(subcommand: String) throws {
     for option in try Self.options(subcommand) where !option.defaultValue.isEmpty {
-      switch option.long {
+      switch option.longName {
       // These defaults are derived from other values, or apply to the option without a value.
       case "url", "queue", "spool", "dead-letter": break
       case "watch":
         let (bare, given) = (Self.settings(option, nil), Self.settings(option, option.defaultValue))
         #expect(bare == given)
       // Whether it is given decides about a warning.
-      case "dot": #expect(Self.settings(option, option.defaultValue)?.work.dot == .seconds(1))
-      default: #expect(Self.settings(option, option.defaultValue) == Settings(), "\(option.long)")
+      case "dot": #expect(Self.settings(option, option.defaultValue)?.work.durationPerDot == .seconds(1))
+      default: #expect(Self.settings(option, option.defaultValue) == Settings(), "\(option.longName)")
       }
     }
     try expect(ConnectionSettings().queueName(), equals: "task_queue")
@@ -53,17 +53,17 @@ import WorkQueue
     subcommand: String
   ) throws {
     for option in try Self.options(subcommand) {
-      guard case .values(let values) = option.completion else { continue }
+      guard case .values(let values) = option.shellCompletion else { continue }
       for value in values {
         let isAccepted = Self.settings(option, value) != nil
-        #expect(isAccepted, "--\(option.long) \(value)")
-        #expect("\(option.summary) \(option.details)".contains(value), "--\(option.long) \(value)")
+        #expect(isAccepted, "--\(option.longName) \(value)")
+        #expect("\(option.summary) \(option.details)".contains(value), "--\(option.longName) \(value)")
       }
       let failure = #expect(throws: Failure.self) {
-        try Invocation.parse([subcommand, "--\(option.long)=odd"])
+        try Invocation.parse([subcommand, "--\(option.longName)=odd"])
       }
       let list = "\(values.dropLast().joined(separator: ", ")) or \(values.last ?? "")"
-      #expect(failure?.message == "--\(option.long): invalid value 'odd' (use \(list))")
+      #expect(failure?.message == "--\(option.longName): invalid value 'odd' (use \(list))")
     }
   }
 
@@ -77,11 +77,11 @@ import WorkQueue
   func `an option that takes a path keeps bytes that are not UTF-8`(subcommand: String) throws {
     let bytes = Array("caf".utf8) + [0xe9]
     for option in try Self.options(subcommand) {
-      switch option.completion {
+      switch option.shellCompletion {
       case .file, .directory:
         let settings = try #require(Self.settings(option, String(octets: bytes)))
-        #expect(Self.paths(in: settings) == [FilePath(bytes: bytes)], "--\(option.long)")
-      case .none, .values, .tasks: break
+        #expect(Self.paths(in: settings) == [FilePath(bytes: bytes)], "--\(option.longName)")
+      case .none, .values, .runningTaskIDs: break
       }
     }
   }
@@ -89,12 +89,12 @@ import WorkQueue
   @Test(arguments: Subcommand.names)
   func `option summaries are one line without a full stop; details are sentences`(subcommand: String) throws {
     for option in try Self.options(subcommand) {
-      #expect(option.summary.first?.isUppercase == true, "\(option.long)")
-      #expect(!option.summary.hasSuffix("."), "\(option.long)")
-      #expect(!option.summary.contains("\n"), "\(option.long)")
+      #expect(option.summary.first?.isUppercase == true, "\(option.longName)")
+      #expect(!option.summary.hasSuffix("."), "\(option.longName)")
+      #expect(!option.summary.contains("\n"), "\(option.longName)")
       for paragraph in option.details.split(separator: "\n") {
-        #expect(paragraph.hasSuffix("."), "\(option.long): \(paragraph)")
-        #expect(paragraph.count { $0 == "`" }.isMultiple(of: 2), "\(option.long): \(paragraph)")
+        #expect(paragraph.hasSuffix("."), "\(option.longName): \(paragraph)")
+        #expect(paragraph.count { $0 == "`" }.isMultiple(of: 2), "\(option.longName): \(paragraph)")
       }
     }
   }
@@ -107,7 +107,7 @@ import WorkQueue
         "work", "-j2", "-j", "4", "--timeout=1s", "--timeout", "2s", "-u", "amqp://a", "-uamqp://b", "--",
         "cat",
       ])
-    #expect(settings.work.worker.jobs == 4)
+    #expect(settings.work.worker.concurrency == 4)
     #expect(settings.work.command.timeout == .seconds(2))
     #expect(settings.connection.urls == ["amqp://a", "amqp://b"])
   }
@@ -121,7 +121,7 @@ import WorkQueue
 
   @Test func `accepts = between a short option and its value, except for a delimiter`() throws {
     let settings = try CommandLines.settings(["publish", "-D=", "-C==x", "-e=e", "-vr=k"])
-    #expect(settings.publish.input.separator == [UInt8(ascii: "=")])
+    #expect(settings.publish.input.delimiter == [UInt8(ascii: "=")])
     #expect(settings.publish.properties.contentType == "=x")
     #expect(settings.publish.exchange == "e")
     #expect(settings.publish.routingKey == "k")
@@ -142,7 +142,7 @@ import WorkQueue
     ]
     for (arguments, interval, queues) in watches {
       let settings = try CommandLines.settings(["status"] + arguments)
-      #expect(settings.interval == interval, "\(arguments)")
+      #expect(settings.watchInterval == interval, "\(arguments)")
       #expect(settings.operands == queues, "\(arguments)")
     }
     let letters: [([String], String?, [String])] = [
@@ -151,7 +151,7 @@ import WorkQueue
     ]
     for (arguments, name, queues) in letters {
       let settings = try CommandLines.settings(["declare"] + arguments)
-      #expect(settings.declare.queue.deadLetter == QueueSettings.DeadLetter(name: name), "\(arguments)")
+      #expect(settings.declare.queue.deadLetter == QueueSettings.DeadLetterTarget(name: name), "\(arguments)")
       #expect(settings.operands == queues, "\(arguments)")
     }
   }
@@ -237,7 +237,7 @@ import WorkQueue
 
   @Test func `finds a command in PATH or by its path, and reports why it cannot run`() {
     for program in ["sh", "/bin/sh"] {
-      #expect(throws: Never.self) { try Work.check(command: program) }
+      #expect(throws: Never.self) { try Work.checkExecutable(program) }
     }
     let missing: [(String, String)] = [
       ("no-such-command", "cannot run 'no-such-command': No such file or directory"),
@@ -252,7 +252,7 @@ import WorkQueue
       ),
     ]
     for (program, message) in missing {
-      let failure = #expect(throws: Failure.self) { try Work.check(command: program) }
+      let failure = #expect(throws: Failure.self) { try Work.checkExecutable(program) }
       #expect(failure?.status == .configuration)
       #expect(failure?.message == message)
     }
@@ -295,6 +295,6 @@ import WorkQueue
       Issue.record("\(arguments)")
       return
     }
-    #expect(text == Help.text(name.flatMap(Subcommand.named), isShort: isShort))
+    #expect(text == Help.text(for: name.flatMap(Subcommand.named), isShort: isShort))
   }
 }

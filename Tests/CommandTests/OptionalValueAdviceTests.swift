@@ -63,7 +63,7 @@ import Testing
 
   @Test(arguments: [("publish", "wait"), ("status", "watch"), ("declare", "dead-letter")])
   func `the help shows an optional value only after =`(subcommand: String, name: String) throws {
-    let option = try #require(Subcommand.named(subcommand)?.options.first { $0.long == name })
+    let option = try #require(Subcommand.named(subcommand)?.options.first { $0.longName == name })
     #expect(option.heading == "--\(name)[=<\(option.valueName)>]")
   }
 }

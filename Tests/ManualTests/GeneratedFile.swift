@@ -28,7 +28,7 @@ struct GeneratedFile: Sendable {
 
   /// workq-queues(7) describes the options that name other queues.
   private static func queueOptions(in lines: [String]) throws -> [String] {
-    let section = OptionSection(QueueFamilySettings.group)
+    let section = OptionSection(QueueFamilySettings.optionGroup)
     return try #require(section.inserted(into: lines), "workq-queues.7 has no marks for its options")
   }
 

@@ -1,6 +1,6 @@
-/// Texts of the option tables, with the markup of `Prose`, in mdoc(7).
+/// Texts of the option tables, with the markup of `HelpMarkup`, in mdoc(7).
 enum Mdoc {
-  /// Paragraphs with the markup of `Prose`, as lines of mdoc with each macro on its own line.
+  /// Paragraphs with the markup of `HelpMarkup`, as lines of mdoc with each macro on its own line.
   static func lines(_ text: String) -> [String] {
     let paragraphs = text.split(separator: "\n").map { paragraph(String($0)) }
     return Array(paragraphs.joined(separator: [".Pp"]))

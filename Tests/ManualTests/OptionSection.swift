@@ -9,11 +9,11 @@ struct OptionSection {
 
   /// A subcommand's own options, and those of another one on the same page; workq(1) describes the common ones.
   init(_ subcommand: Subcommand, and other: Subcommand? = nil) {
-    var (groups, names) = (subcommand.groups(), Set(subcommand.options.map(\.long)))
-    for group in other?.groups() ?? [] where !names.isSuperset(of: group.options.map(\.long)) {
-      let own = group.options.filter { !names.contains($0.long) }
+    var (groups, names) = (subcommand.optionGroups(), Set(subcommand.options.map(\.longName)))
+    for group in other?.optionGroups() ?? [] where !names.isSuperset(of: group.options.map(\.longName)) {
+      let own = group.options.filter { !names.contains($0.longName) }
       groups.append(OptionGroup(title: group.title, introduction: group.introduction, options: own))
-      names.formUnion(group.options.map(\.long))
+      names.formUnion(group.options.map(\.longName))
     }
     let lines = groups.flatMap { group in
       Self.page(describing: group, of: subcommand).map { Self.reference(to: $0, group) } ?? Self.group(group)
@@ -28,7 +28,7 @@ struct OptionSection {
 
   /// The options that all subcommands have, and the program's own.
   init() {
-    lines = (Invocation.commonGroups + [.program]).flatMap(Self.group)
+    lines = (Invocation.commonOptionGroups + [.program]).flatMap(Self.group)
   }
 
   /// Only this group, without its title.
@@ -45,14 +45,16 @@ struct OptionSection {
 
   /// The page that describes a group for several subcommands; nil if each page does it itself.
   private static func page(describing group: OptionGroup, of subcommand: Subcommand) -> String? {
-    if group.title == QueueFamilySettings.title { return "workq-queues 7" }
+    if group.title == QueueFamilySettings.optionGroupTitle { return "workq-queues 7" }
     let isShared =
-      subcommand.name != "publish" && Publish.subcommand.groups().contains { $0.title == group.title }
+      subcommand.name != "publish" && Publish.subcommand.optionGroups().contains { $0.title == group.title }
     return isShared ? "workq-publish 1" : nil
   }
 
   private static func reference(to page: String, _ group: OptionGroup) -> [String] {
-    let names = group.options.flatMap { [$0.short.map { "\($0)" }, "-\($0.long)"].compactMap(\.self) }
+    let names = group.options.flatMap {
+      [$0.shortName.map { "\($0)" }, "-\($0.longName)"].compactMap(\.self)
+    }
     let verb = names.count == 1 ? "is described in" : "are described in"
     return [".Ss \(group.title)", ".Fl \(names.joined(separator: " , "))", verb, ".Xr \(page) ."]
   }
@@ -70,8 +72,8 @@ struct OptionSection {
   private static func sentences(_ option: Option) -> String {
     let value = option.defaultValue.isEmpty ? "" : " (default: \(option.defaultValue))"
     var text = "\(option.summary)\(value)."
-    if let last = option.environment.last {
-      let others = option.environment.dropLast().joined(separator: ", ")
+    if let last = option.environmentVariables.last {
+      let others = option.environmentVariables.dropLast().joined(separator: ", ")
       text += others.isEmpty ? " Without the option, \(last) is used." : ""
       if !others.isEmpty { text += " Without the option, \(others) or \(last) is used, in this order." }
     }

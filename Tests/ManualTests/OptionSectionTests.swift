@@ -7,14 +7,14 @@ import Testing
 @Suite(.units) struct OptionSectionTests {
   @Test func `writes options, values, literals, variables and page references as mdoc macros`() throws {
     let option = Option.value(
-      "output", short: "o", aliases: ["out"], "k=v", default: "a b", environment: ["SOME_NAME"],
-      "Summary of <k=v>",
-      #"See workq-work(1): `\n`, `x "y"`, (--spool=<dir>), -x and `?`. Of <n> one."#
+      "output", short: "o", aliases: ["out"], valueName: "k=v", default: "a b", environment: ["SOME_NAME"],
+      summary: "Summary of <k=v>",
+      details: #"See workq-work(1): `\n`, `x "y"`, (--spool=<dir>), -x and `?`. Of <n> one."#
     ) { _, _ in }
     let group = OptionGroup(title: "Title", introduction: "Of --lines only one.", options: [option])
     let subcommand = Subcommand(
       name: "x", summary: "", operands: .list("word", atMost: nil), examples: "", description: "",
-      groups: { [group] }, run: { _ in })
+      optionGroups: { [group] }, run: { _ in })
     let lines = OptionSection(subcommand).lines
     let expected = #"""
       .Ss Title

@@ -10,7 +10,7 @@ import Testing
 @Suite(.units) struct PageTests {
   /// The options of a subcommand, or of the program, as they are typed.
   private static func options(_ subcommand: Subcommand?) -> Set<String> {
-    let options = subcommand?.options ?? (Invocation.commonGroups + [.program]).flatMap(\.options)
+    let options = subcommand?.options ?? (Invocation.commonOptionGroups + [.program]).flatMap(\.options)
     return Set(options.flatMap(\.names))
   }
 
@@ -75,7 +75,7 @@ import Testing
 
   @Test(arguments: [nil] + Subcommand.names)
   func `every help text contains unbroken example lines, WORKQ_URL and WORKQ_QUEUE`(name: String?) {
-    let text = Help.text(name.flatMap(Subcommand.named), isShort: false)
+    let text = Help.text(for: name.flatMap(Subcommand.named), isShort: false)
     let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
     let examples = lines.drop { !$0.hasPrefix("$ ") }.prefix { !$0.isEmpty }
     #expect(examples.count { $0.hasPrefix("$ workq ") } >= 2)

@@ -15,11 +15,11 @@ import Testing
     var requeueDeadline = Instant.past
 
     init(_ setLimits: (inout RunLimits) -> Void) {
-      worker = WorkerFixture { setLimits(&$0.bounds) }
+      worker = WorkerFixture { setLimits(&$0.limits) }
       consumer = FakeConsumer(worker.queues[0])
       consumer.isSubscribed = true
       monitor = ExitMonitor(
-        consumers: [consumer], limits: worker.environment.options.bounds, tasks: worker.tasks,
+        consumers: [consumer], limits: worker.environment.options.limits, tasks: worker.tasks,
         gates: worker.gates, timer: worker.timer)
       evaluate()
     }

@@ -39,7 +39,7 @@ import Testing
   @Test func `a task is parked when the next queue refuses its output for ever`() {
     guard
       case .publish(.nextQueue, let then, let refused, nil) = plan(
-        .exited(0), { $0.answers.nextQueue = "next" })
+        .exited(0), { $0.outputRouting.nextQueue = "next" })
     else {
       Issue.record("it has another plan")
       return
@@ -95,7 +95,7 @@ import Testing
   @Test func `all tasks of a batch wait for their deliveries when both connections are lost`() throws {
     let broker = try FakeBroker { _ in }
     broker.stop()
-    let worker = WorkerFixture(at: broker.address) { $0.answers.nextQueue = "next" }
+    let worker = WorkerFixture(at: broker.address) { $0.outputRouting.nextQueue = "next" }
     let settler = worker.settler
     let jobs = endBatch(worker, ids: ["1", "2"])
     jobs[0].currentPublish?.sentAt = .now
@@ -109,7 +109,7 @@ import Testing
   }
 
   @Test func `a task of a batch waits for its delivery when the one that publishes their output cannot`() {
-    let worker = WorkerFixture { $0.answers.nextQueue = "next" }
+    let worker = WorkerFixture { $0.outputRouting.nextQueue = "next" }
     let jobs = endBatch(worker, ids: [nil, "2"])
     jobs[0].currentPublish?.sentAt = .now
     worker.tasks.orphanTasks(of: worker.queues[0])
@@ -132,7 +132,7 @@ import Testing
       }
     }
     defer { broker.stop() }
-    let worker = WorkerFixture(at: broker.address) { $0.answers.nextQueue = "next" }
+    let worker = WorkerFixture(at: broker.address) { $0.outputRouting.nextQueue = "next" }
     let settler = worker.settler
     let job = endBatch(worker, ids: ["1"])[0]
     try waitUntil("the output is sent") {
@@ -152,7 +152,7 @@ import Testing
 
   @Test func `a cancelled task is parked when it has failed, whatever else happens to failed tasks`() {
     for action in [RetryPolicy.Action.drop, .retry, .requeue] {
-      let planner = WorkerFixture { $0.policy.failureAction = action }.settler.planner
+      let planner = WorkerFixture { $0.retryPolicy.failureAction = action }.settler.planner
       let job = job()
       job.cancellers.append(("caller", .localDefault))
       let result = AttemptResult(of: job, runResult: .exited(1))
@@ -187,9 +187,9 @@ import Testing
       policy.maxAttempts = pick([1, 5, 0])
       policy.failureAction = pick([.retry, .requeue, .park])
       var options = Worker.Options()
-      options.policy = policy
+      options.retryPolicy = policy
       self.options = options
-      planner = Planner(policy: policy, outputRouting: options.answers)
+      planner = Planner(policy: policy, outputRouting: options.outputRouting)
       suspects = PoisonDetector(options: options, timer: LoopTimer())
       self.random = random
     }
@@ -240,7 +240,7 @@ import Testing
     }
 
     private mutating func end(_ job: HeldTask, _ outcome: RunResult) -> Plan {
-      job.beginAttempt(number: runs, attempt: options.policy.attempt(of: job.delivery), at: .now)
+      job.beginAttempt(number: runs, attempt: options.retryPolicy.attempt(of: job.delivery), at: .now)
       let result = AttemptResult(of: job, runResult: outcome)
       result.apply(planner.verdict(on: result, isProbe: false, at: .now))
       if result.decision == .ack { done += 1 }
@@ -259,7 +259,7 @@ import Testing
         steps += 1
         if life.copies.isEmpty, life.done + life.parked == 0 { break }
       }
-      let policy = life.options.policy
+      let policy = life.options.retryPolicy
       let attempts = policy.failureAction == .park ? 1 : policy.maxAttempts
       let isRight =
         switch life.habit {

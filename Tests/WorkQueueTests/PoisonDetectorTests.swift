@@ -15,7 +15,7 @@ import Testing
 
   private func suspects(jobs: Int = 1) -> PoisonDetector {
     var options = Worker.Options()
-    options.jobs = jobs
+    options.concurrency = jobs
     return PoisonDetector(options: options, timer: LoopTimer())
   }
 

@@ -16,7 +16,7 @@ import Testing
   }
 
   @Test func `runs as many tasks at a time as --jobs allows, and acks each when it is done`() {
-    let worker = WorkerFixture { $0.jobs = 2 }
+    let worker = WorkerFixture { $0.concurrency = 2 }
     for body in ["a..", "b.", "c."] { worker.deliver(body) }
     worker.runTurn()
     #expect(running(in: worker) == ["a..", "b."])
@@ -28,7 +28,7 @@ import Testing
   }
 
   @Test func `acks a task at its start with --no-ack, and not again at its end`() {
-    let worker = WorkerFixture { $0.acknowledges = false }
+    let worker = WorkerFixture { $0.acksAfterRun = false }
     worker.deliver("a.")
     worker.runTurn()
     #expect(takeDispositions(from: worker) == ["ack 1"])
@@ -39,8 +39,8 @@ import Testing
 
   @Test func `begins the shutdown when --count tasks have started, and requeues the others`() {
     let worker = WorkerFixture { options in
-      options.jobs = 5
-      options.bounds.maxTaskCount = 2
+      options.concurrency = 5
+      options.limits.maxTaskCount = 2
     }
     for body in ["a.", "b.", "c."] { worker.deliver(body) }
     worker.runTurn()
@@ -88,7 +88,7 @@ import Testing
 
   @Test func `requeues a prefetched task at half the consumer timeout, and warns once about a running task`()
   {
-    let worker = WorkerFixture { $0.dot = .seconds(3600) }
+    let worker = WorkerFixture { $0.timePerDot = .seconds(3600) }
     for body in ["a.", "b."] { worker.deliver(body) }
     worker.runTurn()
     worker.runTurn(after: .seconds(899))

@@ -37,9 +37,9 @@ final class WorkerFixture {
       options: options, brokers: brokers, connectionOptions: Connection.Options(), timer: clock
     ) { [recording] in recording.events.append($0) }
     tasks = TaskTable(timer: clock)
-    shutdown = Shutdown(gracePeriod: options.grace, timer: clock)
+    shutdown = Shutdown(gracePeriod: options.gracePeriod, timer: clock)
     let throttle = Throttle(
-      rate: options.rate, pauseAfter: options.pauseAfter, policy: options.policy, timer: clock)
+      rate: options.rate, pauseAfter: options.failuresBeforePause, policy: options.retryPolicy, timer: clock)
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     sourceBroker = SourceBroker(configuredBrokers: brokers)
     settler = Settler(

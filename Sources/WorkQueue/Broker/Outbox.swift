@@ -295,7 +295,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
 
   /// Tries a message again that was refused, when its queue may take it.
   ///
-  /// - Returns: the time until then; nil when `retryFor` is over.
+  /// - Returns: the time until then; nil when `retryTimeout` is over.
   mutating func scheduleRetry(of parcel: Item, after error: AMQPError) -> Duration? {
     let retryFor = options.retryTimeout.map { max($0, leaderElectionTimeout) }
     let silence = error.kind == .timedOut ? options.confirmTimeout : .zero

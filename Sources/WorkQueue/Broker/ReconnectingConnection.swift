@@ -149,7 +149,7 @@ package struct ReconnectingConnection: ~Copyable {
   /// Drops the connection; the next one begins with another broker if this one fails for now.
   ///
   /// `silence` is for how long an open connection has not answered: like an attempt that fails, it is a part of
-  /// `retryFor`.
+  /// `retryTimeout`.
   ///
   /// - Returns: the time until the next attempt, zero with a broker that has not failed yet; nil when there is none.
   package mutating func handleDisconnect(_ error: AMQPError, unresponsiveFor silence: Duration = .zero)
@@ -190,7 +190,7 @@ package struct ReconnectingConnection: ~Copyable {
 
   /// Delays the next attempt by back-off, unless it is delayed.
   ///
-  /// - Returns: the time until then; nil when `retryFor` is over, and there is no next attempt.
+  /// - Returns: the time until then; nil when `retryTimeout` is over, and there is no next attempt.
   mutating func scheduleRetry(respectsTimeout isLimited: Bool = true) -> Duration? {
     roundStartCursor = brokerCursor
     return retries.scheduleNextAttempt(respectsTimeout: isLimited)

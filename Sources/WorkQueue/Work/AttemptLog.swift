@@ -22,7 +22,7 @@ final class AttemptLog {
     assert(task.state == .running, "the scheduler begins an attempt before the runner starts it")
     task.hasStarted = true
     environment.timer.setNeedsAnotherPass()
-    if !environment.options.acknowledges { tasks.ackAtStart(task) }
+    if !environment.options.acksAfterRun { tasks.ackAtStart(task) }
     task.queue.attemptCounts.recordStart(isRedelivered: task.history.wasDeliveredBefore)
     environment.report(.attemptStarted(task))
   }

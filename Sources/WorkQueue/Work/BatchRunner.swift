@@ -63,7 +63,7 @@ final class BatchRunner: CommandRunner {
   private func run(_ batch: [HeldTask]) {
     batchCount += 1
     do throws(RunResult) {
-      let collectsOutput = environment.options.answers.nextQueue != nil
+      let collectsOutput = environment.options.outputRouting.nextQueue != nil
       let child = try pool.command.startBatch(
         batch, format: format, number: batchCount, capturesStdout: collectsOutput)
       let process = pool.add(child, workingOn: batch)

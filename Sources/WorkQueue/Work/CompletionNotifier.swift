@@ -30,7 +30,7 @@ final class CompletionNotifier {
     outbox = Outbox(options) { _ in }
     // The limit is for a queue: an unreachable broker is retried for ever.
     outbox.connector.retryTimeout = nil
-    nextQueue = environment.options.answers.nextQueue
+    nextQueue = environment.options.outputRouting.nextQueue
   }
 
   var connection: Connection? { outbox.connector.connection }

@@ -63,7 +63,7 @@ final class ConnectionManager {
     self.sourceBroker = sourceBroker
     lastStatusRequestTime = environment.timer.currentTime()
     // The first connection is tried only once, unless the options give a time for reconnecting.
-    let retryTimeout = environment.options.reconnectsFor ?? .zero
+    let retryTimeout = environment.options.reconnectTimeout ?? .zero
     connector = ReconnectingConnection(
       brokers: environment.brokers, options: environment.connectionOptions, retryTimeout: retryTimeout)
     connector.knownQueues.report = { [report = environment.report] in report(.queueSetup($0)) }
@@ -88,7 +88,7 @@ final class ConnectionManager {
     connectedSince = environment.timer.turnTime
     wasConnected = true
     // One of several queues may not be consumed for a long time, so finding it must count as the first success.
-    if environment.hasMultipleQueues { connector.retryTimeout = environment.options.reconnectsFor }
+    if environment.hasMultipleQueues { connector.retryTimeout = environment.options.reconnectTimeout }
   }
 
   /// Records that the broker has accepted a `basic.consume`.
@@ -111,13 +111,13 @@ final class ConnectionManager {
     let serverVersion = connector.serverVersion
     if !sourceBroker.hasBeenAnnounced {
       environment.report(.consuming(serverVersion: serverVersion, address: address))
-      environment.options.warnings(for: serverVersion).forEach(environment.report)
+      environment.options.warnings(forServerVersion: serverVersion).forEach(environment.report)
     } else if hasConsumed {
       environment.report(.reconnected(serverVersion: serverVersion, address: address))
     }
     isAnnounced = true
     sourceBroker.recordAnnouncement()
-    connector.retryTimeout = environment.options.reconnectsFor
+    connector.retryTimeout = environment.options.reconnectTimeout
   }
 
   // MARK: Acks and the queue's status
@@ -176,7 +176,7 @@ final class ConnectionManager {
     let failoverDelay = connector.handleDisconnect(error)
     var delay = isReconnect ? connector.scheduleRetry() : failoverDelay
     // The time for reconnecting does not run out while tasks are running, because only their redeliveries can be acked.
-    let needsRedeliveries = environment.options.acknowledges && tasks.runningCount > 0
+    let needsRedeliveries = environment.options.acksAfterRun && tasks.runningCount > 0
     if delay == nil, needsRedeliveries, connector.retryTimeout != .zero {
       delay = connector.scheduleRetry(respectsTimeout: false)
     }
@@ -218,7 +218,7 @@ final class ConnectionManager {
     guard let current = connection, queue.pendingAcks.hasFlushedResults,
       readCountAtLastAck == current.readCount
     else { return false }
-    if environment.options.bounds.isBounded { return true }
+    if environment.options.limits.isBounded { return true }
     return isStatusPending || error.kind == .timedOut || current.hasMissedHeartbeats
   }
 

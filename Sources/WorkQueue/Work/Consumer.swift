@@ -84,7 +84,8 @@ final class Consumer: MonitoredConsumer {
     connectionManager = ConnectionManager(
       queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker)
     listener = ControlListener(
-      workQueue: queue.name, isEnabled: environment.options.isListening, report: environment.report)
+      workQueue: queue.name, isEnabled: environment.options.acceptsControlRequests, report: environment.report
+    )
     lastActivityTime = environment.timer.currentTime()
   }
 
@@ -108,7 +109,7 @@ final class Consumer: MonitoredConsumer {
 
   private var consumerTag: String {
     subscriptionCount == 1
-      ? environment.options.consumer : "\(environment.options.consumer)-\(subscriptionCount)"
+      ? environment.options.consumerTag : "\(environment.options.consumerTag)-\(subscriptionCount)"
   }
 
   /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
@@ -255,7 +256,7 @@ final class Consumer: MonitoredConsumer {
     session.receivedCount = 0
     subscriptionCount += 1
     // Even the default priority is sent, because RabbitMQ refuses it for a stream, which cannot be a work queue.
-    var arguments: FieldTable = ["x-priority": .int32(environment.options.priority)]
+    var arguments: FieldTable = ["x-priority": .int32(environment.options.consumerPriority)]
     if connectionManager.supportsConsumerTimeouts, acceptsConsumerTimeout {
       arguments["x-consumer-timeout"] = .int64(ConsumerTimeout.requestedLimit.milliseconds)
     }
@@ -378,7 +379,7 @@ final class Consumer: MonitoredConsumer {
     queue.recordReadyCount(from: response).map(environment.report)
     var event: Event?
     if case .failure(let error) = response, error.kind == .notFound {
-      if environment.options.declares, !isQueueMissing {
+      if environment.options.declaresMissingQueue, !isQueueMissing {
         environment.report(.creatingQueue(queue: queue.name, isAgain: wasConnected))
       }
       isQueueMissing = true
@@ -460,7 +461,7 @@ final class Consumer: MonitoredConsumer {
     case .failure(let error):
       if error.kind == .notFound { return .queueDeleted }
       // Only an idle drain depends on the response. Otherwise the tasks keep running, and the request is repeated.
-      if environment.options.bounds.drains, tasks.isIdle { throw error }
+      if environment.options.limits.drains, tasks.isIdle { throw error }
     }
     return nil
   }

@@ -220,7 +220,7 @@ final class CopyPublisher {
 
   /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a permission.
   private func isFatal(_ error: AMQPError) -> Bool {
-    error.kind.isQueueMisconfiguration && environment.options.bounds.isBounded
+    error.kind.isQueueMisconfiguration && environment.options.limits.isBounded
   }
 
   private func fail(with error: AMQPError, emit: (Event) -> Void) {

@@ -36,7 +36,7 @@ struct PoisonDetector: ~Copyable {
 
   init(options: Worker.Options, timer: LoopTimer) {
     self.timer = timer
-    concurrency = options.jobs
+    concurrency = options.concurrency
     maxTasksPerProcess =
       switch options.command?.mode {
       case .batch(_, let size, _): size

@@ -28,13 +28,14 @@ final class ProcessPool {
     self.environment = environment
     command = Command(options)
     supervisor = CommandSupervisor(
-      options, concurrency: environment.options.jobs, outputSink: { environment.report(.output($0, $1)) },
+      options, concurrency: environment.options.concurrency,
+      outputSink: { environment.report(.output($0, $1)) },
       reportUnstoppable: { environment.report(.unstoppable(pid: $0)) })
     ProcessGroup.becomeSubreaper()
   }
 
   /// How many more processes may run (`--jobs`).
-  var freeSlots: Int { environment.options.jobs - supervisor.count }
+  var freeSlots: Int { environment.options.concurrency - supervisor.count }
   /// Whether all processes have exited, including those that a command has left in the background.
   var isEmpty: Bool { supervisor.count == 0 && backgroundProcesses.isEmpty }
   var nextDeadline: Instant { min(supervisor.nextDeadline, backgroundProcesses.nextDeadline) }
@@ -94,7 +95,7 @@ final class ProcessPool {
   /// Returns whether a command has exited with a status that counts as success.
   func isSuccess(_ outcome: RunResult) -> Bool {
     guard case .exited(let status) = outcome else { return false }
-    return status == 0 || environment.options.policy.actionsByExitStatus[status] == .ack
+    return status == 0 || environment.options.retryPolicy.actionsByExitStatus[status] == .ack
   }
 
   /// Returns the output that was collected for `--reply` or `--then`, and reports a success that looks like a mistake.
@@ -108,7 +109,7 @@ final class ProcessPool {
       hasReportedUnreadInput = true
       environment.report(.stdinUnread)
     }
-    if !hasReportedEmptyOutput, let nextQueue = environment.options.answers.nextQueue, output.isEmpty {
+    if !hasReportedEmptyOutput, let nextQueue = environment.options.outputRouting.nextQueue, output.isEmpty {
       hasReportedEmptyOutput = true
       environment.report(.emptyOutput(nextQueue: nextQueue))
     }

@@ -44,9 +44,9 @@ final class ResidentRunner: CommandRunner {
   var capacity: Int {
     let isBacklogFull = pool.freeSlots <= 0 && unassigned.batches.isFull
     if isBacklogFull || tasks.areRunningTasksLarge { return 0 }
-    return environment.options.jobs * limits.window - tasks.runningCount
+    return environment.options.concurrency * limits.window - tasks.runningCount
   }
-  var hasIdleSlot: Bool { tasks.runningCount < environment.options.jobs }
+  var hasIdleSlot: Bool { tasks.runningCount < environment.options.concurrency }
   var nextDeadline: Instant {
     let nextStart =
       pool.freeSlots > 0 ? max(unassigned.batches.nextDeadline, restartBackoff.nextStartTime) : .never

@@ -86,11 +86,11 @@ final class TaskPublish: PendingPublish {
       }
       self.init(of: job, message: replacement, to: destination, queue: queue, deadline: deadline)
     case .replyQueue, .nextQueue:
-      let queue = destination == .replyQueue ? delivery.replyTo : options.answers.nextQueue
+      let queue = destination == .replyQueue ? delivery.replyTo : options.outputRouting.nextQueue
       self.init(
         of: job,
-        message: job.outputMessage(for: destination, queue: queue ?? "", options: options.answers, at: now),
-        to: destination,
+        message: job.outputMessage(
+          for: destination, queue: queue ?? "", options: options.outputRouting, at: now), to: destination,
         queue: queue ?? "")
     case .workQueue, .retryQueue:
       self.init(
@@ -110,7 +110,7 @@ final class TaskPublish: PendingPublish {
     var message = job.delivery.copy(after: result, on: options.host, at: UInt64(time(nil)))
     if destination == .failedQueue {
       message.properties.headers?[TaskHeaders.isParked] = .boolean(true)
-    } else if options.answers.servesCallers {
+    } else if options.outputRouting.servesCallers {
       message.properties.headers?[TaskHeaders.callTimeout] = job.remainingCallTime(
         after: destination.retryDelay ?? .zero, from: now
       ).map { .int64($0.milliseconds) }

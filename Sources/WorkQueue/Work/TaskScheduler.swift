@@ -49,7 +49,9 @@ final class TaskScheduler {
     log = AttemptLog(environment: environment, tasks: tasks)
     let options = environment.options
     commandRunner = options.command?.makeRunner(environment: environment, tasks: tasks, log: log)
-    runner = commandRunner ?? SimulatedRunner(concurrency: options.jobs, timePerDot: options.dot, log: log)
+    runner =
+      commandRunner
+      ?? SimulatedRunner(concurrency: options.concurrency, timePerDot: options.timePerDot, log: log)
     poisonDetector = PoisonDetector(options: options, timer: environment.timer)
     newlineGuard = NewlineGuard(options)
   }
@@ -94,7 +96,7 @@ final class TaskScheduler {
 
   /// Returns whether a quorum queue may drop a task after a few more requeues; `--retry-by broker` relies on the count.
   private func isNearDeliveryLimit(_ history: DeliveryHistory) -> Bool {
-    history.isNearDeliveryLimit && !environment.options.policy.retriesByBroker
+    history.isNearDeliveryLimit && !environment.options.retryPolicy.retriesByBroker
   }
 
   /// Lets the run of an orphaned task settle its redelivery.
@@ -135,7 +137,7 @@ final class TaskScheduler {
 
   /// How many more tasks `--count` allows to start.
   private var remainingStarts: Int {
-    guard let count = environment.options.bounds.maxTaskCount else { return .max }
+    guard let count = environment.options.limits.maxTaskCount else { return .max }
     return count - (begunCount - abortedCount)
   }
   /// Whether `--count` allows more tasks to start than are prefetched.
@@ -180,7 +182,7 @@ final class TaskScheduler {
   /// Plans the run of a task, and has the poison detector record its start if it is suspicious.
   private func makePlan(for task: HeldTask) -> Plan {
     var startsToRecord: Int?
-    if !environment.options.policy.retriesByBroker {
+    if !environment.options.retryPolicy.retriesByBroker {
       let finding = poisonDetector.screen(task, runningCount: tasks.runningCount)
       if finding == .mayBePoison {
         startsToRecord = poisonDetector.recordStart(of: task.history, runningCount: tasks.runningCount)
@@ -208,7 +210,7 @@ final class TaskScheduler {
 
   private func beginAttempt(of task: HeldTask) {
     begunCount += 1
-    let attempt = environment.options.policy.attempt(of: task.delivery)
+    let attempt = environment.options.retryPolicy.attempt(of: task.delivery)
     task.beginAttempt(number: begunCount, attempt: attempt, at: environment.timer.currentTime())
     tasks.move(task, to: .running)
     settler.recordAttempt(of: task)
@@ -333,7 +335,7 @@ final class TaskScheduler {
       let event = throttle.recordResult(
         taskNumber: task.number, isFirstAttempt: isFirstAttempt, message: task.message, isSuccess: isSuccess)
     else { return }
-    let limits = environment.options.bounds
+    let limits = environment.options.limits
     if case .pausedAfterFailures(let failureCount, _, isAgain: true) = event, limits.drains,
       !limits.waitsForRetries
     {

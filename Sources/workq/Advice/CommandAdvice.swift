@@ -23,22 +23,23 @@ struct CommandAdvice {
   }
 
   /// The notes about a worker's options, for a terminal.
-  static func notes(_ settings: Settings) -> [String] {
-    settings.work.worker.bounds.maxTime == .zero
+  static func notes(for settings: Settings) -> [String] {
+    settings.work.worker.limits.maxTime == .zero
       ? ["--max-time 0 ends the worker before its first task: leave it out for no limit"] : []
   }
 
   /// Why the command would miss every task, or nil if no reason is known.
   var reasonForLoss: String? {
-    if let reason = unreplacedPlaceholder { return reason }
+    if let reason = unreplacedPlaceholderWarning { return reason }
     // A resident command has to report a result for each task, so it cannot miss one silently.
-    guard work.resident == nil else { return nil }
-    return passesTaskAsArgument ? taskAsArgumentZero ?? readOfEmptyInput : taskAsKeystrokes ?? missingArgument
+    guard work.residentFormat == nil else { return nil }
+    return passesTaskAsArgument
+      ? taskAsArgumentZeroWarning ?? emptyInputWarning : taskAsKeystrokesWarning ?? missingArgumentWarning
   }
 
   /// Whether the command would miss a task on its stdin that does not end with a newline.
   var skipsUnterminatedLine: Bool {
-    hasTaskOnInput && script?.shell?.skipsUnterminatedLine == true
+    hasTaskOnInput && script?.shellScript?.skipsUnterminatedLine == true
   }
 
   private var passesTaskAsArgument: Bool {
@@ -48,16 +49,16 @@ struct CommandAdvice {
 
   // MARK: The task is on stdin
 
-  private var missingArgument: String? {
+  private var missingArgumentWarning: String? {
     guard let script, let argument = script.missingArgument else { return nil }
-    let isShellCode = script.isInline && script.shell != nil
+    let isShellCode = script.isInline && script.shellScript != nil
     let remedy = isShellCode ? "use --argument -- sh -c '...' sh" : "use --argument"
     return "the script uses \(argument), but the task is on its stdin (to pass it as an argument, \(remedy))"
   }
 
-  private var taskAsKeystrokes: String? {
+  private var taskAsKeystrokesWarning: String? {
     let words = CommandScript.withoutLaunchers(command)
-    guard words.first.map(CommandScript.name(of:)) == "ffmpeg", !words.contains("-nostdin") else {
+    guard words.first.map(CommandScript.basename(of:)) == "ffmpeg", !words.contains("-nostdin") else {
       return nil
     }
     let readsMediaFromInput = zip(words, words.dropFirst()).contains { option, value in
@@ -66,12 +67,12 @@ struct CommandAdvice {
     return readsMediaFromInput ? nil : "ffmpeg reads the task on its stdin as keystrokes (add -nostdin)"
   }
 
-  private var unreplacedPlaceholder: String? {
+  private var unreplacedPlaceholderWarning: String? {
     guard !work.command.replacesPlaceholders else { return nil }
     if let word = Self.placeholder(in: command) {
       return "the command gets '\(word)' as it is: -I replaces {} with the task"
     }
-    guard let script, script.isInline, let shell = script.shell else { return nil }
+    guard let script, script.isInline, let shell = script.shellScript else { return nil }
     // A script that prints `{}` probably prints JSON.
     let commands = shell.commands.filter { !["echo", "printf"].contains($0.name) }
     guard commands.contains(where: { Self.placeholder(in: $0.words) != nil }) else { return nil }
@@ -80,7 +81,7 @@ struct CommandAdvice {
 
   /// The first word that is `{}` or a path with `{}`, unless the program has its own use for braces.
   private static func placeholder(in words: [String]) -> String? {
-    guard !words.contains(where: { programsWithBraces.contains(CommandScript.name(of: $0)) }) else {
+    guard !words.contains(where: { programsWithBraces.contains(CommandScript.basename(of: $0)) }) else {
       return nil
     }
     return words.first { $0.contains("{}") && $0.wholeMatch(of: #/[\w.\/+=,@%~\{\}\-]+/#) != nil }
@@ -89,8 +90,8 @@ struct CommandAdvice {
   // MARK: The task is an argument
 
   /// The first word after the code of `sh -c` becomes `$0`, which neither `$1` nor `$@` includes.
-  private var taskAsArgumentZero: String? {
-    guard let script, script.isInline, let shell = script.shell else { return nil }
+  private var taskAsArgumentZeroWarning: String? {
+    guard let script, script.isInline, let shell = script.shellScript else { return nil }
     guard shell.requiredArgument != nil, !shell.usesArgumentZero else { return nil }
     let words = script.trailingWords
     let isTaskFirst =
@@ -100,8 +101,9 @@ struct CommandAdvice {
     return "the code gets the task as $0: to have it as $1, add a word after the code (\(example))"
   }
 
-  private var readOfEmptyInput: String? {
-    guard !hasTaskOnInput, let shell = script?.shell, shell.skipsUnterminatedLine, !shell.usesAnyArgument
+  private var emptyInputWarning: String? {
+    guard !hasTaskOnInput, let shell = script?.shellScript, shell.skipsUnterminatedLine,
+      !shell.usesAnyArgument
     else { return nil }
     let option = work.command.passesBodyAsArgument ? "--argument" : "-I"
     return "the script reads its stdin, which is empty with \(option) (use \"$1\" in the script)"

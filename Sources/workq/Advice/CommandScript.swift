@@ -13,16 +13,17 @@ struct CommandScript {
 
   /// The names by which a language other than the shell's refers to the arguments and to stdin.
   struct Language {
-    let arguments: [String]
-    let input: [String]
+    let argumentExpressions: [String]
+    let stdinExpressions: [String]
   }
 
   private static let languages: [String: Language] = [
-    "node": Language(arguments: ["process.argv"], input: ["stdin", "readFileSync(0"]),
-    "perl": Language(arguments: ["@ARGV", "$ARGV["], input: ["STDIN", "<>"]),
-    "php": Language(arguments: ["$argv"], input: ["STDIN", "php://stdin"]),
-    "python": Language(arguments: ["sys.argv"], input: ["stdin", "input(", "open(0", "os.read(0"]),
-    "ruby": Language(arguments: ["ARGV"], input: ["STDIN", "$stdin", "gets", "ARGF"]),
+    "node": Language(argumentExpressions: ["process.argv"], stdinExpressions: ["stdin", "readFileSync(0"]),
+    "perl": Language(argumentExpressions: ["@ARGV", "$ARGV["], stdinExpressions: ["STDIN", "<>"]),
+    "php": Language(argumentExpressions: ["$argv"], stdinExpressions: ["STDIN", "php://stdin"]),
+    "python": Language(
+      argumentExpressions: ["sys.argv"], stdinExpressions: ["stdin", "input(", "open(0", "os.read(0"]),
+    "ruby": Language(argumentExpressions: ["ARGV"], stdinExpressions: ["STDIN", "$stdin", "gets", "ARGF"]),
   ]
   /// Programs that run the rest of their command line with the same stdin.
   private static let launchers: Set<String> = ["env", "ionice", "nice", "nohup", "stdbuf", "timeout"]
@@ -46,10 +47,10 @@ struct CommandScript {
     let command = Self.withoutLaunchers(command)
     guard let program = command.first else { return nil }
     let arguments = command.dropFirst()
-    var interpreter = Self.name(of: program)
+    var interpreter = Self.basename(of: program)
     let text: [UInt8]
-    if Self.isInterpreter(interpreter), let letter = ShellWords.codeOption(of: interpreter) {
-      let code = ShellWords.upToCode(of: interpreter, after: letter, arguments)
+    if Self.isInterpreter(interpreter), let letter = InlineCode.optionLetter(of: interpreter) {
+      let code = InlineCode.argumentsThroughCode(of: interpreter, optionLetter: letter, in: arguments)
       isInline = !code.isEmpty
       if let last = code.last {
         text = last.octets
@@ -75,7 +76,7 @@ struct CommandScript {
     source = Self.language(of: interpreter).map { .other($0, text: text) } ?? .shell(ShellScript(text))
   }
 
-  var shell: ShellScript? {
+  var shellScript: ShellScript? {
     guard case .shell(let script) = source else { return nil }
     return script
   }
@@ -88,33 +89,34 @@ struct CommandScript {
       guard argumentCount <= 0, !script.mayRunWithoutArguments else { return nil }
       return script.requiredArgument
     case .other(let language, let text):
-      guard trailingWords.isEmpty, !language.input.contains(where: { text.contains($0.utf8) }) else {
+      guard trailingWords.isEmpty, !language.stdinExpressions.contains(where: { text.contains($0.utf8) })
+      else {
         return nil
       }
       // Python's first element is the script's name.
       let code = text.replacing("sys.argv[0]".utf8, with: [])
-      return language.arguments.first { code.contains($0.utf8) }
+      return language.argumentExpressions.first { code.contains($0.utf8) }
     }
   }
 
   /// Removes a prefix such as `nice -n 5` or `env NAME=VALUE` from a command.
   static func withoutLaunchers(_ command: [String]) -> [String] {
     var words = command[...]
-    while let program = words.first, launchers.contains(name(of: program)) {
+    while let program = words.first, launchers.contains(basename(of: program)) {
       words = words.dropFirst().drop { $0.hasPrefix("-") || $0.contains("=") || $0.first?.isNumber == true }
     }
     return Array(words)
   }
 
   /// The last component of a program's path.
-  static func name(of program: String) -> String { FilePath(bytes: program.octets).lastComponent }
+  static func basename(of program: String) -> String { FilePath(bytes: program.octets).lastComponent }
 
   private static func isSystemProgram(_ path: [CChar]) -> Bool {
     systemDirectories.contains { path.starts(with: $0.utf8.map(CChar.init(bitPattern:))) }
   }
 
   private static func isInterpreter(_ name: String) -> Bool {
-    ShellWords.posixShells.contains(name) || language(of: name) != nil
+    InlineCode.posixShells.contains(name) || language(of: name) != nil
   }
 
   /// Ignores a version in the name, as in "python3.11".
@@ -126,7 +128,8 @@ struct CommandScript {
   private static func interpreter(inShebangOf text: [UInt8]) -> String? {
     guard text.starts(with: "#!".utf8) else { return nil }
     let line = String(decoding: text.dropFirst(2).prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
-    return line.split(whereSeparator: \.isWhitespace).map { name(of: String($0)) }.first(where: isInterpreter)
+    return line.split(whereSeparator: \.isWhitespace).map { basename(of: String($0)) }.first(
+      where: isInterpreter)
   }
 
   /// Reads a small regular file.

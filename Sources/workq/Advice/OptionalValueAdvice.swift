@@ -14,7 +14,7 @@ enum OptionalValueAdvice {
   /// - Throws: A usage failure if there is no task besides the number.
   static func warningAboutWait(_ settings: Settings, hasInput: Bool) throws(Failure) -> String? {
     guard let detached = settings.layout.detachedValues["wait"], detached.text.last?.isLetter == false,
-      !settings.publish.input.isGiven
+      !settings.publish.input.isSpecified
     else { return nil }
     let number = detached.text
     let reading = "\(number) after --wait is a time limit in seconds"

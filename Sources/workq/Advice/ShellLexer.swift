@@ -25,14 +25,14 @@ struct ShellLexer {
   /// The rest of a script is ignored at this depth of nesting, so that recursion cannot overflow the stack.
   static let maxDepth: Int = 64
 
-  private var rest: ArraySlice<UInt8>
+  private var remaining: ArraySlice<UInt8>
   /// The number of command substitutions that enclose the current position.
   private var depth: Int = 0
   /// The delimiters of the here-documents whose bodies begin after the next newline.
   private var hereDocumentDelimiters: [[UInt8]] = []
 
   static func tokens(of script: [UInt8]) -> [Token] {
-    var lexer = ShellLexer(rest: script[...])
+    var lexer = ShellLexer(remaining: script[...])
     return lexer.scanTokens()
   }
 
@@ -40,12 +40,12 @@ struct ShellLexer {
   private mutating func scanTokens() -> [Token] {
     var tokens: [Token] = []
     var openParentheses = 0
-    while let byte = rest.first {
+    while let byte = remaining.first {
       switch Unicode.Scalar(byte) {
       case " ", "\t":
-        rest.removeFirst()
-      case "\\" where rest.starts(with: "\\\n".utf8):
-        rest.removeFirst(2)
+        remaining.removeFirst()
+      case "\\" where remaining.starts(with: "\\\n".utf8):
+        remaining.removeFirst(2)
       case "#":
         _ = scan(upTo: "\n")
       case "\n":
@@ -55,7 +55,7 @@ struct ShellLexer {
         openParentheses += 1
         tokens.append(scanControlOperator())
       case ")" where depth > 0 && openParentheses == 0:
-        rest.removeFirst()
+        remaining.removeFirst()
         return tokens
       case ")":
         openParentheses = max(0, openParentheses - 1)
@@ -74,12 +74,12 @@ struct ShellLexer {
   private mutating func scanControlOperator() -> Token {
     for text in ["&&", "||"] where skip(text) { return .control(text) }
     if skip("|&") { return .control("|") }
-    return .control(String(Unicode.Scalar(rest.removeFirst())))
+    return .control(String(Unicode.Scalar(remaining.removeFirst())))
   }
 
   /// Whether `<` or `>` comes next, with or without the number of a descriptor before it.
   private var isAtRedirection: Bool {
-    guard let byte = rest.first(where: { !Self.isDigit($0) }) else { return false }
+    guard let byte = remaining.first(where: { !Self.isDigit($0) }) else { return false }
     return "<>".utf8.contains(byte)
   }
 
@@ -98,7 +98,7 @@ struct ShellLexer {
 
   private mutating func skipHereDocuments() {
     for delimiter in hereDocumentDelimiters {
-      while !rest.isEmpty {
+      while !remaining.isEmpty {
         let line = scan(through: "\n").drop { $0 == UInt8(ascii: "\t") }
         if line.elementsEqual(delimiter) { break }
       }
@@ -111,16 +111,16 @@ struct ShellLexer {
   private mutating func scanWord() -> Word {
     var word = Word()
     var isInDoubleQuotes = false
-    while let byte = rest.first {
+    while let byte = remaining.first {
       if !isInDoubleQuotes, " \t\n;&|()<>".utf8.contains(byte) { break }
-      rest.removeFirst()
+      remaining.removeFirst()
       switch Unicode.Scalar(byte) {
       case "\"":
         isInDoubleQuotes.toggle()
       case "'" where !isInDoubleQuotes:
         word.bytes += scan(through: "'")
       case "\\":
-        if let escaped = rest.popFirst() { word.bytes.append(escaped) }
+        if let escaped = remaining.popFirst() { word.bytes.append(escaped) }
       case "`":
         word.substitutions.append(Self.tokens(of: Array(scan(through: "`"))))
       case "$":
@@ -136,7 +136,7 @@ struct ShellLexer {
   private mutating func scanExpansion(into word: inout Word) {
     word.bytes.append(UInt8(ascii: "$"))
     if skip("(") {
-      if depth == Self.maxDepth { rest = [] }
+      if depth == Self.maxDepth { remaining = [] }
       depth += 1
       word.substitutions.append(scanTokens())
       depth -= 1
@@ -144,8 +144,8 @@ struct ShellLexer {
       let parameter = scan(through: "}")
       word.bytes += parameter
       word.parameters.append(String(decoding: parameter, as: UTF8.self))
-    } else if let byte = rest.first, Self.isDigit(byte) || "@*#".utf8.contains(byte) {
-      word.bytes.append(rest.removeFirst())
+    } else if let byte = remaining.first, Self.isDigit(byte) || "@*#".utf8.contains(byte) {
+      word.bytes.append(remaining.removeFirst())
       word.parameters.append(String(Unicode.Scalar(byte)))
     }
   }
@@ -154,14 +154,14 @@ struct ShellLexer {
 
   /// Consumes `text` if it comes next, and returns whether it did.
   private mutating func skip(_ text: String) -> Bool {
-    guard rest.starts(with: text.utf8) else { return false }
-    rest.removeFirst(text.utf8.count)
+    guard remaining.starts(with: text.utf8) else { return false }
+    remaining.removeFirst(text.utf8.count)
     return true
   }
 
   private mutating func scan(while isIncluded: (UInt8) -> Bool) -> ArraySlice<UInt8> {
-    let bytes = rest.prefix(while: isIncluded)
-    rest.removeFirst(bytes.count)
+    let bytes = remaining.prefix(while: isIncluded)
+    remaining.removeFirst(bytes.count)
     return bytes
   }
 
@@ -172,7 +172,7 @@ struct ShellLexer {
   /// Returns the bytes before `terminator`, and consumes the terminator, too.
   private mutating func scan(through terminator: Unicode.Scalar) -> ArraySlice<UInt8> {
     let bytes = scan(upTo: terminator)
-    rest = rest.dropFirst()
+    remaining = remaining.dropFirst()
     return bytes
   }
 

@@ -9,9 +9,9 @@ struct ShellCommand {
   /// Whether the command is the first one after `while`.
   var isLoopCondition: Bool = false
   /// The name of the command that follows `||`, or nil if no `||` follows.
-  var fallback: String?
+  var fallbackCommandName: String?
   /// The name of the function whose body contains the command.
-  var function: String?
+  var enclosingFunction: String?
 
   var name: String { words.first ?? "" }
 
@@ -69,7 +69,7 @@ struct ShellParser {
       var parsed = parseCommand()
       if lastOperator == "|", commands.last?.copiesInput != true { Self.replaceInput(of: &parsed) }
       if lastOperator == "||", let previous = commands.indices.last {
-        commands[previous].fallback = parsed.last?.name ?? ""
+        commands[previous].fallbackCommandName = parsed.last?.name ?? ""
       }
       if isWhileLoop, commands.isEmpty, let condition = parsed.indices.last {
         parsed[condition].isLoopCondition = true
@@ -96,7 +96,9 @@ struct ShellParser {
     }
     guard let name = parseFunctionHead() else { return parseSimpleCommand() }
     var body = parseCommand()
-    for index in body.indices where body[index].function == nil { body[index].function = name }
+    for index in body.indices where body[index].enclosingFunction == nil {
+      body[index].enclosingFunction = name
+    }
     return body
   }
 

@@ -17,9 +17,9 @@ struct ShellScript {
 
   /// The first of `$1`, `$@` and `$*` that the script uses without a default value.
   var requiredArgument: String? {
-    let functions = Set(commands.compactMap(\.function))
+    let functions = Set(commands.compactMap(\.enclosingFunction))
     let functionsWithArguments = Set(
-      commands.filter { Self.requiredArgument(of: $0) != nil }.compactMap(\.function))
+      commands.filter { Self.requiredArgument(of: $0) != nil }.compactMap(\.enclosingFunction))
     // `main "$@"` is an idiom, and says nothing unless `main` uses its arguments.
     let functionsWithoutArguments = functions.subtracting(functionsWithArguments)
     return topLevelCommands.lazy
@@ -48,7 +48,7 @@ struct ShellScript {
     }
   }
 
-  private var topLevelCommands: [ShellCommand] { commands.filter { $0.function == nil } }
+  private var topLevelCommands: [ShellCommand] { commands.filter { $0.enclosingFunction == nil } }
 
   private static func requiredArgument(of command: ShellCommand) -> String? {
     // `[ "$1" = --verbose ]` looks for an option, which may be absent.
@@ -74,7 +74,7 @@ struct ShellScript {
       guard !command.words.contains(where: { $0.hasPrefix("-") && $0.contains(where: "nN".contains) }) else {
         return false
       }
-      guard let fallback = command.fallback else { return command.isLoopCondition }
+      guard let fallback = command.fallbackCommandName else { return command.isLoopCondition }
       return fallback == "break"
     }
   }
@@ -88,7 +88,7 @@ struct ShellScript {
   private var commandsWithScriptInput: [ShellCommand] {
     let replacesOwnInput = commands.contains { $0.words == ["exec"] && !$0.inheritsInput }
     guard !replacesOwnInput else { return [] }
-    var bodies = Dictionary(grouping: commands.filter(\.inheritsInput), by: \.function)
+    var bodies = Dictionary(grouping: commands.filter(\.inheritsInput), by: \.enclosingFunction)
     var reached = bodies.removeValue(forKey: nil) ?? []
     var index = 0
     while index < reached.count {

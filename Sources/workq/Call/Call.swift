@@ -3,7 +3,7 @@ internal import WorkQueue
 
 /// How long and for how many answers `workq call` waits.
 struct CallSettings: Equatable {
-  var jobs = 1
+  var concurrency = 1
   var timeout = Duration.seconds(30)
 }
 
@@ -17,8 +17,8 @@ struct Call {
     let (publish, console) = (settings.publish, settings.output.console)
     let (input, held) = (publish.input, console.holding(65_536))
     let queue = try settings.connection.queueName()
-    let inputs = try input.inputs(settings.operands, orDefault: nil, console)
-    try input.checkFiles()
+    let inputs = try input.resolveInputs(taskWords: settings.operands, defaultBody: nil, console: console)
+    try input.checkFilesAndSumSizes()
     let reader = TaskReader(
       inputs: inputs, settings: input,
       template: try TaskTemplate(settings: publish, queue: queue, console: console), console: held)
@@ -27,7 +27,8 @@ struct Call {
     let brokers = try connection.resolveBrokers(console: console)
     let report = CallReport(settings: settings, console: held)
     let callOptions = CallOptions(
-      queue: queue, concurrency: settings.call.jobs, timeout: settings.call.timeout, isBatch: input.isBatch)
+      queue: queue, concurrency: settings.call.concurrency, timeout: settings.call.timeout,
+      isBatch: input.isBatch)
     var calls = CallTracker(source: reader, options: callOptions, report: report.handle)
     var publisher = Publisher(outboxOptions(for: brokers, console: console)) { event in
       guard case .blocked(let reason, _) = event else { return Publish.report(event, to: console) }
@@ -54,8 +55,8 @@ struct Call {
       connectionOptions: settings.connection.connectionOptions(for: "call", console: console))
     options.receivesReplies = true
     // The last attempt leaves time for an answer.
-    options.retryTimeout = min(settings.publish.retryFor, settings.call.timeout * 9 / 10)
-    options.allowsMultipleExchanges = settings.publish.input.isJSON
+    options.retryTimeout = min(settings.publish.retryTimeout, settings.call.timeout * 9 / 10)
+    options.allowsMultipleExchanges = settings.publish.input.isJSONLines
     // The call's own limit comes first.
     options.confirmTimeout = settings.call.timeout + .seconds(1)
     options.connectionOptions.rpcTimeout = options.confirmTimeout
@@ -84,7 +85,7 @@ extension TaskReader: CallSource {
 extension Call {
   static var subcommand: Subcommand {
     Subcommand(
-      name: "call", summary: "Send tasks, and print the replies", operands: .task,
+      name: "call", summary: "Send tasks, and print the replies", operands: .taskWords,
       examples: """
         $ workq call -q thumb < cat.jpg > small.jpg
                                             send a file, and save the reply
@@ -98,36 +99,39 @@ extension Call {
         `call` does not create the queue: if it is missing, the exit code is 65.
         To choose the broker, set --url or WORKQ_URL. To choose the queue, set --queue or WORKQ_QUEUE.
         """,
-      groups: { [calls, input, properties] },
-      check: { (settings) throws(UsageError) in
-        try settings.publish.input.check(beside: settings.operands)
+      optionGroups: { [callOptions, inputOptions, propertyOptions] },
+      validate: { (settings) throws(UsageError) in
+        try settings.publish.input.validate(taskWords: settings.operands)
       },
       run: { try Call(settings: $0).run() })
   }
 
-  private static var calls: OptionGroup {
+  private static var callOptions: OptionGroup {
     OptionGroup(
       title: "Call options",
       options: [
         .value(
-          "timeout", "duration", common: true, default: "30s", "Maximum time to wait for a reply",
-          "After that, the task expires, and is not retried.",
+          "timeout", valueName: "duration", common: true, default: "30s",
+          summary: "Maximum time to wait for a reply",
+          details: "After that, the task expires, and is not retried.",
           apply: OptionValue.duration(aboveZero: true, atMost: DelayQueue.maxDelay) {
             $0.call.timeout = $1
           }),
         .value(
-          "jobs", short: "j", "n", common: true, default: "1", "Number of calls at a time",
-          "At most 10000.",
-          apply: OptionValue.integer(1...10_000) { $0.call.jobs = $1 }),
+          "jobs", short: "j", valueName: "n", common: true, default: "1",
+          summary: "Number of calls at a time",
+          details: "At most 10000.",
+          apply: OptionValue.integer(in: 1...10_000) { $0.call.concurrency = $1 }),
         .value(
-          "retry-for", "duration", common: true, "Keep trying for this long if sending fails",
-          "workq stops trying at --timeout. The task may then run twice.",
-          apply: OptionValue.duration { $0.publish.givenRetryFor = $1 }),
+          "retry-for", valueName: "duration", common: true,
+          summary: "Keep trying for this long if sending fails",
+          details: "workq stops trying at --timeout. The task may then run twice.",
+          apply: OptionValue.duration { $0.publish.explicitRetryTimeout = $1 }),
       ])
   }
 
-  private static var input: OptionGroup {
-    let input = Publish.input
+  private static var inputOptions: OptionGroup {
+    let input = Publish.inputOptions
     return OptionGroup(
       title: input.title,
       introduction: """
@@ -135,15 +139,15 @@ extension Call {
         a record in messages, becomes one task. The replies are printed in the order of the input, and \
         separated like the records. If a task fails, an empty reply is printed, and the reason on stderr.
         """,
-      options: input.options.filter { $0.long != "failed-to" })
+      options: input.options.filter { $0.longName != "failed-to" })
   }
 
   /// Those that a call does not need itself.
-  private static var properties: OptionGroup {
+  private static var propertyOptions: OptionGroup {
     let own = ["persistent", "transient", "ttl", "delay", "correlation-id", "reply-to"]
-    let properties = Publish.properties
+    let properties = Publish.propertyOptions
     return OptionGroup(
       title: properties.title, introduction: properties.introduction,
-      options: properties.options.filter { !own.contains($0.long) })
+      options: properties.options.filter { !own.contains($0.longName) })
   }
 }

@@ -51,7 +51,7 @@ final class CallReport {
     guard !settings.output.isJSON, call.number > 0 || !isBatch else { return }
     var body: [UInt8] = []
     if case .replied(let answer) = end, !isBatch || end.failure == nil { body = answer.body }
-    let delimiter = settings.publish.input.separator
+    let delimiter = settings.publish.input.delimiter
     // A single answer is printed as it is.
     if !delimiter.isEmpty {
       // Most commands end their output by a newline.

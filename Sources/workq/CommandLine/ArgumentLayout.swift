@@ -23,19 +23,19 @@ struct ArgumentLayout: Equatable {
   mutating func record(
     _ option: Option, value: String?, isShort: Bool, followsWord: Bool, scanner: OptionScanner
   ) {
-    let name = isShort ? option.names[0] : "--\(option.long)"
+    let name = isShort ? option.names[0] : "--\(option.longName)"
     if followsWord {
       if !optionsAfterFirstWord.contains(name) { optionsAfterFirstWord.append(name) }
     } else if !optionsBeforeFirstWord.contains(name) {
       optionsBeforeFirstWord.append(name)
     }
-    let nextWord = scanner.rest.first.flatMap { $0.hasPrefix("-") ? nil : $0 }
+    let nextWord = scanner.remainingArguments.first.flatMap { $0.hasPrefix("-") ? nil : $0 }
     switch option.argument {
     case .optional where value == nil:
-      wordsAfterOmittedValues[option.long] = nextWord
+      wordsAfterOmittedValues[option.longName] = nextWord
     case .optionalInNextWord:
-      guard let value, !scanner.argument.contains("=") else { break }
-      detachedValues[option.long] = DetachedValue(text: value, isFollowedByWord: nextWord != nil)
+      guard let value, !scanner.currentArgument.contains("=") else { break }
+      detachedValues[option.longName] = DetachedValue(text: value, isFollowedByWord: nextWord != nil)
     case .none, .required, .optional:
       break
     }

@@ -7,18 +7,21 @@ enum Invocation {
   case run(Subcommand, Settings)
 
   /// The options of all subcommands, which can also precede the subcommand.
-  static var commonGroups: [OptionGroup] { [.connection, .output] }
+  static var commonOptionGroups: [OptionGroup] { [.connection, .output] }
 
   /// Parses the arguments after the program's name.
   ///
   /// - Throws: `usage`, in one line that says what is accepted or which help to read.
   static func parse(_ arguments: [String]) throws(Failure) -> Invocation {
-    guard let first = arguments.first else { return .print(Help.text(nil, isShort: true)) }
-    if first == Completions.request { return .print(Completions.offers(for: arguments.dropFirst())) }
-    let options = (commonGroups + [.program]).flatMap(\.options)
-    var parser = CommandLineParser(arguments: arguments, scanner: OptionScanner(arguments[...], options))
-    do throws(UsageError) { return try parser.invocation() } catch {
-      throw Failure(.usage, message: "\(error.reason) (\(error.advice ?? parser.advice))")
+    guard let first = arguments.first else { return .print(Help.text(for: nil, isShort: true)) }
+    if first == ShellCompletions.hiddenSubcommand {
+      return .print(ShellCompletions.candidates(for: arguments.dropFirst()))
+    }
+    let options = (commonOptionGroups + [.program]).flatMap(\.options)
+    var parser = CommandLineParser(
+      arguments: arguments, scanner: OptionScanner(arguments: arguments[...], options: options))
+    do throws(UsageError) { return try parser.parse() } catch {
+      throw Failure(.usage, message: "\(error.reason) (\(error.advice ?? parser.defaultAdvice))")
     }
   }
 }
@@ -29,32 +32,32 @@ private struct CommandLineParser {
   var scanner: OptionScanner
   var subcommand: Subcommand?
   var settings = Settings()
-  var given: [Option] = []
+  var givenOptions: [Option] = []
   /// The queue before the `--` of a command.
-  var queue: String?
-  var isRead = false
+  var queueOperand: String?
+  var hasScannedAllArguments = false
 
-  var takesTask: Bool { if case .task = subcommand?.operands { true } else { false } }
+  var acceptsTaskWords: Bool { if case .taskWords = subcommand?.operands { true } else { false } }
 
-  mutating func invocation() throws(UsageError) -> Invocation {
+  mutating func parse() throws(UsageError) -> Invocation {
     while let token = try nextToken() {
       switch token {
       case .option(let option, let value, let isShort):
-        if let answer = try take(option, value, isShort: isShort) { return .print(answer) }
+        if let answer = try applyOption(option, value: value, isShort: isShort) { return .print(answer) }
       case .word("help") where subcommand == nil:
-        if let word = scanner.rest.first, word.utf8.first != UInt8(ascii: "-"), word != "help" {
-          try take(word)
+        if let word = scanner.remainingArguments.first, word.utf8.first != UInt8(ascii: "-"), word != "help" {
+          try handleWord(word)
         }
-        return .print(Help.text(subcommand, isShort: false))
-      case .word(let word): try take(word)
+        return .print(Help.text(for: subcommand, isShort: false))
+      case .word(let word): try handleWord(word)
       }
     }
-    isRead = true
+    hasScannedAllArguments = true
     guard let subcommand else { throw UsageError("no subcommand was given") }
-    try checkWords(of: subcommand)
-    try Option.check(given)
-    try subcommand.check(&settings)
-    if takesTask { TaskWordAdvice.reportOptionsInTask(&settings) }
+    try resolveOperands(of: subcommand)
+    try Option.validateCombination(givenOptions)
+    try subcommand.validate(&settings)
+    if acceptsTaskWords { TaskWordAdvice.reportOptionsInTask(&settings) }
     return .run(subcommand, settings)
   }
 
@@ -77,63 +80,66 @@ private struct CommandLineParser {
   /// Applies an option to the settings.
   ///
   /// - Returns: what it prints instead of running the subcommand.
-  mutating func take(_ option: Option, _ value: String?, isShort: Bool) throws(UsageError) -> String? {
-    let mayBeOfTask = takesTask && isShort && (!settings.operands.isEmpty || scanner.isInCluster)
-    if mayBeOfTask, ["help", "version"].contains(option.long) {
+  mutating func applyOption(_ option: Option, value: String?, isShort: Bool) throws(UsageError) -> String? {
+    let mayBeOfTask =
+      acceptsTaskWords && isShort && (!settings.operands.isEmpty || scanner.hasRemainingShortOptions)
+    if mayBeOfTask, ["help", "version"].contains(option.longName) {
       throw UsageError(
-        "'\(Quoted.plain(scanner.argument))' is an option of workq", advice: "put -- before the task")
+        "'\(Quoted.plain(scanner.currentArgument))' is an option of workq", advice: "put -- before the task")
     }
-    if option.long == "help" { return Help.text(subcommand, isShort: isShort) }
+    if option.longName == "help" { return Help.text(for: subcommand, isShort: isShort) }
     do throws(UsageError) { try option.apply(&settings, value) } catch {
-      throw UsageError("--\(option.long): \(error.reason)", advice: error.advice)
+      throw UsageError("--\(option.longName): \(error.reason)", advice: error.advice)
     }
-    given.append(option)
-    return settings.answer
+    givenOptions.append(option)
+    return settings.textToPrint
   }
 
   /// Takes the subcommand, or a word behind it.
-  mutating func take(_ word: String) throws(UsageError) {
+  mutating func handleWord(_ word: String) throws(UsageError) {
     switch subcommand?.operands {
     case nil:
       guard let found = Subcommand.named(word) else { throw Suggestion.unknownSubcommand(word) }
-      (subcommand, scanner) = (found, OptionScanner(scanner.rest, found.options))
-    case .command where !scanner.isPastOptions:
+      (subcommand, scanner) = (
+        found, OptionScanner(arguments: scanner.remainingArguments, options: found.options)
+      )
+    case .workerCommand where !scanner.isPastOptions:
       // If none follows, and none is needed, it may be a command that lacks its '--'.
-      guard queue == nil, ["--", "--shell", "--fake"].contains(where: arguments.contains) else {
+      guard queueOperand == nil, ["--", "--shell", "--fake"].contains(where: arguments.contains) else {
         throw UsageError(
           "unexpected argument '\(Quoted.plain(word))'",
           advice:
             "for a queue, add a command: work \(Quoted.shellWord(word)) -- COMMAND; for a command, put -- before it"
         )
       }
-      queue = word
-    case .queueAndCommand where scanner.isPastOptions: settings.control.pauseCommand.append(word)
+      queueOperand = word
+    case .queuesAndCommand where scanner.isPastOptions: settings.control.pauseCommand.append(word)
     default: settings.operands.append(word)
     }
   }
 
   /// Checks the number of words, and takes those for options that stand for one.
-  mutating func checkWords(of subcommand: Subcommand) throws(UsageError) {
+  mutating func resolveOperands(of subcommand: Subcommand) throws(UsageError) {
     let (name, words) = (subcommand.name, settings.operands)
     let lacksCommand = scanner.isPastOptions && settings.control.pauseCommand.isEmpty
     switch subcommand.operands {
     case .list(let noun, let limit?) where words.count > limit:
       let given = words.map { "'\(Quoted.plain($0))'" }.joined(separator: " and ")
       throw UsageError("\(name) takes \(limit) \(noun), not \(given)")
-    case .queueAndTask where words.count > 2:
+    case .queueAndTaskID where words.count > 2:
       throw UsageError("\(name) takes a queue and the id of a task")
-    case .fromTo where words.count != 2:
+    case .sourceAndDestination where words.count != 2:
       throw UsageError("\(name) needs two queues", advice: "workq \(name) FROM TO")
     // "-- $COMMAND" with an empty variable must neither fake the work nor pause without end.
-    case .command where words.isEmpty && lacksCommand, .queueAndCommand where lacksCommand:
+    case .workerCommand where words.isEmpty && lacksCommand, .queuesAndCommand where lacksCommand:
       throw UsageError("there is no command after '--'")
     // A single dash is stdin, as for cat(1), unless `--` makes it a word.
-    case .task where words == ["-"] && !scanner.isPastOptions:
+    case .taskWords where words == ["-"] && !scanner.isPastOptions:
       settings.operands = []
       settings.publish.input.files.append("-")
     default: break
     }
-    guard let queue else { return }
+    guard let queue = queueOperand else { return }
     if let other = settings.connection.queue, other != queue {
       throw UsageError("two queues were given, '\(Quoted.plain(other))' and '\(Quoted.plain(queue))'")
     }
@@ -141,10 +147,10 @@ private struct CommandLineParser {
   }
 
   /// What to do about an error that does not say it itself.
-  var advice: String {
-    let hasBegunTask = !settings.operands.isEmpty || scanner.argument.utf8.contains(UInt8(ascii: " "))
-    let mayConcernTask = isRead ? !settings.layout.optionsBetweenWords.isEmpty : hasBegunTask
-    if takesTask, mayConcernTask { return "if this is part of the task, put -- before the task" }
+  var defaultAdvice: String {
+    let hasBegunTask = !settings.operands.isEmpty || scanner.currentArgument.utf8.contains(UInt8(ascii: " "))
+    let mayConcernTask = hasScannedAllArguments ? !settings.layout.optionsBetweenWords.isEmpty : hasBegunTask
+    if acceptsTaskWords, mayConcernTask { return "if this is part of the task, put -- before the task" }
     return "see '\(subcommand.map { "workq \($0.name)" } ?? "workq") --help'"
   }
 }

@@ -3,7 +3,7 @@ struct Option {
   /// Whether a value follows.
   enum Argument {
     /// No. But a mark may, which says the same: `-I`, `-I{}` or `-I {}`, as for xargs(1).
-    case none(mark: String?)
+    case none(placeholder: String?)
     /// `-q NAME`, `-qNAME`, `--queue NAME` or `--queue=NAME`.
     case required
     /// `--spool` or `--spool=DIR`.
@@ -15,35 +15,35 @@ struct Option {
   }
 
   /// How a shell completes the value.
-  enum Completion {
+  enum ShellCompletion {
     case none
     case file
     case directory
     case values([String])
     /// The ids of running tasks.
-    case tasks
+    case runningTaskIDs
   }
 
   /// The long name, without the dashes.
-  let long: String
-  var short: Unicode.Scalar?
+  let longName: String
+  var shortName: Unicode.Scalar?
   /// Other long names.
   var aliases: [String] = []
   let argument: Argument
   /// The value's name in the help; empty for a flag.
   var valueName = ""
-  var completion = Completion.none
+  var shellCompletion = ShellCompletion.none
   /// Whether it can be given several times, and each value counts.
-  var repeats = false
+  var isRepeatable = false
   /// Whether `-h` shows it.
   let isCommon: Bool
   /// The default value; empty if there is none, or if the details say it.
   var defaultValue = ""
   /// The environment variables that are used without the option, in order.
-  var environment: [String] = []
+  var environmentVariables: [String] = []
   /// One line: an imperative or a noun phrase, without a full stop.
   let summary: String
-  private let text: String
+  private let detailsText: String
   /// Other options that must not be given with it, each with a reason or "", and those of which it needs one.
   ///
   /// The parser refuses them, the help names them, and completions leave them out.
@@ -54,76 +54,78 @@ struct Option {
 
   /// An option without a value.
   static func flag(
-    _ long: String, short: Unicode.Scalar? = nil, aliases: [String] = [], mark: String? = nil,
-    common: Bool = false, _ summary: String, _ details: String = "",
+    _ long: String, short: Unicode.Scalar? = nil, aliases: [String] = [], placeholder mark: String? = nil,
+    common: Bool = false, summary: String, details: String = "",
     excludes: KeyValuePairs<String, String> = [:], needs: [String] = [],
     apply: @escaping (inout Settings) throws(UsageError) -> Void
   ) -> Option {
     Option(
-      long: long, short: short, aliases: aliases, argument: .none(mark: mark),
-      isCommon: common, summary: summary, text: details, excludes: excludes, needs: needs
+      longName: long, shortName: short, aliases: aliases, argument: .none(placeholder: mark),
+      isCommon: common, summary: summary, detailsText: details, excludes: excludes, needs: needs
     ) { (settings, _) throws(UsageError) in try apply(&settings) }
   }
 
   /// An option with a value.
   static func value(
-    _ long: String, short: Unicode.Scalar? = nil, aliases: [String] = [], _ valueName: String,
-    complete completion: Completion = .none, repeats: Bool = false, common: Bool = false,
-    default defaultValue: String = "", environment: [String] = [], _ summary: String, _ details: String = "",
+    _ long: String, short: Unicode.Scalar? = nil, aliases: [String] = [], valueName: String,
+    complete completion: ShellCompletion = .none, repeats: Bool = false, common: Bool = false,
+    default defaultValue: String = "", environment: [String] = [], summary: String, details: String = "",
     excludes: KeyValuePairs<String, String> = [:], needs: [String] = [],
     apply: @escaping (inout Settings, String) throws(UsageError) -> Void
   ) -> Option {
     Option(
-      long: long, short: short, aliases: aliases, argument: .required, valueName: valueName,
-      completion: completion, repeats: repeats, isCommon: common, defaultValue: defaultValue,
-      environment: environment, summary: summary, text: details, excludes: excludes, needs: needs
+      longName: long, shortName: short, aliases: aliases, argument: .required, valueName: valueName,
+      shellCompletion: completion, isRepeatable: repeats, isCommon: common, defaultValue: defaultValue,
+      environmentVariables: environment, summary: summary, detailsText: details, excludes: excludes,
+      needs: needs
     ) { (settings, value) throws(UsageError) in try apply(&settings, value ?? "") }
   }
 
   /// An option whose value can be left out.
-  static func optional(
-    _ long: String, _ valueName: String, apart: ((String) -> Bool)? = nil,
-    complete completion: Completion = .none, common: Bool = false, default defaultValue: String = "",
-    _ summary: String, _ details: String = "",
+  static func optionalValue(
+    _ long: String, valueName: String, acceptsNextWord apart: ((String) -> Bool)? = nil,
+    complete completion: ShellCompletion = .none, common: Bool = false, default defaultValue: String = "",
+    summary: String, details: String = "",
     excludes: KeyValuePairs<String, String> = [:], needs: [String] = [],
     apply: @escaping (inout Settings, String?) throws(UsageError) -> Void
   ) -> Option {
     Option(
-      long: long, argument: apart.map(Argument.optionalInNextWord) ?? .optional, valueName: valueName,
-      completion: completion, isCommon: common, defaultValue: defaultValue, summary: summary,
-      text: details, excludes: excludes, needs: needs, apply: apply)
+      longName: long, argument: apart.map(Argument.optionalInNextWord) ?? .optional, valueName: valueName,
+      shellCompletion: completion, isCommon: common, defaultValue: defaultValue, summary: summary,
+      detailsText: details, excludes: excludes, needs: needs, apply: apply)
   }
 
   /// All names with their dashes, the short one first.
-  var names: [String] { (short.map { ["-\($0)"] } ?? []) + ([long] + aliases).map { "--\($0)" } }
+  var names: [String] { (shortName.map { ["-\($0)"] } ?? []) + ([longName] + aliases).map { "--\($0)" } }
 
-  /// Further sentences, with a markup that `Prose` explains.
+  /// Further sentences, with a markup that `HelpMarkup` explains.
   var details: String {
-    let excluded = excludes.isEmpty ? "" : "Cannot be used with \(Self.list(excludes.map(\.key)))."
-    let needed = needs.isEmpty ? "" : "Needs \(Self.list(needs))."
-    return [text, excluded, needed].filter { !$0.isEmpty }.joined(separator: " ")
+    let excluded =
+      excludes.isEmpty ? "" : "Cannot be used with \(Self.formatAlternatives(excludes.map(\.key)))."
+    let needed = needs.isEmpty ? "" : "Needs \(Self.formatAlternatives(needs))."
+    return [detailsText, excluded, needed].filter { !$0.isEmpty }.joined(separator: " ")
   }
 
   /// "--lines, --null or --jsonl".
-  private static func list(_ names: [String]) -> String {
+  private static func formatAlternatives(_ names: [String]) -> String {
     let names = names.map { "--\($0)" }
     let start = names.dropLast().joined(separator: ", ")
     return start.isEmpty ? names[0] : "\(start) or \(names[names.count - 1])"
   }
 
-  func excludes(_ other: Option) -> Bool {
-    excludes.contains { $0.key == other.long } || other.excludes.contains { $0.key == long }
+  func conflicts(with other: Option) -> Bool {
+    excludes.contains { $0.key == other.longName } || other.excludes.contains { $0.key == longName }
   }
 
   /// Refuses options that exclude each other, or that need another one.
-  static func check(_ given: [Option]) throws(UsageError) {
+  static func validateCombination(_ given: [Option]) throws(UsageError) {
     for option in given {
-      for (name, reason) in option.excludes where given.contains(where: { $0.long == name }) {
+      for (name, reason) in option.excludes where given.contains(where: { $0.longName == name }) {
         throw UsageError(
-          "--\(name) and --\(option.long) cannot be used together\(reason.isEmpty ? "" : ": \(reason)")")
+          "--\(name) and --\(option.longName) cannot be used together\(reason.isEmpty ? "" : ": \(reason)")")
       }
-      guard option.needs.isEmpty || given.contains(where: { option.needs.contains($0.long) }) else {
-        throw UsageError("--\(option.long) needs \(list(option.needs))")
+      guard option.needs.isEmpty || given.contains(where: { option.needs.contains($0.longName) }) else {
+        throw UsageError("--\(option.longName) needs \(formatAlternatives(option.needs))")
       }
     }
   }
@@ -142,7 +144,7 @@ struct Option {
 /// Options that belong together, under one title in the help and in the manual.
 struct OptionGroup {
   let title: String
-  /// A paragraph before the options, with the markup of `Prose`.
+  /// A paragraph before the options, with the markup of `HelpMarkup`.
   var introduction = ""
   let options: [Option]
 }

@@ -11,87 +11,88 @@ struct OptionScanner {
 
   private let options: [Option]
   /// The arguments that were not scanned yet.
-  private(set) var rest: ArraySlice<String>
+  private(set) var remainingArguments: ArraySlice<String>
   /// The argument that was scanned last.
-  private(set) var argument = ""
+  private(set) var currentArgument = ""
   /// The rest of a word of short options.
-  private var cluster = Substring()
-  var isInCluster: Bool { !cluster.isEmpty }
+  private var remainingShortOptions = Substring()
+  var hasRemainingShortOptions: Bool { !remainingShortOptions.isEmpty }
   /// Whether `--` was found.
   private(set) var isPastOptions = false
   /// The option at the end whose value is missing.
   private(set) var optionWithoutValue: Option?
 
-  init(_ arguments: ArraySlice<String>, _ options: [Option]) {
-    (rest, self.options) = (arguments, options)
+  init(arguments: ArraySlice<String>, options: [Option]) {
+    (remainingArguments, self.options) = (arguments, options)
   }
 
   /// The next option or word; nil at the end.
   mutating func next() throws(UsageError) -> Token? {
-    if !cluster.isEmpty { return try nextInCluster() }
-    guard let argument = rest.popFirst() else { return nil }
-    self.argument = argument
+    if !remainingShortOptions.isEmpty { return try scanShortOption() }
+    guard let argument = remainingArguments.popFirst() else { return nil }
+    self.currentArgument = argument
     guard !isPastOptions, argument.utf8.first == UInt8(ascii: "-"), argument.utf8.count > 1 else {
       return .word(argument)
     }
     guard argument.utf8.starts(with: "--".utf8) else {
-      cluster = Substring(argument.utf8.dropFirst())
-      return try nextInCluster()
+      remainingShortOptions = Substring(argument.utf8.dropFirst())
+      return try scanShortOption()
     }
     guard argument.utf8.count > 2 else {
       isPastOptions = true
       return try next()
     }
-    return try long(Substring(argument.utf8.dropFirst(2)))
+    return try scanLongOption(Substring(argument.utf8.dropFirst(2)))
   }
 
-  private mutating func long(_ text: Substring) throws(UsageError) -> Token {
+  private mutating func scanLongOption(_ text: Substring) throws(UsageError) -> Token {
     let mark = text.utf8.firstIndex(of: UInt8(ascii: "="))
     let name = String(text[..<(mark ?? text.endIndex)])
     let attached = mark.map { String(text[text.utf8.index(after: $0)...]) }
-    guard let option = options.first(where: { $0.long == name || $0.aliases.contains(name) }) else {
-      throw Suggestion.unknownOption("--\(name)", options)
+    guard let option = options.first(where: { $0.longName == name || $0.aliases.contains(name) }) else {
+      throw Suggestion.unknownOption("--\(name)", among: options)
     }
-    return .option(option, value: try value(of: option, "--\(name)", attached), isShort: false)
+    return .option(
+      option, value: try scanValue(of: option, name: "--\(name)", attached: attached), isShort: false)
   }
 
-  private mutating func nextInCluster() throws(UsageError) -> Token {
-    let letter = cluster.unicodeScalars.removeFirst()
+  private mutating func scanShortOption() throws(UsageError) -> Token {
+    let letter = remainingShortOptions.unicodeScalars.removeFirst()
     let name = "-\(letter)"
-    guard let option = options.first(where: { $0.short == letter }) else {
-      throw Suggestion.unknownOption(name, options)
+    guard let option = options.first(where: { $0.shortName == letter }) else {
+      throw Suggestion.unknownOption(name, among: options)
     }
-    var attached = cluster.isEmpty ? nil : String(cluster)
+    var attached = remainingShortOptions.isEmpty ? nil : String(remainingShortOptions)
     // Other options follow.
     if case .none(let mark) = option.argument, attached != nil, attached != mark {
       return .option(option, value: nil, isShort: true)
     }
-    cluster = ""
-    if let text = attached, text.utf8.first == UInt8(ascii: "="), option.long != "delimiter" {
+    remainingShortOptions = ""
+    if let text = attached, text.utf8.first == UInt8(ascii: "="), option.longName != "delimiter" {
       attached = String(text.dropFirst())
     }
-    return .option(option, value: try value(of: option, name, attached), isShort: true)
+    return .option(option, value: try scanValue(of: option, name: name, attached: attached), isShort: true)
   }
 
-  private mutating func value(
-    of option: Option, _ name: String, _ attached: String?
+  private mutating func scanValue(
+    of option: Option, name: String, attached: String?
   ) throws(UsageError) -> String? {
     switch option.argument {
     case .none(let mark):
       guard attached == nil || attached == mark else {
         throw UsageError("\(name) takes no value\(mark.map { " but \($0)" } ?? "")")
       }
-      if attached == nil, mark != nil, rest.first == mark { rest.removeFirst() }
+      if attached == nil, mark != nil, remainingArguments.first == mark { remainingArguments.removeFirst() }
       return nil
     case .required:
-      guard let value = attached ?? rest.popFirst() else {
+      guard let value = attached ?? remainingArguments.popFirst() else {
         optionWithoutValue = option
         throw UsageError("\(name) needs a value: \(name) <\(option.valueName)>")
       }
       return value
     case .optional: return attached
     case .optionalInNextWord(let accepts):
-      return attached ?? (rest.first.map(accepts) == true ? rest.popFirst() : nil)
+      return attached ?? (remainingArguments.first.map(accepts) == true ? remainingArguments.popFirst() : nil)
     }
   }
 }

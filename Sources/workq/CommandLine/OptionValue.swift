@@ -5,14 +5,14 @@ internal import WorkQueue
 
 /// Parsers of options' values; their errors say what is accepted.
 enum OptionValue {
-  typealias Change = (inout Settings, String) throws(UsageError) -> Void
+  typealias Setter = (inout Settings, String) throws(UsageError) -> Void
 
   /// For an option that sets a duration.
   static func duration(
-    aboveZero: Bool = false, atMost most: Duration? = nil, _ set: @escaping (inout Settings, Duration) -> Void
-  ) -> Change {
+    aboveZero: Bool = false, atMost most: Duration? = nil, set: @escaping (inout Settings, Duration) -> Void
+  ) -> Setter {
     { (settings, value) throws(UsageError) in
-      let duration = try duration(value, atMost: most)
+      let duration = try parseDuration(value, atMost: most)
       try throwUsageError(
         if: aboveZero && duration == .zero, reason: "the time is 0", advice: "use more than 0")
       set(&settings, duration)
@@ -20,8 +20,8 @@ enum OptionValue {
   }
 
   static func integer<Number: FixedWidthInteger>(
-    _ range: ClosedRange<Number>, _ set: @escaping (inout Settings, Number) -> Void
-  ) -> Change {
+    in range: ClosedRange<Number>, set: @escaping (inout Settings, Number) -> Void
+  ) -> Setter {
     { (settings, value) throws(UsageError) in
       guard let number = Number(value), range.contains(number) else {
         let isOpen = range.upperBound == Number.max && Number.bitWidth == 64
@@ -36,12 +36,12 @@ enum OptionValue {
   /// The list is made when it is used: the table of options is made at each start.
   static func choice<Choice>(
     _ choices: @autoclosure @escaping () -> [(word: String, choice: Choice)],
-    _ set: @escaping (inout Settings, Choice) -> Void
-  ) -> Change {
-    { (settings, value) throws(UsageError) in set(&settings, try choice(value, choices())) }
+    set: @escaping (inout Settings, Choice) -> Void
+  ) -> Setter {
+    { (settings, value) throws(UsageError) in set(&settings, try parseChoice(value, among: choices())) }
   }
 
-  static func duration(
+  static func parseDuration(
     _ text: String, atLeast least: Duration = .zero, atMost most: Duration? = nil
   ) throws(UsageError) -> Duration {
     guard let duration = Duration(argument: text) else {
@@ -57,7 +57,8 @@ enum OptionValue {
   }
 
   /// One of these words.
-  static func choice<Choice>(_ text: String, _ choices: [(word: String, choice: Choice)]) throws(UsageError)
+  static func parseChoice<Choice>(_ text: String, among choices: [(word: String, choice: Choice)])
+    throws(UsageError)
     -> Choice
   {
     if let found = choices.first(where: { $0.word == text }) { return found.choice }
@@ -67,7 +68,7 @@ enum OptionValue {
   }
 
   /// "10/s", "90/m", "5/h".
-  static func rate(_ text: String) throws(UsageError) -> Throttle.Rate {
+  static func parseRate(_ text: String) throws(UsageError) -> Throttle.Rate {
     let parts = text.split(separator: "/", omittingEmptySubsequences: false)
     let units: [Substring: Duration] = ["s": .seconds(1), "m": .seconds(60), "h": .seconds(3600)]
     guard parts.count == 2, let tasks = Int(parts[0]), (1...1_000_000).contains(tasks),
@@ -77,7 +78,7 @@ enum OptionValue {
   }
 
   /// A number of bytes: `512`, `64k`, `16M`, `2G`, each unit 1024 times the one before.
-  static func size(_ text: String) throws(UsageError) -> Int64 {
+  static func parseByteCount(_ text: String) throws(UsageError) -> Int64 {
     let number = text.lowercased()
     let shift = ["k": 10, "m": 20, "g": 30][number.suffix(1)] ?? 0
     let digits = shift > 0 ? number.dropLast() : number[...]
@@ -88,25 +89,30 @@ enum OptionValue {
   }
 
   /// A name with a value: `K=V` and `K: V` are text, `K:=V` is a number, true or false.
-  static func field(_ text: String, _ forms: String) throws(UsageError) -> FieldTable.Entry {
+  static func parseTableEntry(_ text: String, acceptedForms forms: String) throws(UsageError)
+    -> FieldTable.Entry
+  {
     // As bytes, since a value need not be UTF-8.
     let bytes = text.octets
     guard let mark = bytes.firstIndex(where: { "=:".utf8.contains($0) }), (1...255).contains(mark),
-      let name = String(validating: bytes[..<mark], as: UTF8.self), let value = fieldValue(bytes[mark...])
+      let name = String(validating: bytes[..<mark], as: UTF8.self),
+      let value = parseFieldValue(bytes[mark...])
     else { throw UsageError("invalid value '\(Quoted.plain(text))'", advice: "use \(forms)") }
     return FieldTable.Entry(name: name, value: value)
   }
 
   /// The value behind a name, from the mark on.
-  private static func fieldValue(_ text: ArraySlice<UInt8>) -> FieldValue? {
-    if text.starts(with: ":=".utf8) { return typed(String(decoding: text.dropFirst(2), as: UTF8.self)) }
+  private static func parseFieldValue(_ text: ArraySlice<UInt8>) -> FieldValue? {
+    if text.starts(with: ":=".utf8) {
+      return parseNumberOrBool(String(decoding: text.dropFirst(2), as: UTF8.self))
+    }
     let isHeader = text.starts(with: ": ".utf8)
     guard isHeader || text.starts(with: "=".utf8) else { return nil }
     let value = isHeader ? text.dropFirst().drop { $0 == UInt8(ascii: " ") } : text.dropFirst()
     return String(validating: value, as: UTF8.self).map { .text($0) } ?? .octets(Array(value))
   }
 
-  private static func typed(_ text: String) -> FieldValue? {
+  private static func parseNumberOrBool(_ text: String) -> FieldValue? {
     if let number = Int64(text) { return .int64(number) }
     if let truth = Bool(text) { return .boolean(truth) }
     // RabbitMQ has no integers beyond 64 bits with a sign, and a floating-point number would change the value.
@@ -121,7 +127,7 @@ enum OptionValue {
   ///
   /// The path is used byte for byte, except that a leading `~` is the home directory. If a file exists at the
   /// literal path, that file is used, as in workq 1.0.
-  static func path(_ set: @escaping (inout Settings, FilePath) -> Void) -> Change {
+  static func path(_ set: @escaping (inout Settings, FilePath) -> Void) -> Setter {
     { (settings, value) in
       let path = FilePath(bytes: value.octets)
       guard let expanded = path.expandingTilde else { return set(&settings, path) }
@@ -132,7 +138,7 @@ enum OptionValue {
   }
 
   /// Text that AMQP sends as a short string: UTF-8 of 255 bytes at most.
-  static func shortText(_ text: String) throws(UsageError) -> String {
+  static func parseShortString(_ text: String) throws(UsageError) -> String {
     guard !text.containsEscapedOctets else { throw UsageError("the value is not valid UTF-8") }
     guard text.utf8.count <= 255 else {
       throw UsageError("the value is longer than 255 bytes")

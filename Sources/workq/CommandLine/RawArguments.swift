@@ -4,7 +4,7 @@ internal import SystemSupport
 /// The command line, whose arguments need not be UTF-8.
 enum RawArguments {
   /// The arguments after the program's name.
-  static func text() -> [String] {
+  static func strings() -> [String] {
     (1..<Int(CommandLine.argc)).compactMap { index in
       unsafe CommandLine.unsafeArgv[index].map { unsafe String(octets: bytes(at: $0)) }
     }
@@ -24,14 +24,14 @@ enum ArgumentScrubber {
   static func hidePasswords() {
     for index in 1..<Int(CommandLine.argc) {
       guard let argument = unsafe CommandLine.unsafeArgv[index] else { continue }
-      for position in passwords(in: unsafe RawArguments.bytes(at: argument)) {
+      for position in passwordRange(in: unsafe RawArguments.bytes(at: argument)) {
         unsafe argument[position] = CChar(UInt8(ascii: "x"))
       }
     }
   }
 
   /// The place of the passwords in an argument; empty when it has none.
-  static func passwords(in argument: [UInt8]) -> Range<Int> {
+  static func passwordRange(in argument: [UInt8]) -> Range<Int> {
     let none = 0..<0
     guard let end = argument.lastIndex(of: UInt8(ascii: "@")),
       let scheme = argument.firstRange(of: Array("://".utf8)),

@@ -5,15 +5,15 @@ struct Subcommand {
     /// At most this number of arguments, with this name in the help; nil means any number.
     case list(String, atMost: Int?)
     /// The words of a task; a single dash is stdin.
-    case task
+    case taskWords
     /// The id of a task, and a queue before that.
-    case queueAndTask
+    case queueAndTaskID
     /// Two queues.
-    case fromTo
+    case sourceAndDestination
     /// A command, after `--`, and a queue before that.
-    case command
+    case workerCommand
     /// Queues, and a command after `--`.
-    case queueAndCommand
+    case queuesAndCommand
   }
 
   let name: String
@@ -22,12 +22,12 @@ struct Subcommand {
   let operands: Operands
   /// Command lines, each with a remark.
   let examples: String
-  /// Paragraphs, one on each line, with the markup of `Prose`.
+  /// Paragraphs, one on each line, with the markup of `HelpMarkup`.
   let description: String
-  /// Its own options; all subcommands have those of `Invocation.commonGroups`, too.
-  let groups: () -> [OptionGroup]
+  /// Its own options; all subcommands have those of `Invocation.commonOptionGroups`, too.
+  let optionGroups: () -> [OptionGroup]
   /// Refuses options that contradict each other, and notes those without effect, and what may not be meant.
-  var check: (inout Settings) throws(UsageError) -> Void = { _ in }
+  var validate: (inout Settings) throws(UsageError) -> Void = { _ in }
   let run: (Settings) throws -> Void
 
   /// In the order of the help; each is made when it is needed, because its options take time.
@@ -50,14 +50,14 @@ struct Subcommand {
       switch operands {
       case .list(let name, atMost: 1): "[\(name)]"
       case .list(let name, _): "[\(name)...]"
-      case .task: "[word...]"
-      case .queueAndTask: "[queue] id"
-      case .fromTo: "from to"
-      case .command: "[[queue] -- command [argument...]]"
-      case .queueAndCommand: "[queue...] [-- command [argument...]]"
+      case .taskWords: "[word...]"
+      case .queueAndTaskID: "[queue] id"
+      case .sourceAndDestination: "from to"
+      case .workerCommand: "[[queue] -- command [argument...]]"
+      case .queuesAndCommand: "[queue...] [-- command [argument...]]"
       }
     return "\(name) [options] \(operands)"
   }
 
-  var options: [Option] { (groups() + Invocation.commonGroups).flatMap(\.options) }
+  var options: [Option] { (optionGroups() + Invocation.commonOptionGroups).flatMap(\.options) }
 }

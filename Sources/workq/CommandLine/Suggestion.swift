@@ -29,7 +29,7 @@ enum Suggestion {
   }
 
   /// What is wrong with an option, given with its dashes.
-  static func unknownOption(_ name: String, _ options: [Option]) -> UsageError {
+  static func unknownOption(_ name: String, among options: [Option]) -> UsageError {
     let reason = "unknown option '\(Quoted.plain(name))'"
     if let synonym = optionSynonyms[name] {
       let synonymName = String(synonym.prefix { $0 != " " })
@@ -39,7 +39,7 @@ enum Suggestion {
     }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
-    let names = options.flatMap { [$0.long] + $0.aliases }
+    let names = options.flatMap { [$0.longName] + $0.aliases }
     let hint = nearest(to: word, among: names).map { "; did you mean '--\($0)'?" } ?? ""
     return UsageError("\(reason)\(hint)")
   }
@@ -48,14 +48,14 @@ enum Suggestion {
   static func nearest(to word: String, among names: [String]) -> String? {
     let begun = names.filter { word.count > 1 && $0.hasPrefix(word) }
     if let name = begun.first, begun.count == 1 { return name }
-    let near = names.map { (name: $0, distance: distance(word.lowercased(), $0)) }
+    let near = names.map { (name: $0, distance: editDistance(word.lowercased(), $0)) }
       .min { $0.distance < $1.distance }
     guard let near, near.distance <= 2, near.distance < word.count - 1 else { return nil }
     return near.name
   }
 
   /// The Levenshtein distance.
-  private static func distance(_ one: String, _ other: String) -> Int {
+  private static func editDistance(_ one: String, _ other: String) -> Int {
     let letters = Array(other)
     var row = Array(0...letters.count)
     for (index, letter) in one.enumerated() {

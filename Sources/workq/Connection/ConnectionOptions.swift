@@ -7,19 +7,21 @@ extension OptionGroup {
       title: "Connection options",
       options: [
         .value(
-          "url", short: "u", aliases: ["uri"], "url", repeats: true, common: true,
+          "url", short: "u", aliases: ["uri"], valueName: "url", repeats: true, common: true,
           default: "amqp://guest:guest@localhost:5672/%2f",
-          environment: ConnectionSettings.urlVariables, "URL of the broker",
-          """
-          The form is `amqp://user:password@host:port/vhost`, or `amqps://...` with TLS. For a cluster, \
-          repeat the option or separate URLs with commas. See URLS in the manual.
-          """
+          environment: ConnectionSettings.urlVariables, summary: "URL of the broker",
+          details: """
+            The form is `amqp://user:password@host:port/vhost`, or `amqps://...` with TLS. For a cluster, \
+            repeat the option or separate URLs with commas. See URLS in the manual.
+            """
         ) { $0.connection.urls.append($1) },
         .value(
-          "url-file", "file", complete: .file, "Read the URL from the first line of <file>",
-          "Only you may have access to the file (mode 0600).", excludes: ["url": ""],
+          "url-file", valueName: "file", complete: .file,
+          summary: "Read the URL from the first line of <file>",
+          details: "Only you may have access to the file (mode 0600).", excludes: ["url": ""],
           apply: OptionValue.path { $0.connection.urlFile = $1 }),
-        .value("host", "host", "Use this host instead of the URL's") { (settings, value) throws(UsageError) in
+        .value("host", valueName: "host", summary: "Use this host instead of the URL's") {
+          (settings, value) throws(UsageError) in
           guard !value.isEmpty else { throw UsageError("the host name is empty") }
           guard !value.contains("/"), !value.contains("@") else {
             throw UsageError("this is not a host name or an IP address", advice: "for a URL, use --url")
@@ -29,43 +31,49 @@ extension OptionGroup {
           settings.connection.host = isBracketed ? String(value.dropFirst().dropLast()) : value
         },
         .value(
-          "port", "port", "Use this port instead of the URL's",
-          apply: OptionValue.integer(1...UInt16.max) { $0.connection.port = $1 }),
-        .value("vhost", "name", "Use this virtual host instead of the URL's") { $0.connection.vhost = $1 },
-        .value("username", "name", "User to log in as; needs --password-file") {
+          "port", valueName: "port", summary: "Use this port instead of the URL's",
+          apply: OptionValue.integer(in: 1...UInt16.max) { $0.connection.port = $1 }),
+        .value("vhost", valueName: "name", summary: "Use this virtual host instead of the URL's") {
+          $0.connection.vhost = $1
+        },
+        .value("username", valueName: "name", summary: "User to log in as; needs --password-file") {
           $0.connection.username = $1
         },
         .value(
-          "password-file", "file", complete: .file, "Read the password from the first line of <file>",
-          "Only you may have access to the file (mode 0600).",
+          "password-file", valueName: "file", complete: .file,
+          summary: "Read the password from the first line of <file>",
+          details: "Only you may have access to the file (mode 0600).",
           apply: OptionValue.path { $0.connection.passwordFile = $1 }),
         .value(
-          "cacert", "file", complete: .file, "CA certificates to trust (PEM), instead of the system's",
-          "Like --cert, --key and --insecure, this needs an `amqps` URL.",
-          apply: OptionValue.path { $0.connection.cacert = $1 }),
+          "cacert", valueName: "file", complete: .file,
+          summary: "CA certificates to trust (PEM), instead of the system's",
+          details: "Like --cert, --key and --insecure, this needs an `amqps` URL.",
+          apply: OptionValue.path { $0.connection.caFile = $1 }),
         .value(
-          "cert", "file", complete: .file, "Client certificate (PEM); needs --key",
-          apply: OptionValue.path { $0.connection.cert = $1 }),
+          "cert", valueName: "file", complete: .file, summary: "Client certificate (PEM); needs --key",
+          apply: OptionValue.path { $0.connection.certificateFile = $1 }),
         .value(
-          "key", "file", complete: .file, "Private key of the client certificate (PEM)",
-          "The key must not be encrypted.",
-          apply: OptionValue.path { $0.connection.key = $1 }),
+          "key", valueName: "file", complete: .file, summary: "Private key of the client certificate (PEM)",
+          details: "The key must not be encrypted.",
+          apply: OptionValue.path { $0.connection.keyFile = $1 }),
         .flag(
-          "insecure", short: "k", "Do not verify the broker's certificate",
-          "Without this option, workq checks its CA, its dates, and its host name or IP address."
-        ) { $0.connection.insecure = true },
+          "insecure", short: "k", summary: "Do not verify the broker's certificate",
+          details: "Without this option, workq checks its CA, its dates, and its host name or IP address."
+        ) { $0.connection.skipsPeerVerification = true },
         .value(
-          "connect-timeout", "duration", default: "5s",
-          "Maximum time to connect and log in to one node",
-          "This includes the time to look up the host name.",
+          "connect-timeout", valueName: "duration", default: "5s",
+          summary: "Maximum time to connect and log in to one node",
+          details: "This includes the time to look up the host name.",
           apply: OptionValue.duration { $0.connection.connectTimeout = $1 }),
         .value(
-          "heartbeat", "duration", default: "30s", "Interval of heartbeats; 0 turns them off",
-          "Use whole seconds. If the broker's value is lower, that is used instead.",
+          "heartbeat", valueName: "duration", default: "30s",
+          summary: "Interval of heartbeats; 0 turns them off",
+          details: "Use whole seconds. If the broker's value is lower, that is used instead.",
           apply: OptionValue.duration { $0.connection.heartbeat = $1 }),
         .value(
-          "queue", short: "q", "name", common: true, default: "task_queue", environment: ["WORKQ_QUEUE"],
-          "Name of the queue", "Queues that are given as arguments take precedence."
+          "queue", short: "q", valueName: "name", common: true, default: "task_queue",
+          environment: ["WORKQ_QUEUE"],
+          summary: "Name of the queue", details: "Queues that are given as arguments take precedence."
         ) { (settings, value) in
           if let first = settings.connection.queue, first != value {
             settings.notes.append("--queue was given twice; using the last one, '\(value)'")
@@ -81,29 +89,29 @@ extension OptionGroup {
       title: "Output options",
       options: [
         .flag(
-          "verbose", short: "v", common: true, "Report each step on stderr",
-          "The first line shows the broker, and which option or variable chose it."
+          "verbose", short: "v", common: true, summary: "Report each step on stderr",
+          details: "The first line shows the broker, and which option or variable chose it."
         ) { $0.output.isVerbose = true },
-        .flag("quiet", common: true, "Print errors only", excludes: ["verbose": ""]) {
+        .flag("quiet", common: true, summary: "Print errors only", excludes: ["verbose": ""]) {
           $0.output.isQuiet = true
         },
         .flag(
-          "json", common: true, "Print results as JSON, one object per line",
-          "A failure is printed as an object, too. For the keys, see workq-json(7)."
+          "json", common: true, summary: "Print results as JSON, one object per line",
+          details: "A failure is printed as an object, too. For the keys, see workq-json(7)."
         ) { $0.output.isJSON = true },
         .value(
-          "color", "when", complete: .values(["auto", "always", "never"]), default: "auto",
-          "Colour messages: auto, always or never",
-          "With `auto`, messages have colours at a terminal, unless NO_COLOR is set.",
+          "color", valueName: "when", complete: .values(["auto", "always", "never"]), default: "auto",
+          summary: "Colour messages: auto, always or never",
+          details: "With `auto`, messages have colours at a terminal, unless NO_COLOR is set.",
           apply: OptionValue.choice([("auto", nil as Bool?), ("always", true), ("never", false)]) {
             $0.output.hasColor = $1
           }),
         .flag(
-          "help", short: "h", common: true, "Print the help",
-          "-h shows the most used options, and --help shows all of them."
+          "help", short: "h", common: true, summary: "Print the help",
+          details: "-h shows the most used options, and --help shows all of them."
         ) { _ in },  // the parser answers it
-        .flag("version", short: "V", "Print the versions of workq and rabbitmq-c") {
-          $0.answer = "\(Version.current) (rabbitmq-c \(Connection.libraryVersion))"
+        .flag("version", short: "V", summary: "Print the versions of workq and rabbitmq-c") {
+          $0.textToPrint = "\(Version.current) (rabbitmq-c \(Connection.libraryVersion))"
         },
       ])
   }
@@ -114,11 +122,12 @@ extension OptionGroup {
       title: "Other options",
       options: [
         .value(
-          "generate-completion-script", "shell", complete: .values(["bash", "zsh", "fish"]),
-          "Print the completions for bash, zsh or fish",
+          "generate-completion-script", valueName: "shell", complete: .values(["bash", "zsh", "fish"]),
+          summary: "Print the completions for bash, zsh or fish",
           apply: OptionValue.choice([
-            ("bash", Completions.bash), ("zsh", Completions.zsh), ("fish", Completions.fish),
-          ]) { $0.answer = $1 })
+            ("bash", ShellCompletions.bashScript), ("zsh", ShellCompletions.zshScript),
+            ("fish", ShellCompletions.fishScript),
+          ]) { $0.textToPrint = $1 })
       ])
   }
 }

@@ -12,10 +12,10 @@ struct ConnectionSettings: Equatable {
   var vhost: String?
   var username: String?
   var passwordFile: FilePath?
-  var cacert: FilePath?
-  var cert: FilePath?
-  var key: FilePath?
-  var insecure = false
+  var caFile: FilePath?
+  var certificateFile: FilePath?
+  var keyFile: FilePath?
+  var skipsPeerVerification = false
   var connectTimeout = Duration.seconds(5)
   /// How long to connect to all brokers together, whatever a URL says: somebody waits.
   var totalConnectTimeout: Duration?
@@ -189,17 +189,17 @@ struct ConnectionSettings: Equatable {
   }
 
   private func overrideTLS(of address: inout Address) throws(Failure) {
-    guard cacert != nil || cert != nil || key != nil || insecure else { return }
+    guard caFile != nil || certificateFile != nil || keyFile != nil || skipsPeerVerification else { return }
     guard var tls = address.tls else {
       throw Failure(.usage, message: "--cacert, --cert, --key and --insecure need an amqps:// URL")
     }
-    guard (cert == nil) == (key == nil) else {
+    guard (certificateFile == nil) == (keyFile == nil) else {
       throw Failure(.usage, message: "--cert and --key need each other")
     }
-    tls.caFile = cacert ?? tls.caFile
-    tls.certificateFile = cert ?? tls.certificateFile
-    tls.keyFile = key ?? tls.keyFile
-    if insecure { tls.verifiesPeer = false }
+    tls.caFile = caFile ?? tls.caFile
+    tls.certificateFile = certificateFile ?? tls.certificateFile
+    tls.keyFile = keyFile ?? tls.keyFile
+    if skipsPeerVerification { tls.verifiesPeer = false }
     address.tls = tls
   }
 }

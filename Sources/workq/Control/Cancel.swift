@@ -107,7 +107,7 @@ extension Cancel {
   static var subcommand: Subcommand {
     Subcommand(
       name: "cancel", summary: "Stop a running task, and move it to the failed queue",
-      operands: .queueAndTask,
+      operands: .queueAndTaskID,
       examples: """
         $ workq ps                       show the ids of running tasks
         $ workq cancel 7c1e              the beginning of an id is enough
@@ -121,10 +121,10 @@ extension Cancel {
         Without a queue, `cancel` uses that of --queue or WORKQ_QUEUE, or else searches all queues; --url or \
         WORKQ_URL names the broker.
         """,
-      groups: { [choice] },
-      check: { (settings) throws(UsageError) in
+      optionGroups: { [optionGroup] },
+      validate: { (settings) throws(UsageError) in
         if settings.control.taskIDPrefix == nil, let id = settings.operands.popLast() {
-          settings.control.taskIDPrefix = try OptionValue.shortText(id)
+          settings.control.taskIDPrefix = try OptionValue.parseShortString(id)
         }
         guard settings.operands.count < 2 else { throw UsageError("cancel takes one task") }
         guard settings.control.taskIDPrefix?.isEmpty == false else {
@@ -134,17 +134,21 @@ extension Cancel {
       run: { try Cancel(settings: $0).run() })
   }
 
-  private static var choice: OptionGroup {
+  private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Cancel options",
       options: [
-        .value("id", "id", complete: .tasks, common: true, "The task's message id, or its beginning") {
+        .value(
+          "id", valueName: "id", complete: .runningTaskIDs, common: true,
+          summary: "The task's message id, or its beginning"
+        ) {
           (settings, value) throws(UsageError) in
-          settings.control.taskIDPrefix = try OptionValue.shortText(value)
+          settings.control.taskIDPrefix = try OptionValue.parseShortString(value)
         },
         .value(
-          "timeout", "duration", common: true, default: "30s", "Maximum time to wait for the command to end",
-          "After that, the exit code is 75, but the worker still stops and parks the task.",
+          "timeout", valueName: "duration", common: true, default: "30s",
+          summary: "Maximum time to wait for the command to end",
+          details: "After that, the exit code is 75, but the worker still stops and parks the task.",
           apply: OptionValue.duration { $0.control.cancelTimeout = $1 }),
       ])
   }

@@ -12,7 +12,7 @@ struct Pause {
     let queues = try settings.connection.queueNames(settings.operands)
     let names = queues.map { "'\($0)'" }.joined(separator: ", ")
     let command = settings.control.pauseCommand
-    if let program = command.first { try Work.check(command: program) }
+    if let program = command.first { try Work.checkExecutable(program) }
     let brokers = try settings.connection.resolveBrokers(console: console)
     var options = PauseController.Options()
     // Containers can have the same host name and process number.
@@ -103,7 +103,7 @@ extension Pause {
   static var subcommand: Subcommand {
     Subcommand(
       name: "pause", summary: "Pause workers while a command runs",
-      operands: .queueAndCommand,
+      operands: .queuesAndCommand,
       examples: """
         $ workq pause pictures -- ./upgrade-the-database
         $ workq pause pictures mail -- ./upgrade-the-database
@@ -118,18 +118,18 @@ extension Pause {
         exits with 1 and does not run the command.
         Without a queue, `pause` uses that of --queue or WORKQ_QUEUE; --url or WORKQ_URL names the broker.
         """,
-      groups: { [choice] }, run: { try Pause(settings: $0).run() })
+      optionGroups: { [optionGroup] }, run: { try Pause(settings: $0).run() })
   }
 
-  private static var choice: OptionGroup {
+  private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Pause options",
       options: [
         .value(
-          "timeout", "duration", common: true, "Maximum time to wait for running tasks",
-          "After that, the workers resume, and the exit code is 75. The default is no limit.",
+          "timeout", valueName: "duration", common: true, summary: "Maximum time to wait for running tasks",
+          details: "After that, the workers resume, and the exit code is 75. The default is no limit.",
           apply: OptionValue.duration { $0.control.pauseTimeout = $1 }),
-        .flag("force", short: "f", common: true, "Ignore consumers that do not answer") {
+        .flag("force", short: "f", common: true, summary: "Ignore consumers that do not answer") {
           $0.control.ignoresUnresponsiveConsumers = true
         },
       ])

@@ -8,7 +8,7 @@ struct ProcessList {
   func run() throws {
     let report = ProcessReport(showsQueues: settings.targetsAllQueues)
     let queue = try settings.targetsAllQueues ? nil : settings.connection.queueNames(settings.operands)[0]
-    if let interval = settings.interval {
+    if let interval = settings.watchInterval {
       return try settings.watch(for: "ps", every: interval, report) { (link) throws(AMQPError) in
         try collectWorkers(forQueue: queue, on: &link)
       }
@@ -170,23 +170,24 @@ extension ProcessList {
         Without a queue, `ps` shows the tasks of --queue or WORKQ_QUEUE, and at a terminal those of all \
         queues; --url or WORKQ_URL names the broker.
         """,
-      groups: { [choice] },
-      check: { (settings) throws(UsageError) in try settings.checkAllQueues() },
+      optionGroups: { [optionGroup] },
+      validate: { (settings) throws(UsageError) in try settings.validateAllQueuesOption() },
       run: { try ProcessList(settings: $0).run() })
   }
 
-  private static var choice: OptionGroup {
+  private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Ps options",
       options: [
         Settings.watchOption(atLeast: .milliseconds(500)),
         .flag(
-          "all-queues", common: true, "Show the workers of all queues",
-          "Without a queue, this is the default at a terminal."
-        ) { $0.allQueues = true },
+          "all-queues", common: true, summary: "Show the workers of all queues",
+          details: "Without a queue, this is the default at a terminal."
+        ) { $0.selectsAllQueues = true },
         .value(
-          "worker", "host[:pid]", "Show only this worker; exit with 1 if it does not answer",
-          "Kubernetes can use it as a probe. You can also give only a process id from the table."
+          "worker", valueName: "host[:pid]",
+          summary: "Show only this worker; exit with 1 if it does not answer",
+          details: "Kubernetes can use it as a probe. You can also give only a process id from the table."
         ) { $0.control.workerFilter = $1 },
       ])
   }

@@ -193,7 +193,7 @@ struct JSONRecord {
   fileprivate static func validatedName(_ name: String, describedAs what: @autoclosure () -> String)
     throws(ParseError) -> String
   {
-    if let control = Publish.control(in: name) {
+    if let control = Publish.controlCharacterDescription(in: name) {
       throw ParseError(reason: "\(what()) contains \(control); remove it")
     }
     guard name.utf8.count <= 255 else {

@@ -16,7 +16,7 @@ struct FailedRecordsFile: ~Copyable {
   ///
   /// - Throws: when it cannot be written, or is one of the inputs.
   init?(_ input: InputSettings) throws(Failure) {
-    guard let path = input.failedTo else { return nil }
+    guard let path = input.failedRecordsPath else { return nil }
     let new = unsafe open(path.cString, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
     guard new >= 0 else { throw Self.writeFailure(path: path, errorNumber: errno) }
     if (input.files + ["/dev/stdin"]).contains(where: { Self.isSameRegularFile($0, descriptor: new) }) {
@@ -25,7 +25,7 @@ struct FailedRecordsFile: ~Copyable {
     }
     self.path = path
     descriptor = new
-    delimiter = input.separator
+    delimiter = input.delimiter
   }
 
   /// Empties the file, the first time.

@@ -5,29 +5,29 @@ internal import WorkQueue
 /// The inputs for tasks that are not given as words.
 struct InputSettings: Equatable {
   /// The delimiter of records; empty when each input is one task.
-  var separator: [UInt8] = []
+  var delimiter: [UInt8] = []
   /// "-" is stdin, as is an empty list.
   var files: [FilePath] = []
-  var failedTo: FilePath?
-  var isJSON = false
+  var failedRecordsPath: FilePath?
+  var isJSONLines = false
   /// Whether they are lines as people save them, and not any data between newlines.
-  var areLines = false
+  var isTextLines = false
   /// Whether the words are quoted for a shell.
   var quotesWords = false
 
   /// Whether an input may hold many tasks.
-  var splits: Bool { !separator.isEmpty }
+  var hasDelimiter: Bool { !delimiter.isEmpty }
 
   /// Whether an option names the input.
-  var isGiven: Bool { splits || !files.isEmpty }
+  var isSpecified: Bool { hasDelimiter || !files.isEmpty }
 
   /// Refuses words beside an option that names the input; files need an option each.
-  func check(beside words: [String]) throws(UsageError) {
+  func validate(taskWords words: [String]) throws(UsageError) {
     guard files.count(where: { $0 == "-" }) < 2 else { throw UsageError("stdin can be read only once") }
     guard !quotesWords || !words.isEmpty else {
       throw UsageError("--quote needs a task that is given as words")
     }
-    guard isGiven, let word = words.first else { return }
+    guard isSpecified, let word = words.first else { return }
     throw UsageError(
       "the task was given twice: as words, and by an input option",
       advice: TaskWordAdvice.areFiles(words)
@@ -36,11 +36,11 @@ struct InputSettings: Equatable {
   }
 
   /// Whether there may be more than one task.
-  var isBatch: Bool { splits || files.count > 1 }
+  var isBatch: Bool { hasDelimiter || files.count > 1 }
 
   /// What the words or the options name; without any of them stdin, or else this body.
-  func inputs(
-    _ words: [String], orDefault body: String?, _ console: Console
+  func resolveInputs(
+    taskWords words: [String], defaultBody body: String?, console: Console
   ) throws(Failure) -> [RecordReader.Input] {
     if !words.isEmpty {
       if !quotesWords, let note = TaskWordAdvice.note(onUnquoted: words) { console.note(note) }
@@ -49,14 +49,14 @@ struct InputSettings: Equatable {
     }
     let isStandardInput = files == ["-"] || files.isEmpty && StandardStreams.stdinIsRedirected
     // Read completely before connecting: it may be empty, or slow.
-    if !splits, isStandardInput {
+    if !hasDelimiter, isStandardInput {
       let body = try StandardStreams.readStdin(allowsPartlyRead: files == ["-"], console: console)
       // `--file -` asks for the whole input as one task.
       if files.isEmpty, let note = InputAdvice.note(onSingleTask: body) { console.note(note) }
       return [.record(body)]
     }
     if !files.isEmpty { return files.map { $0 == "-" ? .standardInput : .file($0) } }
-    if splits { return [.standardInput] }
+    if hasDelimiter { return [.standardInput] }
     // An unset variable in a cron job must not send a wrong task.
     guard let body else {
       throw Failure(.usage, message: "no task given (type it as words, or pass it on stdin; see --help)")
@@ -68,7 +68,7 @@ struct InputSettings: Equatable {
   ///
   /// - Returns: the sum of the inputs' sizes in bytes, if all are files.
   @discardableResult
-  func checkFiles() throws(Failure) -> Int? {
+  func checkFilesAndSumSizes() throws(Failure) -> Int? {
     guard !files.isEmpty else { return StandardStreams.remainingStdinSize }
     var total: Int? = 0
     for path in files {

@@ -11,7 +11,8 @@ extension Publish {
     }
     guard case .task(let task) = item else { return }
     let (queue, body) = (task.envelope.routingKey, task.envelope.message.body)
-    let mark = DeduplicationToken(queue: queue, period: period, key: settings.publish.onceKey, body: body)
+    let mark = DeduplicationToken(
+      queue: queue, period: period, key: settings.publish.deduplicationKey, body: body)
     do throws(AMQPError) {
       switch try publisher.publish(task, once: mark) {
       case .skipped(let mark): source.report.reportDuplicate(queue: queue, period: period, tokenQueue: mark)

@@ -53,7 +53,7 @@ struct Publish {
     // The last that can fail before the start, because it reads stdin.
     var source = try openInput(template: template)
     source.waiter = wait?.waiter
-    let counted = publishSettings.unlessWaiting.map { _ in
+    let counted = publishSettings.skipThreshold.map { _ in
       // Tasks with the same delay count, too.
       let delays = publishSettings.hasDelay ? [publishSettings.delay ?? .zero] : []
       return QueueFamily(workQueue: queue, delays: delays, now: WallClock.secondsSince1970).filtered(
@@ -76,7 +76,7 @@ struct Publish {
       try exitAfterStdoutError(source: &source, errorNumber: code, brokers: brokers)
     }
     var failure = source.tally.failure(
-      at: brokers.locations, isBatch: isBatch, isRetryEnabled: publishSettings.retryFor > .zero)
+      at: brokers.locations, isBatch: isBatch, isRetryEnabled: publishSettings.retryTimeout > .zero)
     do throws(Failure) {
       try source.finish()
     } catch {
@@ -117,7 +117,7 @@ struct Publish {
       if Signals.stopSignal == nil { source.abort(with: error) }
       return
     }
-    if let period = publishSettings.oncePeriod {
+    if let period = publishSettings.deduplicationPeriod {
       return publishOnce(per: period, from: &source, publisher: publisher)
     }
     while true {
@@ -125,7 +125,7 @@ struct Publish {
         return try publisher.publish(&source)
       } catch {
         // What was not confirmed is in the file of --failed-to; the rest of the input need not get there.
-        guard let failedTo = publishSettings.input.failedTo, !source.hasStoppedReading,
+        guard let failedTo = publishSettings.input.failedRecordsPath, !source.hasStoppedReading,
           source.mayReconnectAtOnce(after: error)
         else { return source.abort(with: error) }
         source.recordReconnect()
@@ -210,13 +210,14 @@ struct Publish {
 
   private func openInput(template: TaskTemplate) throws -> PublishInput {
     let input = publishSettings.input
-    let size = try input.checkFiles()
+    let size = try input.checkFilesAndSumSizes()
     let hasInput = StandardStreams.stdinIsRedirected
     if let warning = try OptionalValueAdvice.warningAboutWait(settings, hasInput: hasInput) {
       console.warning(warning)
     }
     let hasDefault = publishSettings.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
-    let inputs = try input.inputs(settings.operands, orDefault: hasDefault ? "Hello World!" : nil, console)
+    let inputs = try input.resolveInputs(
+      taskWords: settings.operands, defaultBody: hasDefault ? "Hello World!" : nil, console: console)
     let console = console.keepingFailure()
     return PublishInput(
       reader: TaskReader(
@@ -235,20 +236,21 @@ struct Publish {
     let limit = publishSettings.completionTimeout.flatMap(\.self) ?? .seconds(Int.max)
     let confirmTimeout = min(publishSettings.confirmTimeout, limit)
     options.connectionOptions.rpcTimeout = confirmTimeout
-    options.missingQueuePolicy = publishSettings.declares ? .create : .resendIfExists
+    options.missingQueuePolicy = publishSettings.declaresMissingQueue ? .create : .resendIfExists
     options.newQueueType = try settings.connection.newQueueType()
     options.leavesHeadroom = true
-    options.retryTimeout = min(publishSettings.retryFor, limit)
+    options.retryTimeout = min(publishSettings.retryTimeout, limit)
     // The spool takes what a queue declines.
     if !publishSettings.spool.isEnabled {
       // Other queues of an exchange would get the task again.
       options.leaderElectionTimeout = publishSettings.exchange == nil ? .seconds(1) : .zero
-      options.blockedTimeout = publishSettings.retryFor
+      options.blockedTimeout = publishSettings.retryTimeout
     }
     // Without confirms it is unknown what must be stored.
     options.usesConfirms =
-      publishSettings.confirms || publishSettings.spool.isEnabled || publishSettings.input.failedTo != nil
-    options.allowsMultipleExchanges = publishSettings.input.isJSON || publishSettings.spool.isEnabled
+      publishSettings.usesConfirms || publishSettings.spool.isEnabled
+      || publishSettings.input.failedRecordsPath != nil
+    options.allowsMultipleExchanges = publishSettings.input.isJSONLines || publishSettings.spool.isEnabled
     options.confirmTimeout = confirmTimeout
     return options
   }

@@ -79,7 +79,8 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// Whether the publisher is needed for the spool; a queue that is tried for long would keep it from the input.
   private var isSpoolFlushDue: Bool {
-    replaySchedule.nextReplay.hasPassed && (unsettledCount == 0 || report.settings.publish.retryFor == .zero)
+    replaySchedule.nextReplay.hasPassed
+      && (unsettledCount == 0 || report.settings.publish.retryTimeout == .zero)
   }
 
   mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant {

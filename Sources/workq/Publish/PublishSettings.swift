@@ -10,25 +10,25 @@ struct PublishSettings: Equatable {
   /// nil means the default exchange, to the queue.
   var exchange: String?
   var routingKey: String?
-  var declares = true
-  var confirms = true
+  var declaresMissingQueue = true
+  var usesConfirms = true
   var confirmTimeout = Duration.seconds(30)
   /// How long to retry after temporary errors, if that is given.
-  var givenRetryFor: Duration?
+  var explicitRetryTimeout: Duration?
   /// The same; who waits for workers can wait for a broker, too.
-  var retryFor: Duration {
-    givenRetryFor ?? completionTimeout.map { min($0 ?? .seconds(60), .seconds(60)) } ?? .zero
+  var retryTimeout: Duration {
+    explicitRetryTimeout ?? completionTimeout.map { min($0 ?? .seconds(60), .seconds(60)) } ?? .zero
   }
   /// If this number of tasks are waiting, nothing is published.
-  var unlessWaiting: UInt32?
+  var skipThreshold: UInt32?
   /// The limit of `--unless-waiting` as it is applied.
   ///
   /// A limit of 0 counts as 1, or nothing would be published.
-  var waitingLimit: Int { Int(max(1, unlessWaiting ?? 1)) }
+  var waitingLimit: Int { Int(max(1, skipThreshold ?? 1)) }
   /// A task is skipped if the same one was published in this time.
-  var oncePeriod: Duration?
+  var deduplicationPeriod: Duration?
   /// What is compared instead of the body.
-  var onceKey: [UInt8]?
+  var deduplicationKey: [UInt8]?
   var printsID = false
   /// Whether to wait for the ends of the tasks, and for how long; nil in it means no limit.
   var completionTimeout: Duration??
@@ -65,21 +65,21 @@ extension Settings {
 
 extension Publish {
   /// Refuses options that contradict each other, and warns of those without effect that 1.0 accepted, too.
-  static func check(_ settings: inout Settings) throws(UsageError) {
+  static func validate(_ settings: inout Settings) throws(UsageError) {
     let (publish, spool) = (settings.publish, settings.publish.spool)
     try throwUsageError(
-      if: publish.oncePeriod != nil && publish.input.isBatch,
+      if: publish.deduplicationPeriod != nil && publish.input.isBatch,
       reason: "--once-per accepts only one task: words, stdin or a file")
-    try publish.input.check(beside: settings.operands)
+    try publish.input.validate(taskWords: settings.operands)
     guard !spool.onlyFlushes else {
       try throwUsageError(
-        if: !settings.operands.isEmpty || publish.input.isGiven,
+        if: !settings.operands.isEmpty || publish.input.isSpecified,
         reason: "--flush-spool publishes only the tasks in the spool, and accepts no other")
       let given = [
         ("properties", publish.properties != Message.Properties() || publish.delay != nil),
         ("--queue", settings.connection.queue != nil), ("--exchange", publish.exchange != nil),
-        ("--unless-waiting", publish.unlessWaiting != nil), ("--print-id", publish.printsID),
-        ("--no-confirm", !publish.confirms),
+        ("--unless-waiting", publish.skipThreshold != nil), ("--print-id", publish.printsID),
+        ("--no-confirm", !publish.usesConfirms),
       ]
       let names = given.filter(\.1).map(\.0).joined(separator: ", ")
       if !names.isEmpty { settings.warnings = ["no effect with --flush-spool: \(names)"] }
@@ -90,9 +90,12 @@ extension Publish {
       reason: "--delay and --exchange cannot be used together: a delayed task needs a queue")
     let idle = [
       ("--ttl has no effect with --delay", publish.hasDelay && publish.properties.expiration != nil),
-      ("--no-confirm has no effect with --spool", !publish.confirms && spool.isEnabled),
-      ("--no-confirm has no effect with --failed-to", !publish.confirms && publish.input.failedTo != nil),
-      ("--unless-waiting 0 would never publish anything; using 1", publish.unlessWaiting == 0),
+      ("--no-confirm has no effect with --spool", !publish.usesConfirms && spool.isEnabled),
+      (
+        "--no-confirm has no effect with --failed-to",
+        !publish.usesConfirms && publish.input.failedRecordsPath != nil
+      ),
+      ("--unless-waiting 0 would never publish anything; using 1", publish.skipThreshold == 0),
     ]
     settings.warnings = idle.filter(\.1).map(\.0)
     OptionalValueAdvice.reportWordAfterSpool(&settings)

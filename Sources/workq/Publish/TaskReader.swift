@@ -36,7 +36,7 @@ struct TaskReader: ~Copyable {
     (self.inputSettings, self.template, self.hasQueueOption, self.console) = (
       input, template, hasQueueOption, console
     )
-    reader = RecordReader(inputs, delimiter: input.separator)
+    reader = RecordReader(inputs, delimiter: input.delimiter)
   }
 
   var bytesRead: Int { reader.bytesRead }
@@ -50,19 +50,19 @@ struct TaskReader: ~Copyable {
         return reading
       }
       recordNumber += 1
-      soleRecord = recordNumber == 1 && inputSettings.splits && !inputSettings.isJSON ? bytes : nil
+      soleRecord = recordNumber == 1 && inputSettings.hasDelimiter && !inputSettings.isJSONLines ? bytes : nil
       // As jq does; lines keep their numbers.
-      if inputSettings.isJSON && bytes.allSatisfy(JSONRecord.isWhitespace) { continue }
+      if inputSettings.isJSONLines && bytes.allSatisfy(JSONRecord.isWhitespace) { continue }
       if reader.openedInputCount != checkedInputNumber {
         // An empty line says nothing.
         if bytes.isEmpty { inputFormatError = nil } else { detectFormat(firstRecord: bytes) }
-      } else if inputSettings.isJSON, inputFormatError != nil, recordNumber == firstRecordNumber + 1,
+      } else if inputSettings.isJSONLines, inputFormatError != nil, recordNumber == firstRecordNumber + 1,
         JSONRecord.isObject(bytes)
       {
         // Only the first line was cut off.
         inputFormatError = nil
       }
-      if inputSettings.areLines, inputFormatError == nil { warnAboutEmptyLineOrCR(bytes) }
+      if inputSettings.isTextLines, inputFormatError == nil { warnAboutEmptyLineOrCR(bytes) }
       if stripsTrailingCR, bytes.last == Self.carriageReturn { bytes.removeLast() }
       return .record(bytes)
     }
@@ -74,7 +74,7 @@ struct TaskReader: ~Copyable {
   {
     while recordAfterBlankLines == nil {
       let reading = isStopped ? reader.nextBuffered() : reader.next()
-      guard inputSettings.areLines else { return reading }
+      guard inputSettings.isTextLines else { return reading }
       // Those that were left belong to the input before.
       if pendingBlankLines.input != reader.openedInputCount {
         pendingBlankLines = (0, reader.openedInputCount)
@@ -100,11 +100,11 @@ struct TaskReader: ~Copyable {
   private mutating func detectFormat(firstRecord record: [UInt8]) {
     (checkedInputNumber, firstRecordNumber) = (reader.openedInputCount, recordNumber)
     stripsTrailingCR =
-      inputSettings.areLines && record.last == Self.carriageReturn
+      inputSettings.isTextLines && record.last == Self.carriageReturn
       && !record.dropLast().contains(Self.carriageReturn)
-    guard inputSettings.splits, inputSettings.separator != [0] else { return }
+    guard inputSettings.hasDelimiter, inputSettings.delimiter != [0] else { return }
     inputFormatError = TextEncoding.unreadableReason(firstLine: record)
-    if inputSettings.isJSON {
+    if inputSettings.isJSONLines {
       inputFormatError = inputFormatError ?? JSONRecord.validationError(forFirstLine: record)
     }
   }
@@ -132,7 +132,7 @@ struct TaskReader: ~Copyable {
   /// Says at the end of an input of one record what may separate the tasks there.
   private mutating func suggestDelimiterForSoleRecord() {
     guard let record = soleRecord.take(), Console.errorIsTerminal else { return }
-    let areLines = inputSettings.separator == [UInt8(ascii: "\n")]
+    let areLines = inputSettings.delimiter == [UInt8(ascii: "\n")]
     let count = record.count { $0 == (areLines ? 0 : UInt8(ascii: "\n")) }
     guard count > 1 else { return }
     console.note(
@@ -143,14 +143,14 @@ struct TaskReader: ~Copyable {
 
   mutating func makeTask(from record: [UInt8]) throws(JSONRecord.ParseError) -> PublishTask {
     if let objection = inputFormatError { throw JSONRecord.ParseError(reason: objection) }
-    if inputSettings.splits, inputSettings.separator != [0] {
+    if inputSettings.hasDelimiter, inputSettings.delimiter != [0] {
       lastRecordWasUTF16 = TextEncoding.isUTF16(record) || lastRecordWasUTF16 && record.first == 0
       if lastRecordWasUTF16 {
         throw JSONRecord.ParseError(reason: "UTF-16 text among other lines; save the whole list as UTF-8")
       }
     }
     var envelope =
-      inputSettings.isJSON
+      inputSettings.isJSONLines
       ? try JSONRecord.parseEnvelope(record, template: template, messageIDs: &messageIDs)
       : template.makeEnvelope(body: record, messageIDs: &messageIDs)
     if hasQueueOption, !hasReportedQueueOverride, envelope.exchange.isEmpty,
@@ -167,6 +167,7 @@ struct TaskReader: ~Copyable {
       envelope.message.properties.headers = headers
     }
     return PublishTask(
-      number: recordNumber, envelope: envelope, inputRecord: inputSettings.failedTo == nil ? [] : record)
+      number: recordNumber, envelope: envelope,
+      inputRecord: inputSettings.failedRecordsPath == nil ? [] : record)
   }
 }

@@ -13,8 +13,8 @@ struct DeclareSettings: Equatable {
 struct Declare {
   let settings: Settings
   private let newQueueGuard: NewQueueGuard = NewQueueGuard()
-  private var choice: DeclareSettings { settings.declare }
-  private var properties: QueueSettings { choice.queue }
+  private var declareSettings: DeclareSettings { settings.declare }
+  private var queueSettings: QueueSettings { declareSettings.queue }
 
   func run() throws {
     let names = try settings.connection.queueNames(settings.operands)
@@ -50,7 +50,7 @@ struct Declare {
 
   private func warnAboutProperties(of names: [String], serverVersion broker: String, console: Console) {
     guard let version = BrokerVersion(serverVersion: broker) else { return }
-    guard let queue = names.first.flatMap({ properties.queue(named: $0) }) else { return }
+    guard let queue = names.first.flatMap({ queueSettings.declaration(named: $0) }) else { return }
     for note in DeclareAdvice.warnings(for: queue, on: version) { console.warning(note) }
   }
 
@@ -61,25 +61,25 @@ struct Declare {
     _ name: String, registryWriter recorder: QueueRegistryWriter, on link: inout Connection
   ) throws -> (Queue.Status, isNew: Bool)? {
     let found = try Connection.verifiedStatus(ofQueue: name, on: &link)
-    if choice.onlyChecks { return found.map { ($0, false) } }
+    if declareSettings.onlyChecks { return found.map { ($0, false) } }
     let waiting = DelayQueue(name: name)
-    if let queue = properties.queue(named: name) {
+    if let queue = queueSettings.declaration(named: name) {
       // With other properties than its name says, a waiting queue would not return its tasks.
       let declaration = waiting?.declaration
-      try declare((properties.type == "classic" ? declaration?.asClassic : declaration) ?? queue, on: link)
+      try declare((queueSettings.type == "classic" ? declaration?.asClassic : declaration) ?? queue, on: link)
       if found == nil, queue.isDurable { newQueueGuard.add(name, createdOn: link) }
     } else if found == nil {
       try link.setUp(
         waiting.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
     }
-    if waiting == nil, let other = properties.deadLetter?.queue(for: name) {
+    if waiting == nil, let other = queueSettings.deadLetter?.queue(for: name) {
       // While a broker starts, a classic queue loses the tasks that it dead-letters to a quorum queue.
-      let sameType = QueueSetup.Target.queue(other, type: properties.type == "classic" ? .classic : nil)
+      let sameType = QueueSetup.Target.queue(other, type: queueSettings.type == "classic" ? .classic : nil)
       try link.setUp(
         try isQuorumQueue(name, on: link) ? .failedQueue(other) : sameType, guardedBy: newQueueGuard)
       if other != name { recorder.register(other, forWorkQueue: name, at: link.address) }
     }
-    for binding in choice.bindings { try self.bind(name, to: binding, on: link) }
+    for binding in declareSettings.bindings { try self.bind(name, to: binding, on: link) }
     return try (found ?? link.status(ofQueue: name)).map { ($0, found == nil) }
   }
 
@@ -87,7 +87,7 @@ struct Declare {
   ///
   /// A waiting queue ignores the options.
   private func isExpiringQuorumQueue(_ name: String, on link: Connection) throws(AMQPError) -> Bool {
-    guard let arguments = properties.queue(named: name)?.arguments, arguments["x-expires"] != nil,
+    guard let arguments = queueSettings.declaration(named: name)?.arguments, arguments["x-expires"] != nil,
       DelayQueue(name: name) == nil
     else { return false }
     if let type = arguments["x-queue-type"]?.text { return type == "quorum" }
@@ -96,7 +96,7 @@ struct Declare {
 
   /// Whether a queue is one by its option, or by the virtual host's default type.
   private func isQuorumQueue(_ name: String, on link: Connection) throws(AMQPError) -> Bool {
-    if let type = properties.type { return type == "quorum" }
+    if let type = queueSettings.type { return type == "quorum" }
     do throws(AMQPError) { return try link.detectType(ofQueue: name) == "quorum" } catch {
       // Who may declare a queue may not always read it.
       guard error.kind == .accessRefused else { throw error }
@@ -170,33 +170,33 @@ extension Declare {
         TTL, lengths and dead letters, you can use a RabbitMQ policy instead.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      groups: { [actions, properties] },
-      check: { (settings) throws(UsageError) in
+      optionGroups: { [actionOptions, propertyOptions] },
+      validate: { (settings) throws(UsageError) in
         let declare = settings.declare
-        try declare.queue.check()
+        try declare.queue.validate()
         if let warning = DeclareAdvice.deadLetterOperandWarning(for: settings) {
           settings.warnings.append(warning)
         }
         guard declare.onlyChecks else { return }
-        guard declare.queue.queue(named: "") == nil, declare.bindings.isEmpty else {
+        guard declare.queue.declaration(named: "") == nil, declare.bindings.isEmpty else {
           throw UsageError("--check only checks whether a queue exists: leave out its properties and --bind")
         }
       },
       run: { try Declare(settings: $0).run() })
   }
 
-  private static var actions: OptionGroup {
+  private static var actionOptions: OptionGroup {
     OptionGroup(
       title: "Actions",
       options: [
         .flag(
-          "check", common: true, "Only check: exit with 78 if a queue is missing",
-          "Cannot be used with --bind or options about properties."
+          "check", common: true, summary: "Only check: exit with 78 if a queue is missing",
+          details: "Cannot be used with --bind or options about properties."
         ) { $0.declare.onlyChecks = true },
         .value(
-          "bind", "exchange:key", repeats: true, common: true,
-          "Bind the queue to this exchange with this key",
-          "The exchange must exist. Can be repeated."
+          "bind", valueName: "exchange:key", repeats: true, common: true,
+          summary: "Bind the queue to this exchange with this key",
+          details: "The exchange must exist. Can be repeated."
         ) { (settings, value) throws(UsageError) in
           guard let binding = Binding(argument: value) else {
             throw UsageError("invalid binding '\(Quoted.plain(value))'", advice: "use EXCHANGE:KEY")
@@ -206,104 +206,118 @@ extension Declare {
       ])
   }
 
-  private static var properties: OptionGroup {
+  private static var propertyOptions: OptionGroup {
     OptionGroup(
       title: "Queue properties",
       introduction: "If the broker's version ignores or refuses one of them, a message says so.",
       options: [
-        .flag("durable", short: "d", common: true, "Survive a restart of the broker (the default)") {
+        .flag("durable", short: "d", common: true, summary: "Survive a restart of the broker (the default)") {
           $0.declare.queue.isDurable = true
         },
         .flag(
-          "transient", "Do not survive a restart of the broker",
-          "RabbitMQ 4.3 may refuse such queues (78).",
+          "transient", summary: "Do not survive a restart of the broker",
+          details: "RabbitMQ 4.3 may refuse such queues (78).",
           excludes: ["durable": ""]
         ) { $0.declare.queue.isTransient = true },
         .value(
-          "type", "type", complete: .values(QueueSettings.types), common: true,
-          "Type: classic, quorum or stream",
-          "`workq work` refuses streams (78).",
-          apply: word("x-queue-type", QueueSettings.types)),
+          "type", valueName: "type", complete: .values(QueueSettings.types), common: true,
+          summary: "Type: classic, quorum or stream",
+          details: "`workq work` refuses streams (78).",
+          apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
         .value(
-          "max-length", "n", common: true, "Maximum number of waiting tasks",
-          apply: number("x-max-length")),
-        .value("max-bytes", "size", "Maximum size of the waiting tasks' bodies, such as 64k or 16M") {
+          "max-length", valueName: "n", common: true, summary: "Maximum number of waiting tasks",
+          apply: setIntegerArgument("x-max-length")),
+        .value(
+          "max-bytes", valueName: "size",
+          summary: "Maximum size of the waiting tasks' bodies, such as 64k or 16M"
+        ) {
           (settings, value) throws(UsageError) in
-          settings.declare.queue.arguments["x-max-length-bytes"] = .int64(try OptionValue.size(value))
+          settings.declare.queue.arguments["x-max-length-bytes"] = .int64(
+            try OptionValue.parseByteCount(value))
         },
         .value(
-          "overflow", "how", complete: .values(QueueSettings.overflows), common: true,
-          "When full: drop-head or reject-publish",
-          "`drop-head`, the default, drops the oldest task. With `reject-publish`, `publish` exits with 75.",
-          apply: word("x-overflow", QueueSettings.overflows)),
+          "overflow", valueName: "how", complete: .values(QueueSettings.overflowModes), common: true,
+          summary: "When full: drop-head or reject-publish",
+          details:
+            "`drop-head`, the default, drops the oldest task. With `reject-publish`, `publish` exits with 75.",
+          apply: setWordArgument("x-overflow", allowed: QueueSettings.overflowModes)),
         .value(
-          "message-ttl", "duration", common: true, "Expire tasks after this time",
-          "Expired tasks are dropped, or sent to the queue of --dead-letter.",
-          apply: duration("x-message-ttl")),
+          "message-ttl", valueName: "duration", common: true, summary: "Expire tasks after this time",
+          details: "Expired tasks are dropped, or sent to the queue of --dead-letter.",
+          apply: setDurationArgument("x-message-ttl")),
         .value(
-          "expires", "duration", "Delete the queue, with its tasks, when unused for this long",
-          "A quorum queue is also unused while its workers take no tasks, such as during a pause.",
-          apply: duration("x-expires")),
-        .optional(
-          "dead-letter", "queue", apart: { $0.utf8.first != UInt8(ascii: "-") }, common: true,
-          default: "<queue>.failed", "Send rejected and expired tasks to <queue>",
-          "A missing <queue> is created. The next word is its name, unless it begins with a dash."
+          "expires", valueName: "duration",
+          summary: "Delete the queue, with its tasks, when unused for this long",
+          details: "A quorum queue is also unused while its workers take no tasks, such as during a pause.",
+          apply: setDurationArgument("x-expires")),
+        .optionalValue(
+          "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },
+          common: true,
+          default: "<queue>.failed", summary: "Send rejected and expired tasks to <queue>",
+          details: "A missing <queue> is created. The next word is its name, unless it begins with a dash."
         ) { (settings, value) throws(UsageError) in
           if let value, let objection = QueueName.validationError(for: value) { throw UsageError(objection) }
-          settings.declare.queue.deadLetter = QueueSettings.DeadLetter(name: value)
+          settings.declare.queue.deadLetter = QueueSettings.DeadLetterTarget(name: value)
         },
         .value(
-          "max-priority", "n", common: true, "Deliver tasks by priority, from 0 to <n>",
-          "At most 255, but 10 is enough, because each priority costs the broker memory.",
-          apply: number("x-max-priority", 1...255)),
+          "max-priority", valueName: "n", common: true, summary: "Deliver tasks by priority, from 0 to <n>",
+          details: "At most 255, but 10 is enough, because each priority costs the broker memory.",
+          apply: setIntegerArgument("x-max-priority", in: 1...255)),
         .value(
-          "delivery-limit", "n", "Drop or dead-letter a task that is returned more than <n> times",
-          "For quorum queues. Workers prevent that if the limit is 10 or more; see workq-queues(7).",
-          apply: number("x-delivery-limit")),
+          "delivery-limit", valueName: "n",
+          summary: "Drop or dead-letter a task that is returned more than <n> times",
+          details: "For quorum queues. Workers prevent that if the limit is 10 or more; see workq-queues(7).",
+          apply: setIntegerArgument("x-delivery-limit")),
         .flag(
-          "single-active-consumer", "Deliver to one consumer at a time; the others stand by",
-          "To run tasks in order, add --type quorum."
+          "single-active-consumer", summary: "Deliver to one consumer at a time; the others stand by",
+          details: "To run tasks in order, add --type quorum."
         ) {
           $0.declare.queue.arguments["x-single-active-consumer"] = .boolean(true)
         },
         .value(
-          "consumer-timeout", "duration", "Redeliver a task that is not acknowledged in this time",
-          "See HOW LONG A WORKER CAN HOLD A TASK in workq-queues(7).", apply: duration("x-consumer-timeout")),
+          "consumer-timeout", valueName: "duration",
+          summary: "Redeliver a task that is not acknowledged in this time",
+          details: "See HOW LONG A WORKER CAN HOLD A TASK in workq-queues(7).",
+          apply: setDurationArgument("x-consumer-timeout")),
         .value(
-          "retry-delay", "duration", "Delay of the queue's own retries (RabbitMQ 4.3, quorum queues)",
-          "For `work --retry-by broker`. Needs --type quorum.",
-          apply: duration("x-delayed-retry-min", atMost: DelayQueue.maxDelay)),
+          "retry-delay", valueName: "duration",
+          summary: "Delay of the queue's own retries (RabbitMQ 4.3, quorum queues)",
+          details: "For `work --retry-by broker`. Needs --type quorum.",
+          apply: setDurationArgument("x-delayed-retry-min", atMost: DelayQueue.maxDelay)),
         .value(
-          "retry-max-delay", "duration", "Maximum delay of the queue's own retries",
-          "The default is 1h, or --retry-delay if that is longer. Needs --retry-delay.",
-          apply: duration("x-delayed-retry-max", atMost: DelayQueue.maxDelay)),
+          "retry-max-delay", valueName: "duration", summary: "Maximum delay of the queue's own retries",
+          details: "The default is 1h, or --retry-delay if that is longer. Needs --retry-delay.",
+          apply: setDurationArgument("x-delayed-retry-max", atMost: DelayQueue.maxDelay)),
         .flag(
-          "auto-delete", "Delete the queue when its last consumer stops",
-          "Its waiting tasks are lost then."
+          "auto-delete", summary: "Delete the queue when its last consumer stops",
+          details: "Its waiting tasks are lost then."
         ) { $0.declare.queue.isAutoDelete = true },
         .value(
-          "arg", "k=v", repeats: true, "Any other argument: x-name=text or x-name:=5",
-          "`K:=V` is a number, `true` or `false`. Can be repeated."
+          "arg", valueName: "k=v", repeats: true, summary: "Any other argument: x-name=text or x-name:=5",
+          details: "`K:=V` is a number, `true` or `false`. Can be repeated."
         ) { (settings, value) throws(UsageError) in
-          settings.declare.queue.others.append(
-            try OptionValue.field(value, "x-name=text, or x-name:=5 for a number, true or false"))
+          settings.declare.queue.extraArguments.append(
+            try OptionValue.parseTableEntry(
+              value, acceptedForms: "x-name=text, or x-name:=5 for a number, true or false"))
         },
       ])
   }
 
   /// Sets a queue's argument to the option's value: one of these words.
-  private static func word(_ argument: String, _ words: [String]) -> OptionValue.Change {
+  private static func setWordArgument(_ argument: String, allowed words: [String]) -> OptionValue.Setter {
     OptionValue.choice(words.map { ($0, $0) }) { $0.declare.queue.arguments[argument] = .text($1) }
   }
 
-  private static func number(
-    _ argument: String, _ range: ClosedRange<Int64> = 0...Int64(UInt32.max)
-  ) -> OptionValue.Change {
-    OptionValue.integer(range) { $0.declare.queue.arguments[argument] = .int64($1) }
+  private static func setIntegerArgument(
+    _ argument: String, in range: ClosedRange<Int64> = 0...Int64(UInt32.max)
+  ) -> OptionValue.Setter {
+    OptionValue.integer(in: range) { $0.declare.queue.arguments[argument] = .int64($1) }
   }
 
   /// As the broker counts: in milliseconds.
-  private static func duration(_ argument: String, atMost longest: Duration? = nil) -> OptionValue.Change {
+  private static func setDurationArgument(_ argument: String, atMost longest: Duration? = nil)
+    -> OptionValue.Setter
+  {
     OptionValue.duration(atMost: longest) {
       $0.declare.queue.arguments[argument] = .int64($1.roundedMilliseconds)
     }

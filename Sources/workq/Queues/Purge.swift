@@ -18,11 +18,11 @@ struct PurgeSettings: Equatable {
 /// `workq purge`: removes waiting tasks, or whole queues.
 struct Purge {
   let settings: Settings
-  private var choice: PurgeSettings { settings.purge }
+  private var purgeSettings: PurgeSettings { settings.purge }
 
   func run() throws {
-    let names = try settings.queueNames()
-    guard choice.skipsConfirmation || isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 else {
+    let names = try settings.resolveQueueNames()
+    guard purgeSettings.skipsConfirmation || isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 else {
       throw Failure(
         .usage,
         message: "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")
@@ -35,12 +35,12 @@ struct Purge {
       let found = try probe.readFamilies(on: &link)
       // A misspelt name is found before anything is removed.
       for (name, queues) in zip(names, found)
-      where queues[0].isMissing && !(choice.includesRelatedQueues && queues.count > 1) {
+      where queues[0].isMissing && !(purgeSettings.includesRelatedQueues && queues.count > 1) {
         throw AMQPError(
-          .notFound, operation: "\(choice.deletesQueue ? "delete" : "purge") queue '\(name)'",
+          .notFound, operation: "\(purgeSettings.deletesQueue ? "delete" : "purge") queue '\(name)'",
           detail: "there is no such queue")
       }
-      for queue in found.map({ $0[0] }) where choice.isConditional && !queue.isMissing {
+      for queue in found.map({ $0[0] }) where purgeSettings.isConditional && !queue.isMissing {
         try checkDeleteConditions(for: queue.member.name, on: &link, console: console)
       }
       hasBegun = true
@@ -52,22 +52,22 @@ struct Purge {
         let queue = queues[0]
         let all = queues.dropFirst().filter { seen.insert($0.member.name).inserted }
         let others = all.filter { belongsExclusively($0.member, to: queue.member.name) }
-        if let error = queue.error, !choice.deletesQueue { throw error }
+        if let error = queue.error, !purgeSettings.deletesQueue { throw error }
         guard confirmRemoval(of: queue, related: others, on: link, console: console) else { return }
         // Tasks of the others can return to it: they find no queue, or are removed, too.
-        if choice.deletesQueue { try purgeOrDelete(queue, on: link, console: console) }
+        if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: link, console: console) }
         let failure = try settings.forEachContinuingOnFailure(
-          choice.includesRelatedQueues ? others : [], on: &link, console: console
+          purgeSettings.includesRelatedQueues ? others : [], on: &link, console: console
         ) { other, link in
           let name = other.member.name
           report(
             other,
-            removedCount: try sendRemoval(choice.deletesQueue ? .delete(name) : .purge(name), on: link),
-            to: console)
+            removedCount: try sendRemoval(
+              purgeSettings.deletesQueue ? .delete(name) : .purge(name), on: link), to: console)
         }
         if let failure { throw failure }
-        guard choice.deletesQueue else { return try purgeOrDelete(queue, on: link, console: console) }
-        guard choice.includesRelatedQueues else { return }
+        guard purgeSettings.deletesQueue else { return try purgeOrDelete(queue, on: link, console: console) }
+        guard purgeSettings.includesRelatedQueues else { return }
         if others.count < all.count {
           let rest = all.filter { !belongsExclusively($0.member, to: queue.member.name) }
           console.warning(
@@ -79,7 +79,9 @@ struct Purge {
         }
       }
       recorder.finish()
-      if choice.deletesQueue || choice.includesRelatedQueues, settings.queueFamily.delays.isEmpty {
+      if purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues,
+        settings.queueFamily.delays.isEmpty
+      {
         console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
       }
       if let failure { throw failure }
@@ -95,7 +97,9 @@ struct Purge {
 
   /// The queue with those for its waiting and failed tasks, as far as their names are known.
   private func family(of name: String, registeredNames listed: Set<String>) -> QueueFamily {
-    guard choice.deletesQueue || choice.includesRelatedQueues || settings.queueFamily != QueueFamilySettings()
+    guard
+      purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues
+        || settings.queueFamily != QueueFamilySettings()
     else {
       // The others are only named: the list is enough, and the broker logs no missing queues.
       return QueueFamily(workQueue: name, relatedNames: listed)
@@ -109,13 +113,14 @@ struct Purge {
   ) -> Bool {
     // Parked tasks stay where they are, and others return to the queue.
     let rest =
-      choice.deletesQueue ? others : others.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
-    if !rest.isEmpty && !choice.includesRelatedQueues {
+      purgeSettings.deletesQueue
+      ? others : others.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
+    if !rest.isEmpty && !purgeSettings.includesRelatedQueues {
       console.warning(
-        "not \(choice.deletesQueue ? "deleted" : "purged"): \(Self.describe(rest)) (to include them, use --all)"
+        "not \(purgeSettings.deletesQueue ? "deleted" : "purged"): \(Self.describe(rest)) (to include them, use --all)"
       )
     }
-    return choice.skipsConfirmation
+    return purgeSettings.skipsConfirmation
       || console.confirms(confirmationPrompt(for: queue, related: others, location: link.address.location))
   }
 
@@ -124,12 +129,12 @@ struct Purge {
     let name = queue.member.name
     report(
       queue,
-      removedCount: try choice.deletesQueue
+      removedCount: try purgeSettings.deletesQueue
         ? deleteQueue(name, on: link) : sendRemoval(.purge(name), on: link), to: console)
     guard let consumers = queue.status?.consumerCount, consumers > 0 else { return }
     let holders = consumers == 1 ? "its consumer has" : "its \(consumers) consumers have"
     console.warning(
-      choice.deletesQueue
+      purgeSettings.deletesQueue
         ? "'\(name)' had consumers: a running worker creates it again"
         : "tasks of '\(name)' that \(holders) received are not purged")
   }
@@ -146,10 +151,10 @@ struct Purge {
       }
     if queue.isMissing { return "Delete \(Self.describe(others)) at \(location)?" }
     let question =
-      choice.deletesQueue
+      purgeSettings.deletesQueue
       ? "Delete '\(name)' at \(location) with \(tasks) and those that workers hold"
       : "Remove \(tasks) of '\(name)' at \(location)"
-    return choice.includesRelatedQueues && !others.isEmpty
+    return purgeSettings.includesRelatedQueues && !others.isEmpty
       ? "\(question), and \(Self.describe(others))?" : "\(question)?"
   }
 
@@ -166,19 +171,19 @@ struct Purge {
     var type: String?
     do throws(AMQPError) { type = try link.detectType(ofQueue: name) } catch {
       // Who may delete a queue may not always read it. Only streams are deleted although they are not empty.
-      guard error.kind == .accessRefused, !choice.ifEmpty else { throw error }
+      guard error.kind == .accessRefused, !purgeSettings.ifEmpty else { throw error }
     }
     if type == "quorum" {
       throw Self.unsupportedConditionFailure(
         queue: name, reason: "RabbitMQ has no conditions for quorum queues", at: location)
     }
     // RabbitMQ deletes a stream even if it is not empty.
-    if type == "stream", choice.ifEmpty {
+    if type == "stream", purgeSettings.ifEmpty {
       throw Failure(
         .configuration,
         message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
     }
-    guard choice.ifUnused else { return }
+    guard purgeSettings.ifUnused else { return }
     // A worker that stops is no consumer any more, but still has its running tasks.
     var fleet = QueueWorkers(queue: name)
     do {
@@ -215,13 +220,14 @@ struct Purge {
 
   private func deleteQueue(_ name: String, on link: Connection) throws -> UInt32 {
     do throws(AMQPError) {
-      return try sendRemoval(.delete(name, ifUnused: choice.ifUnused, ifEmpty: choice.ifEmpty), on: link)
+      return try sendRemoval(
+        .delete(name, ifUnused: purgeSettings.ifUnused, ifEmpty: purgeSettings.ifEmpty), on: link)
     } catch {
       switch error.kind {
       case .preconditionFailed:
         throw Failure(
           .temporaryFailure, message: "\(link.address.location): '\(name)' was not deleted: \(error.detail)")
-      case .unsupported where choice.isConditional:
+      case .unsupported where purgeSettings.isConditional:
         throw Self.unsupportedConditionFailure(
           queue: name, reason: "RabbitMQ has no conditions for its type: \(error.detail)",
           at: link.address.location)
@@ -232,9 +238,9 @@ struct Purge {
 
   private func report(_ queue: QueueReading, removedCount removed: UInt32, to console: Console) {
     let (name, isKnown) = (queue.member.name, queue.error == nil)
-    let text = "\(removed) removed\(choice.deletesQueue ? ", deleted" : "")"
+    let text = "\(removed) removed\(purgeSettings.deletesQueue ? ", deleted" : "")"
     console.print(
-      [.queue: name, .removed: isKnown ? removed : nil, .deleted: choice.deletesQueue],
+      [.queue: name, .removed: isKnown ? removed : nil, .deleted: purgeSettings.deletesQueue],
       or: "\(name): \(isKnown ? text : "deleted, with an unknown number of tasks")")
   }
 }
@@ -258,26 +264,27 @@ extension Purge {
         --all, and for delayed tasks also --delay; with --delete, this deletes their queues.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      groups: { [choice, QueueFamilySettings.group] },
+      optionGroups: { [optionGroup, QueueFamilySettings.optionGroup] },
       run: { try Purge(settings: $0).run() })
   }
 
-  private static var choice: OptionGroup {
+  private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Purge options",
       introduction: "RabbitMQ does not support --if-empty and --if-unused for quorum queues (64).",
       options: [
-        .flag("force", short: "f", common: true, "Do not ask") { $0.purge.skipsConfirmation = true },
-        .flag("delete", common: true, "Delete the queue, too") { $0.purge.deletesQueue = true },
+        .flag("force", short: "f", common: true, summary: "Do not ask") { $0.purge.skipsConfirmation = true },
+        .flag("delete", common: true, summary: "Delete the queue, too") { $0.purge.deletesQueue = true },
         .flag(
-          "if-empty", common: true, "Delete the queue only if no task waits in it",
-          "Not for streams, whose tasks RabbitMQ does not count (78).", needs: ["delete"]
+          "if-empty", common: true, summary: "Delete the queue only if no task waits in it",
+          details: "Not for streams, whose tasks RabbitMQ does not count (78).", needs: ["delete"]
         ) { $0.purge.ifEmpty = true },
         .flag(
-          "if-unused", common: true, "Delete the queue only if it has no consumers", needs: ["delete"]
+          "if-unused", common: true, summary: "Delete the queue only if it has no consumers",
+          needs: ["delete"]
         ) { $0.purge.ifUnused = true },
         .flag(
-          "all", common: true, "Include its retry, delay and failed queues",
+          "all", common: true, summary: "Include its retry, delay and failed queues",
           excludes: ["if-empty": "--all deletes tasks that wait"]
         ) { $0.purge.includesRelatedQueues = true },
       ])

@@ -4,7 +4,7 @@ internal import WorkQueue
 /// The requested properties of a queue.
 struct QueueSettings: Equatable {
   /// Where tasks are dead-lettered to: a named queue, or each queue's failed queue.
-  struct DeadLetter: Equatable {
+  struct DeadLetterTarget: Equatable {
     var name: String?
 
     func queue(for queue: String) -> String { name ?? "\(queue).failed" }
@@ -16,21 +16,21 @@ struct QueueSettings: Equatable {
   var isAutoDelete = false
   /// Those that have options, in any order.
   var arguments = FieldTable()
-  var deadLetter: DeadLetter?
+  var deadLetter: DeadLetterTarget?
   /// Those of `--arg`, which take precedence.
-  var others: [FieldTable.Entry] = []
+  var extraArguments: [FieldTable.Entry] = []
 
   var type: String? { arguments["x-queue-type"]?.text }
 
-  func check() throws(UsageError) {
-    try checkRetry()
+  func validate() throws(UsageError) {
+    try validateRetryOptions()
     guard let type, type != "classic" else { return }
     try throwUsageError(if: isTransient, reason: "a \(type) queue is always durable: leave out --transient")
     try throwUsageError(
       if: isAutoDelete, reason: "a \(type) queue cannot be deleted automatically", advice: "use --expires")
   }
 
-  private func checkRetry() throws(UsageError) {
+  private func validateRetryOptions() throws(UsageError) {
     let (first, longest) = (arguments["x-delayed-retry-min"], arguments["x-delayed-retry-max"])
     guard first != nil || longest != nil else { return }
     try throwUsageError(
@@ -39,7 +39,7 @@ struct QueueSettings: Equatable {
   }
 
   /// The requested queue; nil without options about properties.
-  func queue(named name: String) -> Queue? {
+  func declaration(named name: String) -> Queue? {
     var given = arguments
     if let deadLetter {
       given["x-dead-letter-exchange"] = .text("")
@@ -55,8 +55,8 @@ struct QueueSettings: Equatable {
     }
     var queue = Queue(name: name)
     (queue.isDurable, queue.isAutoDelete) = (!isTransient, isAutoDelete)
-    for (argument, _) in Self.options { queue.arguments[argument] = given[argument] }
-    for argument in others { queue.arguments[argument.name] = argument.value }
+    for (argument, _) in Self.optionsByProperty { queue.arguments[argument] = given[argument] }
+    for argument in extraArguments { queue.arguments[argument.name] = argument.value }
     return isDurable || queue != Queue(name: name) ? queue : nil
   }
 }
@@ -64,10 +64,10 @@ struct QueueSettings: Equatable {
 /// The options for an existing queue.
 extension QueueSettings {
   static let types = ["classic", "quorum", "stream"]
-  static let overflows = ["drop-head", "reject-publish"]
+  static let overflowModes = ["drop-head", "reject-publish"]
 
   /// The properties and arguments that options set, in the order in which they are declared.
-  private static let options = [
+  private static let optionsByProperty = [
     ("durable", "--durable"), ("auto_delete", "--auto-delete"), ("x-queue-type", "--type"),
     ("x-max-length", "--max-length"), ("x-max-length-bytes", "--max-bytes"), ("x-overflow", "--overflow"),
     ("x-message-ttl", "--message-ttl"), ("x-expires", "--expires"),
@@ -79,12 +79,12 @@ extension QueueSettings {
   ]
 
   /// The option for an argument or property; nil if only `--arg` can set it.
-  static func option(for property: String) -> String? { options.first { $0.0 == property }?.1 }
+  static func option(for property: String) -> String? { optionsByProperty.first { $0.0 == property }?.1 }
 }
 
 extension OptionValue {
   /// For an option that names a queue.
-  static func queue(_ set: @escaping (inout Settings, String) -> Void) -> Change {
+  static func queue(_ set: @escaping (inout Settings, String) -> Void) -> Setter {
     { (settings, value) throws(UsageError) in
       if let objection = QueueName.validationError(for: value) { throw UsageError(objection) }
       set(&settings, value)
@@ -94,14 +94,14 @@ extension OptionValue {
 
 /// How the other queues of a work queue are found: AMQP cannot list queues.
 struct QueueFamilySettings: Equatable {
-  private var retries = RetryPolicy()
+  private var retryPolicy = RetryPolicy()
   private(set) var delays: [Duration] = []
   /// nil means the work queue's name and ".failed".
   private(set) var failedQueue: String?
 
   /// The queue with its waiting queues and its failed queue, those of the list among them.
   func family(of queue: String, registeredNames listed: Set<String> = []) -> QueueFamily {
-    var retries = retries
+    var retries = retryPolicy
     retries.maxDelay = max(retries.maxDelay, retries.initialDelay)
     // One that is named takes the place of others.
     let listed = failedQueue == nil ? listed : listed.filter { DelayQueue(name: $0) != nil }
@@ -120,40 +120,44 @@ struct QueueFamilySettings: Equatable {
 
 extension QueueFamilySettings {
   /// workq-queues(7) explains them for all subcommands.
-  static let title = "Names of other queues"
+  static let optionGroupTitle = "Names of other queues"
 
   /// Which queues belong to a work queue.
-  static var group: OptionGroup { group([failedQueueOption] + retryOptions + [delayOption]) }
+  static var optionGroup: OptionGroup {
+    optionGroup(with: [failedQueueOption] + retryOptions + [delayOption])
+  }
 
-  static func group(_ options: [Option]) -> OptionGroup {
+  static func optionGroup(with options: [Option]) -> OptionGroup {
     OptionGroup(
-      title: title, introduction: "Repeat the settings of the queue's workers; see workq-queues(7).",
+      title: optionGroupTitle,
+      introduction: "Repeat the settings of the queue's workers; see workq-queues(7).",
       options: options)
   }
 
   static var retryOptions: [Option] {
     [
       .value(
-        "retry-delay", "duration", common: true, default: "10s",
-        "The workers' delay before the first retry",
-        apply: OptionValue.duration { $0.queueFamily.retries.initialDelay = $1 }),
+        "retry-delay", valueName: "duration", common: true, default: "10s",
+        summary: "The workers' delay before the first retry",
+        apply: OptionValue.duration { $0.queueFamily.retryPolicy.initialDelay = $1 }),
       .value(
-        "retry-max-delay", "duration", common: true, default: "1h",
-        "The --retry-max-delay of the queue's workers",
-        apply: OptionValue.duration { $0.queueFamily.retries.maxDelay = $1 }),
+        "retry-max-delay", valueName: "duration", common: true, default: "1h",
+        summary: "The --retry-max-delay of the queue's workers",
+        apply: OptionValue.duration { $0.queueFamily.retryPolicy.maxDelay = $1 }),
     ]
   }
 
   static var failedQueueOption: Option {
     .value(
-      "failed-queue", "name", common: true, "Queue with the parked tasks",
-      "The default is `QUEUE.failed`.",
+      "failed-queue", valueName: "name", common: true, summary: "Queue with the parked tasks",
+      details: "The default is `QUEUE.failed`.",
       apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
   }
 
   private static var delayOption: Option {
     .value(
-      "delay", "duration", repeats: true, common: true, "A delay that tasks were published with",
-      "Can be repeated.", apply: OptionValue.duration { $0.queueFamily.delays.append($1) })
+      "delay", valueName: "duration", repeats: true, common: true,
+      summary: "A delay that tasks were published with",
+      details: "Can be repeated.", apply: OptionValue.duration { $0.queueFamily.delays.append($1) })
   }
 }

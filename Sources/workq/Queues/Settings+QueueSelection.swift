@@ -11,7 +11,7 @@ extension Settings {
   ///
   /// A script gets the same answer at a terminal and elsewhere: its questions are about one queue.
   var targetsAllQueues: Bool {
-    allQueues
+    selectsAllQueues
       || !hasExplicitQueue
         && (control.workerFilter != nil || !hasScriptingOptions && Console.outputIsTerminal)
   }
@@ -35,7 +35,7 @@ extension Settings {
 
   /// Those that are named, or the first one of all.
   func workQueueNames() throws -> [String] {
-    try targetsAllQueues ? [ConnectionSettings.defaultQueue] : queueNames()
+    try targetsAllQueues ? [ConnectionSettings.defaultQueue] : resolveQueueNames()
   }
 
   /// The same for a list that was read before.
@@ -50,7 +50,7 @@ extension Settings {
   /// The list of queues; without it, usual names are enough for most purposes.
   func readRegistry(on link: Connection, console: Console) throws(AMQPError) -> [String: Set<String>] {
     do throws(AMQPError) { return try QueueRegistry.read(at: link.address, options: link.options) } catch {
-      guard !allQueues, error.kind != .interrupted else { throw error }
+      guard !selectsAllQueues, error.kind != .interrupted else { throw error }
       let text = "cannot read the list of queues: \(error.detail); only queues with the usual names are found"
       // Who may not read it names the queues.
       let isExpected = error.kind == .accessRefused && !targetsAllQueues && !purge.deletesQueue
@@ -92,15 +92,15 @@ extension Settings {
 
   static var allQueuesOption: Option {
     .flag(
-      "all-queues", common: true, "Show all queues that have had failures",
-      "Without a queue, this is the default at a terminal. See workq-queues(7)."
-    ) { $0.allQueues = true }
+      "all-queues", common: true, summary: "Show all queues that have had failures",
+      details: "Without a queue, this is the default at a terminal. See workq-queues(7)."
+    ) { $0.selectsAllQueues = true }
   }
 
   /// Refuses a queue beside `--all-queues`.
-  func checkAllQueues() throws(UsageError) {
+  func validateAllQueuesOption() throws(UsageError) {
     try throwUsageError(
-      if: allQueues && (!operands.isEmpty || connection.queue != nil),
+      if: selectsAllQueues && (!operands.isEmpty || connection.queue != nil),
       reason: "--all-queues cannot be used with a queue")
   }
 }

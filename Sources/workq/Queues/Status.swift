@@ -18,11 +18,11 @@ struct Status {
   private static let registryRefreshInterval = Duration.seconds(10)
 
   let settings: Settings
-  private var choice: StatusSettings { settings.status }
+  private var thresholds: StatusSettings { settings.status }
   private var output: OutputSettings { settings.output }
 
   func run() throws {
-    if let interval = settings.interval {
+    if let interval = settings.watchInterval {
       var all: [QueueFamily] = []
       try settings.withConnection(for: "status") { link, console in
         all = try settings.discoverFamilies(on: link, console: console)
@@ -45,11 +45,11 @@ struct Status {
     try settings.withConnection(for: "status") { link, console in
       try settings.queueFamily.warnIfFailedQueueIsMissing(on: link, console: console)
       let families =
-        try choice.hasThresholds
+        try thresholds.hasThresholds
         ? familiesToCheck(on: link, console: console) : settings.discoverFamilies(on: link, console: console)
-      var probe = QueueStatusReader(families: families, reportsAccessErrors: choice.hasThresholds)
+      var probe = QueueStatusReader(families: families, reportsAccessErrors: thresholds.hasThresholds)
       let readings = try readVisibleQueues(using: &probe, on: &link)
-      if output.isJSON || !output.isQuiet && !choice.hasThresholds { report(readings, to: console) }
+      if output.isJSON || !output.isQuiet && !thresholds.hasThresholds { report(readings, to: console) }
       try check(readings, workQueues: families.map(\.workQueue), location: link.address.location)
     }
   }
@@ -57,11 +57,11 @@ struct Status {
   /// The queues that conditions are about: monitoring looks every minute, perhaps as a user with few permissions.
   private func familiesToCheck(on link: Connection, console: Console) throws -> [QueueFamily] {
     let families =
-      try settings.allQueues
+      try settings.selectsAllQueues
       ? settings.discoverFamilies(on: link, console: console)
-      : settings.queueNames().map { settings.queueFamily.family(of: $0) }
+      : settings.resolveQueueNames().map { settings.queueFamily.family(of: $0) }
     return families.map {
-      choice.maxParkedCount == nil ? $0.filtered(byRoles: .work) : $0.filtered(byRoles: .work, .failed)
+      thresholds.maxParkedCount == nil ? $0.filtered(byRoles: .work) : $0.filtered(byRoles: .work, .failed)
     }
   }
 
@@ -111,13 +111,13 @@ struct Status {
       reading.member.role == .failed || status.name.hasSuffix(".failed")
       || status.name == settings.queueFamily.failedQueue
     var complaints: [String] = []
-    if isNamed, let most = choice.maxReadyCount, waiting > most {
+    if isNamed, let most = thresholds.maxReadyCount, waiting > most {
       complaints.append("\(waiting) waiting \(waiting == 1 ? "task" : "tasks"), more than \(most)")
     }
-    if isNamed, let least = choice.minConsumerCount, consumers < least {
+    if isNamed, let least = thresholds.minConsumerCount, consumers < least {
       complaints.append("\(consumers) \(consumers == 1 ? "consumer" : "consumers"), fewer than \(least)")
     }
-    if isFailed, let most = choice.maxParkedCount, waiting > most {
+    if isFailed, let most = thresholds.maxParkedCount, waiting > most {
       complaints.append("\(waiting) parked \(waiting == 1 ? "task" : "tasks"), more than \(most)")
     }
     return complaints.map { "'\(status.name)' has \($0)" }
@@ -175,17 +175,17 @@ extension Status {
         broker cannot count a queue's tasks at the moment (75).
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      groups: { [choice, QueueFamilySettings.group] },
-      check: { (settings) throws(UsageError) in
-        try settings.checkAllQueues()
-        guard settings.interval == nil || !settings.status.hasThresholds else {
+      optionGroups: { [optionGroup, QueueFamilySettings.optionGroup] },
+      validate: { (settings) throws(UsageError) in
+        try settings.validateAllQueuesOption()
+        guard settings.watchInterval == nil || !settings.status.hasThresholds else {
           throw UsageError("--max-waiting, --min-consumers and --max-failed check once: leave out --watch")
         }
       },
       run: { try Status(settings: $0).run() })
   }
 
-  private static var choice: OptionGroup {
+  private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Status options",
       introduction: """
@@ -196,14 +196,15 @@ extension Status {
         Settings.allQueuesOption,
         Settings.watchOption(atLeast: .milliseconds(100)),
         .value(
-          "max-waiting", "n", common: true, "Exit with 75 if more tasks wait in a queue",
-          apply: OptionValue.integer(0...UInt32.max) { $0.status.maxReadyCount = $1 }),
+          "max-waiting", valueName: "n", common: true, summary: "Exit with 75 if more tasks wait in a queue",
+          apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.maxReadyCount = $1 }),
         .value(
-          "min-consumers", "n", common: true, "Exit with 75 if a queue has fewer consumers",
-          apply: OptionValue.integer(0...UInt32.max) { $0.status.minConsumerCount = $1 }),
+          "min-consumers", valueName: "n", common: true,
+          summary: "Exit with 75 if a queue has fewer consumers",
+          apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.minConsumerCount = $1 }),
         .value(
-          "max-failed", "n", common: true, "Exit with 75 if more tasks are parked",
-          apply: OptionValue.integer(0...UInt32.max) { $0.status.maxParkedCount = $1 }),
+          "max-failed", valueName: "n", common: true, summary: "Exit with 75 if more tasks are parked",
+          apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.maxParkedCount = $1 }),
       ])
   }
 }

@@ -253,19 +253,19 @@ extension Failed {
         workq-peek(1).
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      groups: {
+      optionGroups: {
         let names = [QueueFamilySettings.failedQueueOption] + QueueFamilySettings.retryOptions
-        return [choice, QueueFamilySettings.group(names)]
+        return [optionGroup, QueueFamilySettings.optionGroup(with: names)]
       },
-      check: { (settings) throws(UsageError) in try settings.checkAllQueues() },
+      validate: { (settings) throws(UsageError) in try settings.validateAllQueuesOption() },
       run: { try Failed(settings: $0).run() })
   }
 
-  private static var choice: OptionGroup {
+  private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Failed options",
       options: [
-        TaskLineFormatter.option,
+        TaskLineFormatter.listOption,
         Settings.allQueuesOption,
       ])
   }

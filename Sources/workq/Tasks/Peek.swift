@@ -11,19 +11,20 @@ struct PeekSettings: Equatable {
 /// `workq peek`: shows waiting tasks without taking them.
 struct Peek {
   let settings: Settings
-  private var choice: PeekSettings { settings.peek }
+  private var peekSettings: PeekSettings { settings.peek }
 
   func run() throws {
-    guard let queue = try settings.queueNames().first else { return }
+    guard let queue = try settings.resolveQueueNames().first else { return }
     // A slow reader, such as less(1), must not delay the requeue of the tasks.
     var held = settings.output.console.holding()
     try settings.withConnection(for: "peek", isRepeatable: !held.hasWrittenHeld) { link, console in
       held = console.holding()
-      let options = QueueBrowser.Options(from: queue, maxVisitCount: choice.isRaw ? 1 : choice.maxCount)
+      let options = QueueBrowser.Options(
+        from: queue, maxVisitCount: peekSettings.isRaw ? 1 : peekSettings.maxCount)
       var (shown, rawBody) = (0, [UInt8]?.none)
       let result = try QueueBrowser.browse(options, on: link) { task in
         shown += 1
-        if choice.isRaw {
+        if peekSettings.isRaw {
           rawBody = task.message.body
         } else {
           show(task, number: shown, of: queue, to: held)
@@ -31,7 +32,7 @@ struct Peek {
       }
       ReplacementReport.report(result, queue: queue, to: console)
       held.showHeld()
-      if choice.isRaw {
+      if peekSettings.isRaw {
         guard let rawBody else {
           throw Failure(.temporaryFailure, message: "\(link.address.location): no task waits in '\(queue)'")
         }
@@ -39,7 +40,7 @@ struct Peek {
       }
       if shown == 0 { console.warning("no task waits in '\(queue)'") }
       // Otherwise workers took the others meanwhile.
-      if result.initialReadyCount > shown, shown == choice.maxCount {
+      if result.initialReadyCount > shown, shown == peekSettings.maxCount {
         console.warning(
           "showed \(shown) of \(NumberFormat.grouped(result.initialReadyCount)) waiting tasks (for more, use --count)"
         )
@@ -80,21 +81,22 @@ extension Peek {
         headers are cut; to see them in full, use --json or --raw.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      groups: { [choice] },
+      optionGroups: { [optionGroup] },
       run: { try Peek(settings: $0).run() })
   }
 
-  private static var choice: OptionGroup {
+  private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Peek options",
       options: [
         .value(
-          "count", short: "c", "n", common: true, default: "10", "Maximum number of tasks to show",
-          apply: OptionValue.integer(1...Int.max) { $0.peek.maxCount = $1 }),
-        TaskLineFormatter.option,
+          "count", short: "c", valueName: "n", common: true, default: "10",
+          summary: "Maximum number of tasks to show",
+          apply: OptionValue.integer(in: 1...Int.max) { $0.peek.maxCount = $1 }),
+        TaskLineFormatter.listOption,
         .flag(
-          "raw", common: true, "Write the first body to stdout, byte for byte",
-          "If no task waits, the exit code is 75.",
+          "raw", common: true, summary: "Write the first body to stdout, byte for byte",
+          details: "If no task waits, the exit code is 75.",
           excludes: ["json": "", "list": ""]
         ) { $0.peek.isRaw = true },
       ])

@@ -46,10 +46,11 @@ struct TaskLineFormatter {
   }
 
   /// For `failed` and `peek`.
-  static var option: Option {
+  static var listOption: Option {
     .flag(
-      "list", common: true, "Print a line for each task",
-      "AGE is the time since the last failure, or since publishing. A narrow terminal gets fewer columns."
+      "list", common: true, summary: "Print a line for each task",
+      details:
+        "AGE is the time since the last failure, or since publishing. A narrow terminal gets fewer columns."
     ) { $0.listsTasks = true }
   }
 

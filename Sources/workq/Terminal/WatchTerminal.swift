@@ -18,12 +18,14 @@ protocol WatchReport<Reading> {
 
 extension Settings {
   static func watchOption(atLeast shortest: Duration) -> Option {
-    .optional(
-      "watch", "duration", apart: { $0.first?.isNumber == true }, common: true, default: "2s",
-      "Repeat after this time, until Ctrl-C",
-      "At least \(shortest.milliseconds)ms. The next word is read as <duration> if it begins with a digit.",
+    .optionalValue(
+      "watch", valueName: "duration", acceptsNextWord: { $0.first?.isNumber == true }, common: true,
+      default: "2s",
+      summary: "Repeat after this time, until Ctrl-C",
+      details:
+        "At least \(shortest.milliseconds)ms. The next word is read as <duration> if it begins with a digit.",
       apply: { (settings, value) throws(UsageError) in
-        settings.interval = try OptionValue.duration(value ?? "2s", atLeast: shortest)
+        settings.watchInterval = try OptionValue.parseDuration(value ?? "2s", atLeast: shortest)
       })
   }
 

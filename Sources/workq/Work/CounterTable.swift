@@ -83,7 +83,7 @@ extension TaskCounts {
   /// Returns the counts that make a bounded run exit with 1; none if the run has succeeded.
   func failurePhrases(options: Worker.Options, failsOnRetry: Bool) -> [String] {
     let failedQueues = Set(options.queues.map { "'\(options.failedQueue(of: $0))'" }).sorted()
-    let unpublishedLabel = options.acknowledges ? "requeued" : "lost (--no-ack)"
+    let unpublishedLabel = options.acksAfterRun ? "requeued" : "lost (--no-ack)"
     return phrases { key in
       switch key {
       case .parked:

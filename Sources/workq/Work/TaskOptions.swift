@@ -3,175 +3,182 @@ internal import WorkQueue
 
 extension Work {
   /// Which tasks the worker takes, and how many at a time.
-  static var tasks: OptionGroup {
+  static var taskOptions: OptionGroup {
     OptionGroup(
       title: "Tasks",
       options: [
         .value(
-          "also", "queue", repeats: true, common: true, "Use this queue when earlier queues are empty",
-          """
-          Can be repeated: the next task is from the first queue that has one. For short tasks, use \
-          priorities instead; see SEVERAL QUEUES in workq-work(1). Cannot be used with --prefetch 0.
-          """, apply: OptionValue.queue { $0.work.also.append($1) }),
+          "also", valueName: "queue", repeats: true, common: true,
+          summary: "Use this queue when earlier queues are empty",
+          details: """
+            Can be repeated: the next task is from the first queue that has one. For short tasks, use \
+            priorities instead; see SEVERAL QUEUES in workq-work(1). Cannot be used with --prefetch 0.
+            """, apply: OptionValue.queue { $0.work.additionalQueues.append($1) }),
         .value(
-          "jobs", short: "j", "n", common: true, default: "1", "Number of tasks to run in parallel",
-          "At most 10000.",
-          apply: OptionValue.integer(1...10_000) { $0.work.worker.jobs = $1 }),
+          "jobs", short: "j", valueName: "n", common: true, default: "1",
+          summary: "Number of tasks to run in parallel",
+          details: "At most 10000.",
+          apply: OptionValue.integer(in: 1...10_000) { $0.work.worker.concurrency = $1 }),
         .value(
-          "prefetch", aliases: ["prefetch-count"], "n", "Maximum unacknowledged tasks; 0 means no limit",
-          """
-          The default is --jobs, times --window or --batch, so that no task waits at a busy worker (fair \
-          dispatch). With 0, all workers get tasks in turn (round-robin dispatch).
-          """,
-          apply: OptionValue.integer(0...UInt16.max) { $0.work.prefetch = $1 }),
+          "prefetch", aliases: ["prefetch-count"], valueName: "n",
+          summary: "Maximum unacknowledged tasks; 0 means no limit",
+          details: """
+            The default is --jobs, times --window or --batch, so that no task waits at a busy worker (fair \
+            dispatch). With 0, all workers get tasks in turn (round-robin dispatch).
+            """,
+          apply: OptionValue.integer(in: 0...UInt16.max) { $0.work.prefetch = $1 }),
         .value(
-          "worker-priority", "n", default: "0", "Get tasks before workers with a lower priority",
-          "Can be negative: `--worker-priority=-1`.",
-          apply: OptionValue.integer(Int32.min...Int32.max) { $0.work.worker.priority = $1 }),
+          "worker-priority", valueName: "n", default: "0",
+          summary: "Get tasks before workers with a lower priority",
+          details: "Can be negative: `--worker-priority=-1`.",
+          apply: OptionValue.integer(in: Int32.min...Int32.max) { $0.work.worker.consumerPriority = $1 }),
         .value(
-          "rate", "n/unit", "Start at most this many tasks per s, m or h",
-          "Examples: 10/s, 90/m, 5/h. The limit is per worker."
+          "rate", valueName: "n/unit", summary: "Start at most this many tasks per s, m or h",
+          details: "Examples: 10/s, 90/m, 5/h. The limit is per worker."
         ) { (settings, value) throws(UsageError) in
-          settings.work.worker.rate = try OptionValue.rate(value)
+          settings.work.worker.rate = try OptionValue.parseRate(value)
         },
         .flag(
           "no-ack", short: "A", aliases: ["auto-ack"],
-          "Acknowledge tasks before they run (a crash loses them)",
-          "In return, hardly any task runs twice. Cannot be used with the action `requeue`."
-        ) { $0.work.worker.acknowledges = false },
+          summary: "Acknowledge tasks before they run (a crash loses them)",
+          details: "In return, hardly any task runs twice. Cannot be used with the action `requeue`."
+        ) { $0.work.worker.acksAfterRun = false },
         .flag(
-          "no-declare", "Exit with 78 if the queue is missing, instead of creating it",
-          "If the queue is deleted later, the worker waits until it is created again; with --drain or a limit, it exits."
-        ) { $0.work.worker.declares = false },
+          "no-declare", summary: "Exit with 78 if the queue is missing, instead of creating it",
+          details:
+            "If the queue is deleted later, the worker waits until it is created again; with --drain or a limit, it exits."
+        ) { $0.work.worker.declaresMissingQueue = false },
       ])
   }
 
   /// How the command gets its task, or what the worker does without one.
-  static var command: OptionGroup {
+  static var commandOptions: OptionGroup {
     OptionGroup(
       title: "How the command gets its task",
       options: [
         .flag(
-          "argument", common: true, "Pass the task as the command's last argument",
-          "Stdin is then empty, unless you add --stdin."
+          "argument", common: true, summary: "Pass the task as the command's last argument",
+          details: "Stdin is then empty, unless you add --stdin."
         ) { $0.work.command.passesBodyAsArgument = true },
         .flag(
-          "replace", short: "I", mark: "{}", common: true, "Replace {} in the arguments with the task",
-          """
-          If the task is `pets/cat.jpg`, `{}` becomes `pets/cat.jpg`, `{/}` its name `cat.jpg`, `{//}` its \
-          directory `pets`, and without the extension, `{.}` becomes `pets/cat` and `{/.}` becomes `cat`. \
-          Stdin is then empty, unless you add --stdin.
-          """
+          "replace", short: "I", placeholder: "{}", common: true,
+          summary: "Replace {} in the arguments with the task",
+          details: """
+            If the task is `pets/cat.jpg`, `{}` becomes `pets/cat.jpg`, `{/}` its name `cat.jpg`, `{//}` its \
+            directory `pets`, and without the extension, `{.}` becomes `pets/cat` and `{/.}` becomes `cat`. \
+            Stdin is then empty, unless you add --stdin.
+            """
         ) { $0.work.command.replacesPlaceholders = true },
         .flag(
-          "stdin", "With --argument or --replace: pass the task on stdin, too"
+          "stdin", summary: "With --argument or --replace: pass the task on stdin, too"
         ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
-          "shell", common: true, "Run each task as a command, with `sh -c`",
-          """
-          Anybody who can publish to the queue can then do anything that this worker's user can. Stdin is \
-          empty.
-          """, excludes: ["replace": "", "stdin": "the task is the command"]
-        ) { $0.work.isShell = true },
+          "shell", common: true, summary: "Run each task as a command, with `sh -c`",
+          details: """
+            Anybody who can publish to the queue can then do anything that this worker's user can. Stdin is \
+            empty.
+            """, excludes: ["replace": "", "stdin": "the task is the command"]
+        ) { $0.work.runsTasksInShell = true },
         .value(
-          "batch", "n", common: true, "Run the command once for up to <n> tasks",
-          """
-          The command reads the tasks from stdin, one per line; with --argument, they are its last \
-          arguments. Exit status 0 means that all of them are done. Otherwise, workq runs each half of the \
-          batch again. See BATCHES in workq-work(1).
-          """, excludes: ["resident": "", "replace": "", "shell": ""],
-          apply: OptionValue.integer(1...Int(UInt16.max)) { $0.work.batch = $1 }),
+          "batch", valueName: "n", common: true, summary: "Run the command once for up to <n> tasks",
+          details: """
+            The command reads the tasks from stdin, one per line; with --argument, they are its last \
+            arguments. Exit status 0 means that all of them are done. Otherwise, workq runs each half of the \
+            batch again. See BATCHES in workq-work(1).
+            """, excludes: ["resident": "", "replace": "", "shell": ""],
+          apply: OptionValue.integer(in: 1...Int(UInt16.max)) { $0.work.batchSize = $1 }),
         .value(
-          "batch-wait", "duration", "Run an incomplete batch after this time",
-          "The default is 1s, and the longest time 15m: the broker waits for half an hour at most.",
+          "batch-wait", valueName: "duration", summary: "Run an incomplete batch after this time",
+          details: "The default is 1s, and the longest time 15m: the broker waits for half an hour at most.",
           needs: ["batch"],
-          apply: OptionValue.duration { $0.work.batchWait = min($1, .seconds(900)) }),
+          apply: OptionValue.duration { $0.work.batchTimeout = min($1, .seconds(900)) }),
         .value(
-          "batch-format", "format", complete: .values(["lines", "null", "jsonl"]),
-          "Format of a batch: lines, null or jsonl",
-          "The default is `lines`. `jsonl` is a JSON object per line.", needs: ["batch"],
+          "batch-format", valueName: "format", complete: .values(["lines", "null", "jsonl"]),
+          summary: "Format of a batch: lines, null or jsonl",
+          details: "The default is `lines`. `jsonl` is a JSON object per line.", needs: ["batch"],
           apply: OptionValue.choice([("lines", .lines), ("null", .null), ("jsonl", .jsonl)]) {
             $0.work.batchFormat = $1
           }),
-        .optional(
-          "resident", "format", complete: .values(["jsonl", "lines", "null"]), common: true,
-          "Start the command once, and keep it running",
-          """
-          The command reads tasks from stdin. After each, it writes a line with the exit status to file \
-          descriptor 3. The format is `jsonl` (a JSON object per line; the default), `lines` or `null`. See \
-          RESIDENT COMMANDS in workq-work(1).
-          """,
+        .optionalValue(
+          "resident", valueName: "format", complete: .values(["jsonl", "lines", "null"]), common: true,
+          summary: "Start the command once, and keep it running",
+          details: """
+            The command reads tasks from stdin. After each, it writes a line with the exit status to file \
+            descriptor 3. The format is `jsonl` (a JSON object per line; the default), `lines` or `null`. See \
+            RESIDENT COMMANDS in workq-work(1).
+            """,
           excludes: ["shell": "", "argument": "a resident command reads tasks from its stdin", "replace": ""]
         ) { (settings, value) throws(UsageError) in
-          settings.work.resident = try OptionValue.choice(
-            value ?? "jsonl", [("jsonl", .jsonl), ("lines", .lines), ("null", .null)])
+          settings.work.residentFormat = try OptionValue.parseChoice(
+            value ?? "jsonl", among: [("jsonl", .jsonl), ("lines", .lines), ("null", .null)])
         },
         .value(
-          "window", "n", "Let a resident command have up to <n> tasks at a time",
-          "The default is 1. With more, the command can finish them in any order.", needs: ["resident"],
-          apply: OptionValue.integer(1...10_000) { $0.work.window = $1 }),
+          "window", valueName: "n", summary: "Let a resident command have up to <n> tasks at a time",
+          details: "The default is 1. With more, the command can finish them in any order.",
+          needs: ["resident"],
+          apply: OptionValue.integer(in: 1...10_000) { $0.work.residentWindowSize = $1 }),
         .value(
-          "max-tasks", "n", "Restart a resident command after this many tasks",
-          "It first finishes the tasks that it has. The default is no limit.", needs: ["resident"],
-          apply: OptionValue.integer(1...Int.max) { $0.work.maxTasks = $1 }),
+          "max-tasks", valueName: "n", summary: "Restart a resident command after this many tasks",
+          details: "It first finishes the tasks that it has. The default is no limit.", needs: ["resident"],
+          apply: OptionValue.integer(in: 1...Int.max) { $0.work.maxTasksPerResident = $1 }),
         .flag(
-          "pass-url", "Pass the broker's URL to the command",
-          """
-          By default, the command's environment has neither WORKQ_URL nor the variable that workq read the \
-          URL from.
-          """
+          "pass-url", summary: "Pass the broker's URL to the command",
+          details: """
+            By default, the command's environment has neither WORKQ_URL nor the variable that workq read the \
+            URL from.
+            """
         ) { $0.work.passesURL = true },
         .flag(
-          "fake", common: true, "Simulate work: one second per dot in the task",
-          "This is the default without a command."
-        ) { $0.work.isFake = true },
+          "fake", common: true, summary: "Simulate work: one second per dot in the task",
+          details: "This is the default without a command."
+        ) { $0.work.hasFakeOption = true },
         .value(
-          "dot", "duration", default: "1s", "Duration of simulated work for each dot",
-          apply: OptionValue.duration { $0.work.dot = $1 }),
+          "dot", valueName: "duration", default: "1s", summary: "Duration of simulated work for each dot",
+          apply: OptionValue.duration { $0.work.durationPerDot = $1 }),
       ])
   }
 
   /// What is printed, and in which form.
-  static var output: OptionGroup {
+  static var outputOptions: OptionGroup {
     OptionGroup(
       title: "Output and log",
       options: [
         .value(
-          "output", "mode", complete: .values(["passthrough", "tagged", "grouped"]), common: true,
-          "Output mode: passthrough, tagged or grouped",
-          """
-          `passthrough` (the default for one job) prints output at once. `grouped` (the default for several) \
-          prints it when the command has ended, and ends its last line. `tagged` begins each line with the \
-          task's number.
-          """,
+          "output", valueName: "mode", complete: .values(["passthrough", "tagged", "grouped"]), common: true,
+          summary: "Output mode: passthrough, tagged or grouped",
+          details: """
+            `passthrough` (the default for one job) prints output at once. `grouped` (the default for several) \
+            prints it when the command has ended, and ends its last line. `tagged` begins each line with the \
+            task's number.
+            """,
           apply: OptionValue.choice([
             ("passthrough", .passthrough), ("tagged", .tagged), ("grouped", .grouped),
-          ]) { $0.work.output = $1 }),
+          ]) { $0.work.outputMode = $1 }),
         .value(
-          "log", "format", complete: .values(["text", "json"]), default: "text",
-          "Format of the worker's own lines on stderr: text or json",
-          "workq-json(7) lists the events.",
+          "log", valueName: "format", complete: .values(["text", "json"]), default: "text",
+          summary: "Format of the worker's own lines on stderr: text or json",
+          details: "workq-json(7) lists the events.",
           apply: OptionValue.choice([("text", false), ("json", true)]) { $0.output.logsJSON = $1 }),
         .flag(
-          "timestamps", "Begin each message with the time",
-          "The format is ISO 8601, in UTC."
+          "timestamps", summary: "Begin each message with the time",
+          details: "The format is ISO 8601, in UTC."
         ) { $0.output.hasTimestamps = true },
       ])
   }
 
   /// Where a command's output goes as a message.
-  static var answers: OptionGroup {
+  static var replyOptions: OptionGroup {
     OptionGroup(
       title: "Replies and next tasks",
       options: [
         .flag(
-          "reply", common: true, "Send the command's output back to `workq call`",
-          "It goes to the queue that the task names (`reply_to`). See REPLIES in workq-work(1)."
-        ) { $0.work.worker.answers.sendsReplies = true },
+          "reply", common: true, summary: "Send the command's output back to `workq call`",
+          details: "It goes to the queue that the task names (`reply_to`). See REPLIES in workq-work(1)."
+        ) { $0.work.worker.outputRouting.sendsReplies = true },
         .value(
-          "then", "queue", "If the command succeeds, publish its output to this queue",
-          "A missing queue is created. See REPLIES in workq-work(1).",
-          apply: OptionValue.queue { $0.work.worker.answers.nextQueue = $1 }),
+          "then", valueName: "queue", summary: "If the command succeeds, publish its output to this queue",
+          details: "A missing queue is created. See REPLIES in workq-work(1).",
+          apply: OptionValue.queue { $0.work.worker.outputRouting.nextQueue = $1 }),
       ])
   }
 }

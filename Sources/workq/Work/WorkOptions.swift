@@ -4,7 +4,7 @@ internal import WorkQueue
 extension Work {
   static var subcommand: Subcommand {
     Subcommand(
-      name: "work", summary: "Run a command for each task of a queue", operands: .command,
+      name: "work", summary: "Run a command for each task of a queue", operands: .workerCommand,
       examples: """
         $ workq work -- ./resize            run a command, with the task on stdin
         $ workq work -j 8 --timeout 5m -- ./resize
@@ -30,67 +30,76 @@ extension Work {
         On the first Ctrl-C, TERM or HUP, the worker finishes its running tasks, requeues the others and \
         exits. On the second, it stops at once.
         """,
-      groups: { [tasks, command, output, limits, failures, stopping, answers, monitoring] },
-      check: { (settings) throws(UsageError) in
-        try WorkSettings.check(settings)
-        settings.warnings = WorkSettings.optionsWithoutEffect(settings)
+      optionGroups: {
+        [
+          taskOptions, commandOptions, outputOptions, timeLimitOptions, failureOptions, exitOptions,
+          replyOptions, monitoringOptions,
+        ]
+      },
+      validate: { (settings) throws(UsageError) in
+        try WorkSettings.validate(settings)
+        settings.warnings = WorkSettings.ineffectiveOptionWarnings(for: settings)
         if let warning = OptionalValueAdvice.warningAboutResident(settings) {
           settings.warnings.append(warning)
         }
-        settings.notes += CommandAdvice.notes(settings)
+        settings.notes += CommandAdvice.notes(for: settings)
       },
       run: { try Work(settings: $0).run() })
   }
 
   /// How long a task may take.
-  private static var limits: OptionGroup {
+  private static var timeLimitOptions: OptionGroup {
     OptionGroup(
       title: "Time limits",
       options: [
         .value(
-          "timeout", "duration", common: true, "Stop a command that runs longer than this",
-          "workq sends TERM to the command's process group, and the attempt has failed.",
+          "timeout", valueName: "duration", common: true,
+          summary: "Stop a command that runs longer than this",
+          details: "workq sends TERM to the command's process group, and the attempt has failed.",
           apply: OptionValue.duration(aboveZero: true) { $0.work.command.timeout = $1 }),
         .value(
-          "kill-after", "duration", default: "10s",
-          "Send KILL to a command that still runs this long after TERM",
+          "kill-after", valueName: "duration", default: "10s",
+          summary: "Send KILL to a command that still runs this long after TERM",
           apply: OptionValue.duration { $0.work.command.killAfter = $1 }),
         .value(
-          "grace", "duration", common: true, "After a stop signal, let tasks run this long",
-          """
-          After that, the worker stops and requeues them; with --no-ack, they are lost. The default is no \
-          limit.
-          """,
-          apply: OptionValue.duration { $0.work.worker.grace = $1 }),
+          "grace", valueName: "duration", common: true,
+          summary: "After a stop signal, let tasks run this long",
+          details: """
+            After that, the worker stops and requeues them; with --no-ack, they are lost. The default is no \
+            limit.
+            """,
+          apply: OptionValue.duration { $0.work.worker.gracePeriod = $1 }),
       ])
   }
 
   /// What becomes of a failed task.
-  private static var failures: OptionGroup {
+  private static var failureOptions: OptionGroup {
     OptionGroup(
       title: "Failures",
       options: [
         .value(
-          "max-attempts", "n", common: true, default: "5", "Park a task after this many failed attempts",
-          "0 means no limit.",
-          apply: OptionValue.integer(0...Int.max) { $0.work.worker.policy.maxAttempts = $1 }),
+          "max-attempts", valueName: "n", common: true, default: "5",
+          summary: "Park a task after this many failed attempts",
+          details: "0 means no limit.",
+          apply: OptionValue.integer(in: 0...Int.max) { $0.work.worker.retryPolicy.maxAttempts = $1 }),
         .value(
-          "retry-delay", "duration", common: true, default: "10s",
-          "Delay of the first retry; doubles each time", "At most 10 years.",
-          apply: OptionValue.duration(atMost: DelayQueue.maxDelay) { $0.work.worker.policy.initialDelay = $1 }
-        ),
-        .value(
-          "retry-max-delay", "duration", default: "1h", "Maximum delay before a retry",
-          "If --retry-delay is longer, workq uses that.",
+          "retry-delay", valueName: "duration", common: true, default: "10s",
+          summary: "Delay of the first retry; doubles each time", details: "At most 10 years.",
           apply: OptionValue.duration(atMost: DelayQueue.maxDelay) {
-            $0.work.worker.policy.maxDelay = $1
+            $0.work.worker.retryPolicy.initialDelay = $1
           }),
         .value(
-          "on-exit", "status=action", repeats: true, "What to do after an exit status",
-          """
-          The actions are `ack` (done), `retry` (later), `requeue` (at once), `park` and `drop`. The \
-          defaults are `0=ack`, `75,111=retry` and `65,100=park`. Can be repeated.
-          """
+          "retry-max-delay", valueName: "duration", default: "1h", summary: "Maximum delay before a retry",
+          details: "If --retry-delay is longer, workq uses that.",
+          apply: OptionValue.duration(atMost: DelayQueue.maxDelay) {
+            $0.work.worker.retryPolicy.maxDelay = $1
+          }),
+        .value(
+          "on-exit", valueName: "status=action", repeats: true, summary: "What to do after an exit status",
+          details: """
+            The actions are `ack` (done), `retry` (later), `requeue` (at once), `park` and `drop`. The \
+            defaults are `0=ack`, `75,111=retry` and `65,100=park`. Can be repeated.
+            """
         ) { (settings, value) throws(UsageError) in
           let parts = value.split(separator: "=", omittingEmptySubsequences: false)
           let statuses = parts[0].split(separator: ",", omittingEmptySubsequences: false).map { UInt8($0) }
@@ -102,104 +111,107 @@ extension Work {
               advice: "use STATUS=ack, retry, requeue, park or drop, with a STATUS from 0 to 255")
           }
           for case .some(let status) in statuses {
-            settings.work.worker.policy.actionsByExitStatus[Int32(status)] = action
+            settings.work.worker.retryPolicy.actionsByExitStatus[Int32(status)] = action
           }
         },
         .value(
-          "on-failure", "action", complete: .values(["retry", "requeue", "park", "drop"]), default: "retry",
-          "What to do after any other failure: retry, requeue, park or drop",
+          "on-failure", valueName: "action", complete: .values(["retry", "requeue", "park", "drop"]),
+          default: "retry",
+          summary: "What to do after any other failure: retry, requeue, park or drop",
           apply: OptionValue.choice([
             ("retry", .retry), ("requeue", .requeue), ("park", .park), ("drop", .drop),
-          ]) { $0.work.worker.policy.failureAction = $1 }),
+          ]) { $0.work.worker.retryPolicy.failureAction = $1 }),
         .value(
-          "failed-queue", "name", "Queue for parked tasks",
-          "The default is `QUEUE.failed`. A missing queue is created.",
+          "failed-queue", valueName: "name", summary: "Queue for parked tasks",
+          details: "The default is `QUEUE.failed`. A missing queue is created.",
           apply: OptionValue.queue { $0.work.worker.failedQueue = $1 }),
         .value(
-          "pause-after", "n", "Pause when this many tasks in a row have failed",
-          """
-          Use this if the tasks need a service that can fail. During the pause, the worker tries one task at \
-          a time, less and less often, until one succeeds. These failures do not count as attempts.
-          """,
-          apply: OptionValue.integer(1...1_000_000) { $0.work.worker.pauseAfter = $1 }),
+          "pause-after", valueName: "n", summary: "Pause when this many tasks in a row have failed",
+          details: """
+            Use this if the tasks need a service that can fail. During the pause, the worker tries one task at \
+            a time, less and less often, until one succeeds. These failures do not count as attempts.
+            """,
+          apply: OptionValue.integer(in: 1...1_000_000) { $0.work.worker.failuresBeforePause = $1 }),
         .value(
-          "retry-by", "how", complete: .values(["copy", "broker"]), default: "copy",
-          "How tasks wait for a retry: copy or broker",
-          """
-          With `copy`, workq publishes a copy of the task to a waiting queue. With `broker`, the queue \
-          itself delays the task; this needs a quorum queue of RabbitMQ 4.3. See RETRIES BY THE BROKER in \
-          workq-queues(7).
-          """,
+          "retry-by", valueName: "how", complete: .values(["copy", "broker"]), default: "copy",
+          summary: "How tasks wait for a retry: copy or broker",
+          details: """
+            With `copy`, workq publishes a copy of the task to a waiting queue. With `broker`, the queue \
+            itself delays the task; this needs a quorum queue of RabbitMQ 4.3. See RETRIES BY THE BROKER in \
+            workq-queues(7).
+            """,
           apply: OptionValue.choice([("copy", false), ("broker", true)]) {
-            $0.work.worker.policy.retriesByBroker = $1
+            $0.work.worker.retryPolicy.retriesByBroker = $1
           }),
       ])
   }
 
   /// When the worker exits by itself.
-  private static var stopping: OptionGroup {
+  private static var exitOptions: OptionGroup {
     OptionGroup(
       title: "When to exit",
       options: [
         .value(
-          "count", short: "c", "n", common: true, "Exit after this many tasks",
-          apply: OptionValue.integer(1...Int.max) { $0.work.worker.bounds.maxTaskCount = $1 }),
-        .flag("drain", aliases: ["burst"], common: true, "Exit once all waiting tasks have been run") {
-          $0.work.worker.bounds.drains = true
+          "count", short: "c", valueName: "n", common: true, summary: "Exit after this many tasks",
+          apply: OptionValue.integer(in: 1...Int.max) { $0.work.worker.limits.maxTaskCount = $1 }),
+        .flag("drain", aliases: ["burst"], common: true, summary: "Exit once all waiting tasks have been run")
+        {
+          $0.work.worker.limits.drains = true
         },
         .flag(
-          "wait-for-retries", "With --drain: also run this worker's retries",
-          "If a retry is more than 10 s late, the worker exits without it.", needs: ["drain"]
-        ) { $0.work.worker.bounds.waitsForRetries = true },
+          "wait-for-retries", summary: "With --drain: also run this worker's retries",
+          details: "If a retry is more than 10 s late, the worker exits without it.", needs: ["drain"]
+        ) { $0.work.worker.limits.waitsForRetries = true },
         .flag(
-          "fail-on-retry", "Exit with 1 if a task is left for a later retry",
-          "By default, such a task does not change the exit code.",
+          "fail-on-retry", summary: "Exit with 1 if a task is left for a later retry",
+          details: "By default, such a task does not change the exit code.",
           needs: ["drain", "count", "idle-timeout", "max-time"]
         ) { $0.work.failsOnRetry = true },
         .value(
-          "idle-timeout", "duration", common: true, "Exit after this time without a task",
-          "Time without a connection does not count.",
-          apply: OptionValue.duration { $0.work.worker.bounds.idleTimeout = $1 }),
+          "idle-timeout", valueName: "duration", common: true, summary: "Exit after this time without a task",
+          details: "Time without a connection does not count.",
+          apply: OptionValue.duration { $0.work.worker.limits.idleTimeout = $1 }),
         .value(
-          "max-time", "duration", common: true, "Take no more tasks after this time",
-          "The worker finishes running tasks and exits.",
-          apply: OptionValue.duration { $0.work.worker.bounds.maxTime = $1 }),
+          "max-time", valueName: "duration", common: true, summary: "Take no more tasks after this time",
+          details: "The worker finishes running tasks and exits.",
+          apply: OptionValue.duration { $0.work.worker.limits.maxTime = $1 }),
         .value(
-          "max-failures", "n", "Take no more tasks after this many failed attempts",
-          "The worker finishes running tasks and exits with 1. The default is no limit.",
-          apply: OptionValue.integer(1...Int.max) { $0.work.worker.maxFailures = $1 }),
+          "max-failures", valueName: "n", summary: "Take no more tasks after this many failed attempts",
+          details: "The worker finishes running tasks and exits with 1. The default is no limit.",
+          apply: OptionValue.integer(in: 1...Int.max) { $0.work.worker.maxFailures = $1 }),
       ])
   }
 
   /// How the worker meets a lost connection, and who learns of its state.
-  private static var monitoring: OptionGroup {
+  private static var monitoringOptions: OptionGroup {
     OptionGroup(
       title: "Connection and monitoring",
       options: [
         .value(
-          "retry-for", "duration", "Exit with 69 if the broker is unreachable for this long",
-          """
-          By default, the worker exits at once if its first connection fails; if it loses the connection \
-          later, it keeps trying. Use this if the worker may start before its broker, as with cron's @reboot.
-          """,
-          apply: OptionValue.duration { $0.work.worker.reconnectsFor = $1 }),
+          "retry-for", valueName: "duration",
+          summary: "Exit with 69 if the broker is unreachable for this long",
+          details: """
+            By default, the worker exits at once if its first connection fails; if it loses the connection \
+            later, it keeps trying. Use this if the worker may start before its broker, as with cron's @reboot.
+            """,
+          apply: OptionValue.duration { $0.work.worker.reconnectTimeout = $1 }),
         .flag(
-          "no-reconnect", "Exit with 69 when the connection is lost", excludes: ["retry-for": ""]
-        ) { $0.work.worker.reconnectsFor = .zero },
-        .flag("no-control", "Ignore requests from `ps`, `cancel` and `pause`") {
-          $0.work.worker.isListening = false
+          "no-reconnect", summary: "Exit with 69 when the connection is lost", excludes: ["retry-for": ""]
+        ) { $0.work.worker.reconnectTimeout = .zero },
+        .flag("no-control", summary: "Ignore requests from `ps`, `cancel` and `pause`") {
+          $0.work.worker.acceptsControlRequests = false
         },
         .value(
-          "metrics", "file", "Write metrics for Prometheus to this file",
-          """
-          The textfile collector of node_exporter reads `*.prom`. The worker replaces the file every 15 \
-          seconds, and when it exits. If the file is older than a minute, the worker no longer runs: \
-          `time() - node_textfile_mtime_seconds > 60`.
-          """,
-          apply: OptionValue.path { $0.work.metrics = $1 }),
+          "metrics", valueName: "file", summary: "Write metrics for Prometheus to this file",
+          details: """
+            The textfile collector of node_exporter reads `*.prom`. The worker replaces the file every 15 \
+            seconds, and when it exits. If the file is older than a minute, the worker no longer runs: \
+            `time() - node_textfile_mtime_seconds > 60`.
+            """,
+          apply: OptionValue.path { $0.work.metricsPath = $1 }),
         .value(
-          "worker-name", "name", "The worker's name in the metrics",
-          "The default is `HOST:FILE`."
+          "worker-name", valueName: "name", summary: "The worker's name in the metrics",
+          details: "The default is `HOST:FILE`."
         ) { $0.work.workerName = $1 },
       ])
   }

@@ -126,7 +126,7 @@ extension WorkReport {
     guard !end.isOrphaned else { return object }
     switch end.decision {
     case .ack: object[.action] = "ack"
-    case .retry where options.policy.isRetriedByBroker(job.history): object[.action] = "retry"
+    case .retry where options.retryPolicy.isRetriedByBroker(job.history): object[.action] = "retry"
     case .retry(let delay): (object[.action], object[.retryInSeconds]) = ("retry", delay)
     case .requeue: object[.action] = "requeue"
     case .park: object[.action] = "park"

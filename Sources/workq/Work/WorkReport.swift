@@ -90,7 +90,7 @@ struct WorkReport {
     switch event {
     case .consuming(let broker, let address):
       console.debug("connected to \(broker) at \(address.location), consuming \(options.queueNames)")
-      if !isFake && !options.bounds.isBounded {
+      if !isFake && !options.limits.isBounded {
         // Tasks may be paths, which are right in another directory.
         let place = FilePath.currentDirectory.map { " in \($0)" } ?? ""
         console.info("waiting for tasks from \(options.queueNames)\(place); press Ctrl-C to exit")
@@ -162,13 +162,13 @@ struct WorkReport {
 
   private func reportSummary(_ tally: TaskCounts, _ duration: Duration) {
     let summary = tally.summary(after: duration)
-    if isFake || options.bounds.isBounded && tally.finishedCount + tally[.released] == 0 {
+    if isFake || options.limits.isBounded && tally.finishedCount + tally[.released] == 0 {
       console.debug(summary)
     } else {
       console.info(summary)
     }
     // A bounded run reports it last, as the reason of its exit code.
-    if !options.bounds.isBounded, let failures = tally.failureSummary { console.alwaysWarn(failures) }
+    if !options.limits.isBounded, let failures = tally.failureSummary { console.alwaysWarn(failures) }
   }
 
   // MARK: Problems
@@ -214,12 +214,12 @@ struct WorkReport {
     case .outputUndeliverable(let job, let queue, let reason, _):
       LossReport.undeliveredOutput(of: job, to: queue, reason: reason)
     case .publishingDelayed(let error, let tasks, let retry):
-      "cannot \(options.answers == OutputRouting() ? "retry or park" : "reply to, retry or park") "
+      "cannot \(options.outputRouting == OutputRouting() ? "retry or park" : "reply to, retry or park") "
         + "\(NumberFormat.tasks(tasks)): \(error.operation): \(error.detail); "
-        + (options.acknowledges ? "the broker keeps the originals; " : "")
+        + (options.acksAfterRun ? "the broker keeps the originals; " : "")
         + "trying again in \(retry.formatted)"
     case .publishingResumed:
-      options.answers == OutputRouting()
+      options.outputRouting == OutputRouting()
         ? "failed tasks can be retried and parked again"
         : "replies can be sent again, and failed tasks retried and parked"
     case .publishingBlocked(let reason):
@@ -227,7 +227,7 @@ struct WorkReport {
     case .publishingUnblocked: "the broker accepts failed tasks again"
     case .unpublishable(let job, let reason):
       "cannot retry or park task \(job.number): \(reason); "
-        + (options.acknowledges
+        + (options.acksAfterRun
           ? "it is requeued when the worker exits, or before the broker's consumer_timeout"
           : "it is lost (--no-ack)")
     case .commandStopped(let job, SIGTTIN), .commandStopped(let job, SIGTTOU):
@@ -264,12 +264,12 @@ struct WorkReport {
       "lost contact with 'workq pause'; resuming '\(queue)'"
     case .resumedByRequest(let queue, _): "the pause is over; resuming '\(queue)'"
     case .gracePeriodOver(let running):
-      options.acknowledges
+      options.acksAfterRun
         ? "the grace period has ended: stopping and requeueing \(NumberFormat.tasks(running))"
         : "the grace period has ended: \(NumberFormat.tasks(running)) lost (--no-ack)"
     case .exitingNow(0): "stopped now"
     case .exitingNow(let running):
-      "stopped now: \(NumberFormat.tasks(running)) \(options.acknowledges ? "requeued" : "lost (--no-ack)")"
+      "stopped now: \(NumberFormat.tasks(running)) \(options.acksAfterRun ? "requeued" : "lost (--no-ack)")"
     default: nil
     }
   }
@@ -283,7 +283,7 @@ struct WorkReport {
   }
 
   private func redelivery(_ running: Int) -> String {
-    switch options.acknowledges ? running : 0 {
+    switch options.acksAfterRun ? running : 0 {
     case 0: ""
     case 1: "; 1 task is still running, and may also start on another worker"
     default: "; \(running) tasks are still running, and may also start on other workers"

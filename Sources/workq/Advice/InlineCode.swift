@@ -1,23 +1,23 @@
 /// Which word of a command line is code for a shell or an interpreter.
-enum ShellWords {
+enum InlineCode {
   /// The shells whose syntax `ShellParser` understands.
   static let posixShells: [String] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"]
   static let shells: [String] = posixShells + ["fish", "csh", "tcsh"]
   /// Other programs that run an argument as code, by the option before it.
-  private static let codeOptions: [String: Character] = [
+  private static let optionLetters: [String: Character] = [
     "flock": "c", "node": "e", "perl": "e", "php": "r", "python": "c", "ruby": "e", "runuser": "c",
     "su": "c",
   ]
 
   /// The letter of the option before a program's code; nil when it takes none.
-  static func codeOption(of name: String) -> Character? {
+  static func optionLetter(of name: String) -> Character? {
     // "python3.11" is python.
-    shells.contains(name) ? "c" : codeOptions[String(name.prefix { !$0.isNumber })]
+    shells.contains(name) ? "c" : optionLetters[String(name.prefix { !$0.isNumber })]
   }
 
   /// A program's arguments up to the code that follows this option; empty when there is none.
-  static func upToCode(
-    of name: String, after letter: Character, _ arguments: ArraySlice<String>
+  static func argumentsThroughCode(
+    of name: String, optionLetter letter: Character, in arguments: ArraySlice<String>
   ) -> ArraySlice<String> {
     // Their command comes after a file or a user.
     let isBehind = ["flock", "runuser", "su"].contains(name)

@@ -4,7 +4,7 @@ import Testing
 @testable import workq
 
 /// The candidates that the program offers to the shells' completions.
-@Suite(.units) struct CompletionOfferTests {
+@Suite(.units) struct ShellCompletionCandidateTests {
   /// The candidates for a line whose last argument is incomplete, without summaries.
   private static func offers(_ line: String) throws -> [String] {
     let arguments = line.split(separator: " ", omittingEmptySubsequences: false).map(String.init)
@@ -14,7 +14,7 @@ import Testing
   }
 
   private static func text(for arguments: [String]) throws -> String {
-    let invocation = try Invocation.parse([Completions.request] + arguments)
+    let invocation = try Invocation.parse([ShellCompletions.hiddenSubcommand] + arguments)
     guard case .print(let text) = invocation else {
       throw Failure(.software, message: "this prints nothing: \(arguments)")
     }
@@ -50,10 +50,10 @@ import Testing
     name: String?
   ) throws {
     let line = name.map { "\($0) " } ?? ""
-    let options = name.flatMap(Subcommand.named)?.options ?? Invocation.commonGroups.flatMap(\.options)
+    let options = name.flatMap(Subcommand.named)?.options ?? Invocation.commonOptionGroups.flatMap(\.options)
     try expect(Self.offers("\(line)-"), equals: options.flatMap(\.names))
     let others = ["verbose", "quiet", "queue", "exchange", "url-file"]
-    let rest = options.filter { !others.contains($0.long) }.flatMap(\.names)
+    let rest = options.filter { !others.contains($0.longName) }.flatMap(\.names)
     try expect(Self.offers("\(line)-u amqp://a -vq mail --"), equals: rest)
     let text = try Self.text(for: [name ?? "-v", "-"])
     #expect(text.contains("--url-file\tRead the URL from the first line of <file>\n"))

@@ -1,76 +1,81 @@
 /// Completions for the shells, whose scripts ask the program: it has the tables of options.
-enum Completions {
+enum ShellCompletions {
   /// The hidden subcommand with which the scripts ask.
-  static let request = "__complete"
+  static let hiddenSubcommand = "__complete"
 
   /// The completions of a command line's last word, one per line, optionally followed by a tab and a summary.
   ///
   /// Instead, `:file` and `:directory` ask the shell for names, and `:command N` for the completions of the command
   /// that begins at word N; the program's name is word 0. For `--option=value` only values are offered.
-  static func offers(for arguments: ArraySlice<String>) -> String {
-    var options = Invocation.commonGroups.flatMap(\.options)
-    var scanner = OptionScanner(arguments.dropLast(), options)
+  static func candidates(for arguments: ArraySlice<String>) -> String {
+    var options = Invocation.commonOptionGroups.flatMap(\.options)
+    var scanner = OptionScanner(arguments: arguments.dropLast(), options: options)
     var (subcommand, isHelp, given, settings) = (Subcommand?.none, false, Set<String>(), Settings())
     scan: while true {
       do throws(UsageError) {
         switch try scanner.next() {
         case .option(let option, let value, _):
-          given.insert(option.long)
+          given.insert(option.longName)
           try option.apply(&settings, value)
         case let token where scanner.isPastOptions && subcommand != nil:
           switch subcommand?.operands {
-          case .command, .queueAndCommand: break
+          case .workerCommand, .queuesAndCommand: break
           default: return ""
           }
-          return ":command \(arguments.count - scanner.rest.count - (token == nil ? 0 : 1))"
+          return ":command \(arguments.count - scanner.remainingArguments.count - (token == nil ? 0 : 1))"
         case nil: break scan
         case .word(let word) where subcommand != nil || isHelp: settings.operands.append(word)
         case .word("help"): isHelp = true
         case .word(let word):
           guard let found = Subcommand.named(word) else { return "" }
           (subcommand, options) = (found, found.options)
-          scanner = OptionScanner(scanner.rest, options)
+          scanner = OptionScanner(arguments: scanner.remainingArguments, options: options)
         }
       } catch {
-        if let option = scanner.optionWithoutValue { return values(of: option, settings) }
+        if let option = scanner.optionWithoutValue { return valueCandidates(for: option, settings: settings) }
       }
     }
     let word = arguments.last ?? ""
     if word.hasPrefix("--"), let mark = word.firstIndex(of: "=") {
-      return options.first { $0.names.contains(String(word[..<mark])) }.map { values(of: $0, settings) } ?? ""
+      return options.first { $0.names.contains(String(word[..<mark])) }.map {
+        valueCandidates(for: $0, settings: settings)
+      } ?? ""
     }
     if word.hasPrefix("-") {
-      let used = options.filter { given.contains($0.long) }
-      return lines(
+      let used = options.filter { given.contains($0.longName) }
+      return formatCandidates(
         options.filter { option in
-          (option.repeats || !given.contains(option.long)) && !used.contains { $0.excludes(option) }
+          (option.isRepeatable || !given.contains(option.longName))
+            && !used.contains { $0.conflicts(with: option) }
         }.flatMap { option in
           option.names.map { ($0, option.summary) }
         })
     }
-    if case .queueAndTask = subcommand?.operands { return lines(RunningTasks.shellCompletions(settings)) }
+    if case .queueAndTaskID = subcommand?.operands {
+      return formatCandidates(RunningTasks.shellCompletions(settings))
+    }
     guard subcommand == nil else { return "" }
     let subcommands = Subcommand.all.map { ($0.name, $0.summary) }
-    return lines(subcommands + (isHelp ? [] : [("help", "Print the help of a subcommand")]))
+    return formatCandidates(subcommands + (isHelp ? [] : [("help", "Print the help of a subcommand")]))
   }
 
-  private static func lines(_ offers: [(String, summary: String)]) -> String {
-    offers.map { "\($0)\t\(Prose.plain($1))" }.joined(separator: "\n")
+  private static func formatCandidates(_ offers: [(String, summary: String)]) -> String {
+    offers.map { "\($0)\t\(HelpMarkup.plainText($1))" }.joined(separator: "\n")
   }
 
-  private static func values(of option: Option, _ settings: Settings) -> String {
-    switch option.completion {
+  private static func valueCandidates(for option: Option, settings: Settings) -> String {
+    switch option.shellCompletion {
     case .none: ""
     case .file: ":file"
     case .directory: ":directory"
     case .values(let values): values.joined(separator: "\n")
-    case .tasks: lines(RunningTasks.shellCompletions(settings))
+    case .runningTaskIDs: formatCandidates(RunningTasks.shellCompletions(settings))
     }
   }
 
   // MARK: The scripts, without a newline at the end
 
-  static let bash = #"""
+  static let bashScript = #"""
     # Completions of workq for bash: the program itself says what can follow.
 
     _workq() {
@@ -86,7 +91,7 @@ enum Completions {
         [[ $word == *[=:] ]] && isJoined=yes || isJoined=''
       done
       [[ $current != [=:]* ]] || current=''
-      mapfile -t offers < <("${1/#\~/$HOME}" \#(request) "${words[@]}" 2>/dev/null)
+      mapfile -t offers < <("${1/#\~/$HOME}" \#(hiddenSubcommand) "${words[@]}" 2>/dev/null)
       case ${offers[0]} in
         :command*)
           index=${places[${offers[0]#:command } - 1]}
@@ -107,13 +112,13 @@ enum Completions {
     complete -F _workq workq
     """#
 
-  static let zsh = #"""
+  static let zshScript = #"""
     #compdef workq
     # Completions of workq for zsh: the program itself says what can follow.
 
     _workq() {
       local -a offers
-      offers=(${(f)"$(${(Q)~words[1]} \#(request) "${(@Q)words[2,CURRENT-1]}" "${(Q)PREFIX}" 2>/dev/null)"})
+      offers=(${(f)"$(${(Q)~words[1]} \#(hiddenSubcommand) "${(@Q)words[2,CURRENT-1]}" "${(Q)PREFIX}" 2>/dev/null)"})
       [[ $offers[1] = :command* ]] || compset -P 1 '--*='
       case $offers[1] in
         :command*)
@@ -135,14 +140,14 @@ enum Completions {
     _workq "$@"
     """#
 
-  static let fish = #"""
+  static let fishScript = #"""
     # Completions of workq for fish: the program itself says what can follow.
 
     function __workq_offers
         set -l words (commandline -opc)
         set -l current (commandline -ct)
         set -l program (string replace -r -- '^~' ~ $words[1])
-        set -l offers ($program \#(request) $words[2..] "$current" 2>/dev/null)
+        set -l offers ($program \#(hiddenSubcommand) $words[2..] "$current" 2>/dev/null)
         set -l option (string match -r -- '^--[^=]+=' "$current")
         set -l value (string replace -- "$option" '' "$current")
         switch "$offers[1]"

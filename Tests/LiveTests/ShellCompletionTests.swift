@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// The installed completions in real shells on a terminal: the result of pressing Tab.
-@Suite(.live) struct CompletionTests {
+@Suite(.live) struct ShellCompletionTests {
   /// How a shell is started, and how it loads completions that are installed below a prefix.
   struct Shell: CustomTestStringConvertible, Sendable {
     let testDescription: String
