@@ -30,7 +30,7 @@ struct Settings: Equatable {
   /// Warnings that are printed even with `--quiet`.
   var unsuppressedWarnings: [String] = []
   /// What is said at a terminal: the command line is allowed, and may mean something else.
-  var notes: [String] = []
+  var terminalNotes: [String] = []
   /// What is printed instead of running the subcommand.
   var textToPrint: String?
 }
@@ -109,7 +109,7 @@ struct OutputSettings: Equatable {
   var isQuiet = false
   var isJSON = false
   /// Whether messages have colours; nil means at a terminal, unless NO_COLOR is set.
-  var hasColor: Bool?
+  var usesColor: Bool?
   /// Whether messages begin with the time.
   var hasTimestamps = false
   /// Whether messages on stderr are JSON.
@@ -117,5 +117,5 @@ struct OutputSettings: Equatable {
 
   var console: Console { Console(self) }
   /// Whether a line at the bottom of the terminal shows the progress.
-  var hasProgress: Bool { Console.errorIsScreen && !isQuiet && !isJSON }
+  var showsProgress: Bool { Console.stderrSupportsRedraw && !isQuiet && !isJSON }
 }

@@ -21,7 +21,7 @@ enum Workq {
         output = settings.output
         for warning in settings.warnings { output.console.warning(warning) }
         for warning in settings.unsuppressedWarnings { output.console.alwaysWarn(warning) }
-        settings.notes.forEach(output.console.note)
+        settings.terminalNotes.forEach(output.console.terminalNote)
         try subcommand.run(settings)
       }
     } catch let failure as Failure {
@@ -38,7 +38,7 @@ enum Workq {
   /// Reports why: on stderr, and with `--json` on stdout, too.
   private static func exit(with failure: Failure, output: OutputSettings) -> Never {
     let message = failure.message.withoutPasswords
-    output.console.error(message, failure.exitCode)
+    output.console.error(message, exitCode: failure.exitCode)
     if output.isJSON { output.console.print([.error: message, .code: failure.exitCode]) }
     Glibc.exit(failure.exitCode)
   }

@@ -35,7 +35,7 @@ import WorkQueue
       let failure = #expect(throws: Failure.self) { try Invocation.parse(arguments) }
       #expect(failure?.status == .usage)
       #expect(
-        failure?.message == "there is no subcommand '\(Quoted.plain(name))'\(hint) (see 'workq --help')")
+        failure?.message == "there is no subcommand '\(Quoted.escaped(name))'\(hint) (see 'workq --help')")
     }
   }
 

@@ -41,7 +41,7 @@ import Testing
 
   @Test func `prints a failure reason as a JSON object with its times, number of tasks and a sample`() {
     #expect(
-      report().jsonObjects(failedQueue: "q.failed").map(\.line) == [
+      report().jsonObjects(failedQueue: "q.failed").map(\.serialized) == [
         #"{"error":"exit status 2","exit_status":2,"first_time":"2023-11-14T22:13:20Z","#
           + #""last_time":"2023-11-14T22:13:20Z","queue":"q.failed","sample":{"attempt":0,"body":"cat.jpg","#
           + #""stderr":"warning\nno such file\n"},"tasks":1}"#

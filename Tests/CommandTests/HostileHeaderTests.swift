@@ -34,7 +34,7 @@ import Testing
   private func read(_ headers: FieldTable) {
     let task = task(Array("body".utf8), isRedelivered: true) { $0.headers = headers }
     _ = PeekReport.lines(task, number: 1)
-    _ = PeekReport.json(task, queue: "q").line
+    _ = PeekReport.json(task, queue: "q").serialized
     _ = TaskLineFormatter(width: 80).line(for: task)
     var summary = FailureSummary()
     summary.add(task, in: QueueFamily.Member(name: "q.failed", role: .failed))

@@ -14,7 +14,7 @@ import WorkQueue
       "huge": .number(1e300), "most": .unsigned(.max), "least": .integer(.min),
       "list": .array([.null, .boolean(true), .object([:])]),
     ])
-    let read = try JSONSerialization.jsonObject(with: Data(value.bytes)) as? NSDictionary
+    let read = try JSONSerialization.jsonObject(with: Data(value.encodedBytes)) as? NSDictionary
     #expect(
       read == [
         "text": "é\u{0}\n\"\\/\u{7f}\u{9f}\u{a0}\u{1f600}", "whole": 5, "part": 0.1, "huge": 1e300,
@@ -24,18 +24,18 @@ import WorkQueue
 
   @Test func `sorts keys and omits a key without a value`() {
     let object: JSONObject = [.waiting: 3, .error: String?.none, .queue: "q", .code: 1 as Int32]
-    #expect(object.line == #"{"code":1,"queue":"q","waiting":3}"#)
+    #expect(object.serialized == #"{"code":1,"queue":"q","waiting":3}"#)
   }
 
   @Test(arguments: [
     (Duration.milliseconds(1500), "1.5"), (.seconds(3600), "3600"), (.nanoseconds(1_234_567), "0.001235"),
   ])
   func `writes a duration in seconds, rounded to microseconds`(duration: Duration, text: String) {
-    #expect(String(decoding: duration.json.bytes, as: UTF8.self) == text)
+    #expect(String(decoding: duration.json.encodedBytes, as: UTF8.self) == text)
   }
 
   @Test func `escapes control characters that a terminal would interpret`() {
-    let line = JSONObject(dictionaryLiteral: (.body, "\u{1b}[2J\u{7f}\u{9b}31mé")).line
+    let line = JSONObject(dictionaryLiteral: (.body, "\u{1b}[2J\u{7f}\u{9b}31mé")).serialized
     #expect(line == #"{"body":"\u001b[2J\u007f\u009b31mé"}"#)
   }
 
@@ -46,7 +46,8 @@ import WorkQueue
     ("18446744073709551616", "18446744073709551616"),
   ])
   func `reads JSON and writes it in normalized form`(text: String, written: String) throws {
-    try expect(String(decoding: JSONParser.value(Array(text.utf8)).bytes, as: UTF8.self), equals: written)
+    try expect(
+      String(decoding: JSONParser.parse(Array(text.utf8)).encodedBytes, as: UTF8.self), equals: written)
   }
 
   @Test(arguments: [
@@ -56,7 +57,7 @@ import WorkQueue
     "NaN", "\u{feff}1",
   ])
   func `refuses malformed JSON`(text: String) {
-    #expect(throws: JSONParser.Malformed.self) { try JSONParser.value(Array(text.utf8)) }
+    #expect(throws: JSONParser.Malformed.self) { try JSONParser.parse(Array(text.utf8)) }
   }
 
   /// Foundation's strict parser is the reference.
@@ -68,12 +69,13 @@ import WorkQueue
       let others = Bool.random(using: &random) ? text : Array(0x20...0x7e)
       let damaged = random.damaged(text, in: .random(in: 1...3, using: &random), by: others)
       let judged = try? JSONSerialization.jsonObject(with: Data(damaged), options: .fragmentsAllowed)
-      guard let value = try? JSONParser.value(damaged) else {
+      guard let value = try? JSONParser.parse(damaged) else {
         if judged != nil { Issue.record("refused: \(String(decoding: damaged, as: UTF8.self))") }
         continue
       }
       accepted += 1
-      let again = try? JSONSerialization.jsonObject(with: Data(value.bytes), options: .fragmentsAllowed)
+      let again = try? JSONSerialization.jsonObject(
+        with: Data(value.encodedBytes), options: .fragmentsAllowed)
       if (judged as? NSObject) != (again as? NSObject) {
         Issue.record("read differently: \(String(decoding: damaged, as: UTF8.self))")
       }
@@ -105,7 +107,7 @@ import WorkQueue
   @Test func `truncates a command's output at 16 MiB and sets the truncated flag`() {
     let captured = CapturedOutput()
     let piece = [UInt8](repeating: 0x61, count: 1 << 20)
-    for _ in 0..<17 { captured.add(piece[...], .stdout) }
+    for _ in 0..<17 { captured.append(piece[...], stream: .stdout) }
     var object: JSONObject = [:]
     captured.move(to: &object)
     let text = String(repeating: String(repeating: "a", count: 1 << 12), count: 1 << 12)
@@ -113,6 +115,6 @@ import WorkQueue
     #expect(object[.truncated] as? JSONValue == .boolean(true))
     object = [:]
     captured.move(to: &object)
-    #expect(object.line == "{}")
+    #expect(object.serialized == "{}")
   }
 }

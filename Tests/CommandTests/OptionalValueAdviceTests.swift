@@ -58,7 +58,8 @@ import Testing
   }
 
   @Test func `a directory after --spool that is the whole task gets a note`() throws {
-    try expect(settings("publish --spool /tmp").notes.map { $0.contains("--spool=/tmp") }, equals: [true])
+    try expect(
+      settings("publish --spool /tmp").terminalNotes.map { $0.contains("--spool=/tmp") }, equals: [true])
   }
 
   @Test(arguments: [("publish", "wait"), ("status", "watch"), ("declare", "dead-letter")])

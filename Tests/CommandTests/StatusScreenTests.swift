@@ -6,10 +6,10 @@ import WorkQueue
 @testable import workq
 
 /// Counts of a queue, one every two seconds.
-private func history(_ waiting: [UInt32]) -> History {
-  var history = History()
+private func history(_ waiting: [UInt32]) -> RateEstimator {
+  var history = RateEstimator()
   for (index, count) in waiting.enumerated() {
-    history.add(count, at: .seconds(index * 2))
+    history.addSample(count, at: .seconds(index * 2))
   }
   return history
 }
@@ -37,7 +37,7 @@ private func history(_ waiting: [UInt32]) -> History {
         "task_queue.retry.10000ms": history([12, 12, 12, 12, 12, 12]),
         "task_queue.failed": history([0, 0, 0, 1, 2, 3]),
       ],
-      trouble: trouble)
+      connectionWarning: trouble)
   }
 
   @Test func `the status screen lists each queue with its retry and failed queues, and notes`() {
@@ -99,22 +99,22 @@ private func history(_ waiting: [UInt32]) -> History {
 }
 
 @Suite(.units) struct HistoryTests {
-  private func history(_ waiting: [Int], every step: Double = 1) -> History {
-    var history = History()
+  private func history(_ waiting: [Int], every step: Double = 1) -> RateEstimator {
+    var history = RateEstimator()
     for (index, count) in waiting.enumerated() {
-      history.add(UInt32(count), at: .seconds(Double(index) * step))
+      history.addSample(UInt32(count), at: .seconds(Double(index) * step))
     }
     return history
   }
 
   @Test func `computes the rate from at least two samples, over the last 10 s`() {
-    #expect(History().rate == nil)
-    #expect(history([5]).rate == nil)
-    #expect(history([0, 40]).rate == 40)
-    #expect(history([100, 90, 80]).rate == -10)
+    #expect(RateEstimator().ratePerSecond == nil)
+    #expect(history([5]).ratePerSecond == nil)
+    #expect(history([0, 40]).ratePerSecond == 40)
+    #expect(history([100, 90, 80]).ratePerSecond == -10)
     // Neither the 30 idle seconds before nor the sample before them count.
-    #expect(history([9999] + Array(repeating: 0, count: 30) + (1...10).map { $0 * 3 }).rate == 3)
+    #expect(history([9999] + Array(repeating: 0, count: 30) + (1...10).map { $0 * 3 }).ratePerSecond == 3)
     // With a longer interval, the last two samples count.
-    #expect(history([0, 0, 600], every: 60).rate == 10)
+    #expect(history([0, 0, 600], every: 60).ratePerSecond == 10)
   }
 }

@@ -26,7 +26,7 @@ import Testing
   func `with --quote, any option after the first word gets a warning`(line: String, subject: String?) throws {
     let settings = try settings(line)
     #expect(subjects(settings.warnings) == (subject.map { [$0] } ?? []))
-    #expect(settings.notes == [])
+    #expect(settings.terminalNotes == [])
   }
 
   @Test func `a --quiet that is taken from a quoted task does not hide its own warning`() throws {
@@ -44,7 +44,7 @@ import Testing
   func `without --quote, only an option between two words gets a note`(line: String, subject: String?) throws
   {
     let settings = try settings(line)
-    #expect(subjects(settings.notes) == (subject.map { [$0] } ?? []))
+    #expect(subjects(settings.terminalNotes) == (subject.map { [$0] } ?? []))
     #expect(settings.warnings == [])
   }
 

@@ -10,7 +10,7 @@ import Testing
   @Test func `an event about a task names the queue that it came from`() {
     var options = Worker.Options()
     options.queues = ["first", "second"]
-    let report = WorkReport(OutputSettings(), options)
+    let report = WorkReport(output: OutputSettings(), options: options)
     let job = HeldTask(task([]), from: TaskQueue("second"), at: .now)
     let events: [WorkerEvent] = [
       .attemptStarted(job), .possibleDuplicate(job), .replaced(job, recordedStarts: 1),
@@ -20,7 +20,7 @@ import Testing
       .commandStopped(job, signal: 21), .nearConsumerTimeout(job, limit: .zero),
     ]
     for event in events {
-      let line = report.object(event)?.line ?? ""
+      let line = report.jsonObject(for: event)?.serialized ?? ""
       #expect(line.contains(#""queue":"second""#), "\(line)")
     }
   }

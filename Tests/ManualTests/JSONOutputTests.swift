@@ -39,7 +39,7 @@ import Testing
 
   /// The JSON objects of stdout; workq-json(7), or the list of old names, must have all of their keys.
   private func objects(_ output: String, _ subcommand: String) throws -> [[String: Any]] {
-    let old = FormerNames.keys.filter { $0.source.rawValue == subcommand }.map(\.name)
+    let old = LegacyJSONNames.keys.filter { $0.source.rawValue == subcommand }.map(\.legacyName)
     let documented = try ManualPage.jsonNames(subcommand).union(old)
     return try output.split(separator: "\n").map { line in
       let value = try JSONSerialization.jsonObject(with: Data(line.utf8))

@@ -88,8 +88,8 @@ import Testing
     let listed = rows.map { row in
       row.split(separator: "|").map { $0.replacing("`", with: "").trimmingCharacters(in: .whitespaces) }
     }
-    let keys = FormerNames.keys.map { [$0.source.rawValue, $0.name, $0.today.rawValue] }
-    let events = FormerNames.events.map { ["work event", $0.name, $0.today] }
+    let keys = LegacyJSONNames.keys.map { [$0.source.rawValue, $0.legacyName, $0.currentKey.rawValue] }
+    let events = LegacyJSONNames.workerEvents.map { ["work event", $0.legacyName, $0.currentName] }
     #expect(listed == keys + events)
   }
 

@@ -80,7 +80,7 @@ package struct ControlReply: Equatable, Sendable {
   package var messages: [Message] {
     var (lists, size) = ([[JSONValue]()], 0)
     for value in tasks.map(\.json) {
-      let length = value.bytes.count + 1
+      let length = value.encodedBytes.count + 1
       if size > 0, size + length > Self.maxTaskListSize { (lists, size) = (lists + [[]], 0) }
       lists[lists.count - 1].append(value)
       size += length
@@ -89,25 +89,25 @@ package struct ControlReply: Equatable, Sendable {
   }
 
   private func message(tasks: [JSONValue], isContinuation isRest: Bool) -> Message {
-    let value = JSONValue(keys: [
+    let value = JSONValue(omittingNil: [
       "host": host, "pid": pid, "instance": instanceID, "queue": queue, "consuming": isConsuming,
       "paused": isPaused, "ends": pendingCompletionCount, "running": runningCount, "waiting": prefetchedCount,
       "rest": isRest,
       "tasks": JSONValue.array(tasks),
     ])
     var properties = Message.Properties(deliveryMode: .transient)
-    properties.headers = [Self.replyHeader: .octets(value.bytes)]
+    properties.headers = [Self.replyHeader: .octets(value.encodedBytes)]
     return Message(body: [], properties: properties)
   }
 
   /// nil for a message that is no answer.
   package init?(_ message: Message) {
     guard let text = message.properties.headers?[Self.replyHeader]?.verbatimText,
-      let values = try? JSONParser.value(Array(text.utf8)), let host = values["host"]?.text,
-      let pid = values["pid"]?.whole
+      let values = try? JSONParser.parse(Array(text.utf8)), let host = values["host"]?.text,
+      let pid = values["pid"]?.intValue
     else { return nil }
-    (self.host, self.pid, instanceID) = (host, pid, values["instance"]?.whole ?? 0)
-    (queue, pendingCompletionCount) = (values["queue"]?.text, values["ends"]?.whole)
+    (self.host, self.pid, instanceID) = (host, pid, values["instance"]?.intValue ?? 0)
+    (queue, pendingCompletionCount) = (values["queue"]?.text, values["ends"]?.intValue)
     isContinuation = values["rest"] == .boolean(true)
     (isConsuming, isPaused) = (values["consuming"] == .boolean(true), values["paused"] == .boolean(true))
     (runningCount, prefetchedCount) = (
@@ -117,7 +117,7 @@ package struct ControlReply: Equatable, Sendable {
   }
 
   /// A number that can be added to others without an overflow.
-  private static func clampedCount(_ value: JSONValue?) -> Int { max(0, min(value?.whole ?? 0, 1 << 32)) }
+  private static func clampedCount(_ value: JSONValue?) -> Int { max(0, min(value?.intValue ?? 0, 1 << 32)) }
 }
 
 /// A task in a worker's answer.
@@ -152,7 +152,7 @@ package struct ControlTaskInfo: Equatable, Sendable {
   package init() {}
 
   fileprivate var json: JSONValue {
-    JSONValue(keys: [
+    JSONValue(omittingNil: [
       "id": messageID, "pid": commandPID, "state": state.rawValue, "milliseconds": elapsed.milliseconds,
       "attempt": attempt,
       "redelivered": isRedelivered, "progress": progress, "body": bodyPrefix,
@@ -161,9 +161,9 @@ package struct ControlTaskInfo: Equatable, Sendable {
 
   fileprivate init?(json values: JSONValue) {
     guard let name = values["state"]?.text, let state = State(rawValue: name) else { return nil }
-    (self.state, messageID, commandPID) = (state, values["id"]?.text, values["pid"]?.whole)
-    elapsed = .milliseconds(values["milliseconds"]?.whole ?? 0)
-    attempt = values["attempt"]?.whole ?? 1
+    (self.state, messageID, commandPID) = (state, values["id"]?.text, values["pid"]?.intValue)
+    elapsed = .milliseconds(values["milliseconds"]?.intValue ?? 0)
+    attempt = values["attempt"]?.intValue ?? 1
     isRedelivered = values["redelivered"] == .boolean(true)
     (progress, bodyPrefix) = (values["progress"]?.text, values["body"]?.text ?? "")
   }

@@ -9,14 +9,14 @@ package enum JSONValue: Equatable, Sendable {
   /// An integer that needs an unsigned 64-bit number.
   case unsigned(UInt64)
   /// An integer that no number type here can represent.
-  case unlimited
+  case oversizedInteger
   case number(Double)
   case text(String)
   case array([JSONValue])
   case object([String: JSONValue])
 
   /// As JSON, without whitespace; keys are sorted.
-  package var bytes: [UInt8] {
+  package var encodedBytes: [UInt8] {
     var bytes: [UInt8] = []
     write(to: &bytes)
     return bytes
@@ -24,7 +24,7 @@ package enum JSONValue: Equatable, Sendable {
 
   func write(to bytes: inout [UInt8]) {
     switch self {
-    case .null, .unlimited: bytes += "null".utf8
+    case .null, .oversizedInteger: bytes += "null".utf8
     case .boolean(let it): bytes += (it ? "true" : "false").utf8
     case .integer(let it): bytes += String(it).utf8
     case .unsigned(let it): bytes += String(it).utf8
@@ -84,11 +84,13 @@ package enum JSONValue: Equatable, Sendable {
 
 extension JSONValue {
   /// An object without the keys whose values are nil.
-  init(keys: [String: (any JSONRepresentable)?]) { self = .object(keys.compactMapValues { $0?.json }) }
+  init(omittingNil keys: [String: (any JSONRepresentable)?]) {
+    self = .object(keys.compactMapValues { $0?.json })
+  }
 
   subscript(key: String) -> JSONValue? { if case .object(let it) = self { it[key] } else { nil } }
   var text: String? { if case .text(let it) = self { it } else { nil } }
-  var whole: Int? { if case .integer(let it) = self { Int(it) } else { nil } }
+  var intValue: Int? { if case .integer(let it) = self { Int(it) } else { nil } }
 
   /// A header's value: bytes become base64, a timestamp its seconds since 1970.
   package init(_ field: FieldValue) {
@@ -97,7 +99,7 @@ extension JSONValue {
       case .boolean(let it): .boolean(it)
       case .float(let it): .number(Double(it))
       case .double(let it): .number(it)
-      case .decimal(let scale, let it): .text(FieldValue.decimal(it, scale: scale))
+      case .decimal(let scale, let it): .text(FieldValue.decimalText(it, scale: scale))
       case .text(let it): .text(it)
       case .octets(let it), .bytes(let it): .text(Base64.encoded(it))
       case .array(let it): .array(it.map { JSONValue($0) })
@@ -114,7 +116,7 @@ extension JSONValue {
 
 extension FieldValue {
   /// The digits of a decimal: "3.14".
-  package static func decimal(_ value: UInt32, scale: UInt8) -> String {
+  package static func decimalText(_ value: UInt32, scale: UInt8) -> String {
     guard scale > 0 else { return "\(value)" }
     let zeros = String(repeating: "0", count: max(0, Int(scale) + 1 - String(value).count))
     let digits = zeros + String(value)

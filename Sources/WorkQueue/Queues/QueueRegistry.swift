@@ -18,7 +18,7 @@ package final class QueueRegistry {
 
     var message: Message {
       Message(
-        body: JSONValue(keys: ["queue": workQueue, "name": relatedQueue]).bytes,
+        body: JSONValue(omittingNil: ["queue": workQueue, "name": relatedQueue]).encodedBytes,
         properties: Message.Properties(deliveryMode: .persistent))
     }
   }
@@ -84,7 +84,7 @@ package final class QueueRegistry {
 
   private func applyRecord(_ record: [UInt8]) {
     // Anybody who may publish can write to it.
-    guard case .object(let values) = try? JSONParser.value(record), case .text(let queue) = values["queue"],
+    guard case .object(let values) = try? JSONParser.parse(record), case .text(let queue) = values["queue"],
       (1...255).contains(queue.utf8.count)
     else { return }
     if case .text(let name) = values["name"] {

@@ -72,7 +72,7 @@ extension ResultLine {
   }
 
   private init?(jsonLine line: ArraySlice<UInt8>) {
-    guard case .object(var values)? = try? JSONParser.value(Array(line)) else { return nil }
+    guard case .object(var values)? = try? JSONParser.parse(Array(line)) else { return nil }
     let given = values.removeValue(forKey: "exit_status") ?? values.removeValue(forKey: "status")
     if given == nil, let progress = values["progress"] {
       self.init(progress: Self.sanitised(Self.bytes(of: progress)[...], upTo: Self.maxProgressLength))
@@ -102,7 +102,7 @@ extension ResultLine {
 
   /// A text without its quotation marks, and other values as they are written.
   private static func bytes(of value: JSONValue) -> [UInt8] {
-    if case .text(let text) = value { Array(text.utf8) } else { value.bytes }
+    if case .text(let text) = value { Array(text.utf8) } else { value.encodedBytes }
   }
 
   /// The maximum length of a line that begins like this one.

@@ -32,7 +32,7 @@ enum OptionalValueAdvice {
     else { return }
     let isNamedLikeSpool = word.contains("/") && word.contains("spool")
     guard isNamedLikeSpool || isDirectory(word) else { return }
-    let shellWord = Quoted.plain(Quoted.shellWord(word))
+    let shellWord = Quoted.escaped(Quoted.shellWord(word))
     let message =
       "\(shellWord) after --spool is part of the task (to name the spool's directory, write "
       + "--spool=\(shellWord); otherwise, put -- before the task)"
@@ -40,7 +40,7 @@ enum OptionalValueAdvice {
     if settings.operands.count > 1 {
       settings.warnings.append(message)
     } else {
-      settings.notes.append(message)
+      settings.terminalNotes.append(message)
     }
   }
 

@@ -11,7 +11,7 @@ enum TaskWordAdvice {
   static func reportOptionsInTask(_ settings: inout Settings) {
     let layout = settings.layout
     guard settings.publish.input.quotesWords else {
-      if let note = message(about: layout.optionsBetweenWords) { settings.notes.append(note) }
+      if let note = message(about: layout.optionsBetweenWords) { settings.terminalNotes.append(note) }
       return
     }
     let options = layout.optionsAfterFirstWord.filter { $0 != "--quote" }
@@ -34,7 +34,7 @@ enum TaskWordAdvice {
     guard let word = words.first(where: { $0.isEmpty || $0.contains(where: \.isWhitespace) }) else {
       return nil
     }
-    let effect = word.isEmpty ? "drop the empty word" : "split \(Quoted.plain(Quoted.shellWord(word)))"
+    let effect = word.isEmpty ? "drop the empty word" : "split \(Quoted.escaped(Quoted.shellWord(word)))"
     return "'work --shell' would \(effect) in this task (to keep each word as it is, add --quote)"
   }
 

@@ -15,7 +15,7 @@ struct Call {
 
   private func callAll() throws {
     let (publish, console) = (settings.publish, settings.output.console)
-    let (input, held) = (publish.input, console.holding(65_536))
+    let (input, held) = (publish.input, console.buffered(capacity: 65_536))
     let queue = try settings.connection.queueName()
     let inputs = try input.resolveInputs(taskWords: settings.operands, defaultBody: nil, console: console)
     try input.checkFilesAndSumSizes()
@@ -39,14 +39,14 @@ struct Call {
     } catch {
       calls.abandonOpenCalls(because: error)
     }
-    held.showHeld()
+    held.flush()
     if let signal = Signals.stopSignal {
       Publish.terminate(
         bySignal: signal, at: brokers.locations, summary: report.resultAfterSignal(of: calls),
         output: settings.output)
     }
     publisher.close()
-    if let failure = report.failure(calls, at: brokers.locations) { throw failure }
+    if let failure = report.failure(of: calls, at: brokers.locations) { throw failure }
   }
 
   private func outboxOptions(for brokers: BrokerList, console: Console) -> OutboxOptions {

@@ -7,8 +7,8 @@ final class CallReport {
   let settings: Settings
   let console: Console
   /// The last record whose answer was printed.
-  private var lastRecord = 0
-  private var hasWarned = false
+  private var lastPrintedRecordNumber = 0
+  private var hasWarnedAboutDelimiter = false
 
   init(settings: Settings, console: Console) {
     self.settings = settings
@@ -19,13 +19,13 @@ final class CallReport {
 
   func handle(_ event: CallEvent) {
     switch event {
-    case .ended(let call, let end): ended(call, end)
-    case .endedInOrder(let call, let end): print(call, end)
+    case .ended(let call, let end): printJSON(for: call, result: end)
+    case .endedInOrder(let call, let end): printReply(for: call, result: end)
     }
   }
 
   /// A call has ended: JSON is printed at once.
-  func ended(_ call: PendingCall, _ end: PendingCall.Result) {
+  func printJSON(for call: PendingCall, result end: PendingCall.Result) {
     guard settings.output.isJSON else { return }
     var object: JSONObject = [
       .event: end.failure == nil ? "answered" : "failed", .record: isBatch ? call.number : nil,
@@ -33,16 +33,16 @@ final class CallReport {
       .messageID: call.messageID, .seconds: .now - call.startTime, .error: end.failure,
     ]
     if case .replied(let answer) = end {
-      object.set(answer.body, .body, orBase64: .bodyBase64)
+      object.setBytes(answer.body, textKey: .body, base64Key: .bodyBase64)
       object[.exitStatus] = end.status
       object[.contentType] = answer.properties.contentType
     }
     console.print(object)
-    console.showHeld()
+    console.flush()
   }
 
   /// All calls before this one are printed, too.
-  func print(_ call: PendingCall, _ end: PendingCall.Result) {
+  func printReply(for call: PendingCall, result end: PendingCall.Result) {
     if isBatch, let reason = end.failure {
       let failure = reason + end.lastLine
       console.warning(call.number > 0 ? "record \(call.number): \(failure)" : failure)
@@ -56,17 +56,17 @@ final class CallReport {
     if !delimiter.isEmpty {
       // Most commands end their output by a newline.
       if body.suffix(delimiter.count).elementsEqual(delimiter) { body.removeLast(delimiter.count) }
-      if !hasWarned, body.contains(delimiter[0]), body.contains(delimiter) {
-        hasWarned = true
+      if !hasWarnedAboutDelimiter, body.contains(delimiter[0]), body.contains(delimiter) {
+        hasWarnedAboutDelimiter = true
         let isLines = delimiter == [UInt8(ascii: "\n")]
         let fault = isLines ? "has several lines" : "contains the delimiter"
         let remedy = isLines ? "--null or --json" : "--json"
         console.warning("the reply to record \(call.number) \(fault) (to tell replies apart, use \(remedy))")
       }
       // The blank lines of --jsonl are no calls, but keep their places.
-      let blankLines = max(0, call.number - lastRecord - 1)
+      let blankLines = max(0, call.number - lastPrintedRecordNumber - 1)
       body = Array(repeatElement(delimiter, count: blankLines).joined()) + body + delimiter
-      lastRecord = max(lastRecord, call.number)
+      lastPrintedRecordNumber = max(lastPrintedRecordNumber, call.number)
     }
     console.print(bytes: body)
   }
@@ -78,7 +78,7 @@ final class CallReport {
   }
 
   /// The result of the command; nil when all calls have succeeded.
-  func failure(_ calls: borrowing CallTracker<TaskReader>, at location: String) -> Failure? {
+  func failure(of calls: borrowing CallTracker<TaskReader>, at location: String) -> Failure? {
     if isBatch {
       guard calls.failedCount > 0 || calls.publisherError != nil else { return nil }
       let counts = "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed"
@@ -131,7 +131,7 @@ extension PendingCall.Result {
   var lastLine: String {
     guard case .replied(let reply) = self, let line = TaskHeaders.lastStderrLine(in: reply.properties.headers)
     else { return "" }
-    return ": \(Quoted.plain(String(line)))"
+    return ": \(Quoted.escaped(String(line)))"
   }
 }
 

@@ -85,7 +85,8 @@ private struct CommandLineParser {
       acceptsTaskWords && isShort && (!settings.operands.isEmpty || scanner.hasRemainingShortOptions)
     if mayBeOfTask, ["help", "version"].contains(option.longName) {
       throw UsageError(
-        "'\(Quoted.plain(scanner.currentArgument))' is an option of workq", advice: "put -- before the task")
+        "'\(Quoted.escaped(scanner.currentArgument))' is an option of workq", advice: "put -- before the task"
+      )
     }
     if option.longName == "help" { return Help.text(for: subcommand, isShort: isShort) }
     do throws(UsageError) { try option.apply(&settings, value) } catch {
@@ -107,7 +108,7 @@ private struct CommandLineParser {
       // If none follows, and none is needed, it may be a command that lacks its '--'.
       guard queueOperand == nil, ["--", "--shell", "--fake"].contains(where: arguments.contains) else {
         throw UsageError(
-          "unexpected argument '\(Quoted.plain(word))'",
+          "unexpected argument '\(Quoted.escaped(word))'",
           advice:
             "for a queue, add a command: work \(Quoted.shellWord(word)) -- COMMAND; for a command, put -- before it"
         )
@@ -124,7 +125,7 @@ private struct CommandLineParser {
     let lacksCommand = scanner.isPastOptions && settings.control.pauseCommand.isEmpty
     switch subcommand.operands {
     case .list(let noun, let limit?) where words.count > limit:
-      let given = words.map { "'\(Quoted.plain($0))'" }.joined(separator: " and ")
+      let given = words.map { "'\(Quoted.escaped($0))'" }.joined(separator: " and ")
       throw UsageError("\(name) takes \(limit) \(noun), not \(given)")
     case .queueAndTaskID where words.count > 2:
       throw UsageError("\(name) takes a queue and the id of a task")
@@ -141,7 +142,7 @@ private struct CommandLineParser {
     }
     guard let queue = queueOperand else { return }
     if let other = settings.connection.queue, other != queue {
-      throw UsageError("two queues were given, '\(Quoted.plain(other))' and '\(Quoted.plain(queue))'")
+      throw UsageError("two queues were given, '\(Quoted.escaped(other))' and '\(Quoted.escaped(queue))'")
     }
     settings.connection.queue = queue
   }

@@ -26,7 +26,7 @@ enum OptionValue {
       guard let number = Number(value), range.contains(number) else {
         let isOpen = range.upperBound == Number.max && Number.bitWidth == 64
         throw UsageError(
-          "invalid number '\(Quoted.plain(value))'",
+          "invalid number '\(Quoted.escaped(value))'",
           advice: "use \(range.lowerBound) \(isOpen ? "or more" : "to \(range.upperBound)")")
       }
       set(&settings, number)
@@ -45,7 +45,7 @@ enum OptionValue {
     _ text: String, atLeast least: Duration = .zero, atMost most: Duration? = nil
   ) throws(UsageError) -> Duration {
     guard let duration = Duration(argument: text) else {
-      throw UsageError("invalid duration '\(Quoted.plain(text))'", advice: "use 500ms, 30s, 5m, 2h or 1d")
+      throw UsageError("invalid duration '\(Quoted.escaped(text))'", advice: "use 500ms, 30s, 5m, 2h or 1d")
     }
     guard duration >= least else {
       throw UsageError("'\(text)' is too short", advice: "use \(least.formatted) or more")
@@ -64,7 +64,7 @@ enum OptionValue {
     if let found = choices.first(where: { $0.word == text }) { return found.choice }
     let values = choices.map(\.word)
     let list = values.dropLast().joined(separator: ", ")
-    throw UsageError("invalid value '\(Quoted.plain(text))'", advice: "use \(list) or \(values.last ?? "")")
+    throw UsageError("invalid value '\(Quoted.escaped(text))'", advice: "use \(list) or \(values.last ?? "")")
   }
 
   /// "10/s", "90/m", "5/h".
@@ -73,7 +73,7 @@ enum OptionValue {
     let units: [Substring: Duration] = ["s": .seconds(1), "m": .seconds(60), "h": .seconds(3600)]
     guard parts.count == 2, let tasks = Int(parts[0]), (1...1_000_000).contains(tasks),
       let time = units[parts[1]]
-    else { throw UsageError("invalid rate '\(Quoted.plain(text))'", advice: "use 10/s, 90/m or 5/h") }
+    else { throw UsageError("invalid rate '\(Quoted.escaped(text))'", advice: "use 10/s, 90/m or 5/h") }
     return Throttle.Rate(tasks, in: time)
   }
 
@@ -84,7 +84,7 @@ enum OptionValue {
     let digits = shift > 0 ? number.dropLast() : number[...]
     guard digits.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let size = Int64(digits),
       size <= .max >> shift
-    else { throw UsageError("invalid size '\(Quoted.plain(text))'", advice: "use 512, 64k, 16M or 2G") }
+    else { throw UsageError("invalid size '\(Quoted.escaped(text))'", advice: "use 512, 64k, 16M or 2G") }
     return size << shift
   }
 
@@ -97,7 +97,7 @@ enum OptionValue {
     guard let mark = bytes.firstIndex(where: { "=:".utf8.contains($0) }), (1...255).contains(mark),
       let name = String(validating: bytes[..<mark], as: UTF8.self),
       let value = parseFieldValue(bytes[mark...])
-    else { throw UsageError("invalid value '\(Quoted.plain(text))'", advice: "use \(forms)") }
+    else { throw UsageError("invalid value '\(Quoted.escaped(text))'", advice: "use \(forms)") }
     return FieldTable.Entry(name: name, value: value)
   }
 
@@ -132,7 +132,7 @@ enum OptionValue {
       let path = FilePath(bytes: value.octets)
       guard let expanded = path.expandingTilde else { return set(&settings, path) }
       guard unsafe access(path.cString, F_OK) == 0 else { return set(&settings, expanded) }
-      settings.notes.append("using './\(path)', because it exists, and not '\(expanded)'")
+      settings.terminalNotes.append("using './\(path)', because it exists, and not '\(expanded)'")
       set(&settings, path)
     }
   }

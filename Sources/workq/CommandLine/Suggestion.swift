@@ -20,7 +20,7 @@ enum Suggestion {
   ]
 
   static func unknownSubcommand(_ word: String) -> UsageError {
-    let reason = "there is no subcommand '\(Quoted.plain(word))'"
+    let reason = "there is no subcommand '\(Quoted.escaped(word))'"
     if let synonym = subcommandSynonyms[word.lowercased()] {
       return UsageError(reason, advice: "use 'workq \(synonym)'")
     }
@@ -30,7 +30,7 @@ enum Suggestion {
 
   /// What is wrong with an option, given with its dashes.
   static func unknownOption(_ name: String, among options: [Option]) -> UsageError {
-    let reason = "unknown option '\(Quoted.plain(name))'"
+    let reason = "unknown option '\(Quoted.escaped(name))'"
     if let synonym = optionSynonyms[name] {
       let synonymName = String(synonym.prefix { $0 != " " })
       if options.contains(where: { $0.names.contains(synonymName) }) {

@@ -76,7 +76,7 @@ extension OptionGroup {
           summary: "Name of the queue", details: "Queues that are given as arguments take precedence."
         ) { (settings, value) in
           if let first = settings.connection.queue, first != value {
-            settings.notes.append("--queue was given twice; using the last one, '\(value)'")
+            settings.terminalNotes.append("--queue was given twice; using the last one, '\(value)'")
           }
           settings.connection.queue = value
         },
@@ -104,7 +104,7 @@ extension OptionGroup {
           summary: "Colour messages: auto, always or never",
           details: "With `auto`, messages have colours at a terminal, unless NO_COLOR is set.",
           apply: OptionValue.choice([("auto", nil as Bool?), ("always", true), ("never", false)]) {
-            $0.output.hasColor = $1
+            $0.output.usesColor = $1
           }),
         .flag(
           "help", short: "h", common: true, summary: "Print the help",

@@ -77,7 +77,7 @@ struct ConnectionSettings: Equatable {
     throw Failure(
       .usage,
       message: "cannot use \(addresses.locations), from \(source): this is the command of a worker at "
-        + "\(Quoted.plain(worker)) (to use the worker's broker, start the worker with --pass-url)")
+        + "\(Quoted.escaped(worker)) (to use the worker's broker, start the worker with --pass-url)")
   }
 
   /// The connection's options; `purpose` is the subcommand, for the connection's name at the broker.
@@ -123,7 +123,7 @@ struct ConnectionSettings: Equatable {
     guard let name = Environment["WORKQ_QUEUE_TYPE"] else { return nil }
     guard let type = DelayQueue.QueueType(rawValue: name) else {
       throw Failure(
-        .usage, message: "WORKQ_QUEUE_TYPE: invalid value '\(Quoted.plain(name))' (use classic or quorum)")
+        .usage, message: "WORKQ_QUEUE_TYPE: invalid value '\(Quoted.escaped(name))' (use classic or quorum)")
     }
     return type
   }

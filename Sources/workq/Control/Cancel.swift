@@ -32,11 +32,13 @@ struct Cancel {
       // One that was parked or done elsewhere was the same task.
       let states = Set(ends.flatMap(\.tasks).map(\.state))
       guard !isComplete || states.isEmpty || states == [.redelivered] else { return }
-      let task = "task \(Quoted.plain(id))"
+      let task = "task \(Quoted.escaped(id))"
       let reason =
         if !isComplete {
           "the command of \(task) has not ended within \(limit.formatted), or the task cannot be parked"
-            + (link.blockedReason.map { ": the broker blocks publishers (\(Alarm.description(of: $0)))" }
+            + (link.blockedReason.map {
+              ": the broker blocks publishers (\(ResourceAlarm.description(of: $0)))"
+            }
               ?? "")
         } else if states.isEmpty {
           "\(task) had already ended; if it failed, it is retried"
@@ -62,12 +64,13 @@ struct Cancel {
       throw Failure(
         .usage,
         message:
-          "tasks of several queues have ids that begin with '\(Quoted.plain(id))': \(names) (name the queue)")
+          "tasks of several queues have ids that begin with '\(Quoted.escaped(id))': \(names) (name the queue)"
+      )
     }
     if let fleet = fleets.first { return fleet }
     throw Failure(
       .tasksFailed,
-      message: "\(link.address.location): no worker has a task '\(Quoted.plain(id))'")
+      message: "\(link.address.location): no worker has a task '\(Quoted.escaped(id))'")
   }
 
   /// The id of the only task that is meant.
@@ -80,13 +83,13 @@ struct Cancel {
     guard ids.isEmpty else {
       throw Failure(
         .usage,
-        message: "\(ids.count) tasks have ids that begin with '\(Quoted.plain(start))': "
-          + ids.sorted().map(Quoted.plain).joined(separator: ", "))
+        message: "\(ids.count) tasks have ids that begin with '\(Quoted.escaped(start))': "
+          + ids.sorted().map(Quoted.escaped).joined(separator: ", "))
     }
     let note = fleet.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
     throw Failure(
       .tasksFailed,
-      message: "\(location): no worker of '\(fleet.queue)' has a task '\(Quoted.plain(start))'\(note)")
+      message: "\(location): no worker of '\(fleet.queue)' has a task '\(Quoted.escaped(start))'\(note)")
   }
 
   private func report(id: String, reply answer: ControlReply, queue: String, to console: Console) {
@@ -98,8 +101,8 @@ struct Cancel {
       default: "cancelled and parked"
       }
     console.print(
-      ProcessReport.jsonObject(for: task, worker: answer, queue: queue),
-      or: "\(Quoted.plain(id)): \(end) (\(Quoted.plain(answer.host)), process \(answer.pid))")
+      json: ProcessReport.jsonObject(for: task, worker: answer, queue: queue),
+      orText: "\(Quoted.escaped(id)): \(end) (\(Quoted.escaped(answer.host)), process \(answer.pid))")
   }
 }
 

@@ -29,7 +29,7 @@ struct Pause {
         connectionOptions: settings.connection.connectionOptions(for: "pause", console: console),
         report: report)
       let reason = try pause.run(signals: pause.catchSignals())
-      BottomLine.end()
+      ProgressLine.remove()
       switch reason {
       case .commandExited(let status):
         announce("the workers resume", jsonEvent: "resumed")
@@ -40,7 +40,7 @@ struct Pause {
         announce("the workers resume", jsonEvent: "resumed")
         Signals.die(by: signal)
       case .timedOut(let running):
-        let tasks = "\(NumberFormat.tasks(running)) still \(running == 1 ? "runs" : "run")"
+        let tasks = "\(NumberFormat.taskCount(running)) still \(running == 1 ? "runs" : "run")"
         throw Failure(
           .temporaryFailure,
           message:
@@ -60,13 +60,13 @@ struct Pause {
     switch event {
     case .waitingForTasks(let running, let workers):
       let text =
-        "waiting for \(NumberFormat.tasks(running)) of \(workers == 1 ? "1 worker" : "\(workers) workers")"
-      if output.hasProgress { BottomLine.draw(text) }
+        "waiting for \(NumberFormat.taskCount(running)) of \(workers == 1 ? "1 worker" : "\(workers) workers")"
+      if output.showsProgress { ProgressLine.draw(text) }
       if output.isJSON {
         console.print([.event: "waiting", .tasks: running, .workers: workers, .time: WallClock.iso8601])
       }
     case .paused(let workers):
-      BottomLine.end()
+      ProgressLine.remove()
       let what =
         settings.control.pauseCommand.isEmpty ? "press Ctrl-C to end the pause" : "starting the command"
       guard workers > 0 else {

@@ -9,7 +9,7 @@ struct ProcessList {
     let report = ProcessReport(showsQueues: settings.targetsAllQueues)
     let queue = try settings.targetsAllQueues ? nil : settings.connection.queueNames(settings.operands)[0]
     if let interval = settings.watchInterval {
-      return try settings.watch(for: "ps", every: interval, report) { (link) throws(AMQPError) in
+      return try settings.watch(for: "ps", every: interval, report: report) { (link) throws(AMQPError) in
         try collectWorkers(forQueue: queue, on: &link)
       }
     }
@@ -18,7 +18,7 @@ struct ProcessList {
       let fleets = try collectWorkers(forQueue: queue, on: &link)
       if let worker = settings.control.workerFilter, fleets.allSatisfy(\.replies.isEmpty) {
         throw Failure(
-          .tasksFailed, message: "\(link.address.location): no worker '\(Quoted.plain(worker))' answers")
+          .tasksFailed, message: "\(link.address.location): no worker '\(Quoted.escaped(worker))' answers")
       }
       report.report(fleets, to: console)
     }
@@ -44,20 +44,20 @@ struct ProcessReport: WatchReport {
   let showsQueues: Bool
   var workersByQueue: [QueueWorkers] = []
   var title = ""
-  var trouble: String?
+  var connectionWarning: String?
 
   func report(_ fleets: [QueueWorkers], to console: Console) {
     if console.isJSON {
       for object in fleets.flatMap(Self.jsonObjects) { console.print(object) }
     } else {
-      let table = tableLines(fleets, width: Terminal.width)
+      let table = tableLines(fleets, width: Terminal.stdoutWidth)
       if table.count > 1 { table.forEach(console.print) }
       console.info(Self.summary(fleets))
     }
     for note in fleets.compactMap(\.unresponsiveConsumersWarning) { console.warning(note) }
   }
 
-  mutating func take(_ fleets: [QueueWorkers], at time: Duration, from address: Address) {
+  mutating func record(_ fleets: [QueueWorkers], at time: Duration, from address: Address) {
     let name = showsQueues ? "All queues" : "'\(fleets.first?.queue ?? "")'"
     (self.workersByQueue, title) = (fleets, "\(name) at \(address.location)  \(WallClock.localTimeOfDay)")
   }
@@ -67,10 +67,11 @@ struct ProcessReport: WatchReport {
   func lines(columns: Int, rows: Int) -> [ScreenLine] {
     guard !title.isEmpty else { return [] }
     let notes =
-      [trouble, Self.summary(workersByQueue)].compactMap(\.self)
+      [connectionWarning, Self.summary(workersByQueue)].compactMap(\.self)
       + workersByQueue.compactMap(\.unresponsiveConsumersWarning)
-    return ScreenLine.screen(
-      title, tableLines(workersByQueue, width: columns), notes: notes, columns: columns, rows: rows)
+    return ScreenLine.layOutScreen(
+      title: title, table: tableLines(workersByQueue, width: columns), notes: notes, columns: columns,
+      rows: rows)
   }
 
   // MARK: Parts
@@ -82,24 +83,25 @@ struct ProcessReport: WatchReport {
       for worker in fleet.replies { tasks += worker.tasks.map { (fleet.queue, worker, $0) } }
     }
     tasks = tasks.filter { $0.task.state != .prefetched }.sorted { $0.task.elapsed > $1.task.elapsed }
-    let ids = tasks.map { $0.task.messageID.map(Quoted.plain) ?? "-" }
+    let ids = tasks.map { $0.task.messageID.map(Quoted.escaped) ?? "-" }
     // As many characters as tell the tasks from each other, which is what `cancel` needs.
     let length =
       width == nil
       ? 36 : (8...36).first { count in Set(ids.map { $0.prefix(count) }).count == Set(ids).count }
     let rows: [[String]] = zip(ids, tasks).map { id, entry in
       let (queue, answer, task) = entry
-      return (showsQueues ? [Quoted.plain(queue)] : []) + [
-        String(id.prefix(length ?? 36)), Quoted.plain(answer.host), "\(task.commandPID ?? answer.pid)",
+      return (showsQueues ? [Quoted.escaped(queue)] : []) + [
+        String(id.prefix(length ?? 36)), Quoted.escaped(answer.host), "\(task.commandPID ?? answer.pid)",
         task.elapsed.formatted + (task.state == .orphaned ? " (stale)" : ""), "\(task.attempt)",
-        task.progress.map(Quoted.plain) ?? "-",
+        task.progress.map(Quoted.escaped) ?? "-",
         TaskLineFormatter.displayName(forBody: Array(task.bodyPrefix.utf8)),
       ]
     }
     let heading = ["TASK", "HOST", "PID", "SINCE", "ATTEMPT", "PROGRESS", "BODY"]
     let first = showsQueues ? 3 : 2
-    let lines = Table.lines([(showsQueues ? ["QUEUE"] : []) + heading] + rows, right: first..<first + 3)
-    return lines.map { $0.clipped(to: width) }
+    let lines = Table.lines(
+      [(showsQueues ? ["QUEUE"] : []) + heading] + rows, rightAligned: first..<first + 3)
+    return lines.map { $0.ellipsizedAtEnd(toWidth: width) }
   }
 
   /// "8 workers on 3 hosts, 23 tasks run".
@@ -121,7 +123,7 @@ struct ProcessReport: WatchReport {
     let parts = [
       "\(workers) \(workers == 1 ? "worker" : "workers") on \(hosts) \(hosts == 1 ? "host" : "hosts")",
       paused > 0 ? "\(paused) paused" : nil,
-      running == 0 ? "no task runs" : "\(NumberFormat.tasks(running)) \(running == 1 ? "runs" : "run")",
+      running == 0 ? "no task runs" : "\(NumberFormat.taskCount(running)) \(running == 1 ? "runs" : "run")",
       waiting > 0 ? "\(waiting) prefetched" : nil,
       ended > 0 ? "\(ended) ended and waiting for the broker" : nil,
     ]

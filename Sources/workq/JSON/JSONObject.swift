@@ -15,7 +15,7 @@ struct JSONObject: JSONRepresentable, ExpressibleByDictionaryLiteral {
   }
 
   /// Bytes as text if they are UTF-8, else as base64 under the other key.
-  mutating func set(_ bytes: [UInt8], _ text: JSONKey, orBase64 base64: JSONKey) {
+  mutating func setBytes(_ bytes: [UInt8], textKey text: JSONKey, base64Key base64: JSONKey) {
     if let string = String(validating: bytes, as: UTF8.self) {
       self[text] = string
     } else {
@@ -24,18 +24,18 @@ struct JSONObject: JSONRepresentable, ExpressibleByDictionaryLiteral {
   }
 
   /// The same object, with the keys of 1.0 beside today's.
-  func withFormerNames(of source: FormerNames.Source) -> JSONObject {
+  func addingLegacyKeys(of source: LegacyJSONNames.Source) -> JSONObject {
     var object = self
-    for former in FormerNames.keys where former.source == source {
-      if let value = values[former.today.rawValue].flatMap(former.value) {
-        object.values[former.name] = value
+    for former in LegacyJSONNames.keys where former.source == source {
+      if let value = values[former.currentKey.rawValue].flatMap(former.legacyValue) {
+        object.values[former.legacyName] = value
       }
     }
     return object
   }
 
   /// Without a newline at the end.
-  var line: String { String(decoding: json.bytes, as: UTF8.self) }
+  var serialized: String { String(decoding: json.encodedBytes, as: UTF8.self) }
 
   var json: JSONValue { .object(values) }
 }

@@ -40,7 +40,7 @@ struct JSONRecord {
   private static func parseObject(_ line: [UInt8]) throws(ParseError) -> [String: JSONValue] {
     let value: JSONValue
     do throws(JSONParser.Malformed) {
-      value = try JSONParser.value(line)
+      value = try JSONParser.parse(line)
     } catch {
       throw ParseError(reason: syntaxErrorReason(for: line, error: error))
     }
@@ -79,7 +79,7 @@ struct JSONRecord {
   /// Why no line of an input is a record, when it begins with this one: an array or an object over several lines.
   static func validationError(forFirstLine line: [UInt8]) -> String? {
     do throws(JSONParser.Malformed) {
-      _ = try JSONParser.value(line)
+      _ = try JSONParser.parse(line)
       return nil
     } catch {
       return multilineValueReason(for: line, error: error)
@@ -204,7 +204,7 @@ struct JSONRecord {
 
   /// A number or a truth value as it is typed: spreadsheets and forms write them as text.
   private static func unquotedText(of value: JSONValue) -> String {
-    if case .text(let text) = value { text } else { String(decoding: value.bytes, as: UTF8.self) }
+    if case .text(let text) = value { text } else { String(decoding: value.encodedBytes, as: UTF8.self) }
   }
 
   /// Seconds since 1970, also with a fraction; with thirteen digits they are milliseconds.
@@ -242,7 +242,7 @@ extension JSONValue {
     case .unsigned(let it):
       guard let number = Double(exactly: it) else { throw Self.integerTooLargeError }
       return .double(number)
-    case .unlimited: throw Self.integerTooLargeError
+    case .oversizedInteger: throw Self.integerTooLargeError
     case .number(let it): return .double(it)
     case .text(let it): return .text(it)
     case .array(let it):

@@ -43,7 +43,7 @@ struct InputSettings: Equatable {
     taskWords words: [String], defaultBody body: String?, console: Console
   ) throws(Failure) -> [RecordReader.Input] {
     if !words.isEmpty {
-      if !quotesWords, let note = TaskWordAdvice.note(onUnquoted: words) { console.note(note) }
+      if !quotesWords, let note = TaskWordAdvice.note(onUnquoted: words) { console.terminalNote(note) }
       let words = quotesWords ? words.map(Quoted.shellWord) : words
       return [.record(Array(words.map(\.octets).joined(separator: [UInt8(ascii: " ")])))]
     }
@@ -52,7 +52,7 @@ struct InputSettings: Equatable {
     if !hasDelimiter, isStandardInput {
       let body = try StandardStreams.readStdin(allowsPartlyRead: files == ["-"], console: console)
       // `--file -` asks for the whole input as one task.
-      if files.isEmpty, let note = InputAdvice.note(onSingleTask: body) { console.note(note) }
+      if files.isEmpty, let note = InputAdvice.note(onSingleTask: body) { console.terminalNote(note) }
       return [.record(body)]
     }
     if !files.isEmpty { return files.map { $0 == "-" ? .standardInput : .file($0) } }

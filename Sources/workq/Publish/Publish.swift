@@ -28,7 +28,7 @@ struct Publish {
   private func publishAll() throws {
     let brokers = try settings.connection.resolveBrokers(console: console)
     let options = try outboxOptions(for: brokers)
-    let isBridged = publishSettings.spool.isEnabled && !Console.errorIsTerminal
+    let isBridged = publishSettings.spool.isEnabled && !Console.stderrIsTerminal
     func report(_ event: OutboxEvent) {
       switch event {
       // Cron need not mail an alarm that the spool bridges.
@@ -72,7 +72,7 @@ struct Publish {
         bySignal: signal, at: brokers.locations, summary: source.tally.summaryAfterSignal,
         output: settings.output)
     }
-    if let code = source.outputError {
+    if let code = source.stdoutErrorNumber {
       try exitAfterStdoutError(source: &source, errorNumber: code, brokers: brokers)
     }
     var failure = source.tally.failure(
@@ -85,7 +85,7 @@ struct Publish {
     }
     if failure == nil, let progress = source.progress {
       let spooled = source.tally.spooledCount
-      let others = spooled > 0 ? "; \(NumberFormat.tasks(spooled)) spooled" : ""
+      let others = spooled > 0 ? "; \(NumberFormat.taskCount(spooled)) spooled" : ""
       console.warning(progress.summary(published: source.tally.publishedCount) + others)
     }
     if source.tally.abortError == nil, let wait {
@@ -153,7 +153,7 @@ struct Publish {
       source.abort(with: .spool(message: failure.message))
       try source.finish()
       let accepted = source.tally.publishedCount + source.tally.spooledCount
-      let note = accepted > 0 ? "; published or spooled before that: \(NumberFormat.tasks(accepted))" : ""
+      let note = accepted > 0 ? "; published or spooled before that: \(NumberFormat.taskCount(accepted))" : ""
       throw Failure(failure.status, message: failure.message + note)
     }
   }
@@ -164,7 +164,7 @@ struct Publish {
       let message = "nothing to publish: there is no spool '\(spool.directory)'"
       if publishSettings.spool.directory != nil { return console.warning(message) }
       // Cron stays silent.
-      return console.isVerbose ? console.debug(message) : console.note(message)
+      return console.isVerbose ? console.debug(message) : console.terminalNote(message)
     }
     let report = SpoolReport(settings: settings, spool: spool)
     let summary: SpoolReplay.Summary
@@ -188,7 +188,7 @@ struct Publish {
     bySignal signal: Int32, at location: String, summary result: String, output: OutputSettings
   ) -> Never {
     let message = "\(location): stopped by \(Signals.name(of: signal)): \(result)"
-    output.console.error(message, 128 + signal)
+    output.console.error(message, exitCode: 128 + signal)
     if output.isJSON { output.console.print([.error: message, .code: 128 + signal]) }
     Signals.die(by: signal)
   }
@@ -204,7 +204,7 @@ struct Publish {
     let fate =
       source.tally.failure(at: brokers.locations, isBatch: isBatch)?.message
       ?? "the task was \(source.tally.spooledCount > 0 ? "spooled" : "published")"
-    console.error(isBatch ? fate : "\(error.sentence); \(fate)", ExitStatus.ioError.rawValue)
+    console.error(isBatch ? fate : "\(error.sentence); \(fate)", exitCode: ExitStatus.ioError.rawValue)
     exit(ExitStatus.ioError.rawValue)
   }
 
@@ -218,14 +218,14 @@ struct Publish {
     let hasDefault = publishSettings.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
     let inputs = try input.resolveInputs(
       taskWords: settings.operands, defaultBody: hasDefault ? "Hello World!" : nil, console: console)
-    let console = console.keepingFailure()
+    let console = console.recordingStdoutError()
     return PublishInput(
       reader: TaskReader(
         inputs: inputs, settings: input, template: template, hasQueueOption: settings.connection.queue != nil,
         console: console),
       report: PublishReport(settings: settings, console: console),
       failedRecordsFile: try FailedRecordsFile(input),
-      progress: isBatch && settings.output.hasProgress ? PublishProgress(totalBytes: size) : nil)
+      progress: isBatch && settings.output.showsProgress ? PublishProgress(totalBytes: size) : nil)
   }
 
   private func outboxOptions(for brokers: BrokerList) throws -> OutboxOptions {
@@ -257,8 +257,8 @@ struct Publish {
 
   /// Says what may not be meant by a publish that has created its queue, also in a script: that happens once.
   private func printAdvice(forCreatedQueue queue: String) {
-    if !Console.errorIsTerminal {
-      for note in settings.notes { console.info(note) }
+    if !Console.stderrIsTerminal {
+      for note in settings.terminalNotes { console.info(note) }
     }
     guard publishSettings.properties.priority ?? 0 > 0 else { return }
     let name = Quoted.shellWord(queue)
@@ -277,7 +277,8 @@ struct Publish {
     case .queueSetup(let event): event.report(to: console)
     case .blocked(let reason, let timeout):
       console.warning(
-        "the broker blocks publishers (\(Alarm.description(of: reason))); waiting up to \(timeout.formatted)")
+        "the broker blocks publishers (\(ResourceAlarm.description(of: reason))); waiting up to \(timeout.formatted)"
+      )
     case .unblocked:
       console.warning("the broker accepts tasks again")
     case .nacked(let reason, let timeout):

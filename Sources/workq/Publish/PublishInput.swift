@@ -48,8 +48,8 @@ struct PublishInput: ~Copyable, SpoolableSource {
   private var usesSpool: Bool { report.settings.publish.spool.isEnabled }
 
   /// Why stdout cannot be written; nothing more is published then.
-  var outputError: Int32? { report.console.outputError }
-  var hasOutputFailed: Bool { outputError != nil }
+  var stdoutErrorNumber: Int32? { report.console.stdoutErrorNumber }
+  var hasOutputFailed: Bool { stdoutErrorNumber != nil }
 
   /// Whether another task may wait for the spool.
   private var canBufferForSpool: Bool {
@@ -63,7 +63,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// The next task to publish; `end` also when tasks are for the spool, and no other is there now.
   mutating func next() -> SourceItem {
-    while Signals.stopSignal == nil, outputError == nil, canBufferForSpool, !isSpoolFlushDue {
+    while Signals.stopSignal == nil, stdoutErrorNumber == nil, canBufferForSpool, !isSpoolFlushDue {
       switch readNextTask() {
       case .task(let task) where replaySchedule.blockedDestinations.contains(task.envelope.destinationKey):
         bufferForSpool(task)
@@ -99,7 +99,8 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// The next task; after a signal to stop, only from what was read already.
   private mutating func readNextTask() -> SourceItem {
     while true {
-      let isStopped = Signals.stopSignal != nil || usesSpool && outputError != nil && tally.abortError == nil
+      let isStopped =
+        Signals.stopSignal != nil || usesSpool && stdoutErrorNumber != nil && tally.abortError == nil
       switch reader.nextRecord(bufferedOnly: isStopped) {
       case .end:
         hasStoppedReading = true
@@ -224,7 +225,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
 
   /// Completes the file of failed records.
   mutating func finish() throws(Failure) {
-    BottomLine.end()
+    ProgressLine.remove()
     try failedRecordsFile.take()?.close()
   }
 }

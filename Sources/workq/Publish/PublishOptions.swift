@@ -55,12 +55,12 @@ extension Publish {
         ) { (settings, value) throws(UsageError) in
           guard let bytes = InputSettings.unescaped(value.octets) else {
             throw UsageError(
-              "invalid escape in '\(Quoted.plain(value))'", advice: #"use \n, \t, \r, \0, \\ or \xHH"#)
+              "invalid escape in '\(Quoted.escaped(value))'", advice: #"use \n, \t, \r, \0, \\ or \xHH"#)
           }
           guard !bytes.isEmpty else { throw UsageError("the delimiter is empty") }
           // A shell has removed the backslash.
           if ["n", "r", "t"].contains(value) {
-            settings.notes.append(
+            settings.terminalNotes.append(
               "tasks end with the letter '\(value)' (if you meant '\\\(value)', quote it: -D '\\\(value)')")
           }
           settings.publish.input.delimiter = bytes

@@ -17,12 +17,12 @@ struct PublishReport {
       printJSON(event: event, recordNumber: task.number, envelope: task.envelope)
     } else if settings.publish.printsID {
       console.print(task.envelope.message.properties.messageID ?? "")
-    } else if !settings.publish.input.isBatch, Console.outputIsTerminal, !console.isQuiet {
+    } else if !settings.publish.input.isBatch, Console.stdoutIsTerminal, !console.isQuiet {
       let (queue, isQueue) = (task.envelope.routingKey, task.envelope.exchange.isEmpty)
       // The first of several words may be meant as a queue.
       let isNamed = isQueue && (queue != ConnectionSettings.defaultQueue || settings.operands.count > 1)
-      let target = isNamed ? " to \(Quoted.plain(queue))" : ""
-      console.print(" \(label) \(Quoted.beginning(of: task.envelope.message.body))\(target)")
+      let target = isNamed ? " to \(Quoted.escaped(queue))" : ""
+      console.print(" \(label) \(Quoted.truncated(task.envelope.message.body))\(target)")
     }
   }
 
@@ -36,7 +36,7 @@ struct PublishReport {
   /// Reports that nothing is published, because the limit of `--unless-waiting` is reached.
   func reportSkip(queue: String, waitingCount: Int) {
     reportSkip(
-      reason: "'\(queue)' already has \(NumberFormat.tasks(waitingCount)) waiting",
+      reason: "'\(queue)' already has \(NumberFormat.taskCount(waitingCount)) waiting",
       json: [.event: "skipped", .queue: queue, .waiting: waitingCount])
   }
 
@@ -49,7 +49,11 @@ struct PublishReport {
   }
 
   private func reportSkip(reason: String, json object: JSONObject) {
-    if console.isVerbose { console.debug("skipped: \(reason)") } else { console.note("skipped: \(reason)") }
+    if console.isVerbose {
+      console.debug("skipped: \(reason)")
+    } else {
+      console.terminalNote("skipped: \(reason)")
+    }
     if settings.output.isJSON { console.print(object) }
   }
 
@@ -61,7 +65,7 @@ struct PublishReport {
       .exchange: isQueue ? nil : exchange, .routingKey: isQueue ? nil : key,
       .messageID: message?.properties.messageID, .bytes: message?.body.count, .error: error,
     ]
-    console.print(object.withFormerNames(of: .publish))
+    console.print(object.addingLegacyKeys(of: .publish))
   }
 }
 
@@ -199,21 +203,21 @@ extension PublishTally {
 
 /// The progress line of a bulk publish on a terminal, redrawn ten times a second at most.
 struct PublishProgress {
-  private static let interval = Duration.milliseconds(100)
+  private static let redrawInterval = Duration.milliseconds(100)
 
   /// The total size of the inputs in bytes, if known.
   let totalBytes: Int?
-  private let started = Instant.now
-  private var nextDraw = Instant.now
+  private let startTime = Instant.now
+  private var nextDrawTime = Instant.now
 
   init(totalBytes: Int?) {
     self.totalBytes = totalBytes
   }
 
   mutating func update(published: Int, bytesRead: Int) {
-    guard nextDraw.hasPassed else { return }
-    nextDraw = .after(Self.interval)
-    BottomLine.draw(line(published: published, bytesRead: bytesRead, elapsed: Instant.now - started))
+    guard nextDrawTime.hasPassed else { return }
+    nextDrawTime = .after(Self.redrawInterval)
+    ProgressLine.draw(line(published: published, bytesRead: bytesRead, elapsed: Instant.now - startTime))
   }
 
   /// The line: "12,345 published, 4,321/s, 56 %, 3 s left".
@@ -233,8 +237,8 @@ struct PublishProgress {
 
   /// The summary: "published 100,000 tasks in 6.3 s (15,873/s)".
   func summary(published: Int) -> String {
-    let elapsed = Instant.now - started
+    let elapsed = Instant.now - startTime
     let rate = NumberFormat.grouped(Int(Double(published) / max(elapsed / .seconds(1), 0.001)))
-    return "published \(NumberFormat.tasks(published)) in \(elapsed.formatted) (\(rate)/s)"
+    return "published \(NumberFormat.taskCount(published)) in \(elapsed.formatted) (\(rate)/s)"
   }
 }

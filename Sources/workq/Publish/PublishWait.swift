@@ -23,18 +23,18 @@ struct PublishWait {
         report(event, tasks: tasks)
       }
     } catch {
-      BottomLine.end()
+      ProgressLine.remove()
       return failure(
         Failure(
           AMQPError(error.kind, operation: "wait for the tasks, which continue", detail: error.detail),
           at: location))
     }
     waiter.deleteQueueAndClose()
-    BottomLine.end()
+    ProgressLine.remove()
     let (tasks, queue) = (waiter.tasks, Quoted.shellWord(waiter.workQueue))
     if let signal = Signals.stopSignal {
       let rest =
-        "\(NumberFormat.tasks(tasks.pendingCount)) \(tasks.pendingCount == 1 ? "continues" : "continue") "
+        "\(NumberFormat.taskCount(tasks.pendingCount)) \(tasks.pendingCount == 1 ? "continues" : "continue") "
         + "(to see how many are waiting: workq status \(queue))"
       let place = refused.map { "\($0.message); \(location)" } ?? location
       Publish.terminate(bySignal: signal, at: place, summary: rest, output: output)
@@ -42,9 +42,10 @@ struct PublishWait {
     if output.isJSON { console.print([.event: "ended", .tasks: tasks.count, .done: tasks.doneCount]) }
     let elapsed = (Instant.now - startTime).formatted
     guard tasks.doneCount < tasks.count else {
-      if output.hasProgress {
+      if output.showsProgress {
         console.info(
-          "\(isBatch ? "all \(NumberFormat.tasks(tasks.count)) are" : "the task is") done, after \(elapsed)")
+          "\(isBatch ? "all \(NumberFormat.taskCount(tasks.count)) are" : "the task is") done, after \(elapsed)"
+        )
       }
       return refused
     }
@@ -62,12 +63,12 @@ struct PublishWait {
       let hint = isParked ? "; for details: workq failed\(waiter.involvesOtherQueues ? "" : " \(queue)")" : ""
       parts.append(
         isBatch
-          ? "\(NumberFormat.grouped(tasks.failedCount)) of \(NumberFormat.tasks(tasks.count)) failed: \(failures.failureSummary)\(hint)"
+          ? "\(NumberFormat.grouped(tasks.failedCount)) of \(NumberFormat.taskCount(tasks.count)) failed: \(failures.failureSummary)\(hint)"
           : "the task has failed: \(failures.firstError?.detail ?? "")\(hint)")
     }
     if tasks.pendingCount > 0 {
       parts.append(
-        "\(NumberFormat.tasks(tasks.pendingCount)) not done after \(elapsed) "
+        "\(NumberFormat.taskCount(tasks.pendingCount)) not done after \(elapsed) "
           + "(to see how many are waiting: workq status \(queue))")
     }
     let status = tasks.failedCount == waiter.lostCount ? ExitStatus.temporaryFailure : .tasksFailed
@@ -77,8 +78,8 @@ struct PublishWait {
   private func report(_ event: TaskWaiter.Event, tasks: AwaitedTasks) {
     switch event {
     case .tick:
-      if output.hasProgress {
-        BottomLine.draw(Self.progressText(for: tasks, elapsed: Instant.now - startTime))
+      if output.showsProgress {
+        ProgressLine.draw(Self.progressText(for: tasks, elapsed: Instant.now - startTime))
       }
     case .completed(let end):
       guard output.isJSON else { return }

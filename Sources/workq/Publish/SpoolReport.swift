@@ -28,7 +28,7 @@ struct SpoolReport {
   static func describeRejections(_ errors: [AMQPError]) -> String {
     var tally = PublishTally()
     for (index, error) in errors.enumerated() { tally.recordFailure(recordNumber: index + 1, error: error) }
-    return "the broker refused \(NumberFormat.tasks(errors.count)): \(tally.failureSummary)"
+    return "the broker refused \(NumberFormat.taskCount(errors.count)): \(tally.failureSummary)"
   }
 
   private func printReasonForKeepingTasks(_ error: AMQPError) {
@@ -50,7 +50,7 @@ struct SpoolReport {
     let directories = spool.quotedDirectories
     if let signal = Signals.stopSignal {
       let counts =
-        "\(NumberFormat.tasks(summary.publishedCount)) published; the others stay in \(directories)"
+        "\(NumberFormat.taskCount(summary.publishedCount)) published; the others stay in \(directories)"
       Publish.terminate(bySignal: signal, at: location, summary: counts, output: settings.output)
     }
     guard summary.lock == .acquired else {

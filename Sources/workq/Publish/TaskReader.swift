@@ -85,7 +85,8 @@ struct TaskReader: ~Copyable {
       case .record, .wouldBlock: return reading
       case .end, .unreadable:
         if recordNumber == 0, pendingBlankLines.count > 0, reading == .end, !isStopped {
-          console.note("no task published: the list is empty (to publish an empty task: workq publish '')")
+          console.terminalNote(
+            "no task published: the list is empty (to publish an empty task: workq publish '')")
         }
         pendingBlankLines.count = 0
         return reading
@@ -112,7 +113,7 @@ struct TaskReader: ~Copyable {
   private mutating func warnAboutEmptyLineOrCR(_ line: [UInt8]) {
     if line.isEmpty, !hasReportedEmptyRecord {
       hasReportedEmptyRecord = true
-      console.note(
+      console.terminalNote(
         "record \(recordNumber) is empty, and becomes an empty task (to remove empty lines: grep .)")
     }
     guard !hasReportedCR, !stripsTrailingCR,
@@ -131,11 +132,11 @@ struct TaskReader: ~Copyable {
 
   /// Says at the end of an input of one record what may separate the tasks there.
   private mutating func suggestDelimiterForSoleRecord() {
-    guard let record = soleRecord.take(), Console.errorIsTerminal else { return }
+    guard let record = soleRecord.take(), Console.stderrIsTerminal else { return }
     let areLines = inputSettings.delimiter == [UInt8(ascii: "\n")]
     let count = record.count { $0 == (areLines ? 0 : UInt8(ascii: "\n")) }
     guard count > 1 else { return }
-    console.note(
+    console.terminalNote(
       areLines
         ? "publishing a line with \(count) NUL bytes as one task (to split it there, use --null)"
         : "publishing \(count) lines as one task (for one task per line, use --lines)")

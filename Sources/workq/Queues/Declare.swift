@@ -131,8 +131,10 @@ struct Declare {
 
   private func report(_ status: Queue.Status, isNew: Bool, to console: Console) {
     console.print(
-      [.queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount, .created: isNew],
-      or: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) consumers")
+      json: [
+        .queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount, .created: isNew,
+      ],
+      orText: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) consumers")
   }
 }
 
@@ -199,7 +201,7 @@ extension Declare {
           details: "The exchange must exist. Can be repeated."
         ) { (settings, value) throws(UsageError) in
           guard let binding = Binding(argument: value) else {
-            throw UsageError("invalid binding '\(Quoted.plain(value))'", advice: "use EXCHANGE:KEY")
+            throw UsageError("invalid binding '\(Quoted.escaped(value))'", advice: "use EXCHANGE:KEY")
           }
           settings.declare.bindings.append(binding)
         },

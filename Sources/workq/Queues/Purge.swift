@@ -121,7 +121,8 @@ struct Purge {
       )
     }
     return purgeSettings.skipsConfirmation
-      || console.confirms(confirmationPrompt(for: queue, related: others, location: link.address.location))
+      || console.promptYesOrNo(
+        confirmationPrompt(for: queue, related: others, location: link.address.location))
   }
 
   private func purgeOrDelete(_ queue: QueueReading, on link: Connection, console: Console) throws {
@@ -160,7 +161,7 @@ struct Purge {
 
   private static func describe(_ queues: [QueueReading]) -> String {
     queues.map { queue in
-      let tasks = queue.status.map { NumberFormat.tasks($0.readyCount) }
+      let tasks = queue.status.map { NumberFormat.taskCount($0.readyCount) }
       return "'\(queue.member.name)' (\(tasks ?? "unavailable"))"
     }.joined(separator: ", ")
   }
@@ -195,7 +196,7 @@ struct Purge {
         "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)")
     }
     guard fleet.runningCount > 0 else { return }
-    let tasks = "\(NumberFormat.tasks(fleet.runningCount)) \(fleet.runningCount == 1 ? "runs" : "run")"
+    let tasks = "\(NumberFormat.taskCount(fleet.runningCount)) \(fleet.runningCount == 1 ? "runs" : "run")"
     throw Failure(
       .temporaryFailure,
       message: "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
@@ -240,8 +241,8 @@ struct Purge {
     let (name, isKnown) = (queue.member.name, queue.error == nil)
     let text = "\(removed) removed\(purgeSettings.deletesQueue ? ", deleted" : "")"
     console.print(
-      [.queue: name, .removed: isKnown ? removed : nil, .deleted: purgeSettings.deletesQueue],
-      or: "\(name): \(isKnown ? text : "deleted, with an unknown number of tasks")")
+      json: [.queue: name, .removed: isKnown ? removed : nil, .deleted: purgeSettings.deletesQueue],
+      orText: "\(name): \(isKnown ? text : "deleted, with an unknown number of tasks")")
   }
 }
 

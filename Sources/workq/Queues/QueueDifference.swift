@@ -42,7 +42,7 @@ struct QueueDifference: Equatable {
     {
       value = "'\(Self.optionValue(forMilliseconds: milliseconds))'"
     } else {
-      value = Quoted.plain(currentValue)
+      value = Quoted.escaped(currentValue)
     }
   }
 

@@ -13,7 +13,7 @@ extension Settings {
   var targetsAllQueues: Bool {
     selectsAllQueues
       || !hasExplicitQueue
-        && (control.workerFilter != nil || !hasScriptingOptions && Console.outputIsTerminal)
+        && (control.workerFilter != nil || !hasScriptingOptions && Console.stdoutIsTerminal)
   }
 
   private var hasScriptingOptions: Bool {
@@ -22,8 +22,9 @@ extension Settings {
 
   /// Says to a person whose output goes elsewhere that there are more queues.
   func printAllQueuesHint(to console: Console) {
-    guard !hasExplicitQueue, !targetsAllQueues, !hasScriptingOptions, Console.errorIsTerminal else { return }
-    console.note("showing only '\(ConnectionSettings.defaultQueue)' (to see all queues, use --all-queues)")
+    guard !hasExplicitQueue, !targetsAllQueues, !hasScriptingOptions, Console.stderrIsTerminal else { return }
+    console.terminalNote(
+      "showing only '\(ConnectionSettings.defaultQueue)' (to see all queues, use --all-queues)")
   }
 
   /// The work queues that are meant, with their waiting and failed queues: those that the list has, and those with usual

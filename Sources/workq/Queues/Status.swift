@@ -29,7 +29,7 @@ struct Status {
       }
       let names = try settings.workQueueNames()
       var (probe, nextList) = (QueueStatusReader(families: all), Instant.after(Self.registryRefreshInterval))
-      return try settings.watch(for: "status", every: interval, StatusScreen(interval: interval)) {
+      return try settings.watch(for: "status", every: interval, report: StatusScreen(interval: interval)) {
         (link) throws(AMQPError) in
         // Workers add queues to the list meanwhile.
         if nextList.hasPassed {
@@ -86,8 +86,8 @@ struct Status {
       return
     }
     let rows = readings.map { [$0.member.name] + $0.countCells }
-    Table.lines([["QUEUE", "WAITING", "CONSUMERS"]] + rows, right: 1..<3).forEach(console.print)
-    if Console.errorIsTerminal { console.info(StatusScreen.footnote) }
+    Table.lines([["QUEUE", "WAITING", "CONSUMERS"]] + rows, rightAligned: 1..<3).forEach(console.print)
+    if Console.stderrIsTerminal { console.info(StatusScreen.footnote) }
   }
 
   /// Fails when a queue is missing, cannot be counted or exceeds a limit.
@@ -127,14 +127,14 @@ struct Status {
 extension StatusScreen {
   func printReading(to console: Console) {
     for reading in readings {
-      let rate = histories[reading.member.name]?.rate
+      let rate = histories[reading.member.name]?.ratePerSecond
       if console.isJSON {
         var object = reading.json
         object[.changePerSecond] = rate.map { ($0 * 1000).rounded() / 1000 }
         console.print(object)
       } else {
         let cells = [WallClock.localTimeOfDay, reading.member.name] + reading.countCells
-        console.print((cells + [rate.map(NumberFormat.change) ?? "-"]).joined(separator: "  "))
+        console.print((cells + [rate.map(NumberFormat.signedRate) ?? "-"]).joined(separator: "  "))
       }
     }
   }
@@ -152,7 +152,7 @@ extension QueueReading {
       .waiting: status?.readyCount, .consumers: status?.consumerCount, .delaySeconds: member.delay,
       .error: error?.detail,
     ]
-    return object.withFormerNames(of: .status)
+    return object.addingLegacyKeys(of: .status)
   }
 }
 

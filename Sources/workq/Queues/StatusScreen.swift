@@ -10,18 +10,18 @@ struct StatusScreen: WatchReport {
   let interval: Duration
   var readings: [QueueReading] = []
   /// Those of the present queues, by their names.
-  var histories: [String: History] = [:]
+  var histories: [String: RateEstimator] = [:]
   /// Why the numbers are out of date.
-  var trouble: String?
+  var connectionWarning: String?
 
-  mutating func take(_ readings: [QueueReading], at time: Duration, from address: Address) {
+  mutating func record(_ readings: [QueueReading], at time: Duration, from address: Address) {
     (self.readings, location, timeText) = (readings, address.location, WallClock.localTimeOfDay)
     let former = histories
     histories = [:]
     for reading in readings {
       guard let status = reading.status else { continue }
-      histories[reading.member.name] = former[reading.member.name] ?? History()
-      histories[reading.member.name]?.add(status.readyCount, at: time)
+      histories[reading.member.name] = former[reading.member.name] ?? RateEstimator()
+      histories[reading.member.name]?.addSample(status.readyCount, at: time)
     }
   }
 
@@ -29,16 +29,18 @@ struct StatusScreen: WatchReport {
     guard !location.isEmpty else { return [] }
     // The counts keep their places in a narrow terminal.
     let table = readings.map { reading in
-      [Self.rowLabel(for: reading).shortened(to: max(12, columns - 32))] + countCells(for: reading)
+      [Self.rowLabel(for: reading).ellipsizedInMiddle(toWidth: max(12, columns - 32))]
+        + countCells(for: reading)
     }
-    return ScreenLine.screen(
-      "\(location)  \(timeText), every \(interval.formatted), Ctrl-C ends",
-      Table.lines([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + table, right: 1..<4), notes: notes(),
+    return ScreenLine.layOutScreen(
+      title: "\(location)  \(timeText), every \(interval.formatted), Ctrl-C ends",
+      table: Table.lines([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + table, rightAligned: 1..<4),
+      notes: notes(),
       footer: [Self.footnote], columns: columns, rows: rows)
   }
 
   private func notes() -> [String] {
-    var notes = trouble.map { [$0] } ?? []
+    var notes = connectionWarning.map { [$0] } ?? []
     for reading in readings {
       if let error = reading.error { notes.append("\(reading.member.name): \(error.detail)") }
       guard let status = reading.status else { continue }
@@ -68,7 +70,7 @@ struct StatusScreen: WatchReport {
 
   private func countCells(for reading: QueueReading) -> [String] {
     guard let status = reading.status else { return [reading.isMissing ? "missing" : "unknown", "", ""] }
-    let rate = histories[reading.member.name]?.rate.map(NumberFormat.change) ?? ""
+    let rate = histories[reading.member.name]?.ratePerSecond.map(NumberFormat.signedRate) ?? ""
     let consumers = reading.member.role == .work || status.consumerCount > 0 ? "\(status.consumerCount)" : ""
     return [NumberFormat.grouped(status.readyCount), rate, consumers]
   }

@@ -8,9 +8,9 @@ struct Failed {
 
   func run() throws {
     // A slow reader, such as less(1), must not delay the requeue of the tasks.
-    var held = output.console.holding()
-    try settings.withConnection(for: "failed", isRepeatable: !held.hasWrittenHeld) { link, console in
-      held = console.holding()
+    var held = output.console.buffered()
+    try settings.withConnection(for: "failed", isRepeatable: !held.hasFlushed) { link, console in
+      held = console.buffered()
       let families = try settings.discoverFamilies(on: link, console: console).map {
         $0.filtered(byRoles: .work, .retry, .failed)
       }
@@ -40,7 +40,7 @@ struct Failed {
           families.compactMap { family in summaries[family.workQueue].map { (family.workQueue, $0) } },
           to: held)
       }
-      held.showHeld()
+      held.flush()
       let others = try parked.isEmpty && failure == nil ? noWorkerHint(for: families, on: link) : ""
       if failure == nil || !parked.isEmpty {
         console.info(retryAdvice(for: families, parkedCounts: parked, retryCount: retries) + others)
@@ -82,7 +82,7 @@ struct Failed {
     }
     if others > 0, !settings.targetsAllQueues {
       output.console.info(
-        "'\(member.name)' also has \(NumberFormat.tasks(others)) from other queues"
+        "'\(member.name)' also has \(NumberFormat.taskCount(others)) from other queues"
       )
     }
     return seen
@@ -95,7 +95,7 @@ struct Failed {
           console.print)
       }
     } else {
-      FailureSummary.lines(summaries, showsQueues: settings.targetsAllQueues, width: Terminal.width)
+      FailureSummary.lines(summaries, showsQueues: settings.targetsAllQueues, width: Terminal.stdoutWidth)
         .forEach(console.print)
     }
   }
@@ -107,7 +107,7 @@ struct Failed {
       status.consumerCount == 0
     else { return "" }
     return
-      "; '\(status.name)' has no worker, and \(NumberFormat.tasks(status.readyCount)) waiting, perhaps for a retry "
+      "; '\(status.name)' has no worker, and \(NumberFormat.taskCount(status.readyCount)) waiting, perhaps for a retry "
       + "(to see them: workq peek \(Quoted.shellWord(status.name)))"
   }
 
@@ -124,10 +124,10 @@ struct Failed {
     if count > 0 {
       let places = parked.keys.sorted().map { "'\($0)'" }
       parts.append(
-        "\(NumberFormat.tasks(count)) parked in "
+        "\(NumberFormat.taskCount(count)) parked in "
           + (places.count > 3 ? "\(places.count) queues" : places.joined(separator: ", ")))
     }
-    if retries > 0 { parts.append("\(NumberFormat.tasks(retries)) waiting for a retry") }
+    if retries > 0 { parts.append("\(NumberFormat.taskCount(retries)) waiting for a retry") }
     var command = ["workq", "retry"]
     if settings.targetsAllQueues {
       command.append("--all-queues")
@@ -148,7 +148,7 @@ enum ReplacementReport {
   static func report(_ result: QueueBrowser.Summary, queue: String, to console: Console) {
     if result.replacedCount > 0 {
       let note =
-        "replaced \(NumberFormat.tasks(result.replacedCount)) with copies at the end of '\(queue)', so that its "
+        "replaced \(NumberFormat.taskCount(result.replacedCount)) with copies at the end of '\(queue)', so that its "
         + "delivery limit does not drop any"
       if result.keepsOrder { console.debug(note) } else { console.info(note) }
     }
@@ -176,7 +176,7 @@ extension FailureSummary {
     for (queue, summary) in summaries {
       for group in summary.groups {
         rows.append([
-          Quoted.plain(queue), NumberFormat.grouped(group.taskCount), reasonText(of: group),
+          Quoted.escaped(queue), NumberFormat.grouped(group.taskCount), reasonText(of: group),
           group.firstFailureTime.map(PeekReport.formattedDate) ?? "-",
           group.lastFailureTime.map(PeekReport.formattedDate) ?? "-",
         ])
@@ -184,24 +184,25 @@ extension FailureSummary {
       }
       guard summary.ungroupedCount > 0 else { continue }
       rows.append([
-        Quoted.plain(queue), NumberFormat.grouped(summary.ungroupedCount), otherReasonsLabel, "-", "-",
+        Quoted.escaped(queue), NumberFormat.grouped(summary.ungroupedCount), otherReasonsLabel, "-", "-",
       ])
       samples.append("")
     }
     guard rows.count > 1 else { return [] }
     if !showsQueues { rows = rows.map { Array($0.dropFirst()) } }
     let count = showsQueues ? 1 : 0
-    var table = Table.lines(rows, right: count..<count + 1)
-    if let width, table.contains(where: { $0.width > width }) {
-      table = Table.lines(rows.map { $0.dropLast(2) + $0.suffix(1) }, right: count..<count + 1)
+    var table = Table.lines(rows, rightAligned: count..<count + 1)
+    if let width, table.contains(where: { $0.displayWidth > width }) {
+      table = Table.lines(rows.map { $0.dropLast(2) + $0.suffix(1) }, rightAligned: count..<count + 1)
     }
-    let indent = String(repeating: " ", count: showsQueues ? 2 : (rows.map { $0[0].width }.max() ?? 0) + 2)
+    let indent = String(
+      repeating: " ", count: showsQueues ? 2 : (rows.map { $0[0].displayWidth }.max() ?? 0) + 2)
     let lines = zip(table, samples).flatMap { $1.isEmpty ? [$0] : [$0, indent + $1] }
-    return lines.map { $0.clipped(to: width) }
+    return lines.map { $0.ellipsizedAtEnd(toWidth: width) }
   }
 
   static func reasonText(of group: Group) -> String {
-    (group.failure.reason.map(Quoted.plain) ?? noReasonLabel)
+    (group.failure.reason.map(Quoted.escaped) ?? noReasonLabel)
       + (group.queue.delay.map { " (retry within \($0.formatted))" } ?? "")
   }
 
@@ -230,7 +231,7 @@ extension FailureSummary {
       .messageID: properties.messageID, .attempt: LastFailure(headers: properties.headers).attemptCount,
       .stderr: properties.headers?[TaskHeaders.stderr]?.scalarText,
     ]
-    object.set(task.message.body, .body, orBase64: .bodyBase64)
+    object.setBytes(task.message.body, textKey: .body, base64Key: .bodyBase64)
     return object
   }
 }

@@ -16,9 +16,9 @@ struct Peek {
   func run() throws {
     guard let queue = try settings.resolveQueueNames().first else { return }
     // A slow reader, such as less(1), must not delay the requeue of the tasks.
-    var held = settings.output.console.holding()
-    try settings.withConnection(for: "peek", isRepeatable: !held.hasWrittenHeld) { link, console in
-      held = console.holding()
+    var held = settings.output.console.buffered()
+    try settings.withConnection(for: "peek", isRepeatable: !held.hasFlushed) { link, console in
+      held = console.buffered()
       let options = QueueBrowser.Options(
         from: queue, maxVisitCount: peekSettings.isRaw ? 1 : peekSettings.maxCount)
       var (shown, rawBody) = (0, [UInt8]?.none)
@@ -31,7 +31,7 @@ struct Peek {
         }
       }
       ReplacementReport.report(result, queue: queue, to: console)
-      held.showHeld()
+      held.flush()
       if peekSettings.isRaw {
         guard let rawBody else {
           throw Failure(.temporaryFailure, message: "\(link.address.location): no task waits in '\(queue)'")

@@ -20,7 +20,7 @@ enum PeekReport {
     let (before, after) = (
       propertyRows(of: task) + deaths + failureRows(of: task),
       headerRows(of: task, omittingDeathHeaders: !deaths.isEmpty)
-        + [("body", Quoted.beginning(of: task.message.body, most: maxDisplayedBytes))]
+        + [("body", Quoted.truncated(task.message.body, maxBytes: maxDisplayedBytes))]
     )
     let width = (before + after).map(\.0.count).max() ?? 0
     let heading = "[\(number)]\(task.isRedelivered ? " redelivered" : "")"
@@ -34,7 +34,7 @@ enum PeekReport {
     let text = truncated(value.text ?? value.description).split(
       omittingEmptySubsequences: false, whereSeparator: \.isNewline)
     let lines = text.last == "" ? text.dropLast() : text[...]
-    return ["  stderr"] + lines.map { $0.isEmpty ? "" : "    \(Quoted.plain(String($0)))" }
+    return ["  stderr"] + lines.map { $0.isEmpty ? "" : "    \(Quoted.escaped(String($0)))" }
   }
 
   /// Why the broker dead-lettered the task, the last event first.
@@ -43,7 +43,7 @@ enum PeekReport {
       let count = death.count == 1 ? "" : ", \(death.count) times"
       let first =
         death.firstTime.map { "\(death.count == 1 ? ", " : ", first at ")\(formattedDate($0))" } ?? ""
-      return ("dead-lettered", "\(Quoted.plain(death.explanation))\(count)\(first)")
+      return ("dead-lettered", "\(Quoted.escaped(death.explanation))\(count)\(first)")
     }
   }
 
@@ -60,7 +60,7 @@ enum PeekReport {
       ("published", properties.timestamp.map(formattedDate)),
       ("delivery mode", properties.deliveryMode.map { $0 == .persistent ? "persistent" : "transient" }),
     ]
-    return texts.compactMap { name, text in text.map { (name, Quoted.plain($0)) } }
+    return texts.compactMap { name, text in text.map { (name, Quoted.escaped($0)) } }
   }
 
   private static func failureRows(of task: Delivery) -> [(String, String)] {
@@ -76,19 +76,19 @@ enum PeekReport {
         entry.name == "x-death" || entry.name.wholeMatch(of: #/x-(first|last)-death-.*/#) != nil
       return entry.name != TaskHeaders.stderr && !(hasDeaths && isOfDeaths)
         && !labelledHeaders.contains { $0.0 == entry.name }
-    }.map { ("header \(Quoted.plain($0.name))", Self.text(of: $0.value)) }
+    }.map { ("header \(Quoted.escaped($0.name))", Self.text(of: $0.value)) }
   }
 
   private static func text(of value: FieldValue) -> String {
     guard case .timestamp(let seconds) = value else {
-      return Quoted.plain(truncated(value.description))
+      return Quoted.escaped(truncated(value.description))
     }
     return formattedDate(seconds)
   }
 
   /// A long text is cut, as a body is.
   private static func truncated(_ text: String) -> String {
-    Quoted.beginning(of: Array(text.utf8), most: maxDisplayedBytes) { String(decoding: $0, as: UTF8.self) }
+    Quoted.truncated(Array(text.utf8), maxBytes: maxDisplayedBytes) { String(decoding: $0, as: UTF8.self) }
   }
 
   /// A time as ISO 8601.
@@ -117,7 +117,7 @@ enum PeekReport {
       guard let key = JSONKey(rawValue: property.fieldName) else { continue }
       object[key] = properties[property].map { JSONValue($0) }
     }
-    object.set(task.message.body, .body, orBase64: .bodyBase64)
+    object.setBytes(task.message.body, textKey: .body, base64Key: .bodyBase64)
     return object
   }
 
@@ -129,6 +129,6 @@ enum PeekReport {
       .attempt: headers?[TaskHeaders.attempts]?.scalarText.flatMap { Int64($0) },
       .error: headers?[TaskHeaders.reason]?.scalarText,
     ]
-    return object.withFormerNames(of: .peek)
+    return object.addingLegacyKeys(of: .peek)
   }
 }

@@ -13,7 +13,7 @@ struct TaskLineFormatter {
   private var idWidth: Int { width ?? .max < 80 ? 9 : 36 }
 
   /// `width` is that of the terminal, nil without one; `now` is in seconds since 1970.
-  init(width: Int? = Terminal.width, now: Int = WallClock.secondsSince1970) {
+  init(width: Int? = Terminal.stdoutWidth, now: Int = WallClock.secondsSince1970) {
     (self.width, self.now) = (width, now)
   }
 
@@ -32,7 +32,7 @@ struct TaskLineFormatter {
 
   /// At a terminal, all columns must fit; elsewhere the text is in full.
   private func shortened(_ text: String?, to columnWidth: Int) -> String {
-    (text.map(Quoted.plain) ?? "-").shortened(to: width == nil ? .max : columnWidth)
+    (text.map(Quoted.escaped) ?? "-").ellipsizedInMiddle(toWidth: width == nil ? .max : columnWidth)
   }
 
   private func line(
@@ -42,7 +42,7 @@ struct TaskLineFormatter {
     if width ?? .max >= 50 { cells.append(age.paddedLeft(to: 7)) }
     if width ?? .max >= 100 { cells.append(attempts.paddedLeft(to: "ATTEMPTS".count)) }
     cells += [reason.padded(to: Self.reasonWidth), body]
-    return cells.joined(separator: "  ").clipped(to: width)
+    return cells.joined(separator: "  ").ellipsizedAtEnd(toWidth: width)
   }
 
   /// For `failed` and `peek`.
@@ -60,7 +60,7 @@ struct TaskLineFormatter {
   static func preview(of task: Delivery) -> String {
     let body = quotedPrefix(of: task.message.body)
     return TaskHeaders.lastStderrLine(in: task.message.properties.headers).map {
-      "\(body): \(Quoted.plain(String($0)))"
+      "\(body): \(Quoted.escaped(String($0)))"
     } ?? body
   }
 
@@ -80,7 +80,7 @@ struct TaskLineFormatter {
   /// The body's first 40 characters as the task's name, without a newline at the end.
   static func displayName(forBody body: [UInt8]) -> String {
     let body = body.last == UInt8(ascii: "\n") ? Array(body.dropLast()) : body
-    return body.isEmpty ? "(empty)" : prefix(of: body, formattedBy: Quoted.plain)
+    return body.isEmpty ? "(empty)" : prefix(of: body, formattedBy: Quoted.escaped)
   }
 
   /// The first 40 characters in this form, or as many bytes if the body is not UTF-8.

@@ -16,7 +16,7 @@ enum NumberFormat {
   }
 
   /// "1 task", "1,204 tasks".
-  static func tasks(_ count: some BinaryInteger) -> String {
+  static func taskCount(_ count: some BinaryInteger) -> String {
     count == 1 ? "1 task" : "\(grouped(count)) tasks"
   }
 
@@ -27,7 +27,7 @@ enum NumberFormat {
   }
 
   /// A rate of change: "+40/s", "-1.5/s", "0/s".
-  static func change(_ perSecond: Double) -> String {
+  static func signedRate(_ perSecond: Double) -> String {
     let text = rate(perSecond)
     return text == "0/s" ? text : (perSecond < 0 ? "-" : "+") + text
   }
@@ -59,7 +59,7 @@ extension FieldValue {
   /// The value for messages: as a user would type it, if possible.
   var description: String {
     switch self {
-    case .decimal(let scale, let it): Self.decimal(it, scale: scale)
+    case .decimal(let scale, let it): Self.decimalText(it, scale: scale)
     case .octets(let it), .bytes(let it): Quoted.bytes(it)
     case .array(let it): "[\(it.map(\.description).joined(separator: ", "))]"
     case .table(let it):

@@ -17,8 +17,8 @@ enum Quoted {
   }
 
   /// The first bytes of a long body in this form, and its length.
-  static func beginning(
-    of body: [UInt8], most: Int = 100, as form: ([UInt8]) -> String = Quoted.bytes
+  static func truncated(
+    _ body: [UInt8], maxBytes most: Int = 100, format form: ([UInt8]) -> String = Quoted.bytes
   ) -> String {
     guard body.count > most else { return form(body) }
     let beginning = PeekReport.droppingIncompleteCharacter(body.prefix(most))
@@ -26,9 +26,9 @@ enum Quoted {
   }
 
   /// Text with control characters escaped.
-  static func plain(_ text: String) -> String {
+  static func escaped(_ text: String) -> String {
     guard !text.unicodeScalars.allSatisfy(isPrintable) else { return text }
-    return text.escapingScalars { isPrintable($0) ? nil : escape($0) }
+    return text.escapingScalars { isPrintable($0) ? nil : escapeSequence(for: $0) }
   }
 
   /// `text`, quoted for a shell if necessary.
@@ -47,12 +47,12 @@ enum Quoted {
     let mark: Unicode.Scalar = scalars.contains("'") && !scalars.contains("\"") ? "\"" : "'"
     let escaped = text.escapingScalars { scalar in
       if scalar == mark || scalar == "\\" { return "\\\(scalar)" }
-      return mustEscape(scalar) ? escape(scalar) : nil
+      return mustEscape(scalar) ? escapeSequence(for: scalar) : nil
     }
     return "\(mark)\(escaped)\(mark)"
   }
 
-  private static func escape(_ scalar: Unicode.Scalar) -> String {
+  private static func escapeSequence(for scalar: Unicode.Scalar) -> String {
     let (letter, width): (String, Int)
     let value = scalar.escapedOctet.map(UInt32.init) ?? scalar.value
     switch value {

@@ -62,7 +62,7 @@ enum StandardStreams {
         RecordReader.wait(for: descriptor, until: noticeAt)
         if noticeAt.hasPassed {
           noticeAt = .never
-          console.note("reading the task from stdin")
+          console.terminalNote("reading the task from stdin")
         }
       case .end: return []
       }

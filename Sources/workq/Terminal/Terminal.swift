@@ -3,7 +3,7 @@ internal import Glibc
 /// The size of a terminal.
 enum Terminal {
   /// The width of the terminal on stdout, in characters; nil without one.
-  static var width: Int? { Console.outputIsTerminal ? size(of: STDOUT_FILENO).columns : nil }
+  static var stdoutWidth: Int? { Console.stdoutIsTerminal ? size(of: STDOUT_FILENO).columns : nil }
 
   /// The width and height of the terminal on a descriptor, in characters.
   static func size(of descriptor: Int32) -> (columns: Int, rows: Int) {
@@ -13,7 +13,7 @@ enum Terminal {
   /// Whether a person may see colours there, and a line that changes.
   ///
   /// A container's terminal that nobody looks at has no size: what is written there goes to a log.
-  static func isSeen(_ descriptor: Int32) -> Bool { knownSize(of: descriptor) != nil }
+  static func hasWindowSize(_ descriptor: Int32) -> Bool { knownSize(of: descriptor) != nil }
 
   private static func knownSize(of descriptor: Int32) -> (columns: Int, rows: Int)? {
     var size = winsize()

@@ -7,9 +7,9 @@ internal import WorkQueue
 protocol WatchReport<Reading> {
   associatedtype Reading
   /// Why it is out of date.
-  var trouble: String? { get set }
+  var connectionWarning: String? { get set }
   /// Takes a reading; `time` is since the start.
-  mutating func take(_ reading: Reading, at time: Duration, from address: Address)
+  mutating func record(_ reading: Reading, at time: Duration, from address: Address)
   /// Prints the last reading, where there is no screen.
   func printReading(to console: Console)
   /// The screen; no line is wider than `columns`, and there are at most `rows`.
@@ -31,27 +31,28 @@ extension Settings {
 
   /// Looks again and again, and shows it, until a signal ends that.
   func watch<Reading>(
-    for purpose: String, every interval: Duration, _ report: some WatchReport<Reading>,
-    look: @escaping (inout Connection) throws(AMQPError) -> Reading
+    for purpose: String, every interval: Duration, report: some WatchReport<Reading>,
+    poll look: @escaping (inout Connection) throws(AMQPError) -> Reading
   ) throws {
     var report = report
     let (console, terminal) = (output.console, WatchTerminal(output.console))
     let brokers = try connection.resolveBrokers(console: console)
-    defer { terminal.exit() }
+    defer { terminal.leaveAlternateScreen() }
     try withBrokerLocationInErrors(brokers) {
       var watch = PeriodicMonitor(
         every: interval, on: brokers, options: connection.connectionOptions(for: purpose, console: console),
         read: look
       ) { event in
         switch event {
-        case .started: terminal.enter()
+        case .started: terminal.enterAlternateScreen()
         case .reading(let reading, let time, let address):
-          report.trouble = nil
-          report.take(reading, at: time, from: address)
-          if !terminal.isScreen { report.printReading(to: console) }
-        case .connectionLost(let error, let retry): report.trouble = terminal.lost(error, retry)
+          report.connectionWarning = nil
+          report.record(reading, at: time, from: address)
+          if !terminal.usesAlternateScreen { report.printReading(to: console) }
+        case .connectionLost(let error, let retry):
+          report.connectionWarning = terminal.reportDisconnect(error, retryDelay: retry)
         case .resized: break
-        case .suspended: return terminal.exit()
+        case .suspended: return terminal.leaveAlternateScreen()
         }
         terminal.draw(report.lines)
       }
@@ -74,8 +75,8 @@ struct ScreenLine: Equatable {
   /// A screen of these parts.
   ///
   /// Omitted first is the footer, then blank lines, then all notes but one, then lines of the table.
-  static func screen(
-    _ title: String, _ table: [String], notes: [String], footer: [String] = [], columns: Int, rows: Int
+  static func layOutScreen(
+    title: String, table: [String], notes: [String], footer: [String] = [], columns: Int, rows: Int
   ) -> [ScreenLine] {
     var (table, notes, footer, blank) = (table, notes, footer, [ScreenLine(text: "")])
     if 1 + table.count + notes.count + footer.count > rows - 3 { footer = [] }
@@ -89,36 +90,38 @@ struct ScreenLine: Equatable {
     var all = [ScreenLine(text: title, style: .title)] + blank + table.map { ScreenLine(text: $0) }
     if !notes.isEmpty { all += blank + notes.map { ScreenLine(text: $0, style: .warning) } }
     if !footer.isEmpty { all += blank + footer.map { ScreenLine(text: $0) } }
-    return all.prefix(max(rows, 0)).map { ScreenLine(text: $0.text.cut(to: columns), style: $0.style) }
+    return all.prefix(max(rows, 0)).map {
+      ScreenLine(text: $0.text.prefix(fittingWidth: columns), style: $0.style)
+    }
   }
 }
 
 /// Where `--watch` shows what it sees: a screen of its own at a terminal, else lines.
 private final class WatchTerminal {
   private let console: Console
-  let isScreen: Bool
-  private var isShown = false
+  let usesAlternateScreen: Bool
+  private var isOnAlternateScreen = false
 
   init(_ console: Console) {
     self.console = console
-    isScreen = Console.outputIsScreen && !console.isJSON
+    usesAlternateScreen = Console.stdoutSupportsRedraw && !console.isJSON
   }
 
   /// Switches to xterm's alternate screen, without a cursor.
-  func enter() {
-    isShown = isScreen
-    if isShown { write("\u{1b}[?1049h\u{1b}[?25l\u{1b}[H\u{1b}[2J") }
+  func enterAlternateScreen() {
+    isOnAlternateScreen = usesAlternateScreen
+    if isOnAlternateScreen { write("\u{1b}[?1049h\u{1b}[?25l\u{1b}[H\u{1b}[2J") }
   }
 
   /// Switches back to the normal screen.
-  func exit() {
-    if isShown { write("\u{1b}[?25h\u{1b}[?1049l") }
-    isShown = false
+  func leaveAlternateScreen() {
+    if isOnAlternateScreen { write("\u{1b}[?25h\u{1b}[?1049l") }
+    isOnAlternateScreen = false
   }
 
   /// Draws what a function makes for a number of columns and rows over the old contents: a cleared screen would flicker.
   func draw(_ lines: (_ columns: Int, _ rows: Int) -> [ScreenLine]) {
-    guard isShown else { return }
+    guard isOnAlternateScreen else { return }
     let (columns, rows) = Terminal.size(of: STDOUT_FILENO)
     let shown = lines(columns, rows).map { "\(styled($0))\u{1b}[K" }
     write("\u{1b}[H" + shown.joined(separator: "\r\n") + "\u{1b}[J")
@@ -138,9 +141,9 @@ private final class WatchTerminal {
   /// Reports a lost connection, unless there is a screen.
   ///
   /// - Returns: what the screen says of it.
-  func lost(_ error: AMQPError, _ retry: Duration) -> String {
+  func reportDisconnect(_ error: AMQPError, retryDelay retry: Duration) -> String {
     let trouble = "connection lost: \(error.detail); reconnecting in \(retry.formatted)"
-    guard !isScreen else { return trouble }
+    guard !usesAlternateScreen else { return trouble }
     console.warning(trouble)
     if console.isJSON {
       console.print([

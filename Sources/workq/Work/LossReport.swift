@@ -9,7 +9,7 @@ final class LossReport {
   private let runsShellLines: Bool
   private var hasReportedBackgroundProcesses: Bool = false
   /// The queue for which an output was last dropped.
-  private var lastUnreachableQueue: String?
+  private var lastUndeliverableQueue: String?
 
   init(runsShellLines: Bool) { self.runsShellLines = runsShellLines }
 
@@ -20,7 +20,7 @@ final class LossReport {
     switch event {
     case .queueVanished(let queue, let tasks):
       return
-        "queue '\(queue)' has vanished, and had \(NumberFormat.tasks(tasks)) when last counted: somebody "
+        "queue '\(queue)' has vanished, and had \(NumberFormat.taskCount(tasks)) when last counted: somebody "
         + "deleted it, or the broker did while it was unused (declare it without --expires and --auto-delete)"
     case .killedBackgroundProcesses(let job):
       guard !hasReportedBackgroundProcesses else { return nil }
@@ -30,18 +30,18 @@ final class LossReport {
       return "\(subject)killed a background process that the command had left running (to wait for such "
         + "processes, end the command with 'wait'\(shellHint))"
     case .outputUndeliverable(let job, let queue, let reason, let isMissing):
-      guard queue != lastUnreachableQueue else { return nil }
-      lastUnreachableQueue = queue
+      guard queue != lastUndeliverableQueue else { return nil }
+      lastUndeliverableQueue = queue
       let cure =
         isMissing ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
-      return Self.undeliveredOutput(of: job, to: queue, reason: reason) + cure
+      return Self.undeliveredOutputMessage(for: job, queue: queue, reason: reason) + cure
     default:
       return nil
     }
   }
 
   /// Says that the output of a task could not be published to its reply queue or to the queue of `--then`.
-  static func undeliveredOutput(of job: HeldTask, to queue: String, reason: String) -> String {
+  static func undeliveredOutputMessage(for job: HeldTask, queue: String, reason: String) -> String {
     "cannot send the output of task \(job.number) to queue '\(queue)': \(reason)"
   }
 }

@@ -6,17 +6,17 @@ internal import WorkQueue
 /// from the event loop.
 ///
 /// It never waits for systemd: what the socket does not accept is dropped, and repeated by the next report.
-final class SystemdNotifier: WorkerListener {
+final class SystemdNotifier: WorkerObserver {
   /// Longer than an attempt to connect takes.
-  private static let attemptTime = Duration.seconds(60)
+  private static let connectAllowance = Duration.seconds(60)
 
   private let descriptor: Int32
   /// How often the worker must report its state.
-  let interval: Duration
+  let progressInterval: Duration
   private let hasWatchdog: Bool
-  private var status = ""
+  private var lastSentStatus = ""
   /// When to ask for more time to start; `never` once the worker is ready.
-  private var nextExtension = Instant.after(.seconds(1))
+  private var nextTimeoutExtensionTime = Instant.after(.seconds(1))
 
   /// - Returns: nil without a service manager.
   init?() {
@@ -28,42 +28,42 @@ final class SystemdNotifier: WorkerListener {
     let isForUs = Environment["WATCHDOG_PID"].map { $0 == "\(getpid())" } ?? true
     let watchdog = isForUs ? Environment["WATCHDOG_USEC"].flatMap { Int64($0) } : nil
     hasWatchdog = watchdog != nil
-    interval = min(.seconds(1), watchdog.map { .microseconds($0) / 2 } ?? .seconds(1))
+    progressInterval = min(.seconds(1), watchdog.map { .microseconds($0) / 2 } ?? .seconds(1))
   }
 
-  func report(_ event: WorkerEvent) {
+  func handle(_ event: WorkerEvent) {
     switch event {
     case .consuming:
-      nextExtension = .never
+      nextTimeoutExtensionTime = .never
       send("READY=1")
     // A start that waits for the broker takes longer than systemd's start timeout.
-    case .unreachable(_, let retry?) where nextExtension != .never: extendStart(by: retry)
-    case .flushPoint where nextExtension.hasPassed: extendStart(by: .zero)
-    case .progress(let state): report(state)
+    case .unreachable(_, let retry?) where nextTimeoutExtensionTime != .never: extendStartTimeout(by: retry)
+    case .flushPoint where nextTimeoutExtensionTime.hasPassed: extendStartTimeout(by: .zero)
+    case .progress(let state): sendStatusAndWatchdog(state)
     // systemd kills the worker some time after this: one that stops by itself finishes its tasks first.
     case .stopping(.signal, _, _): send("STOPPING=1")
     default: break
     }
   }
 
-  private func extendStart(by delay: Duration) {
-    nextExtension = .after(.seconds(1))
-    send("EXTEND_TIMEOUT_USEC=\((delay + Self.attemptTime).milliseconds * 1000)")
+  private func extendStartTimeout(by delay: Duration) {
+    nextTimeoutExtensionTime = .after(.seconds(1))
+    send("EXTEND_TIMEOUT_USEC=\((delay + Self.connectAllowance).milliseconds * 1000)")
   }
 
-  private func report(_ state: WorkerState) {
+  private func sendStatusAndWatchdog(_ state: WorkerState) {
     var lines = hasWatchdog ? ["WATCHDOG=1"] : []
-    let status = Self.status(state)
-    if status != self.status { lines.append("STATUS=\(status)") }
-    self.status = status
+    let status = Self.statusText(for: state)
+    if status != self.lastSentStatus { lines.append("STATUS=\(status)") }
+    self.lastSentStatus = status
     if !lines.isEmpty { send(lines.joined(separator: "\n")) }
   }
 
   /// "connected to mq1:5672/, 1 running, 120 done, 2 parked; [123] resize cat.jpg for 5 min".
-  static func status(_ state: WorkerState) -> String {
-    let tasks = state.oldestRunningTasks.prefix(3).map { "\($0.title) for \($0.time.formatted)" }
+  static func statusText(for state: WorkerState) -> String {
+    let tasks = state.oldestRunningTasks.prefix(3).map { "\($0.title) for \($0.elapsedTime.formatted)" }
     let oldest = tasks.isEmpty ? "" : "; \(tasks.joined(separator: ", "))"
-    return "\(state.place), \(state.tasks)\(oldest)"
+    return "\(state.connectionSummary), \(state.taskSummary)\(oldest)"
   }
 
   /// Connects to a socket in the file system, or with "@" to an abstract one.

@@ -42,7 +42,7 @@ extension Work {
         if let warning = OptionalValueAdvice.warningAboutResident(settings) {
           settings.warnings.append(warning)
         }
-        settings.notes += CommandAdvice.notes(for: settings)
+        settings.terminalNotes += CommandAdvice.notes(for: settings)
       },
       run: { try Work(settings: $0).run() })
   }
@@ -107,7 +107,7 @@ extension Work {
             !statuses.contains(nil)
           else {
             throw UsageError(
-              "invalid value '\(Quoted.plain(value))'",
+              "invalid value '\(Quoted.escaped(value))'",
               advice: "use STATUS=ack, retry, requeue, park or drop, with a STATUS from 0 to 255")
           }
           for case .some(let status) in statuses {

@@ -3,8 +3,8 @@ internal import WorkQueue
 
 extension WorkReport {
   /// An event as an object; nil if it has no JSON event.
-  func object(_ event: WorkerEvent) -> JSONObject? {
-    guard var object = keys(event) else { return nil }
+  func jsonObject(for event: WorkerEvent) -> JSONObject? {
+    guard var object = eventFields(for: event) else { return nil }
     object[.time] = WallClock.iso8601
     // The first one if it is about all.
     object[.queue] = object[.queue] ?? options.queues[0]
@@ -12,35 +12,37 @@ extension WorkReport {
   }
 
   /// An event about a task; one that was not run has no number.
-  private func about(_ job: HeldTask, _ keys: JSONObject) -> JSONObject {
+  private func taskFields(of job: HeldTask, merging keys: JSONObject) -> JSONObject {
     var object = keys
     object[.queue] = job.queue.name
     if job.number > 0 { object[.task] = job.number }
     return object
   }
 
-  private func keys(_ event: WorkerEvent) -> JSONObject? {
+  private func eventFields(for event: WorkerEvent) -> JSONObject? {
     switch event {
-    case .attemptStarted(let job): about(job, started(job))
-    case .attemptEnded(let job, let end): about(job, ended(job, end))
-    case .reattached(let job, _): about(job, [.event: "joined", .messageID: job.messageID])
-    case .possibleDuplicate(let job): about(job, [.event: "duplicated"])
+    case .attemptStarted(let job): taskFields(of: job, merging: startFields(for: job))
+    case .attemptEnded(let job, let end): taskFields(of: job, merging: resultFields(for: job, result: end))
+    case .reattached(let job, _): taskFields(of: job, merging: [.event: "joined", .messageID: job.messageID])
+    case .possibleDuplicate(let job): taskFields(of: job, merging: [.event: "duplicated"])
     case .replaced(let job, _): [.event: "replaced", .queue: job.queue.name]
-    case .replacementFailed(let job, let reason): about(job, [.event: "not_replaced", .error: reason])
-    case .unpublishable(let job, let reason): about(job, [.event: "unpublishable", .error: reason])
+    case .replacementFailed(let job, let reason):
+      taskFields(of: job, merging: [.event: "not_replaced", .error: reason])
+    case .unpublishable(let job, let reason):
+      taskFields(of: job, merging: [.event: "unpublishable", .error: reason])
     case .outputUndeliverable(let job, let queue, let reason, _):
-      about(job, [.event: "unanswered", .to: queue, .error: reason])
+      taskFields(of: job, merging: [.event: "unanswered", .to: queue, .error: reason])
     case .commandStopped(let job, let signal):
-      about(job, [.event: "command_stopped", .signal: signal, .messageID: job.messageID])
+      taskFields(of: job, merging: [.event: "command_stopped", .signal: signal, .messageID: job.messageID])
     case .unstoppable(let pid): [.event: "unstoppable", .pid: pid]
     case .killedBackgroundProcesses(let job?):
-      about(job, [.event: "background_killed", .messageID: job.messageID])
+      taskFields(of: job, merging: [.event: "background_killed", .messageID: job.messageID])
     case .killedBackgroundProcesses(nil): [.event: "background_killed"]
     case .leftRunning(let pid): [.event: "left_running", .pid: pid]
     case .resultOverdue(let job, let time):
-      about(job, [.event: "no_result", .seconds: time, .messageID: job.messageID])
+      taskFields(of: job, merging: [.event: "no_result", .seconds: time, .messageID: job.messageID])
     case .nearConsumerTimeout(let job, let limit):
-      about(job, [.event: "long_task", .seconds: limit, .messageID: job.messageID])
+      taskFields(of: job, merging: [.event: "long_task", .seconds: limit, .messageID: job.messageID])
     case .publishingDelayed(let error, let tasks, let retry):
       [.event: "publishing_failed", .error: error.detail, .tasks: tasks, .retryInSeconds: retry]
     case .publishingBlocked(let reason): [.event: "publishing_blocked", .error: reason]
@@ -81,28 +83,33 @@ extension WorkReport {
       [.event: "command_unavailable", .error: reason, .retryInSeconds: retry]
     case .residentExitedEarly(let reason, let retry):
       [.event: "command_ended", .error: reason, .retryInSeconds: retry]
-    case .stopping(let reason, let running, let released): Self.stopping(reason, running, released)
+    case .stopping(let reason, let running, let released):
+      Self.stoppingFields(reason: reason, runningCount: running, releasedCount: released)
     case .gracePeriodOver(let running): [.event: "grace_over", .tasks: running]
     case .closing(let timeout): [.event: "closing", .seconds: timeout]
     case .exitingNow(let running): [.event: "killed", .tasks: running]
-    case .stopped(let state): Self.counted("stopped", state.counts, state.uptime)
+    case .stopped(let state): Self.counterFields(event: "stopped", counts: state.counts, uptime: state.uptime)
     case .state(let state):
-      Self.counted("state", state.counts, state.uptime, running: state.runningCount, state.brokerAddress)
+      Self.counterFields(
+        event: "state", counts: state.counts, uptime: state.uptime, runningCount: state.runningCount,
+        brokerAddress: state.brokerAddress)
     default: nil
     }
   }
 
-  private func started(_ job: HeldTask) -> JSONObject {
+  private func startFields(for job: HeldTask) -> JSONObject {
     var object: JSONObject = [
       .event: "started", .attempt: job.attempt, .messageID: job.messageID,
       .bodyStart: TaskLineFormatter.textPrefix(of: job.delivery.message.body),
       .redelivered: job.history.wasDeliveredBefore,
     ]
-    if options.command == nil { object.set(job.delivery.message.body, .body, orBase64: .bodyBase64) }
+    if options.command == nil {
+      object.setBytes(job.delivery.message.body, textKey: .body, base64Key: .bodyBase64)
+    }
     return object
   }
 
-  private func ended(_ job: HeldTask, _ end: AttemptResult) -> JSONObject {
+  private func resultFields(for job: HeldTask, result end: AttemptResult) -> JSONObject {
     var object: JSONObject = [
       .attempt: job.attempt, .seconds: end.duration, .messageID: job.messageID,
       .bodyStart: TaskLineFormatter.textPrefix(of: job.delivery.message.body),
@@ -136,8 +143,9 @@ extension WorkReport {
     return object
   }
 
-  private static func counted(
-    _ event: String, _ tally: TaskCounts, _ duration: Duration, running: Int? = nil, _ address: Address? = nil
+  private static func counterFields(
+    event: String, counts tally: TaskCounts, uptime duration: Duration, runningCount running: Int? = nil,
+    brokerAddress address: Address? = nil
   ) -> JSONObject {
     var object: JSONObject = [
       .event: event, .tasks: running, .broker: address?.location, .seconds: duration,
@@ -149,7 +157,9 @@ extension WorkReport {
     return object
   }
 
-  private static func stopping(_ reason: StopReason, _ running: Int, _ released: Int) -> JSONObject {
+  private static func stoppingFields(
+    reason: StopReason, runningCount running: Int, releasedCount released: Int
+  ) -> JSONObject {
     var object: JSONObject = [.event: "stopping", .tasks: running, .released: released]
     switch reason {
     case .signal(let number): object[.signal] = number
@@ -166,47 +176,47 @@ final class CapturedOutput {
   /// The maximum of each stream in an event, in bytes.
   static let maxBytesPerStream = 16 << 20
 
-  private typealias Part = (streams: [OutputStream: [UInt8]], isTruncated: Bool)
-  private var present: Part = ([:], false)
+  private typealias RunOutput = (streams: [OutputStream: [UInt8]], isTruncated: Bool)
+  private var current: RunOutput = ([:], false)
   /// That of batches that were split, and the numbers of their tasks.
-  private var split: [(tasks: Set<Int>, output: Part)] = []
+  private var splitBatchOutputs: [(tasks: Set<Int>, output: RunOutput)] = []
 
   /// Keeps all of it for the first of these tasks that ends.
-  func keep(for jobs: [HeldTask]) {
-    guard !present.streams.isEmpty else { return }
-    split.append((Set(jobs.map(\.number)), present))
-    present = ([:], false)
+  func stash(forSplitBatch jobs: [HeldTask]) {
+    guard !current.streams.isEmpty else { return }
+    splitBatchOutputs.append((Set(jobs.map(\.number)), current))
+    current = ([:], false)
   }
 
   /// Puts what was kept for a task before the output of its own run.
-  func restore(for job: HeldTask) {
-    let kept = split.filter { $0.tasks.contains(job.number) }
+  func restoreStashed(for job: HeldTask) {
+    let kept = splitBatchOutputs.filter { $0.tasks.contains(job.number) }
     guard !kept.isEmpty else { return }
-    split.removeAll { $0.tasks.contains(job.number) }
-    let parts = kept.map(\.output) + [present]
-    present = ([:], parts.contains(where: \.isTruncated))
+    splitBatchOutputs.removeAll { $0.tasks.contains(job.number) }
+    let parts = kept.map(\.output) + [current]
+    current = ([:], parts.contains(where: \.isTruncated))
     for part in parts {
-      for (stream, bytes) in part.streams { add(bytes[...], stream) }
+      for (stream, bytes) in part.streams { append(bytes[...], stream: stream) }
     }
   }
 
-  func add(_ bytes: ArraySlice<UInt8>, _ stream: OutputStream) {
-    let fitting = bytes.prefix(Self.maxBytesPerStream - (present.streams[stream]?.count ?? 0))
-    present.streams[stream, default: []] += fitting
-    if fitting.count < bytes.count { present.isTruncated = true }
+  func append(_ bytes: ArraySlice<UInt8>, stream: OutputStream) {
+    let fitting = bytes.prefix(Self.maxBytesPerStream - (current.streams[stream]?.count ?? 0))
+    current.streams[stream, default: []] += fitting
+    if fitting.count < bytes.count { current.isTruncated = true }
   }
 
   /// Moves all of it into the event of the task that has ended.
   func move(to object: inout JSONObject) {
-    for (stream, bytes) in present.streams where !bytes.isEmpty {
+    for (stream, bytes) in current.streams where !bytes.isEmpty {
       let whole =
         bytes.count == Self.maxBytesPerStream ? PeekReport.droppingIncompleteCharacter(bytes[...]) : bytes
       switch stream {
-      case .stdout: object.set(whole, .stdout, orBase64: .stdoutBase64)
-      case .stderr: object.set(whole, .stderr, orBase64: .stderrBase64)
+      case .stdout: object.setBytes(whole, textKey: .stdout, base64Key: .stdoutBase64)
+      case .stderr: object.setBytes(whole, textKey: .stderr, base64Key: .stderrBase64)
       }
     }
-    if present.isTruncated { object[.truncated] = true }
-    present = ([:], false)
+    if current.isTruncated { object[.truncated] = true }
+    current = ([:], false)
   }
 }

@@ -9,69 +9,69 @@ struct WorkReport {
   private let output: OutputSettings
   let options: Worker.Options
   /// Stored, because a look at the command's options copies them, for each task.
-  private let isFake: Bool
+  private let isSimulated: Bool
   /// nil when each task has a command of its own.
-  private let batch: BatchEnds?
-  private let captured = CapturedOutput()
-  private let losses: LossReport
+  private let batchResults: BatchResultGrouper?
+  private let capturedOutput = CapturedOutput()
+  private let lossReport: LossReport
 
-  init(_ output: OutputSettings, _ options: Worker.Options) {
-    (self.output, self.options, isFake) = (output, options, options.command == nil)
-    console = output.console.holding(65_536)
-    losses = LossReport(runsShellLines: options.command?.program == .shell)
-    batch = if case .batch = options.command?.mode { BatchEnds() } else { nil }
+  init(output: OutputSettings, options: Worker.Options) {
+    (self.output, self.options, isSimulated) = (output, options, options.command == nil)
+    console = output.console.buffered(capacity: 65_536)
+    lossReport = LossReport(runsShellLines: options.command?.program == .shell)
+    batchResults = if case .batch = options.command?.mode { BatchResultGrouper() } else { nil }
   }
 
   func report(_ event: WorkerEvent) {
     if case .attemptEnded(_, let end) = event {
-      if end.decision != .ack, options.command?.outputMode == .passthrough { console.checkReader() }
+      if end.decision != .ack, options.command?.outputMode == .passthrough { console.exitIfStdoutIsBroken() }
     } else {
-      for end in batch?.take() ?? [] { report(end) }
+      for end in batchResults?.takeLines() ?? [] { printResultLine(end) }
     }
     switch event {
-    case .flushPoint: return console.showHeld()
-    case .output(let stream, let bytes): return pass(bytes, of: stream)
-    case .batchSplit(let jobs): return captured.keep(for: jobs)
+    case .flushPoint: return console.flush()
+    case .output(let stream, let bytes): return handleCommandOutput(bytes, stream: stream)
+    case .batchSplit(let jobs): return capturedOutput.stash(forSplitBatch: jobs)
     case .stdinUnread:
-      return console.note(
+      return console.terminalNote(
         "the command may have ignored its task, which is on stdin (to pass it as an argument, use --argument)"
       )
     case .emptyOutput(let next):
-      return console.note(
+      return console.terminalNote(
         "the command printed nothing, so '\(next)' gets an empty task (--then publishes only what is printed)"
       )
     default: break
     }
-    if output.isJSON, var object = object(event) {
+    if output.isJSON, var object = jsonObject(for: event) {
       // One that was not started has none.
       if case .attemptEnded(let job, _) = event, job.hasStarted {
-        captured.restore(for: job)
-        captured.move(to: &object)
+        capturedOutput.restoreStashed(for: job)
+        capturedOutput.move(to: &object)
       }
-      FormerNames.both(object).forEach(console.print)
+      LegacyJSONNames.currentAndLegacyEvents(for: object).forEach(console.print)
     }
-    let loss = losses.record(event)
-    if output.logsJSON, !console.isQuiet || loss != nil, let object = object(event) {
-      FormerNames.both(object).forEach(console.log)
+    let loss = lossReport.record(event)
+    if output.logsJSON, !console.isQuiet || loss != nil, let object = jsonObject(for: event) {
+      LegacyJSONNames.currentAndLegacyEvents(for: object).forEach(console.logJSON)
     }
-    if isFake { reportTutorial(event) }
+    if isSimulated { reportTutorial(event) }
     if !output.logsJSON {
       if let loss { console.alwaysWarn(loss) } else { reportText(event) }
     }
     switch event {
     case .attemptStarted, .attemptEnded: break  // not flushed: many may come at once
-    default: console.showHeld()
+    default: console.flush()
     }
   }
 
-  private func pass(_ bytes: ArraySlice<UInt8>, of stream: OutputStream) {
+  private func handleCommandOutput(_ bytes: ArraySlice<UInt8>, stream: OutputStream) {
     switch (options.command?.outputMode, options.command?.mode) {
     case (.captured, _):
-      captured.add(bytes, stream)
-      if stream == .stderr { console.pass(bytes, to: .stderr) }
+      capturedOutput.append(bytes, stream: stream)
+      if stream == .stderr { console.relay(bytes, to: .stderr) }
     // A resident command's output belongs to no task.
-    case (.tagged, .resident) where output.isJSON: console.pass(bytes, to: .stderr)
-    default: console.pass(bytes, to: stream)
+    case (.tagged, .resident) where output.isJSON: console.relay(bytes, to: .stderr)
+    default: console.relay(bytes, to: stream)
     }
   }
 
@@ -89,16 +89,16 @@ struct WorkReport {
   private func reportText(_ event: WorkerEvent) {
     switch event {
     case .consuming(let broker, let address):
-      console.debug("connected to \(broker) at \(address.location), consuming \(options.queueNames)")
-      if !isFake && !options.limits.isBounded {
+      console.debug("connected to \(broker) at \(address.location), consuming \(options.quotedQueueNames)")
+      if !isSimulated && !options.limits.isBounded {
         // Tasks may be paths, which are right in another directory.
         let place = FilePath.currentDirectory.map { " in \($0)" } ?? ""
-        console.info("waiting for tasks from \(options.queueNames)\(place); press Ctrl-C to exit")
+        console.info("waiting for tasks from \(options.quotedQueueNames)\(place); press Ctrl-C to exit")
       }
-    case .attemptStarted(let job) where !isFake: console.debug(start(of: job))
+    case .attemptStarted(let job) where !isSimulated: console.debug(startText(for: job))
     case .attemptStarted(let job):
       if job.history.wasDeliveredBefore { console.debug("the next task is redelivered") }
-    case .attemptEnded(let job, let end): reportEnd(job, end)
+    case .attemptEnded(let job, let end): reportResult(of: job, result: end)
     case .reattached(let job, let hasEnded):
       let line = "\(job.title): redelivered; its result is kept, and the command is not started again"
       // Its end was a warning.
@@ -113,21 +113,23 @@ struct WorkReport {
     case .queueSetup(let event): event.report(to: console)
     case .state(let state):
       console.alwaysWarn(
-        "\(state.place), consuming \(options.queueNames) for \(state.uptime.formatted): \(state.tasks)")
+        "\(state.connectionSummary), consuming \(options.quotedQueueNames) for \(state.uptime.formatted): \(state.taskSummary)"
+      )
       for task in state.oldestRunningTasks {
-        console.alwaysWarn("\(task.title): running for \(task.time.formatted)\(task.remark)")
+        console.alwaysWarn("\(task.title): running for \(task.elapsedTime.formatted)\(task.progressSuffix)")
       }
-    case .stopping(let reason, let running, let released): reportStop(reason, running, released)
-    case .stopped(let state): reportSummary(state.counts, state.uptime)
-    default: if let problem = problem(event) { console.warning(problem) }
+    case .stopping(let reason, let running, let released):
+      reportStopping(reason: reason, runningCount: running, releasedCount: released)
+    case .stopped(let state): reportSummary(counts: state.counts, uptime: state.uptime)
+    default: if let problem = warningText(for: event) { console.warning(problem) }
     }
   }
 
   // MARK: Ends
 
-  private func reportEnd(_ job: HeldTask, _ end: AttemptResult) {
+  private func reportResult(of job: HeldTask, result end: AttemptResult) {
     switch end.runResult {
-    case .interrupted where isFake || !job.hasStarted: break  // reported for all of them together
+    case .interrupted where isSimulated || !job.hasStarted: break  // reported for all of them together
     case .simulated:
       if end.isOrphaned {
         console.warning("connection lost before the task was acknowledged; it may run again")
@@ -137,18 +139,20 @@ struct WorkReport {
     // Successes are counted: there may be thousands in a second.
     case _ where end.decision == .ack && !console.isVerbose && job.ackState.isResultEffective: break
     default:
-      let line = (text: text(of: end), isProblem: end.decision != .ack || !job.ackState.isResultEffective)
-      if let batch { return batch.add(line, of: job) }
-      report(("\(job.title): \(line.text)", line.isProblem))
+      let line = (
+        text: resultText(for: end), isProblem: end.decision != .ack || !job.ackState.isResultEffective
+      )
+      if let batch = batchResults { return batch.add(line, of: job) }
+      printResultLine(("\(job.title): \(line.text)", line.isProblem))
     }
   }
 
-  private func report(_ end: Line) {
+  private func printResultLine(_ end: ResultMessage) {
     if end.isProblem { console.warning(end.text) } else { console.debug(end.text) }
   }
 
-  private func reportStop(_ reason: StopReason, _ running: Int, _ released: Int) {
-    let rest = released > 0 ? "; requeued \(NumberFormat.tasks(released)) that had not started" : ""
+  private func reportStopping(reason: StopReason, runningCount running: Int, releasedCount released: Int) {
+    let rest = released > 0 ? "; requeued \(NumberFormat.taskCount(released)) that had not started" : ""
     let tasks = "\(running) running \(running == 1 ? "task" : "tasks")"
     let last = running > 0 ? ": finishing \(tasks); press Ctrl-C again to stop now" : ""
     switch reason {
@@ -160,9 +164,9 @@ struct WorkReport {
     }
   }
 
-  private func reportSummary(_ tally: TaskCounts, _ duration: Duration) {
+  private func reportSummary(counts tally: TaskCounts, uptime duration: Duration) {
     let summary = tally.summary(after: duration)
-    if isFake || options.limits.isBounded && tally.finishedCount + tally[.released] == 0 {
+    if isSimulated || options.limits.isBounded && tally.finishedCount + tally[.released] == 0 {
       console.debug(summary)
     } else {
       console.info(summary)
@@ -174,20 +178,21 @@ struct WorkReport {
   // MARK: Problems
 
   /// What a warning says of an event; nil for others.
-  private func problem(_ event: WorkerEvent) -> String? {
+  private func warningText(for event: WorkerEvent) -> String? {
     switch event {
     // The connection and the queue.
-    case .disconnected(let error, let running, let results, let retry): lost(error, running, results, retry)
+    case .disconnected(let error, let running, let results, let retry):
+      disconnectText(error: error, runningCount: running, unackedResultCount: results, retryDelay: retry)
     case .unreachable(let error, let retry):
       "\(error.fullDescription)\(retry.map { "; trying again in \($0.formatted)" } ?? "")"
     case .reconnected(let broker, let address): "connected again to \(broker) at \(address.location)"
     case .consumerCancelled(let queue):
       "consuming from '\(queue)' has ended: the queue was deleted or has moved to another node"
     case .channelClosed(let error, let running, nil):
-      "the broker closed the channel: \(error.detail)\(redelivery(running))"
+      "the broker closed the channel: \(error.detail)\(redeliverySuffix(runningCount: running))"
     case .channelClosed(_, let running, let limit?):
       "a task was not acknowledged within the broker's consumer_timeout of \(limit.formatted)"
-        + "\(redelivery(running)) (raise consumer_timeout in rabbitmq.conf, or set a shorter --timeout)"
+        + "\(redeliverySuffix(runningCount: running)) (raise consumer_timeout in rabbitmq.conf, or set a shorter --timeout)"
     case .creatingQueue(let queue, _):
       "'\(queue)' was deleted: creating it again (to wait for somebody else to do it, use --no-declare)"
     case .consumingResumed(let queue): "consuming from '\(queue)' again"
@@ -212,10 +217,10 @@ struct WorkReport {
     case .replacementFailed(_, let reason):
       "cannot replace an often redelivered task with a copy: \(reason); using the original"
     case .outputUndeliverable(let job, let queue, let reason, _):
-      LossReport.undeliveredOutput(of: job, to: queue, reason: reason)
+      LossReport.undeliveredOutputMessage(for: job, queue: queue, reason: reason)
     case .publishingDelayed(let error, let tasks, let retry):
       "cannot \(options.outputRouting == OutputRouting() ? "retry or park" : "reply to, retry or park") "
-        + "\(NumberFormat.tasks(tasks)): \(error.operation): \(error.detail); "
+        + "\(NumberFormat.taskCount(tasks)): \(error.operation): \(error.detail); "
         + (options.acksAfterRun ? "the broker keeps the originals; " : "")
         + "trying again in \(retry.formatted)"
     case .publishingResumed:
@@ -223,7 +228,7 @@ struct WorkReport {
         ? "failed tasks can be retried and parked again"
         : "replies can be sent again, and failed tasks retried and parked"
     case .publishingBlocked(let reason):
-      "the broker blocks publishers (\(Alarm.description(of: reason))): failed tasks wait"
+      "the broker blocks publishers (\(ResourceAlarm.description(of: reason))): failed tasks wait"
     case .publishingUnblocked: "the broker accepts failed tasks again"
     case .unpublishable(let job, let reason):
       "cannot retry or park task \(job.number): \(reason); "
@@ -255,7 +260,7 @@ struct WorkReport {
     case .pausedAfterFailures(_, let delay, isAgain: true):
       "still failing: trying another task in \(delay.formatted)"
     case .pausedAfterFailures(let failures, let delay, _):
-      "\(NumberFormat.tasks(failures)) failed in a row: pausing; trying one task in \(delay.formatted)"
+      "\(NumberFormat.taskCount(failures)) failed in a row: pausing; trying one task in \(delay.formatted)"
     case .resumedAfterFailures: "the command works again: resuming"
     case .pausedByRequest(let queue, let process):
       "paused by 'workq pause'\(process.isEmpty ? "" : " (\(QueueWorkers.displayName(ofPauser: process)))"): "
@@ -265,24 +270,26 @@ struct WorkReport {
     case .resumedByRequest(let queue, _): "the pause is over; resuming '\(queue)'"
     case .gracePeriodOver(let running):
       options.acksAfterRun
-        ? "the grace period has ended: stopping and requeueing \(NumberFormat.tasks(running))"
-        : "the grace period has ended: \(NumberFormat.tasks(running)) lost (--no-ack)"
+        ? "the grace period has ended: stopping and requeueing \(NumberFormat.taskCount(running))"
+        : "the grace period has ended: \(NumberFormat.taskCount(running)) lost (--no-ack)"
     case .exitingNow(0): "stopped now"
     case .exitingNow(let running):
-      "stopped now: \(NumberFormat.tasks(running)) \(options.acksAfterRun ? "requeued" : "lost (--no-ack)")"
+      "stopped now: \(NumberFormat.taskCount(running)) \(options.acksAfterRun ? "requeued" : "lost (--no-ack)")"
     default: nil
     }
   }
 
-  private func lost(_ error: AMQPError, _ running: Int, _ results: Int, _ retry: Duration?) -> String {
+  private func disconnectText(
+    error: AMQPError, runningCount running: Int, unackedResultCount results: Int, retryDelay retry: Duration?
+  ) -> String {
     let what = error.kind == .notFound ? "cannot \(error.operation)" : "connection lost"
-    let tasks = NumberFormat.tasks(results)
+    let tasks = NumberFormat.taskCount(results)
     let unsaid = results > 0 ? "; the broker will redeliver \(tasks) whose results it did not get" : ""
     let next = retry.map { "; connecting again" + ($0 > .zero ? " in \($0.formatted)" : "") } ?? ""
-    return "\(what): \(error.detail)\(redelivery(running))\(unsaid)\(next)"
+    return "\(what): \(error.detail)\(redeliverySuffix(runningCount: running))\(unsaid)\(next)"
   }
 
-  private func redelivery(_ running: Int) -> String {
+  private func redeliverySuffix(runningCount running: Int) -> String {
     switch options.acksAfterRun ? running : 0 {
     case 0: ""
     case 1: "; 1 task is still running, and may also start on another worker"

@@ -202,7 +202,7 @@ struct WorkSettings: Equatable {
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
     // Who opens it again has a place of their own in it.
     let opensInput = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/dev/fd/0") }
-    command.detectsUnreadStdin = Console.errorIsTerminal && !settings.output.isQuiet && !opensInput
+    command.detectsUnreadStdin = Console.stderrIsTerminal && !settings.output.isQuiet && !opensInput
     return command
   }
 

@@ -7,55 +7,60 @@ internal import WorkQueue
 ///
 /// The file is replaced as a whole, so a reader never sees a part of it. A lock file beside it prevents two workers
 /// from writing the same file.
-final class Metrics: WorkerListener {
+final class MetricsFile: WorkerObserver {
   /// How often the file is written.
-  let interval = Duration.seconds(15)
+  let progressInterval = Duration.seconds(15)
 
   private let file: FilePath
-  private let worker: String
-  private var next = Instant.now
-  private var reconnects = 0
-  private var hasFailed = false
+  private let workerName: String
+  private var nextWriteTime = Instant.now
+  private var reconnectCount = 0
+  private var lastWriteFailed = false
 
   /// Starts to write metrics, for this worker alone.
   ///
   /// - Throws: exit status 73, when the file cannot be written, or another worker writes it.
-  init(_ file: FilePath, queues: [String], worker: String) throws(Failure) {
-    let file = try Self.target(of: file)
-    (self.file, self.worker) = (file, worker)
+  init(path file: FilePath, queues: [String], workerName: String) throws(Failure) {
+    let file = try Self.createAndResolve(file)
+    (self.file, self.workerName) = (file, workerName)
     let lockFile = file + ".lock"
     // It stays open, and locked, until the process ends.
     let lock = unsafe open(lockFile.cString, O_CREAT | O_RDWR | O_CLOEXEC, 0o644)
-    guard lock >= 0 else { throw Self.failure(lockFile, Self.reason(errno)) }
+    guard lock >= 0 else {
+      throw Self.writeFailure(path: lockFile, reason: Self.describe(errorNumber: errno))
+    }
     guard flock(lock, LOCK_EX | LOCK_NB) == 0 else {
-      throw Self.failure(file, "another worker writes to it (use a different file for each worker)")
+      throw Self.writeFailure(
+        path: file, reason: "another worker writes to it (use a different file for each worker)")
     }
     try write(queues.map { (TaskQueue($0), 0, 0) }, isConnected: false)
   }
 
   /// The file that a symbolic link names, because replacing the link would help nobody; nor would replacing a device.
-  private static func target(of file: FilePath) throws(Failure) -> FilePath {
+  private static func createAndResolve(_ file: FilePath) throws(Failure) -> FilePath {
     var status = stat()
     if unsafe stat(file.cString, &status) == 0, status.st_mode & S_IFMT != S_IFREG {
-      throw failure(file, "it is not a regular file")
+      throw writeFailure(path: file, reason: "it is not a regular file")
     }
     let isNew = unsafe access(file.cString, F_OK) != 0
     let descriptor = unsafe open(file.cString, O_CREAT | O_WRONLY | O_CLOEXEC, 0o644)
-    guard descriptor >= 0 else { throw failure(file, reason(errno)) }
+    guard descriptor >= 0 else { throw writeFailure(path: file, reason: describe(errorNumber: errno)) }
     // Another user reads it, whatever the umask is.
     if isNew { fchmod(descriptor, 0o644) }
     close(descriptor)
-    guard let target = unsafe realpath(file.cString, nil) else { throw failure(file, reason(errno)) }
+    guard let target = unsafe realpath(file.cString, nil) else {
+      throw writeFailure(path: file, reason: describe(errorNumber: errno))
+    }
     defer { unsafe free(target) }
     return FilePath(unsafe String(cString: target))
   }
 
-  func report(_ event: WorkerEvent) {
+  func handle(_ event: WorkerEvent) {
     switch event {
-    case .reconnected: reconnects += 1
+    case .reconnected: reconnectCount += 1
     case .progress(let state):
-      guard next.hasPassed else { return }
-      next = .after(interval)
+      guard nextWriteTime.hasPassed else { return }
+      nextWriteTime = .after(progressInterval)
       update(state)
     case .stopped(let state): update(state)
     default: break
@@ -66,40 +71,42 @@ final class Metrics: WorkerListener {
   private func update(_ state: WorkerState) {
     do throws(Failure) {
       try write(state.queues, isConnected: state.brokerAddress != nil)
-      hasFailed = false
+      lastWriteFailed = false
     } catch {
-      if !hasFailed { Console().warning(error.message) }
-      hasFailed = true
+      if !lastWriteFailed { Console().warning(error.message) }
+      lastWriteFailed = true
     }
   }
 
   private func write(_ queues: [WorkerState.QueueState], isConnected: Bool) throws(Failure) {
     let draft = file + ".new"
     let descriptor = unsafe open(draft.cString, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0o644)
-    guard descriptor >= 0 else { throw Self.failure(draft, Self.reason(errno)) }
+    guard descriptor >= 0 else {
+      throw Self.writeFailure(path: draft, reason: Self.describe(errorNumber: errno))
+    }
     // Those who read the file keep that right, as far as we may give it.
     var present = stat()
     if unsafe stat(file.cString, &present) == 0 {
       _ = (fchown(descriptor, .max, present.st_gid), fchmod(descriptor, present.st_mode & 0o777))
     }
-    let code = StandardStreams.write(Array(text(queues, isConnected).utf8), to: descriptor)
+    let code = StandardStreams.write(Array(text(for: queues, isConnected: isConnected).utf8), to: descriptor)
     close(descriptor)
-    guard code == 0 else { throw Self.failure(draft, Self.reason(code)) }
+    guard code == 0 else { throw Self.writeFailure(path: draft, reason: Self.describe(errorNumber: code)) }
     guard unsafe rename(draft.cString, file.cString) == 0 else {
-      throw Self.failure(file, Self.reason(errno))
+      throw Self.writeFailure(path: file, reason: Self.describe(errorNumber: errno))
     }
   }
 
-  private static func reason(_ code: Int32) -> String { unsafe String(cString: strerror(code)) }
+  private static func describe(errorNumber code: Int32) -> String { unsafe String(cString: strerror(code)) }
 
-  private static func failure(_ file: FilePath, _ reason: String) -> Failure {
-    Failure(.cannotCreate, message: "cannot write metrics to '\(Quoted.plain("\(file)"))': \(reason)")
+  private static func writeFailure(path file: FilePath, reason: String) -> Failure {
+    Failure(.cannotCreate, message: "cannot write metrics to '\(Quoted.escaped("\(file)"))': \(reason)")
   }
 
   // MARK: Format
 
   /// The file's text.
-  private func text(_ queues: [WorkerState.QueueState], _ isConnected: Bool) -> String {
+  private func text(for queues: [WorkerState.QueueState], isConnected: Bool) -> String {
     var lines: [String] = []
     typealias Sample = (suffix: String, labels: [(String, String)], value: String)
     func add(_ name: String, _ type: String, _ help: String, _ samples: (WorkerState.QueueState) -> [Sample])
@@ -107,8 +114,8 @@ final class Metrics: WorkerListener {
       lines += ["# HELP workq_\(name) \(help)", "# TYPE workq_\(name) \(type)"]
       for queue in queues {
         for (suffix, labels, value) in samples(queue) {
-          let labels = ([("queue", queue.results.name), ("worker", worker)] + labels)
-            .map { "\($0)=\"\(Self.escaped($1))\"" }
+          let labels = ([("queue", queue.results.name), ("worker", workerName)] + labels)
+            .map { "\($0)=\"\(Self.escapedLabelValue($1))\"" }
           lines.append("workq_\(name)\(suffix){\(labels.joined(separator: ","))} \(value)")
         }
       }
@@ -124,7 +131,7 @@ final class Metrics: WorkerListener {
     add("redelivered_total", "counter", "Attempts of tasks that were redelivered.") {
       $0.results.attemptCounts.redeliveredCount
     }
-    add("reconnects_total", "counter", "Reconnections to a broker.") { _ in reconnects }
+    add("reconnects_total", "counter", "Reconnections to a broker.") { _ in reconnectCount }
     add("run_seconds", "histogram", "Run times of tasks.") { queue in
       let attempts = queue.results.attemptCounts
       var (samples, sum) = ([Sample](), 0)
@@ -147,7 +154,7 @@ final class Metrics: WorkerListener {
   }
 
   /// Escapes a label value for the text format.
-  static func escaped(_ value: String) -> String {
+  static func escapedLabelValue(_ value: String) -> String {
     value.escapingScalars { scalar in
       switch scalar {
       case "\\": "\\\\"

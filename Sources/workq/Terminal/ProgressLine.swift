@@ -11,19 +11,19 @@ internal import WorkQueue
 /// 3. It is drawn on an empty line only: it waits until a command has written its newline.
 /// 4. There is none while the terminal belongs to another job, such as the shell, or while stdout is a pipe: its reader
 ///    may write to the same terminal.
-enum BottomLine {
+enum ProgressLine {
   private struct State {
     var text: String?
     var isShown = false
     /// Whether the last byte was a newline, so that the cursor is at the start of an empty line.
     var isAtLineStart = true
     /// How many more times it may be drawn again below new lines before its next change.
-    var redraws = 0
+    var remainingRedraws = 0
   }
 
   /// Limits drawing in a flood of lines.
   private static let maxRedraws = 20
-  private static let erasure = Array("\r\u{1b}[J".utf8)
+  private static let eraseSequence = Array("\r\u{1b}[J".utf8)
 
   private static let state = Mutex(State())
 
@@ -36,27 +36,27 @@ enum BottomLine {
 
   /// Shows a text, cut to the terminal's width; does not wait for a stopped terminal (Ctrl-S).
   static func draw(_ text: String) {
-    let text = text.cut(to: Terminal.size(of: STDERR_FILENO).columns - 1)
+    let text = text.prefix(fittingWidth: Terminal.size(of: STDERR_FILENO).columns - 1)
     state.withLock { state in
       guard mayDraw else {
         (state.text, state.isShown) = (nil, false)
         return
       }
       guard isReady(STDERR_FILENO, for: POLLOUT) else { return }
-      state.redraws = maxRedraws
+      state.remainingRedraws = maxRedraws
       guard state.isAtLineStart, state.text != text || !state.isShown else {
         state.text = text
         return
       }
       (state.text, state.isShown) = (text, true)
-      _ = StandardStreams.write(drawing(text), to: STDERR_FILENO)
+      _ = StandardStreams.write(drawSequence(for: text), to: STDERR_FILENO)
     }
   }
 
   /// Erases the line permanently.
-  static func end() {
+  static func remove() {
     state.withLock { state in
-      if state.isShown, mayDraw { _ = StandardStreams.write(erasure, to: STDERR_FILENO) }
+      if state.isShown, mayDraw { _ = StandardStreams.write(eraseSequence, to: STDERR_FILENO) }
       (state.text, state.isShown) = (nil, false)
     }
   }
@@ -76,18 +76,18 @@ enum BottomLine {
       state.isAtLineStart = last == newline
       if state.isShown, !mayDraw { (state.text, state.isShown) = (nil, false) }
       guard let text = state.text else { return StandardStreams.write(bytes, to: descriptor) }
-      var all = state.isShown ? erasure + bytes : bytes
-      state.isShown = state.isShown && state.isAtLineStart && state.redraws > 0
+      var all = state.isShown ? eraseSequence + bytes : bytes
+      state.isShown = state.isShown && state.isAtLineStart && state.remainingRedraws > 0
       if state.isShown {
-        all += drawing(text)
-        state.redraws -= 1
+        all += drawSequence(for: text)
+        state.remainingRedraws -= 1
       }
       return StandardStreams.write(all, to: descriptor)
     }
   }
 
   /// The terminal has shown the newline that the user typed.
-  static func userEndedLine() { state.withLock { $0.isAtLineStart = true } }
+  static func didEchoNewline() { state.withLock { $0.isAtLineStart = true } }
 
-  private static func drawing(_ text: String) -> [UInt8] { Array("\r\(text)\u{1b}[J\r".utf8) }
+  private static func drawSequence(for text: String) -> [UInt8] { Array("\r\(text)\u{1b}[J\r".utf8) }
 }

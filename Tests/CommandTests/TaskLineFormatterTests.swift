@@ -5,7 +5,7 @@ import Testing
 @testable import WorkQueue
 @testable import workq
 
-@Suite(.units) struct TaskLineTests {
+@Suite(.units) struct TaskLineFormatterTests {
   private func task(_ body: String = "resize cat.jpg") -> Delivery {
     CommandTests.task(Array(body.utf8)) {
       $0.messageID = "0b5c4a1e-7d55-4d1f-9e0e-0c7b1a8f5b3a"
