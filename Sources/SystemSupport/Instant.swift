@@ -1,4 +1,4 @@
-internal import Glibc
+internal import CSystem
 
 /// A moment on the monotonic clock by which something must have happened; changes of the wall clock do not affect it.
 ///
@@ -15,11 +15,7 @@ package struct Instant: Comparable, Sendable {
   }
 
   @usableFromInline
-  package static var now: Instant {
-    var time = timespec()
-    unsafe clock_gettime(CLOCK_MONOTONIC, &time)
-    return Instant(nanoseconds: Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec))
-  }
+  package static var now: Instant { Instant(nanoseconds: csystem_monotonic_nanoseconds()) }
 
   @inlinable package static var past: Instant { Instant(nanoseconds: 0) }
   @inlinable package static var never: Instant { Instant(nanoseconds: .max) }
