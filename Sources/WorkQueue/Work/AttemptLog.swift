@@ -3,8 +3,8 @@ internal import SystemSupport
 
 /// Where a runner records the start and the result of each attempt.
 ///
-/// Results are queued instead of handled at once, so that settling a task never calls back into a runner that is halfway
-/// through a change.
+/// Results are queued instead of handled at once, so that settling a task never calls back into a runner that is
+/// halfway through a change.
 final class AttemptLog {
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
@@ -39,16 +39,16 @@ final class AttemptLog {
   }
 
   /// Records the result of an attempt that took no time, because no process is working on the task.
-  func recordWithoutRun(_ outcome: RunResult, for task: HeldTask) {
-    record(AttemptResult(of: task, runResult: outcome))
+  func recordWithoutRun(_ runResult: RunResult, for task: HeldTask) {
+    record(AttemptResult(of: task, runResult: runResult))
   }
 
   /// Records the result of an attempt that has lasted until now.
   func recordEndingNow(
-    _ outcome: RunResult, for task: HeldTask, line: ResultLine? = nil, stderr: [UInt8] = []
+    _ runResult: RunResult, for task: HeldTask, line: ResultLine? = nil, stderr: [UInt8] = []
   ) {
     let duration = environment.timer.currentTime() - task.startTime
-    record(AttemptResult(of: task, runResult: outcome, line: line, duration: duration, stderr: stderr))
+    record(AttemptResult(of: task, runResult: runResult, line: line, duration: duration, stderr: stderr))
   }
 
   /// Removes and returns the oldest result.

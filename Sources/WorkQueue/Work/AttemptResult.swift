@@ -26,12 +26,11 @@ package final class AttemptResult {
   ///
   /// A result line from descriptor 3 replaces the exit status in `outcome`, and its reply replaces the output.
   init(
-    of job: HeldTask, runResult outcome: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
-    stderr: [UInt8] = [],
-    output: [UInt8] = [], batchOutput: BatchOutput? = nil
+    of task: HeldTask, runResult: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
+    stderr: [UInt8] = [], output: [UInt8] = [], batchOutput: BatchOutput? = nil
   ) {
-    self.task = job
-    self.runResult = line.map { .exited($0.exitStatus) } ?? outcome
+    self.task = task
+    self.runResult = line.map { .exited($0.exitStatus) } ?? runResult
     self.duration = duration
     self.stderr = stderr
     self.output = line?.output ?? output
@@ -63,8 +62,8 @@ package final class AttemptResult {
   var hasOversizedOutput: Bool { output.count > CommandOutput.maxCapturedStdoutSize }
 
   /// Records what becomes of the task.
-  func decide(_ settlement: Decision, isProbe: Bool) {
-    self.decision = settlement
+  func decide(_ decision: Decision, isProbe: Bool) {
+    self.decision = decision
     self.isProbe = isProbe
   }
 

@@ -1,82 +1,105 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The tasks that no process has, in the order of their runs: neighbours run together.
+/// Groups tasks into batches, in the order in which they will run.
 ///
-/// A batch is complete when it has its size, when it has waited long enough, or when no more tasks are expected.
+/// A batch is complete when it has its size, when its first task has waited long enough, or when no more tasks are
+/// expected.
 struct BatchQueue {
-  /// A batch whose bodies have this many bytes is complete, and no more tasks are taken while that many wait.
-  private static let maxBytes = 16 << 20
-  /// The maximum wait for tasks that arrive at once, if at all: of a drain, and after a run.
-  private static let shortFillTimeout = Duration.milliseconds(20)
+  private struct Entry {
+    let task: HeldTask
+    /// The size of the batch that the task may run in, which is smaller after a failed batch was split.
+    let batchSize: Int
+    /// Until when the task waits for its batch to fill; `past` if it does not wait.
+    let fillDeadline: Instant
+  }
+
+  /// A batch is complete when its bodies have this many bytes, and the queue is full when all its bodies do.
+  private static let maxBytes: Int = 16 << 20
+  /// How long a batch waits for tasks that arrive at once or not at all, as in a drain.
+  private static let shortFillTimeout: Duration = .milliseconds(20)
 
   let batchSize: Int
   private let fillTimeout: Duration
-  /// Whether no more tasks are expected.
+  /// Whether only tasks that are already in the broker will come, so that batches wait for `shortFillTimeout` at most.
   private var expectsNoMoreTasks: Bool
-  /// Each with the size of its batch, and until when it waits for others; `past` if it does not.
-  private var tasks = Fifo<(job: HeldTask, size: Int, end: Instant)>()
-  private var byteCount = 0
-  /// Until when tasks wait in any case.
-  private var minFillDeadline = Instant.past
+  private var entries: Fifo<Entry> = Fifo()
+  private var byteCount: Int = 0
+  /// Until when an incomplete batch waits even if its own deadline has passed.
+  private var minFillDeadline: Instant = .past
 
   init(batchSize: Int = 1, fillTimeout: Duration = .zero, expectsNoMoreTasks: Bool = false) {
-    (self.batchSize, self.fillTimeout, self.expectsNoMoreTasks) = (batchSize, fillTimeout, expectsNoMoreTasks)
+    self.batchSize = batchSize
+    self.fillTimeout = fillTimeout
+    self.expectsNoMoreTasks = expectsNoMoreTasks
   }
 
-  var count: Int { tasks.count }
+  var count: Int { entries.count }
   var isFull: Bool { byteCount >= Self.maxBytes }
-  /// When a batch is complete, if no task arrives before.
+  /// When the first batch may start unless more tasks arrive; `past` if it has no reason to wait.
   var nextDeadline: Instant {
-    guard let first = tasks.first else { return .never }
-    let isComplete = first.end == .past || tasks.count >= batchSize || isFull
-    return isComplete ? .past : max(first.end, minFillDeadline)
+    guard let first = entries.first else { return .never }
+    let isComplete = first.fillDeadline == .past || entries.count >= batchSize || isFull
+    return isComplete ? .past : max(first.fillDeadline, minFillDeadline)
   }
   var hasCompleteBatch: Bool { nextDeadline == .past }
 
-  mutating func append(_ job: HeldTask, at now: Instant) {
-    tasks.append(
-      (job, batchSize, now + (expectsNoMoreTasks ? min(fillTimeout, Self.shortFillTimeout) : fillTimeout)))
-    byteCount += job.message.body.count
+  mutating func append(_ task: HeldTask, at now: Instant) {
+    let timeout = expectsNoMoreTasks ? min(fillTimeout, Self.shortFillTimeout) : fillTimeout
+    entries.append(Entry(task: task, batchSize: batchSize, fillDeadline: now + timeout))
+    byteCount += task.message.body.count
   }
 
-  /// Adds tasks before those that wait for others, or before all; at most `size` of them run together.
-  mutating func insert(_ jobs: [HeldTask], batchSize size: Int, atFront isFirst: Bool = true) {
-    let others = isFirst ? [] : tasks.remove { $0.end == .past }
-    tasks.prepend(others + jobs.map { ($0, min(size, self.batchSize), .past) })
-    byteCount += jobs.reduce(0) { $0 + $1.message.body.count }
+  /// Adds tasks that do not wait for others, and that run in batches of at most `maxBatchSize`.
+  ///
+  /// They go before the tasks that wait for their batch to fill and, with `atFront`, before all other tasks, too.
+  mutating func insert(_ tasks: [HeldTask], batchSize maxBatchSize: Int, atFront: Bool = true) {
+    let earlierEntries = atFront ? [] : entries.remove { $0.fillDeadline == .past }
+    let newEntries = tasks.map {
+      Entry(task: $0, batchSize: min(maxBatchSize, batchSize), fillDeadline: .past)
+    }
+    entries.prepend(earlierEntries + newEntries)
+    byteCount += Self.byteCount(of: tasks)
   }
 
-  /// The broker delivers more tasks when it hears of those of a run: an incomplete batch waits for them.
-  mutating func recordFinishedRun(at now: Instant = .now) {
+  /// Lets an incomplete batch wait a moment longer, because the acks of a finished run let the broker deliver more
+  /// tasks.
+  mutating func recordFinishedRun(at now: Instant) {
     minFillDeadline = now + min(fillTimeout, Self.shortFillTimeout)
   }
 
-  /// No more tasks are expected: those that wait for others do so no longer.
+  /// Completes all batches, because no more tasks will come.
   mutating func stopFilling() {
     expectsNoMoreTasks = true
-    tasks = Fifo(tasks.remove { _ in true }.map { ($0.job, $0.size, .past) })
+    let allEntries = entries.remove { _ in true }
+    entries = Fifo(allEntries.map { Entry(task: $0.task, batchSize: $0.batchSize, fillDeadline: .past) })
   }
 
-  /// Takes out the next complete batch.
+  /// Removes and returns the first batch if it may start.
   mutating func popBatch(at now: Instant) -> [HeldTask]? {
-    guard nextDeadline <= now, let first = tasks.first else { return nil }
-    var (batch, bytes) = ([HeldTask](), 0)
-    // The command learns of one queue.
-    while let next = tasks.first, next.size == first.size, next.job.queue === first.job.queue,
-      batch.count < first.size, bytes < Self.maxBytes
-    {
-      batch.append(next.job)
-      bytes += next.job.message.body.count
-      _ = tasks.popFirst()
+    guard nextDeadline <= now, let first = entries.first else { return nil }
+    var batch: [HeldTask] = []
+    var batchBytes = 0
+    while batch.count < first.batchSize, batchBytes < Self.maxBytes, let next = entries.first {
+      // The command's environment names one queue, so a batch does not mix queues.
+      guard next.batchSize == first.batchSize, next.task.queue === first.task.queue else { break }
+      batch.append(next.task)
+      batchBytes += next.task.message.body.count
+      _ = entries.popFirst()
     }
-    self.byteCount -= bytes
+    byteCount -= batchBytes
+    assert(byteCount >= 0, "each task's bytes were added")
     return batch
   }
 
-  mutating func remove(where isWanted: (HeldTask) -> Bool = { _ in true }) -> [HeldTask] {
-    let jobs = tasks.remove { isWanted($0.job) }.map(\.job)
-    byteCount -= jobs.reduce(0) { $0 + $1.message.body.count }
-    return jobs
+  /// Removes and returns the matching tasks.
+  mutating func remove(where predicate: (HeldTask) -> Bool = { _ in true }) -> [HeldTask] {
+    let removed = entries.remove { predicate($0.task) }.map(\.task)
+    byteCount -= Self.byteCount(of: removed)
+    return removed
+  }
+
+  private static func byteCount(of tasks: [HeldTask]) -> Int {
+    tasks.reduce(0) { $0 + $1.message.body.count }
   }
 }

@@ -3,8 +3,8 @@ internal import SystemSupport
 
 /// Starts the command once for several tasks (`--batch`).
 ///
-/// A task uses an attempt only if it ran alone, or has a result line of its own. A batch that fails without result lines is
-/// split, and each half runs again, until the failing task is alone.
+/// A task uses an attempt only if it ran alone, or has a result line of its own. A batch that fails without result
+/// lines is split, and each half runs again, until the failing task is alone.
 final class BatchRunner: CommandRunner {
   let pool: ProcessPool
   private let format: TaskFormat
@@ -82,32 +82,32 @@ final class BatchRunner: CommandRunner {
   }
 
   func collectResults(of process: TaskProcess) {
-    let outcome = process.result
+    let runResult = process.result
     let duration = process.reapTime - process.startTime
     let output = pool.collectOutput(of: process)
     let tasksWithoutLine = process.takeAll()
     unassigned.batches.recordFinishedRun(at: environment.timer.currentTime())
     for (task, line) in process.keptResults {
-      log.record(AttemptResult(of: task, runResult: outcome, line: line, duration: duration))
+      log.record(AttemptResult(of: task, runResult: runResult, line: line, duration: duration))
     }
 
-    if pool.isSuccess(outcome), !tasksWithoutLine.isEmpty {
+    if pool.isSuccess(runResult), !tasksWithoutLine.isEmpty {
       let batchOutput = BatchOutput(taskCount: tasksWithoutLine.count)
       for task in tasksWithoutLine {
         log.record(
           AttemptResult(
-            of: task, runResult: outcome, duration: duration, output: output, batchOutput: batchOutput))
+            of: task, runResult: runResult, duration: duration, output: output, batchOutput: batchOutput))
       }
       return
     }
     // No task publishes this output, so the user gets to see it.
     if !output.isEmpty { environment.report(.output(.stdout, output[...])) }
     let ranAlone = process.keptResults.isEmpty && tasksWithoutLine.count == 1
-    if outcome == .interrupted || ranAlone {
+    if runResult == .interrupted || ranAlone {
       for task in tasksWithoutLine {
         log.record(
           AttemptResult(
-            of: task, runResult: outcome, duration: duration, stderr: process.child.output.stderrTail))
+            of: task, runResult: runResult, duration: duration, stderr: process.child.output.stderrTail))
       }
       return
     }

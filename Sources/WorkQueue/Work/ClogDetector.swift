@@ -2,9 +2,9 @@ internal import SystemSupport
 
 /// Notices when a subscription's prefetch is clogged by tasks that only wait for a publish.
 ///
-/// While a retry queue or the failed queue accepts nothing, failed tasks stay unacked, and would soon keep the broker from
-/// delivering any other task. The prefetch applies to each subscription, so the consumer then cancels and subscribes again. The
-/// old tasks stay unacked on the same channel.
+/// While a retry queue or the failed queue accepts nothing, failed tasks stay unacked, and would soon keep the broker
+/// from delivering any other task. The prefetch applies to each subscription, so the consumer then cancels and
+/// subscribes again. The old tasks stay unacked on the same channel.
 struct ClogDetector {
   /// How long no publish may be confirmed before the subscription is renewed.
   private static let maxCloggedTime: Duration = .seconds(1)
@@ -16,24 +16,25 @@ struct ClogDetector {
 
   /// Takes note of the tasks that use a prefetch slot while they wait for a publish.
   ///
-  /// `prefetch` is the subscription's prefetch count, where zero means no limit. `lastConfirmTime` is when the broker last
-  /// confirmed a publish of this worker.
+  /// `prefetch` is the subscription's prefetch count, where zero means no limit. `lastConfirmTime` is when the broker
+  /// last confirmed a publish of this worker.
   ///
   /// - Returns: The tasks that should give up their slots now, or none if the subscription can stay.
   mutating func observe(
-    _ blockingTasks: [HeldTask], prefetch: UInt16, lastConfirmTime: Instant, timer clock: LoopTimer
+    _ blockingTasks: [HeldTask], prefetch: UInt16, lastConfirmTime: Instant, timer: LoopTimer
   )
     -> [HeldTask]
   {
-    // A full queue of `--then` is meant to slow the worker down, because every further task would wait for that queue, too.
+    // A full queue of `--then` is meant to slow the worker down, because every further task would wait for that queue,
+    // too.
     let candidates = blockingTasks.filter { $0.currentPublish?.destination != .nextQueue }
     let isClogged = prefetch > 0 && 2 * candidates.count >= prefetch
     guard isClogged, candidates.reduce(0, { $0 + $1.estimatedByteCount }) < Self.maxCloggingBytes else {
       cloggedSince = nil
       return []
     }
-    let since = cloggedSince ?? clock.turnTime
+    let since = cloggedSince ?? timer.turnTime
     cloggedSince = since
-    return clock.isDueOrSchedule(max(since, lastConfirmTime) + Self.maxCloggedTime) ? candidates : []
+    return timer.isDueOrSchedule(max(since, lastConfirmTime) + Self.maxCloggedTime) ? candidates : []
   }
 }

@@ -1,47 +1,59 @@
 package import AMQP
 
-/// How a task has ended that its publisher waits for (`publish --wait`).
+/// How a task has ended for good, as a worker reports it to `publish --wait`.
 ///
-/// The task has a header with its number and the queue for this. A message there has a line for each of many ends, such as
-/// "done 17" and "parked 18 exit status 3".
+/// The header `TaskHeaders.waiter` of such a task has the task's number and the name of the publisher's completion
+/// queue. A message in that queue has one line for each completion, such as "done 17" or "parked 18 exit status 3".
 package struct Completion: Equatable, Sendable {
+  /// The raw values go over the wire between workers and publishers of different versions, and must not change.
   package enum Status: String, Sendable {
-    case done, parked, dropped
-    /// It is in no queue, and no worker has it; the publisher finds that out itself.
+    case done
+    case parked
+    case dropped
+    /// The task is in no queue and no worker holds it; the publisher finds that out itself.
     case lost
-    /// No end: its output is a task of the queue that `reason` names, whose end counts.
+    /// The task's output has become a task in the queue that `reason` names, and the publisher waits for that task
+    /// instead.
     case forwarded = "passed"
   }
 
+  /// The number that the publisher has given the task.
   package let taskNumber: Int
   package let status: Status
+  /// Why the task was parked or dropped, or the queue to which it was forwarded; otherwise empty.
   package let reason: String
 
-  package init(taskNumber: Int, status fate: Status, reason: String = "") {
-    (self.taskNumber, self.status, self.reason) = (taskNumber, fate, reason)
+  package init(taskNumber: Int, status: Status, reason: String = "") {
+    self.taskNumber = taskNumber
+    self.status = status
+    self.reason = reason
   }
 
+  /// Parses the completions in a message, and skips the lines that this version does not understand.
   package static func all(in message: Message) -> [Completion] {
     message.body.split(separator: UInt8(ascii: "\n")).compactMap { line in
       let words = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 2)
-      guard words.count > 1, let fate = Status(rawValue: String(words[0])), let number = Int(words[1]) else {
+      guard words.count > 1, let status = Status(rawValue: String(words[0])), let number = Int(words[1])
+      else {
         return nil
       }
-      return Completion(taskNumber: number, status: fate, reason: words.count > 2 ? String(words[2]) : "")
+      return Completion(taskNumber: number, status: status, reason: words.count > 2 ? String(words[2]) : "")
     }
   }
 
+  /// The completion as a line of a message, including the newline.
   package var encodedLine: String {
-    let words = reason.isEmpty ? "" : reason.split(whereSeparator: \.isNewline).joined(separator: " ")
-    return "\(status.rawValue) \(taskNumber)\(words.isEmpty ? "" : " ")\(words)\n"
+    let oneLineReason = reason.isEmpty ? "" : reason.split(whereSeparator: \.isNewline).joined(separator: " ")
+    let suffix = oneLineReason.isEmpty ? "" : " \(oneLineReason)"
+    return "\(status.rawValue) \(taskNumber)\(suffix)\n"
   }
 
-  /// The header of a task whose end is to be said in this queue.
-  package static func waiterHeader(taskNumber number: Int, queue: String) -> FieldValue {
-    .text("\(number) \(queue)")
+  /// Returns the value of the header `TaskHeaders.waiter` for a task whose completion is to be sent to `queue`.
+  package static func waiterHeader(taskNumber: Int, queue: String) -> FieldValue {
+    .text("\(taskNumber) \(queue)")
   }
 
-  /// The number of a task, and the queue for its end; nil when nobody waits.
+  /// Returns the number and the completion queue in a task's headers, or nil if no publisher waits for the task.
   static func waiter(in headers: FieldTable?) -> (number: Int, queue: String)? {
     guard let text = headers?[TaskHeaders.waiter]?.text, let space = text.firstIndex(of: " "),
       let number = Int(text[..<space])

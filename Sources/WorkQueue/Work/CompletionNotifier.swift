@@ -3,10 +3,11 @@ internal import SystemSupport
 
 /// Tells `publish --wait` how its tasks have ended, with many completions in one message.
 ///
-/// 1. Completions are sent before the acks of their tasks, so that a killed worker has reported each task that will not run again.
-///    Only a worker that ends more than fifty tasks a second collects completions for some milliseconds, because each message costs
-///    the broker as much as a task.
-/// 2. The notifier has a connection of its own. RabbitMQ stops reading that connection during an alarm, and acks must get through.
+/// 1. Completions are sent before the acks of their tasks, so that a killed worker has reported each task that will not
+///    run again. Only a worker that ends more than fifty tasks a second collects completions for some milliseconds,
+///    because each message costs the broker as much as a task.
+/// 2. The notifier has a connection of its own. RabbitMQ stops reading that connection during an alarm, and acks must
+///    get through.
 final class CompletionNotifier {
   /// The average time between two messages.
   private static let sendInterval: Duration = .milliseconds(20)
@@ -44,13 +45,14 @@ final class CompletionNotifier {
   }
   private var hasRoom: Bool { outbox.pendingCount == 0 || outbox.hasRoom }
 
-  /// Buffers the completion of a task that leaves the worker, if a publisher waits for the task and it will not run again.
-  func add(_ task: HeldTask, countedAs key: TaskCounts.Counter) {
+  /// Buffers the completion of a task that leaves the worker, if a publisher waits for the task and it will not run
+  /// again.
+  func add(_ task: HeldTask, countedAs counter: TaskCounts.Counter) {
     guard let (number, queue) = Completion.waiter(in: task.delivery.message.properties.headers) else {
       return
     }
     let completion: Completion
-    switch key {
+    switch counter {
     case .done:
       if let nextQueue, task.forwardsWaiterHeader {
         completion = Completion(taskNumber: number, status: .forwarded, reason: nextQueue)

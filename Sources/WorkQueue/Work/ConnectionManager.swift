@@ -145,10 +145,10 @@ final class ConnectionManager {
 
   /// Sends the queue's buffered acks, nacks and rejects.
   func flushAcks() {
-    guard !queue.pendingAcks.isEmpty, let current = connection else { return }
+    guard !queue.pendingAcks.isEmpty, let connection else { return }
     queue.pendingAcks.flush(
-      to: current, oldestUnsettledTag: tasks.oldestUnacked(of: queue)?.delivery.tag.number)
-    readCountAtLastAck = current.readCount
+      to: connection, oldestUnsettledTag: tasks.oldestUnacked(of: queue)?.delivery.tag.number)
+    readCountAtLastAck = connection.readCount
   }
 
   // MARK: Disconnecting
@@ -209,17 +209,18 @@ final class ConnectionManager {
     lastError = error
   }
 
-  /// Returns whether the broker has been silent since the last acks were sent, up to the error that ends the connection.
+  /// Returns whether the broker has been silent since the last acks were sent, up to the error that ends the
+  /// connection.
   ///
-  /// AMQP has no response to an ack, so an idle broker is silent, too. For a service, which is often stopped during an outage,
-  /// silence therefore counts only if the broker owed a response or a heartbeat. The exit code of a bounded run vouches for its
-  /// tasks, so there any doubt counts.
+  /// AMQP has no response to an ack, so an idle broker is silent, too. For a service, which is often stopped during an
+  /// outage, silence therefore counts only if the broker owed a response or a heartbeat. The exit code of a bounded run
+  /// vouches for its tasks, so there any doubt counts.
   private func mayHaveLostAcks(to error: AMQPError) -> Bool {
-    guard let current = connection, queue.pendingAcks.hasFlushedResults,
-      readCountAtLastAck == current.readCount
+    guard let connection, queue.pendingAcks.hasFlushedResults,
+      readCountAtLastAck == connection.readCount
     else { return false }
     if environment.options.limits.isBounded { return true }
-    return isStatusPending || error.kind == .timedOut || current.hasMissedHeartbeats
+    return isStatusPending || error.kind == .timedOut || connection.hasMissedHeartbeats
   }
 
   /// Closes the connection when the broker has processed all acks, after `closeTimeout`, or at the next signal.
@@ -229,7 +230,8 @@ final class ConnectionManager {
   func close(prefetch: UInt16) -> Bool {
     defer { connector.dropConnection() }
     guard let connection else { return true }
-    // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be outstanding.
+    // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be
+    // outstanding.
     let maxOutstandingAcks = min(queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
     var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.maxUnbufferedAcks
 
@@ -241,7 +243,8 @@ final class ConnectionManager {
       guard isStatusPending || connector.knownQueues.pendingRequest != nil else {
         return connection.close(within: deadline.remaining ?? .zero)
       }
-      // `connection.close-ok` would wait for the pending queue method, which takes half a minute if the queue's node is dead.
+      // `connection.close-ok` would wait for the pending queue method, which takes half a minute if the queue's node is
+      // dead.
       guard connection.tryWaitForBarrier(by: deadline) else { return false }
       connection.close()
       return true

@@ -3,12 +3,13 @@ internal import SystemSupport
 
 /// Consumes one queue, on a connection of its own, and knows of no other queue.
 ///
-/// 1. In each turn, `reconcile(demand:lastConfirmTime:)` sends the `basic.consume` or `basic.cancel` that makes the subscription
-///    match what the worker wants.
-/// 2. A session is the life of the channel on which delivery tags are valid. It ends with the connection, when the broker closes
-///    the channel, and when the broker cancels the subscription because the queue was deleted or has moved. The broker then
-///    redelivers the session's unacked tasks.
-/// 3. Only deliveries, control requests, the end of a session and a deleted queue are events. The rest is read from properties.
+/// 1. In each turn, `reconcile(demand:lastConfirmTime:)` sends the `basic.consume` or `basic.cancel` that makes the
+///    subscription match what the worker wants.
+/// 2. A session is the life of the channel on which delivery tags are valid. It ends with the connection, when the
+///    broker closes the channel, and when the broker cancels the subscription because the queue was deleted or has
+///    moved. The broker then redelivers the session's unacked tasks.
+/// 3. Only deliveries, control requests, the end of a session and a deleted queue are events. The rest is read from
+///    properties.
 final class Consumer: MonitoredConsumer {
   enum Event {
     case delivered(Delivery)
@@ -19,22 +20,9 @@ final class Consumer: MonitoredConsumer {
     case queueDeleted
   }
 
-  private enum Subscription {
-    case inactive
-    /// `basic.consume` was sent.
-    case starting
-    case active
-    /// `basic.cancel` was sent, and deliveries may still arrive.
-    case cancelling
-  }
-
   /// The state that starts afresh with each session.
   private struct Session {
-    var subscription: Subscription = .inactive
     var hasFoundQueue: Bool = false
-    /// The prefetch count of the last subscription, where zero means no limit.
-    var prefetch: UInt16 = 0
-    var receivedCount: Int = 0
     /// Until when orphaned tasks may be redelivered here, after which other workers have them; `never` until connected.
     var redeliveryDeadline: Instant = .never
   }
@@ -55,16 +43,15 @@ final class Consumer: MonitoredConsumer {
   private let gates: Gates
   private let sourceBroker: SourceBroker
   private var listener: ControlListener
-  private var session: Session = Session() { didSet { queue.isConsumed = isSubscribed } }
+  private var session: Session = Session()
+  private var subscription: Subscription { didSet { queue.isConsumed = isSubscribed } }
   private var clogDetector: ClogDetector = ClogDetector()
-  /// False once the queue has refused `x-consumer-timeout` on this connection, as classic queues do.
+  /// False once the queue has refused `x-consumer-timeout` on this connection, as classic queues of 4.3 do.
   private var acceptsConsumerTimeout: Bool = true
   /// Whether the user was told that consuming on this connection is interrupted, and so must be told when it resumes.
   private var isInterruptionReported: Bool = false
   /// The demand of the last `reconcile(demand:lastConfirmTime:)`.
   private var demand: Demand = .nothing
-  /// The number of subscriptions so far; each gets a new consumer tag, because the broker may still know the previous tag.
-  private var subscriptionCount: Int = 0
   private(set) var lastActivityTime: Instant
   /// Whether the broker has refused the first `basic.consume` for a lasting reason, such as a missing permission.
   private(set) var isRefused: Bool = false
@@ -86,6 +73,9 @@ final class Consumer: MonitoredConsumer {
     listener = ControlListener(
       workQueue: queue.name, isEnabled: environment.options.acceptsControlRequests, report: environment.report
     )
+    subscription = Subscription(
+      queue: queue.name, baseTag: environment.options.consumerTag,
+      priority: environment.options.consumerPriority)
     lastActivityTime = environment.timer.currentTime()
   }
 
@@ -100,17 +90,12 @@ final class Consumer: MonitoredConsumer {
   var awaitsRedeliveries: Bool {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
-  var isSubscribed: Bool { session.subscription == .active }
-  var isUnsubscribed: Bool { session.subscription == .inactive }
-  var receivedCount: Int { session.receivedCount }
-  var hasFilledPrefetch: Bool { session.prefetch > 0 && session.receivedCount >= session.prefetch }
+  var isSubscribed: Bool { subscription.state == .active }
+  var isUnsubscribed: Bool { subscription.state == .inactive }
+  var receivedCount: Int { subscription.receivedCount }
+  var hasFilledPrefetch: Bool { subscription.hasFilledPrefetch }
   var status: Queue.Status? { connectionManager.status }
   var isStatusPending: Bool { connectionManager.isStatusPending }
-
-  private var consumerTag: String {
-    subscriptionCount == 1
-      ? environment.options.consumerTag : "\(environment.options.consumerTag)-\(subscriptionCount)"
-  }
 
   /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
   func abandonRedeliveryWait() { session.redeliveryDeadline = .past }
@@ -164,7 +149,7 @@ final class Consumer: MonitoredConsumer {
   /// Closes the connection once the broker has processed all acks.
   ///
   /// - Returns: False if the broker may redeliver tasks that are done.
-  func close() -> Bool { connectionManager.close(prefetch: session.prefetch) }
+  func close() -> Bool { connectionManager.close(prefetch: subscription.prefetch) }
 
   private func resetConnectionState() {
     resetSession()
@@ -175,9 +160,11 @@ final class Consumer: MonitoredConsumer {
   }
 
   private func resetSession() {
-    // A subscribed worker sends no passive declares, so its count may be hours old, and other workers may have run the tasks.
+    // A subscribed worker sends no passive declares, so its count may be hours old, and other workers may have run the
+    // tasks.
     if isSubscribed { queue.lastSeenReadyCount = 0 }
     session = Session()
+    subscription.reset()
     clogDetector = ClogDetector()
   }
 
@@ -200,7 +187,7 @@ final class Consumer: MonitoredConsumer {
       listener.declareControlQueue(on: openConnection)
     }
 
-    switch session.subscription {
+    switch subscription.state {
     case .inactive:
       // The queue is looked for even without demand, because that establishes the connection.
       let needsQueue = demand != .nothing || !isConnected
@@ -210,7 +197,7 @@ final class Consumer: MonitoredConsumer {
       if session.hasFoundQueue { return try subscribe() }
       if environment.timer.isDueOrSchedule(connectionManager.connector.nextAttemptAt) { try findQueue() }
     case .active where demand == .nothing && !postponesCancel:
-      try cancelSubscription()
+      try subscription.cancel(on: connection)
     case .active:
       try renewSubscriptionIfClogged(lastConfirmTime: lastConfirmTime)
     case .starting, .cancelling:
@@ -221,53 +208,35 @@ final class Consumer: MonitoredConsumer {
 
   /// Whether to postpone `basic.cancel` during a shutdown.
   ///
-  /// Cancelling promotes the next consumer of a queue with a single active consumer, which would start a task while this worker's
-  /// task is still running. Staying subscribed is safe while the prefetch is used up and no ack is buffered, because the broker
-  /// cannot deliver anything.
+  /// Cancelling promotes the next consumer of a queue with a single active consumer, which would start a task while
+  /// this worker's task is still running. Staying subscribed is safe while the prefetch is used up and no ack is
+  /// buffered, because the broker cannot deliver anything. See single-active-consumer.story.
   private var postponesCancel: Bool {
-    guard shutdown.isUnderway, queue.pendingAcks.isEmpty, session.prefetch > 0 else { return false }
-    return tasks.all { $0.ackState == .unacked && $0.queue === queue }.count >= session.prefetch
+    guard shutdown.isUnderway, queue.pendingAcks.isEmpty, subscription.prefetch > 0 else { return false }
+    return tasks.all { $0.ackState == .unacked && $0.queue === queue }.count >= subscription.prefetch
   }
 
-  /// Cancels a subscription whose prefetch is clogged, so that the next `reconcile(demand:lastConfirmTime:)` makes a new one.
+  /// Cancels a subscription whose prefetch is clogged, so that the next `reconcile(demand:lastConfirmTime:)` makes a
+  /// new one.
   private func renewSubscriptionIfClogged(lastConfirmTime: Instant) throws(AMQPError) {
     guard !shutdown.isUnderway else { return }
     let cloggingTasks = clogDetector.observe(
-      tasks.tasksBlockingPrefetch(of: queue), prefetch: session.prefetch, lastConfirmTime: lastConfirmTime,
-      timer: environment.timer)
+      tasks.tasksBlockingPrefetch(of: queue), prefetch: subscription.prefetch,
+      lastConfirmTime: lastConfirmTime, timer: environment.timer)
     guard !cloggingTasks.isEmpty else { return }
     tasks.releasePrefetchSlots(of: cloggingTasks)
-    try cancelSubscription()
+    try subscription.cancel(on: connection)
   }
 
   private func subscribe() throws(AMQPError) {
-    assert(isUnsubscribed, "a consumer has one subscription at a time")
-    // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for systemd or
-    // for a script, until the queue is on disk.
+    // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for
+    // systemd or for a script, until the queue is on disk.
     guard !awaitsDefinitionFlush else { return }
-    let prefetch: UInt16 =
-      switch demand {
-      case .nothing: 1
-      case .upTo(let count): count
-      case .unlimited: 0
-      }
-    session.subscription = .starting
-    session.prefetch = prefetch
-    session.receivedCount = 0
-    subscriptionCount += 1
-    // Even the default priority is sent, because RabbitMQ refuses it for a stream, which cannot be a work queue.
-    var arguments: FieldTable = ["x-priority": .int32(environment.options.consumerPriority)]
-    if connectionManager.supportsConsumerTimeouts, acceptsConsumerTimeout {
-      arguments["x-consumer-timeout"] = .int64(ConsumerTimeout.requestedLimit.milliseconds)
-    }
-    try connection?.consume(
-      queue: queue.name, consumerTag: consumerTag, prefetch: prefetch, manualAck: true, arguments: arguments)
+    try subscription.start(demand: demand, requestsTimeout: requestsConsumerTimeout, on: connection)
   }
 
-  private func cancelSubscription() throws(AMQPError) {
-    assert(isSubscribed, "only an active subscription is cancelled")
-    session.subscription = .cancelling
-    try connection?.cancel(consumerTag: consumerTag)
+  private var requestsConsumerTimeout: Bool {
+    acceptsConsumerTimeout && connectionManager.supportsConsumerTimeouts
   }
 
   // MARK: Events of the connection
@@ -275,7 +244,7 @@ final class Consumer: MonitoredConsumer {
   private func handle(_ event: AMQP.Event) throws(AMQPError) -> Event? {
     switch event {
     case .delivered(let delivery):
-      session.receivedCount += 1
+      subscription.recordDelivery()
       lastActivityTime = environment.timer.turnTime
       connectionManager.recordDelivery()
       return .delivered(delivery)
@@ -288,12 +257,12 @@ final class Consumer: MonitoredConsumer {
     case .consumeOK:
       didSubscribe()
     case .consumerCancelled where !isSubscribed:
-      // This is the `basic.cancel-ok` for the worker's own `basic.cancel`. The session and its delivery tags live on.
-      session.subscription = .inactive
-      session.receivedCount = 0
+      // This is the `basic.cancel-ok` for the worker's own `basic.cancel`.
+      subscription.didCancel()
     case .consumerCancelled:
       reportInterruption(.consumerCancelled(queue: queue.name))
-      // A new queue of the same name would take an ack of an old delivery for an ack of one of its own.
+      // A new queue of the same name would take an ack of an old delivery for an ack of one of its own
+      // (deleted-queue-numbers.story).
       try connection?.closeChannel()
       resetSession()
       return .sessionEnded
@@ -322,7 +291,7 @@ final class Consumer: MonitoredConsumer {
     if isInterruptionReported { environment.report(.consumingResumed(queue: queue.name)) }
     isInterruptionReported = false
     connectionManager.didSubscribe()
-    session.subscription = .active
+    subscription.didStart()
     lastActivityTime = environment.timer.turnTime
     isRefused = false
     isQueueMissing = false
@@ -332,8 +301,7 @@ final class Consumer: MonitoredConsumer {
 
   /// Throws the reason for a refused `basic.consume`, unless the next session can succeed on this connection.
   private func handleRefusedSubscription(_ error: AMQPError) throws(AMQPError) {
-    let hasRequestedTimeout = acceptsConsumerTimeout && connectionManager.supportsConsumerTimeouts
-    if hasRequestedTimeout, ConsumerTimeout.isRefused(by: error) {
+    if requestsConsumerTimeout, ConsumerTimeout.isRefused(by: error) {
       acceptsConsumerTimeout = false
       return
     }
@@ -406,7 +374,8 @@ final class Consumer: MonitoredConsumer {
         throw AMQPError(
           .notFound, operation: "consume from queue '\(queue.name)'", detail: "there is no such queue")
       }
-      // Orphaned tasks are still running, and their results count if the queue comes back. So keep trying on this connection.
+      // Orphaned tasks are still running, and their results count if the queue comes back. So keep trying on this
+      // connection.
       let delay = connectionManager.connector.scheduleRetry(respectsTimeout: false)
       if !isInterruptionReported { reportInterruption(.unreachable(error, retryDelay: delay)) }
     }
@@ -452,12 +421,13 @@ final class Consumer: MonitoredConsumer {
     queue.recordReadyCount(from: response).map(environment.report)
     switch response {
     case .success(let status):
-      // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`.
+      // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`
+      // (forgotten-consumer.story).
       let hasBeenSilent =
         isSubscribed && tasks.isIdle && lastActivityTime + Self.maxSilence <= environment.timer.turnTime
       guard hasBeenSilent, status.readyCount > 0, status.consumerCount == 0 else { break }
       reportInterruption(.consumerCancelled(queue: queue.name))
-      try cancelSubscription()
+      try subscription.cancel(on: connection)
     case .failure(let error):
       if error.kind == .notFound { return .queueDeleted }
       // Only an idle drain depends on the response. Otherwise the tasks keep running, and the request is repeated.

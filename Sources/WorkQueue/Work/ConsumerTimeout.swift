@@ -1,49 +1,54 @@
 internal import AMQP
 
-/// How long the broker lets a worker hold a task: `consumer_timeout`.
+/// How long the broker lets a delivery stay unacked (`consumer_timeout`), and the worker's margins before that limit.
 ///
-/// Up to RabbitMQ 4.2, the broker closes the channel when a task takes longer. From 4.3 on, a consumer can request a
-/// limit for a quorum queue, and a classic queue has none.
+/// Up to RabbitMQ 4.2, the broker closes the channel when a delivery exceeds the limit. From 4.3 on, a consumer of a
+/// quorum queue can request its own limit, and a classic queue has none. See `TimeLimitTests`.
 struct ConsumerTimeout {
-  /// RabbitMQ's default.
-  static let brokerDefault = Duration.seconds(1800)
-  /// What a worker requests: it limits its tasks itself. (RabbitMQ 4.3.6 fails with a limit of 300 years.)
-  static let requestedLimit = Duration.seconds(30 * 86_400)
+  static let brokerDefault: Duration = .seconds(1800)
+  /// The limit that a worker requests, which is long because `--timeout` is the user's limit for tasks.
+  ///
+  /// It is not the largest possible number, because RabbitMQ 4.3.6 fails with a limit of 300 years.
+  static let requestedLimit: Duration = .seconds(30 * 86_400)
 
-  var limit = brokerDefault
-  /// How long after a task's delivery a warning is reported.
+  var limit: Duration = brokerDefault
+
+  /// The time after its delivery at which the worker warns about a running task.
   var warningAge: Duration { limit * 5 / 6 }
-  /// How long a task may wait for its start: it needs the rest of the time to run.
+  /// How long a prefetched task may wait for its start, which leaves the rest of the time for its run.
   var maxPrefetchedWait: Duration { limit / 2 }
-
   /// How long a task may stay unacked while its copy cannot be published.
   var maxPublishWait: Duration { limit * 19 / 20 }
 
-  /// Whether the broker has refused to let us consume because of the request, as it does for classic queues.
+  /// Returns whether the broker has refused `basic.consume` because of `x-consumer-timeout`, as 4.3 does for a classic
+  /// queue.
   static func isRefused(by error: AMQPError) -> Bool {
     error.reason == .invalidProperty("x-consumer-timeout")
   }
 
-  /// Learns the broker's limit from its reason for closing the channel.
+  /// Takes the broker's limit from the error with which it has closed a channel; AMQP has no way to ask for the limit.
   ///
-  /// - Returns: nil when the channel was closed for another reason.
+  /// - Returns: The limit, or nil if the channel was closed for another reason.
   mutating func learn(from error: AMQPError) -> Duration? {
     guard case .consumerTimeout(let timeout) = error.reason else { return nil }
     limit = timeout
     return limit
   }
 
-  /// The longest time from a task's delivery to its acknowledgement when commands are limited to `timeout`, at most a day.
+  /// Returns the longest time from a delivery to its ack when commands are limited to `timeout`, or one day if that is
+  /// shorter.
   ///
-  /// Tasks that were prefetched before it run first. One that `mayReturn` waits for `maxPrefetchedWait` at most.
+  /// A task waits for the runs of the tasks that were prefetched before it. With `requeuesPrefetched`, the worker
+  /// requeues a task that has waited for `maxPrefetchedWait`. A `prefetch` of zero means no limit.
   static func requiredLimit(
-    timeout: Duration, killAfter: Duration, prefetch: Int, concurrency jobs: Int,
-    requeuesPrefetched mayReturn: Bool
+    timeout: Duration, killAfter: Duration, prefetch: Int, concurrency: Int, requeuesPrefetched: Bool
   ) -> Duration {
     let day = Duration.seconds(86_400)
-    // Limited before the multiplication, so that it cannot overflow.
-    let run = min(timeout, day) + min(killAfter, day)
-    let wait = prefetch == 0 ? day : run * ((prefetch + jobs - 1) / jobs)
-    return min(run + min(wait, mayReturn ? brokerDefault / 2 : day), day)
+    // Both terms are capped so that the multiplication below cannot overflow.
+    let runTime = min(timeout, day) + min(killAfter, day)
+    let roundCount = (prefetch + concurrency - 1) / concurrency
+    let waitTime = prefetch == 0 ? day : runTime * roundCount
+    let maxWaitTime = requeuesPrefetched ? brokerDefault / 2 : day
+    return min(runTime + min(waitTime, maxWaitTime), day)
   }
 }

@@ -3,8 +3,8 @@ internal import SystemSupport
 
 /// Publishes the copies and outputs of held tasks, and retries a publish for as long as it may still succeed.
 ///
-/// 1. It has a connection of its own. During a memory or disk alarm, RabbitMQ stops reading from connections that publish, and
-///    the acks on the consumer's connection must still get through.
+/// 1. It has a connection of its own. During a memory or disk alarm, RabbitMQ stops reading from connections that
+///    publish, and the acks on the consumer's connection must still get through (`BrokerFaultTests`).
 /// 2. A publish that fails for now is retried with back-off, and holds up no publish to another queue.
 /// 3. It does not change tasks. The settler gets an event for each publish that has ended, and follows the task's plan.
 final class CopyPublisher {
@@ -203,8 +203,8 @@ final class CopyPublisher {
     let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.isOrphaned }
     for publish in orphanedPublishes { emit(.orphaned(publish)) }
 
-    // A malformed direct reply-to token crashes RabbitMQ's channel, and would do so again. Dropping the valid replies with it
-    // loses nothing, because their callers send their calls again.
+    // A malformed direct reply-to token crashes RabbitMQ's channel, and would do so again. Dropping the valid replies
+    // with it loses nothing, because their callers send their calls again.
     let hasChannelCrashed = error.reason == .internalError
     let abandonedPublishes = outbox.backlog.removeUnsent { publish in
       !publish.retriesUntilShutdown || (hasChannelCrashed && DirectReply.isToken(publish.queue))
@@ -218,7 +218,8 @@ final class CopyPublisher {
     if isFatal(error) { fail(with: error, emit: emit) } else { reportDelay(error, retryDelay: delay) }
   }
 
-  /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a permission.
+  /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a
+  /// permission.
   private func isFatal(_ error: AMQPError) -> Bool {
     error.kind.isQueueMisconfiguration && environment.options.limits.isBounded
   }

@@ -1,25 +1,35 @@
-/// How a task is settled after an attempt.
+/// What becomes of a task after an attempt; `Planner` turns a decision into steps.
 package enum Decision: Equatable, Sendable {
-  /// Done: acknowledged (`basic.ack`).
+  /// The task is done, and is acked.
   case ack
-  /// Retried after this time: a copy waits in the broker, and the original is acknowledged; or, if the policy says
-  /// so, after a time that the queue decides (`basic.reject` with requeue).
+  /// The task runs again after a delay.
+  ///
+  /// A copy waits in a delay queue, and the original is acked. With `--retry-by broker`, the original is rejected with
+  /// requeue instead, and its queue chooses the delay.
   case retry(after: Duration)
-  /// Requeued at once after a failure: `planRequeue(of:)` says how.
+  /// The task has failed, and goes back to its queue without a delay.
   case requeue
-  /// Parked: a copy is published to the failed queue, and the original is acknowledged.
+  /// A copy of the task goes to the failed queue, and the original is acked.
   case park
-  /// Dropped, or dead-lettered if the queue says so (`basic.reject`).
+  /// The task is rejected without requeue, so that its queue discards or dead-letters it.
   case drop
-  /// Returned without a failure: `planRelease(of:)` says how.
+  /// The task goes back to its queue without having failed, and keeps its number of attempts.
   case release
 
-  /// When the task is run again, if it is.
+  /// After how long a failed task runs again; nil for all other tasks.
   var retryDelay: Duration? {
     switch self {
     case .retry(let delay): delay
     case .requeue: .zero
     case .ack, .park, .drop, .release: nil
+    }
+  }
+
+  /// Whether the task does not run again.
+  var isFinal: Bool {
+    switch self {
+    case .ack, .park, .drop: true
+    case .retry, .requeue, .release: false
     }
   }
 }

@@ -1,70 +1,74 @@
 package import AMQP
 
-/// The history of a task's deliveries from its headers, and thus whether it may kill its workers.
+/// What a delivery's flag and headers say about earlier deliveries of its task, and whether it may be a poison message.
 ///
-/// A quorum queue counts returned deliveries (`x-delivery-count`), whatever the reason: a worker that died, a lost
-/// connection, up to RabbitMQ 4.2 also a shutdown or a look. From 4.0 on it drops or dead-letters a task after 20,
-/// unless it was declared with another limit. So the count says little about the task, and must not get near that
-/// limit. A copy of the task at the end of the queue starts again with 0, and can carry our own count of starts
-/// (`x-workq-starts`). A classic queue counts nothing: it only marks a task as redelivered.
+/// A quorum queue counts every requeue in `x-delivery-count`: after a crash or a lost connection, and up to RabbitMQ
+/// 4.2 also after an orderly shutdown or `workq peek`. From 4.0 on, the queue drops or dead-letters a task whose count
+/// exceeds 20, unless it has another delivery limit. So the count says little about the task, and must be kept away
+/// from that limit (`DeliveryLimitTests`).
+///
+/// The worker therefore replaces an often requeued task by a copy at the tail of its queue. The copy's count starts at
+/// zero, and its header `x-workq-starts` counts only the runs that were started and never finished. A classic queue
+/// counts nothing, and only sets the redelivered flag.
 package struct DeliveryHistory: Equatable, Sendable {
-  /// From this count on a task is replaced before it is run or returned.
-  package static let suspiciousDeliveryCount = 10
-  /// From this count on it is replaced even while it only waits: 20 is the limit of RabbitMQ 4.
-  static let criticalDeliveryCount = 15
-  /// A task with this many recorded starts and no end is parked when it is redelivered.
-  package static let maxRecordedStarts = 5
+  /// From this delivery count on, a task is replaced by a copy before it is run or requeued.
+  package static let suspiciousDeliveryCount: Int = 10
+  /// From this delivery count on, a task is replaced as soon as it is delivered, even if it then waits in the worker.
+  static let criticalDeliveryCount: Int = 15
+  /// A task with this many recorded starts is parked when it is redelivered.
+  package static let maxRecordedStarts: Int = 5
 
-  /// Returned deliveries of this copy of the task, counted by the broker; a dead-lettered one has brought along the count
-  /// of another queue until it is returned here.
+  /// How often the task's queue has counted a requeue of this message.
+  ///
+  /// The header is ignored in a first delivery, because a dead-lettered message brings along the count of its previous
+  /// queue.
   package let deliveryCount: Int
-  /// Recorded starts.
+  /// The number of runs that were started since the last finished run, according to the header `TaskHeaders.starts`.
   package let recordedStarts: Int
-  /// Whether the task was delivered before, also as the original of this copy.
+  /// Whether the task was delivered before, as this message or as the original that this message replaces.
   package let wasDeliveredBefore: Bool
-  /// Whether this copy of the task was returned, and its worker may have died.
-  var isRedelivered: Bool
-  /// Whether it was returned to a queue that counts nothing, and no start is recorded.
+  /// Whether this very message was requeued, perhaps because its worker crashed.
+  let isRedelivered: Bool
+  /// Whether the redelivered flag is all that is known, because the queue counts nothing and no start is recorded.
   let isUncountedRedelivery: Bool
 
   package init(headers: FieldTable?, isRedelivered: Bool = false) {
+    self.isRedelivered = isRedelivered
     deliveryCount = isRedelivered ? headers?.count(forHeader: "x-delivery-count") ?? 0 : 0
     recordedStarts = headers?.count(forHeader: TaskHeaders.starts) ?? 0
-    self.isRedelivered = isRedelivered
     wasDeliveredBefore = isRedelivered || headers?[TaskHeaders.starts] != nil
     isUncountedRedelivery =
       isRedelivered && recordedStarts == 0 && headers?["x-delivery-count"] == nil
       && headers?["x-acquired-count"] == nil
   }
 
-  /// Whether the start of its next run must be recorded first.
+  /// Whether the task's next start must be recorded in a copy first.
   package var mayBePoison: Bool {
-    deliveryCount >= Self.suspiciousDeliveryCount || recordedStarts > 0 && isRedelivered
+    deliveryCount >= Self.suspiciousDeliveryCount || (recordedStarts > 0 && isRedelivered)
   }
 
-  /// Whether enough runs were started and none has ended.
+  /// Whether so many runs were started without finishing that the task is parked instead of run.
   var isPoison: Bool { recordedStarts >= Self.maxRecordedStarts && isRedelivered }
 
-  /// Whether the task must not be returned again, because that would get near the limit or look like a dead worker.
+  /// Whether another requeue would bring the task too close to the delivery limit, or would look like a crash.
   package var mustNotBeRequeued: Bool { deliveryCount >= Self.suspiciousDeliveryCount || recordedStarts > 0 }
 
-  /// Whether a task that was not run must not be returned, because one more return may lose it, or make it look like one
-  /// that kills its workers.
+  /// Whether the task must be replaced as soon as it is delivered.
+  var isNearDeliveryLimit: Bool { deliveryCount >= Self.criticalDeliveryCount }
+
+  /// Returns whether a task that was not run must be replaced instead of nacked, given the broker's version if that is
+  /// known.
   ///
-  /// A policy can give any queue a delivery limit, which nobody sees. Where looks count, one return is therefore the most;
-  /// from RabbitMQ 4.3 on, only a look that breaks off counts.
+  /// A policy can give a queue any delivery limit, which AMQP does not reveal. Up to RabbitMQ 4.2, where a nack counts,
+  /// a task is therefore nacked only once. From 4.3 on, only rejects and closed channels count.
   package func mustBeReplaced(on version: BrokerVersion?) -> Bool {
     guard let version else { return false }
-    return recordedStarts >= Self.maxRecordedStarts
-      || deliveryCount >= (version.countsEveryRequeue ? 1 : Self.suspiciousDeliveryCount)
+    let maxDeliveryCount = version.countsEveryRequeue ? 1 : Self.suspiciousDeliveryCount
+    return recordedStarts >= Self.maxRecordedStarts || deliveryCount >= maxDeliveryCount
   }
-
-  /// Whether it must be replaced even while it only waits.
-  var isNearDeliveryLimit: Bool { deliveryCount >= Self.criticalDeliveryCount }
 }
 
 extension Delivery {
-  /// The history of the task's deliveries, up to this one.
   package var history: DeliveryHistory {
     DeliveryHistory(headers: message.properties.headers, isRedelivered: isRedelivered)
   }

@@ -1,13 +1,17 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Decides when a worker stops by itself: after `--max-time`, after `--idle-timeout`, or with `--drain` when its queues are empty.
+/// Decides when a worker stops by itself: after `--max-time`, after `--idle-timeout`, or with `--drain` when its queues
+/// are empty.
 ///
-/// One ready count of zero does not prove that a queue is empty. The count leaves out deliveries that are on their way, and a busy
-/// quorum queue may respond with zeros for everything. So a drain takes two steps:
+/// One ready count of zero does not prove that a queue is empty. The count leaves out deliveries that are on their way,
+/// and a busy quorum queue may respond with zeros for everything. So a drain takes two steps:
 ///
 /// 1. While subscribed, it needs a count of zero from a response that also counts at least one consumer.
-/// 2. It then cancels the subscriptions. `basic.cancel-ok` follows all deliveries, so if none has come, a second zero is final.
+/// 2. It then cancels the subscriptions. `basic.cancel-ok` follows all deliveries, so if none has come, a second zero
+///    is final.
+///
+/// The stories drain-of-late-task and drain-of-returned-task show the races.
 struct ExitMonitor<Source: MonitoredConsumer> {
   enum Verdict {
     case keepRunning
@@ -20,7 +24,8 @@ struct ExitMonitor<Source: MonitoredConsumer> {
   private struct IdlePeriod {
     /// The number of deliveries before the period; nil while the worker is not idle.
     ///
-    /// A simulated task can arrive and finish within one turn, so only this number shows that the period was interrupted.
+    /// A simulated task can arrive and finish within one turn, so only this number shows that the period was
+    /// interrupted.
     var receivedCount: Int?
     /// When to send the next passive declares; nil while their responses are awaited or not yet judged.
     var nextCountTime: Instant?
@@ -40,7 +45,8 @@ struct ExitMonitor<Source: MonitoredConsumer> {
   private static var countInterval: Duration { .milliseconds(250) }
   /// The interval between counts while no task may start here, and only other workers can empty the queues.
   private static var throttledCountInterval: Duration { .seconds(5) }
-  /// After this many responses without a consumer, zero is believed: a queue that was force-deleted and recreated has none.
+  /// After this many responses without a consumer, zero is believed: a queue that was force-deleted and recreated has
+  /// none.
   private static var maxDoubts: Int { 40 }
   /// How long only unconfirmed publishes may be left.
   private static var publishTimeout: Duration { .seconds(30) }
@@ -69,8 +75,8 @@ struct ExitMonitor<Source: MonitoredConsumer> {
 
   /// Checks the limits, and sends the passive declares of a drain when they are due.
   ///
-  /// `retries` are the retries that this worker has scheduled. Until `requeueDeadline`, a task that it has requeued may be missing
-  /// from the ready count.
+  /// `retries` are the retries that this worker has scheduled. Until `requeueDeadline`, a task that it has requeued may
+  /// be missing from the ready count.
   mutating func evaluate(retries: RetryCalendar, requeueDeadline: Instant) -> Verdict {
     guard limits.isBounded else { return .keepRunning }
     if timer.isDueOrSchedule(deadline) { return .limitReached }
@@ -92,19 +98,20 @@ struct ExitMonitor<Source: MonitoredConsumer> {
 
   private mutating func updateIdlePeriod() {
     let admitsDeliveries = gates.admitAnyDeliveries
-    // A throttled drain may still end, because other workers may empty the queues. A drain of paused queues may not, because the
-    // command of `workq pause` may have taken their tasks out for the moment.
+    // A throttled drain may still end, because other workers may empty the queues. A drain of paused queues may not,
+    // because the command of `workq pause` may have taken their tasks out for the moment.
     let isThrottled = !admitsDeliveries && !consumers.allSatisfy(\.queue.isPaused)
     // A queue that the worker has just created is not consumed before it is on disk, and may have tasks by then.
     let canSeeAllQueues = consumers.allSatisfy { $0.isConnected && !$0.awaitsDefinitionFlush }
     let mayBeIdle = admitsDeliveries || (isThrottled && limits.drains)
     let isIdle = tasks.isIdle && canSeeAllQueues && mayBeIdle
 
-    let deliveryCount = isIdle ? tasks.receivedCount : nil
-    if deliveryCount != idlePeriod.receivedCount {
-      // Several queues are all subscribed only after the prioritizer has found them empty, so no delivery is on its way.
+    let receivedCount = isIdle ? tasks.receivedCount : nil
+    if receivedCount != idlePeriod.receivedCount {
+      // Several queues are all subscribed only after the prioritizer has found them empty, so no delivery is on its
+      // way.
       let delay = consumers.count > 1 ? .zero : Self.firstCountDelay
-      idlePeriod = IdlePeriod(receivedCount: deliveryCount, nextCountTime: timer.turnTime + delay)
+      idlePeriod = IdlePeriod(receivedCount: receivedCount, nextCountTime: timer.turnTime + delay)
     }
     if isIdle { idlePeriod.readySince = isThrottled ? nil : idlePeriod.readySince ?? timer.turnTime }
   }
@@ -153,7 +160,8 @@ struct ExitMonitor<Source: MonitoredConsumer> {
 
   /// Returns until when the drain waits for its next retry, or nil if it waits for none.
   ///
-  /// A drain waits for all its retries if the options say so, and otherwise for those that are due within `--idle-timeout`.
+  /// A drain waits for all its retries if the options say so, and otherwise for those that are due within
+  /// `--idle-timeout`.
   private func nextAwaitedRetry(in retries: RetryCalendar) -> Instant? {
     if limits.waitsForRetries {
       return retries.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: timer.currentTime())

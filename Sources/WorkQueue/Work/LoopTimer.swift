@@ -2,8 +2,8 @@ internal import SystemSupport
 
 /// The worker's time, its next wake-up, and whether the rules need another pass in this turn of the loop.
 ///
-/// There is no list of timers. A rule that depends on time calls `isDueOrSchedule(_:)` in every turn, and the loop sleeps until
-/// the earliest deadline that any rule has asked about. So no code has to cancel a timer.
+/// There is no list of timers. A rule that depends on time calls `isDueOrSchedule(_:)` in every turn, and the loop
+/// sleeps until the earliest deadline that any rule has asked about. So no code has to cancel a timer.
 final class LoopTimer {
   /// Reads the monotonic clock, or the time that a test has set.
   let currentTime: () -> Instant
@@ -47,8 +47,8 @@ final class LoopTimer {
   /// Unlike other queries, this has a side effect. The effect only makes the loop look again and changes no decision,
   /// so conditions may call this in any order.
   ///
-  /// - Important: The wake-up is forgotten in the next turn, so a rule must call this in every turn. Comparing a deadline with
-  ///   `now` does not wake the loop.
+  /// - Important: The wake-up is forgotten in the next turn, so a rule must call this in every turn. Comparing a
+  ///   deadline with `now` does not wake the loop.
   func isDueOrSchedule(_ deadline: Instant) -> Bool {
     guard deadline <= turnTime else {
       nextWakeUp = min(nextWakeUp, deadline)
@@ -59,7 +59,8 @@ final class LoopTimer {
     return true
   }
 
-  /// Moves a repeating `deadline` forward by `interval` if it has passed, and schedules a wake-up for it in either case.
+  /// Moves a repeating `deadline` forward by `interval` if it has passed, and schedules a wake-up for it in either
+  /// case.
   ///
   /// - Returns: Whether the deadline had passed.
   func advanceIfDue(_ deadline: inout Instant, every interval: Duration) -> Bool {

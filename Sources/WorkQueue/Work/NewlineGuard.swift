@@ -27,7 +27,7 @@ struct NewlineGuard {
     case .watching(let delay) where reachesCommandUnterminated(body):
       state = .delaying(until: now + delay)
       report(.missingNewline)
-    case .delaying(let end) where end <= now:
+    case .delaying(let deadline) where deadline <= now:
       state = .inactive
     case .watching, .delaying, .inactive:
       break
@@ -36,8 +36,8 @@ struct NewlineGuard {
 
   /// The time before which no task may start.
   var earliestStart: Instant {
-    guard case .delaying(let end) = state else { return .past }
-    return end
+    guard case .delaying(let deadline) = state else { return .past }
+    return deadline
   }
 
   private func reachesCommandUnterminated(_ body: [UInt8]) -> Bool {

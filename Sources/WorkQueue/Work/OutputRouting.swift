@@ -2,41 +2,44 @@ internal import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// Where the output of a command goes when its task has ended.
+/// Where the output of a command is published when its task has ended.
 package struct OutputRouting: Equatable, Sendable {
-  /// Whether it is sent to the queue that the task names (`reply_to`).
-  package var sendsReplies = false
-  /// The queue for which it becomes a task after a success; nil means none.
+  /// Whether the output is sent to the queue that the task names in `reply_to` (`--reply`).
+  package var sendsReplies: Bool = false
+  /// The queue in which the output of a successful command becomes a task (`--then`).
   package var nextQueue: String?
 
   package init() {}
 
-  /// Whether callers wait for this worker, or for those behind it.
+  /// Whether a task may be a call, whose caller waits for a reply from this worker or from a worker of a later queue.
   var servesCallers: Bool { sendsReplies || nextQueue != nil }
 
-  /// Whether anybody gets the output of this task's command.
+  /// Returns whether the command's stdout must be collected for a task.
   func needsOutput(of delivery: Delivery) -> Bool {
-    nextQueue != nil || sendsReplies && delivery.replyTo != nil
+    nextQueue != nil || (sendsReplies && delivery.replyTo != nil)
   }
 
-  /// Where something is published before a task is settled for good: its answer, and the task that its output becomes.
+  /// Returns where the output of an attempt is published, in the order of the publishes.
+  ///
+  /// A caller gets a reply only about the last attempt, whether that has succeeded or failed.
   func destinations(for result: AttemptResult) -> [TaskPublish.Destination] {
-    let isPassedOn = nextQueue != nil && result.decision == .ack
-    let isAnswered =
-      sendsReplies && result.task.delivery.replyTo != nil && result.runResult != .callerGone
-      && [.ack, .park, .drop].contains(result.decision)
-    return (isAnswered ? [.replyQueue] : []) + (isPassedOn ? [.nextQueue] : [])
+    var destinations: [TaskPublish.Destination] = []
+    let hasCaller = sendsReplies && result.task.delivery.replyTo != nil && result.runResult != .callerGone
+    if hasCaller, result.decision.isFinal { destinations.append(.replyQueue) }
+    if nextQueue != nil, result.decision == .ack { destinations.append(.nextQueue) }
+    return destinations
   }
 }
 
-/// The output of a batch, which is one task for the next queue: the first of the batch's tasks publishes it, and the others wait
-/// for that.
+/// The state of a batch's output, which becomes a single task in the next queue.
+///
+/// The first of the batch's tasks publishes the output, and the other tasks wait for the same confirm.
 final class BatchOutput {
   /// The publish of the output.
   ///
   /// The reference is weak, so that a retained result does not keep a task's body in memory.
   weak var publish: TaskPublish?
-  var isPublished = false
+  var isPublished: Bool = false
   /// The number of tasks that share the output.
   let taskCount: Int
 
@@ -47,66 +50,83 @@ final class BatchOutput {
 }
 
 extension Delivery {
-  /// The queue for the answer; nil when none is wanted.
+  /// The queue to which a reply goes; nil if `reply_to` is missing or empty.
   var replyTo: String? { message.properties.replyTo.flatMap { $0.isEmpty ? nil : $0 } }
 
-  /// How long the task's caller still waits, or did when it was delivered; nil when it is no call.
+  /// How long the caller was still going to wait when the task was delivered; nil unless the task is a call with a
+  /// timeout.
+  ///
+  /// A call is a task whose `reply_to` is a token of RabbitMQ's direct reply-to.
   var callTimeout: Duration? {
-    let properties = message.properties
     guard let replyTo, DirectReply.isToken(replyTo) else { return nil }
-    if let left = properties.headers?.count(forHeader: TaskHeaders.callTimeout), left > 0 {
-      return .milliseconds(left)
+    let properties = message.properties
+    if let milliseconds = properties.headers?.count(forHeader: TaskHeaders.callTimeout), milliseconds > 0 {
+      return .milliseconds(milliseconds)
     }
     return properties.expiration.flatMap { Int64($0) }.map { .milliseconds($0) }
   }
 }
 
 extension HeldTask {
-  /// How long the task's caller still waits after another delay; nil when the task is no call.
+  /// Whether the header `TaskHeaders.waiter` is forwarded to the task that `--then` publishes.
+  ///
+  /// If so, `publish --wait` waits for that follow-up task. This is false when a batch shares one output, because one
+  /// message cannot carry the waiters of several tasks.
+  var forwardsWaiterHeader: Bool { result?.batchOutput == nil }
+
+  /// Returns how long the caller will still wait when `delay` has passed; nil unless the task is a call with a timeout.
   func remainingCallTime(after delay: Duration, from now: Instant) -> Duration? {
     delivery.callTimeout.map { max(.zero, $0 - (now - deliveryTime) - delay) }
   }
 
-  /// Whether who waits for its end waits for that of its output in the next queue; a batch has one output for many tasks.
-  var forwardsWaiterHeader: Bool { result?.batchOutput == nil }
-
-  /// The output of its command as an answer, or as a task of the next queue.
-  ///
-  /// Repeated ones have the same message id.
-  func outputMessage(
-    for destination: TaskPublish.Destination, queue: String, options answers: OutputRouting, at now: Instant
-  ) -> Message {
-    let task = delivery.message.properties
-    var properties = Message.Properties(deliveryMode: .persistent)
-    properties.correlationID = task.correlationID ?? task.messageID
-    properties.messageID = task.messageID.map { MessageIDGenerator.derivedID(from: $0, for: queue) }
-    properties.timestamp = UInt64(time(nil))
+  /// Returns the reply to the task: its command's output, with headers that say how the attempt has ended.
+  func reply(to queue: String) -> Message {
+    var properties = outputProperties(for: queue)
+    if DirectReply.isToken(queue) { properties.deliveryMode = .transient }
     var headers = FieldTable()
-    if destination == .replyQueue {
-      if DirectReply.isToken(queue) { properties.deliveryMode = .transient }
-      result?.runResult.record(in: &headers)
-      if let result, result.decision != .ack {
-        headers[TaskHeaders.reason] = .text(result.reportedReason ?? result.runResult.description)
-        headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: result.stderr)
-      }
-    } else {
-      if task.deliveryMode == .transient { properties.deliveryMode = .transient }
-      // Without an answer from here, the last queue's worker gives it, as long as the caller waits.
-      if !answers.sendsReplies {
-        properties.replyTo = delivery.replyTo
-        properties.expiration = remainingCallTime(after: .zero, from: now).map {
-          "\(max(1, $0.milliseconds))"
-        }
-      }
-      headers = task.headers ?? headers
-      headers.entries.removeAll {
-        TaskHeaders.isBrokerHeader($0.name) || TaskHeaders.isRoutingHeader($0.name)
-          || $0.name.hasPrefix("x-workq-") && !(forwardsWaiterHeader && $0.name == TaskHeaders.waiter)
-      }
+    result?.runResult.record(in: &headers)
+    if let result, result.decision != .ack {
+      headers[TaskHeaders.reason] = .text(result.failureReason)
+      headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: result.stderr)
     }
     properties.headers = headers.entries.isEmpty ? nil : headers
-    // A caller gets what is said of its own task.
-    let isOthers = destination == .replyQueue && result?.batchOutput != nil
-    return Message(body: isOthers ? [] : result?.output ?? [], properties: properties)
+    // The output of a whole batch is about other callers' tasks, too, so no caller gets it.
+    let body = result?.batchOutput == nil ? result?.output : nil
+    return Message(body: body ?? [], properties: properties)
+  }
+
+  /// Returns the task that the command's output becomes in the next queue, with the user's headers of this task.
+  ///
+  /// With `forwardsCall`, this worker sends no reply, and leaves that to a worker of a later queue.
+  func followUpTask(in queue: String, forwardsCall: Bool, at now: Instant) -> Message {
+    var properties = outputProperties(for: queue)
+    if message.properties.deliveryMode == .transient { properties.deliveryMode = .transient }
+    if forwardsCall {
+      properties.replyTo = delivery.replyTo
+      // The follow-up task expires when the caller stops waiting.
+      properties.expiration = remainingCallTime(after: .zero, from: now).map { "\(max(1, $0.milliseconds))" }
+    }
+    var headers = message.properties.headers ?? FieldTable()
+    headers.entries.removeAll { !forwardsHeader(named: $0.name) }
+    properties.headers = headers.entries.isEmpty ? nil : headers
+    return Message(body: result?.output ?? [], properties: properties)
+  }
+
+  private func forwardsHeader(named name: String) -> Bool {
+    if name == TaskHeaders.waiter { return forwardsWaiterHeader }
+    return !name.hasPrefix(TaskHeaders.prefix) && !TaskHeaders.isBrokerHeader(name)
+      && !TaskHeaders.isRoutingHeader(name)
+  }
+
+  /// Returns the properties that a reply and a follow-up task have in common.
+  ///
+  /// The message id is derived from the task's, so that a receiver can recognise the output of a task that has run
+  /// twice.
+  private func outputProperties(for queue: String) -> Message.Properties {
+    var properties = Message.Properties(deliveryMode: .persistent)
+    properties.correlationID = message.properties.correlationID ?? messageID
+    properties.messageID = messageID.map { MessageIDGenerator.derivedID(from: $0, for: queue) }
+    properties.timestamp = UInt64(time(nil))
+    return properties
   }
 }

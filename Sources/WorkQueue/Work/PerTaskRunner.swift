@@ -35,7 +35,7 @@ final class PerTaskRunner: CommandRunner {
     let output = pool.collectOutput(of: process)
     // A result line replaces an exit status, but not a signal or a timeout.
     let line = process.hasExitStatus ? process.keptResults.first?.line : nil
-    let tasks = process.keptResults.map(\.job) + process.takeAll()
+    let tasks = process.keptResults.map(\.task) + process.takeAll()
     assert(tasks.count == 1, "a process has one task")
     for task in tasks {
       log.record(

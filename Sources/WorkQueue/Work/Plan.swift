@@ -2,8 +2,8 @@ internal import AMQP
 
 /// The next step for a held task, together with all steps that may follow it.
 ///
-/// A plan is a tree that is read from its root, and says what happens if a publish fails. `Planner` makes plans, and `Settler`
-/// follows them.
+/// A plan is a tree that is read from its root, and says what happens if a publish fails. `Planner` makes plans, and
+/// `Settler` follows them.
 enum Plan: Equatable {
   /// Run the task.
   case start
@@ -15,8 +15,9 @@ enum Plan: Equatable {
   case hold
   /// Publish a message, and continue with `then` when the broker has confirmed it.
   ///
-  /// `refused` follows if the broker will never accept the message, and `late` if the publish has timed out or failed for now.
-  /// If `late` is nil, the publish is retried until the worker stops; only a reply whose caller has gone continues with `then`.
+  /// `refused` follows if the broker will never accept the message, and `late` if the publish has timed out or failed
+  /// for now. If `late` is nil, the publish is retried until the worker stops; only a reply whose caller has gone
+  /// continues with `then`.
   indirect case publish(TaskPublish.Destination, then: Plan, refused: Plan, late: Plan?)
 
   /// Whether the next step is a publish.

@@ -8,8 +8,8 @@ internal import SystemSupport
 /// 1. `RunResult` is what happened to the attempt, such as an exit status.
 /// 2. `RetryPolicy.Action` is what the user has configured for that, such as `--on-exit 3=park`.
 /// 3. `Decision` is the decision for this attempt: a retry becomes parking when the attempts are used up.
-/// 4. `Plan` has the steps. Its last step names a `Delivery.Disposition`, which is the AMQP method for the original, and a
-///    `TaskCounts.Counter`, under which the task is counted.
+/// 4. `Plan` has the steps. Its last step names a `Delivery.Disposition`, which is the AMQP method for the original,
+///    and a `TaskCounts.Counter`, under which the task is counted.
 /// 5. `Completion.Status` is what `publish --wait` is told, if the task will not run again.
 struct Planner {
   /// The planner's judgement of a finished attempt.
@@ -18,7 +18,8 @@ struct Planner {
     let runResult: RunResult
     /// What the retry policy alone decides, which says whether the command works.
     let policyDecision: Decision
-    /// What becomes of the task, which also depends on its caller, on `workq cancel` and on whether its queue still exists.
+    /// What becomes of the task, which also depends on its caller, on `workq cancel` and on whether its queue still
+    /// exists.
     let decision: Decision
     let isProbe: Bool
   }
@@ -35,8 +36,8 @@ struct Planner {
 
   /// Returns the plan for a task that is about to start.
   ///
-  /// `starts` is given for a possible poison message. That task is first replaced by a copy whose header records this number of
-  /// starts, so that the count survives a crash of the worker.
+  /// `starts` is given for a possible poison message. That task is first replaced by a copy whose header records this
+  /// number of starts, so that the count survives a crash of the worker.
   func planRun(of task: HeldTask, recording starts: Int?) -> Plan {
     if task.history.isPoison { return .endWithoutRun(.workersDied(startCount: task.history.recordedStarts)) }
     let attempt = policy.attempt(of: task.delivery)
@@ -54,8 +55,8 @@ struct Planner {
 
   /// Returns the plan that puts a task back into its queue because it was not run, or was interrupted.
   ///
-  /// Usually that is a nack. The task is replaced by a copy instead if it was acked at its start, or if one more requeue could
-  /// exceed a quorum queue's delivery limit or make the task look like a poison message.
+  /// Usually that is a nack. The task is replaced by a copy instead if it was acked at its start, or if one more
+  /// requeue could exceed a quorum queue's delivery limit or make the task look like a poison message.
   func planRelease(of task: HeldTask, on brokerVersion: BrokerVersion?) -> Plan {
     let isAcked = task.ackState == .ackedAtStart
     let isUnacked = task.ackState == .unacked
@@ -78,30 +79,29 @@ struct Planner {
   /// `now` is read only for a call that would be retried.
   func verdict(on result: AttemptResult, isProbe: Bool, at now: @autoclosure () -> Instant) -> Verdict {
     let task = result.task
-    func policySettlement(of outcome: RunResult) -> Decision {
+    func policyDecision(of runResult: RunResult) -> Decision {
       policy.decision(
-        for: outcome, attempt: result.attemptCount(includingThisOne: !isProbe),
-        requestedDelay: result.requestedRetryDelay,
-        isProbe: isProbe)
+        for: runResult, attempt: result.attemptCount(includingThisOne: !isProbe),
+        requestedDelay: result.requestedRetryDelay, isProbe: isProbe)
     }
-    var outcome = result.runResult
-    if result.hasOversizedOutput, policySettlement(of: outcome) == .ack {
-      outcome = .invalidTask("its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB")
+    var runResult = result.runResult
+    if result.hasOversizedOutput, policyDecision(of: runResult) == .ack {
+      runResult = .invalidTask("its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB")
     }
-    let byPolicy = policySettlement(of: outcome)
+    let byPolicy = policyDecision(of: runResult)
 
-    var settlement = byPolicy
+    var decision = byPolicy
     // A retry is useless if the caller stops waiting before it is due.
     if let delay = byPolicy.retryDelay, outputRouting.servesCallers,
       task.remainingCallTime(after: delay, from: now()) == .zero
     {
-      settlement = .park
+      decision = .park
     }
     // A cancelled task must not run again, even if it failed by itself before the signal reached it.
-    if task.isCancelled, settlement != .ack, settlement != .release { settlement = .park }
+    if task.isCancelled, decision != .ack, decision != .release { decision = .park }
     // Deleting a queue deletes its tasks, and a copy would bring this task back.
-    if task.ackState == .queueDeleted, settlement != .ack { settlement = .drop }
-    return Verdict(runResult: outcome, policyDecision: byPolicy, decision: settlement, isProbe: isProbe)
+    if task.ackState == .queueDeleted, decision != .ack { decision = .drop }
+    return Verdict(runResult: runResult, policyDecision: byPolicy, decision: decision, isProbe: isProbe)
   }
 
   /// Returns the plan that carries out the decision about a finished attempt: first its outputs, then the task itself.
@@ -129,12 +129,14 @@ struct Planner {
 
   /// Returns the plan that puts a failed task back into its queue without a delay.
   private func planRequeue(of task: HeldTask) -> Plan {
-    // With `--retry-by broker`, only a failed probe is requeued, and a reject would make the queue count that as an attempt.
+    // With `--retry-by broker`, only a failed probe is requeued, and a reject would make the queue count that as an
+    // attempt.
     let requeueOriginal = Plan.settle(policy.retriesByBroker ? .nackRequeue : .rejectRequeue, as: .requeued)
     // A requeued original cannot carry a count of attempts, and gets closer to a quorum queue's delivery limit.
     let needsCopy = policy.maxAttempts > 0 || task.history.mustNotBeRequeued
     guard needsCopy else { return requeueOriginal }
-    // If the copy keeps failing, the original would be requeued for ever or dropped by its queue, so it waits like a retry.
+    // If the copy keeps failing, the original would be requeued for ever or dropped by its queue, so it waits like a
+    // retry.
     let retry = Self.republish(
       to: .retryQueue(delay: policy.delay(afterAttempt: task.attempt)), countingAs: .retried)
     let isNearLimit = task.history.isNearDeliveryLimit
@@ -147,17 +149,21 @@ struct Planner {
   // MARK: Building blocks
 
   /// Returns a plan that publishes a copy to the tail of the task's own queue, and then acks the original.
-  private static func replace(recording starts: Int, countingAs key: TaskCounts.Counter, otherwise: Plan)
+  private static func replace(recording starts: Int, countingAs counter: TaskCounts.Counter, otherwise: Plan)
     -> Plan
   {
     .publish(
-      .replacement(recordedStarts: starts), then: .settle(.ack, as: key), refused: otherwise, late: otherwise)
+      .replacement(recordedStarts: starts), then: .settle(.ack, as: counter), refused: otherwise,
+      late: otherwise)
   }
 
-  /// Returns a plan that acks the original only when its copy is confirmed, so that a crash leaves both and never neither.
-  private static func republish(to destination: TaskPublish.Destination, countingAs key: TaskCounts.Counter)
+  /// Returns a plan that acks the original only when its copy is confirmed, so that a crash leaves both and never
+  /// neither.
+  private static func republish(
+    to destination: TaskPublish.Destination, countingAs counter: TaskCounts.Counter
+  )
     -> Plan
   {
-    .publish(destination, then: .settle(.ack, as: key), refused: .hold, late: nil)
+    .publish(destination, then: .settle(.ack, as: counter), refused: .hold, late: nil)
   }
 }

@@ -60,9 +60,9 @@ final class ProcessPool {
     terminate(process, with: .timedOut(timeout), blaming: process.oldestTask)
   }
 
-  private func terminate(_ process: TaskProcess, with outcome: RunResult, blaming task: HeldTask?) {
+  private func terminate(_ process: TaskProcess, with runResult: RunResult, blaming task: HeldTask?) {
     if !process.isTerminating { process.blamedTask = task }
-    supervisor.terminate(process, result: outcome)
+    supervisor.terminate(process, result: runResult)
   }
 
   /// Reads lines from a process's descriptor 3, and terminates the process if a line is invalid.
@@ -93,15 +93,15 @@ final class ProcessPool {
   // MARK: Exited processes
 
   /// Returns whether a command has exited with a status that counts as success.
-  func isSuccess(_ outcome: RunResult) -> Bool {
-    guard case .exited(let status) = outcome else { return false }
+  func isSuccess(_ runResult: RunResult) -> Bool {
+    guard case .exited(let status) = runResult else { return false }
     return status == 0 || environment.options.retryPolicy.actionsByExitStatus[status] == .ack
   }
 
   /// Returns the output that was collected for `--reply` or `--then`, and reports a success that looks like a mistake.
   ///
-  /// The output has one byte more than can be published if it is too large. Each kind of mistake is reported once: the command
-  /// has not read its task, or has printed nothing for the next queue.
+  /// The output has one byte more than can be published if it is too large. Each kind of mistake is reported once: the
+  /// command has not read its task, or has printed nothing for the next queue.
   func collectOutput(of process: TaskProcess) -> [UInt8] {
     let output = process.child.output.capturedStdout(upTo: CommandOutput.maxCapturedStdoutSize + 1)
     guard process.result == .exited(0) else { return output }
@@ -118,8 +118,9 @@ final class ProcessPool {
 
   /// Gives the processes that an exited command has left running some time to end by themselves.
   ///
-  /// Usually, the command's tasks are settled at once, and the next task starts. Their results wait in two cases: collected
-  /// output may still be inside a `tee`, and the next attempt at a failed task must not run beside the last one.
+  /// Usually, the command's tasks are settled at once, and the next task starts. Their results wait in two cases:
+  /// collected output may still be inside a `tee`, and the next attempt at a failed task must not run beside the last
+  /// one.
   func beginGracePeriod(after process: TaskProcess) {
     guard let group = process.backgroundGroup else { return }
     // The result line of a single task replaces the command's exit status.
@@ -128,7 +129,7 @@ final class ProcessPool {
     let resultsWait = !hasSucceeded || process.child.output.isBuffered
     if !resultsWait { supervisor.finishOutput(of: process) }
     // The user hears about a failed command anyway, and its task does not count as done.
-    let task = process.oldestTask ?? process.keptResults.first?.job
+    let task = process.oldestTask ?? process.keptResults.first?.task
     let command = ExitedCommand(
       unsettledProcess: resultsWait ? process : nil,
       killEvent: hasSucceeded ? .killedBackgroundProcesses(task) : nil)

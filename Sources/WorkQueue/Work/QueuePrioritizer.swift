@@ -2,13 +2,16 @@ internal import SystemSupport
 
 /// Gives strict priority to the earlier queues of a worker that has several (`--also`).
 ///
-/// A queue may deliver only while all queues before it are empty, and only as many tasks as can start at once, because an idle
-/// worker could run the others. AMQP has no priority among queues, so the prioritizer subscribes and cancels as needed:
+/// A queue may deliver only while all queues before it are empty, and only as many tasks as can start at once, because
+/// an idle worker could run the others. AMQP has no priority among queues, so the prioritizer subscribes and cancels as
+/// needed:
 ///
-/// 1. While the scheduler has free slots, passive declares find the first queue with ready tasks, which may fill these slots.
+/// 1. While the scheduler has free slots, passive declares find the first queue with ready tasks, which may fill these
+///    slots.
 /// 2. If all queues are empty, each may deliver one task. The first delivery ends this phase.
-/// 3. A subscription that has received its tasks stays, so that the broker still counts the worker as a consumer. It is cancelled
-///    before one of these tasks is acked, because the broker would fill the free prefetch slot from the same queue.
+/// 3. A subscription that has received its tasks stays, so that the broker still counts the worker as a consumer. It is
+///    cancelled before one of these tasks is acked, because the broker would fill the free prefetch slot from the same
+///    queue.
 struct QueuePrioritizer<Source: MonitoredConsumer> {
   private enum Phase {
     /// No queue may deliver, because there is no free slot or no usable queue.
@@ -23,7 +26,8 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
 
   /// How long a passive declare may take before its queue is skipped.
   private static var statusTimeout: Duration { .seconds(3) }
-  /// How long the chosen queue may take to deliver a task that it has counted, which another worker may have got instead.
+  /// How long the chosen queue may take to deliver a task that it has counted, which another worker may have got
+  /// instead.
   private static var deliveryTimeout: Duration { .milliseconds(150) }
 
   /// The consumers in the order of their priority.
@@ -33,7 +37,8 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
   private var phase: Phase = .undecided
   /// The consumers whose queues were sent a passive declare for the current decision.
   private var counted: [Source] = []
-  /// The consumers whose queues did not respond or deliver in time; they are passed over until a queue delivers in time.
+  /// The consumers whose queues did not respond or deliver in time; they are passed over until a queue delivers in
+  /// time.
   private var skipped: [Source] = []
 
   init(consumers: [Source], gates: Gates, timer: LoopTimer) {
@@ -114,7 +119,8 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
     enter(.undecided)
   }
 
-  /// Sends passive declares to further queues, up to one that had tasks last time: later queues matter only if it is empty.
+  /// Sends passive declares to further queues, up to one that had tasks last time: later queues matter only if it is
+  /// empty.
   private mutating func requestCounts(of usable: [Source]) {
     phase = .counting(deadline: timer.turnTime + Self.statusTimeout)
     for consumer in usable where !counted.includes(consumer) {

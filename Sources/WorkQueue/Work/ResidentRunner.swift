@@ -1,9 +1,11 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Runs resident commands: each process is started once, reads task after task from stdin, and writes a result line for each.
+/// Runs resident commands: each process is started once, reads task after task from stdin, and writes a result line for
+/// each.
 ///
-/// A task that a process cannot have begun to read uses no attempt when the process exits, and goes to the next process.
+/// A task that a process cannot have begun to read uses no attempt when the process exits, and goes to the next
+/// process.
 final class ResidentRunner: CommandRunner {
   struct Limits {
     /// How many tasks a process may have without a result (`--window`).
@@ -178,13 +180,13 @@ final class ResidentRunner: CommandRunner {
     let wasTerminated = process.isTerminating || pool.supervisor.isInterrupted
     let unreadTasks = wasTerminated ? [] : process.takeUnread()
     var unfinishedTasks = process.takeAll()
-    var outcome = process.result
+    var runResult = process.result
     if !wasTerminated, let oldest = unfinishedTasks.first, assignBlame(forExitOf: process, to: oldest) {
-      outcome = .noResult("ended without a result: \(outcome.description)")
+      runResult = .noResult("ended without a result: \(runResult.description)")
     }
     if let victim = process.blamedTask, victim === unfinishedTasks.first {
       log.recordEndingNow(
-        outcome, for: unfinishedTasks.removeFirst(), stderr: process.child.output.stderrTail)
+        runResult, for: unfinishedTasks.removeFirst(), stderr: process.child.output.stderrTail)
     }
     guard !pool.supervisor.isInterrupted else {
       for task in unfinishedTasks { log.recordEndingNow(.interrupted, for: task) }
@@ -192,7 +194,7 @@ final class ResidentRunner: CommandRunner {
     }
     unassigned.putBack(unfinishedTasks + unreadTasks)
     // Neither a result nor a task to blame: the command cannot start, or has closed its stdin before reading a task.
-    if process.resultCount == 0, process.blamedTask == nil, outcome != .cancelled {
+    if process.resultCount == 0, process.blamedTask == nil, runResult != .cancelled {
       handleFailedStart(of: process)
     }
   }

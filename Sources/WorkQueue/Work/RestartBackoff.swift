@@ -1,6 +1,7 @@
 internal import SystemSupport
 
-/// The back-off for a resident command whose processes exit before their first result, and the limit on such exits in a row.
+/// The back-off for a resident command whose processes exit before their first result, and the limit on such exits in a
+/// row.
 struct RestartBackoff {
   /// What has probably made a process exit before its first result.
   enum Cause {
@@ -31,8 +32,8 @@ struct RestartBackoff {
 
   /// Records that a process has exited before its first result while `task` was the oldest task that it had read.
   ///
-  /// A task is the cause when this happens to it a second time. But if the command has never written a result, and many tasks
-  /// were blamed already, the command is the cause.
+  /// A task is the cause when this happens to it a second time. But if the command has never written a result, and many
+  /// tasks were blamed already, the command is the cause.
   mutating func recordEarlyExit(with task: HeldTask) -> Cause {
     guard task.hasSeenEarlyExit || task.attempt > 1 else {
       task.hasSeenEarlyExit = true
@@ -46,8 +47,8 @@ struct RestartBackoff {
 
   /// Counts the failure of a process that was started at `startTime`.
   ///
-  /// - Returns: The delay before the next start, or zero if there is no next start. Nil if the failure does not count, because
-  ///   a process that was started at the same time has failed before.
+  /// - Returns: The delay before the next start, or zero if there is no next start. Nil if the failure does not count,
+  ///   because a process that was started at the same time has failed before.
   mutating func recordFailure(startedAt startTime: Instant, now: Instant) -> Duration? {
     guard startTime >= nextStartTime else { return nil }
     failureCount += 1

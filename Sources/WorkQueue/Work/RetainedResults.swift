@@ -1,20 +1,23 @@
 internal import AMQP
 
-/// The newest results that the worker could not ack, because their channel had closed and the redelivery went elsewhere.
+/// The newest results that the worker could not ack, because their channel had closed and the redelivery went
+/// elsewhere.
 ///
-/// A task that runs longer than the broker's `consumer_timeout` loses its channel on every worker. The task can only end when
-/// it is redelivered to a worker that has already run it, which may be hours later. No time limit is right for a result,
-/// because a worker never learns that another worker has acked the task. So the results are limited in number and size, and
-/// the tasks' bodies are not retained.
+/// A task that runs longer than the broker's `consumer_timeout` loses its channel on every worker. The task can only
+/// end when it is redelivered to a worker that has already run it, which may be hours later. No time limit is right for
+/// a result, because a worker never learns that another worker has acked the task. So the results are limited in number
+/// and size, and the tasks' bodies are not retained.
 ///
-/// A retained result is not a task that the worker holds: it does not appear in `ps`, and does not delay the worker's exit.
+/// A retained result is not a task that the worker holds: it does not appear in `ps`, and does not delay the worker's
+/// exit.
 struct RetainedResults {
   /// What the worker remembers about a task that it has run.
   enum Entry {
     case result(RetainedResult)
     /// The task has outlasted the consumer timeout, and has nothing that tells it apart from an equal, newer task.
     ///
-    /// The result must not settle such a delivery. The worker gives the task an identity instead, so that its next result can.
+    /// The result must not settle such a delivery. The worker gives the task an identity instead, so that its next
+    /// result can.
     case anonymous
 
     fileprivate var byteCount: Int {
@@ -80,7 +83,8 @@ struct RetainedResults {
     message.hashBody(into: &hasher)
     hasher.combine(message.properties.messageID)
     hasher.combine(message.properties.timestamp)
-    // Headers that are too large to encode again are left out; the body, the id and the timestamp still identify the task.
+    // Headers that are too large to encode again are left out; the body, the id and the timestamp still identify the
+    // task.
     hasher.combine((try? EncodedMessage(message, exchange: "", routingKey: ""))?.header)
     return hasher.finalize()
   }
@@ -122,15 +126,15 @@ struct RetainedResult {
   }
 
   /// Gives the job of a redelivery this result, as if the attempt had run for that job.
-  func restore(to job: HeldTask) {
-    assert(job.result == nil, "a redelivery has no result of its own")
-    job.beginAttempt(number: taskNumber, attempt: attempt, at: job.deliveryTime)
-    job.hasStarted = wasStarted
+  func restore(to task: HeldTask) {
+    assert(task.result == nil, "a redelivery has no result of its own")
+    task.beginAttempt(number: taskNumber, attempt: attempt, at: task.deliveryTime)
+    task.hasStarted = wasStarted
     let result = AttemptResult(
-      of: job, runResult: runResult, duration: duration, stderr: stderr, output: output,
+      of: task, runResult: runResult, duration: duration, stderr: stderr, output: output,
       batchOutput: batchOutput)
     result.reportedReason = reason
     result.decide(decision, isProbe: wasProbe)
-    job.result = result
+    task.result = result
   }
 }

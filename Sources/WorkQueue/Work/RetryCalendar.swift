@@ -1,62 +1,73 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The retries that this worker has scheduled, and when they are due.
+/// The retries that this worker has scheduled, and when each is due; a drain waits for them, and the last message
+/// counts them.
 ///
-/// A task that returns to this worker is removed. A task that does not return was taken by another worker, or is late
-/// because its queue is full: it is expected for a while after its time, and then removed.
+/// A retry is removed when its task comes back to this worker. A task that does not come back went to another worker,
+/// or is late because its work queue is full. It is still expected for a grace period after its time.
 struct RetryCalendar {
-  /// A task returns a little later than its time.
-  private static let defaultGracePeriod = Duration.seconds(1)
-  /// How long a task is expected after its time by a drain that waits for retries.
-  static let drainGracePeriod = Duration.seconds(10)
-
-  /// Identifies a copy of a task, also by its attempts: message ids are optional and need not be unique.
-  static func key(for task: Message) -> Int {
-    var hasher = Hasher()
-    hasher.combine(task.properties.messageID)
-    hasher.combine(task.properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0)
-    task.hashBody(into: &hasher)
-    return hasher.finalize()
-  }
+  /// How long after its time a task is expected, because dead-lettering takes a moment.
+  private static let defaultGracePeriod: Duration = .seconds(1)
+  /// How long after its time a task is expected by a drain that waits for all its retries.
+  static let drainGracePeriod: Duration = .seconds(10)
+  private static let minPruneThreshold: Int = 1000
 
   private var dueTimesByKey: [Int: [Instant]] = [:]
-  private var count = 0
-  /// Above this number, those that are no longer expected are removed.
-  private var pruneThreshold = 1000
+  private var count: Int = 0
+  /// When there are more retries than this, those that are no longer expected are removed.
+  private var pruneThreshold: Int = minPruneThreshold
 
   private var allDueTimes: some Sequence<Instant> { dueTimesByKey.values.lazy.joined() }
 
-  mutating func add(_ task: Message, after delay: Duration, from now: Instant = .now) {
-    dueTimesByKey[Self.key(for: task), default: []].append(now + delay)
-    count += 1
-    guard count > pruneThreshold else { return }
-    dueTimesByKey = dueTimesByKey.mapValues { $0.filter { $0 + Self.drainGracePeriod > now } }.filter {
-      !$0.value.isEmpty
-    }
-    count = dueTimesByKey.values.reduce(0) { $0 + $1.count }
-    pruneThreshold = max(1000, 2 * count)
+  /// Returns a hash that identifies one copy of a task; the message id is not enough, because it is optional and may
+  /// repeat.
+  static func key(for message: Message) -> Int {
+    var hasher = Hasher()
+    hasher.combine(message.properties.messageID)
+    hasher.combine(message.properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0)
+    message.hashBody(into: &hasher)
+    return hasher.finalize()
   }
 
-  /// The task has returned to this worker.
-  mutating func remove(_ task: @autoclosure () -> Message) {
-    guard count > 0, case let task = task(), task.properties.headers?[TaskHeaders.attempts] != nil else {
-      return
-    }
-    let key = Self.key(for: task)
-    guard var times = dueTimesByKey[key] else { return }
-    times.removeFirst()
-    dueTimesByKey[key] = times.isEmpty ? nil : times
+  /// Records that the broker has confirmed a copy that waits for `delay`.
+  mutating func add(_ copy: Message, after delay: Duration, from now: Instant = .now) {
+    dueTimesByKey[Self.key(for: copy), default: []].append(now + delay)
+    count += 1
+    if count > pruneThreshold { prune(at: now) }
+  }
+
+  private mutating func prune(at now: Instant) {
+    let expectedTimesByKey = dueTimesByKey.mapValues { $0.filter { $0 + Self.drainGracePeriod > now } }
+    dueTimesByKey = expectedTimesByKey.filter { !$0.value.isEmpty }
+    count = dueTimesByKey.values.reduce(0) { $0 + $1.count }
+    pruneThreshold = max(Self.minPruneThreshold, 2 * count)
+  }
+
+  /// Removes the retry of a task that starts here, if this worker has scheduled one.
+  ///
+  /// Every task passes through here, so the message is not even copied while no retry is scheduled.
+  mutating func remove(_ startingTask: @autoclosure () -> Message) {
+    guard count > 0 else { return }
+    let message = startingTask()
+    guard message.properties.headers?[TaskHeaders.attempts] != nil else { return }
+    let key = Self.key(for: message)
+    guard var dueTimes = dueTimesByKey[key] else { return }
+    dueTimes.removeFirst()
+    dueTimesByKey[key] = dueTimes.isEmpty ? nil : dueTimes
     count -= 1
   }
 
-  /// Number of retries due after `now`.
-  func scheduledCount(after now: Instant = .now) -> Int { allDueTimes.count { $0 > now } }
+  /// Returns the number of retries that are due after `time`.
+  func scheduledCount(after time: Instant = .now) -> Int { allDueTimes.count { $0 > time } }
 
-  /// Until when the next of them after `now` is expected, of those that are due by `last`; nil when there is none.
+  /// Returns until when the earliest retry is expected, or nil if none is expected any more.
+  ///
+  /// Retries that are due after `latestDueTime` are ignored.
   func nextExpectedTime(
-    dueBy last: Instant = .never, gracePeriod grace: Duration = defaultGracePeriod, now: Instant = .now
+    dueBy latestDueTime: Instant = .never, gracePeriod: Duration = defaultGracePeriod, now: Instant = .now
   ) -> Instant? {
-    allDueTimes.filter { $0 <= last && $0 + grace > now }.min().map { $0 + grace }
+    let expectedDueTimes = allDueTimes.filter { $0 <= latestDueTime && $0 + gracePeriod > now }
+    return expectedDueTimes.min().map { $0 + gracePeriod }
   }
 }

@@ -1,27 +1,29 @@
-/// When a worker exits by itself.
+/// The conditions under which a worker exits by itself; the first one that is met ends the run.
 package struct RunLimits: Equatable, Sendable {
-  /// After this number of tasks.
+  /// The number of tasks after which the worker exits (`--count`).
   package var maxTaskCount: Int?
-  /// As soon as no task waits and none runs.
-  package var drains = false
-  /// After this time without a task.
+  /// Whether the worker exits when its queues are empty and no task is running (`--drain`).
+  package var drains: Bool = false
+  /// The time without a task after which the worker exits.
   package var idleTimeout: Duration?
-  /// After this time.
+  /// The time after its start at which the worker begins to shut down.
   package var maxTime: Duration?
-  /// Whether a drain waits for the retries that this worker has scheduled.
-  package var waitsForRetries = false
+  /// Whether a drain also waits for the retries that this worker has scheduled.
+  package var waitsForRetries: Bool = false
 
   package init() {}
 
-  /// Whether the run is bounded, so that its exit code depends on the tasks' results.
+  /// Whether any limit is set; the exit code of such a bounded run says whether its tasks have succeeded.
   package var isBounded: Bool { maxTaskCount != nil || drains || idleTimeout != nil || maxTime != nil }
 
   /// Whether the run ends when the queues have no tasks, and so needs every queue to be reachable.
   var stopsWhenIdle: Bool { drains || idleTimeout != nil }
 
-  /// The prefetch that receives no more tasks than will be started; 0 means no limit.
-  func limitedPrefetch(_ wanted: UInt16) -> UInt16 {
-    guard let count = maxTaskCount, count > 0, count <= Int(UInt16.max) else { return wanted }
-    return wanted == 0 ? UInt16(count) : min(wanted, UInt16(count))
+  /// Returns `prefetch`, reduced so that the worker receives no more tasks than it will start; zero means no limit.
+  func limitedPrefetch(_ prefetch: UInt16) -> UInt16 {
+    guard let maxTaskCount, maxTaskCount > 0, let limit = UInt16(exactly: maxTaskCount) else {
+      return prefetch
+    }
+    return prefetch == 0 ? limit : min(prefetch, limit)
   }
 }

@@ -30,7 +30,8 @@ final class Shutdown {
   private var graceDeadline: Instant = .never
   private var waitDeadlines: [Wait: Instant] = [:]
 
-  /// Creates the state of a worker whose tasks may run for `gracePeriod` after a signal, or without a limit if that is nil.
+  /// Creates the state of a worker whose tasks may run for `gracePeriod` after a signal, or without a limit if that is
+  /// nil.
   init(gracePeriod: Duration?, timer: LoopTimer) {
     self.gracePeriod = gracePeriod
     self.timer = timer

@@ -15,10 +15,11 @@ final class SourceBroker {
 
   init(configuredBrokers: BrokerList) { self.configuredBrokers = configuredBrokers }
 
-  /// The brokers to which copies, outputs and completions are published: only this broker, with the current credentials.
+  /// The brokers to which copies, outputs and completions are published: only this broker, with the current
+  /// credentials.
   ///
-  /// New connections may go to another of the configured brokers by now. If that is not a node of the same cluster, a copy
-  /// published there would never reach this worker's queue.
+  /// New connections may go to another of the configured brokers by now. If that is not a node of the same cluster, a
+  /// copy published there would never reach this worker's queue.
   var publishingTargets: BrokerList {
     BrokerList(configuredBrokers.addresses) { [self] in
       let currentAddresses = configuredBrokers.refresh()

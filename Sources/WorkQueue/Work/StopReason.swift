@@ -1,18 +1,18 @@
 package import AMQP
 
-/// Why a worker stops.
+/// Why a worker shuts down.
 package enum StopReason: Equatable, Sendable {
   case signal(Int32)
-  /// It has reached its bound.
+  /// One of the `RunLimits`, or `--max-failures`, was reached.
   case limitReached
-  /// This number of tasks has failed in a row, and a bounded run does not wait until that is over.
+  /// The probe of `--pause-after` has failed in a drain, which does not wait for the failures to end.
   case tooManyFailures(taskCount: Int)
-  /// The command cannot be run; `isDraft` when memory or processes are short, or the program is being written.
+  /// The command cannot be run; `isTemporary` if memory or processes are short, or the program's file is being written.
   case unrunnable(String, isTemporary: Bool)
-  /// An error that a new connection would not resolve, or that lasted too long.
+  /// An error of the broker that a new connection would not fix, or that has lasted too long.
   case failure(AMQPError)
 
-  /// Whether nothing more can be done for the tasks that the worker holds.
+  /// Whether the worker can do nothing more for its tasks, and so does not wait for redeliveries.
   var isFailure: Bool {
     switch self {
     case .signal, .limitReached, .tooManyFailures: false

@@ -1,20 +1,32 @@
-/// The results of a worker's tasks, in numbers.
+/// Counts the tasks that have left a worker, by what has become of them.
 package struct TaskCounts: Equatable, Sendable {
-  /// What becomes of a task that the worker does not hold any more.
+  /// The counter under which a task is counted when it leaves the worker.
+  ///
+  /// The raw values are labels in the metrics file, and must not change.
   package enum Counter: String, CaseIterable, Sendable {
-    case done, retried, requeued, parked, dropped
-    /// Requeued without a failure.
+    case done
+    /// The task has failed, and runs again after a delay.
+    case retried
+    /// The task has failed, and is back in its queue without a delay.
+    case requeued
+    case parked
+    case dropped
+    /// The task is back in its queue without having failed, because it was not started or was interrupted.
     case released
-    /// Failed, and held: no copy of it can be published.
+    /// The task has failed, and was requeued at the worker's exit because the broker would never accept its copy.
     case unpublishable = "held"
-    /// It has ended after its connection, and the broker has given it to another worker.
+    /// The task's attempt was over, but its channel closed before the ack, so the broker redelivers the task.
     case orphaned = "stale"
-    /// Requeued after it had ended, because its copies or answers could not be published; it counts as released, too.
+    /// The task's attempt was over, but the worker requeued the task because its copy or output was not confirmed in
+    /// time.
+    ///
+    /// Such a task is also counted as released.
     case publishAbandoned = "unsettled"
-    /// It comes again, as far as is known.
+    /// The task comes back, so no output shows it: it was replaced by a copy before its run, or orphaned without a
+    /// result.
     case uncounted
 
-    /// Whether it is in its queue again at once.
+    /// Whether such a task is ready in its work queue again without a delay.
     var isRequeuedAtOnce: Bool {
       switch self {
       case .requeued, .released, .uncounted: true
@@ -31,50 +43,55 @@ package struct TaskCounts: Equatable, Sendable {
     }
   }
 
-  private var countsByCounter: [Counter: Int] = [:]
-  /// The released tasks that were acknowledged before (`--no-ack`).
-  package private(set) var lostCount = 0
-  /// The tasks that were counted as stale, and that a retained result has settled later.
-  ///
-  /// The count of stale tasks is a Prometheus counter, and so must not decrease.
-  package internal(set) var settledAfterRedelivery: Int = 0
-  /// Still scheduled for retry.
-  package var scheduledRetryCount = 0
-  /// Runs of the command that failed, whatever became of their tasks.
-  package var failedAttempts = 0
-  /// The tasks that were parked or dropped, by the reason of their last failure.
-  package private(set) var failureCountsByReason: [String: Int] = [:]
-  /// The attempts that were followed by a retry, by reason.
-  package private(set) var retryCountsByReason: [String: Int] = [:]
+  /// A command can give any text as its reason, so reasons beyond this number are counted together.
+  private static let maxReasonCount: Int = 20
 
+  private var countsByCounter: [Counter: Int] = [:]
+  /// The released tasks that are lost, because they were acked at their start (`--no-ack`).
+  package private(set) var lostCount: Int = 0
+  /// The tasks that were counted as orphaned, and that a retained result has settled later.
+  ///
+  /// They are not subtracted from the orphaned tasks, because that count is a Prometheus counter, and must not
+  /// decrease.
+  package internal(set) var settledAfterRedelivery: Int = 0
+  /// The retries that this worker has scheduled and that are still to come; set only in the sum of all queues.
+  package var scheduledRetryCount: Int = 0
+  /// The runs of the command that have failed, whatever has become of their tasks.
+  package var failedAttempts: Int = 0
+  /// The parked and dropped tasks, by the reason for their last failure.
+  package private(set) var failureCountsByReason: [String: Int] = [:]
+  /// The retried tasks, by the reason for the failure before the retry.
+  package private(set) var retryCountsByReason: [String: Int] = [:]
   /// The ready tasks that were deleted with their queue while the worker was not consuming it, by the queue's name.
   package internal(set) var vanishedByQueue: [String: Int] = [:]
 
-  /// Reasons can be any text; beyond this number they are counted together.
-  private static let maxReasonCount = 20
-
   package init() {}
 
-  package subscript(group: Counter) -> Int {
-    get { countsByCounter[group] ?? 0 }
-    set { countsByCounter[group] = newValue }
+  package subscript(counter: Counter) -> Int {
+    get { countsByCounter[counter] ?? 0 }
+    set { countsByCounter[counter] = newValue }
   }
 
-  /// Tasks that ended in this worker.
+  /// The number of tasks whose attempts have come to a result, from which the worker's rate is computed.
   package var finishedCount: Int {
     Counter.allCases.filter(\.isFinishedAttempt).reduce(0) { $0 + self[$1] }
   }
 
-  /// Counts a task; `isLost` if it was acknowledged before and is not done.
-  mutating func increment(_ group: Counter, isLost: Bool = false, reason: () -> String?) {
-    self[group] += 1
-    switch group {
-    case .retried: Self.increment(reason: reason(), in: &retryCountsByReason)
-    case .parked, .dropped: Self.increment(reason: reason(), in: &failureCountsByReason)
+  /// Counts a task; `isLost` if it was acked at its start and is not done.
+  ///
+  /// `reason` is called only for a task that was retried, parked or dropped.
+  mutating func increment(_ counter: Counter, isLost: Bool = false, reason: () -> String? = { nil }) {
+    self[counter] += 1
+    switch counter {
+    case .retried:
+      Self.increment(reason: reason(), in: &retryCountsByReason)
+    case .parked, .dropped:
+      Self.increment(reason: reason(), in: &failureCountsByReason)
     case .released, .publishAbandoned:
-      if group == .publishAbandoned { self[.released] += 1 }
+      if counter == .publishAbandoned { self[.released] += 1 }
       if isLost { lostCount += 1 }
-    case .done, .requeued, .unpublishable, .orphaned, .uncounted: break
+    case .done, .requeued, .unpublishable, .orphaned, .uncounted:
+      break
     }
   }
 
@@ -85,7 +102,7 @@ package struct TaskCounts: Equatable, Sendable {
     self[.orphaned] += doneTasks
   }
 
-  /// Adds those of another queue.
+  /// Adds the counts of another queue.
   mutating func add(_ other: TaskCounts) {
     countsByCounter.merge(other.countsByCounter, uniquingKeysWith: +)
     lostCount += other.lostCount
@@ -98,7 +115,7 @@ package struct TaskCounts: Equatable, Sendable {
 
   private static func increment(reason: String?, in counts: inout [String: Int]) {
     let reason = reason ?? "no reason recorded"
-    let isCounted = counts[reason] != nil || counts.count < maxReasonCount
-    counts[isCounted ? reason : "other reasons", default: 0] += 1
+    let hasOwnEntry = counts[reason] != nil || counts.count < maxReasonCount
+    counts[hasOwnEntry ? reason : "other reasons", default: 0] += 1
   }
 }

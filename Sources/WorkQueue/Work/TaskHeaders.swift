@@ -1,70 +1,80 @@
 package import AMQP
 
-/// The headers that carry a task's history from one attempt to the next, and to the failed queue.
+/// The headers that carry a task's history from one attempt to the next, and into the failed queue.
+///
+/// `workq retry` and `--then` remove the headers with `prefix`, except as `isFailureHeader(_:)` and
+/// `HeldTask.forwardsWaiterHeader` say. A new header that must survive them needs an exception in both places.
 package enum TaskHeaders {
-  /// Number of attempts.
-  package static let attempts = "x-workq-attempts"
-  /// Set in a failed queue: however the task leaves it, its attempts begin again.
-  package static let isParked = "x-workq-parked"
-  /// Number of recorded starts since the last run that ended, also 0 in a copy of a task that was delivered; see
-  /// `DeliveryHistory`.
-  package static let starts = "x-workq-starts"
+  static let prefix: String = "x-workq-"
+
+  /// The number of attempts that the task has used.
+  package static let attempts: String = "x-workq-attempts"
+  /// Marks a task in a failed queue, so that its attempts start again however it is moved out of that queue.
+  package static let isParked: String = "x-workq-parked"
+  /// The number of runs that were started since the last finished run; see `DeliveryHistory`.
+  ///
+  /// A replacement has this header even if the number is zero, which shows that its task was delivered before.
+  package static let starts: String = "x-workq-starts"
   /// A random UUID that tells a task without a message id and a timestamp apart from equal tasks.
   ///
   /// Only a task that has outlasted the broker's consumer timeout gets this header.
   package static let identity: String = "x-workq-identity"
   /// Why the last attempt failed, as text.
-  package static let reason = "x-workq-reason"
-  /// The command's exit status, or the signal that ended it.
-  package static let exitStatus = "x-workq-exit-status"
-  package static let signal = "x-workq-signal"
-  package static let firstFailure = "x-workq-first-failure"
-  package static let lastFailure = "x-workq-last-failure"
-  /// Where the last attempt ran.
-  package static let host = "x-workq-host"
-  /// The last bytes of the command's stderr, if we passed it on.
-  package static let stderr = "x-workq-stderr"
-  /// How long the caller of a retried call still waits when the retry is due, in milliseconds.
-  package static let callTimeout = "x-workq-call-timeout"
-  /// Who waits for the task's end: see `Completion`.
-  package static let waiter = "x-workq-waiter"
-  /// The queue that the task was taken from, and where it was published first.
-  package static let queue = "x-workq-queue"
-  package static let exchange = "x-workq-exchange"
-  package static let routingKey = "x-workq-routing-key"
+  package static let reason: String = "x-workq-reason"
+  /// The exit status of the last attempt's command, if it exited.
+  package static let exitStatus: String = "x-workq-exit-status"
+  /// The signal that killed the last attempt's command, if one did.
+  package static let signal: String = "x-workq-signal"
+  /// The times of the first and of the last failure.
+  package static let firstFailure: String = "x-workq-first-failure"
+  package static let lastFailure: String = "x-workq-last-failure"
+  /// The machine on which the last attempt ran.
+  package static let host: String = "x-workq-host"
+  /// The last bytes of the command's stderr, if stderr passed through the worker.
+  package static let stderr: String = "x-workq-stderr"
+  /// How many milliseconds the caller of a retried call still waits when the retry is due.
+  package static let callTimeout: String = "x-workq-call-timeout"
+  /// Where `publish --wait` expects the task's completion; see `Completion`.
+  package static let waiter: String = "x-workq-waiter"
+  /// The work queue in which the task has failed.
+  package static let queue: String = "x-workq-queue"
+  /// The exchange and the routing key of the task's first publish, unless that went directly to the work queue.
+  package static let exchange: String = "x-workq-exchange"
+  package static let routingKey: String = "x-workq-routing-key"
 
-  /// Whether the header is about failures; the origin of the task is not.
+  /// Returns whether a header describes a task's failures, and so is removed when the task gets a fresh start.
   package static func isFailureHeader(_ name: String) -> Bool {
-    name.hasPrefix("x-workq-") && ![exchange, routingKey, waiter].contains(name)
+    name.hasPrefix(prefix) && ![exchange, routingKey, waiter].contains(name)
   }
 
-  /// A command's output; nil when there is none.
+  /// Returns a command's output as the value of a header, or nil if the output is empty.
   static func fieldValue(forOutput output: [UInt8]) -> FieldValue? {
     output.isEmpty ? nil : .text(String(decoding: output, as: UTF8.self))
   }
 
-  /// The last line that a failed command has written to stderr.
+  /// Returns the last line that a failed task's command has written to stderr.
   package static func lastStderrLine(in headers: FieldTable?) -> Substring? {
     headers?[stderr]?.scalarText?.split(whereSeparator: \.isNewline).last
   }
 
-  /// Headers that the broker adds to a message, and would misread in a copy.
+  /// Returns whether RabbitMQ adds this header to a message, and would take it for the history of a copy that had it.
   static func isBrokerHeader(_ name: String) -> Bool {
     ["x-death", "x-delivery-count", "x-acquired-count", "x-stream-offset"].contains(name)
       || name.hasPrefix("x-first-death-") || name.hasPrefix("x-last-death-")
   }
 
-  /// Headers that name more queues for a message, which a copy must not reach again.
+  /// Returns whether RabbitMQ routes a message to further queues by this header, which must not get a copy, too.
   static func isRoutingHeader(_ name: String) -> Bool { name == "CC" || name == "BCC" }
 }
 
 extension Delivery {
-  /// The number of this attempt, from 1: an attempt is a run of the command that ended.
+  /// The number of the attempt that this delivery leads to, counted from 1.
   ///
-  /// A quorum queue counts deliveries, and a task may be delivered many times without a run; see `DeliveryHistory`.
+  /// Only finished attempts count. A task may be delivered many times without one; see `DeliveryHistory`.
   package var attempt: Int { (message.properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0) + 1 }
 
-  /// The task as if it had never run, if something else than `workq retry` has brought it back from a failed queue.
+  /// This delivery with its attempts and starts reset, if another tool than `workq retry` has moved it out of a failed
+  /// queue.
   var resettingAttemptsIfParked: Delivery {
     guard message.properties.headers?[TaskHeaders.isParked] != nil else { return self }
     var message = message
@@ -75,7 +85,7 @@ extension Delivery {
       tag: tag, isRedelivered: isRedelivered, exchange: exchange, routingKey: routingKey, message: message)
   }
 
-  /// Where the task was published first, before it passed through queues of workq.
+  /// Where the task was first published, before any copy of it passed through a delay queue or a failed queue.
   var origin: (exchange: String, routingKey: String) {
     let headers = message.properties.headers
     return (
@@ -83,42 +93,35 @@ extension Delivery {
     )
   }
 
-  /// The task for publishing again: its body and properties, without the broker's headers, and with those of this
-  /// failure, on this host and at this time, in seconds since 1970.
+  /// Returns a copy of the task whose headers describe a failure on `host`, at `time` in seconds since 1970.
   func copy(after failure: AttemptResult, on host: String, at time: UInt64) -> Message {
     let queue = failure.task.queue.name
     return republished(in: queue) { headers in
-      defer { headers[TaskHeaders.queue] = .text(queue) }
-      // The run has ended, so the recorded starts are no longer evidence of dead workers.
-      if case .workersDied = failure.runResult {} else { headers[TaskHeaders.starts] = nil }
-      headers[TaskHeaders.attempts] = .int64(Int64(failure.attemptCount))
-      // It was not run: why its last run failed is still what counts.
-      if case .attemptsExceeded = failure.runResult, headers[TaskHeaders.reason] != nil { return }
-      headers[TaskHeaders.reason] = .text(failure.reportedReason ?? failure.runResult.description)
-      failure.runResult.record(in: &headers)
-      if headers[TaskHeaders.firstFailure] == nil { headers[TaskHeaders.firstFailure] = .timestamp(time) }
-      headers[TaskHeaders.lastFailure] = .timestamp(time)
-      headers[TaskHeaders.host] = .text(host)
-      headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: failure.stderr)
+      failure.record(in: &headers, host: host, time: time)
+      headers[TaskHeaders.queue] = .text(queue)
     }
   }
 
-  /// The task for publishing to the end of its queue without a run, with this number of recorded starts.
+  /// Returns the copy that replaces the task at the tail of its queue without a run, with this number of recorded
+  /// starts.
   func replacement(in queue: String, starts: Int) -> Message {
     var copy = republished(in: queue) { $0[TaskHeaders.starts] = .int64(Int64(starts)) }
     copy.properties.expiration = message.properties.expiration
     return copy
   }
 
-  /// The message without the broker's headers, and with its origin and the headers that `change` sets.
+  /// Returns the message with its origin, without what the broker would misread, and with the headers that `change`
+  /// sets.
   private func republished(in queue: String, _ change: (inout FieldTable) -> Void) -> Message {
     var copy = message
-    // The broker refuses another user's id, and a TTL would expire the task in the waiting queue.
-    (copy.properties.userID, copy.properties.expiration) = (nil, nil)
+    // RabbitMQ refuses a `user_id` other than the publishing user's.
+    copy.properties.userID = nil
+    // A TTL of the message would cut short its delay, or expire it in the failed queue.
+    copy.properties.expiration = nil
     var headers = copy.properties.headers ?? FieldTable()
     headers.entries.removeAll { TaskHeaders.isBrokerHeader($0.name) || TaskHeaders.isRoutingHeader($0.name) }
     let origin = origin
-    if origin != ("", queue) {
+    if !origin.exchange.isEmpty || origin.routingKey != queue {
       headers[TaskHeaders.exchange] = .text(origin.exchange)
       headers[TaskHeaders.routingKey] = .text(origin.routingKey)
     }
@@ -128,10 +131,29 @@ extension Delivery {
   }
 }
 
+extension AttemptResult {
+  /// Sets the headers that describe this failure.
+  fileprivate func record(in headers: inout FieldTable, host: String, time: UInt64) {
+    // The recorded starts are evidence of crashes, which only a parked poison message keeps.
+    let isPoison = if case .workersDied = runResult { true } else { false }
+    if !isPoison { headers[TaskHeaders.starts] = nil }
+    headers[TaskHeaders.attempts] = .int64(Int64(attemptCount))
+    // A task without attempts left was not run, so the headers of its last real failure stay.
+    if case .attemptsExceeded = runResult, headers[TaskHeaders.reason] != nil { return }
+    headers[TaskHeaders.reason] = .text(failureReason)
+    runResult.record(in: &headers)
+    if headers[TaskHeaders.firstFailure] == nil { headers[TaskHeaders.firstFailure] = .timestamp(time) }
+    headers[TaskHeaders.lastFailure] = .timestamp(time)
+    headers[TaskHeaders.host] = .text(host)
+    headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: stderr)
+  }
+}
+
 extension RunResult {
-  /// Sets the headers of the command's exit status, or of the signal that ended it.
+  /// Sets the header for the command's exit status or signal, and removes those of an earlier attempt.
   func record(in headers: inout FieldTable) {
-    (headers[TaskHeaders.exitStatus], headers[TaskHeaders.signal]) = (nil, nil)
+    headers[TaskHeaders.exitStatus] = nil
+    headers[TaskHeaders.signal] = nil
     switch self {
     case .exited(let status): headers[TaskHeaders.exitStatus] = .int64(Int64(status))
     case .signalled(let signal): headers[TaskHeaders.signal] = .int64(Int64(signal))
@@ -141,7 +163,7 @@ extension RunResult {
 }
 
 extension Message {
-  /// Removes the headers that a broker has added.
+  /// Removes the headers that RabbitMQ has added to the message.
   mutating func removeBrokerHeaders() {
     properties.headers?.entries.removeAll { TaskHeaders.isBrokerHeader($0.name) }
     if properties.headers?.entries.isEmpty == true { properties.headers = nil }
@@ -149,9 +171,9 @@ extension Message {
 }
 
 extension FieldTable {
-  /// A header's value as a count; 0 for a value that is no number.
+  /// Returns a header's value as a count, which is zero if the header is missing, negative or not a number.
   ///
-  /// More than 2³²-1 is no honest count; sums of such numbers cannot overflow.
+  /// Any publisher can set a header, so the count is capped at 2³²-1, and sums of such counts cannot overflow.
   func count(forHeader name: String) -> Int {
     Int(min(max(0, self[name]?.integer ?? 0), Int128(UInt32.max)))
   }

@@ -1,119 +1,148 @@
 internal import SystemSupport
 
-/// A running command and its tasks: one, a batch, or with a pipe to its stdin a stream of them.
+/// A process of the command together with its tasks: one task, a batch, or for a resident command a stream of tasks.
 final class TaskProcess: CommandRun {
-  /// The tasks without a result, by their number for the command, and by the offset in the pipe where they begin.
-  private var tasks = TagWindow<(job: HeldTask, number: Int, start: UInt64)>()
-  /// The results that count when the command has ended.
-  var keptResults: [(job: HeldTask, line: ResultLine)] = []
-  /// The task because of which it was asked to stop, and which gets its outcome.
+  /// A task for which the process has not written a result line.
+  private struct UnfinishedTask {
+    let task: HeldTask
+    /// The number by which the process's result lines name the task.
+    let number: Int
+    /// Where the task begins in the stream to a resident command's stdin; otherwise its index in the batch.
+    let offset: UInt64
+  }
+
+  /// The unfinished tasks by their offsets, which is the oldest first.
+  private var unfinishedTasks: TagWindow<UnfinishedTask> = TagWindow()
+  /// The result lines that take effect when the process has exited; a resident command's lines take effect at once
+  /// instead.
+  private(set) var keptResults: [(task: HeldTask, line: ResultLine)] = []
+  /// The task because of which the process was terminated or has exited, and which therefore gets the process's
+  /// failure.
   var blamedTask: HeldTask?
 
-  /// Number of bytes that it had read when it was last looked at.
+  /// A cache of how many bytes the process has read from its stdin pipe, which takes a system call to find out.
   private var consumedByteCount: UInt64 = 0
-  /// Whether its stdin was closed, which asks it to exit.
-  private(set) var isStdinClosed = false
-  /// Number of results that it has written.
-  private(set) var resultCount = 0
-  /// Since when its oldest task is the oldest, or it has none.
-  private(set) var timeLimitStart = Instant.now
+  /// Whether the worker has closed the stdin pipe, which asks a resident command to exit.
+  private(set) var isStdinClosed: Bool = false
+  /// The number of valid result lines so far.
+  private(set) var resultCount: Int = 0
+  /// When the current time limit began: when the oldest task became the oldest, or the process ran out of tasks.
+  private(set) var timeLimitStart: Instant = .now
 
-  /// Number of tasks without a result.
-  var unfinishedCount: Int { tasks.count }
-  /// The oldest task without a result.
-  var oldestTask: HeldTask? { tasks.first?.element.job }
-  /// The same, if the command has begun to read it.
+  var unfinishedCount: Int { unfinishedTasks.count }
+  var oldestTask: HeldTask? { unfinishedTasks.first?.element.task }
+  /// The oldest unfinished task, unless the process has not begun to read it.
   var oldestTaskIfRead: HeldTask? {
-    tasks.first.flatMap { hasRead(offset: $0.element.start) ? $0.element.job : nil }
+    guard let oldest = unfinishedTasks.first?.element, hasRead(offset: oldest.offset) else { return nil }
+    return oldest.task
   }
 
-  /// False for a resident command with unanswered tasks: its background processes could still read the tasks from the pipe.
+  /// False for a resident command with unfinished tasks, because its background processes could still read them from
+  /// the pipe.
   override var sparesBackgroundProcesses: Bool { child.stdinPipe == nil || unfinishedCount == 0 }
 
-  private func hasRead(offset start: UInt64) -> Bool {
+  private func hasRead(offset: UInt64) -> Bool {
     guard let pipe = child.stdinPipe else { return true }
-    if start >= consumedByteCount { consumedByteCount = UInt64(pipe.consumedByteCount) }
-    return start < consumedByteCount
+    if offset >= consumedByteCount { consumedByteCount = UInt64(pipe.consumedByteCount) }
+    return offset < consumedByteCount
   }
 
-  /// Whether it works on a task; one that has all its results goes on with each of its tasks.
-  func isWorking(on job: HeldTask) -> Bool {
-    tasks.elements.contains { $0.job === job }
-      || unfinishedCount == 0 && keptResults.contains { $0.job === job }
+  /// Returns whether cancelling a task must stop this process.
+  ///
+  /// A process that has written all its result lines and is still running counts as working on each of its tasks.
+  func isWorking(on task: HeldTask) -> Bool {
+    if unfinishedCount == 0 { return keptResults.contains { $0.task === task } }
+    return unfinishedTasks.elements.contains { $0.task === task }
   }
 
-  /// Adds the tasks that the command got with its start.
-  func add(_ jobs: [HeldTask], isBatch: Bool) {
-    for (index, job) in jobs.enumerated() {
-      tasks.append((job, isBatch ? index + 1 : job.number, UInt64(index)), tag: UInt64(index))
+  /// Adds the tasks that the process was started with; the tasks of a batch are numbered from 1.
+  func add(_ tasks: [HeldTask], isBatch: Bool) {
+    for (index, task) in tasks.enumerated() {
+      append(UnfinishedTask(task: task, number: isBatch ? index + 1 : task.number, offset: UInt64(index)))
     }
   }
 
-  /// Notes how far a task is.
+  private func append(_ unfinished: UnfinishedTask) {
+    unfinishedTasks.append(unfinished, tag: unfinished.offset)
+  }
+
+  // MARK: Result lines
+
+  /// Stores the progress in a line with the task that the line names.
   ///
-  /// - Returns: false if the line is a result.
+  /// A line without a number is about the whole of a batch, or about the oldest task of a resident command.
+  ///
+  /// - Returns: False if the line is not a progress line.
   func recordProgress(_ line: ResultLine) -> Bool {
     guard let progress = line.progress else { return false }
-    let meant = tasks.elements.filter { line.taskNumber == nil || $0.number == line.taskNumber }
-    // A batch is worked on as a whole.
-    for task in child.stdinPipe == nil ? meant[...] : meant.prefix(1) { task.job.progress = progress }
+    let matches = unfinishedTasks.elements.filter { line.taskNumber == nil || $0.number == line.taskNumber }
+    let isResident = child.stdinPipe != nil
+    for match in isResident ? matches.prefix(1) : matches[...] { match.task.progress = progress }
     return true
   }
 
-  /// Takes out the task that a line is for; nil when there is none, or none that was read.
+  /// Removes and returns the task that a result line names; nil as the number names the oldest task.
+  ///
+  /// The result is nil if the process has no such task, or has not begun to read it.
   func takeTask(numbered number: Int?) -> HeldTask? {
-    let first = tasks.first?.element
-    let found = number == nil ? first : tasks.elements.first { $0.number == number }
-    guard let found, hasRead(offset: found.start), tasks.remove(found.start) != nil else { return nil }
+    let oldest = unfinishedTasks.first?.element
+    let match = number == nil ? oldest : unfinishedTasks.elements.first { $0.number == number }
+    guard let match, hasRead(offset: match.offset) else { return nil }
+    _ = unfinishedTasks.remove(match.offset)
     resultCount += 1
-    if found.start == first?.start { timeLimitStart = .now }
-    return found.job
+    if match.offset == oldest?.offset { timeLimitStart = .now }
+    return match.task
   }
 
   /// Keeps a result line until the process has exited, because a signal or a timeout may still override the line.
   ///
   /// - Returns: False if the line is for none of the process's tasks, or the process is being terminated.
   func keepUntilExit(_ line: ResultLine) -> Bool {
-    guard !isTerminating, let task = takeTask(numbered: line.taskNumber) else { return false }
+    guard !isTerminating else { return false }
+    guard let task = takeTask(numbered: line.taskNumber) else { return false }
     keptResults.append((task, line))
     return true
   }
 
-  /// Takes out all tasks, the oldest first.
-  func takeAll() -> [HeldTask] { tasks.removeAll().map(\.job) }
+  /// Removes and returns all unfinished tasks, the oldest first.
+  func takeAll() -> [HeldTask] { unfinishedTasks.removeAll().map(\.task) }
 
-  // MARK: Pipe
+  // MARK: The stdin of a resident command
 
-  /// Whether it may get more tasks.
   var acceptsMoreTasks: Bool { !isStdinClosed && !isTerminating && reapTime == .never }
 
-  /// Sends it a task, which counts as started when the command has read its first byte.
-  func send(_ job: HeldTask, format: TaskFormat) {
+  /// Buffers a task for the process's stdin; the task can be blamed for an exit once the process has read its first
+  /// byte.
+  func send(_ task: HeldTask, format: TaskFormat) {
     guard let pipe = child.stdinPipe else { return }
     if unfinishedCount == 0 { timeLimitStart = .now }
-    let start = UInt64(pipe.appendedByteCount)
-    tasks.append((job, job.number, start), tag: start)
-    pipe.append { format.append(job, number: job.number, to: &$0) }
+    append(UnfinishedTask(task: task, number: task.number, offset: UInt64(pipe.appendedByteCount)))
+    pipe.append { format.append(task, number: task.number, to: &$0) }
   }
 
-  /// Closes its stdin; it may finish.
+  /// Closes the process's stdin, which asks it to finish its tasks and exit.
   func closeStdin() {
     if unfinishedCount == 0 { timeLimitStart = .now }
     isStdinClosed = true
     child.stdinPipe?.close()
   }
 
-  /// Ends the stdin of a command that we may not signal, unless it would take a part of a task for all of it.
+  /// Closes the stdin of a terminated process, which also reaches processes of another user that no signal may reach.
+  ///
+  /// While a task is only partly written, the pipe stays open, because the command could take that part for a whole
+  /// task.
   override func closeStdinIfSafe() {
-    if let pipe = child.stdinPipe, !pipe.hasUnsent || reapTime != .never { pipe.close() }
+    guard let pipe = child.stdinPipe else { return }
+    if !pipe.hasUnsent || reapTime != .never { pipe.close() }
   }
 
-  /// Takes out the tasks that the command cannot have begun to read, when it reads no more.
+  /// Removes and returns the tasks of which the process has not read a byte; call this once the process has stopped
+  /// reading.
   func takeUnread() -> [HeldTask] {
     guard let pipe = child.stdinPipe else { return [] }
     let consumed = UInt64(pipe.consumedByteCount)
-    let unread = tasks.elements.filter { $0.start >= consumed }
-    for task in unread { _ = tasks.remove(task.start) }
-    return unread.map(\.job)
+    let unread = unfinishedTasks.elements.filter { $0.offset >= consumed }
+    for unfinished in unread { _ = unfinishedTasks.remove(unfinished.offset) }
+    return unread.map(\.task)
   }
 }

@@ -2,129 +2,137 @@ internal import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// What is published for a task: its copy for a retry queue, for the failed queue or for the end of its own queue, its
-/// answer, or a question.
+/// A message that the worker publishes on behalf of a held task: a copy of the task, or its command's output.
 final class TaskPublish: PendingPublish {
   enum Destination: Equatable {
-    /// A queue from which the task returns to the work queue after this time.
+    /// A copy goes to the delay queue that dead-letters it to the work queue after this time.
     case retryQueue(delay: Duration)
+    /// A copy goes to the queue in which the task is parked.
     case failedQueue
-    /// The end of the work queue, after an attempt that failed.
+    /// A copy goes to the tail of the work queue after a failed attempt.
     case workQueue
-    /// The same without a run, with this number of recorded starts.
+    /// A copy goes to the tail of the work queue without a run, with this value in the header `TaskHeaders.starts`.
     case replacement(recordedStarts: Int)
+    /// The output goes to the queue that the task names in `reply_to` (`--reply`).
     case replyQueue
-    /// The queue for which the task's output is a task.
+    /// The output becomes a task in the queue of `--then`.
     case nextQueue
-    /// None: it asks whether somebody still waits for the answer.
+    /// Nothing is published: a passive declare of the reply queue shows whether the caller is still waiting.
     case replyQueueCheck
 
-    /// Whether it comes before a run: then it has a limited time.
-    var isBeforeRun: Bool { if case .replacement = self { true } else { self == .replyQueueCheck } }
+    /// Whether the task's run waits for this publish, which therefore has a time limit.
+    var isBeforeRun: Bool {
+      switch self {
+      case .replacement, .replyQueueCheck: true
+      case .retryQueue, .failedQueue, .workQueue, .replyQueue, .nextQueue: false
+      }
+    }
 
-    /// How long the task waits for its retry; nil for other copies.
+    /// How long the task waits for its retry; nil for other destinations.
     var retryDelay: Duration? { if case .retryQueue(let delay) = self { delay } else { nil } }
   }
 
-  /// How long one before a run may take, also while the broker blocks publishers.
+  /// How long a publish before a run may wait to be sent, even during an alarm.
   ///
-  /// After a run there is no limit: the task would fail again and again meanwhile.
-  private static let timeoutBeforeRun = Duration.seconds(5)
+  /// A publish after a run has no limit, because giving up would requeue a failed task, which would fail again at once.
+  private static let timeoutBeforeRun: Duration = .seconds(5)
+  /// The headers that are dropped if the broker refuses a copy, in case they have made it too large.
+  private static let optionalHeaders: [String] = [
+    TaskHeaders.stderr, TaskHeaders.reason, "traceparent", "tracestate",
+  ]
 
   let task: HeldTask
-  /// Until when it is tried to publish it.
-  let deadline: Instant
   let destination: Destination
+  private let deadline: Instant
 
-  var message: Message { envelope.message }
-  override var isAwaited: Bool { task.state == .publishing && task.currentPublish === self }
-
-  /// When to go on without it.
-  ///
-  /// Never once a replacement was sent: it may arrive later, and there would be two tasks; of one that kills its workers, one
-  /// more with each of them.
-  var confirmDeadline: Instant {
-    if case .replacement = destination, sentAt != .never { return .never }
-    return deadline
-  }
-
-  /// Whether it is tried until it is published, or the worker stops.
-  var retriesUntilShutdown: Bool { if case .publish(_, _, _, nil) = task.plan { true } else { false } }
-
-  override var alwaysCreatesQueue: Bool { destination == .nextQueue }
-
+  /// Creates a publish of a given message; for a retry, `queue` is the work queue.
   init(
-    of job: HeldTask, message: Message, to destination: Destination, queue: String, deadline: Instant = .never
+    of task: HeldTask, message: Message, to destination: Destination, queue: String,
+    deadline: Instant = .never
   ) {
-    self.task = job
-    self.deadline = deadline
+    self.task = task
     self.destination = destination
-    let needs: QueueSetup.Target? =
+    self.deadline = deadline
+    let requiredQueue: QueueSetup.Target? =
       switch destination {
       case .retryQueue(let delay): .delayQueue(.retry(of: queue, after: delay))
       case .failedQueue: .failedQueue(queue)
       case .replyQueueCheck: .existing(queue)
       case .workQueue, .replacement, .replyQueue, .nextQueue: nil
       }
-    super.init(Envelope(message, routingKey: queue), requiredQueue: needs)
+    super.init(Envelope(message, routingKey: queue), requiredQueue: requiredQueue)
   }
 
-  /// What is published for a task; after its run, headers say how that ended.
-  convenience init(for job: HeldTask, to destination: Destination, options: Worker.Options, at now: Instant) {
-    let deadline = destination.isBeforeRun ? now + Self.timeoutBeforeRun : .never
-    let (queue, delivery) = (job.queue.name, job.delivery)
-    switch destination {
-    case .replyQueueCheck:
-      self.init(
-        of: job, message: Message(body: []), to: destination, queue: delivery.replyTo ?? "",
-        deadline: deadline)
-    case .replacement(let starts):
-      var replacement = delivery.replacement(in: queue, starts: starts)
-      if job.needsIdentity {
-        var ids = MessageIDGenerator()
-        replacement.properties.headers?[TaskHeaders.identity] = .text(ids.next())
+  /// Creates the publish of a task for a destination, and builds its message from the task and its result.
+  convenience init(for task: HeldTask, to destination: Destination, options: Worker.Options, at now: Instant)
+  {
+    let queue =
+      switch destination {
+      case .retryQueue, .workQueue, .replacement: task.queue.name
+      case .failedQueue: task.queue.failedQueue
+      case .replyQueue, .replyQueueCheck: task.delivery.replyTo ?? ""
+      case .nextQueue: options.outputRouting.nextQueue ?? ""
       }
-      self.init(of: job, message: replacement, to: destination, queue: queue, deadline: deadline)
-    case .replyQueue, .nextQueue:
-      let queue = destination == .replyQueue ? delivery.replyTo : options.outputRouting.nextQueue
-      self.init(
-        of: job,
-        message: job.outputMessage(
-          for: destination, queue: queue ?? "", options: options.outputRouting, at: now), to: destination,
-        queue: queue ?? "")
-    case .workQueue, .retryQueue:
-      self.init(
-        of: job, message: Self.copy(of: job, for: destination, options: options, at: now), to: destination,
-        queue: queue)
-    case .failedQueue:
-      self.init(
-        of: job, message: Self.copy(of: job, for: destination, options: options, at: now), to: destination,
-        queue: job.queue.failedQueue)
-    }
+    let message =
+      switch destination {
+      case .retryQueue, .workQueue, .failedQueue:
+        Self.copy(of: task, for: destination, options: options, at: now)
+      case .replacement(let recordedStarts): Self.replacement(of: task, recordedStarts: recordedStarts)
+      case .replyQueue: task.reply(to: queue)
+      case .nextQueue:
+        task.followUpTask(in: queue, forwardsCall: !options.outputRouting.sendsReplies, at: now)
+      case .replyQueueCheck: Message(body: [])
+      }
+    let deadline = destination.isBeforeRun ? now + Self.timeoutBeforeRun : .never
+    self.init(of: task, message: message, to: destination, queue: queue, deadline: deadline)
   }
 
-  private static func copy(
-    of job: HeldTask, for destination: Destination, options: Worker.Options, at now: Instant
-  ) -> Message {
-    guard let result = job.result else { return job.delivery.message }
-    var message = job.delivery.copy(after: result, on: options.host, at: UInt64(time(nil)))
-    if destination == .failedQueue {
-      message.properties.headers?[TaskHeaders.isParked] = .boolean(true)
-    } else if options.outputRouting.servesCallers {
-      message.properties.headers?[TaskHeaders.callTimeout] = job.remainingCallTime(
-        after: destination.retryDelay ?? .zero, from: now
-      ).map { .int64($0.milliseconds) }
+  var message: Message { envelope.message }
+  override var isAwaited: Bool { task.state == .publishing && task.currentPublish === self }
+  override var alwaysCreatesQueue: Bool { destination == .nextQueue }
+
+  /// The time at which the task stops waiting for the publisher confirm.
+  ///
+  /// This is `never` once a replacement has been sent. The broker may still enqueue it, so falling back to the original
+  /// would duplicate the task, and a poison message would gain a duplicate with every crash.
+  var confirmDeadline: Instant {
+    if case .replacement = destination, sentAt != .never { return .never }
+    return deadline
+  }
+
+  /// Whether the publish is retried after a transient error, because the task's plan has no branch for a late publish.
+  var retriesUntilShutdown: Bool { if case .publish(_, _, _, nil) = task.plan { true } else { false } }
+
+  /// This publish without its optional headers; nil if it has none.
+  var withoutOptionalHeaders: TaskPublish? {
+    var smaller = message
+    for name in Self.optionalHeaders { smaller.properties.headers?[name] = nil }
+    guard smaller != message else { return nil }
+    return TaskPublish(of: task, message: smaller, to: destination, queue: queue)
+  }
+
+  private static func replacement(of task: HeldTask, recordedStarts: Int) -> Message {
+    var message = task.delivery.replacement(in: task.queue.name, starts: recordedStarts)
+    if task.needsIdentity {
+      var generator = MessageIDGenerator()
+      message.properties.headers?[TaskHeaders.identity] = .text(generator.next())
     }
     return message
   }
 
-  /// The same without the headers that are not necessary; nil when there are none.
-  var withoutOptionalHeaders: TaskPublish? {
-    var message = message
-    for name in [TaskHeaders.stderr, TaskHeaders.reason, "traceparent", "tracestate"] {
-      message.properties.headers?[name] = nil
+  /// Returns the copy of a failed task, with headers that describe the failure.
+  private static func copy(
+    of task: HeldTask, for destination: Destination, options: Worker.Options, at now: Instant
+  ) -> Message {
+    guard let result = task.result else { return task.delivery.message }
+    var message = task.delivery.copy(after: result, on: options.host, at: UInt64(time(nil)))
+    if destination == .failedQueue {
+      message.properties.headers?[TaskHeaders.isParked] = .boolean(true)
+    } else if options.outputRouting.servesCallers {
+      // A copy has no `expiration`, so a header carries the time that the caller has left.
+      let remainingTime = task.remainingCallTime(after: destination.retryDelay ?? .zero, from: now)
+      message.properties.headers?[TaskHeaders.callTimeout] = remainingTime.map { .int64($0.milliseconds) }
     }
-    return message == self.message
-      ? nil : TaskPublish(of: task, message: message, to: destination, queue: queue)
+    return message
   }
 }

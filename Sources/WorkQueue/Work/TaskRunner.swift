@@ -2,8 +2,8 @@ internal import SystemSupport
 
 /// Does the work of tasks, without ever blocking.
 ///
-/// The scheduler decides when a task may start, and gives it to its runner. The runner records the task's start and exactly one
-/// result in the `AttemptLog`, from which the scheduler takes the results.
+/// The scheduler decides when a task may start, and gives it to its runner. The runner records the task's start and
+/// exactly one result in the `AttemptLog`, from which the scheduler takes the results.
 protocol TaskRunner: AnyObject {
   /// How many more tasks the runner accepts, including tasks that would wait behind others.
   var capacity: Int { get }
@@ -19,7 +19,8 @@ protocol TaskRunner: AnyObject {
   /// Applies time limits, and records the results of the work that has finished.
   func advance(to now: Instant)
 
-  /// Records the accepted tasks that no process has yet as interrupted, so that they are requeued; nil selects all queues.
+  /// Records the accepted tasks that no process has yet as interrupted, so that they are requeued; nil selects all
+  /// queues.
   func releaseUnstarted(of queue: TaskQueue?)
   /// Tells the runner that no more tasks will come.
   ///

@@ -36,8 +36,7 @@ final class TaskScheduler {
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, throttle: Throttle,
-    sourceBroker: SourceBroker,
-    settler: Settler
+    sourceBroker: SourceBroker, settler: Settler
   ) {
     self.environment = environment
     self.tasks = tasks
@@ -60,7 +59,8 @@ final class TaskScheduler {
 
   /// How many more tasks the queues may deliver to a worker that has several queues.
   ///
-  /// Such a worker takes tasks only while one could start at once, so that no task waits here that an idle worker could run.
+  /// Such a worker takes tasks only while one could start at once, so that no task waits here that an idle worker could
+  /// run.
   var freeSlots: Int {
     guard runner.hasIdleSlot, gates.isAnyOpen else { return 0 }
     let usedPrefetchSlots = tasks.prefetchedCount + tasks.runningCount + tasks.tasksBlockingPrefetch().count
@@ -104,7 +104,8 @@ final class TaskScheduler {
     guard orphan.state == .running, isNearDeliveryLimit(redelivery.history) else {
       return settler.reattach(orphan, redelivery: redelivery)
     }
-    // The queue could drop the task if this channel closes, too. So a copy replaces the redelivery, and is reattached instead.
+    // The queue could drop the task if this channel closes, too. So a copy replaces the redelivery, and is reattached
+    // instead.
     let task = HeldTask(redelivery, from: orphan.queue, at: environment.timer.currentTime())
     tasks.add(task)
     settler.follow(
@@ -149,9 +150,9 @@ final class TaskScheduler {
 
   /// Starts the prefetched tasks that may start, and begins the shutdown when `--count` is reached.
   ///
-  /// - Parameter hasPendingBarrier: Whether the broker may not yet have read the ack of a task that was replaced by a copy.
-  ///   Possible poison messages do not start meanwhile: if one crashed the worker, the ack could be lost, and both the original and
-  ///   its copy would be in the queue.
+  /// - Parameter hasPendingBarrier: Whether the broker may not yet have read the ack of a task that was replaced by a
+  ///   copy. Possible poison messages do not start meanwhile: if one crashed the worker, the ack could be lost, and
+  ///   both the original and its copy would be in the queue.
   func startTasks(hasPendingBarrier: Bool) {
     while let task = tasks.nextToStart(), mayStart(task) {
       newlineGuard.inspect(
@@ -173,7 +174,8 @@ final class TaskScheduler {
 
   /// Returns whether a task with recorded starts may start, although it may crash this worker.
   private func mayStartPossiblePoison(_ task: HeldTask) -> Bool {
-    // A crash now would leave both the copies and their unacked originals, so that one poison message would become many.
+    // A crash now would leave both the copies and their unacked originals, so that one poison message would become
+    // many.
     guard settler.publishesBeforeRun.isEmpty else { return false }
     return !poisonDetector.mustRunIsolated(task)
       || environment.timer.isDueOrSchedule(poisonDetector.nextIsolatedRunTime)
@@ -198,8 +200,8 @@ final class TaskScheduler {
     beginAttempt(of: task)
     poisonDetector.didStart(task)
     throttle.recordAttempt(taskNumber: task.number)
-    if case .endWithoutRun(let outcome) = plan {
-      log.recordWithoutRun(outcome, for: task)
+    if case .endWithoutRun(let runResult) = plan {
+      log.recordWithoutRun(runResult, for: task)
     } else {
       runner.start(task)
     }
@@ -229,7 +231,8 @@ final class TaskScheduler {
 
   /// Reaps the children that have exited, including those inherited from commands or as PID 1 of a container.
   ///
-  /// Call this before `advance()`: after the worker was stalled, a command that has exited in time must not count as timed out.
+  /// Call this before `advance()`: after the worker was stalled, a command that has exited in time must not count as
+  /// timed out.
   func reapChildren() {
     while let change = ChildProcess.pollStateChange() {
       switch change {
@@ -296,10 +299,10 @@ final class TaskScheduler {
     assert(abortedCount <= begunCount, "an attempt has one result")
     let isProbe = throttle.isProbe(task.number)
     let saysWhetherCommandWorks = task.hasStarted && !result.runResult.isInconclusive
-    let policySettlement = settler.finishAttempt(result, isProbe: isProbe)
+    let policyDecision = settler.finishAttempt(result, isProbe: isProbe)
     guard saysWhetherCommandWorks else { return throttle.forgetProbe(task.number) }
-    if policySettlement != .ack { countFailure(of: task) }
-    updateThrottle(after: task, policySettlement: policySettlement, isProbe: isProbe)
+    if policyDecision != .ack { countFailure(of: task) }
+    updateThrottle(after: task, policyDecision: policyDecision, isProbe: isProbe)
   }
 
   /// Backs off if the command may become runnable again, and otherwise begins the shutdown.
@@ -325,11 +328,11 @@ final class TaskScheduler {
     runner.stopAccepting(releasingUnstarted: true)
   }
 
-  private func updateThrottle(after task: HeldTask, policySettlement: Decision, isProbe: Bool) {
+  private func updateThrottle(after task: HeldTask, policyDecision: Decision, isProbe: Bool) {
     throttle.recordFinishedRun(startedAt: task.startTime).map(environment.report)
-    // A probe that is parked or dropped has failed through its own fault, which shows that the service behind the command is up.
-    let isFinal = [.ack, .park, .drop].contains(policySettlement)
-    let isSuccess = policySettlement == .ack || (isProbe && isFinal)
+    // A probe that is parked or dropped has failed through its own fault, which shows that the service behind the
+    // command is up.
+    let isSuccess = policyDecision == .ack || (isProbe && policyDecision.isFinal)
     let isFirstAttempt = !task.history.wasDeliveredBefore && task.attempt == 1
     guard
       let event = throttle.recordResult(
@@ -339,8 +342,8 @@ final class TaskScheduler {
     if case .pausedAfterFailures(let failureCount, _, isAgain: true) = event, limits.drains,
       !limits.waitsForRetries
     {
-      // The probe has failed, too. Exit rather than pause again: cron starts a new `--drain` worker on each run, and paused
-      // workers would pile up for as long as the service is down.
+      // The probe has failed, too. Exit rather than pause again: cron starts a new `--drain` worker on each run, and
+      // paused workers would pile up for as long as the service is down.
       return shutdown.begin(.tooManyFailures(taskCount: failureCount))
     }
     environment.report(event)
@@ -404,7 +407,8 @@ final class TaskScheduler {
     runs.detachOutput()
   }
 
-  /// Stops prefetched and running tasks for `workq cancel`; they are parked, unless they succeed before the signal arrives.
+  /// Stops prefetched and running tasks for `workq cancel`; they are parked, unless they succeed before the signal
+  /// arrives.
   func cancel(_ cancelledTasks: [HeldTask]) {
     for task in cancelledTasks {
       switch task.state {

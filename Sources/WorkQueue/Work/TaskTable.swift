@@ -3,13 +3,14 @@ internal import SystemSupport
 
 /// The tasks that the worker holds, from their delivery until `settle(_:as:isResult:)`.
 ///
-/// Every change of a task's state goes through this table, which keeps the counts by state, buffers the ack or nack of a
-/// settled task, and asks the loop for another pass of its rules.
+/// Every change of a task's state goes through this table, which keeps the counts by state, buffers the ack or nack of
+/// a settled task, and asks the loop for another pass of its rules.
 ///
-/// When a session ends, the broker redelivers all its unacked tasks. Such a task is called orphaned. It stays in the table
-/// only if it is running or has a result, so that the redelivery can be reattached to that run.
+/// When a session ends, the broker redelivers all its unacked tasks. Such a task is called orphaned. It stays in the
+/// table only if it is running or has a result, so that the redelivery can be reattached to that run.
 final class TaskTable {
-  /// While the prefetched tasks take this many bytes, the worker stops reading from the broker, whatever the prefetch is.
+  /// While the prefetched tasks take this many bytes, the worker stops reading from the broker, whatever the prefetch
+  /// is.
   ///
   /// The broker closes a connection that has not been read for half a minute.
   private static let maxPrefetchedBytes: Int = 64 << 20
@@ -22,7 +23,8 @@ final class TaskTable {
   private var tasks: TagWindow<HeldTask> = TagWindow()
   /// The prefetched tasks in the order in which they start.
   ///
-  /// A task that leaves that state is only removed when it reaches the front, so the first element is always prefetched.
+  /// A task that leaves that state is only removed when it reaches the front, so the first element is always
+  /// prefetched.
   private var startOrder: Fifo<HeldTask> = Fifo()
   private(set) var prefetchedCount: Int = 0
   private(set) var runningCount: Int = 0
@@ -33,7 +35,7 @@ final class TaskTable {
   /// The number of deliveries so far, which is the sequence number of the newest one.
   private(set) var receivedCount: Int = 0
 
-  init(timer clock: LoopTimer) { self.timer = clock }
+  init(timer: LoopTimer) { self.timer = timer }
 
   // MARK: Queries
 
@@ -138,7 +140,7 @@ final class TaskTable {
       if task.state == .running || hasReusableResult {
         suspendPlan(ofOrphan: task)
       } else {
-        if task.result != nil { queue.counts.increment(.orphaned) { nil } }
+        if task.result != nil { queue.counts.increment(.orphaned) }
         settle(task, as: .nackRequeue)
       }
     }
@@ -177,8 +179,9 @@ final class TaskTable {
 
   /// Returns the orphaned task of which `delivery` is the redelivery, judged by all that a command can see of a task.
   ///
-  /// A message without an id and a timestamp could also be a newer task with the same content. Such a delivery matches only
-  /// if exactly one equal task is still running. Each run settles one delivery, so two equal tasks still run twice.
+  /// A message without an id and a timestamp could also be a newer task with the same content. Such a delivery matches
+  /// only if exactly one equal task is still running. Each run settles one delivery, so two equal tasks still run
+  /// twice.
   func orphan(matching delivery: Delivery, from queue: TaskQueue) -> HeldTask? {
     guard queue.orphanCount > 0, delivery.history.wasDeliveredBefore else { return nil }
     let messageID = delivery.message.properties.messageID

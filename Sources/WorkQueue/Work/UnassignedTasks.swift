@@ -38,8 +38,8 @@ struct UnassignedTasks {
   }
 
   /// Ends the matching tasks without a run.
-  mutating func end(with outcome: RunResult, where predicate: (HeldTask) -> Bool = { _ in true }) {
-    for task in batches.remove(where: predicate) { log.recordWithoutRun(outcome, for: task) }
+  mutating func end(with runResult: RunResult, where predicate: (HeldTask) -> Bool = { _ in true }) {
+    for task in batches.remove(where: predicate) { log.recordWithoutRun(runResult, for: task) }
   }
 
   /// Stops waiting for batches to fill; with `releasing`, the tasks are requeued instead of started.

@@ -2,86 +2,97 @@ internal import CSystem
 package import SystemSupport
 
 extension Worker {
-  /// Whether this machine is a container, by its root directory, which is an overlay.
+  /// Whether the process seems to run in a container, because its root directory is an overlay file system.
   package static var isInContainer: Bool { unsafe csystem_is_overlay("/") }
 
   /// Which tasks a worker takes, what it does with them, and when it exits.
   package struct Options: Equatable {
-    /// The queues to take tasks from: one only while no task waits in those before it.
-    package var queues = [""]
-    /// The consumer tag.
-    package var consumerTag = ""
-    /// Whether `ps`, `cancel` and `pause` reach it.
-    package var acceptsControlRequests = true
-    /// This machine's name, for the headers of failed tasks.
-    package var host = ""
-    /// Whether a missing queue is created.
-    package var declaresMissingQueue = true
-    /// Its type then, and that of the queue for answers; nil means the virtual host's default.
+    // MARK: Consuming
+
+    /// The work queues, in the order of their priority.
+    package var queues: [String] = [""]
+    package var consumerTag: String = ""
+    /// Whether the worker listens for the requests of `ps`, `cancel` and `pause`.
+    package var acceptsControlRequests: Bool = true
+    package var declaresMissingQueue: Bool = true
+    /// The type of a work queue or next queue that the worker creates; nil means the virtual host's default.
     package var newQueueType: DelayQueue.QueueType?
-    /// Maximum unacknowledged tasks; 0 means no limit.
+    /// The prefetch count of `basic.qos`, where zero means no limit.
     package var prefetch: UInt16 = 1
-    /// The broker prefers workers with a higher priority.
+    /// The `x-priority` of the subscription; the broker delivers to consumers with a higher priority first.
     package var consumerPriority: Int32 = 0
-    /// Number of tasks to run in parallel.
-    package var concurrency = 1
-    /// Whether tasks are acknowledged after their end; otherwise when they start.
-    package var acksAfterRun = true
-    /// The command; nil means faked work.
+    /// How long the broker may be unreachable after the first connection; nil means no limit.
+    package var reconnectTimeout: Duration?
+
+    // MARK: Running tasks
+
+    /// How many processes, or simulated tasks, run at a time (`--jobs`).
+    package var concurrency: Int = 1
+    /// Whether a task is acked after its run; otherwise (`--no-ack`) it is acked when it starts.
+    package var acksAfterRun: Bool = true
+    /// The command that does the work; nil means that the work is simulated.
     package var command: Command.Options?
-    /// How long the first task without a final newline waits after its warning; nil means no warning.
+    /// How long simulated work takes for each dot in a task.
+    package var timePerDot: Duration = .seconds(1)
+    /// How long the first task without a final newline waits after the warning about it; nil means no warning.
     package var missingNewlineDelay: Duration?
-    /// How long faked work takes for each dot.
-    package var timePerDot = Duration.seconds(1)
-    package var retryPolicy = RetryPolicy()
-    /// Where the commands' answers go.
-    package var outputRouting = OutputRouting()
-    /// Where tasks are parked; nil means a queue for each work queue.
-    package var failedQueue: String?
-    package var limits = RunLimits()
-    /// How long running tasks may take after the first signal; nil means no limit.
-    package var gracePeriod: Duration?
-    /// Maximum rate of starts; nil means no limit.
+    /// The maximum rate of starts; nil means no limit.
     package var rate: Throttle.Rate?
-    /// After how many failures in a row the worker pauses; nil means never.
+    package var outputRouting: OutputRouting = OutputRouting()
+
+    // MARK: Failures
+
+    package var retryPolicy: RetryPolicy = RetryPolicy()
+    /// The queue in which tasks are parked; nil means that each work queue has a failed queue of its own.
+    package var failedQueue: String?
+    /// This machine's name, for the headers of failed tasks.
+    package var host: String = ""
+    /// After how many failed tasks in a row the worker pauses; nil means never.
     package var failuresBeforePause: Int?
     /// After how many failed attempts the worker stops; nil means never.
     package var maxFailures: Int?
+    /// The directory for the files of `CrashMarker`; nil where files would not outlive a crash, as in a container.
+    package var crashMarkerDirectory: FilePath?
+
+    // MARK: Reporting and stopping
+
     /// How often the worker reports its state; nil means never.
     package var progressInterval: Duration?
-    /// How often the worker asks the broker for the number of waiting tasks; nil means never.
+    /// How often the worker updates the ready count in that state by a passive declare; nil means never.
     package var readyCountInterval: Duration?
-    /// How long the broker may be unreachable after the first connection; nil means no limit.
-    package var reconnectTimeout: Duration?
-    /// The directory in which workers leave traces of their death; nil where they would be lost.
-    package var crashMarkerDirectory: FilePath?
+    package var limits: RunLimits = RunLimits()
+    /// How long running tasks may continue after the first signal; nil means no limit.
+    package var gracePeriod: Duration?
 
     package init() {}
 
+    /// Returns the name of the queue in which the tasks of a work queue are parked.
     package func failedQueue(of queue: String) -> String { failedQueue ?? "\(queue).failed" }
 
-    /// The options that do not fit the broker with this product and version.
-    func warnings(forServerVersion broker: String) -> [WorkerEvent] {
-      let version = BrokerVersion(serverVersion: broker)
+    /// Returns warnings about options that do not suit the broker, given as in "RabbitMQ 4.0.5".
+    func warnings(forServerVersion serverVersion: String) -> [WorkerEvent] {
+      guard let version = BrokerVersion(serverVersion: serverVersion) else { return [] }
       var warnings: [WorkerEvent] = []
-      if retryPolicy.mayRequeue, retryPolicy.maxAttempts == 0, version?.hasDefaultDeliveryLimit == true {
-        warnings.append(.unlimitedRequeues(serverVersion: broker))
+      if retryPolicy.mayRequeue, retryPolicy.maxAttempts == 0, version.hasDefaultDeliveryLimit {
+        warnings.append(.unlimitedRequeues(serverVersion: serverVersion))
       }
-      if acksAfterRun, let version, !version.supportsPerConsumerTimeout, let command,
-        let timeout = command.timeout
+      if !version.supportsPerConsumerTimeout, let required = requiredConsumerTimeout,
+        required > ConsumerTimeout.brokerDefault
       {
-        let prefetch = Int(limits.limitedPrefetch(prefetch))
-        let needed = ConsumerTimeout.requiredLimit(
-          timeout: timeout, killAfter: command.killAfter, prefetch: prefetch, concurrency: concurrency,
-          requeuesPrefetched: command.mode == .perTask)
-        let name = "RabbitMQ \(version.major).\(version.minor)"
-        if needed > ConsumerTimeout.brokerDefault {
-          warnings.append(
-            .consumerTimeoutTooShort(
-              serverVersion: name, required: needed, brokerDefault: ConsumerTimeout.brokerDefault))
-        }
+        warnings.append(
+          .consumerTimeoutTooShort(
+            serverVersion: "RabbitMQ \(version.major).\(version.minor)", required: required,
+            brokerDefault: ConsumerTimeout.brokerDefault))
       }
       return warnings
+    }
+
+    /// The longest time for which these options keep a task unacked; nil without `--timeout`, and with `--no-ack`.
+    private var requiredConsumerTimeout: Duration? {
+      guard acksAfterRun, let command, let timeout = command.timeout else { return nil }
+      return ConsumerTimeout.requiredLimit(
+        timeout: timeout, killAfter: command.killAfter, prefetch: Int(limits.limitedPrefetch(prefetch)),
+        concurrency: concurrency, requeuesPrefetched: command.mode == .perTask)
     }
   }
 }

@@ -2,8 +2,8 @@ internal import AMQP
 
 /// What a worker is given when it starts, and never changes.
 ///
-/// Every part of the worker may read this. Mutable state is not here: each part gets the owners of the state that it needs
-/// through its initialiser. This is a class, because the options are large.
+/// Every part of the worker may read this. Mutable state is not here: each part gets the owners of the state that it
+/// needs through its initialiser. This is a class, because the options are large.
 final class WorkerEnvironment {
   let options: Worker.Options
   let brokers: BrokerList
@@ -15,8 +15,7 @@ final class WorkerEnvironment {
 
   init(
     options: Worker.Options, brokers: BrokerList, connectionOptions: Connection.Options,
-    timer: LoopTimer = LoopTimer(),
-    report: @escaping (WorkerEvent) -> Void
+    timer: LoopTimer = LoopTimer(), report: @escaping (WorkerEvent) -> Void
   ) {
     assert(!options.queues.isEmpty, "a worker has a queue")
     self.options = options

@@ -1,23 +1,22 @@
 package import AMQP
 
-/// A worker's state.
+/// A snapshot of a worker, for its status line, its metrics and its last message.
 package struct WorkerState {
-  /// The broker that it is connected to; nil when it is not connected.
-  package let brokerAddress: Address?
-  /// Number of running tasks.
-  package let runningCount: Int
-  /// Number of tasks received and not started.
-  package let prefetchedCount: Int
-  /// Number of tasks waiting in the queue, when last counted; nil before.
-  package let readyCount: Int?
-  /// The running tasks that were started first, at most ten.
-  package var oldestRunningTasks: [HeldTask] = []
-  /// When the next retry is due that the worker waits for; nil when it waits for none.
-  package var timeUntilNextRetry: Duration?
-  package let counts: TaskCounts
-  /// A queue with its results, and how many of its tasks run, and were received and not started.
+  /// One of the worker's queues, which has its counts of finished tasks, and the numbers of its unfinished tasks.
   package typealias QueueState = (results: TaskQueue, running: Int, prefetched: Int)
+
+  /// The broker of the first connected queue; nil if no queue is connected.
+  package let brokerAddress: Address?
+  package let runningCount: Int
+  package let prefetchedCount: Int
+  /// The ready tasks in the worker's queues when they were last counted; nil before the first count.
+  package let readyCount: Int?
+  /// Up to ten running tasks, in the order of their delivery.
+  package var oldestRunningTasks: [HeldTask] = []
+  /// How long until the next retry that a drain waits for; nil if the worker waits for none.
+  package var timeUntilNextRetry: Duration?
+  /// The counts of all queues together.
+  package let counts: TaskCounts
   package var queues: [QueueState] = []
-  /// The time since its start.
   package let uptime: Duration
 }
