@@ -1,4 +1,4 @@
-// OpenSSL's headers, for Swift.
+// Makes OpenSSL's headers available to Swift.
 #pragma once
 
 #include <openssl/err.h>

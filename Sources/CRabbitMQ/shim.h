@@ -1,5 +1,7 @@
-// rabbitmq-c's headers, under their old and new names. Only its encoders and decoders are used; its sockets are for the
-// tests, which compare our frames with those that it sends.
+// Makes rabbitmq-c's headers available to Swift, under their new or their old names.
+//
+// workq uses only the library's encoders and decoders. The socket header is for the tests, which compare workq's frames
+// with the frames that the library sends.
 #pragma once
 
 #if __has_include(<rabbitmq-c/amqp.h>)
