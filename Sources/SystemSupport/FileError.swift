@@ -1,4 +1,4 @@
-/// A system call on a file or a directory has failed.
+/// The failure of a system call on a file or a directory.
 package struct FileError: Error, Equatable, Sendable {
   package let path: FilePath
   /// The value of `errno`.

@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// A file's path: any bytes except NUL, not necessarily UTF-8.
+/// A file's path, which may contain any bytes except NUL and need not be UTF-8.
 package struct FilePath: Hashable, Sendable, CustomStringConvertible, ExpressibleByStringLiteral {
   package let bytes: [UInt8]
 
@@ -16,21 +16,22 @@ package struct FilePath: Hashable, Sendable, CustomStringConvertible, Expressibl
     self.init(text)
   }
 
-  /// The directory in which the program runs; nil when it was deleted.
+  /// The working directory of the process, or nil if that directory was deleted.
   package static var currentDirectory: FilePath? {
     guard let path = unsafe getcwd(nil, 0) else { return nil }
     defer { unsafe free(path) }
     return unsafe FilePath(String(cString: path))
   }
 
-  /// For messages: invalid UTF-8 is replaced.
+  /// The path as text for messages, in which invalid UTF-8 is replaced.
   package var description: String { String(decoding: bytes, as: UTF8.self) }
 
-  /// The part after the last slash.
+  /// The name of the file or directory, without the directories that lead to it.
   package var lastComponent: String {
     String(decoding: bytes.split(separator: UInt8(ascii: "/")).last ?? [], as: UTF8.self)
   }
 
+  /// The bytes with a terminating NUL, for system calls.
   package var cString: [CChar] { bytes.map(CChar.init(bitPattern:)) + [0] }
 
   package static func + (path: FilePath, text: String) -> FilePath {

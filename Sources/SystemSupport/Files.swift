@@ -1,9 +1,14 @@
 internal import CSystem
 internal import Glibc
 
-/// Files without a name, which leave nothing behind.
+/// System calls for pipes and for unnamed files, which leave nothing behind when they are closed.
 package enum Files {
-  /// A sealed file in memory with these bytes: safe as a program's stdin, because nobody can change it.
+  /// The number of descriptors that `raiseDescriptorLimit(toHold:)` allows for the rest of the process.
+  private static let spareDescriptorCount: Int = 64
+
+  /// Creates a sealed memory file that contains `bytes`, and returns its descriptor.
+  ///
+  /// The file is safe as a command's stdin, because no process can change it.
   package static func makeSealedFile(containing bytes: [UInt8]) throws(SystemError) -> Int32 {
     let file = unsafe csystem_memory_file("workq task")
     guard file >= 0 else { throw SystemError(code: errno) }
@@ -15,7 +20,7 @@ package enum Files {
     return file
   }
 
-  /// Writes all bytes at this place; the file's own offset stays.
+  /// Writes all of `bytes` at `offset` with pwrite(2), which does not move the file's own offset.
   package static func write(_ bytes: [UInt8], to file: Int32, at offset: Int) throws(SystemError) {
     var written = 0
     while written < bytes.count {
@@ -28,51 +33,58 @@ package enum Files {
     }
   }
 
+  /// Returns whether the writable file system of `directory` has no block left that this user may use.
   package static func isDiskFull(_ directory: String) -> Bool {
     var disk = statvfs()
-    // One that can only be read has no space, and memory is used instead.
-    guard unsafe statvfs(directory, &disk) == 0, disk.f_blocks > 0, disk.f_flag & UInt(ST_RDONLY) == 0
-    else { return false }
+    guard unsafe statvfs(directory, &disk) == 0 else { return false }
+    // A read-only file system has no free space either. It does not count as full, because `makeUnnamedFile(in:)` then
+    // creates the file in memory.
+    guard disk.f_blocks > 0, disk.f_flag & UInt(ST_RDONLY) == 0 else { return false }
     return (geteuid() == 0 ? disk.f_bfree : disk.f_bavail) == 0
   }
 
-  /// An empty file, on the disk below `directory` if possible, else in memory.
+  /// Creates an empty unnamed file on the file system of `directory`, or in memory if that fails.
   package static func makeUnnamedFile(in directory: String) throws(SystemError) -> Int32 {
     let file = unsafe csystem_unnamed_file(directory)
     if file >= 0 { return file }
-    let memory = unsafe csystem_memory_file("workq output")
-    guard memory >= 0 else { throw SystemError(code: errno) }
-    return memory
+    let memoryFile = unsafe csystem_memory_file("workq output")
+    guard memoryFile >= 0 else { throw SystemError(code: errno) }
+    return memoryFile
   }
 
-  /// Reads what is available, up to `count` bytes.
+  /// Reads up to `count` bytes with one read(2).
+  ///
+  /// The result is empty at the end of the input, and after any error, including `EAGAIN`.
   package static func read(_ count: Int, from descriptor: Int32) -> [UInt8] {
     unsafe withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count) { buffer in
-      var count: Int
+      var readCount: Int
       repeat {
-        count = unsafe Glibc.read(descriptor, buffer.baseAddress, buffer.count)
-      } while count < 0 && errno == EINTR
-      return unsafe Array(buffer[..<max(count, 0)])
+        readCount = unsafe Glibc.read(descriptor, buffer.baseAddress, buffer.count)
+      } while readCount < 0 && errno == EINTR
+      return unsafe Array(buffer[..<max(readCount, 0)])
     }
   }
 
-  /// Raises the limit on open descriptors for this number of them, up to the hard limit; commands inherit it.
+  /// Raises the soft limit on open descriptors so that `count` of them fit, as far as the hard limit allows.
+  ///
+  /// Commands inherit the raised limit.
   package static func raiseDescriptorLimit(toHold count: Int) {
     var limit = rlimit()
-    let needed = rlim_t(count + 64)
-    guard unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0, limit.rlim_cur < needed
-    else { return }
+    let needed = rlim_t(count + spareDescriptorCount)
+    guard unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return }
+    guard limit.rlim_cur < needed else { return }
     limit.rlim_cur = min(needed, limit.rlim_max)
     unsafe setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
   }
 
-  /// A pipe whose read end, or with `isInput` its write end, is non-blocking.
-  package static func makePipe(isChildInput isInput: Bool = false) throws(SystemError) -> (
-    read: Int32, write: Int32
-  ) {
+  /// Creates a pipe to or from a child process, in which only this process's end is non-blocking.
+  ///
+  /// That end is the read end, or the write end if `isChildInput` is true.
+  package static func makePipe(isChildInput: Bool = false) throws(SystemError) -> (read: Int32, write: Int32)
+  {
     var ends: [Int32] = [-1, -1]
     guard unsafe csystem_pipe(&ends) == 0 else { throw SystemError(code: errno) }
-    _ = fcntl(ends[isInput ? 1 : 0], F_SETFL, O_NONBLOCK)
+    _ = fcntl(ends[isChildInput ? 1 : 0], F_SETFL, O_NONBLOCK)
     return (ends[0], ends[1])
   }
 }

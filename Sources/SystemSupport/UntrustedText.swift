@@ -1,11 +1,14 @@
 extension String {
-  /// The text without control characters and newlines, for messages that contain untrusted text.
+  /// The text with "?" for each control character and newline, for messages that contain untrusted text.
   package var sanitized: String { isPrintableASCII ? self : replacingControlCharacters { _ in "?" } }
 
-  /// Whether it is one line of printable characters only.
+  /// Whether the text consists only of printable ASCII characters, and is therefore one line.
   package var isPrintableASCII: Bool { utf8.allSatisfy { (0x20..<0x7f).contains($0) } }
 
-  /// The text with a replacement for each character that moves a cursor or ends a line.
+  /// Returns the text with a replacement for each character that can move the cursor or end a line.
+  ///
+  /// These are the C0 and C1 controls, DEL, and Unicode's line and paragraph separators. An escaped byte (see
+  /// `init(octets:)`) becomes U+FFFD.
   package func replacingControlCharacters(_ replacement: (UInt32) -> String) -> String {
     unicodeScalars.reduce(into: "") { result, scalar in
       switch scalar.value {
