@@ -1,17 +1,20 @@
 internal import CRabbitMQ
 
-/// What the texts of a broker's refusals mean: only this file reads them.
+/// Interprets the reply texts of `channel.close` and `connection.close`, which no other file does.
 ///
-/// 1. The texts are those of RabbitMQ 3.10 to 4.3; for any other text the reply code decides.
-/// 2. RabbitMQ shortens a text to 255 bytes, and most contain names that users choose. So the beginning decides, as far as
-///    it can: no name can take its place, or make it disappear.
+/// 1. The patterns match the texts of RabbitMQ 3.10 to 4.3, which `ReasonTests` lists. For any other text, the reply
+///    code alone decides.
+/// 2. RabbitMQ shortens a text to 255 bytes (`rabbit_binary_generator:amqp_exception_explanation`), and most texts
+///    contain names that users choose. So the patterns match the beginning of a text wherever they can, because a name
+///    can neither imitate the beginning nor push it out of the text.
 extension AMQPError {
-  /// The reply code and text of a `channel.close` or `connection.close` from the broker.
+  /// Creates the error for a `channel.close` or `connection.close` from the broker.
   ///
-  /// The text becomes one line without control characters: it may contain Erlang terms with newlines, and data from
-  /// clients.
+  /// The text is reduced to one line without control characters, because it may contain Erlang terms with newlines, and
+  /// data from clients.
   init(replyCode code: UInt16, replyText text: String, operation: String) {
-    // A status asks for dozens of queues, most of which do not exist.
+    // A missing queue skips the parsing below, because `workq status` inspects dozens of queues, most of which do not
+    // exist.
     guard !text.hasPrefix("NOT_FOUND - no queue '") else {
       self.init(.notFound, operation: operation, detail: "there is no such queue")
       return
@@ -25,36 +28,39 @@ extension AMQPError {
       operation: operation, detail: detail)
   }
 
-  /// The text without the name of its code: "no queue 'q' in vhost '/'"; nil for a text without one.
+  /// Returns what follows the name of the reply code, such as "no queue 'q' in vhost '/'", or nil if nothing follows.
   private static func explanation(in reply: String) -> Substring? {
     reply.firstRange(of: " - ").map { reply[$0.upperBound...] }
   }
 
-  /// 404 is the code for a queue whose node is down and for one that does not exist, 530 for a limit on connections and
-  /// for a virtual host that does not exist.
+  /// Classifies an error by its reply code and the explanation in its text.
+  ///
+  /// The code alone is ambiguous. 404 stands for a missing queue and for a queue whose node is down, and 530 stands for
+  /// a missing virtual host and for a limit on connections.
   private static func kind(replyCode code: UInt16, explanation text: Substring) -> Kind {
     switch (Int32(code), text) {
     case (AMQP_CONNECTION_FORCED, _): .connectionLost
     case (AMQP_CONTENT_TOO_LARGE, _): .tooLarge
-    // "queue 'q' in vhost '/' in exclusive use"
+    // The text is "queue 'q' in vhost '/' in exclusive use".
     case (AMQP_ACCESS_REFUSED, #/queue '/#): .locked
     case (AMQP_ACCESS_REFUSED, _): .accessRefused
-    // "queue 'q' in vhost '/' has crashed and failed to restart"
+    // A text that begins with the queue is, for example, "queue 'q' in vhost '/' has crashed and failed to restart".
     case (AMQP_NOT_FOUND, #/home node '|failed to perform operation on |queue '/#): .unavailable
     case (AMQP_NOT_FOUND, _): .notFound
-    // "cannot obtain access to locked queue 'q' […] not supported by quorum queues with single active consumer"
+    // The text is "cannot obtain access to locked queue 'q' […] not supported by quorum queues with single active
+    // consumer".
     case (AMQP_RESOURCE_LOCKED, #/cannot obtain access to /#): .unsupported
     case (AMQP_RESOURCE_LOCKED, _): .locked
-    // "Queue q in vhost / is down. […] Refusing to force-delete."; the last one is LavinMQ's.
+    // The second pattern matches "Queue q in vhost / is down. […] Refusing to force-delete.". The third is LavinMQ's.
     case (AMQP_PRECONDITION_FAILED, #/cannot declare queue |Queue |Server low on disk space/#): .unavailable
-    // Only streams do not have it.
+    // Streams are the only queues that do not support consumer priorities.
     case (AMQP_PRECONDITION_FAILED, #/invalid arg 'x-priority'/#): .unsupported
     case (AMQP_PRECONDITION_FAILED, #/message size /#): .tooLarge
     case (AMQP_PRECONDITION_FAILED, _): .preconditionFailed
     case (AMQP_RESOURCE_ERROR, _): .unavailable
     case (AMQP_NOT_ALLOWED, _) where isConnectionRefusal(text): .connectionRefused
     case (AMQP_NOT_ALLOWED, #/number of channels opened /#): .unavailable
-    // This connection still has the old consumer; a new connection does not.
+    // The broker still has the old consumer on this connection, so a new connection solves the problem.
     case (AMQP_NOT_ALLOWED, #/attempt to reuse consumer tag /#): .connectionLost
     case (AMQP_NOT_ALLOWED, _): .accessRefused
     case (AMQP_NOT_IMPLEMENTED, _): .unsupported
@@ -62,7 +68,8 @@ extension AMQPError {
     case (AMQP_INTERNAL_ERROR, #/Feature `/#): .unsupported
     case (AMQP_INTERNAL_ERROR, _) where text.hasSuffix(" the corresponding feature flag is disabled"):
       .unsupported
-    // The queue has no majority; other internal errors close the connection, and are usually temporary.
+    // These texts mean that the queue has no majority. Other internal errors count as a lost connection, because they
+    // close the connection and are usually temporary.
     case (AMQP_INTERNAL_ERROR, #/(Cannot|Could not|failed to) (declare|delete) |Could not set leader /#),
       (AMQP_INTERNAL_ERROR, #/Cannot get a message from queue '|Stream coordinator unavailable |queue '/#),
       (AMQP_INTERNAL_ERROR, #/(timed out|failed) consuming |The operation to delete the queue /#):
@@ -72,32 +79,37 @@ extension AMQPError {
     }
   }
 
-  /// Whether a limit on connections is reached, or the virtual host is down.
+  /// Returns whether the text says that a limit on connections is reached, or that the virtual host is down.
   ///
-  /// "access to vhost '/' refused for user 'u'" alone means that the user has no access.
+  /// Such a text may be "access to vhost '/' refused for user 'u'" with a reason after a colon. Without a reason, that
+  /// text means that the user lacks the permission.
   private static func isConnectionRefusal(_ text: Substring) -> Bool {
     text.hasPrefix("connection refused")
       || text.wholeMatch(of: #/access to vhost '.*' refused for user '.*': .*[^']/#) != nil
   }
 
-  /// What a text says that the kind of error does not.
+  /// What the broker's text says about an error beyond its `kind`.
   package enum Reason: Equatable, Sendable {
-    /// The user may not do this ("configure", "read", "write"; nil for all) with an object ("queue", "vhost").
+    /// The user lacks a permission on an object, such as a "queue" or a "vhost".
+    ///
+    /// The permission is "configure", "read" or "write", or nil if the text names none.
     case permissionDenied(String?, object: String)
+    /// The name of the queue or exchange begins with "amq.".
     case reservedName
     case missingVirtualHost
     case channelLimit
     case messageSizeLimit
-    /// The broker no longer permits this feature, or will not for long.
+    /// The broker no longer permits a feature, or will soon stop permitting it.
     case deprecatedFeature
+    /// A quorum queue with a single active consumer does not support `basic.get`.
     case singleActiveConsumer
     /// The queue is a stream, from which a worker cannot consume.
     case stream
-    /// The queue's type does not have the argument or property, or not with this value.
+    /// The queue's type does not support the named argument or property, or its value.
     case invalidProperty(String)
     /// An existing queue differs from its declaration.
     case mismatch(PropertyMismatch)
-    /// The broker has waited this long for an acknowledgement.
+    /// The broker has waited this long for an ack, and has given up.
     case consumerTimeout(Duration)
     /// An error in the broker ended the connection.
     case internalError
@@ -105,14 +117,16 @@ extension AMQPError {
 
   /// The `detail` of an error whose `reason` is `stream`.
   ///
-  /// It replaces the broker's text, which only names the consumer's argument that streams do not support.
-  package static let streamDetail = "it is a stream, which keeps tasks that are done"
+  /// This detail replaces the broker's text, which only names the consumer argument that streams do not support.
+  package static let streamDetail: String = "it is a stream, which keeps tasks that are done"
 
+  /// The reason that the broker's text gives, or nil if the text is not a known one.
   package var reason: Reason? {
     if detail == Self.streamDetail { return .stream }
-    let crash: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
-    // The first regular expression takes a millisecond, and most errors are not the broker's.
-    guard let text = Self.explanation(in: detail) else { return crash }
+    let fallback: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
+    // Most errors do not come from the broker. They return here, because the first use of a regular expression takes a
+    // millisecond.
+    guard let text = Self.explanation(in: detail) else { return fallback }
     if let match = text.prefixMatch(
       of: #/(?:(configure|read|write) )?access to (queue|exchange|topic|vhost) '/#)
     {
@@ -133,41 +147,51 @@ extension AMQPError {
     case #/number of channels opened /#: .channelLimit
     case #/message size /#: .messageSizeLimit
     case #/cannot obtain access to /#: .singleActiveConsumer
-    default: crash
+    default: fallback
     }
   }
 
-  /// Whether the broker has ended the connection because of a request: it refuses that, or failed at it.
+  /// Whether the broker has closed the connection because it refused a request, or failed to carry it out.
   package var isCausedByRequest: Bool {
     detail.hasPrefix("INTERNAL_ERROR") || detail.hasPrefix("NOT_ALLOWED")
   }
 
-  /// The type of the queue that does not have an argument: "classic"; nil if a long name has cut the text.
+  /// The queue type, such as "classic", that the broker names when it refuses an argument.
+  ///
+  /// The type is at the end of the text, so this is nil if the broker has shortened the text because of a long name.
   package var queueType: String? {
     detail.wholeMatch(of: #/.*rabbit_([a-z]+)_queue/#).map { String($0.1) }
   }
 
-  package var mismatch: PropertyMismatch? { if case .mismatch(let it) = reason { it } else { nil } }
+  /// How the existing queue differs from its declaration, if that is the reason for the error.
+  package var mismatch: PropertyMismatch? {
+    guard case .mismatch(let mismatch) = reason else { return nil }
+    return mismatch
+  }
 }
 
-/// Whether the text begins with a match.
+/// Lets a regular expression in a `case` match the beginning of a text.
 private func ~= (pattern: some RegexComponent, text: Substring) -> Bool {
   text.prefixMatch(of: pattern) != nil
 }
 
 /// A property in which an existing queue differs from its declaration.
 package struct PropertyMismatch: Equatable, Sendable {
-  /// "durable", "auto_delete", or an `x-` argument's name.
+  /// The name of the property, which is "durable", "auto_delete" or the name of an `x-` argument.
   package let property: String
-  /// The queue's value in quotation marks, or "none"; nil if the text ends before it, because the queue has a long name.
+  /// The existing queue's value in quotation marks, or "none".
+  ///
+  /// This is nil if the broker has shortened its text before the value, which happens when the queue has a long name.
   package let currentValue: String?
 
-  /// Reads "inequivalent arg 'durable' for queue 'q' in vhost '/': received 'false' but current is 'true'", or with "the
-  /// value '5' of type 'signedint'" and "none" in place of values.
+  /// Parses a text such as "inequivalent arg 'durable' for queue 'q' in vhost '/': received 'false' but current is
+  /// 'true'".
+  ///
+  /// A value may also be written as "the value '5' of type 'signedint'", or as "none".
   fileprivate init?(_ text: Substring) {
     guard let match = text.prefixMatch(of: #/inequivalent arg '(.*?)' for /#) else { return nil }
     property = String(match.1)
-    // A queue's name may contain the same text; the last match is the broker's.
+    // The pattern takes the last " but current is ", because the queue's name may contain these words, too.
     let current = #/.* but current is (?:the value )?(none|'.*?')(?: of type '.*?')?/#
     currentValue = text[match.range.upperBound...].wholeMatch(of: current).map { String($0.1) }
   }

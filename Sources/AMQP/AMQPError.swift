@@ -1,15 +1,15 @@
 internal import CRabbitMQ
 internal import SystemSupport
 
-/// What went wrong between us and the broker: the kind of error, the operation, and the reason.
+/// A failure in the communication with a broker, described by its kind, the operation and a detail.
 package struct AMQPError: Error, Equatable, Sendable {
-  /// Error handling depends on the kind alone.
+  /// The category of an error, which alone decides how the error is handled.
   package enum Kind: Equatable, Sendable {
     /// The broker's URL is malformed.
     case badAddress
     /// The host name has no address.
     case unresolvable
-    /// Nothing answered there in time.
+    /// No address of the host accepted a TCP connection in time.
     case unreachable
     /// This machine is short of descriptors or memory.
     case resourceShortage
@@ -19,46 +19,46 @@ package struct AMQPError: Error, Equatable, Sendable {
     case noBroker
     /// TLS could not be set up, or one side does not trust the other.
     case tls
-    /// A file cannot be read, or has the wrong content: one that TLS needs, or an input.
+    /// An input file or a file that TLS needs cannot be read, or has the wrong content.
     case badFile
-    /// No reply in time on an open connection.
+    /// The broker has not responded in time on an open connection.
     case timedOut
-    /// A signal ended the wait for a reply.
+    /// A signal ended the wait for the broker.
     case interrupted
-    /// The connection was lost, or the broker closed it (a shutdown).
+    /// The connection was lost, or the broker closed it, for example at a shutdown.
     case connectionLost
-    /// The broker accepts no connection from us for now: a limit on connections is reached, or the virtual host is
+    /// The broker refuses the connection for now, because a limit on connections is reached or the virtual host is
     /// down.
     case connectionRefused
-    /// The broker refuses a request on an open connection for now: a limit is reached, or the queue has no majority
-    /// or is on a node that is down.
+    /// The broker refuses a request for now, because a limit is reached, or the queue has no majority or is on a node
+    /// that is down.
     case unavailable
     /// The broker refuses this user, password, virtual host or operation (403, 530).
     case accessRefused
-    /// No such queue or exchange (404).
+    /// The queue or exchange does not exist (404).
     case notFound
     /// The queue exists with other properties, or a condition of the broker is not met (406).
     case preconditionFailed
-    /// Another connection has exclusive use of it, for now (403, 405).
+    /// Another connection has exclusive use of the queue for now (403, 405).
     case locked
-    /// A task is unroutable (312).
+    /// The broker has returned a task because no queue is bound for it (312).
     case unroutable
-    /// The broker refuses a task for what it is (406).
+    /// The broker refuses a task because of the task's own content (406).
     case invalidMessage
-    /// The broker does not support this for the queue's type (540), or no longer at all (541).
+    /// The broker does not support the operation for the queue's type (540), or no longer supports it at all (541).
     case unsupported
     /// The task or one of its properties is larger than the protocol or the broker allows.
     case tooLarge
-    /// A violation of the protocol: a bug, in workq or in the broker.
+    /// The protocol was violated, which is a bug in workq or in the broker.
     case protocolViolation
   }
 
   package let kind: Kind
-  /// The operation, as a phrase: "connect", "declare queue 'task_queue'".
+  /// The operation that has failed, as a phrase such as "connect" or "declare queue 'task_queue'".
   package let operation: String
-  /// Why it failed, in the broker's own text if it sent one.
+  /// Why the operation has failed, in the broker's own words if the broker sent any.
   package let detail: String
-  /// "cannot connect: connection refused".
+  /// The operation and the detail in one phrase, such as "cannot connect: connection refused".
   package var fullDescription: String { "cannot \(operation): \(detail)" }
 
   /// The `operation` of an error that `basic.publish` has caused.
@@ -73,19 +73,21 @@ package struct AMQPError: Error, Equatable, Sendable {
     self.detail = detail
   }
 
-  /// A system call failed with the errno `code`; `kind` is used unless the reason is a shortage.
+  /// Creates the error for a system call that has failed with the errno `code`.
+  ///
+  /// The error has the given `kind`, unless the cause is a shortage of descriptors or memory.
   package init(errno code: Int32, kind: Kind, operation: String) {
     let cause = SystemError(code: code)
     self.init(cause.isShortage ? .resourceShortage : kind, operation: operation, detail: cause.description)
   }
 
-  /// A status below zero, as rabbitmq-c's functions return it.
+  /// Creates the error for a negative status that a function of rabbitmq-c has returned.
   init(libraryStatus status: Int32, operation: String) {
     unsafe self.init(
       .protocolViolation, operation: operation, detail: String(cString: amqp_error_string2(status)))
   }
 
-  /// The broker sent something that the protocol does not allow at this point.
+  /// Returns the error for something from the broker that the protocol does not allow at this point.
   static func unexpected(_ what: String) -> AMQPError {
     AMQPError(.protocolViolation, operation: "read from the broker", detail: "it sent \(what)")
   }
@@ -98,24 +100,26 @@ extension AMQPError.Kind {
   package var isTransient: Bool {
     [
       .unresolvable, .unreachable, .resourceShortage, .noBroker, .timedOut, .interrupted, .connectionLost,
-      .connectionRefused,
-      .unavailable, .locked,
+      .connectionRefused, .unavailable, .locked,
     ].contains(self)
   }
 
-  /// Whether a later attempt may succeed, at the latest when somebody has corrected a password, a permission or a
-  /// certificate: the error is not about the task or its queue.
+  /// Whether a later attempt may succeed, at the latest after a password, a permission or a certificate is corrected.
+  ///
+  /// Such an error says nothing about the task or its queue.
   package var isRecoverable: Bool { isTransient || [.tls, .badFile, .accessRefused].contains(self) }
 
-  /// Whether a queue cannot be used until somebody has corrected it, or a permission.
+  /// Whether the queue cannot be used until its properties or a permission are corrected.
   package var isQueueMisconfiguration: Bool {
     [.accessRefused, .preconditionFailed, .unsupported].contains(self)
   }
 }
 
 extension AMQPError {
-  /// Why none of several nodes accepted a connection: the kind is that of the last transient error, or else of the last
-  /// error, because a permanent error of one node does not make the others useless.
+  /// Combines the errors of all nodes that were tried, when none has accepted a connection.
+  ///
+  /// The kind is taken from the last transient error, because a permanent error of one node does not make the other
+  /// nodes useless. If no error is transient, the kind is taken from the last error. `failures` must not be empty.
   package init(combining failures: [(address: Address, error: AMQPError)]) {
     let last = failures[failures.count - 1].error
     guard failures.count > 1 else {

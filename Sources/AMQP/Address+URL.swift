@@ -1,32 +1,48 @@
 internal import SystemSupport
 
-/// Parses broker URLs, by RabbitMQ's URI and URI query specifications with two additions: "amqp://host/" means the
-/// virtual host "/", and a password may contain a raw "@".
+/// Parses broker URLs according to RabbitMQ's URI and URI query specifications, with two additions.
 ///
-/// rabbitmq-c's parser reads "amqp://host/" as the virtual host "", supports neither queries nor UTF-8, and gives a
-/// user without a password the password "guest". Errors here name the part that is wrong, and never contain the text
-/// before the "@".
+/// 1. "amqp://host/" means the virtual host "/".
+/// 2. A password may contain a raw "@".
+///
+/// rabbitmq-c's parser is not used, because it reads "amqp://host/" as the virtual host "", supports neither queries
+/// nor UTF-8, and gives a user without a password the password "guest".
+///
+/// An error names the part of the URL that is wrong. It never quotes the text before the "@", which holds the password.
 extension Address {
-  /// Other programs read a shared URL, too: parameters that only they know are ignored.
+  private static let defaultTLSPort: UInt16 = 5671
+  /// An error or a warning shows at most this many characters of a parameter's name.
+  private static let maxShownNameLength: Int = 40
+  private static let space: UInt8 = 0x20
+  private static let delete: UInt8 = 0x7f
+
+  /// Parses one URL.
+  ///
+  /// `isShared` says that other programs read the URL, too, so that parameters which workq does not know are ignored.
   ///
   /// - Throws: `badAddress`.
   package init(url: String, isShared: Bool = false) throws(AMQPError) {
     var trimmed = Array(url.utf8.drop { Self.isBlank($0) })
     while trimmed.last.map(Self.isBlank) == true { trimmed.removeLast() }
-    let (scheme, rest) = try Self.splitScheme(of: trimmed)
-    if let control = trimmed.first(where: { $0 <= 0x20 || $0 == 0x7f }) {
+    let (scheme, remainder) = try Self.splitScheme(of: trimmed)
+    if let control = trimmed.first(where: { $0 <= Self.space || $0 == Self.delete }) {
       throw Self.badURLError(
-        control == 0x20 ? "it contains a space; write %20" : "it contains a control character")
+        control == Self.space ? "it contains a space; write %20" : "it contains a control character")
     }
     guard !url.unicodeScalars.contains("\u{a0}") else {
       throw Self.badURLError("it contains a non-breaking space")
     }
     self.init()
-    if scheme == "amqps" { (tls, port) = (TLSSettings(), 5671) }
-    guard !rest.contains(UInt8(ascii: "#")) else { throw Self.badURLError("it contains a '#'; write %23") }
-    // The user and the password come before the last "@". If the "@" might belong to a parameter, the URL is refused:
-    // otherwise half a password could be taken for a parameter and shown in an error.
-    let (userInfo, location) = rest.split(atLast: "@")
+    if scheme == "amqps" {
+      tls = TLSSettings()
+      port = Self.defaultTLSPort
+    }
+    guard !remainder.contains(UInt8(ascii: "#")) else {
+      throw Self.badURLError("it contains a '#'; write %23")
+    }
+    // The user and the password come before the last "@". If that "@" might belong to a parameter, the URL is refused,
+    // because otherwise half a password could be taken for a parameter and shown in an error.
+    let (userInfo, location) = remainder.split(atLast: "@")
     if let userInfo, userInfo.contains(UInt8(ascii: "?")) {
       throw Self.badURLError(
         "it contains a '?' before a '@'; write %3f in a password, and %40 in a parameter")
@@ -39,14 +55,14 @@ extension Address {
     if let query { try readQuery(query, isShared: isShared) }
   }
 
-  /// Reads a list, separated by commas.
+  /// Parses a list of URLs that are separated by commas.
   ///
-  /// Only a comma in front of another "amqp://" or "amqps://" separates, so a password may contain commas.
+  /// Only a comma in front of "amqp://" or "amqps://" separates two URLs, so a password may contain commas.
   ///
-  /// - Throws: `badAddress`, which says which of several URLs it is.
+  /// - Throws: `badAddress`, whose detail says which of several URLs is malformed.
   package static func parseList(_ text: String, isShared: Bool = false) throws(AMQPError) -> [Address] {
     var parts: [String] = []
-    // One at the end begins no URL.
+    // Trailing commas are dropped, because they would otherwise become part of the last URL.
     var list = text[...]
     while let last = list.last, last == "," || last.isWhitespace { list.removeLast() }
     for piece in list.split(separator: ",", omittingEmptySubsequences: false) {
@@ -73,9 +89,9 @@ extension Address {
 
   // MARK: The parts
 
-  private static func splitScheme(of url: [UInt8]) throws(AMQPError) -> (
-    scheme: String, rest: ArraySlice<UInt8>
-  ) {
+  private static func splitScheme(
+    of url: [UInt8]
+  ) throws(AMQPError) -> (scheme: String, remainder: ArraySlice<UInt8>) {
     for scheme in ["amqp", "amqps"] {
       let start = "\(scheme)://"
       if String(decoding: url.prefix(start.utf8.count), as: UTF8.self).lowercased() == start {
@@ -99,22 +115,23 @@ extension Address {
       throw Self.badURLError(
         "its host contains a ','; in a list, each URL must begin with amqp:// or amqps://")
     }
-    var (name, number) = bytes.split(atFirst: ":")
+    var (hostText, portText) = bytes.split(atFirst: ":")
     if bytes.first == UInt8(ascii: "[") {
-      let (address, rest) = bytes.dropFirst().split(atFirst: "]")
-      guard let rest, rest.isEmpty || rest.first == UInt8(ascii: ":"), !address.isEmpty else {
+      let (address, suffix) = bytes.dropFirst().split(atFirst: "]")
+      guard let suffix, suffix.isEmpty || suffix.first == UInt8(ascii: ":"), !address.isEmpty else {
         throw Self.badURLError("its IPv6 address does not have the form [::1]")
       }
-      (name, number) = (address, rest.isEmpty ? nil : rest.dropFirst())
+      hostText = address
+      portText = suffix.isEmpty ? nil : suffix.dropFirst()
     }
-    if !name.isEmpty { host = try Self.percentDecode(name, partName: "host") }
-    guard let number else { return }
-    guard !number.contains(UInt8(ascii: ":")) else {
+    if !hostText.isEmpty { host = try Self.percentDecode(hostText, partName: "host") }
+    guard let portText else { return }
+    guard !portText.contains(UInt8(ascii: ":")) else {
       throw Self.badURLError(
         "its host contains several ':'; write an IPv6 address in brackets, and then the port: [::1]:5672")
     }
     port = UInt16(
-      try Self.parseNumber(number, in: 1...65_535, errorDetail: "its port is not a number from 1 to 65535"))
+      try Self.parseNumber(portText, in: 1...65_535, errorDetail: "its port is not a number from 1 to 65535"))
   }
 
   private mutating func readPath(_ bytes: ArraySlice<UInt8>) throws(AMQPError) {
@@ -122,28 +139,31 @@ extension Address {
       throw Self.badURLError("its virtual host contains a '/'; write %2f")
     }
     if !bytes.isEmpty { vhost = try Self.percentDecode(bytes, partName: "virtual host") }
-    guard vhost.utf8.count <= 255 else { throw Self.badURLError("its virtual host is longer than 255 bytes") }
+    guard vhost.utf8.count <= AMQPError.maxShortStringLength else {
+      throw Self.badURLError("its virtual host is longer than 255 bytes")
+    }
   }
 
   // MARK: The query
 
-  /// Documented for RabbitMQ's own client, without an effect here.
-  private static let unusedParameterNames = [
+  /// The parameters that are documented for RabbitMQ's own client, and have no effect in workq.
+  private static let unusedParameterNames: [String] = [
     "channel_max", "frame_max", "depth", "password", "fail_if_no_peer_cert", "customize_hostname_check",
   ]
-  private static let commonParameterNames = ["heartbeat", "connection_timeout", "auth_mechanism"]
-  private static let tlsParameterNames = [
+  private static let commonParameterNames: [String] = ["heartbeat", "connection_timeout", "auth_mechanism"]
+  private static let tlsParameterNames: [String] = [
     "cacertfile", "certfile", "keyfile", "verify", "server_name_indication",
   ]
 
   private mutating func readQuery(_ bytes: ArraySlice<UInt8>, isShared: Bool) throws(AMQPError) {
-    let used = Self.commonParameterNames + (tls == nil ? [] : Self.tlsParameterNames)
+    let usedNames = Self.commonParameterNames + (tls == nil ? [] : Self.tlsParameterNames)
     var mechanisms: [Mechanism] = []
     for pair in bytes.split(separator: UInt8(ascii: "&")) {
       let (key, value) = pair.split(atFirst: "=")
       let name = try Self.percentDecode(key, partName: "query")
-      let shown = String(name.unicodeScalars.prefix(40)).sanitized
-      if Self.unusedParameterNames.contains(name) || isShared && !used.contains(name) {
+      let shown = String(name.unicodeScalars.prefix(Self.maxShownNameLength)).sanitized
+      let isForOtherProgram = isShared && !usedNames.contains(name)
+      if Self.unusedParameterNames.contains(name) || isForOtherProgram {
         ignoredParameters.append(shown)
         continue
       }
@@ -151,19 +171,19 @@ extension Address {
       let text = try Self.percentDecode(value, partName: "parameter '\(shown)'")
       switch name {
       case "auth_mechanism":
-        // The broker offers PLAIN where it offers AMQPLAIN.
-        let name = text.uppercased().replacing("AMQPLAIN", with: "PLAIN")
-        guard let mechanism = Mechanism(rawValue: name) else {
+        // PLAIN is used in place of AMQPLAIN, because a broker that offers AMQPLAIN also offers PLAIN.
+        let mechanismName = text.uppercased().replacing("AMQPLAIN", with: "PLAIN")
+        guard let mechanism = Mechanism(rawValue: mechanismName) else {
           throw Self.badURLError("auth_mechanism is neither plain nor external")
         }
         mechanisms.append(mechanism)
-      case _ where used.contains(name): try readParameter(name, value: text)
+      case _ where usedNames.contains(name): try readParameter(name, value: text)
       case _ where Self.tlsParameterNames.contains(name): throw Self.badURLError("\(name) needs amqps://")
       default: throw Self.badURLError("its parameter '\(shown)' is unknown")
       }
     }
     if !mechanisms.isEmpty {
-      // The first one that can be used.
+      // The first usable mechanism is chosen. EXTERNAL is usable only with TLS.
       guard let first = mechanisms.first(where: { $0 == .plain || tls != nil }) else {
         throw Self.badURLError("auth_mechanism=external needs amqps://")
       }
@@ -174,7 +194,7 @@ extension Address {
     }
   }
 
-  /// Reads one of the other parameters; a later one of the same name wins.
+  /// Applies a known parameter other than `auth_mechanism`; if a parameter is repeated, the last value counts.
   private mutating func readParameter(_ name: String, value: String) throws(AMQPError) {
     func number(upTo limit: Int) throws(AMQPError) -> Int {
       try Self.parseNumber(
@@ -199,12 +219,12 @@ extension Address {
     AMQPError(.badAddress, operation: "read the broker's URL", detail: "not a broker's URL: \(detail)")
   }
 
+  /// Returns whether `byte` is ASCII whitespace.
   private static func isBlank(_ byte: UInt8) -> Bool {
-    byte == 0x20 || (0x09...0x0d).contains(byte)
+    byte == space || (0x09...0x0d).contains(byte)
   }
 
-  private static func percentDecode(_ bytes: ArraySlice<UInt8>, partName part: String) throws(AMQPError)
-    -> String
+  private static func percentDecode(_ bytes: ArraySlice<UInt8>, partName: String) throws(AMQPError) -> String
   {
     let pieces = bytes.split(separator: UInt8(ascii: "%"), omittingEmptySubsequences: false)
     var result = Array(pieces[0])
@@ -213,39 +233,40 @@ extension Address {
       guard digits.count == 2, digits.allSatisfy({ Unicode.Scalar($0).properties.isASCIIHexDigit }),
         let byte = UInt8(String(decoding: digits, as: UTF8.self), radix: 16)
       else {
-        throw badURLError("its \(part) has a '%' without two hexadecimal digits after it; for '%', write %25")
+        throw badURLError(
+          "its \(partName) has a '%' without two hexadecimal digits after it; for '%', write %25")
       }
-      guard byte > 0 else { throw badURLError("its \(part) contains a %00") }
+      guard byte > 0 else { throw badURLError("its \(partName) contains a %00") }
       result.append(byte)
       result += piece.dropFirst(2)
     }
     guard let text = String(validating: result, as: UTF8.self) else {
-      throw badURLError("its \(part) is not UTF-8")
+      throw badURLError("its \(partName) is not UTF-8")
     }
     return text
   }
 
-  /// Digits only: no sign, no blank.
+  /// Parses a decimal number that consists only of digits, without a sign or blanks.
   private static func parseNumber(
-    _ digits: some Collection<UInt8>, in range: ClosedRange<Int>, errorDetail problem: String
+    _ digits: some Collection<UInt8>, in range: ClosedRange<Int>, errorDetail: String
   ) throws(AMQPError) -> Int {
-    guard digits.allSatisfy({ (0x30...0x39).contains($0) }),
+    guard digits.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }),
       let number = Int(String(decoding: digits, as: UTF8.self)), range.contains(number)
-    else { throw badURLError(problem) }
+    else { throw badURLError(errorDetail) }
     return number
   }
 }
 
 extension ArraySlice<UInt8> {
-  /// The text before the first such character, and after it; nil when it does not occur.
-  fileprivate func split(atFirst mark: Unicode.Scalar) -> (ArraySlice, ArraySlice?) {
-    guard let index = firstIndex(of: UInt8(ascii: mark)) else { return (self, nil) }
+  /// Returns the bytes before and after the first `separator`; without a separator, the second part is nil.
+  fileprivate func split(atFirst separator: Unicode.Scalar) -> (ArraySlice, ArraySlice?) {
+    guard let index = firstIndex(of: UInt8(ascii: separator)) else { return (self, nil) }
     return (self[..<index], self[(index + 1)...])
   }
 
-  /// The text before the last such character (nil when it does not occur), and after it.
-  fileprivate func split(atLast mark: Unicode.Scalar) -> (ArraySlice?, ArraySlice) {
-    guard let index = lastIndex(of: UInt8(ascii: mark)) else { return (nil, self) }
+  /// Returns the bytes before and after the last `separator`; without a separator, the first part is nil.
+  fileprivate func split(atLast separator: Unicode.Scalar) -> (ArraySlice?, ArraySlice) {
+    guard let index = lastIndex(of: UInt8(ascii: separator)) else { return (nil, self) }
     return (self[..<index], self[(index + 1)...])
   }
 }

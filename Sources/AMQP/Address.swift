@@ -2,20 +2,20 @@ package import SystemSupport
 
 /// A broker's host, port and virtual host, and how to log in.
 package struct Address: Equatable, Sendable {
-  /// How TLS is to be used; a plain connection has none.
+  /// The certificates and checks of a TLS connection.
   package struct TLSSettings: Equatable, Sendable {
-    /// The CA certificates (PEM); nil means the system's.
+    /// The file with the trusted CA certificates (PEM), or nil to use the system's certificates.
     package var caFile: FilePath?
     package var certificateFile: FilePath?
     package var keyFile: FilePath?
-    package var verifiesPeer = true
-    /// The name in the broker's certificate, if that is not the host.
+    package var verifiesPeer: Bool = true
+    /// The name that the broker's certificate must have, or nil to use the host.
     package var serverName: String?
 
     package init() {}
   }
 
-  /// How to authenticate, by the name that brokers offer.
+  /// A SASL mechanism, whose raw value is the name under which brokers offer it.
   package enum Mechanism: String, Sendable {
     /// A user name and a password.
     case plain = "PLAIN"
@@ -23,30 +23,33 @@ package struct Address: Equatable, Sendable {
     case external = "EXTERNAL"
   }
 
-  /// A name or an IP address, IPv6 without brackets.
-  package var host = "localhost"
+  /// The host's name or IP address; an IPv6 address has no brackets.
+  package var host: String = "localhost"
   package var port: UInt16 = 5672
-  package var vhost = "/"
-  package var username = "guest"
-  package var password = "guest"
-  package var mechanism = Mechanism.plain
+  package var vhost: String = "/"
+  package var username: String = "guest"
+  package var password: String = "guest"
+  package var mechanism: Mechanism = .plain
+  /// The settings for TLS, or nil for a plain connection.
   package var tls: TLSSettings?
-  /// The URL's parameter; zero turns heartbeats off, nil means that it was not given.
+  /// The URL's `heartbeat`, which overrides `Connection.Options.heartbeat`; zero turns heartbeats off.
   package var heartbeat: Duration?
-  /// The URL's parameter for `Connection.Options.connectTimeout`.
+  /// The URL's `connection_timeout`, which overrides `Connection.Options.connectTimeout`.
   package var connectTimeout: Duration?
-  /// The only one of the host's IP addresses to connect to; nil means any.
+  /// The only IP address of the host that may be connected to, or nil to resolve the host's name.
   var pinnedEndpoint: HostResolver.Endpoint?
-  /// The URL's parameters that have no effect.
+  /// The names of the URL's parameters that have no effect.
   package internal(set) var ignoredParameters: [String] = []
 
-  /// The default of a newly installed broker.
-  package static let localDefault = Address()
+  /// The address and the credentials of a newly installed broker on this machine.
+  package static let localDefault: Address = Address()
 
-  /// Whether the password is a secret (not the default one).
+  /// Whether there is a password other than that of the default user, guest.
   package var hasSecretPassword: Bool { !password.isEmpty && (username, password) != ("guest", "guest") }
 
-  /// The same host, port and virtual host with another log-in; nil when that is for another one.
+  /// Returns `other`, which may have new credentials, pinned to the IP address that this address is pinned to.
+  ///
+  /// The result is nil if `other` has another host, port or virtual host.
   package func with(loginOf other: Address) -> Address? {
     guard (host, port, vhost) == (other.host, other.port, other.vhost) else { return nil }
     var address = other
@@ -54,7 +57,7 @@ package struct Address: Equatable, Sendable {
     return address
   }
 
-  /// "host:port/vhost", for messages: sanitized, without the user and the password.
+  /// The address as "host:port/vhost" for messages, without credentials and with control characters percent-encoded.
   package var location: String {
     let name = host.contains(":") ? "[\(host)]" : host
     let path = vhost == "/" ? "" : vhost
@@ -65,26 +68,6 @@ package struct Address: Equatable, Sendable {
 }
 
 extension [Address] {
-  /// All their locations, for messages.
+  /// The locations of all addresses, separated by commas, for messages.
   package var locations: String { map(\.location).joined(separator: ", ") }
-}
-
-/// The brokers to connect to, in the order to try them; asked again for each new connection, because a file with their
-/// URL or password can change.
-package final class BrokerList {
-  /// The addresses at the last call of `refresh()`.
-  package private(set) var addresses: [Address]
-  private let reload: () -> [Address]?
-
-  /// `reload` returns the present addresses; nil if they are unknown, so that the last ones are used.
-  package init(_ addresses: [Address], reload: @escaping () -> [Address]? = { nil }) {
-    (self.addresses, self.reload) = (addresses, reload)
-  }
-
-  package func refresh() -> [Address] {
-    if let present = reload() { addresses = present }
-    return addresses
-  }
-
-  package var locations: String { addresses.locations }
 }

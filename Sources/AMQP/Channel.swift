@@ -2,35 +2,47 @@ internal import CRabbitMQ
 internal import Synchronization
 internal import SystemSupport
 
-/// Sessions are counted over all connections of the process, so that no two have the same number.
-private let sessionCounter = Atomic<Int>(0)
+/// Counts the sessions of all connections of the process, so that no two sessions have the same number.
+private let sessionCounter: Atomic<Int> = Atomic(0)
 
-/// A channel of a connection.
+/// The state of one channel during one session, which lasts from `channel.open` until the channel is closed.
 ///
-/// When it ends, one of another number takes its place, so that what still arrives for it is ignored.
+/// A closed channel is replaced by a channel with another number, so that frames which still arrive for the closed
+/// channel can be recognized and ignored.
 struct Channel {
-  /// The highest number, which the log-in agrees on.
+  /// What the `basic.qos-ok` for a `basic.qos` tells the caller, given that the broker reads a channel in order.
+  enum Barrier: Equatable {
+    /// The broker has read the publishes up to this tag.
+    case publishes(upTo: UInt64)
+    /// The broker has read the acks, nacks and rejects that were sent before the barrier.
+    case acks
+  }
+
+  /// The highest channel number that workq uses, and offers as `channel_max` in the log-in.
   static let maxNumber: amqp_channel_t = 9
 
   let number: amqp_channel_t
-  let session = sessionCounter.wrappingAdd(1, ordering: .relaxed).newValue
-  /// How long the broker may be silent while it owes answers.
+  let session: Int = sessionCounter.wrappingAdd(1, ordering: .relaxed).newValue
+  /// How long the broker may be silent while a response is pending.
   private let rpcTimeout: Duration
-  private(set) var isOpen = false
-  /// Publish tags are counted from 1 in each session.
+  /// Whether `channel.open` was sent.
+  private(set) var isOpen: Bool = false
+  /// The tag of the latest publish; the first publish of a session has the tag 1.
   var lastPublishTag: UInt64 = 0
-  /// The last publish tags before each unanswered `basic.qos`; nil where it asks for a receipt of settlements.
-  var pendingBarriers: ArraySlice<UInt64?> = []
-  var isConsumingDirectReplies = false
-  var assembler = ContentAssembler()
-  private var pendingResponseCount = 0
-  private(set) var responseDeadline = Instant.never
+  /// One barrier for each `basic.qos` that awaits its `basic.qos-ok`, oldest first.
+  var pendingBarriers: ArraySlice<Barrier> = []
+  var isConsumingDirectReplies: Bool = false
+  var assembler: ContentAssembler = ContentAssembler()
+  private var pendingResponseCount: Int = 0
+  /// When the next response is overdue; `never` while no response is pending.
+  private(set) var responseDeadline: Instant = .never
 
-  init(number: amqp_channel_t, rpcTimeout timeout: Duration) {
-    (self.number, self.rpcTimeout) = (number, timeout)
+  init(number: amqp_channel_t, rpcTimeout: Duration) {
+    self.number = number
+    self.rpcTimeout = rpcTimeout
   }
 
-  /// Opens the channel unless it is open, without waiting for the broker's reply.
+  /// Sends `channel.open` unless the channel is open, without waiting for `channel.open-ok`.
   mutating func open(using writer: inout FrameWriter) throws(AMQPError) {
     guard !isOpen else { return }
     isOpen = true
@@ -38,19 +50,25 @@ struct Channel {
     try unsafe writer.appendMethod(AMQP_CHANNEL_OPEN_METHOD, on: number, fields: &open)
   }
 
-  /// Sends a method that the broker answers.
+  /// Sends a synchronous method, and starts the timeout for its response.
   mutating func sendRequest(
     _ id: amqp_method_number_t, method: UnsafeMutableRawPointer, using writer: inout FrameWriter,
     operation: String = "use the channel"
   ) throws(AMQPError) {
     try open(using: &writer)
     try unsafe writer.appendMethod(id, on: number, fields: method, operation: operation)
-    resetResponseDeadline(pendingDelta: 1)
+    pendingResponseCount += 1
+    resetResponseDeadline()
   }
 
-  /// The time for the next answer begins again; the broker owes this number of further ones.
-  mutating func resetResponseDeadline(pendingDelta change: Int = 0) {
-    pendingResponseCount = max(0, pendingResponseCount + change)
+  /// Records that a response has arrived, and restarts the timeout for the next one.
+  mutating func recordResponse() {
+    pendingResponseCount = max(0, pendingResponseCount - 1)
+    resetResponseDeadline()
+  }
+
+  /// Restarts the timeout for the next response, if a response is pending.
+  mutating func resetResponseDeadline() {
     responseDeadline = pendingResponseCount > 0 ? .after(rpcTimeout) : .never
   }
 }

@@ -1,60 +1,40 @@
 internal import CRabbitMQ
 package import SystemSupport
 
-package enum QueueRequest: Equatable, Sendable {
-  /// Declares a queue (`queue.declare`); an existing one must have the same properties, unless it is only looked up.
-  case declare(Queue, isPassive: Bool = false)
-  /// Removes the waiting tasks of a queue (`queue.purge`), but not the unacknowledged ones.
-  case purge(String)
-  /// Deletes a queue and its tasks (`queue.delete`), including the unacknowledged ones.
-  case delete(String, ifUnused: Bool = false, ifEmpty: Bool = false)
-  case bind(String, exchange: String, routingKey: String)
-
-  package static func declarePassive(_ name: String) -> QueueRequest {
-    .declare(Queue(name: name), isPassive: true)
-  }
-
-  fileprivate var isPassiveDeclare: Bool {
-    if case .declare(_, isPassive: true) = self { true } else { false }
-  }
-
-  package var operation: String {
-    switch self {
-    case .declare(let queue, let isPassive): "\(isPassive ? "inspect" : "declare") queue '\(queue.name)'"
-    case .purge(let name): "purge queue '\(name)'"
-    case .delete(let name, _, _): "delete queue '\(name)'"
-    case .bind(let name, let exchange, _): "bind queue '\(name)' to exchange '\(exchange)'"
-    }
-  }
-}
-
-/// Each question has a channel of its own: the broker refuses one by closing its channel, which ends everything on it.
+/// Sends queue requests, and matches the broker's responses to them.
 ///
-/// Looks are asked side by side, because a status needs dozens; what changes a queue waits for the answers before it, and
-/// the next questions for its own. The channel of a question without an answer in time is closed.
+/// 1. Each request has a channel of its own, because the broker refuses a request by closing its channel, which ends
+///    everything else on that channel.
+/// 2. Passive declares are sent concurrently, because `workq status` needs dozens of them. A request that changes a
+///    queue waits for the responses to all earlier requests, and later requests wait for its response.
+/// 3. If a response does not arrive in time, the request's channel is closed.
 extension Connection {
-  /// Asks a question without waiting; the answer arrives as `answered`, exactly once, or the connection ends.
+  /// A queue request that has no response yet.
+  struct PendingRequest {
+    let request: QueueRequest
+    /// The channel on which the request was sent, or nil while the request waits to be sent.
+    var channel: Channel?
+  }
+
+  /// Sends a request without waiting for its response.
   ///
-  /// - Throws: `tooLarge` for a name.
-  package func send(_ question: QueueRequest) throws(AMQPError) {
-    pendingRequests.append((question, nil))
+  /// The response arrives exactly once as `Event.queueResponse`, unless the connection ends first.
+  ///
+  /// - Throws: `tooLarge` if a name is too long.
+  package func send(_ request: QueueRequest) throws(AMQPError) {
+    pendingRequests.append(PendingRequest(request: request, channel: nil))
     try sendQueuedRequests()
   }
 
+  /// Sends the requests that wait to be sent, in order, until one of them must wait longer.
   func sendQueuedRequests() throws(AMQPError) {
     for index in pendingRequests.indices where pendingRequests[index].channel == nil {
-      // The tasks' channel may need another one meanwhile.
-      guard !freeChannels.isEmpty,
-        index == 0
-          || freeChannels.count > 2 && pendingRequests[...index].allSatisfy(\.question.isPassiveDeclare)
-      else {
-        return
-      }
-      var channel = try takeFreeChannel()
+      guard canSendRequest(at: index) else { return }
+      var channel = try takeFreeChannel(preferring: .open)
       do throws(AMQPError) {
-        try appendMethod(for: pendingRequests[index].question, on: &channel)
+        try appendMethod(for: pendingRequests[index].request, on: &channel)
       } catch {
-        // A name is too long: nothing was sent.
+        // A name is too long. The request was not sent, so the channel can be used again.
         freeChannels.insert(channel, at: freeChannels.startIndex)
         pendingRequests.remove(at: index)
         throw error
@@ -63,16 +43,20 @@ extension Connection {
     }
   }
 
-  private func appendMethod(for question: QueueRequest, on channel: inout Channel) throws(AMQPError) {
+  private func canSendRequest(at index: Int) -> Bool {
+    if index == 0 { return hasFreeChannel }
+    return hasSpareChannel && pendingRequests[...index].allSatisfy(\.request.isPassiveDeclare)
+  }
+
+  private func appendMethod(for request: QueueRequest, on channel: inout Channel) throws(AMQPError) {
     defer { pool.recycle() }
-    let operation = question.operation
-    switch question {
+    let operation = request.operation
+    switch request {
     case .declare(let queue, let isPassive):
       var declare = unsafe amqp_queue_declare_t(
         ticket: 0, queue: try pool.shortString(queue.name), passive: isPassive ? 1 : 0,
         durable: queue.isDurable ? 1 : 0, exclusive: queue.isExclusive ? 1 : 0,
-        auto_delete: queue.isAutoDelete ? 1 : 0, nowait: 0,
-        arguments: pool.table(queue.arguments))
+        auto_delete: queue.isAutoDelete ? 1 : 0, nowait: 0, arguments: pool.table(queue.arguments))
       try unsafe channel.sendRequest(
         AMQP_QUEUE_DECLARE_METHOD, method: &declare, using: &writer, operation: operation)
     case .purge(let name):
@@ -96,6 +80,7 @@ extension Connection {
     }
   }
 
+  /// Handles a method on the channel of a pending request, and returns the response if the method is one.
   func handleResponse(_ method: amqp_method_t, toRequestAt index: Int) throws(AMQPError) -> Event? {
     guard var channel = pendingRequests[index].channel else { return nil }
     var status = Queue.Status(name: "", readyCount: 0, consumerCount: 0)
@@ -103,7 +88,7 @@ extension Connection {
     case AMQP_CHANNEL_OPEN_OK_METHOD: return nil
     case AMQP_CHANNEL_CLOSE_METHOD:
       let error = try unsafe handleChannelClose(
-        on: channel.number, method: method, operation: pendingRequests[index].question.operation)
+        on: channel.number, method: method, operation: pendingRequests[index].request.operation)
       return try completeRequest(at: index, with: .failure(error))
     case AMQP_QUEUE_DECLARE_OK_METHOD:
       let ok = unsafe method.decoded(as: amqp_queue_declare_ok_t.self)
@@ -116,51 +101,53 @@ extension Connection {
     case AMQP_QUEUE_BIND_OK_METHOD: break
     default: throw unsafe AMQPError.unexpected(method.name)
     }
-    channel.resetResponseDeadline(pendingDelta: -1)
+    channel.recordResponse()
     freeChannels.insert(channel, at: freeChannels.startIndex)
     return try completeRequest(at: index, with: .success(status))
   }
 
-  /// Ends a question, and sends those that may follow.
-  private func completeRequest(
-    at index: Int, with answer: Result<Queue.Status, AMQPError>
-  ) throws(AMQPError) -> Event {
-    let question = pendingRequests.remove(at: index).question
+  /// Removes a pending request, sends the requests that have waited for it, and returns the event for its response.
+  private func completeRequest(at index: Int, with response: QueueResponse) throws(AMQPError) -> Event {
+    let completed = pendingRequests.remove(at: index)
     try sendQueuedRequests()
-    return .queueResponse(question, answer)
+    return .queueResponse(completed.request, response)
   }
 
+  /// Fails the oldest request with `timedOut` and closes its channel, if its response is overdue.
   func failOverdueRequest() throws(AMQPError) -> Event? {
-    guard let (question, channel) = pendingRequests.first, let channel, channel.responseDeadline.hasPassed
-    else {
-      return nil
-    }
-    let error = timeoutError(operation: question.operation)
+    guard let oldest = pendingRequests.first, let channel = oldest.channel else { return nil }
+    guard channel.responseDeadline.hasPassed else { return nil }
+    let error = timeoutError(operation: oldest.request.operation)
     try close(channel)
     return try completeRequest(at: 0, with: .failure(error))
   }
 
+  /// Sends `channel.close`; the channel's number becomes free when `channel.close-ok` arrives.
   func close(_ channel: Channel) throws(AMQPError) {
     var close = unsafe amqp_channel_close_t()
     unsafe close.reply_code = UInt16(AMQP_REPLY_SUCCESS)
     try unsafe writer.appendMethod(AMQP_CHANNEL_CLOSE_METHOD, on: channel.number, fields: &close)
   }
 
-  /// Asks a question, and waits for the answer; other events are kept for `nextEvent(within:)`, in their order.
+  // MARK: Blocking requests
+
+  /// Sends a request, and waits for its response.
   ///
-  /// - Returns: the state of the queue, or the number of its tasks.
-  /// - Throws: why the broker refuses it, or has closed the tasks' channel; `interrupted`, or `timedOut` after
-  ///   `deadline`: the connection cannot be used then.
+  /// Other events that arrive meanwhile are kept, in order, for `nextEvent(within:)`.
+  ///
+  /// - Returns: The status of a declared queue, or the number of tasks that a purge or a delete has removed.
+  /// - Throws: The broker's reason for refusing the request, or for closing the task channel. After `interrupted`, and
+  ///   after `timedOut` at `deadline`, the connection cannot be used any more.
   @discardableResult
-  package func perform(_ question: QueueRequest, by deadline: Instant = .never) throws(AMQPError)
-    -> Queue.Status
-  {
-    let operation = question.operation
-    try send(question)
+  package func perform(
+    _ request: QueueRequest, by deadline: Instant = .never
+  ) throws(AMQPError) -> Queue.Status {
+    let operation = request.operation
+    try send(request)
     do throws(AMQPError) {
       while let event = try nextEvent(by: deadline, operation: operation) {
         switch event {
-        case .queueResponse(question, let answer): return try answer.get()
+        case .queueResponse(request, let response): return try response.get()
         case .channelClosed(let error, _): throw error
         default: pendingEvents.append(event)
         }
@@ -169,63 +156,75 @@ extension Connection {
     } catch { throw AMQPError(error.kind, operation: operation, detail: error.detail) }
   }
 
-  /// After this time without an answer, it is of interest whether the broker answers at all.
-  private static let slowResponseThreshold = Duration.seconds(3)
+  /// After this time without a response to a passive declare, a barrier tests whether the broker responds at all.
+  private static let slowResponseThreshold: Duration = .seconds(3)
 
-  /// Looks at queues side by side, until some do not answer although the broker does: their node may be down.
+  /// Declares queues passively and concurrently, and returns the responses by the queues' names.
   ///
-  /// These are `unavailable`, and hold their channels: use another connection afterwards.
+  /// If the broker responds to a barrier while some queues stay silent, their node may be down. These queues are then
+  /// reported as `unavailable`, and queues whose requests were not sent yet are missing from the result
+  /// (`QueueCheckTests`). The silent requests keep their channels, so the caller must continue on another connection.
   ///
-  /// - Throws: `timedOut` when the broker does not answer.
-  package func declarePassive(
-    queues names: [String]
-  ) throws(AMQPError) -> [String: Result<Queue.Status, AMQPError>] {
-    var (rest, asked, isProbing) = (names[...], Set<String>(), false)
-    var answers: [String: Result<Queue.Status, AMQPError>] = [:]
+  /// - Throws: `timedOut` if the broker itself does not respond.
+  package func declarePassive(queues names: [String]) throws(AMQPError) -> [String: QueueResponse] {
+    var remainingNames = names[...]
+    var requestedNames: Set<String> = []
+    var responses: [String: QueueResponse] = [:]
+    var awaitsBarrier = false
     while true {
-      // Each answer moves all questions behind it.
-      while asked.count - answers.count < Int(Channel.maxNumber), let name = rest.popFirst() {
-        if asked.insert(name).inserted { try send(.declarePassive(name)) }
+      // Only a few requests are pending at a time, because each response shifts all later elements of
+      // `pendingRequests`.
+      while requestedNames.count - responses.count < Int(Channel.maxNumber) {
+        guard let name = remainingNames.popFirst() else { break }
+        let isNew = requestedNames.insert(name).inserted
+        if isNew { try send(.declarePassive(name)) }
       }
-      guard answers.count < asked.count else { return answers }
+      guard responses.count < requestedNames.count else { return responses }
       let deadline =
-        isProbing ? Instant.never : .after(min(options.rpcTimeout / 2, Self.slowResponseThreshold))
+        awaitsBarrier ? Instant.never : .after(min(options.rpcTimeout / 2, Self.slowResponseThreshold))
       switch try nextEvent(by: deadline, operation: "inspect the queues") {
-      case .queueResponse(.declare(let queue, isPassive: true), let answer) where asked.contains(queue.name):
-        if case .failure(let error) = answer, error.kind == .timedOut { throw error }
-        (answers[queue.name], isProbing) = (answer, false)
+      case .queueResponse(.declare(let queue, isPassive: true), let response)
+      where requestedNames.contains(queue.name):
+        if case .failure(let error) = response, error.kind == .timedOut { throw error }
+        responses[queue.name] = response
+        awaitsBarrier = false
       case nil:
         try sendBarrier()
-        isProbing = true
-      case .barrierReached where isProbing:
-        for case (.declare(let queue, isPassive: true), .some) in pendingRequests {
+        awaitsBarrier = true
+      case .barrierReached where awaitsBarrier:
+        for pending in pendingRequests where pending.channel != nil {
+          guard case .declare(let queue, isPassive: true) = pending.request else { continue }
           let reason = "the queue does not answer; its node may be down"
-          answers[queue.name] = .failure(
+          responses[queue.name] = .failure(
             AMQPError(.unavailable, operation: "inspect queue '\(queue.name)'", detail: reason))
         }
-        return answers
+        return responses
       case let event?: pendingEvents.append(event)
       }
     }
   }
 
-  /// The state of a queue; nil when there is no such queue.
+  /// A response that takes this much longer than a round trip may come from the broker's 250 ms timeout for a leader.
+  private static let leaderTimeoutThreshold: Duration = .milliseconds(200)
+
+  /// Returns the status of a queue, or nil if the queue does not exist.
   ///
-  /// A quorum queue whose leader does not answer within 250 ms is reported to have no tasks: it is looked up again, as long
-  /// as `patience` lasts.
+  /// RabbitMQ 3.10 to 4.3 report no tasks and no consumers for a quorum queue whose leader does not respond within 250
+  /// ms (`rabbit_quorum_queue:stat`). So if a slow response has both counts at zero, the passive declare is repeated
+  /// until `retryTimeout` is over (`QueueScanTests`).
   ///
-  /// - Throws: `unavailable` when only the queue does not answer.
+  /// - Throws: `unavailable` if the broker responds, but the queue does not.
   package func status(
-    ofQueue name: String, retryTimeout patience: Duration = .zero
+    ofQueue name: String, retryTimeout: Duration = .zero
   ) throws(AMQPError) -> Queue.Status? {
-    let end = Instant.after(patience)
+    let retryDeadline = Instant.after(retryTimeout)
     while true {
-      let slow = Instant.after(roundTripTime + .milliseconds(200))
+      let promptDeadline = Instant.after(roundTripTime + Self.leaderTimeoutThreshold)
       do throws(AMQPError) {
         let status = try declarePassive(queues: [name])[name]?.get()
-        if status?.readyCount != 0 || status?.consumerCount != 0 || !slow.hasPassed || end.hasPassed {
-          return status
-        }
+        let looksUnused = status?.readyCount == 0 && status?.consumerCount == 0
+        let mayBeWrong = looksUnused && promptDeadline.hasPassed
+        if !mayBeWrong || retryDeadline.hasPassed { return status }
       } catch  where error.kind == .notFound { return nil }
     }
   }

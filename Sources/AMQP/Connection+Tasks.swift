@@ -1,14 +1,16 @@
 internal import CRabbitMQ
 
-/// Publishing, consuming and settling tasks, on a channel of their own.
+/// Publishes, consumes and settles tasks, on the task channel.
 ///
-/// They only append to the output, which the next `nextEvent(within:)` or `flush()` sends.
+/// These methods only append frames to the output, which the next `nextEvent(within:)` or `flush()` sends.
 extension Connection {
-  /// Publishes a message (`basic.publish`, mandatory); with `leavesHeadroom`, its headers must leave space in their frame
-  /// for headers that the broker adds.
+  /// Publishes a message with a mandatory `basic.publish`.
   ///
-  /// - Returns: the publish tag, which its confirm will carry.
-  /// - Throws: `tooLarge` before the message is sent.
+  /// With `confirms`, the first publish of a session puts the channel into confirm mode. With `leavesHeadroom`, the
+  /// message's headers must leave space in their frame for the headers that the broker adds.
+  ///
+  /// - Returns: The publish tag, which the message's confirm will carry.
+  /// - Throws: `tooLarge`, in which case the message was not sent.
   package func publish(
     _ message: Message, exchange: String = "", routingKey: String, confirms: Bool = true,
     leavesHeadroom: Bool = false
@@ -16,13 +18,13 @@ extension Connection {
     if leavesHeadroom { try message.properties.checkHeadroom(frameMax: login.frameMax) }
     defer { pool.recycle() }
     var properties = try unsafe pool.properties(message.properties)
-    // Up to RabbitMQ 4.0, the broker delivers a mandatory one and returns it, too.
+    // A direct reply is not mandatory, because RabbitMQ up to 4.0 would deliver it and also send `basic.return` for it
+    // (`SpecialQueueTests`, "publishes a reply to amq.rabbitmq.reply-to once").
     let isDirectReply = exchange.isEmpty && DirectReply.isToken(routingKey)
     var method = unsafe amqp_basic_publish_t(
       ticket: 0, exchange: try pool.shortString(exchange, describedAs: "the exchange's name"),
       routing_key: try pool.shortString(routingKey, describedAs: "the routing key"),
-      mandatory: isDirectReply ? 0 : 1,
-      immediate: 0)
+      mandatory: isDirectReply ? 0 : 1, immediate: 0)
     try taskChannel.open(using: &writer)
     if confirms, taskChannel.lastPublishTag == 0 {
       var select = amqp_confirm_select_t(nowait: 1)
@@ -34,55 +36,62 @@ extension Connection {
     return taskChannel.lastPublishTag
   }
 
-  /// Without confirm mode: requests a confirm for what was published, which says that the broker has read it.
+  /// Asks whether the broker has read all publishes so far, on a channel that is not in confirm mode.
+  ///
+  /// The response arrives as one `Event.confirmed` for all these publishes.
   package func sendPublishBarrier() throws(AMQPError) {
-    if taskChannel.pendingBarriers.last != taskChannel.lastPublishTag { try sendQoS(prefetch: 0) }
+    let barrier = Channel.Barrier.publishes(upTo: taskChannel.lastPublishTag)
+    if taskChannel.pendingBarriers.last != barrier { try sendQoS(prefetch: 0, as: barrier) }
   }
 
-  /// Asks whether the broker has read the settlements that were sent: `barrierReached` says so.
-  package func sendBarrier() throws(AMQPError) { try sendQoS(prefetch: 0, isAckBarrier: true) }
+  /// Asks whether the broker has read all acks, nacks and rejects so far; the response is `Event.barrierReached`.
+  package func sendBarrier() throws(AMQPError) { try sendQoS(prefetch: 0, as: .acks) }
+
+  /// Whether any `basic.qos` on the task channel still awaits its response.
   package var hasPendingBarrier: Bool { !taskChannel.pendingBarriers.isEmpty }
 
-  /// Limits the unacknowledged tasks of the next consumer (`basic.qos`), 0 for no limit; nothing changes for a publisher, or
-  /// for a present consumer.
-  private func sendQoS(prefetch: UInt16, isAckBarrier isReceipt: Bool = false) throws(AMQPError) {
+  /// Sends `basic.qos`, which limits the unacked tasks of the next consumer; a `prefetch` of 0 means no limit.
+  ///
+  /// The method changes nothing for a publisher or for an existing consumer, so its round trip can serve as a barrier.
+  private func sendQoS(prefetch: UInt16, as barrier: Channel.Barrier) throws(AMQPError) {
     var qos = amqp_basic_qos_t(prefetch_size: 0, prefetch_count: prefetch, global: 0)
     try unsafe taskChannel.sendRequest(AMQP_BASIC_QOS_METHOD, method: &qos, using: &writer)
-    taskChannel.pendingBarriers.append(isReceipt ? nil : taskChannel.lastPublishTag)
+    taskChannel.pendingBarriers.append(barrier)
   }
 
-  /// Starts to receive direct replies, unless the channel does.
+  /// Starts to consume direct replies, unless the task channel already does.
   ///
-  /// The broker accepts messages with `DirectReply.pseudoQueue` only afterwards, on the same channel.
+  /// The broker accepts a message with `DirectReply.pseudoQueue` in `reply_to` only afterwards, and only on this
+  /// channel.
   package func consumeDirectReplies() throws(AMQPError) {
     guard !taskChannel.isConsumingDirectReplies else { return }
     try consume(queue: DirectReply.pseudoQueue, consumerTag: "", prefetch: nil, manualAck: false)
     taskChannel.isConsumingDirectReplies = true
   }
 
-  /// Starts to receive a queue's tasks; they arrive as events, after `consuming`.
+  /// Sends `basic.consume`; the queue's tasks arrive as `Event.delivered`, after `Event.consumeOK`.
   ///
-  /// `consumer` is the tag that the broker shows. A broker ignores unknown arguments.
+  /// A `prefetch` of 0 means no limit, and with nil no `basic.qos` is sent. The broker shows `consumerTag` to its
+  /// operators, and ignores unknown `arguments`.
   package func consume(
-    queue: String, consumerTag consumer: String, prefetch: UInt16?, manualAck acknowledges: Bool,
-    arguments: FieldTable = [:]
+    queue: String, consumerTag: String, prefetch: UInt16?, manualAck: Bool, arguments: FieldTable = [:]
   ) throws(AMQPError) {
     defer { pool.recycle() }
-    if let prefetch { try sendQoS(prefetch: prefetch) }
+    if let prefetch { try sendQoS(prefetch: prefetch, as: .publishes(upTo: taskChannel.lastPublishTag)) }
     var consume = unsafe amqp_basic_consume_t(
-      ticket: 0, queue: try pool.shortString(queue), consumer_tag: pool.bytes(consumer), no_local: 0,
-      no_ack: acknowledges ? 0 : 1, exclusive: 0, nowait: 0, arguments: pool.table(arguments))
+      ticket: 0, queue: try pool.shortString(queue), consumer_tag: pool.bytes(consumerTag), no_local: 0,
+      no_ack: manualAck ? 0 : 1, exclusive: 0, nowait: 0, arguments: pool.table(arguments))
     try unsafe taskChannel.sendRequest(AMQP_BASIC_CONSUME_METHOD, method: &consume, using: &writer)
   }
 
-  /// Stops receiving (`basic.cancel`); deliveries in flight arrive before `cancelled`.
-  package func cancel(consumerTag consumer: String) throws(AMQPError) {
+  /// Sends `basic.cancel`; deliveries that are in flight arrive before `Event.consumerCancelled`.
+  package func cancel(consumerTag: String) throws(AMQPError) {
     defer { pool.recycle() }
-    var cancel = unsafe amqp_basic_cancel_t(consumer_tag: pool.bytes(consumer), nowait: 0)
+    var cancel = unsafe amqp_basic_cancel_t(consumer_tag: pool.bytes(consumerTag), nowait: 0)
     try unsafe taskChannel.sendRequest(AMQP_BASIC_CANCEL_METHOD, method: &cancel, using: &writer)
   }
 
-  /// Requests one waiting task (`basic.get`); the reply arrives as `getResponse`, and has no time limit.
+  /// Requests one ready task with `basic.get`; the response arrives as `Event.getResponse`, and has no timeout.
   package func get(queue: String) throws(AMQPError) {
     defer { pool.recycle() }
     var get = unsafe amqp_basic_get_t(ticket: 0, queue: try pool.shortString(queue), no_ack: 0)
@@ -90,20 +99,22 @@ extension Connection {
     try unsafe writer.appendMethod(AMQP_BASIC_GET_METHOD, on: taskChannel.number, fields: &get)
   }
 
-  /// Closes the channel (`channel.close`): the broker requeues everything unacknowledged on it, in order.
+  /// Closes the task channel, which makes the broker requeue all its unacked tasks, in order.
   package func closeChannel() throws(AMQPError) {
     guard taskChannel.isOpen else { return }
     try close(taskChannel)
-    taskChannel = try takeFreeChannel(isForTasks: true)
+    taskChannel = try takeFreeChannel(preferring: .unopened)
   }
 
-  /// Tells the broker what becomes of a task; with `multiple`, of all that were delivered up to it.
+  /// Acks, nacks or rejects a delivery.
   ///
-  /// A tag of an earlier session is ignored: the broker has already redelivered that task.
-  package func settle(_ tag: Delivery.Tag, as end: Delivery.Disposition, multiple: Bool = false) {
+  /// With `multiple`, an ack or a nack also covers all earlier unacked deliveries. A tag of an earlier session is
+  /// ignored, because the broker has already requeued that task.
+  package func settle(_ tag: Delivery.Tag, as disposition: Delivery.Disposition, multiple: Bool = false) {
     guard tag.session == session else { return }
-    // The only error is a method that is larger than a frame, and these have ten bytes.
-    switch end {
+    // Errors are ignored, because `appendMethod` fails only for a method that is larger than a frame, and these methods
+    // have a few bytes.
+    switch disposition {
     case .ack:
       var ack = amqp_basic_ack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0)
       try? unsafe writer.appendMethod(AMQP_BASIC_ACK_METHOD, on: taskChannel.number, fields: &ack)
@@ -111,21 +122,9 @@ extension Connection {
       var nack = amqp_basic_nack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0, requeue: 1)
       try? unsafe writer.appendMethod(AMQP_BASIC_NACK_METHOD, on: taskChannel.number, fields: &nack)
     case .rejectRequeue, .reject:
-      var reject = amqp_basic_reject_t(delivery_tag: tag.number, requeue: end == .rejectRequeue ? 1 : 0)
+      var reject = amqp_basic_reject_t(
+        delivery_tag: tag.number, requeue: disposition == .rejectRequeue ? 1 : 0)
       try? unsafe writer.appendMethod(AMQP_BASIC_REJECT_METHOD, on: taskChannel.number, fields: &reject)
     }
-  }
-}
-
-extension Delivery {
-  package enum Disposition: Sendable {
-    /// Acknowledged.
-    case ack
-    /// Requeued without a failure (`basic.nack`): from RabbitMQ 4.3 on, this brings no task nearer to a delivery limit.
-    case nackRequeue
-    /// Requeued after a failure (`basic.reject`).
-    case rejectRequeue
-    /// Dropped, or dead-lettered if the queue says so (`basic.reject`).
-    case reject
   }
 }

@@ -2,34 +2,44 @@ internal import CRabbitMQ
 internal import Glibc
 package import SystemSupport
 
-/// A connection to a broker, with a channel for tasks, and others for questions about queues.
+/// A connection to a broker, with one channel for tasks and further channels for queue requests.
 ///
-/// 1. `nextEvent(within:)` continues what `init` begins; `opened` is its first event.
-/// 2. Each request gets one answer, as an event. The end of the connection is an error, and answers all.
-/// 3. No send blocks, and no call waits past its deadline, or past `Interruption.requestDescriptor`.
-/// 4. When the connection ends, also by deinitialization, the broker requeues unacknowledged tasks.
+/// 1. `init` begins to connect, and `nextEvent(within:)` continues. The first event is `opened`.
+/// 2. Each request gets one response, as an event. The end of the connection is thrown as an error, and ends all
+///    pending requests.
+/// 3. Sending never blocks. No call waits past its deadline, or after `Interruption` has ended its wait.
+/// 4. When the connection ends, also by deinitialization, the broker requeues its unacked tasks.
 package final class Connection {
   package struct Options {
     /// The name that the broker shows for this connection.
-    package var name = "workq"
-    /// Time limit of one attempt, from the name look-up to the end of the log-in.
-    package var connectTimeout = Duration.seconds(5)
-    /// Our interval, zero to turn heartbeats off; the lower of this and the broker's value is used.
-    package var heartbeat = Duration.seconds(30)
-    package var rpcTimeout = Duration.seconds(30)
-    /// Called with a line for `--verbose`.
+    package var name: String = "workq"
+    /// The time limit of one attempt to connect, from the name look-up to the end of the log-in.
+    package var connectTimeout: Duration = .seconds(5)
+    /// The heartbeat interval that workq asks for, or zero to turn heartbeats off.
+    ///
+    /// If the broker asks for a shorter interval, the broker's interval is used.
+    package var heartbeat: Duration = .seconds(30)
+    /// How long the broker may be silent while a synchronous method awaits its response.
+    package var rpcTimeout: Duration = .seconds(30)
+    /// Receives the lines for `--verbose`.
     package var logVerbose: (String) -> Void = { _ in }
 
     package init() {}
   }
 
   /// RabbitMQ's default for the maximum size of a frame, in bytes.
-  static let defaultFrameMax = 131_072
+  static let defaultFrameMax: Int = 131_072
+  /// The number of free channels that concurrent requests and the listener must leave, because the task channel may
+  /// have to be replaced meanwhile.
+  private static let reservedChannelCount: Int = 2
 
+  /// The version of rabbitmq-c.
   package static var libraryVersion: String { unsafe String(cString: amqp_version()) }
 
   package let address: Address
-  /// The same, at the IP address that has accepted the connection: later, the name may be another broker's.
+  /// `address`, pinned to the IP address that has accepted the connection.
+  ///
+  /// A further connection to the same broker needs this, because the host's name may later resolve to another broker.
   package var pinnedAddress: Address {
     var address = address
     address.pinnedEndpoint = transport.endpoint
@@ -38,81 +48,99 @@ package final class Connection {
   package let options: Options
   private let connectDeadline: Instant
   private var transport: Transport
-  private var reader = FrameReader()
+  private var reader: FrameReader = FrameReader()
   var login: Login
-  var writer = FrameWriter()
-  /// nil before the log-in is complete, and without heartbeats.
+  var writer: FrameWriter = FrameWriter()
+  /// The heartbeat timers, or nil before the log-in is complete and if heartbeats are off.
   var heartbeats: Heartbeats?
-  /// When the transport last accepted a part of a backlog, or a backlog began, or the broker stopped blocking publishers;
-  /// first, when the log-in was complete.
-  package internal(set) var lastProgressAt = Instant.now
-  private var hadUnsentAfterLastWrite = false
+  /// The latest time at which the connection made progress, from which callers count their timeouts.
+  ///
+  /// It is set when a step of the log-in is complete, when a backlog of unsent bytes begins, when the transport accepts
+  /// a part of that backlog, when the broker stops blocking publishers, and by `resetAllTimeouts()`.
+  package internal(set) var lastProgressAt: Instant = .now
+  private var hadUnsentAfterLastWrite: Bool = false
   /// The number of reads that have returned data.
   ///
   /// While this number stays the same, the broker has sent nothing.
   package private(set) var readCount: Int = 0
   /// Whether the broker has sent nothing for two heartbeat intervals.
   package var hasMissedHeartbeats: Bool { heartbeats?.hasTimedOut == true }
-  /// About how long an answer takes that is given at once, from the end of the log-in; zero if that was pipelined.
-  package internal(set) var roundTripTime = Duration.zero
-  /// Why the broker blocks publishers; nil while it does not.
+  /// An estimate of the time that an immediate response takes, measured in the last step of the log-in.
+  ///
+  /// After a pipelined log-in, the estimate is about zero.
+  package internal(set) var roundTripTime: Duration = .zero
+  /// Why the broker blocks publishers, or nil while it does not.
   package internal(set) var blockedReason: String?
-  package private(set) var isClosing = false
-  /// Whether the broker has answered `close(within:isInterruptible:)`.
-  package internal(set) var isClosed = false
+  /// Whether `connection.close` was sent.
+  package private(set) var isClosing: Bool = false
+  /// Whether `connection.close-ok` has arrived.
+  package internal(set) var isClosed: Bool = false
   var taskChannel: Channel
   /// The channel of `listen(on:)`.
   var listenerChannel: Channel?
-  /// Open channels, for the next questions, then those that may be opened, the one that has rested for longest first.
+  /// The channels that are not in use.
+  ///
+  /// The open channels come first, for the next queue requests. The unopened channels follow, in the order in which
+  /// their numbers became free.
   var freeChannels: ArraySlice<Channel>
-  /// Whether another can take the place of the tasks' channel: it may still be closing.
+  /// Whether a channel is free to replace the task channel.
+  ///
+  /// The number of a closed channel is not free until the broker has sent `channel.close-ok`.
   package var hasFreeChannel: Bool { !freeChannels.isEmpty }
-  /// Those that are not answered; they have a channel when they are sent.
-  var pendingRequests: [(question: QueueRequest, channel: Channel?)] = []
-  var pool = MemoryPool()
-  /// Events that arrived while an answer was waited for.
+  /// Whether a channel can be taken without using the reserved channels.
+  var hasSpareChannel: Bool { freeChannels.count > Self.reservedChannelCount }
+  /// The queue requests that have no response yet, oldest first.
+  var pendingRequests: [PendingRequest] = []
+  var pool: MemoryPool = MemoryPool()
+  /// The events that have arrived while a blocking request waited for its response.
   var pendingEvents: ArraySlice<Event> = []
 
   // MARK: Opening
 
-  /// Connects to one broker, and waits until it has accepted that.
+  /// Connects to one broker, and waits until the log-in is complete.
   package static func open(to address: Address, options: Options) throws(AMQPError) -> Connection {
     let connection = try Connection(to: address, options: options)
     try connection.waitUntilOpen()
     return connection
   }
 
-  /// Waits until the log-in is complete; the first signal ends that.
+  /// Waits until the log-in is complete; the first signal ends the wait with `interrupted`.
   package func waitUntilOpen() throws(AMQPError) {
     while !isOpen {
       _ = try nextEvent(by: .never, operation: "connect", interruptedBy: Interruption.connectDescriptor)
     }
   }
 
-  /// Starts to connect and to log in; `nextEvent(within:)` continues that.
+  /// Starts to connect and to log in, which `nextEvent(within:)` continues.
   ///
-  /// With `isPipelined`, the log-in is sent without waiting for the broker's replies, and the first messages follow in
-  /// the same write: everything takes one round trip. If that fails, an attempt step by step gives a more precise
-  /// error.
+  /// With `isPipelined`, the log-in is sent without waiting for the broker's responses, and the first messages follow
+  /// in the same write, so that everything takes one round trip. If such an attempt fails, an attempt without
+  /// pipelining gives a more precise error.
   ///
   /// - Throws: `tls` or `badFile`.
   package convenience init(
     to address: Address, options: Options, isPipelined: Bool = false
   ) throws(AMQPError) {
-    let openBy = Instant.after(address.connectTimeout ?? options.connectTimeout)
-    let transport = try Transport(to: address, by: openBy)
+    let deadline = Instant.after(address.connectTimeout ?? options.connectTimeout)
+    let transport = try Transport(to: address, by: deadline)
     self.init(
-      to: address, options: options, transport: transport, connectDeadline: openBy, isPipelined: isPipelined)
+      to: address, options: options, transport: transport, connectDeadline: deadline, isPipelined: isPipelined
+    )
     try login.begin(using: &writer)
     flush()
   }
 
-  /// Throws nothing: the optimizer would release the noncopyable properties that are not set yet.
+  /// Sets the stored properties.
+  ///
+  /// This initializer must not throw, because the optimizer would then release noncopyable properties that are not set
+  /// yet.
   private init(
-    to address: Address, options: Options, transport: consuming Transport, connectDeadline openBy: Instant,
+    to address: Address, options: Options, transport: consuming Transport, connectDeadline: Instant,
     isPipelined: Bool
   ) {
-    (self.address, self.options, self.connectDeadline) = (address, options, openBy)
+    self.address = address
+    self.options = options
+    self.connectDeadline = connectDeadline
     self.transport = transport
     login = Login(to: address, options: options, isPipelined: isPipelined)
     taskChannel = Channel(number: 1, rpcTimeout: options.rpcTimeout)
@@ -121,31 +149,35 @@ package final class Connection {
     Interruption.registerForKeepAlive(self)
   }
 
-  /// The number of the session of the tasks' channel.
+  /// The number of the task channel's current session.
   package var session: Int { taskChannel.session }
+  /// Whether the log-in is complete.
   package var isOpen: Bool { login.isDone }
-  /// Whether the log-in has begun, and still has time.
+  /// Whether the transport is connected, and the log-in is neither complete nor overdue.
   package var isLoggingIn: Bool { transport.isOpen && !isOpen && !connectDeadline.hasPassed }
-  /// The broker's product and version, as it reports them: "RabbitMQ 3.10.8"; empty before.
+  /// The product and version that the broker reports, such as "RabbitMQ 3.10.8"; empty until `connection.start`
+  /// arrives.
   package var serverVersion: String { login.serverVersion }
 
   // MARK: Closing
 
-  /// How long to wait for the reply to a close of which nothing else depends: without it, the broker logs a warning.
-  package static let defaultCloseTimeout = Duration.milliseconds(100)
+  /// How long to wait for `connection.close-ok` when nothing depends on it.
+  ///
+  /// workq waits at all because the broker otherwise logs a warning.
+  package static let defaultCloseTimeout: Duration = .milliseconds(100)
 
-  /// Closes the connection, and waits up to `timeout` for the broker's reply (`connection.close-ok`).
+  /// Sends `connection.close`, and waits up to `timeout` for `connection.close-ok`.
   ///
-  /// The broker replies after it has acted on every acknowledgement, and does the same work if nobody waits. But if the
-  /// socket is closed with data unread, the kernel resets the connection, and the broker may drop what it has not read
-  /// yet. With `isInterruptible`, signals end the wait as they end a request.
+  /// The broker responds after it has processed every ack, and it also processes them if the client does not wait. But
+  /// if the socket is closed with unread data, the kernel resets the connection, and the broker may drop what it has
+  /// not read yet. With `isInterruptible`, a signal that interrupts requests also ends this wait.
   ///
-  /// - Returns: whether the broker has replied; while it has not, a further call waits longer.
+  /// - Returns: Whether the broker has responded. If it has not, a further call continues to wait.
   @discardableResult
   package func close(within timeout: Duration = defaultCloseTimeout, isInterruptible: Bool = true) -> Bool {
     guard !isClosed else { return true }
     let timeout = isOpen ? timeout : .zero
-    let end = Instant.after(timeout)
+    let deadline = Instant.after(timeout)
     let interrupt = isInterruptible ? Interruption.requestDescriptor : nil
     do throws(AMQPError) {
       if !isClosing {
@@ -155,29 +187,37 @@ package final class Connection {
         try unsafe writer.appendMethod(AMQP_CONNECTION_CLOSE_METHOD, on: 0, fields: &close)
       }
       flush()
-      while timeout > .zero,
-        try nextEvent(by: end, operation: "close the connection", interruptedBy: interrupt) != nil
-      {}
-    } catch {}  // closed by the reply or by an error
+      while timeout > .zero {
+        let event = try nextEvent(by: deadline, operation: "close the connection", interruptedBy: interrupt)
+        if event == nil { break }
+      }
+    } catch {
+      // `connection.close-ok` is thrown like any other end of the connection, and `isClosed` tells the two apart.
+    }
     return isClosed
   }
 
   // MARK: Reading
 
-  /// The next event; nil when none has arrived within `timeout`.
+  /// Returns the next event, or nil if none has arrived within `timeout`.
   ///
-  /// Call it at `nextDeadline` at the latest, and before a wait on `descriptor` until it returns nil: poll(2) does not see
-  /// data that was already read from the socket.
+  /// Call this method at `nextDeadline` at the latest. Before waiting on `descriptor`, call it until it returns nil,
+  /// because poll(2) does not see data that was already read from the socket.
   ///
-  /// - Throws: `lost`, or why the broker closed the connection, which cannot be used afterwards; `interrupted`.
+  /// - Throws: `interrupted`; or `connectionLost` or the broker's reason for closing the connection, after which the
+  ///   connection cannot be used.
   package func nextEvent(within timeout: Duration) throws(AMQPError) -> Event? {
     if let event = pendingEvents.popFirst() {
-      if pendingEvents.isEmpty { pendingEvents = [] }  // frees the bodies of the events taken out
+      // A slice keeps its removed elements alive, so it is replaced to free their message bodies.
+      if pendingEvents.isEmpty { pendingEvents = [] }
       return event
     }
     return try nextEvent(by: timeout > .zero ? .after(timeout) : .past, operation: "read from the broker")
   }
 
+  /// Reads and handles frames until one of them completes an event, or returns nil at `deadline`.
+  ///
+  /// Unlike `nextEvent(within:)`, this method does not return the events in `pendingEvents`.
   func nextEvent(
     by deadline: Instant, operation: String, interruptedBy interrupt: Int32? = Interruption.requestDescriptor
   ) throws(AMQPError) -> Event? {
@@ -185,7 +225,8 @@ package final class Connection {
       do throws(AMQPError) {
         while let frame = try unsafe nextFrame() {
           guard let event = try unsafe handle(frame) else {
-            // The broker sends a message in one piece, and behind it what it owes us.
+            // The broker sends all frames of a message in a row, so pending responses wait behind a large body. They
+            // are not late while that body is still arriving.
             if unsafe Int32(frame.frame_type) == AMQP_FRAME_BODY { resetAllTimeouts() }
             continue
           }
@@ -212,7 +253,7 @@ package final class Connection {
     !pendingEvents.isEmpty || reader.hasBufferedInput || transport.hasBufferedInput
   }
 
-  /// The next frame in the data that has arrived; unsent data is sent before the socket is read.
+  /// Returns the next frame that has arrived, without waiting; unsent bytes are flushed before the socket is read.
   private func nextFrame() throws(AMQPError) -> amqp_frame_t? {
     while true {
       if let frame = try unsafe reader.next() { return unsafe frame }
@@ -226,7 +267,8 @@ package final class Connection {
           .connectionLost, operation: "read from the broker", detail: "the broker closed the connection")
       case .failed(let error): throw error
       case .wouldBlock:
-        // Data from the broker is read first: it may say why the broker does not read any more.
+        // A failed write is reported only after all input is read, because the input may say why the broker has stopped
+        // reading.
         if let failure = writer.failure { throw failure }
         if hasMissedHeartbeats {
           throw AMQPError(
@@ -241,23 +283,27 @@ package final class Connection {
     }
   }
 
-  /// Why a request has no answer; `reason` is the usual one.
+  /// Returns the error for an overdue response; `reason` is its detail unless the broker blocks publishers.
   package func timeoutError(operation: String, reason: String? = nil) -> AMQPError {
-    let blocked = blockedReason.map { "the broker blocks publishers: \($0)" }
-    let silent = writer.isEmpty ? "no answer in time" : "the broker is not reading what workq sends"
-    return AMQPError(.timedOut, operation: operation, detail: blocked ?? reason ?? silent)
+    let blockedDetail = blockedReason.map { "the broker blocks publishers: \($0)" }
+    let defaultDetail = writer.isEmpty ? "no answer in time" : "the broker is not reading what workq sends"
+    return AMQPError(.timedOut, operation: operation, detail: blockedDetail ?? reason ?? defaultDetail)
   }
 
-  /// Before the log-in is complete, a bad reply most likely means that the peer is no broker, or expects TLS.
+  /// Reinterprets an error that has occurred during the log-in.
+  ///
+  /// At that stage, a missing or malformed response most likely means that the peer is not a broker, or expects TLS.
   private func loginError(from error: AMQPError) -> AMQPError {
-    var (kind, detail) = (error.kind, error.detail)
+    var kind = error.kind
+    var detail = error.detail
     if kind == .connectionLost, let settings = address.tls {
-      // In TLS 1.3, the broker checks our certificate after our side has completed the handshake.
-      if let refusal = transport.tlsHandshakeError(operation: "log in") { return refusal }
-      let isNamed = settings.certificateFile != nil
-      let wish =
-        isNamed ? "not trust the client certificate" : "require a client certificate (see --cert and --key)"
-      detail += " after the TLS handshake; the broker may \(wish)"
+      // In TLS 1.3, the broker checks the client's certificate only after the client has completed the handshake.
+      if let tlsError = transport.tlsHandshakeError(operation: "log in") { return tlsError }
+      let hasCertificate = settings.certificateFile != nil
+      let guess =
+        hasCertificate
+        ? "not trust the client certificate" : "require a client certificate (see --cert and --key)"
+      detail += " after the TLS handshake; the broker may \(guess)"
     }
     if [.connectionLost, .protocolViolation, .timedOut].contains(kind) { kind = .noBroker }
     return AMQPError(kind, operation: "log in", detail: detail)
@@ -265,46 +311,53 @@ package final class Connection {
 
   // MARK: Waiting
 
-  /// The descriptor to wait for; nil while the connection is being made and has neither a socket nor a name look-up.
+  /// The descriptor to wait for, or nil while an attempt to connect has neither a socket nor a name look-up.
   package var descriptor: Int32? { transport.descriptor }
   package var hasUnsentBytes: Bool { !writer.isEmpty || transport.hasBufferedOutput }
-  package var needsWritable: Bool { transport.dialerNeedsWritable ?? hasUnsentBytes }
+  /// Whether the caller must also wait for `descriptor` to become writable.
+  package var needsWritable: Bool { transport.isOpen ? hasUnsentBytes : transport.dialerNeedsWritable }
   package var unsentByteCount: Int { writer.unsentByteCount }
 
-  /// When `nextEvent(within:)` must be called at the latest, or `keepAlive()` while nothing is read.
+  /// The latest time at which to call `nextEvent(within:)`, or `keepAlive()` if the caller is not reading events.
   package var nextDeadline: Instant {
-    // Before the log-in, nobody can answer.
+    // Responses cannot be overdue before the log-in is complete.
     guard isOpen else { return min(connectDeadline, transport.nextDeadline) }
-    let answers = min(
+    let responseDeadline = min(
       taskChannel.responseDeadline, pendingRequests.first?.channel?.responseDeadline ?? .never)
-    return min(answers, heartbeats?.nextCheck ?? .never)
+    return min(responseDeadline, heartbeats?.nextCheck ?? .never)
   }
 
-  /// Sends heartbeats while nothing is read: answers may wait unread, so their time begins again.
+  /// Sends a heartbeat if one is due, for a caller that is not reading events.
+  ///
+  /// This also restarts all timeouts, because responses may be waiting unread in the socket.
   package func keepAlive() {
     flush()
     resetAllTimeouts()
   }
 
-  /// The broker answers nothing for now; confirms have their own time.
+  /// Restarts only the timeout for responses on the task channel, for use while the broker blocks the connection.
+  ///
+  /// Unlike `keepAlive()`, this leaves `lastProgressAt` alone, from which the timeout for confirms is counted.
   package func resetResponseDeadline() { taskChannel.resetResponseDeadline() }
 
-  /// What the broker owes us is not late yet.
+  /// Restarts the timeouts of all pending responses, and records progress.
   private func resetAllTimeouts() {
     lastProgressAt = .now
     taskChannel.resetResponseDeadline()
     for index in pendingRequests.indices { pendingRequests[index].channel?.resetResponseDeadline() }
   }
 
-  /// Sends what the socket accepts, and a heartbeat if one is due.
+  /// Sends as many unsent bytes as the socket accepts, or a heartbeat if there are none and a heartbeat is due.
   package func flush() {
     if !hasUnsentBytes, heartbeats?.isSendDue == true { writer.appendHeartbeat() }
     guard hasUnsentBytes else { return }
-    let tookSome = writer.flush(to: &transport)
-    if tookSome { heartbeats?.recordSend() }
-    if tookSome && hadUnsentAfterLastWrite || hasUnsentBytes && !hadUnsentAfterLastWrite {
+    let didSend = writer.flush(to: &transport) == .progressed
+    if didSend { heartbeats?.recordSend() }
+    let didBacklogAdvanceOrBegin = hadUnsentAfterLastWrite ? didSend : hasUnsentBytes
+    if didBacklogAdvanceOrBegin {
       lastProgressAt = .now
-      taskChannel.resetResponseDeadline()  // what it answers may be behind the backlog
+      // The request that awaits a response may itself still be in the backlog.
+      taskChannel.resetResponseDeadline()
     }
     hadUnsentAfterLastWrite = hasUnsentBytes
   }

@@ -1,15 +1,15 @@
 internal import CRabbitMQ
 
-/// Assembles a content from its frames: METHOD, HEADER, then BODY frames until the body is complete.
+/// Assembles a message from its method frame, its header frame and as many body frames as the body needs.
 struct ContentAssembler {
-  /// What the method says that announced the content.
+  /// The fields of the `basic.deliver`, `basic.get-ok` or `basic.return` that announces a message.
   struct ContentMethod {
-    /// Why a message comes back, if it does.
+    /// The reply text of a `basic.return`, or nil for the other methods.
     var returnReason: String?
-    var tag = Delivery.Tag(session: 0, number: 0)
-    /// Whether it comes to a consumer, and answers no `basic.get`.
-    var isForConsumer = false
-    var isRedelivered = false
+    var tag: Delivery.Tag = Delivery.Tag(session: 0, number: 0)
+    /// Whether the method is `basic.deliver`.
+    var isForConsumer: Bool = false
+    var isRedelivered: Bool = false
     let exchange: String
     let routingKey: String
   }
@@ -18,19 +18,22 @@ struct ContentAssembler {
   private static let maxReservedBytes: UInt64 = 16 << 20
 
   private var contentMethod: ContentMethod?
-  /// Its properties are read in place: each task has them, and copying them is slow.
-  var message = Message(body: [])
-  /// The bytes of the body; nil before the header has arrived.
+  /// The message that is being assembled.
+  ///
+  /// Its properties are decoded in place, because copying them for each task is slow.
+  var message: Message = Message(body: [])
+  /// The size of the body in bytes, or nil until the header frame has arrived.
   private var expectedBodySize: UInt64?
 
-  mutating func begin(_ announcement: consuming ContentMethod) throws(AMQPError) {
-    guard self.contentMethod == nil else {
+  /// Begins the message that a method announces.
+  mutating func begin(_ method: consuming ContentMethod) throws(AMQPError) {
+    guard contentMethod == nil else {
       throw AMQPError.unexpected("a content while another was not complete")
     }
-    self.contentMethod = announcement
+    contentMethod = method
   }
 
-  /// Takes a header or body frame; the last one completes the content.
+  /// Adds a header or body frame, and returns the message's event if that frame is the last one.
   mutating func add(_ frame: amqp_frame_t) throws(AMQPError) -> Event? {
     guard Int32(unsafe frame.frame_type) == AMQP_FRAME_HEADER else {
       let fragment = unsafe frame.payload.body_fragment
@@ -42,7 +45,9 @@ struct ContentAssembler {
     return try unsafe self.addHeader(bodySize: header.body_size)
   }
 
-  /// Takes the header, whose properties the message has already; a content without a body is complete with it.
+  /// Records the body size of a header frame whose properties are already stored in `message`.
+  ///
+  /// A message with an empty body has no body frames, so it is complete at this point.
   mutating func addHeader(bodySize: UInt64) throws(AMQPError) -> Event? {
     guard contentMethod != nil, expectedBodySize == nil else {
       throw AMQPError.unexpected("a content header that no method announced")
@@ -62,13 +67,13 @@ struct ContentAssembler {
   }
 
   private mutating func complete() -> Event? {
-    guard let announcement = contentMethod.take() else { return nil }
+    guard let method = contentMethod.take() else { return nil }
     let message = exchange(&message, with: Message(body: []))
     expectedBodySize = nil
     let delivery = Delivery(
-      tag: announcement.tag, isRedelivered: announcement.isRedelivered, exchange: announcement.exchange,
-      routingKey: announcement.routingKey, message: message)
-    if let reason = announcement.returnReason { return .returned(delivery, reason: reason) }
-    return announcement.isForConsumer ? .delivered(delivery) : .getResponse(delivery)
+      tag: method.tag, isRedelivered: method.isRedelivered, exchange: method.exchange,
+      routingKey: method.routingKey, message: message)
+    if let reason = method.returnReason { return .returned(delivery, reason: reason) }
+    return method.isForConsumer ? .delivered(delivery) : .getResponse(delivery)
   }
 }

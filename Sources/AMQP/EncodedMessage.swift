@@ -2,9 +2,9 @@ internal import CRabbitMQ
 
 /// A message's `basic.publish` and content header in AMQP's encoding, without frames and without the body.
 package struct EncodedMessage: Equatable, Sendable {
-  /// `basic.publish`, with the exchange's name and the routing key.
+  /// The fields of `basic.publish`, which include the exchange's name and the routing key.
   package let method: [UInt8]
-  /// The content header: the body's size in bytes, and the properties.
+  /// The content header, which holds the body's size in bytes and the properties.
   package let header: [UInt8]
 
   package init(method: [UInt8], header: [UInt8]) {
@@ -12,9 +12,9 @@ package struct EncodedMessage: Equatable, Sendable {
     self.header = header
   }
 
-  /// Encodes a message; `decode(body:)` restores it exactly.
+  /// Encodes a message so that `decode(body:)` restores it exactly.
   ///
-  /// - Throws: `tooLarge` when a name or the headers do not fit, or tables are nested more deeply than we decode.
+  /// - Throws: `tooLarge` if a name or the headers do not fit, or if tables are nested too deeply to be decoded again.
   package init(_ message: Message, exchange: String, routingKey: String) throws(AMQPError) {
     try message.properties.checkShortStringLengths()
     try self.init(encoding: message, exchange: exchange, routingKey: routingKey)
@@ -42,30 +42,30 @@ package struct EncodedMessage: Equatable, Sendable {
     header = Self.headerPrefix(bodySize: message.body.count) + writer.scratch[..<size]
   }
 
-  /// The message with this body, and where it goes.
+  /// Decodes the message and its destination, and gives the message `body`.
   ///
-  /// - Returns: nil when the bytes are not those of a message with such a body.
+  /// - Returns: nil if the encoded bytes are malformed, or belong to a body of another size.
   package func decode(body: [UInt8]) -> (message: Message, exchange: String, routingKey: String)? {
-    let start = Self.headerPrefix(bodySize: body.count)
-    guard header.starts(with: start), header.count <= Connection.defaultFrameMax else { return nil }
+    let prefix = Self.headerPrefix(bodySize: body.count)
+    guard header.starts(with: prefix), header.count <= Connection.defaultFrameMax else { return nil }
     var pool = MemoryPool()
     let publish = unsafe pool.decode(method, as: amqp_basic_publish_t.self) {
       unsafe amqp_decode_method(AMQP_BASIC_PUBLISH_METHOD, $0, $1, $2)
     }
-    let properties = unsafe pool.decode(Array(header[start.count...]), as: amqp_basic_properties_t.self) {
+    let properties = unsafe pool.decode(Array(header[prefix.count...]), as: amqp_basic_properties_t.self) {
       unsafe amqp_decode_properties(UInt16(AMQP_BASIC_CLASS), $0, $1, $2)
     }
     guard let publish = unsafe publish, let properties = unsafe properties else { return nil }
     let message = unsafe Message(body: body, properties: Message.Properties(properties))
-    let (exchange, routingKey) = unsafe (publish.exchange.text, publish.routing_key.text)
-    // Bytes that the decoders skipped would be lost.
-    guard (try? EncodedMessage(encoding: message, exchange: exchange, routingKey: routingKey)) == self else {
-      return nil
-    }
+    let exchange = unsafe publish.exchange.text
+    let routingKey = unsafe publish.routing_key.text
+    // Encoding the result again detects bytes that the decoders have skipped, which would otherwise be lost.
+    let reencoded = try? EncodedMessage(encoding: message, exchange: exchange, routingKey: routingKey)
+    guard reencoded == self else { return nil }
     return (message, exchange, routingKey)
   }
 
-  /// The class, a weight of 0, and the body's size.
+  /// Returns the start of a content header, which consists of the class, a weight of 0 and the body's size.
   private static func headerPrefix(bodySize: Int) -> [UInt8] {
     unsafe withUnsafeBytes(of: (UInt32(AMQP_BASIC_CLASS) << 16).bigEndian) { unsafe Array($0) }
       + withUnsafeBytes(of: UInt64(bodySize).bigEndian) { unsafe Array($0) }

@@ -4,15 +4,16 @@
 package enum Event: Equatable, Sendable {
   /// The log-in is complete.
   case opened
-  /// The answer to a question.
-  indirect case queueResponse(QueueRequest, Result<Queue.Status, AMQPError>)
+  /// The response to a queue request.
+  indirect case queueResponse(QueueRequest, QueueResponse)
 
   // MARK: To publishers
 
-  /// The broker confirms (`basic.ack`) or refuses (`basic.nack`) the message with this publish tag, or all up to it.
-  /// A returned message is confirmed, too, after its return.
+  /// The broker has acked (`basic.ack`) or nacked (`basic.nack`) the publish with this tag, or all publishes up to it.
+  ///
+  /// A returned message is acked, too, after its `basic.return`.
   case confirmed(tag: UInt64, multiple: Bool, accepted: Bool)
-  /// A mandatory message that was not routed; its confirm follows.
+  /// The broker has returned a mandatory message that it could not route (`basic.return`); its confirm follows.
   indirect case returned(Delivery, reason: String)
   /// The broker blocks this connection (`connection.blocked`), for the reason it gives.
   case blocked(reason: String)
@@ -21,23 +22,27 @@ package enum Event: Equatable, Sendable {
   // MARK: To consumers
 
   case delivered(Delivery)
-  /// The reply to a `basic.get`; nil when no task waits.
+  /// The response to a `basic.get`, which is nil if the queue has no ready task.
   case getResponse(Delivery?)
-  /// The reply to a `basic.consume`.
+  /// The response to a `basic.consume`.
   case consumeOK
-  /// The broker has read the settlements that were sent before `sendBarrier()`.
+  /// The broker has read the acks, nacks and rejects that were sent before `sendBarrier()`.
   case barrierReached
-  /// The consumer has ended: the queue was deleted, or its leader moved (`basic.cancel`), or we asked for it
-  /// (`basic.cancel-ok`).
+  /// The consumer has ended.
+  ///
+  /// Either the broker has sent `basic.cancel` because the queue was deleted or its leader has moved, or it has
+  /// confirmed workq's own `basic.cancel` with `basic.cancel-ok`.
   case consumerCancelled
 
   /// A message to this process, from the queue of `listen(on:)`.
   case listenerDelivered(Delivery)
-  /// That queue is not consumed any more, for this reason if the broker gives one.
+  /// The queue of `listen(on:)` is no longer consumed; the error is the broker's reason, if it has given one.
   case listenerClosed(AMQPError?)
 
   // MARK: To both
 
-  /// The broker closed the channel: everything in flight on it is lost. The next use opens the channel again.
+  /// The broker has closed the task channel, and everything that was in flight on it is lost.
+  ///
+  /// The next use of the connection opens a new task channel.
   indirect case channelClosed(AMQPError, isCausedByConsume: Bool)
 }

@@ -1,30 +1,35 @@
 internal import CRabbitMQ
 internal import Glibc
 
-/// Encodes frames by rabbitmq-c, and sends them.
+/// Encodes frames with rabbitmq-c, and sends them.
 ///
-/// 1. Frames are encoded back to back, so that one write sends many; rabbitmq-c needs three writes per message.
-/// 2. Bytes that the transport does not accept stay here: no write blocks, even if the broker has stopped reading.
+/// 1. Frames are encoded back to back, so that one write sends many of them. rabbitmq-c itself needs three writes for
+///    each message.
+/// 2. Bytes that the transport does not accept stay in the writer, so no write blocks, even if the broker has stopped
+///    reading.
 /// 3. Large bodies are not copied.
 struct FrameWriter {
-  /// Bodies of at least this size, in bytes, are sent without copying.
-  private static let zeroCopyThreshold = 16_384
-  /// Enough for most messages' encoded frames, in bytes.
-  private static let initialScratchSize = 4096
+  /// Whether `flush(to:)` got any further.
+  enum FlushResult { case progressed, stalled }
 
-  /// Older than `small`, without the part that was sent.
+  /// A part of a body that has at least this many bytes is sent without copying.
+  private static let zeroCopyThreshold: Int = 16_384
+  /// The size of `scratch` in bytes that is enough for the method and the properties of most messages.
+  private static let initialScratchSize: Int = 4096
+
+  /// The unsent bytes that precede `buffer`, which are parts of large bodies and the frames between them.
   private var segments: [ArraySlice<UInt8>] = []
-  /// Small frames back to back; the first `bufferSentCount` bytes are sent.
+  /// Small frames back to back, of which the first `bufferSentCount` bytes are sent.
   private var buffer: [UInt8] = []
-  private var bufferSentCount = 0
-  /// What was encoded last.
-  private(set) var scratch = [UInt8](repeating: 0, count: Self.initialScratchSize)
-  /// Bytes that the transport has not accepted.
+  private var bufferSentCount: Int = 0
+  /// The memory that holds the output of the latest `encode(operation:maxSize:_:)`.
+  private(set) var scratch: [UInt8] = Array(repeating: 0, count: Self.initialScratchSize)
+  /// The number of bytes that the transport has not accepted yet.
   var unsentByteCount: Int {
-    let rest = buffer.count - bufferSentCount
-    return segments.isEmpty ? rest : segments.reduce(rest) { $0 + $1.count }
+    let unsentInBuffer = buffer.count - bufferSentCount
+    return segments.isEmpty ? unsentInBuffer : segments.reduce(unsentInBuffer) { $0 + $1.count }
   }
-  /// The error that ended writing; what can still be read may explain it.
+  /// The error that has ended writing, which the broker's remaining input may explain better.
   private(set) var failure: AMQPError?
 
   var isEmpty: Bool { unsentByteCount == 0 }
@@ -35,60 +40,60 @@ struct FrameWriter {
     buffer.append(contentsOf: bytes)
   }
 
-  /// A number in network byte order.
+  /// Appends a number in network byte order.
   private mutating func append(number: some FixedWidthInteger) {
     unsafe withUnsafeBytes(of: number.bigEndian) { unsafe buffer.append(contentsOf: $0) }
   }
 
-  /// A method frame; `method` points to the library's structure for `id`.
+  /// Appends a method frame; `fields` must point to rabbitmq-c's structure for the method `id`.
   mutating func appendMethod(
-    _ id: amqp_method_number_t, on channel: UInt16, fields method: UnsafeMutableRawPointer,
+    _ id: amqp_method_number_t, on channel: UInt16, fields: UnsafeMutableRawPointer,
     operation: String = "send to the broker"
   ) throws(AMQPError) {
-    let payload = unsafe try encode(operation: operation) { unsafe amqp_encode_method(id, method, $0) }
-    beginFrame(type: UInt8(AMQP_FRAME_METHOD), channel: channel, size: 4 + payload)
+    let encodedSize = unsafe try encode(operation: operation) { unsafe amqp_encode_method(id, fields, $0) }
+    beginFrame(type: UInt8(AMQP_FRAME_METHOD), channel: channel, size: FrameLayout.methodIDSize + encodedSize)
     append(number: id)
-    endFrame(scratchByteCount: payload)
+    endFrame(scratchByteCount: encodedSize)
   }
 
-  /// A message: its method, header and body frames; all or nothing.
+  /// Appends the method, header and body frames of a message, or appends nothing if it throws.
   mutating func appendPublish(
     _ method: inout amqp_basic_publish_t, properties: inout amqp_basic_properties_t, body: [UInt8],
     on channel: UInt16, frameMax: Int
   ) throws(AMQPError) {
-    let before = buffer.count
+    let originalCount = buffer.count
     do throws(AMQPError) {
       try unsafe appendMethod(
         AMQP_BASIC_PUBLISH_METHOD, on: channel, fields: &method, operation: AMQPError.publishOperation)
       try unsafe appendContentHeader(&properties, bodySize: body.count, on: channel, frameMax: frameMax)
     } catch {
-      buffer.removeLast(buffer.count - before)
+      buffer.removeLast(buffer.count - originalCount)
       throw error
     }
-    // A frame has seven bytes before its payload, and one after it.
-    let piece = frameMax - 8
-    for start in stride(from: 0, to: body.count, by: piece) {
-      let end = min(start + piece, body.count)
+    let maxPayloadSize = frameMax - FrameLayout.overhead
+    for start in stride(from: 0, to: body.count, by: maxPayloadSize) {
+      let end = min(start + maxPayloadSize, body.count)
       beginFrame(type: UInt8(AMQP_FRAME_BODY), channel: channel, size: end - start)
       append(body: body[start..<end])
       append(number: UInt8(AMQP_FRAME_END))
     }
   }
 
-  /// A content header frame.
   private mutating func appendContentHeader(
     _ properties: inout amqp_basic_properties_t, bodySize: Int, on channel: UInt16, frameMax: Int
   ) throws(AMQPError) {
-    let payload = unsafe try encode(operation: AMQPError.publishOperation) {
+    let encodedSize = unsafe try encode(operation: AMQPError.publishOperation) {
       unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
     }
-    guard 12 + payload <= frameMax - 8 else {
+    let payloadSize = FrameLayout.contentHeaderPrefixSize + encodedSize
+    guard payloadSize <= frameMax - FrameLayout.overhead else {
       throw Self.headersTooLargeError(operation: AMQPError.publishOperation)
     }
-    beginFrame(type: UInt8(AMQP_FRAME_HEADER), channel: channel, size: 12 + payload)
-    append(number: UInt32(AMQP_BASIC_CLASS) << 16)  // the class and its weight, which is 0
+    beginFrame(type: UInt8(AMQP_FRAME_HEADER), channel: channel, size: payloadSize)
+    // The class is followed by the weight, which is always 0.
+    append(number: UInt32(AMQP_BASIC_CLASS) << 16)
     append(number: UInt64(bodySize))
-    endFrame(scratchByteCount: payload)
+    endFrame(scratchByteCount: encodedSize)
   }
 
   mutating func appendHeartbeat() {
@@ -97,32 +102,40 @@ struct FrameWriter {
   }
 
   private mutating func beginFrame(type: UInt8, channel: UInt16, size: Int) {
-    // Seven bytes, the highest of a word of eight.
+    // The frame's prefix is assembled in the upper seven bytes of one word.
     let word = UInt64(type) << 56 | UInt64(channel) << 40 | UInt64(UInt32(size)) << 8
-    unsafe withUnsafeBytes(of: word.bigEndian) { unsafe buffer.append(contentsOf: $0.prefix(7)) }
+    unsafe withUnsafeBytes(of: word.bigEndian) {
+      unsafe buffer.append(contentsOf: $0.prefix(FrameLayout.prefixSize))
+    }
   }
 
-  private mutating func endFrame(scratchByteCount encoded: Int) {
-    append(scratch[..<encoded])
+  /// Appends the first bytes of `scratch` as the remainder of the payload, and then the frame-end octet.
+  private mutating func endFrame(scratchByteCount: Int) {
+    append(scratch[..<scratchByteCount])
     append(number: UInt8(AMQP_FRAME_END))
   }
 
   private mutating func append(body: ArraySlice<UInt8>) {
-    guard body.count >= Self.zeroCopyThreshold else { return append(body) }
+    guard body.count >= Self.zeroCopyThreshold else {
+      append(body)
+      return
+    }
     if bufferSentCount < buffer.count { segments.append(buffer[bufferSentCount...]) }
-    (buffer, bufferSentCount) = ([], 0)
+    buffer = []
+    bufferSentCount = 0
     segments.append(body)
   }
 
-  /// Runs one of the library's encoders on the scratch memory, and enlarges it if necessary, up to `limit` bytes.
+  /// Runs one of rabbitmq-c's encoders on `scratch`, which is enlarged up to `maxSize` bytes if necessary.
   ///
-  /// - Returns: the number of bytes that it has written there.
+  /// - Returns: The number of bytes that the encoder has written.
+  /// - Throws: `tooLarge` if the encoder fails at every size.
   mutating func encode(
-    operation: String, maxSize limit: Int = Connection.defaultFrameMax, _ encoder: (amqp_bytes_t) -> Int32
+    operation: String, maxSize: Int = Connection.defaultFrameMax, _ encoder: (amqp_bytes_t) -> Int32
   ) throws(AMQPError) -> Int {
     var status: Int32 = 0
-    for room in [Self.initialScratchSize, Connection.defaultFrameMax, limit] {
-      if scratch.count < room { scratch = [UInt8](repeating: 0, count: room) }
+    for size in [Self.initialScratchSize, Connection.defaultFrameMax, maxSize] {
+      if scratch.count < size { scratch = [UInt8](repeating: 0, count: size) }
       status = unsafe scratch.withUnsafeMutableBytes {
         unsafe encoder(amqp_bytes_t(len: $0.count, bytes: $0.baseAddress))
       }
@@ -137,33 +150,35 @@ struct FrameWriter {
 
   // MARK: Sending
 
-  /// Writes as much as the transport accepts.
-  ///
-  /// - Returns: whether it accepted anything.
-  mutating func flush(to transport: inout Transport) -> Bool {
-    let before = unsentByteCount
+  /// Writes as many bytes as the transport accepts.
+  mutating func flush(to transport: inout Transport) -> FlushResult {
+    let originalCount = unsentByteCount
     for index in segments.indices {
-      segments[index] = segments[index].dropFirst(send(segments[index], to: &transport, hasMore: true))
+      let sentCount = send(segments[index], to: &transport, hasMore: true)
+      segments[index] = segments[index].dropFirst(sentCount)
       guard segments[index].isEmpty else { break }
     }
     segments.removeAll(where: \.isEmpty)
     if segments.isEmpty {
       bufferSentCount += send(buffer[bufferSentCount...], to: &transport)
-      // A transport that never accepts everything must not make us keep all bytes that it has accepted.
-      if bufferSentCount == buffer.count
-        || bufferSentCount > Self.zeroCopyThreshold && bufferSentCount > buffer.count / 2
-      {
+      // Sent bytes are also removed before the buffer is empty, because otherwise it would grow without limit if the
+      // transport never accepted all of it.
+      let isMostlySent = bufferSentCount > Self.zeroCopyThreshold && bufferSentCount > buffer.count / 2
+      if bufferSentCount == buffer.count || isMostlySent {
         buffer.removeFirst(bufferSentCount)
         bufferSentCount = 0
       }
     }
-    guard transport.hasBufferedOutput else { return unsentByteCount < before }
-    let result = transport.flush()
-    if case .failed(let error) = result { failure = error }
-    return unsentByteCount < before || result != .transferred(0)
+    var didProgress = unsentByteCount < originalCount
+    if transport.hasBufferedOutput {
+      let result = transport.flush()
+      if case .failed(let error) = result { failure = error }
+      if result != .transferred(0) { didProgress = true }
+    }
+    return didProgress ? .progressed : .stalled
   }
 
-  /// - Returns: how many bytes the transport accepted.
+  /// Writes `bytes` until the transport would block or fails, and returns the number of bytes that it has accepted.
   private mutating func send(
     _ bytes: ArraySlice<UInt8>, to transport: inout Transport, hasMore: Bool = false
   ) -> Int {

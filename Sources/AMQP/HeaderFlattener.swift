@@ -1,22 +1,33 @@
-/// The headers in a frame, made readable for rabbitmq-c: from 0.14 on, it refuses a frame with more than 100 levels,
-/// and with that the connection.
+/// Rewrites deeply nested headers in a frame, so that rabbitmq-c can decode the frame.
+///
+/// From version 0.14 on, rabbitmq-c refuses a frame with more than 100 levels of tables and arrays, which would end the
+/// connection (`FrameReaderTests`, `HostileTaskTests`).
 @safe
 struct HeaderFlattener {
-  private static let maxDepth = 100
-  /// Smaller frames cannot hold more levels.
-  static let minDeepFrameSize = 5 * maxDepth
+  private static let maxDepth: Int = 100
+  /// A smaller frame cannot be nested too deeply, because each level takes at least five bytes.
+  static let minDeepFrameSize: Int = 5 * maxDepth
+
+  // These are the bits of a content header's property flags.
+  private static let contentTypeFlag: Int = 0x8000
+  private static let contentEncodingFlag: Int = 0x4000
+  private static let headersFlag: Int = 0x2000
+
+  /// A value that contains other values; only the entries of a table have names.
+  private enum Container { case table, array }
 
   private struct Malformed: Error {}
 
   private let frame: UnsafeMutableRawBufferPointer
-  private var position = 0
+  private var position: Int = 0
 
-  /// Turns tables and arrays below 100 levels into byte arrays, which have the same layout.
+  /// Turns the tables and arrays that are nested deeper than 100 levels into byte arrays, which have the same layout.
   ///
-  /// - Parameter frame: a complete content header. A malformed one is left to the library, which says so.
+  /// - Parameter frame: A complete header frame. If it is malformed, flattening stops, and the library reports the
+  ///   error.
   static func flatten(_ frame: UnsafeMutableRawBufferPointer) {
-    var headers = unsafe HeaderFlattener(frame: frame)
-    try? headers.flatten()
+    var flattener = unsafe HeaderFlattener(frame: frame)
+    try? flattener.flatten()
   }
 
   private init(frame: UnsafeMutableRawBufferPointer) {
@@ -24,25 +35,28 @@ struct HeaderFlattener {
   }
 
   private mutating func flatten() throws(Malformed) {
-    // The frame's type, channel and size, the class, the weight and the body's size.
-    try skip(7 + 2 + 2 + 8)
+    try skip(FrameLayout.prefixSize + FrameLayout.contentHeaderPrefixSize)
     let flags = try readInteger(byteCount: 2)
     // The content type and the content encoding come before the headers.
-    for flag in [0x8000, 0x4000] where flags & flag != 0 { try skip(readInteger(byteCount: 1)) }
-    if flags & 0x2000 != 0 { try flatten(isTable: true, depth: 0) }
+    for flag in [Self.contentTypeFlag, Self.contentEncodingFlag] where flags & flag != 0 {
+      try skip(readInteger(byteCount: 1))
+    }
+    if flags & Self.headersFlag != 0 { try flatten(.table, depth: 0) }
   }
 
-  private mutating func flatten(isTable: Bool, depth: Int) throws(Malformed) {
+  private mutating func flatten(_ container: Container, depth: Int) throws(Malformed) {
     let size = try readInteger(byteCount: 4)
     let end = position + size
     while position < end {
-      if isTable { try skip(readInteger(byteCount: 1)) }
+      if container == .table { try skip(readInteger(byteCount: 1)) }
       let start = position
       let type = try UInt8(readInteger(byteCount: 1))
+      // In RabbitMQ's grammar, "A" is an array, "F" a table, "S" a long string and "x" a byte array. Each of them
+      // begins with its size. All other types have a fixed size.
       switch type {
       case UInt8(ascii: "A"), UInt8(ascii: "F"):
         if depth < Self.maxDepth {
-          try flatten(isTable: type == UInt8(ascii: "F"), depth: depth + 1)
+          try flatten(type == UInt8(ascii: "F") ? .table : .array, depth: depth + 1)
         } else {
           unsafe frame[start] = UInt8(ascii: "x")
           try skip(readInteger(byteCount: 4))
@@ -59,9 +73,10 @@ struct HeaderFlattener {
     }
   }
 
-  private mutating func readInteger(byteCount size: Int) throws(Malformed) -> Int {
+  /// Reads an unsigned integer in network byte order.
+  private mutating func readInteger(byteCount: Int) throws(Malformed) -> Int {
     let start = position
-    try skip(size)
+    try skip(byteCount)
     return unsafe frame[start..<position].reduce(0) { $0 << 8 | Int($1) }
   }
 

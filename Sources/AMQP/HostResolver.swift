@@ -2,40 +2,53 @@ internal import CSystem
 internal import Glibc
 internal import SystemSupport
 
-/// Resolves a host name without blocking: if a name server is needed, getaddrinfo(3) runs on a thread of its own,
-/// which is abandoned when it takes too long.
+/// Resolves a host name without blocking.
 ///
-/// The thread and the caller share only this object. The thread makes `descriptor` readable after it has written the
-/// result, and the caller reads that only afterwards.
+/// If a name server is needed, getaddrinfo(3) runs on a thread of its own, which is abandoned if it takes too long. The
+/// thread and the caller share only this object. The thread makes `descriptor` readable after it has stored the result,
+/// and the caller reads the result only after that.
 @safe final class HostResolver {
-  /// A socket's address.
+  /// One address of a host, as socket(2) and connect(2) need it.
   struct Endpoint: Equatable, Sendable {
     let family: Int32
     let socketType: Int32
+    /// The bytes of the `sockaddr`.
     let address: [UInt8]
   }
 
+  /// Whether a thread is resolving the name.
+  private enum ThreadStart { case started, failed }
+
   private let host: String
   private let port: UInt16
-  private var lookupStatus = EAI_AGAIN
+  /// The result of getaddrinfo(3), which is 0 or an `EAI_` code.
+  private var lookupStatus: Int32 = EAI_AGAIN
   private var resolvedEndpoints: [Endpoint] = []
-  private var isDone = false
-  /// Readable when the name is resolved; nil when that took no thread.
+  /// Whether the result is final, so that the caller may read it.
+  private var isDone: Bool = false
+  /// An eventfd(2) that becomes readable when the thread has finished, or nil if no thread was needed.
   private(set) var descriptor: Int32?
 
   init(host: String, port: UInt16) {
-    (self.host, self.port) = (host, port)
+    self.host = host
+    self.port = port
+    // Neither localhost nor an IP address needs a name server.
     let isLocal = host == "localhost"
     resolve(flags: isLocal ? 0 : AI_NUMERICHOST)
-    isDone = isLocal || lookupStatus == 0 || !startThread()
+    if isLocal || lookupStatus == 0 {
+      isDone = true
+    } else {
+      let start = startThread()
+      isDone = start == .failed
+    }
   }
 
   deinit { if let descriptor { close(descriptor) } }
 
-  /// The host's addresses; nil while it is being resolved, until `deadline`.
+  /// Checks whether the look-up has finished, and returns the host's addresses, or nil while it is still running.
   ///
-  /// - Throws: `unresolvable`, `resourceShortage`.
-  func endpoints(by deadline: Instant) throws(AMQPError) -> [Endpoint]? {
+  /// - Throws: `unresolvable`, also if the look-up has not finished by `deadline`, or `resourceShortage`.
+  func pollEndpoints(by deadline: Instant) throws(AMQPError) -> [Endpoint]? {
     if !isDone, let descriptor { isDone = isReady(descriptor, for: POLLIN) }
     guard isDone || deadline.hasPassed else { return nil }
     switch isDone ? lookupStatus : EAI_AGAIN {
@@ -53,15 +66,18 @@ internal import SystemSupport
     }
   }
 
-  /// - Returns: false when no thread could be created, so that there will be no result.
-  private func startThread() -> Bool {
+  /// Starts the thread that resolves the name.
+  ///
+  /// If no thread can be started, `lookupStatus` is final when this method returns.
+  private func startThread() -> ThreadStart {
+    // This status remains if there is no descriptor or no thread for the look-up.
     lookupStatus = EAI_MEMORY
     let counter = csystem_event_counter()
-    guard counter >= 0 else { return false }
+    guard counter >= 0 else { return .failed }
     descriptor = counter
     let shared = unsafe Unmanaged.passRetained(self).toOpaque()
     var thread = pthread_t()
-    let failure = unsafe pthread_create(
+    let errorCode = unsafe pthread_create(
       &thread, nil,
       { shared in
         unsafe shared.map {
@@ -69,25 +85,27 @@ internal import SystemSupport
         }
         return nil
       }, shared)
-    guard failure == 0 else {
+    guard errorCode == 0 else {
       unsafe Unmanaged<HostResolver>.fromOpaque(shared).release()
-      // Old container engines forbid the system call for threads (clone3): the caller waits for the name server.
-      if failure == EPERM { resolve(flags: 0) }
-      return false
+      // Old container engines refuse clone3(2), which creates threads, with EPERM (`HostTests`). The name is then
+      // resolved on this thread, which blocks until the name server responds.
+      if errorCode == EPERM { resolve(flags: 0) }
+      return .failed
     }
     pthread_detach(thread)
-    return true
+    return .started
   }
 
   private func runResolverThread() {
-    // Signals are handled by the main thread.
+    // All signals are blocked here, so that the main thread handles them.
     var all = sigset_t()
     unsafe sigfillset(&all)
     unsafe pthread_sigmask(SIG_BLOCK, &all, nil)
     resolve(flags: 0)
-    if let descriptor { _ = unsafe write(descriptor, [1 as UInt64], 8) }
+    if let descriptor { _ = unsafe write(descriptor, [1 as UInt64], MemoryLayout<UInt64>.size) }
   }
 
+  /// Calls getaddrinfo(3), and stores its result.
   private func resolve(flags: Int32) {
     var hints = unsafe addrinfo()
     unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)

@@ -2,30 +2,35 @@ internal import Glibc
 internal import Synchronization
 package import SystemSupport
 
-/// Descriptors that end the waits of all connections early; nil means none.
+/// Lets signals end the waits of all connections early.
 ///
-/// They are global because signals are. The signal handler's owner sets them: `attempt` becomes readable when a
-/// signal has arrived, `request`, an eventfd(2), by `interruptRequests()`.
+/// The state is global because signals are. The owner of the signal handler installs two descriptors.
+/// `connectDescriptor` becomes readable when a signal has arrived. `requestDescriptor` is an eventfd(2) that
+/// `interruptRequests()` makes readable.
 package enum Interruption {
-  /// Each is used by the thread that has made it, which is one for the whole program; the list has a lock for tests.
+  /// A connection that is only used by the thread that has created it.
+  ///
+  /// The program uses all its connections on one thread. The list of connections has a lock because tests use several.
   private struct WeakConnection: @unchecked Sendable { weak var connection: Connection? }
-  private static let liveConnections = Mutex<[WeakConnection]>([])
+  private static let liveConnections: Mutex<[WeakConnection]> = Mutex([])
 
-  /// How long to wait for a reply after the signal that ends requests: a broker that answers needs only a moment.
-  private static let gracePeriod = Duration.milliseconds(500)
+  /// How long a request may still wait after `interruptRequests()`, which is enough for a broker that is responding.
+  private static let gracePeriod: Duration = .milliseconds(500)
+  /// How often the connections are kept alive while the process waits for its input or output.
+  private static let keepAliveInterval: Duration = .seconds(1)
 
-  /// Stands for nil in the atomic variables, and in a `pollfd`, which poll(2) then ignores.
+  /// The value that stands for nil in the atomic variables, and in a `pollfd`, which poll(2) then ignores.
   private static var noDescriptor: Int32 { -1 }
 
-  private static let connectDescriptorStorage = Atomic<Int32>(-1)
-  private static let requestDescriptorStorage = Atomic<Int32>(-1)
-  /// Of `requestDeadline`.
-  private static let requestDeadlineNanoseconds = Atomic<Int64>(.max)
+  private static let connectDescriptorStorage: Atomic<Int32> = Atomic(-1)
+  private static let requestDescriptorStorage: Atomic<Int32> = Atomic(-1)
+  /// The storage of `requestDeadline`.
+  private static let requestDeadlineNanoseconds: Atomic<Int64> = Atomic(.max)
 
-  /// Ends attempts to connect and log in.
+  /// The descriptor that ends attempts to connect and to log in when it is readable, if one is installed.
   package static var connectDescriptor: Int32? { load(connectDescriptorStorage) }
 
-  /// Ends requests on an open connection.
+  /// The descriptor that ends requests on an open connection when it is readable, if one is installed.
   static var requestDescriptor: Int32? { load(requestDescriptorStorage) }
 
   private static func load(_ variable: borrowing Atomic<Int32>) -> Int32? {
@@ -33,28 +38,30 @@ package enum Interruption {
     return descriptor == noDescriptor ? nil : descriptor
   }
 
-  package static func install(connectDescriptor attempt: Int32?, requestDescriptor request: Int32?) {
-    connectDescriptorStorage.store(attempt ?? noDescriptor, ordering: .relaxed)
-    requestDescriptorStorage.store(request ?? noDescriptor, ordering: .relaxed)
+  /// Sets the descriptors, or removes them if they are nil, and forgets an earlier interruption.
+  package static func install(connectDescriptor: Int32?, requestDescriptor: Int32?) {
+    connectDescriptorStorage.store(connectDescriptor ?? noDescriptor, ordering: .relaxed)
+    requestDescriptorStorage.store(requestDescriptor ?? noDescriptor, ordering: .relaxed)
     requestDeadlineNanoseconds.store(.max, ordering: .relaxed)
   }
 
-  /// Ends requests after the grace period; async-signal-safe.
+  /// Makes all requests end after the grace period; this function is async-signal-safe.
   package static func interruptRequests() {
     requestDeadlineNanoseconds.store(Instant.after(gracePeriod).nanoseconds, ordering: .relaxed)
-    guard let request = requestDescriptor else { return }
-    var one: UInt64 = 1
-    _ = unsafe write(request, &one, 8)
+    guard let descriptor = requestDescriptor else { return }
+    var increment: UInt64 = 1
+    _ = unsafe write(descriptor, &increment, MemoryLayout<UInt64>.size)
   }
 
+  /// Whether `interruptRequests()` was called, and the grace period is over.
   package static var hasInterruptedRequests: Bool { requestDeadline.hasPassed }
 
-  /// When requests end; `never` before the signal.
+  /// The end of the grace period, or `never` until `interruptRequests()` is called.
   package static var requestDeadline: Instant {
     Instant(nanoseconds: requestDeadlineNanoseconds.load(ordering: .relaxed))
   }
 
-  /// From now on a connection sends heartbeats while the process waits for its user.
+  /// Makes a connection send heartbeats during `waitSendingHeartbeats(for:events:)`, for as long as it exists.
   static func registerForKeepAlive(_ connection: Connection) {
     let entry = WeakConnection(connection: connection)
     liveConnections.withLock { list in
@@ -63,10 +70,11 @@ package enum Interruption {
     }
   }
 
-  /// Waits for the user at the other end of this process's input or output, until that is ready for `events` (POLLIN,
-  /// POLLOUT); meanwhile, the connections send heartbeats.
+  /// Waits until this process's input or output is ready for `events` (`POLLIN`, `POLLOUT`).
   ///
-  /// - Returns: false after the signal that ends requests.
+  /// The user or program at the other end may take any time, so all open connections send heartbeats meanwhile.
+  ///
+  /// - Returns: Whether `descriptor` is ready, which is false if a signal has interrupted requests first.
   package static func waitSendingHeartbeats(for descriptor: Int32, events: Int32) -> Bool {
     while !isReady(descriptor, for: events) {
       guard !hasInterruptedRequests else { return false }
@@ -74,17 +82,20 @@ package enum Interruption {
         entry.connection?.keepAlive()
       }
       do throws(AMQPError) {
-        let end = min(.after(.seconds(1)), requestDeadline)
+        let deadline = min(.after(keepAliveInterval), requestDeadline)
         try wait(
-          for: descriptor, events: events, interruptedBy: requestDescriptor, until: end, operation: "wait")
-      } catch {}  // requests have ended, or the write fails
+          for: descriptor, events: events, interruptedBy: requestDescriptor, until: deadline,
+          operation: "wait")
+      } catch {
+        // The next iteration notices an interruption, and the caller's own read or write reports a broken descriptor.
+      }
     }
     return true
   }
 
   /// Waits until `descriptor` is ready for `events` (POLLIN, POLLOUT), or `deadline` passes.
   ///
-  /// - Throws: `interrupted` when `interrupt` is readable.
+  /// - Throws: `interrupted` if `interrupt` is readable. For `requestDescriptor`, the grace period must be over, too.
   static func wait(
     for descriptor: Int32?, events: Int32, interruptedBy interrupt: Int32?, until deadline: Instant,
     operation: String
@@ -100,10 +111,10 @@ package enum Interruption {
         guard interrupt == requestDescriptor, !requestDeadline.hasPassed else {
           throw AMQPError(.interrupted, operation: operation, detail: "a signal arrived")
         }
-        // The grace period starts here.
-        let ready = unsafe poll(
+        // During the grace period, only `descriptor` is polled, because `interrupt` stays readable.
+        let readyCount = unsafe poll(
           entries.baseAddress, 1, min(deadline, requestDeadline).pollTimeoutMilliseconds)
-        if ready > 0 || deadline.hasPassed { return }
+        if readyCount > 0 || deadline.hasPassed { return }
       }
     }
   }

@@ -3,49 +3,69 @@ internal import SystemSupport
 
 /// The log-in, from the protocol header to `connection.open-ok`, as a state machine without a socket.
 ///
-/// Pipelined, everything is sent at once, without waiting for the broker's replies, for a connection that needs two
-/// channels; otherwise step by step, so that the broker's offers are respected. The replies are checked either way.
+/// A pipelined log-in sends all its methods at once, with workq's own limits, and fails if the broker's limits are
+/// lower. Otherwise each method is sent in response to the broker's, so that the broker's limits are respected. The
+/// broker's methods are checked in both cases.
 struct Login: ~Copyable {
-  /// What the broker sends next.
+  /// What `handle(_:using:)` has done with a method.
+  enum HandlingResult {
+    case handled
+    /// The method is not part of a log-in, so the caller must handle it.
+    case notLoginMethod
+  }
+
+  /// The method that the broker must send next.
   private enum State { case awaitingStart, awaitingTune, awaitingOpenOK, done }
 
+  /// The letters "AMQP" and the version 0-9-1.
+  private static let protocolHeader: [UInt8] = [0x41, 0x4d, 0x51, 0x50, 0, 0, 9, 1]
+
   private let address: Address
-  /// The connection's name at the broker.
+  /// The name that the broker shows for the connection.
   private let connectionName: String
   private let isPipelined: Bool
-  private var state = State.awaitingStart
-  private var pool = MemoryPool()
-  /// The broker's product and version, as it reports them.
-  private(set) var serverVersion = ""
-  /// The negotiated size of a frame, in bytes.
-  private(set) var frameMax = Connection.defaultFrameMax
-  /// The negotiated interval, in seconds; 0 means no heartbeats.
+  private var state: State = .awaitingStart
+  private var pool: MemoryPool = MemoryPool()
+  /// The product and version that the broker reports in `connection.start`; empty before that.
+  private(set) var serverVersion: String = ""
+  /// The negotiated maximum size of a frame, in bytes.
+  private(set) var frameMax: Int = Connection.defaultFrameMax
+  /// The negotiated heartbeat interval, where 0 means that heartbeats are off.
   private(set) var heartbeatSeconds: UInt16
-  /// The broker's interval, in seconds: a pipelined log-in has agreed on ours before it is known.
-  private(set) var serverHeartbeatSeconds = UInt16.max
-  private(set) var channelMax = Channel.maxNumber
+  /// The heartbeat interval that the broker has proposed, or `UInt16.max` if it has proposed none.
+  ///
+  /// It can be shorter than `heartbeatSeconds`, because a pipelined log-in sends workq's interval before this one is
+  /// known.
+  private(set) var serverHeartbeatSeconds: UInt16 = .max
+  /// The negotiated highest channel number.
+  private(set) var channelMax: amqp_channel_t = Channel.maxNumber
 
   init(to address: Address, options: Connection.Options, isPipelined: Bool) {
-    (self.address, connectionName, self.isPipelined) = (address, options.name, isPipelined)
-    let (seconds, rest) = (address.heartbeat ?? options.heartbeat).components
-    // Rounded up, so that a short interval does not become 0 (off).
-    heartbeatSeconds = UInt16(clamping: seconds + (rest > 0 ? 1 : 0))
+    self.address = address
+    connectionName = options.name
+    self.isPipelined = isPipelined
+    let (seconds, attoseconds) = (address.heartbeat ?? options.heartbeat).components
+    // The interval is rounded up, so that a fraction of a second does not become 0, which turns heartbeats off.
+    heartbeatSeconds = UInt16(clamping: seconds + (attoseconds > 0 ? 1 : 0))
   }
 
   var isDone: Bool { state == .done }
 
+  /// Appends the protocol header, and in a pipelined log-in also all methods of the log-in.
   mutating func begin(using writer: inout FrameWriter) throws(AMQPError) {
-    writer.append([0x41, 0x4d, 0x51, 0x50, 0, 0, 9, 1])  // "AMQP", version 0-9-1
+    writer.append(Self.protocolHeader)
     guard isPipelined else { return }
     try sendStartOK(using: &writer)
     try sendTuneOKAndOpen(using: &writer)
   }
 
-  /// Handles one of the broker's methods, and writes the reply; returns whether it was part of a log-in.
+  /// Handles a method from the broker, and appends the response unless the log-in is pipelined.
   ///
-  /// - Throws: `accessRefused` when the broker does not offer the address's mechanism; `protocolViolation` for a
-  ///   reply out of order.
-  mutating func handle(_ method: amqp_method_t, using writer: inout FrameWriter) throws(AMQPError) -> Bool {
+  /// - Throws: `accessRefused` if the broker does not offer the address's mechanism, `unavailable` if its limits are
+  ///   too low, `noBroker` for another protocol version, and `protocolViolation` for a method that is out of order.
+  mutating func handle(
+    _ method: amqp_method_t, using writer: inout FrameWriter
+  ) throws(AMQPError) -> HandlingResult {
     switch (unsafe method.id, state) {
     case (AMQP_CONNECTION_START_METHOD, .awaitingStart):
       state = .awaitingTune
@@ -59,9 +79,9 @@ struct Login: ~Copyable {
     case (AMQP_CONNECTION_START_METHOD, _), (AMQP_CONNECTION_TUNE_METHOD, _),
       (AMQP_CONNECTION_OPEN_OK_METHOD, _), (AMQP_CONNECTION_SECURE_METHOD, _):
       throw AMQPError(.protocolViolation, operation: "log in", detail: "the broker sent an unexpected answer")
-    default: return false
+    default: return .notLoginMethod
     }
-    return true
+    return .handled
   }
 
   private mutating func handleStart(_ start: amqp_connection_start_t) throws(AMQPError) {
@@ -79,15 +99,17 @@ struct Login: ~Copyable {
     }
   }
 
-  /// The lower of the broker's limit and ours; 0 means no limit.
+  /// Lowers each of workq's limits to the broker's limit; a limit of 0 from the broker means that it has none.
   private mutating func handleTune(_ tune: amqp_connection_tune_t) throws(AMQPError) {
-    let sent = (channelMax, frameMax)
+    let ownChannelMax = channelMax
+    let ownFrameMax = frameMax
     if tune.channel_max > 0 { channelMax = min(channelMax, tune.channel_max) }
     if tune.frame_max > 0 { frameMax = min(frameMax, Int(tune.frame_max)) }
     if tune.heartbeat > 0 { serverHeartbeatSeconds = tune.heartbeat }
     guard !isPipelined else {
-      // The broker would end the connection, and some take three seconds for that.
-      if (channelMax, frameMax) == sent { return }
+      if channelMax == ownChannelMax && frameMax == ownFrameMax { return }
+      // The limits that were already sent are too high, so the broker will close the connection. The log-in fails at
+      // once, because some brokers take three seconds to do that.
       throw AMQPError(.unavailable, operation: "log in", detail: "the broker has lower limits")
     }
     guard channelMax > 1 else {
@@ -100,7 +122,8 @@ struct Login: ~Copyable {
 
   private mutating func sendStartOK(using writer: inout FrameWriter) throws(AMQPError) {
     defer { pool.recycle() }
-    let (user, password) = (Array(address.username.utf8), Array(address.password.utf8))
+    let user = Array(address.username.utf8)
+    let password = Array(address.password.utf8)
     let response: [UInt8] = address.mechanism == .plain ? [0] + user + [0] + password : user
     var start = unsafe amqp_connection_start_ok_t(
       client_properties: pool.table(clientProperties),
@@ -135,6 +158,7 @@ struct Login: ~Copyable {
     ]
   }
 
+  /// The error for a server that uses another protocol, or another version of AMQP.
   static var protocolMismatchError: AMQPError {
     AMQPError(.noBroker, operation: "log in", detail: "the server there does not use AMQP 0-9-1")
   }

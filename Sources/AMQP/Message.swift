@@ -1,4 +1,4 @@
-/// A task to be sent: a body of any bytes, and its properties.
+/// An AMQP message, which consists of a body of arbitrary bytes and of properties.
 package struct Message: Equatable, Sendable {
   package var body: [UInt8]
   package var properties: Properties
@@ -8,18 +8,18 @@ package struct Message: Equatable, Sendable {
     self.properties = properties
   }
 
-  /// Hashes all bytes of the body at once; an array would hash them one by one.
+  /// Hashes all bytes of the body at once, whereas `Array` would hash them one by one.
   package func hashBody(into hasher: inout Hasher) {
     unsafe body.withUnsafeBytes { unsafe hasher.combine(bytes: $0) }
   }
 
-  /// Those of AMQP's basic class; nil means not set.
+  /// The properties of AMQP's basic class; a property that is nil is not sent.
   package struct Properties: Equatable, Sendable {
     /// Whether a message survives a restart of the broker.
     package enum DeliveryMode: UInt8, Sendable {
-      /// Kept in the broker's memory: lost when it restarts.
+      /// The broker keeps the message in memory, and loses it in a restart.
       case transient = 1
-      /// Written to the broker's disk.
+      /// The broker writes the message to its disk.
       case persistent = 2
     }
 
@@ -30,7 +30,7 @@ package struct Message: Equatable, Sendable {
     package var priority: UInt8?
     package var correlationID: String?
     package var replyTo: String?
-    /// How long it may wait in a queue, in milliseconds, as decimal text (AMQP's format).
+    /// How long the message may wait in a queue, as a decimal number of milliseconds, which is AMQP's format.
     package var expiration: String?
     package var messageID: String?
     /// Seconds since 1970.
@@ -41,37 +41,4 @@ package struct Message: Equatable, Sendable {
 
     package init(deliveryMode: DeliveryMode? = nil) { self.deliveryMode = deliveryMode }
   }
-}
-
-/// A task that the broker delivered (`basic.deliver`, `basic.get-ok`), or returned because it was unroutable.
-///
-/// A class, because it is passed on many times and is large.
-package final class Delivery: Equatable, Sendable {
-  /// Identifies a delivery within its channel session; in a later session the tag is unknown, or another delivery's.
-  package struct Tag: Hashable, Sendable {
-    package let session: Int
-    package let number: UInt64
-
-    package init(session: Int, number: UInt64) {
-      self.session = session
-      self.number = number
-    }
-  }
-
-  package let tag: Tag
-  /// Whether it was delivered before, to us or to another consumer; it may or may not have been processed.
-  package let isRedelivered: Bool
-  package let exchange: String
-  package let routingKey: String
-  package let message: Message
-
-  package init(tag: Tag, isRedelivered: Bool, exchange: String, routingKey: String, message: Message) {
-    self.tag = tag
-    self.isRedelivered = isRedelivered
-    self.exchange = exchange
-    self.routingKey = routingKey
-    self.message = message
-  }
-
-  package static func == (left: Delivery, right: Delivery) -> Bool { left.tag == right.tag }
 }

@@ -2,10 +2,10 @@ internal import CRabbitMQ
 internal import SystemSupport
 
 extension Message.Properties {
-  /// The properties as AMQP spells them, in its order, for code that lists, prints or stores them.
+  /// The properties with AMQP's names and in AMQP's order, for code that lists, prints or stores them.
   ///
-  /// Frames are encoded and checked property by property (`MemoryPool.properties`), because each publish does it: iterating
-  /// takes half as much CPU time again.
+  /// `MemoryPool.properties(_:)` does not iterate over these cases, because it runs for each publish, and iterating
+  /// takes 50 % more CPU time.
   package enum Property: String, CaseIterable, Sendable {
     case contentType = "content-type"
     case contentEncoding = "content-encoding"
@@ -21,14 +21,14 @@ extension Message.Properties {
     case userID = "user-id"
     case appID = "app-id"
 
-    /// The name with underscores.
+    /// The property's name with underscores in place of hyphens.
     package var fieldName: String { String(rawValue.map { $0 == "-" ? "_" : $0 }) }
 
-    /// Whether its value is a text.
+    /// Whether the property's value is a string.
     package var isText: Bool { ![.headers, .deliveryMode, .priority, .timestamp].contains(self) }
   }
 
-  /// A property's value as AMQP's type for it; a value of another type removes it.
+  /// A property's value, in the type that AMQP defines for it; setting a value of another type removes the property.
   package subscript(property: Property) -> FieldValue? {
     get {
       switch property {
@@ -49,11 +49,11 @@ extension Message.Properties {
     }
     set {
       switch property {
-      case .headers: headers = if case .table(let it) = newValue { it } else { nil }
+      case .headers: headers = if case .table(let value) = newValue { value } else { nil }
       case .deliveryMode:
-        deliveryMode = if case .uint8(let it) = newValue { DeliveryMode(rawValue: it) } else { nil }
-      case .priority: priority = if case .uint8(let it) = newValue { it } else { nil }
-      case .timestamp: timestamp = if case .timestamp(let it) = newValue { it } else { nil }
+        deliveryMode = if case .uint8(let value) = newValue { DeliveryMode(rawValue: value) } else { nil }
+      case .priority: priority = if case .uint8(let value) = newValue { value } else { nil }
+      case .timestamp: timestamp = if case .timestamp(let value) = newValue { value } else { nil }
       case .contentType: contentType = newValue?.text
       case .contentEncoding: contentEncoding = newValue?.text
       case .correlationID: correlationID = newValue?.text
@@ -71,7 +71,16 @@ extension Message.Properties {
 // MARK: Checks
 
 extension Message.Properties {
-  /// - Throws: `tooLarge`, which names the property or the header whose text or name is too long.
+  /// The number of bytes in a header frame that are left for the headers that the broker adds.
+  ///
+  /// In a small frame, only a quarter of the frame is left.
+  private static let maxHeadroom: Int = 8192
+  /// The largest encoding of the properties whose size `headerFrameSize()` can measure.
+  private static let maxMeasuredSize: Int = 1 << 24
+
+  /// Checks that all string properties and the names of all headers fit into AMQP short strings.
+  ///
+  /// - Throws: `tooLarge`, which says what is too long.
   package func checkShortStringLengths() throws(AMQPError) {
     for property in Property.allCases {
       try AMQPError.checkShortString(self[property]?.text, describedAs: "the \(property.rawValue)")
@@ -81,36 +90,38 @@ extension Message.Properties {
 
   /// Checks that the properties leave space in their frame for headers that the broker adds.
   ///
-  /// It adds `x-death` to a task that it dead-letters, and no consumer could read a frame that becomes too large by
-  /// this.
+  /// The broker adds `x-death` to a task that it dead-letters, and no consumer could read the task if its frame became
+  /// too large (`PublishPropertyTests`, on RabbitMQ 3.10, 4.0 and 4.3).
   ///
-  /// - Throws: `tooLarge` with both sizes.
+  /// - Throws: `tooLarge`, which gives the size and the limit.
   package func checkHeadroom(frameMax: Int = Connection.defaultFrameMax) throws(AMQPError) {
-    guard headers != nil else { return }  // The other properties fit into the smallest frame.
-    let most = frameMax - min(8192, frameMax / 4)
+    // The other properties fit into the smallest frame.
+    guard headers != nil else { return }
+    let maxSize = frameMax - min(Self.maxHeadroom, frameMax / 4)
     let size = try headerFrameSize()
-    guard size > most else { return }
+    guard size > maxSize else { return }
     throw AMQPError(
       .tooLarge, operation: AMQPError.publishOperation,
-      detail: "the headers have \(size) bytes, but the maximum is \(most): a frame has \(frameMax) bytes, "
-        + "and the broker needs \(frameMax - most) of them for headers that it adds")
+      detail: "the headers have \(size) bytes, but the maximum is \(maxSize): a frame has \(frameMax) bytes, "
+        + "and the broker needs \(frameMax - maxSize) of them for headers that it adds")
   }
 
-  /// The size of the header frame that carries these properties, in bytes.
+  /// Returns the size in bytes of the header frame that carries these properties.
   func headerFrameSize() throws(AMQPError) -> Int {
     var pool = MemoryPool()
     var writer = FrameWriter()
     var properties = unsafe try pool.properties(self)
-    // 8 bytes for the frame's type, channel, size and end, and 12 for the class, its weight and the body's size.
-    return unsafe try 20
-      + writer.encode(operation: AMQPError.publishOperation, maxSize: 1 << 24) {
-        unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
-      }
+    let encodedSize = unsafe try writer.encode(
+      operation: AMQPError.publishOperation, maxSize: Self.maxMeasuredSize
+    ) {
+      unsafe amqp_encode_properties(UInt16(AMQP_BASIC_CLASS), &properties, $0)
+    }
+    return FrameLayout.overhead + FrameLayout.contentHeaderPrefixSize + encodedSize
   }
 }
 
 extension FieldValue {
-  /// Refuses names that are too long, also in nested tables.
+  /// Checks that the names in this value's tables, at any depth, fit into AMQP short strings.
   fileprivate func checkShortStringLengths() throws(AMQPError) {
     switch self {
     case .table(let table):
@@ -126,15 +137,21 @@ extension FieldValue {
 }
 
 extension AMQPError {
-  /// AMQP's short strings have one byte for their length; for longer text the library would send a malformed frame.
-  static let maxShortStringLength = 255
+  /// The maximum length of an AMQP short string, whose length is encoded in one byte.
+  ///
+  /// For a longer string, rabbitmq-c would encode a malformed frame.
+  static let maxShortStringLength: Int = 255
 
-  static func checkShortString(_ text: String?, describedAs what: @autoclosure () -> String) throws(AMQPError)
-  {
-    guard let text, text.utf8.count > maxShortStringLength, case let count = text.octets.count,
-      count > maxShortStringLength
-    else { return }
+  /// Throws `tooLarge`, with `description` as the name of the text, if the text does not fit into a short string.
+  static func checkShortString(
+    _ text: String?, describedAs description: @autoclosure () -> String
+  ) throws(AMQPError) {
+    guard let text, text.utf8.count > maxShortStringLength else { return }
+    // An escaped byte takes four bytes of UTF-8 in the string, but only one byte on the wire.
+    let count = text.octets.count
+    guard count > maxShortStringLength else { return }
     throw AMQPError(
-      .tooLarge, operation: "send", detail: "\(what()) has \(count) bytes, \(maxShortStringLength) at most")
+      .tooLarge, operation: "send",
+      detail: "\(description()) has \(count) bytes, \(maxShortStringLength) at most")
   }
 }

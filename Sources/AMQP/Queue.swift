@@ -1,37 +1,30 @@
-/// A queue to be declared: the broker accepts an existing one only if these are its properties.
+/// The name and the properties with which a queue is declared.
+///
+/// If the queue exists, the broker accepts the declaration only if the properties are the same.
 package struct Queue: Equatable, Sendable {
   package var name: String
   /// Whether the queue itself survives a restart of the broker.
-  package var isDurable = true
-  /// Whether the broker deletes it when its last consumer is gone.
-  package var isAutoDelete = false
-  /// Whether only this connection may use it; the broker deletes it with the connection.
-  package var isExclusive = false
-  /// The `x-` arguments: type, limits, dead-lettering.
-  package var arguments = FieldTable()
+  package var isDurable: Bool = true
+  /// Whether the broker deletes the queue when its last consumer is gone.
+  package var isAutoDelete: Bool = false
+  /// Whether only the declaring connection may use the queue, which the broker deletes when that connection ends.
+  package var isExclusive: Bool = false
+  /// The `x-` arguments, which set the queue's type, its limits and its dead-lettering.
+  package var arguments: FieldTable = FieldTable()
 
   package init(name: String, arguments: FieldTable = FieldTable()) {
-    (self.name, self.arguments) = (name, arguments)
+    self.name = name
+    self.arguments = arguments
   }
 
-  /// The broker's reply to a declare (`queue.declare-ok`).
+  /// The broker's response to a declare (`queue.declare-ok`).
+  ///
+  /// The responses to other queue requests have an empty name and no consumers. After a purge or a delete, `readyCount`
+  /// is the number of tasks that were removed.
   package struct Status: Equatable, Sendable {
     package let name: String
-    /// Waiting tasks; unacknowledged ones are not counted.
+    /// The number of tasks that are ready for delivery, which does not include unacked tasks.
     package var readyCount: UInt32
     package var consumerCount: UInt32
-  }
-}
-
-/// RabbitMQ's direct reply-to: answers without a queue.
-///
-/// A client that consumes `name` publishes with it in `reply_to`. The broker replaces it by a token, which leads to that
-/// client as long as its channel is open.
-package enum DirectReply {
-  package static let pseudoQueue = "amq.rabbitmq.reply-to"
-
-  /// RabbitMQ's, or LavinMQ's.
-  package static func isToken(_ queue: String) -> Bool {
-    queue.hasPrefix("\(pseudoQueue).") || queue.hasPrefix("amq.direct.reply-to.")
   }
 }

@@ -2,43 +2,53 @@ internal import COpenSSL
 internal import Glibc
 internal import SystemSupport
 
-/// TLS for one connection, by OpenSSL on our own socket: certificates, and the reasons of failures.
+/// The TLS layer of one connection, which runs OpenSSL on workq's own socket and explains its failures.
 ///
-/// 1. No call blocks, and no write raises SIGPIPE. OpenSSL writes to memory, and we send from there: OpenSSL cannot
-///    answer a KeyUpdate while one of its own writes is incomplete.
-/// 2. TLS 1.2 or later, without renegotiation and session resumption.
-/// 3. The URL's host name or IP address is verified, or the server name that was given instead.
+/// 1. No call blocks, and no write raises SIGPIPE.
+/// 2. OpenSSL writes its output to memory, from where `flush()` sends it. It does not write to the socket, because it
+///    cannot respond to a KeyUpdate while one of its own writes is incomplete.
+/// 3. The session uses TLS 1.2 or later, without renegotiation and without session resumption.
+/// 4. The certificate is verified against the URL's host name or IP address, or against the configured server name.
 @safe
 final class TLSSession {
+  /// OpenSSL's `SSL_OP_NO_RENEGOTIATION`.
+  private static let noRenegotiationOption: UInt64 = 1 << 30
+  /// The most bytes that one write encrypts, which fill several TLS records so that one send(2) sends them all.
+  private static let maxWriteSize: Int = 65_536
+
   private let settings: Address.TLSSettings
   /// The name or IP address that the certificate must have; a name is also sent as SNI.
   private let serverName: String
   private let context: OpaquePointer
   private let ssl: OpaquePointer
+  /// The connected socket, which is invalid until `beginHandshake(on:)`.
   private var descriptor: Int32 = -1
-  /// OpenSSL's output, and the part of it that was taken out to be sent.
+  /// The memory into which OpenSSL writes its output.
   private let writeBIO: OpaquePointer
+  /// The output that was taken out of `writeBIO`, but that the socket has not accepted yet.
   private var unsentCiphertext: ArraySlice<UInt8> = []
   /// Whether the last read found no complete record.
-  private var awaitsInput = false
+  private var awaitsInput: Bool = false
   /// Whether there are CA certificates to verify the broker's certificate with.
-  private var hasAuthorities = true
-  /// What is wrong with the broker's certificate.
+  private var hasAuthorities: Bool = true
+  /// What is wrong with the broker's certificate, if its verification has failed.
   private var verificationFailureReason: String?
-  /// OpenSSL's code for the last failure; 0 means none.
+  /// The result of `ERR_peek_error` after the last failure, which is 0 if OpenSSL has recorded no error.
   private var lastErrorCode: UInt = 0
 
-  /// Loads the files and prepares a handshake.
+  /// Loads the certificates and the key, and prepares a handshake.
   ///
-  /// - Throws: `badFile` when a file that TLS needs is unusable; `tls` when there is no name to verify.
+  /// - Throws: `badFile` if a file that TLS needs is unusable, and `tls` if there is no name to verify.
   init(for address: Address, settings: Address.TLSSettings) throws(AMQPError) {
     self.settings = settings
     serverName = settings.serverName ?? address.host
-    guard let context = unsafe SSL_CTX_new(TLS_client_method()), let session = unsafe SSL_new(context),
-      let written = unsafe BIO_new(BIO_s_mem())
+    guard let context = unsafe SSL_CTX_new(TLS_client_method()), let ssl = unsafe SSL_new(context),
+      let writeBIO = unsafe BIO_new(BIO_s_mem())
     else { throw Self.outOfMemoryError }
-    unsafe (self.context, self.ssl, self.writeBIO) = (context, session, written)
-    unsafe SSL_set0_wbio(session, written)
+    unsafe self.context = context
+    unsafe self.ssl = ssl
+    unsafe self.writeBIO = writeBIO
+    unsafe SSL_set0_wbio(ssl, writeBIO)
     try configure()
   }
 
@@ -50,18 +60,19 @@ final class TLSSession {
   // MARK: Settings
 
   private func configure() throws(AMQPError) {
-    unsafe SSL_set_options(ssl, UInt64(1) << 30)  // SSL_OP_NO_RENEGOTIATION
-    let lowest = Int(TLS1_2_VERSION)
-    if unsafe SSL_ctrl(ssl, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, nil) < lowest {
-      unsafe SSL_ctrl(ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, lowest, nil)
+    unsafe SSL_set_options(ssl, Self.noRenegotiationOption)
+    let minVersion = Int(TLS1_2_VERSION)
+    if unsafe SSL_ctrl(ssl, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, nil) < minVersion {
+      unsafe SSL_ctrl(ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, minVersion, nil)
     }
     unsafe SSL_CTX_ctrl(context, SSL_CTRL_SET_SESS_CACHE_MODE, Int(SSL_SESS_CACHE_OFF), nil)
     unsafe SSL_ctrl(ssl, SSL_CTRL_SET_READ_AHEAD, 1, nil)
     let parameters = unsafe SSL_get0_param(ssl)
-    let name = String(serverName.prefix { $0 != "%" })  // fe80::1%eth0
+    // The zone of a link-local address, as in "fe80::1%eth0", is not part of the address in a certificate.
+    let name = String(serverName.prefix { $0 != "%" })
     let isIPAddress = unsafe X509_VERIFY_PARAM_set1_ip_asc(parameters, name) == 1
     if !isIPAddress {
-      // RFC 6066: SNI must not be an IP address.
+      // SNI is sent only for a name, because RFC 6066 forbids an IP address in it.
       _ = unsafe serverName.withCString {
         unsafe SSL_ctrl(
           ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, Int(TLSEXT_NAMETYPE_host_name),
@@ -72,21 +83,25 @@ final class TLSSession {
     guard settings.verifiesPeer else { return }
     if !isIPAddress {
       unsafe X509_VERIFY_PARAM_set_hostflags(parameters, UInt32(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS))
-      // Without a name OpenSSL would accept any certificate.
-      guard !serverName.isEmpty, unsafe X509_VERIFY_PARAM_set1_host(parameters, serverName, 0) == 1 else {
+      // An empty name is refused, because OpenSSL would then accept a certificate for any host.
+      let isHostSet =
+        if serverName.isEmpty { false } else {
+          unsafe X509_VERIFY_PARAM_set1_host(parameters, serverName, 0) == 1
+        }
+      guard isHostSet else {
         throw AMQPError(
           .tls, operation: "connect",
           detail: "the broker's certificate cannot be verified without a valid host name")
       }
     }
     unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
-    // The context, and with it the callback, does not outlive this object.
+    // The callback need not retain this object, because the context does not outlive it.
     unsafe SSL_CTX_set_cert_verify_callback(
       context,
       { store, owner in
         guard let store = unsafe store, let owner = unsafe owner else { return 0 }
-        return unsafe Unmanaged<TLSSession>.fromOpaque(owner).takeUnretainedValue().verifyCertificate(
-          in: store) ? 1 : 0
+        let session = unsafe Unmanaged<TLSSession>.fromOpaque(owner).takeUnretainedValue()
+        return unsafe session.verifyCertificate(in: store) ? 1 : 0
       }, Unmanaged.passUnretained(self).toOpaque())
     try loadAuthorities()
   }
@@ -110,7 +125,8 @@ final class TLSSession {
       throw AMQPError(
         .badFile, operation: "connect", detail: "'\(certificate)' contains no certificate (PEM)")
     }
-    // Otherwise OpenSSL would ask for a pass phrase at the terminal, which cron does not have.
+    // This callback only records that the key is encrypted. Without it, OpenSSL would ask for a pass phrase at the
+    // terminal, which a cron job does not have.
     unsafe SSL_set_default_passwd_cb(ssl) { _, _, _, wasAsked in
       unsafe wasAsked?.assumingMemoryBound(to: Bool.self).pointee = true
       return 0
@@ -124,11 +140,14 @@ final class TLSSession {
     }
     guard !isLoaded else { return }
     let code = ERR_peek_last_error()
-    let isOthers = ERR_GET_LIB(code) == ERR_LIB_X509 && ERR_GET_REASON(code) == X509_R_KEY_VALUES_MISMATCH
     let reason =
-      isEncrypted
-      ? "is encrypted, and workq cannot ask for the pass phrase; to decrypt it, use 'openssl pkey'"
-      : isOthers ? "is not the key of '\(certificate)'" : "contains no key (PEM)"
+      if isEncrypted {
+        "is encrypted, and workq cannot ask for the pass phrase; to decrypt it, use 'openssl pkey'"
+      } else if ERR_GET_LIB(code) == ERR_LIB_X509 && ERR_GET_REASON(code) == X509_R_KEY_VALUES_MISMATCH {
+        "is not the key of '\(certificate)'"
+      } else {
+        "contains no key (PEM)"
+      }
     throw AMQPError(.badFile, operation: "connect", detail: "'\(key)' \(reason)")
   }
 
@@ -142,8 +161,11 @@ final class TLSSession {
     self.descriptor = descriptor
   }
 
-  /// - Returns: whether the handshake is complete.
-  /// - Throws: `tls` when verification fails on either side; `noBroker`.
+  /// Continues the handshake as far as possible without blocking.
+  ///
+  /// - Returns: Whether the handshake is complete.
+  /// - Throws: `tls` if either side refuses the other, and `noBroker` if the peer does not use TLS, closes the
+  ///   connection or is still silent at `deadline`.
   func continueHandshake(by deadline: Instant) throws(AMQPError) -> Bool {
     switch perform("connect", { unsafe SSL_do_handshake(ssl) }) {
     case .transferred: return true
@@ -151,11 +173,11 @@ final class TLSSession {
     case .wouldBlock:
       throw AMQPError(.noBroker, operation: "connect", detail: "the TLS handshake had no answer in time")
     case .endOfStream, .failed:
-      if let problem = verificationFailureReason {
-        throw AMQPError(.tls, operation: "connect", detail: problem)
+      if let verificationFailureReason {
+        throw AMQPError(.tls, operation: "connect", detail: verificationFailureReason)
       }
-      let end = "the server closed the connection during the TLS handshake"
-      throw handshakeError(operation: "connect") ?? AMQPError(.noBroker, operation: "connect", detail: end)
+      let detail = "the server closed the connection during the TLS handshake"
+      throw handshakeError(operation: "connect") ?? AMQPError(.noBroker, operation: "connect", detail: detail)
     }
   }
 
@@ -165,7 +187,9 @@ final class TLSSession {
 
   // MARK: Bytes
 
-  /// Whether OpenSSL may have bytes that were not read yet: it also counts those of an incomplete record.
+  /// Whether OpenSSL may hold input that `read(into:)` can return without reading the socket.
+  ///
+  /// `SSL_has_pending` alone is not enough, because it also counts the bytes of an incomplete record.
   var hasBufferedInput: Bool { unsafe !awaitsInput && SSL_has_pending(ssl) == 1 }
 
   func read(into buffer: UnsafeMutableRawBufferPointer) -> Transport.IOResult {
@@ -176,7 +200,7 @@ final class TLSSession {
     return result
   }
 
-  /// Encrypts the first of the bytes, once everything that was encrypted before is sent.
+  /// Encrypts and sends a prefix of `bytes`, unless earlier encrypted bytes are still unsent.
   func write(_ bytes: UnsafeRawBufferPointer) -> Transport.IOResult {
     if case .failed(let error) = flush() { return .failed(error) }
     guard !hasBufferedOutput else { return .wouldBlock }
@@ -185,10 +209,7 @@ final class TLSSession {
     }
   }
 
-  /// Several TLS records, so that one send(2) sends them all.
-  private static let maxWriteSize = 65_536
-
-  /// Whether encrypted bytes are not sent yet.
+  /// Whether there are encrypted bytes that the socket has not accepted yet.
   var hasBufferedOutput: Bool { unsafe !unsentCiphertext.isEmpty || BIO_ctrl_pending(writeBIO) > 0 }
 
   /// Sends as many encrypted bytes as the socket accepts, and returns their number.
@@ -218,7 +239,7 @@ final class TLSSession {
     _ = flush()
   }
 
-  /// Runs an OpenSSL function, and sends its output.
+  /// Calls an OpenSSL function that does I/O, sends the output that it has produced, and translates its result.
   private func perform(_ operation: String, _ call: () -> Int32) -> Transport.IOResult {
     ERR_clear_error()
     let count = call()
@@ -226,41 +247,42 @@ final class TLSSession {
     if count <= 0 && reason != SSL_ERROR_WANT_READ && reason != SSL_ERROR_ZERO_RETURN {
       lastErrorCode = ERR_peek_error()
     }
-    // If this fails, what was read still counts, and the next flush fails, too.
+    // An error is ignored here, because the bytes that were read still count, and the next flush fails again.
     _ = flush()
     guard count <= 0 else { return .transferred(Int(count)) }
     switch reason {
     case SSL_ERROR_WANT_READ: return .wouldBlock
     case SSL_ERROR_ZERO_RETURN: return .endOfStream
     default:
-      // An end without close_notify is accepted: the frames tell whether the data is complete.
-      let isEnd = lastErrorCode == 0 || ERR_GET_REASON(lastErrorCode) == SSL_R_UNEXPECTED_EOF_WHILE_READING
-      return isEnd
-        ? .endOfStream
-        : .failed(
-          AMQPError(
-            .connectionLost, operation: operation,
-            detail: "TLS failed: \(Self.reasonText(for: lastErrorCode))"))
+      // The end of the stream is accepted without close_notify, because AMQP's frames show whether the data is
+      // complete.
+      if lastErrorCode == 0 || ERR_GET_REASON(lastErrorCode) == SSL_R_UNEXPECTED_EOF_WHILE_READING {
+        return .endOfStream
+      }
+      let detail = "TLS failed: \(Self.reasonText(for: lastErrorCode))"
+      return .failed(AMQPError(.connectionLost, operation: operation, detail: detail))
     }
   }
 
   // MARK: Reasons
 
-  /// Why the peer refused TLS; nil when the last failure was something else.
+  /// Returns why the handshake has failed, or nil if the last failure was not an error of the TLS protocol.
   func handshakeError(operation: String) -> AMQPError? {
-    let (code, hasCertificate) = (lastErrorCode, settings.certificateFile != nil)
+    let code = lastErrorCode
+    let hasCertificate = settings.certificateFile != nil
     guard code != 0, ERR_GET_LIB(code) == ERR_LIB_SSL else { return nil }
     let text = Self.reasonText(for: code)
     let explanation: String
     switch ERR_GET_REASON(code) {
     case SSL_R_WRONG_VERSION_NUMBER, SSL_R_HTTP_REQUEST, SSL_R_HTTPS_PROXY_REQUEST:
-      // Also a proxy whose broker is not ready.
+      // The kind is transient, because the peer may be a proxy whose broker is not ready yet.
       return AMQPError(.noBroker, operation: operation, detail: "the server there does not use TLS")
     case SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_TLSV1_ALERT_PROTOCOL_VERSION, SSL_R_VERSION_TOO_LOW:
       explanation = "workq supports TLS 1.2 and 1.3, but the broker supports neither"
     case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE where !hasCertificate,
       SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
       explanation = "the broker refused TLS; it may require a client certificate (see --cert and --key)"
+    // Reasons above this offset are alerts that the peer has sent.
     case let reason where reason > SSL_AD_REASON_OFFSET:
       explanation =
         "the broker refused TLS\(hasCertificate ? ", probably the client certificate" : ""): \(text)"
@@ -274,7 +296,7 @@ final class TLSSession {
     unsafe ERR_reason_error_string(code).map { unsafe String(cString: $0) } ?? "error \(code)"
   }
 
-  /// Verifies the broker's certificate: chain, dates, and name.
+  /// Verifies the chain, the dates and the name of the broker's certificate, and records the reason for a failure.
   private func verifyCertificate(in store: OpaquePointer) -> Bool {
     if unsafe X509_verify_cert(store) == 1 { return true }
     verificationFailureReason = unsafe Certificates.verificationFailureReason(

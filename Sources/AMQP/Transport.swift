@@ -1,42 +1,47 @@
 internal import Glibc
 internal import SystemSupport
 
-/// The bytes of a connection, plain or over TLS; it never blocks.
+/// The byte stream of a connection, plain or over TLS, whose methods never block.
 struct Transport: ~Copyable {
   enum IOResult: Equatable {
     /// This many bytes were read or written.
     case transferred(Int)
-    /// The socket is not readable or writable, respectively.
+    /// The socket is not ready, or the connection is not open yet.
     case wouldBlock
     /// The peer has closed the connection.
     case endOfStream
     case failed(AMQPError)
   }
 
-  /// Until the connection is open.
+  /// The attempt to connect, or nil once the connection is open.
   private var dialer: Dialer?
-  /// The connected socket; -1 until `isOpen`, and not used before.
+  /// The connected socket, which is invalid and not used until `isOpen`.
   private var socket: Int32
-  /// The address that has accepted the connection; nil until it is open.
+  /// The address that has accepted the connection, or nil until the connection is open.
   private(set) var endpoint: HostResolver.Endpoint?
   private let tls: TLSSession?
 
-  /// Begins to connect; reads and writes continue this, and return `blocked` until the connection is open.
+  /// Begins to connect.
   ///
-  /// - Throws: `badFile`, `tls`.
+  /// Reads and writes continue the attempt, and return `wouldBlock` until the connection is open.
+  ///
+  /// - Throws: `badFile` or `tls`.
   init(to address: Address, by deadline: Instant) throws(AMQPError) {
-    // An unusable file is reported before a connection is attempted.
+    // TLS is set up first, so that an unusable file is reported before a connection is attempted.
     if let settings = address.tls {
       tls = try TLSSession(for: address, settings: settings)
     } else {
       tls = nil
     }
-    (dialer, socket) = (Dialer(to: address, tls: tls, by: deadline), -1)
+    dialer = Dialer(to: address, tls: tls, by: deadline)
+    socket = -1
   }
 
   /// Takes ownership of a connected non-blocking socket.
   init(descriptor: Int32, tls: TLSSession? = nil) {
-    (dialer, socket, self.tls) = (nil, descriptor, tls)
+    dialer = nil
+    socket = descriptor
+    self.tls = tls
   }
 
   deinit {
@@ -47,30 +52,30 @@ struct Transport: ~Copyable {
 
   var descriptor: Int32? { isOpen ? socket : dialer?.descriptor }
   var isOpen: Bool { dialer == nil }
-  /// Whether it waits until `descriptor` is writable; nil when the connection is open.
-  var dialerNeedsWritable: Bool? { dialer?.needsWritable }
-  /// When to continue, if `descriptor` is not ready before.
+  /// Whether the attempt to connect waits for `descriptor` to become writable.
+  var dialerNeedsWritable: Bool { dialer?.needsWritable == true }
+  /// When the attempt to connect must be continued, even if `descriptor` is not ready.
   var nextDeadline: Instant { dialer?.nextDeadline ?? .never }
 
-  /// Continues to connect; nil when the connection is open.
-  private mutating func dial(_ dialer: Dialer) -> IOResult? {
-    do throws(AMQPError) {
-      guard let peer = try dialer.advance() else { return .wouldBlock }
-      (socket, endpoint, self.dialer) = (peer.socket, peer.endpoint, nil)
-      return nil
-    } catch {
-      return .failed(error)
-    }
+  /// Continues the attempt to connect, and takes over its socket when it has succeeded.
+  private mutating func advance(_ dialer: Dialer) throws(AMQPError) {
+    guard let attempt = try dialer.advance() else { return }
+    socket = attempt.socket
+    endpoint = attempt.endpoint
+    self.dialer = nil
   }
 
-  /// Whether a read may succeed although poll(2) does not show it.
+  /// Whether a read may succeed although poll(2) does not report the socket as readable.
   var hasBufferedInput: Bool { dialer == nil && tls?.hasBufferedInput == true }
 
-  /// Why TLS ended the connection, if the peer gave a reason.
+  /// Returns why TLS has ended the connection, if the peer has given a reason.
   func tlsHandshakeError(operation: String) -> AMQPError? { tls?.handshakeError(operation: operation) }
 
   mutating func read(into buffer: UnsafeMutableRawBufferPointer) -> IOResult {
-    if let dialer, let result = dial(dialer) { return result }
+    if let dialer {
+      do throws(AMQPError) { try advance(dialer) } catch { return .failed(error) }
+      guard isOpen else { return .wouldBlock }
+    }
     if let tls { return unsafe tls.read(into: buffer) }
     while true {
       let count = unsafe recv(socket, buffer.baseAddress, buffer.count, 0)
@@ -88,7 +93,10 @@ struct Transport: ~Copyable {
 
   /// Writes as many bytes as the socket accepts; with `hasMore` the kernel may wait for more before it sends them.
   mutating func write(_ bytes: UnsafeRawBufferPointer, hasMore: Bool) -> IOResult {
-    if let dialer, let result = dial(dialer) { return result }
+    if let dialer {
+      do throws(AMQPError) { try advance(dialer) } catch { return .failed(error) }
+      guard isOpen else { return .wouldBlock }
+    }
     if let tls { return unsafe tls.write(bytes) }
     return unsafe Self.send(bytes, to: socket, hasMore: hasMore)
   }
@@ -96,9 +104,10 @@ struct Transport: ~Copyable {
   /// Whether TLS holds written bytes that are not sent yet; `flush()` sends them.
   var hasBufferedOutput: Bool { dialer == nil && tls?.hasBufferedOutput == true }
 
+  /// Sends as many of the bytes that TLS holds as the socket accepts.
   mutating func flush() -> IOResult { tls?.flush() ?? .transferred(0) }
 
-  /// send(2), without SIGPIPE.
+  /// Calls send(2) with `MSG_NOSIGNAL`, so that a closed connection does not raise SIGPIPE.
   static func send(_ bytes: UnsafeRawBufferPointer, to descriptor: Int32, hasMore: Bool = false) -> IOResult {
     let flags = Int32(MSG_NOSIGNAL | (hasMore ? MSG_MORE : 0))
     while true {
