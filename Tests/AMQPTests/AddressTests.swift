@@ -5,7 +5,7 @@ import Testing
 @testable import AMQP
 
 @Suite(.units) struct AddressTests {
-  /// An expected address: the default for host "h", with changes.
+  /// Returns the default address for the host "h", with the changes that `change` makes.
   private static func address(_ change: (inout Address) -> Void = { _ in }) -> Address {
     var address = Address.localDefault
     address.host = "h"
@@ -19,31 +19,85 @@ import Testing
     ("amqp://h/%2f", address()),
     ("  AMQP://h\n", address()),
     ("amqp://", address { $0.host = "localhost" }),
-    ("amqp:///v", address { ($0.host, $0.vhost) = ("localhost", "v") }),
+    (
+      "amqp:///v",
+      address {
+        $0.host = "localhost"
+        $0.vhost = "v"
+      }
+    ),
     ("amqp://h/a%20b", address { $0.vhost = "a b" }),
     ("amqp://h/K%C3%A4se", address { $0.vhost = "Käse" }),
     ("amqp://h/Käse", address { $0.vhost = "Käse" }),
     ("amqp://h:1", address { $0.port = 1 }),
-    ("amqps://h", address { ($0.port, $0.tls) = (5671, .init()) }),
+    (
+      "amqps://h",
+      address {
+        $0.port = 5671
+        $0.tls = .init()
+      }
+    ),
     ("amqp://[::1]", address { $0.host = "::1" }),
-    ("amqp://[fe80::1]:15672/v", address { ($0.host, $0.port, $0.vhost) = ("fe80::1", 15_672, "v") }),
-    ("amqp://u:p@h", address { ($0.username, $0.password) = ("u", "p") }),
-    ("amqp://u:@h", address { ($0.username, $0.password) = ("u", "") }),
+    (
+      "amqp://[fe80::1]:15672/v",
+      address {
+        $0.host = "fe80::1"
+        $0.port = 15_672
+        $0.vhost = "v"
+      }
+    ),
+    (
+      "amqp://u:p@h",
+      address {
+        $0.username = "u"
+        $0.password = "p"
+      }
+    ),
+    (
+      "amqp://u:@h",
+      address {
+        $0.username = "u"
+        $0.password = ""
+      }
+    ),
     (
       "amqp://u:p@ss:w@h:7/v",
       address {
-        ($0.username, $0.password, $0.port, $0.vhost) = ("u", "p@ss:w", 7, "v")
+        $0.username = "u"
+        $0.password = "p@ss:w"
+        $0.port = 7
+        $0.vhost = "v"
       }
     ),
-    ("amqp://u:a/b,c%40@h", address { ($0.username, $0.password) = ("u", "a/b,c@") }),
+    (
+      "amqp://u:a/b,c%40@h",
+      address {
+        $0.username = "u"
+        $0.password = "a/b,c@"
+      }
+    ),
     (
       "amqp://u:a%3fb@h?heartbeat=1",
-      address { ($0.username, $0.password, $0.heartbeat) = ("u", "a?b", .seconds(1)) }
+      address {
+        $0.username = "u"
+        $0.password = "a?b"
+        $0.heartbeat = .seconds(1)
+      }
     ),
-    ("amqp://u%3a:%25%c3%a9@h", address { ($0.username, $0.password) = ("u:", "%é") }),
+    (
+      "amqp://u%3a:%25%c3%a9@h",
+      address {
+        $0.username = "u:"
+        $0.password = "%é"
+      }
+    ),
     (
       "amqp://h/v?heartbeat=0&connection_timeout=2500",
-      address { ($0.vhost, $0.heartbeat, $0.connectTimeout) = ("v", .zero, .milliseconds(2500)) }
+      address {
+        $0.vhost = "v"
+        $0.heartbeat = .zero
+        $0.connectTimeout = .milliseconds(2500)
+      }
     ),
     (
       "amqp://h?channel_max=0&frame_max=4096&depth=2&password=x&fail_if_no_peer_cert=true",
@@ -56,21 +110,30 @@ import Testing
     ("amqp://h?auth_mechanism=external&auth_mechanism=plain", address()),
     (
       "amqps://h?auth_mechanism=external&auth_mechanism=plain",
-      address { ($0.port, $0.tls, $0.mechanism) = (5671, .init(), .external) }
+      address {
+        $0.port = 5671
+        $0.tls = .init()
+        $0.mechanism = .external
+      }
     ),
     (
       "amqps://h?cacertfile=/c%20a.pem&certfile=c&keyfile=k&verify=verify_none",
       address {
         $0.port = 5671
         var tls = Address.TLSSettings()
-        (tls.caFile, tls.certificateFile, tls.keyFile, tls.verifiesPeer) = ("/c a.pem", "c", "k", false)
+        tls.caFile = "/c a.pem"
+        tls.certificateFile = "c"
+        tls.keyFile = "k"
+        tls.verifiesPeer = false
         $0.tls = tls
       }
     ),
     (
       "amqps://h?server_name_indication=n&verify=verify_peer&auth_mechanism=External",
       address {
-        ($0.port, $0.tls, $0.mechanism) = (5671, .init(), .external)
+        $0.port = 5671
+        $0.tls = .init()
+        $0.mechanism = .external
         $0.tls?.serverName = "n"
       }
     ),
@@ -147,8 +210,7 @@ import Testing
     var random = SeededRandom(seed: 4)
     let fragments = [
       "amqp://", "amqps://", "user:", ":hunter2@", "hunter2", "@", ":", "/", "?", "&", "=", "#", ",", "[",
-      "]",
-      "%", "%2f", "%00", "%c3", "%zz", "h", "5672", "heartbeat=1", "verify=", "\u{1b}", " ", "é", "\n",
+      "]", "%", "%2f", "%00", "%c3", "%zz", "h", "5672", "heartbeat=1", "verify=", "\u{1b}", " ", "é", "\n",
     ]
     var accepted = 0
     for _ in Fuzz.cases(1000) {
@@ -159,7 +221,7 @@ import Testing
       do throws(AMQPError) {
         accepted += try Address.parseList(url).count
       } catch {
-        // After the last "@" this text is not a password.
+        // If "hunter2" occurs after the last "@", it is not a password, and an error may quote it.
         if !(url.split(separator: "@").last ?? "").contains("hunter2") {
           #expect(!error.detail.contains("hunter2"), "\(url)")
         }

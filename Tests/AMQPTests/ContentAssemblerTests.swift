@@ -8,7 +8,7 @@ import Testing
     tag: Delivery.Tag(session: 1, number: 5), isForConsumer: true, isRedelivered: true, exchange: "",
     routingKey: "q")
 
-  private func body(_ assembler: inout ContentAssembler, _ bytes: [UInt8]) throws(AMQPError) -> Event? {
+  private func addBody(_ bytes: [UInt8], to assembler: inout ContentAssembler) throws(AMQPError) -> Event? {
     // Array.withUnsafeBytes() cannot rethrow a typed error.
     let result = bytes.withUnsafeBytes { bytes in
       Result { () throws(AMQPError) in try assembler.addBody(bytes) }
@@ -34,7 +34,7 @@ import Testing
     let tag = Delivery.Tag(session: 1, number: 2)
     try assembler.begin(.init(tag: tag, exchange: "e", routingKey: "k"))
     try expect(assembler.addHeader(bodySize: 1), equals: nil)
-    guard case .getResponse(let task?) = try body(&assembler, [7]) else {
+    guard case .getResponse(let task?) = try addBody([7], to: &assembler) else {
       Issue.record("no task")
       return
     }
@@ -48,8 +48,8 @@ import Testing
     var assembler = ContentAssembler()
     try assembler.begin(.init(returnReason: "NO_ROUTE", exchange: "", routingKey: "q"))
     try expect(assembler.addHeader(bodySize: 5), equals: nil)
-    try expect(body(&assembler, [1, 2]), equals: nil)
-    guard case .returned(let returned, let reason) = try body(&assembler, [3, 4, 5]) else {
+    try expect(addBody([1, 2], to: &assembler), equals: nil)
+    guard case .returned(let returned, let reason) = try addBody([3, 4, 5], to: &assembler) else {
       Issue.record("no return")
       return
     }
@@ -57,31 +57,31 @@ import Testing
     #expect(reason == "NO_ROUTE")
   }
 
-  private func isViolation(_ frame: () throws(AMQPError) -> Void) -> Bool {
-    do throws(AMQPError) { try frame() } catch { return error.kind == .protocolViolation }
+  private func isViolation(_ step: () throws(AMQPError) -> Void) -> Bool {
+    do throws(AMQPError) { try step() } catch { return error.kind == .protocolViolation }
     return false
   }
 
   @Test func `refuses frames out of order, and a body that is longer than its header declares`() throws {
     var idle = ContentAssembler()
     #expect(isViolation { () throws(AMQPError) in _ = try idle.addHeader(bodySize: 1) })
-    #expect(isViolation { () throws(AMQPError) in _ = try body(&idle, [1]) })
-    var announced = ContentAssembler()
-    try announced.begin(deliver)
-    #expect(isViolation { () throws(AMQPError) in _ = try body(&announced, [1]) })
-    #expect(isViolation { () throws(AMQPError) in _ = try announced.begin(deliver) })
-    var receiving = ContentAssembler()
-    try receiving.begin(deliver)
-    try expect(receiving.addHeader(bodySize: 2), equals: nil)
-    #expect(isViolation { () throws(AMQPError) in _ = try receiving.addHeader(bodySize: 2) })
-    #expect(isViolation { () throws(AMQPError) in _ = try receiving.begin(deliver) })
-    #expect(isViolation { () throws(AMQPError) in _ = try body(&receiving, [1, 2, 3]) })
+    #expect(isViolation { () throws(AMQPError) in _ = try addBody([1], to: &idle) })
+    var awaitingHeader = ContentAssembler()
+    try awaitingHeader.begin(deliver)
+    #expect(isViolation { () throws(AMQPError) in _ = try addBody([1], to: &awaitingHeader) })
+    #expect(isViolation { () throws(AMQPError) in _ = try awaitingHeader.begin(deliver) })
+    var awaitingBody = ContentAssembler()
+    try awaitingBody.begin(deliver)
+    try expect(awaitingBody.addHeader(bodySize: 2), equals: nil)
+    #expect(isViolation { () throws(AMQPError) in _ = try awaitingBody.addHeader(bodySize: 2) })
+    #expect(isViolation { () throws(AMQPError) in _ = try awaitingBody.begin(deliver) })
+    #expect(isViolation { () throws(AMQPError) in _ = try addBody([1, 2, 3], to: &awaitingBody) })
   }
 
   @Test func `waits for more of the body when the header declares the maximum size`() throws {
     var assembler = ContentAssembler()
     try assembler.begin(deliver)
     try expect(assembler.addHeader(bodySize: .max), equals: nil)
-    try expect(body(&assembler, [1]), equals: nil)
+    try expect(addBody([1], to: &assembler), equals: nil)
   }
 }

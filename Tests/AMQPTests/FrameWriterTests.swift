@@ -18,10 +18,11 @@ import Testing
     try writer.appendPublish(&method, properties: &properties, body: message.body, on: 1, frameMax: frameMax)
   }
 
-  private func sizedMessage(using random: inout SeededRandom) -> Message {
-    let piece = Self.frameMax - 8
+  /// Returns a random message whose body size is usually at a boundary of the frame size or of copying.
+  private func randomMessage(using random: inout SeededRandom) -> Message {
+    let payload = Self.frameMax - 8
     let sizes = [
-      0, 1, piece - 1, piece, piece + 1, 2 * piece, 3 * piece + 7, 16_383, 16_384, 40_000,
+      0, 1, payload - 1, payload, payload + 1, 2 * payload, 3 * payload + 7, 16_383, 16_384, 40_000,
       .random(in: 0...300, using: &random),
     ]
     let size = sizes[.random(in: sizes.indices, using: &random)]
@@ -42,10 +43,11 @@ import Testing
       let pair = try SocketPair(buffer: 1)
       var transport = Transport(descriptor: pair.takeOne())
       var writer = FrameWriter()
-      var (expected, arrived) = ([UInt8](), [UInt8]())
+      var expected: [UInt8] = []
+      var arrived: [UInt8] = []
       for _ in 0..<40 {
         if Bool.random(using: &random) {
-          let message = sizedMessage(using: &random)
+          let message = randomMessage(using: &random)
           let key = String(repeating: "k", count: .random(in: 0...255, using: &random))
           try append(message, to: &writer, routingKey: key)
           expected += try library.publish(message, exchange: "", routingKey: key)
@@ -95,13 +97,14 @@ import Testing
   }
 
   @Test func `accepts headers that fill a frame exactly, and refuses one more byte`() throws {
-    // 14 bytes for the content header, 4 for the table's length, 1 + 1 + 1 + 4 for name, type and length.
-    for (frameMax, room) in [(4096, 4088 - 14 - 4 - 7), (131_072, 131_064 - 14 - 4 - 7)] {
+    // The payload also holds 14 bytes of content header, 4 bytes for the table's length, and 7 bytes for the header's
+    // name, type and length.
+    for (frameMax, textSize) in [(4096, 4088 - 14 - 4 - 7), (131_072, 131_064 - 14 - 4 - 7)] {
       var message = Message(body: [])
-      message.properties.headers = ["h": .text(String(repeating: "x", count: room))]
+      message.properties.headers = ["h": .text(String(repeating: "x", count: textSize))]
       var writer = FrameWriter()
       try append(message, to: &writer, frameMax: frameMax)
-      message.properties.headers = ["h": .text(String(repeating: "x", count: room + 1))]
+      message.properties.headers = ["h": .text(String(repeating: "x", count: textSize + 1))]
       #expect(throws: AMQPError.self) { try append(message, to: &writer, frameMax: frameMax) }
     }
   }
@@ -113,8 +116,8 @@ import Testing
     var writer = FrameWriter()
     writer.appendHeartbeat()
     for _ in 1...2 {
-      let tookSome = writer.flush(to: &transport)
-      #expect(!tookSome)
+      let result = writer.flush(to: &transport)
+      #expect(result == .stalled)
       #expect(
         writer.failure == AMQPError(.connectionLost, operation: "send to the broker", detail: "Broken pipe"))
       #expect(writer.unsentByteCount == 8)

@@ -6,11 +6,12 @@ import Testing
 
 @testable import AMQP
 
-/// Alone, because the descriptors end the waits of all connections.
+/// These tests run alone, because the descriptors that they install end the waits of all connections.
 @Suite(.alone) struct InterruptionTests {
-  /// It did not end before the grace period, and took all of a processor's time.
+  /// A wait whose deadline is within the grace period must return at that deadline, and not spin until the period is
+  /// over.
   @Test func `a wait ends at its deadline although a signal has ended requests`() throws {
-    // Open in both directions, it is readable as soon as it was written to, as an eventfd(2) is.
+    // A FIFO that is open in both directions becomes readable as soon as it is written to, like an eventfd(2).
     let path = NSTemporaryDirectory() + "workq-interruption-\(UUID().uuidString)"
     try #require(mkfifo(path, 0o600) == 0)
     let request = open(path, O_RDWR)

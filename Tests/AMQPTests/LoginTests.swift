@@ -5,7 +5,7 @@ import Testing
 
 @testable import AMQP
 
-/// Tests the log-in state machine with hand-written broker frames.
+/// Tests the log-in state machine with broker frames that are written out byte by byte.
 @Suite(.units) struct LoginTests {
   private static func short(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + Array(text.utf8) }
   private static func long(_ bytes: [UInt8]) -> [UInt8] { number(UInt32(bytes.count)) + bytes }
@@ -30,8 +30,8 @@ import Testing
   }
   private static let openOK = frame([10, 41], short(""))
 
-  /// Runs a log-in on bytes of a simulated broker.
-  private final class Feed {
+  /// Runs a log-in against the bytes that a test sends in place of a broker.
+  private final class LoginDriver {
     private let pair: SocketPair
     private var transport: Transport
     private var reader = FrameReader()
@@ -42,7 +42,8 @@ import Testing
     {
       pair = try SocketPair()
       transport = Transport(descriptor: pair.takeOne())
-      var (address, options) = (Address(), Connection.Options())
+      var address = Address()
+      var options = Connection.Options()
       options.heartbeat = heartbeat
       address.mechanism = mechanism
       login = Login(to: address, options: options, isPipelined: isPipelined)
@@ -52,9 +53,9 @@ import Testing
     var isDone: Bool { login.isDone }
     var frameMax: Int { login.frameMax }
     var heartbeat: UInt16 { login.heartbeatSeconds }
-    var broker: String { login.serverVersion }
+    var serverVersion: String { login.serverVersion }
 
-    /// The methods sent since the last call, as (class, method), without the protocol header.
+    /// Returns the class and method numbers of the methods that were sent since the last call.
     func sentMethods() -> [[UInt16]] {
       _ = writer.flush(to: &transport)
       var bytes = pair.read()[...]
@@ -77,77 +78,77 @@ import Testing
   }
 
   @Test func `sends start-ok, tune-ok and open at once when pipelined`() throws {
-    let feed = try Feed(isPipelined: true)
-    expect(feed.sentMethods(), equals: [[10, 11], [10, 31], [10, 40]])
-    try feed.receive(Self.start() + Self.tune() + Self.openOK)
-    #expect(feed.isDone)
-    #expect(feed.broker == "RabbitMQ 4.3.6")
-    expect(feed.sentMethods(), equals: [])
+    let driver = try LoginDriver(isPipelined: true)
+    expect(driver.sentMethods(), equals: [[10, 11], [10, 31], [10, 40]])
+    try driver.receive(Self.start() + Self.tune() + Self.openOK)
+    #expect(driver.isDone)
+    #expect(driver.serverVersion == "RabbitMQ 4.3.6")
+    expect(driver.sentMethods(), equals: [])
   }
 
-  /// Such a broker ends the connection, some of them after three seconds.
+  /// A broker with lower limits closes the connection, but some brokers take three seconds to do that.
   @Test(
     arguments: [(9, 131_072, true), (0, 0, true), (1, 131_072, false), (2047, 4096, false)]
       as [(UInt16, UInt32, Bool)])
   func `gives up at once when a broker has lower limits than were sent`(
     channelMax: UInt16, frameMax: UInt32, fits: Bool
   ) throws {
-    let feed = try Feed(isPipelined: true)
-    try feed.receive(Self.start())
-    let refusal = AMQPError(.unavailable, operation: "log in", detail: "the broker has lower limits")
+    let driver = try LoginDriver(isPipelined: true)
+    try driver.receive(Self.start())
+    let limitError = AMQPError(.unavailable, operation: "log in", detail: "the broker has lower limits")
     var error: AMQPError?
     do {
-      try feed.receive(Self.tune(channelMax: channelMax, frameMax: frameMax))
+      try driver.receive(Self.tune(channelMax: channelMax, frameMax: frameMax))
     } catch let caught as AMQPError { error = caught }
-    #expect(error == (fits ? nil : refusal))
+    #expect(error == (fits ? nil : limitError))
   }
 
   @Test func `waits for each broker reply when not pipelined`() throws {
-    let feed = try Feed(isPipelined: false)
-    expect(feed.sentMethods(), equals: [])
-    try feed.receive(Self.start())
-    expect(feed.sentMethods(), equals: [[10, 11]])
-    try feed.receive(Self.tune())
-    expect(feed.sentMethods(), equals: [[10, 31], [10, 40]])
-    #expect(!feed.isDone)
-    try feed.receive(Self.openOK)
-    #expect(feed.isDone)
+    let driver = try LoginDriver(isPipelined: false)
+    expect(driver.sentMethods(), equals: [])
+    try driver.receive(Self.start())
+    expect(driver.sentMethods(), equals: [[10, 11]])
+    try driver.receive(Self.tune())
+    expect(driver.sentMethods(), equals: [[10, 31], [10, 40]])
+    #expect(!driver.isDone)
+    try driver.receive(Self.openOK)
+    #expect(driver.isDone)
   }
 
   @Test(arguments: [(131_072, 131_072), (4096, 4096), (0, 131_072), (1_000_000, 131_072)] as [(UInt32, Int)])
   func `uses the lower frame size; 0 from the broker means no limit`(theirs: UInt32, used: Int) throws {
-    let feed = try Feed(isPipelined: false)
-    try feed.receive(Self.start() + Self.tune(frameMax: theirs))
-    #expect(feed.frameMax == used)
+    let driver = try LoginDriver(isPipelined: false)
+    try driver.receive(Self.start() + Self.tune(frameMax: theirs))
+    #expect(driver.frameMax == used)
   }
 
   @Test(arguments: [(30, 60, 30), (30, 10, 10), (30, 0, 30), (0, 60, 0)] as [(Int, UInt16, UInt16)])
   func `uses the lower heartbeat; 0 from the broker means no limit`(
     ours: Int, theirs: UInt16, used: UInt16
   ) throws {
-    let feed = try Feed(isPipelined: false, heartbeat: .seconds(ours))
-    try feed.receive(Self.start() + Self.tune(heartbeat: theirs))
-    #expect(feed.heartbeat == used)
+    let driver = try LoginDriver(isPipelined: false, heartbeat: .seconds(ours))
+    try driver.receive(Self.start() + Self.tune(heartbeat: theirs))
+    #expect(driver.heartbeat == used)
   }
 
   @Test(arguments: [true, false])
   func `refuses to log in when the broker does not offer the mechanism`(isPipelined: Bool) throws {
-    let feed = try Feed(isPipelined: isPipelined, mechanism: .external)
+    let driver = try LoginDriver(isPipelined: isPipelined, mechanism: .external)
     let expected = AMQPError(
       .accessRefused, operation: "log in", detail: "the broker does not offer the log-in mechanism EXTERNAL")
-    #expect(throws: expected) { try feed.receive(Self.start()) }
+    #expect(throws: expected) { try driver.receive(Self.start()) }
   }
 
   @Test func `refuses a broker that speaks AMQP 0-8`() throws {
-    let feed = try Feed(isPipelined: false)
-    #expect(throws: Login.protocolMismatchError) { try feed.receive(Self.start(version: [8, 0])) }
+    let driver = try LoginDriver(isPipelined: false)
+    #expect(throws: Login.protocolMismatchError) { try driver.receive(Self.start(version: [8, 0])) }
   }
 
   @Test(arguments: [tune(), openOK, start() + start(), start() + openOK])
   func `reports a broker reply that is out of order`(bytes: [UInt8]) throws {
-    let feed = try Feed(isPipelined: false)
+    let driver = try LoginDriver(isPipelined: false)
     let expected = AMQPError(
       .protocolViolation, operation: "log in", detail: "the broker sent an unexpected answer")
-    #expect(throws: expected) { try feed.receive(bytes) }
+    #expect(throws: expected) { try driver.receive(bytes) }
   }
 }

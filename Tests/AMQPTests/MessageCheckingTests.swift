@@ -34,8 +34,8 @@ import Testing
       var pool = MemoryPool()
       var properties = Message.Properties()
       properties[keyPath: path] = Self.long
-      let refusal = #expect(throws: AMQPError.self) { try pool.properties(properties) }
-      #expect(refusal == tooLong)
+      let poolError = #expect(throws: AMQPError.self) { try pool.properties(properties) }
+      #expect(poolError == tooLong)
     }
   }
 
@@ -52,19 +52,19 @@ import Testing
 
   /// The reserved space is 8 KiB or a quarter of the frame, whichever is smaller.
   @Test(arguments: [(131_072, 122_880), (32_768, 24_576), (8192, 6144), (4096, 3072)])
-  func `reserves space in the frame for headers that the broker adds`(frameMax: Int, most: Int) throws {
+  func `reserves space in the frame for headers that the broker adds`(frameMax: Int, maxSize: Int) throws {
     var properties = Message.Properties()
     properties.headers = ["a": .text("")]
-    let empty = try properties.headerFrameSize()
-    properties.headers = ["a": .text(String(repeating: "x", count: most - empty))]
+    let emptySize = try properties.headerFrameSize()
+    properties.headers = ["a": .text(String(repeating: "x", count: maxSize - emptySize))]
     #expect(throws: Never.self) { try properties.checkHeadroom(frameMax: frameMax) }
-    properties.headers = ["a": .text(String(repeating: "x", count: most - empty + 1))]
+    properties.headers = ["a": .text(String(repeating: "x", count: maxSize - emptySize + 1))]
     let error = #expect(throws: AMQPError.self) { try properties.checkHeadroom(frameMax: frameMax) }
     #expect(error?.kind == .tooLarge)
     #expect(
       error?.detail == """
-        the headers have \(most + 1) bytes, but the maximum is \(most): a frame has \(frameMax) bytes, and \
-        the broker needs \(frameMax - most) of them for headers that it adds
+        the headers have \(maxSize + 1) bytes, but the maximum is \(maxSize): a frame has \(frameMax) bytes, and \
+        the broker needs \(frameMax - maxSize) of them for headers that it adds
         """)
   }
 }

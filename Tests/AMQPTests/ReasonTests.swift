@@ -7,7 +7,7 @@ import Testing
 @Suite(.units) struct ReasonTests {
   private static let queue = "queue 'mail' in vhost '/'"
 
-  /// A line for each: the code, the kind of error, and the text.
+  /// Each line has a reply code, the expected kind of error, and the broker's text.
   private static let replies = """
     # Log-in.
     403 accessRefused ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. For details \
@@ -95,13 +95,13 @@ import Testing
     541 unsupported INTERNAL_ERROR - Cannot declare a queue '\(queue)' of type 'quorum' on node 'a@b': the \
     corresponding feature flag is disabled
     # Errors that only close the connection.
-    530 lost NOT_ALLOWED - attempt to reuse consumer tag 'workq'
-    541 lost INTERNAL_ERROR
-    320 lost CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'
-    320 lost CONNECTION_FORCED - vhost '/' is down
+    530 connectionLost NOT_ALLOWED - attempt to reuse consumer tag 'workq'
+    541 connectionLost INTERNAL_ERROR
+    320 connectionLost CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'
+    320 connectionLost CONNECTION_FORCED - vhost '/' is down
     """
 
-  /// A queue's name may contain the text of another error.
+  /// Replies in which the name of a queue or a virtual host contains the text of another error.
   private static let misleading = """
     404 notFound NOT_FOUND - no queue 'home node 'x' has crashed and failed to restart' in vhost '/'
     404 notFound NOT_FOUND - no queue 'x is down' in vhost '/ has crashed and failed to restart
@@ -121,12 +121,12 @@ import Testing
         == AMQPError(error.kind, operation: "test", detail: isMissing ? "there is no such queue" : parts[2]))
   }
 
-  /// RabbitMQ shortens a text to 255 bytes.
+  /// Shortens a text to 255 bytes, as RabbitMQ does.
   private static func shortened(_ text: String) -> String {
     text.utf8.count > 255 ? String(decoding: text.utf8.prefix(252), as: UTF8.self) + "..." : text
   }
 
-  /// One text cannot be told from others without its end.
+  /// The text about a disabled feature flag is left out, because only its end distinguishes it from other texts.
   @Test(
     arguments: replies.split(separator: "\n").filter { $0.contains("'mail'") && !$0.hasSuffix("is disabled") }
   )
@@ -135,8 +135,8 @@ import Testing
   {
     let parts = line.split(separator: " ", maxSplits: 2).map { String($0) }
     let code = try #require(UInt16(parts[0]))
-    let whole = AMQPError(replyCode: code, replyText: parts[2], operation: "test").reason
-    // Behind the name much, little or nothing of the text is left.
+    let unshortenedReason = AMQPError(replyCode: code, replyText: parts[2], operation: "test").reason
+    // These lengths leave much, little or nothing of the text after the name.
     for length in [100, 180, 255] {
       let text = parts[2].replacing("'mail'", with: "'\(String(repeating: "m", count: length))'")
       let error = AMQPError(replyCode: code, replyText: Self.shortened(text), operation: "test")
@@ -144,9 +144,9 @@ import Testing
       let reason = error.reason
       if case .mismatch(let mismatch) = reason {
         #expect(mismatch.property == "durable")
-        #expect(mismatch.currentValue == nil || reason == whole)
+        #expect(mismatch.currentValue == nil || reason == unshortenedReason)
       } else {
-        #expect(reason == whole, "\(text)")
+        #expect(reason == unshortenedReason, "\(text)")
       }
     }
   }
@@ -168,12 +168,12 @@ import Testing
   }
 
   @Test func `a failure to reach any broker of a list is transient when that of one broker is`() throws {
-    let nobody = try Address.parseList("amqp://127.0.0.1:1,amqps://127.0.0.1:1?cacertfile=/nowhere")
+    let addresses = try Address.parseList("amqp://127.0.0.1:1,amqps://127.0.0.1:1?cacertfile=/nowhere")
     let errors = [
       AMQPError(.unreachable, operation: "connect", detail: "no answer"),
       AMQPError(.badFile, operation: "connect", detail: "no such file"),
     ]
-    let error = AMQPError(combining: Array(zip(nobody, errors)).map { (address: $0, error: $1) })
+    let error = AMQPError(combining: Array(zip(addresses, errors)).map { (address: $0, error: $1) })
     #expect(error.kind == .unreachable)
     #expect(error.isTransient)
   }

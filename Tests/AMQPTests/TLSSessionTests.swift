@@ -45,7 +45,8 @@ import Testing
 
     /// Reads `count` bytes, or fewer when the connection ends.
     func read(_ count: Int) -> [UInt8] {
-      var (all, piece) = ([UInt8](), [UInt8](repeating: 0, count: 16_384))
+      var all: [UInt8] = []
+      var piece = [UInt8](repeating: 0, count: 16_384)
       while all.count < count {
         let read = SSL_read(session, &piece, Int32(min(piece.count, count - all.count)))
         guard read > 0 else { break }
@@ -58,8 +59,7 @@ import Testing
     func updateKeys() -> Bool { SSL_key_update(session, SSL_KEY_UPDATE_REQUESTED) == 1 }
     func shutDown() { SSL_shutdown(session) }
     func cut() { shutdown(descriptor, Int32(SHUT_RDWR)) }
-    /// Whether the client has sent close_notify.
-    var hasSeenEnd: Bool { SSL_get_shutdown(session) & SSL_RECEIVED_SHUTDOWN != 0 }
+    var hasReceivedCloseNotify: Bool { SSL_get_shutdown(session) & SSL_RECEIVED_SHUTDOWN != 0 }
     var isResumed: Bool { SSL_session_reused(session) == 1 }
   }
 
@@ -67,7 +67,7 @@ import Testing
   private let directory = NSTemporaryDirectory() + "workq-tls-\(UUID().uuidString)"
 
   init() throws {
-    // For the server: OpenSSL's socket writes raise SIGPIPE.
+    // The server lets OpenSSL write to its socket, which raises SIGPIPE if the client has closed it.
     signal(SIGPIPE, SIG_IGN)
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     let result = try Program("\(TestEnvironment.repository)/Tests/TestSupport/certificates", [directory])
@@ -79,7 +79,7 @@ import Testing
     try? FileManager.default.removeItem(atPath: directory)
   }
 
-  /// Two connected sockets; the client's (`ours`) is non-blocking.
+  /// Returns two connected sockets, of which the client's (`ours`) is non-blocking.
   private func sockets(buffer: Int32? = nil) throws -> (ours: Int32, theirs: Int32) {
     var ends: [Int32] = [-1, -1]
     try #require(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0)
@@ -101,23 +101,24 @@ import Testing
     let tls = try TLSSession(for: Address(), settings: settings)
     try tls.beginHandshake(on: ours)
     while try !tls.continueHandshake(by: .after(.seconds(60))) {
-      wait(for: ours, tls.hasBufferedOutput ? POLLOUT : POLLIN)
+      wait(for: ours, events: tls.hasBufferedOutput ? POLLOUT : POLLIN)
     }
     return Transport(descriptor: ours, tls: tls)
   }
 
-  private func wait(for descriptor: Int32?, _ events: Int32) {
+  private func wait(for descriptor: Int32?, events: Int32) {
     var entry = pollfd(fd: descriptor ?? -1, events: Int16(events), revents: 0)
     poll(&entry, 1, 60_000)
   }
 
   /// Reads at least `count` bytes, or until the connection ends.
   private func read(_ count: Int, from transport: inout Transport, piece: Int = 65_536) -> [UInt8] {
-    var (all, buffer) = ([UInt8](), [UInt8](repeating: 0, count: piece))
+    var all: [UInt8] = []
+    var buffer = [UInt8](repeating: 0, count: piece)
     while all.count < count {
       switch buffer.withUnsafeMutableBytes({ transport.read(into: $0) }) {
       case .transferred(let count): all += buffer[..<count]
-      case .wouldBlock: wait(for: transport.descriptor, POLLIN)
+      case .wouldBlock: wait(for: transport.descriptor, events: POLLIN)
       case .endOfStream, .failed: return all
       }
     }
@@ -140,7 +141,7 @@ import Testing
       _ = writer.flush(to: &transport)
     }
     while !writer.isEmpty || transport.hasBufferedOutput {
-      wait(for: transport.descriptor, POLLOUT)
+      wait(for: transport.descriptor, events: POLLOUT)
       _ = writer.flush(to: &transport)
       try #require(writer.failure == nil)
     }
@@ -164,28 +165,32 @@ import Testing
     nonisolated(unsafe) var received: [UInt8] = []
     var server: Server?
     var transport = try connect(&server, buffer: 1) { server in
-      for _ in 1...10 where server.updateKeys() && server.write(piece) {}
+      for _ in 1...10 {
+        let isUpdateRequested = server.updateKeys()
+        if isUpdateRequested { _ = server.write(piece) }
+      }
       received = server.read(10 * piece.count)
       _ = server.write([1])
     }
     var writer = FrameWriter()
     for _ in 1...10 { writer.append(piece) }
-    var (heard, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 65_536))
-    while heard.count <= 10 * piece.count {
+    var clientInput: [UInt8] = []
+    var buffer = [UInt8](repeating: 0, count: 65_536)
+    while clientInput.count <= 10 * piece.count {
       _ = writer.flush(to: &transport)
       try #require(writer.failure == nil)
       let result = buffer.withUnsafeMutableBytes { transport.read(into: $0) }
       if case .transferred(let count) = result {
-        heard += buffer[..<count]
+        clientInput += buffer[..<count]
         continue
       }
-      try #require(result == .wouldBlock, "after \(heard.count) bytes")
-      let writes = !writer.isEmpty || transport.hasBufferedOutput
-      wait(for: transport.descriptor, writes ? POLLIN | POLLOUT : POLLIN)
+      try #require(result == .wouldBlock, "after \(clientInput.count) bytes")
+      let hasUnsentBytes = !writer.isEmpty || transport.hasBufferedOutput
+      wait(for: transport.descriptor, events: hasUnsentBytes ? POLLIN | POLLOUT : POLLIN)
     }
     #expect(server?.wait() == true)
     #expect(received.count == 10 * piece.count)
-    #expect(heard.dropLast() == (1...10).flatMap { _ in piece }[...])
+    #expect(clientInput.dropLast() == (1...10).flatMap { _ in piece }[...])
   }
 
   @Test(arguments: [true, false]) func `reports EOF with or without close_notify`(isAnnounced: Bool) throws {
@@ -193,7 +198,7 @@ import Testing
     var transport = try connect(&server) { if isAnnounced { $0.shutDown() } else { $0.cut() } }
     #expect(server?.wait() == true)
     var buffer = [UInt8](repeating: 0, count: 100)
-    wait(for: transport.descriptor, POLLIN)
+    wait(for: transport.descriptor, events: POLLIN)
     let result = buffer.withUnsafeMutableBytes { transport.read(into: $0) }
     #expect(result == .endOfStream)
   }
@@ -202,7 +207,7 @@ import Testing
     var server: Server?
     _ = try connect(&server) { _ = $0.read(1) }
     #expect(server?.wait() == true)
-    #expect(server?.hasSeenEnd == true)
+    #expect(server?.hasReceivedCloseNotify == true)
   }
 
   @Test func `a write to a closed connection fails without SIGPIPE`() throws {

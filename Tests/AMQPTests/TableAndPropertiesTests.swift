@@ -5,7 +5,7 @@ import Testing
 
 @testable import AMQP
 
-/// Round trips through the C structures of rabbitmq-c.
+/// Converts tables and properties to the C structures of rabbitmq-c and back.
 @Suite(.units) struct TableAndPropertiesTests {
   @Test func `every field type survives conversion to C and back`() {
     let table: FieldTable = [
@@ -54,14 +54,16 @@ import Testing
 
   @Test func `text that is no UTF-8 is passed on byte for byte`() throws {
     var pool = MemoryPool()
-    let last = Array("\u{10ffe9}".utf8)
+    let escapeCharacter = Array("\u{10ffe9}".utf8)
     let texts = [
-      [0xe9, 1, 0xff], [0x61, 0xf0, 0x9f, 0x98], [UInt8](repeating: 0xfe, count: 255), last, last + [0xff],
+      [0xe9, 1, 0xff], [0x61, 0xf0, 0x9f, 0x98], [UInt8](repeating: 0xfe, count: 255), escapeCharacter,
+      escapeCharacter + [0xff],
     ]
     for bytes in texts + [Array("Käse 🧀".utf8)] {
       let text = pool.bytes(bytes).text
       var properties = Message.Properties()
-      (properties.correlationID, properties.headers) = (text, [text: .boolean(true)])
+      properties.correlationID = text
+      properties.headers = [text: .boolean(true)]
       let sent = try pool.properties(properties)
       #expect(sent.correlation_id.array == bytes)
       #expect(sent.headers.entries[0].key.array == bytes)
