@@ -6,7 +6,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct DelayQueueTests {
-  /// 2026-11-27.
+  /// The week of 27 November 2026.
   private let week = ISOWeek(secondsSince1970: 1_795_737_600)
 
   @Test func `a retry waits in a quorum queue that dead-letters at least once and never expires`() {
@@ -36,7 +36,7 @@ import Testing
     #expect(DelayQueue.delay(of: "q", by: .microseconds(1999), in: week).name == "q.delay.1ms.2026w48")
   }
 
-  @Test func `a classic waiting queue declares its type, and has no arguments of quorum queues`() {
+  @Test func `a classic delay queue declares its type, and has no arguments of quorum queues`() {
     #expect(
       DelayQueue.retry(of: "q", after: .seconds(1)).declaration.asClassic.arguments == [
         "x-message-ttl": .int64(1000), "x-dead-letter-exchange": .text(""),
@@ -52,19 +52,19 @@ import Testing
   func `a delay queue does not expire before the delay of a task published in its week ends`(
     delay: Duration
   ) {
-    let waiting = DelayQueue.delay(of: "q", by: delay, in: week)
-    let arguments = waiting.declaration.arguments
+    let queue = DelayQueue.delay(of: "q", by: delay, in: week)
+    let arguments = queue.declaration.arguments
     #expect(arguments["x-message-ttl"] == .int64(delay.milliseconds))
     guard case .int64(let expires) = arguments["x-expires"] else {
-      #expect(waiting.week == nil)
-      #expect(waiting.name == "q.delay.\(delay.milliseconds)ms")
+      #expect(queue.week == nil)
+      #expect(queue.name == "q.delay.\(delay.milliseconds)ms")
       #expect(delay > .seconds(35 * 86_400))
       return
     }
     let lastPublish = Duration.seconds(7 * 86_400)
     // A publisher's clock may be wrong by weeks.
     #expect(lastPublish + delay + .seconds(50 * 86_400) <= .milliseconds(expires))
-    guard case .int64(let expires) = waiting.declaration.asClassic.arguments["x-expires"] else { return }
+    guard case .int64(let expires) = queue.declaration.asClassic.arguments["x-expires"] else { return }
     #expect(lastPublish + delay + .seconds(7 * 86_400) <= .milliseconds(expires))
   }
 
@@ -112,11 +112,11 @@ import Testing
     ("q.retry", false), ("retry.mails", false), ("q.failed", false), ("q.retry.010ms", false),
     ("q.retry.-1ms", false), ("q.retry.315360000001ms", false), ("q.delay.5ms.2026w54", false),
     ("q.delay.5ms.2026w00", false), ("q.delay.5ms.9999w99", false), ("a..b.delay.5ms.1970w01", true),
-  ]) func `knows the names of waiting queues`(name: String, isWaiting: Bool) {
-    #expect(DelayQueue.isDelayQueueName(name) == isWaiting)
+  ]) func `knows the names of delay queues`(name: String, isDelayQueue: Bool) {
+    #expect(DelayQueue.isDelayQueueName(name) == isDelayQueue)
   }
 
-  @Test func `the name of a waiting queue says all about it`() {
+  @Test func `the name of a delay queue says all about it`() {
     let week = ISOWeek(secondsSince1970: 1_609_718_399)
     for queue in [
       DelayQueue.retry(of: "a.b", after: .seconds(10)), .delay(of: "q", by: .seconds(90), in: week),

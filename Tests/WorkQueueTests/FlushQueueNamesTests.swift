@@ -35,15 +35,15 @@ import Testing
   }
 
   @Test func `tries no other name when the broker has no quorum queues or no room for a queue`() {
-    let refusals = [
+    let errors = [
       AMQPError(replyCode: 540, replyText: "NOT_IMPLEMENTED - quorum queues", operation: ""),
       AMQPError(
         replyCode: 406, replyText: "PRECONDITION_FAILED - cannot declare queue 'x': queue limit is reached",
         operation: ""),
     ]
-    for refusal in refusals {
+    for error in errors {
       var names = FlushQueueNames(workQueue: "mail")
-      expect(names.advance(after: refusal), equals: false)
+      expect(names.advance(after: error), equals: false)
     }
   }
 

@@ -20,7 +20,8 @@ import Testing
   }
 
   @Test func `lists weeks from the latest to the earliest without a gap`() {
-    let (first, last) = (ISOWeek(secondsSince1970: 1_609_718_399), ISOWeek(secondsSince1970: 1_610_323_200))
+    let first = ISOWeek(secondsSince1970: 1_609_718_399)
+    let last = ISOWeek(secondsSince1970: 1_610_323_200)
     let weeks = ISOWeek.weeks(from: first, to: last)
     #expect(weeks.map(\.description) == ["2021w02", "2021w01", "2020w53"])
     #expect(ISOWeek.weeks(from: last, to: last) == [last])

@@ -5,74 +5,76 @@ import Testing
 
 @testable import WorkQueue
 
-/// Which run a task joins that the broker delivers again.
+/// Tests to which orphaned task a redelivery is reattached.
 @Suite(.units) struct LostTasksTests {
   private let queue = TaskQueue("q")
-  private let clock = LoopTimer()
-  private let held: TaskTable
+  private let timer = LoopTimer()
+  private let tasks: TaskTable
 
-  init() { held = TaskTable(timer: clock) }
+  init() { tasks = TaskTable(timer: timer) }
 
   private func delivery(
     _ session: Int, id: String? = "id", time: UInt64? = 1, body: String = "", isRedelivered: Bool = true
   ) -> Delivery {
     var message = Message(body: Array(body.utf8))
-    (message.properties.messageID, message.properties.timestamp) = (id, time)
+    message.properties.messageID = id
+    message.properties.timestamp = time
     return Delivery(message, session: session, isRedelivered: isRedelivered)
   }
 
   private func run(_ delivery: Delivery) -> HeldTask {
-    let job = HeldTask(delivery, from: queue, at: .now)
-    held.add(job)
-    held.move(job, to: .running)
-    return job
+    let task = HeldTask(delivery, from: queue, at: .now)
+    tasks.add(task)
+    tasks.move(task, to: .running)
+    return task
   }
 
   @Test func `one run settles one delivery, and goes on as if nothing had happened`() throws {
-    let job = run(delivery(1))
-    held.orphanTasks(of: queue)
-    let again = delivery(2)
-    let found = try #require(held.orphan(matching: again, from: queue))
-    #expect(found === job)
-    #expect(job.isOrphaned)
-    held.reattach(job, redelivery: again)
-    #expect(!job.isOrphaned)
-    #expect(held.runningCount == 1)
-    #expect(held.orphan(matching: again, from: queue) == nil, "an equal task runs, too")
-    held.settle(job, as: .ack)
-    #expect(queue.pendingAcks.takeAll(oldestUnsettledTag: nil).acks.map(\.tag) == [again.tag])
+    let task = run(delivery(1))
+    tasks.orphanTasks(of: queue)
+    let redelivery = delivery(2)
+    let found = try #require(tasks.orphan(matching: redelivery, from: queue))
+    #expect(found === task)
+    #expect(task.isOrphaned)
+    tasks.reattach(task, redelivery: redelivery)
+    #expect(!task.isOrphaned)
+    #expect(tasks.runningCount == 1)
+    #expect(tasks.orphan(matching: redelivery, from: queue) == nil, "an equal task runs, too")
+    tasks.settle(task, as: .ack)
+    #expect(queue.pendingAcks.takeAll(oldestUnsettledTag: nil).acks.map(\.tag) == [redelivery.tag])
   }
 
-  @Test func `a task of which a command sees a difference does not join`() {
+  @Test func `a task of which a command sees a difference is not reattached`() {
     _ = run(delivery(1, body: "a"))
-    held.orphanTasks(of: queue)
+    tasks.orphanTasks(of: queue)
     let others = [
       delivery(2, body: "b"), delivery(2, id: "other", body: "a"), delivery(2, time: 2, body: "a"),
       delivery(2, body: "a", isRedelivered: false),
     ]
-    for other in others { #expect(held.orphan(matching: other, from: queue) == nil) }
-    #expect(held.orphan(matching: delivery(2, body: "a"), from: TaskQueue("r")) == nil)
-    #expect(held.orphan(matching: delivery(2, body: "a"), from: queue) != nil)
+    for other in others { #expect(tasks.orphan(matching: other, from: queue) == nil) }
+    #expect(tasks.orphan(matching: delivery(2, body: "a"), from: TaskQueue("r")) == nil)
+    #expect(tasks.orphan(matching: delivery(2, body: "a"), from: queue) != nil)
   }
 
-  @Test func `a task without an id joins the only equal run, while that goes on`() {
+  @Test func `a task without an id is reattached to the only equal task, while that task runs`() {
     let first = run(delivery(1, id: nil))
-    held.orphanTasks(of: queue)
-    let again = delivery(2, id: nil)
-    #expect(held.orphan(matching: again, from: queue) === first)
+    tasks.orphanTasks(of: queue)
+    let redelivery = delivery(2, id: nil)
+    #expect(tasks.orphan(matching: redelivery, from: queue) === first)
     let second = run(delivery(2, id: nil))
-    held.orphanTasks(of: queue)
-    #expect(held.orphan(matching: again, from: queue) == nil, "which one is not known")
-    held.settle(second, as: .nackRequeue)
-    held.awaitRedelivery(of: first, plan: .settle(.ack, as: .done))
-    #expect(held.orphan(matching: again, from: queue) == nil, "it could be a newer task that says the same")
+    tasks.orphanTasks(of: queue)
+    #expect(tasks.orphan(matching: redelivery, from: queue) == nil, "which one is not known")
+    tasks.settle(second, as: .nackRequeue)
+    tasks.awaitRedelivery(of: first, plan: .settle(.ack, as: .done))
+    #expect(
+      tasks.orphan(matching: redelivery, from: queue) == nil, "it could be a newer task that says the same")
   }
 
   @Test func `only runs are remembered`() {
-    held.add(HeldTask(delivery(1), from: queue, at: .now))
+    tasks.add(HeldTask(delivery(1), from: queue, at: .now))
     _ = run(delivery(1))
-    held.orphanTasks(of: queue)
+    tasks.orphanTasks(of: queue)
     #expect(queue.orphanCount == 1)
-    #expect(held.prefetchedCount == 0)
+    #expect(tasks.prefetchedCount == 0)
   }
 }

@@ -6,15 +6,15 @@ import Testing
 @testable import AMQP
 @testable import WorkQueue
 
-/// The outbox at a broker that answers each message as its number says, and cuts the connection at random.
+/// Tests an outbox against fake brokers that nack, return, block and disconnect.
 @Suite(.units) struct OutboxTests {
   @Test(arguments: 0..<UInt64(Fuzz.count(4)))
   func `every message has one reply, its own, and arrives in order`(seed: UInt64) throws {
     let count = 200
-    let moods = MoodyBroker(seed: seed)
-    let broker = try FakeBroker { moods.serve($0) }
+    let unreliableBroker = UnreliableBroker(seed: seed)
+    let broker = try FakeBroker { unreliableBroker.serve($0) }
     defer { broker.stop() }
-    // After a lost connection, another broker is tried at once.
+    // With many addresses, a lost connection is followed by a fail-over at once, without a back-off delay.
     let addresses = (1...99).map { number in
       var address = broker.address
       address.vhost = "\(number)"
@@ -24,21 +24,22 @@ import Testing
     options.usesConfirms = seed % 4 != 3
     options.missingQueuePolicy = .create
     var outbox = Outbox<PublishTask>(options) { _ in }
-    var (next, replies) = (0, [Int: [AMQPError.Kind?]]())
-    while replies.count < count {
+    var nextNumber = 0
+    var results: [Int: [AMQPError.Kind?]] = [:]
+    while results.count < count {
       do throws(AMQPError) {
         try outbox.connector.connect()
         try outbox.flush()
-        while outbox.hasRoom, next < count {
-          let message = Message(body: Array("\(next)".utf8))
-          next += 1
-          outbox.add(PublishTask(number: next - 1, envelope: Envelope(message, routingKey: "q")))
+        while outbox.hasRoom, nextNumber < count {
+          let message = Message(body: Array("\(nextNumber)".utf8))
+          outbox.add(PublishTask(number: nextNumber, envelope: Envelope(message, routingKey: "q")))
+          nextNumber += 1
           try outbox.flush()
         }
         while let (task, error) = try outbox.nextResult() {
-          replies[task.number, default: []].append(error?.kind)
+          results[task.number, default: []].append(error?.kind)
         }
-        if replies.count < count {
+        if results.count < count {
           var loop = EventLoop()
           loop.watch(outbox.connector.connection)
           loop.wait(until: outbox.nextDeadline)
@@ -47,21 +48,21 @@ import Testing
         _ = outbox.handleDisconnect(error)
       }
     }
-    let left = outbox.pendingCount
-    #expect(left == 0)
+    let pendingCount = outbox.pendingCount
+    #expect(pendingCount == 0)
     for number in 0..<count {
       let expected: AMQPError.Kind? =
-        switch MoodyBroker.Answer(number) {
+        switch UnreliableBroker.Response(number) {
         case .ack: nil
         case .nack where options.usesConfirms: .unavailable
-        case .nack: nil  // nobody hears of it
-        case .back: .unroutable
-        case .close: .invalidMessage
+        case .nack: nil  // Without confirms, the broker sends no nack.
+        case .returned: .unroutable
+        case .channelClose: .invalidMessage
         }
-      #expect(replies[number] == [expected], "message \(number)")
+      #expect(results[number] == [expected], "message \(number)")
     }
-    let arrived = moods.arrived
-    #expect(arrived == (0..<count).filter { MoodyBroker.Answer($0) == .ack })
+    let arrived = unreliableBroker.arrived
+    #expect(arrived == (0..<count).filter { UnreliableBroker.Response($0) == .ack })
   }
 
   @Test func `retries begin again after each outage, also when nothing was sent`() throws {
@@ -76,39 +77,41 @@ import Testing
       try outbox.connector.connect()
       while !outbox.connector.isOpen { _ = try outbox.nextResult() }
       let delay = outbox.handleDisconnect(AMQPError(.connectionLost, operation: "read", detail: "cut"))
-      // The third attempt in a row would wait for a second at least.
+      // The third attempt in a row would wait for at least a second if the back-off continued.
       try #expect(#require(delay) <= .milliseconds(500))
     }
   }
 
-  /// It has no leader for a moment.
+  /// A new quorum queue has no leader for a moment.
   @Test func `a quorum queue that another program has just created may decline the first tasks`() throws {
-    let replies: [UInt16] = [120, 80, 120]
+    // These are the method ids of `basic.nack`, `basic.ack` and `basic.nack`.
+    let confirmMethods: [UInt16] = [120, 80, 120]
     let broker = try FakeBroker { client in
       var count = 0
       while let frame = client.read() {
         if frame.method == [20, 10] { client.send(frame.channel, [20, 11], long("")) }
         if frame.method == [20, 40] { client.send(frame.channel, [20, 41]) }
         guard frame.type == 3 else { continue }
-        // Each on a channel of its own, or after the first.
-        client.send(frame.channel, [60, replies[count]], number(UInt64(max(1, count))) + [0])
+        // The first nack makes the outbox use a new channel, so the tags are 1, 1 and 2.
+        client.send(frame.channel, [60, confirmMethods[count]], number(UInt64(max(1, count))) + [0])
         count += 1
       }
     }
     defer { broker.stop() }
     var options = OutboxOptions(
       brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
-    (options.retryTimeout, options.leaderElectionTimeout) = (.zero, .seconds(10))
+    options.retryTimeout = .zero
+    options.leaderElectionTimeout = .seconds(10)
     var outbox = Outbox<PublishTask>(options) { _ in }
     outbox.add(PublishTask(number: 1, envelope: Envelope(Message(body: [1]), routingKey: "q")))
-    let first = try reply(from: &outbox)
-    try #expect(outbox.scheduleRetry(of: first.parcel, after: #require(first.error)) != nil)
-    let again = try reply(from: &outbox)
-    #expect(again.error == nil)
+    let first = try waitForResult(from: &outbox)
+    try #expect(outbox.scheduleRetry(of: first.publish, after: #require(first.error)) != nil)
+    let retry = try waitForResult(from: &outbox)
+    #expect(retry.error == nil)
     outbox.add(PublishTask(number: 2, envelope: Envelope(Message(body: [2]), routingKey: "q")))
-    let second = try reply(from: &outbox)
+    let second = try waitForResult(from: &outbox)
     #expect(second.error?.kind == .unavailable)
-    try #expect(outbox.scheduleRetry(of: second.parcel, after: #require(second.error)) == nil)
+    try #expect(outbox.scheduleRetry(of: second.publish, after: #require(second.error)) == nil)
   }
 
   @Test func `copies need no turn when their connection is lost and none waits`() {
@@ -134,11 +137,11 @@ import Testing
     for item in items { outbox.add(item) }
     for item in items.dropLast() { item.isNeeded = false }
     try outbox.flush()
-    let left = outbox.pendingCount
-    #expect(left == 1)
+    let pendingCount = outbox.pendingCount
+    #expect(pendingCount == 1)
   }
 
-  /// Otherwise each copy of a failed task would be in its queue twice after a long alarm.
+  /// Without this, each copy of a failed task would be in its queue twice after a long alarm.
   @Test func `the time for a confirm begins again when the broker does not block publishers any more`() throws
   {
     let broker = try FakeBroker { client in
@@ -155,17 +158,20 @@ import Testing
     defer { broker.stop() }
     var options = OutboxOptions(
       brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
-    (options.isRepublishing, options.confirmTimeout) = (true, .seconds(1))
+    options.isRepublishing = true
+    options.confirmTimeout = .seconds(1)
     var outbox = Outbox<PublishTask>(options) { _ in }
     outbox.add(PublishTask(number: 1, envelope: Envelope(Message(body: [1]), routingKey: "q")))
-    let settled = try reply(from: &outbox)
-    #expect(settled.error == nil)
+    let result = try waitForResult(from: &outbox)
+    #expect(result.error == nil)
   }
 
-  private func reply(from outbox: inout Outbox<PublishTask>) throws -> Outbox<PublishTask>.PublishResult {
+  private func waitForResult(
+    from outbox: inout Outbox<PublishTask>
+  ) throws -> Outbox<PublishTask>.PublishResult {
     while true {
       try outbox.flush()
-      if let settled = try outbox.nextResult() { return settled }
+      if let result = try outbox.nextResult() { return result }
       var loop = EventLoop()
       loop.watch(outbox.connector.connection)
       loop.wait(until: outbox.nextDeadline)
@@ -173,16 +179,16 @@ import Testing
   }
 }
 
-/// A broker that knows no more of AMQP than a publisher needs.
+/// A broker that responds to each message according to its number, and cuts the connection at random.
 ///
-/// As in RabbitMQ, messages wait in their channel's mailbox while another channel declares their queue, which is missing at
-/// first.
-private final class MoodyBroker: @unchecked Sendable {
-  enum Answer: Equatable {
-    case ack, nack, back, close
+/// As in RabbitMQ, messages wait in their channel's mailbox while another channel declares their queue, which is
+/// missing at first.
+private final class UnreliableBroker: @unchecked Sendable {
+  enum Response: Equatable {
+    case ack, nack, returned, channelClose
 
     init(_ number: Int) {
-      self = [3: .nack, 11: .back, 17: .close][number % 29] ?? .ack
+      self = [3: .nack, 11: .returned, 17: .channelClose][number % 29] ?? .ack
     }
   }
 
@@ -196,14 +202,19 @@ private final class MoodyBroker: @unchecked Sendable {
 
   init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-  /// Answers until the connection ends, or is cut.
+  /// Responds to a client until the connection ends or is cut.
   func serve(_ client: FakeBroker.Client) {
-    struct Session { var (tag, isClosed, confirms) = (UInt64(0), false, false) }
-    var (sessions, header) = ([UInt16: Session](), [UInt8]())
+    struct Session {
+      var tag: UInt64 = 0
+      var isClosed = false
+      var confirms = false
+    }
+    var sessions: [UInt16: Session] = [:]
+    var header: [UInt8] = []
 
     /// Handles a frame that waited in its channel's mailbox.
     ///
-    /// - Returns: false when the connection is cut.
+    /// - Returns: Whether the connection stays open.
     func handle(_ frame: FakeBroker.Frame) -> Bool {
       // A channel can be opened again.
       if frame.method == [20, 10] { sessions[frame.channel] = Session() }
@@ -218,22 +229,21 @@ private final class MoodyBroker: @unchecked Sendable {
       case (3, _) where !session.isClosed:
         session.tag += 1
         let message = Int(String(decoding: frame.payload, as: UTF8.self)) ?? -1
-        // Before or after the answer.
-        let (isCutBefore, isCutAfter) = lock.withLock {
-          (Int.random(in: 0..<150, using: &random) == 0, Int.random(in: 0..<150, using: &random) == 0)
-        }
+        // The connection may be cut before or after the response.
+        let isCutBefore = lock.withLock { Int.random(in: 0..<150, using: &random) == 0 }
+        let isCutAfter = lock.withLock { Int.random(in: 0..<150, using: &random) == 0 }
         if isCutBefore { return false }
-        switch isQueueMissing ? .back : Answer(message) {
+        switch isQueueMissing ? .returned : Response(message) {
         case .ack:
           lock.withLock { if !order.contains(message) { order.append(message) } }
           if session.confirms { client.send(frame.channel, [60, 80], number(session.tag) + [0]) }
         case .nack: if session.confirms { client.send(frame.channel, [60, 120], number(session.tag) + [0]) }
-        case .back:
+        case .returned:
           client.send(frame.channel, [60, 50], number(UInt16(312)) + text("NO_ROUTE") + text("") + text("q"))
           client.send(frame.channel, type: 2, header)
           client.send(frame.channel, type: 3, frame.payload)
           if session.confirms { client.send(frame.channel, [60, 80], number(session.tag) + [0]) }
-        case .close:
+        case .channelClose:
           session.isClosed = true
           let reason = number(UInt16(406)) + text("PRECONDITION_FAILED - no")
           client.send(frame.channel, [20, 40], reason + number(UInt16(60)) + number(UInt16(40)))
@@ -247,7 +257,8 @@ private final class MoodyBroker: @unchecked Sendable {
     var mailbox: [FakeBroker.Frame] = []
     while true {
       while !mailbox.isEmpty, mailbox.count > 60 || !client.hasInput {
-        guard handle(mailbox.removeFirst()) else { return }
+        let staysOpen = handle(mailbox.removeFirst())
+        guard staysOpen else { return }
       }
       guard let frame = client.read() else { return }
       guard frame.method == [50, 10] else {

@@ -5,8 +5,8 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct QueueSetupTests {
-  private let waiting = DelayQueue.retry(of: "q", after: .seconds(10))
-  private var target: QueueSetup.Target { .delayQueue(waiting) }
+  private let retryQueue = DelayQueue.retry(of: "q", after: .seconds(10))
+  private var target: QueueSetup.Target { .delayQueue(retryQueue) }
 
   private func error(_ kind: AMQPError.Kind, _ detail: String = "") -> AMQPError {
     AMQPError(kind, operation: "declare", detail: detail)
@@ -21,67 +21,72 @@ import Testing
     )
   }
 
-  /// Answers the questions about a target in turn; nil means yes.
-  private func ask(
-    _ target: QueueSetup.Target, _ answers: [AMQPError?], _ queues: inout KnownQueues,
-    on broker: String = "RabbitMQ 4.0.5"
-  ) throws -> (questions: [QueueRequest], events: [QueueSetupEvent]) {
-    var (questions, events) = ([QueueRequest](), [QueueSetupEvent]())
+  /// Runs the setup of a target with these responses, of which nil means success.
+  private func setUp(
+    _ target: QueueSetup.Target, _ responses: [AMQPError?], _ queues: inout KnownQueues,
+    on serverVersion: String = "RabbitMQ 4.0.5"
+  ) throws -> (requests: [QueueRequest], events: [QueueSetupEvent]) {
+    var requests: [QueueRequest] = []
+    var events: [QueueSetupEvent] = []
     queues.report = { events.append($0) }
-    queues.beginSetup(of: target, serverVersion: broker)
-    for answer in answers {
-      questions.append(try #require(queues.pendingRequest))
-      queues.handleResponse(error: answer)
+    queues.beginSetup(of: target, serverVersion: serverVersion)
+    for response in responses {
+      requests.append(try #require(queues.pendingRequest))
+      queues.handleResponse(error: response)
     }
     #expect(queues.pendingRequest == nil)
-    return (questions, events)
+    return (requests, events)
   }
 
-  @Test func `uses an existing waiting queue that is quorum, classic, or expires at another time`() throws {
-    for answers in [[nil], [mismatch("x-expires")], [mismatch("x-queue-type"), nil]] {
+  @Test func `uses an existing delay queue that is quorum, classic, or expires at another time`() throws {
+    for responses in [[nil], [mismatch("x-expires")], [mismatch("x-queue-type"), nil]] {
       var queues = KnownQueues()
-      let made = try ask(target, [nil] + answers, &queues)
-      let forms = [waiting.declaration, waiting.declaration.asClassic].map { QueueRequest.declare($0) }
-      #expect(made.questions == [.declarePassive(waiting.name)] + forms.prefix(answers.count))
-      #expect(made.events == [])
+      let setup = try setUp(target, [nil] + responses, &queues)
+      let declares = [retryQueue.declaration, retryQueue.declaration.asClassic].map {
+        QueueRequest.declare($0)
+      }
+      #expect(setup.requests == [.declarePassive(retryQueue.name)] + declares.prefix(responses.count))
+      #expect(setup.events == [])
       #expect(queues.cachedResult(for: target) == .success("q.retry.10000ms"))
     }
   }
 
-  @Test func `refuses an existing waiting queue that would not return its tasks`() throws {
+  @Test func `refuses an existing delay queue that would not dead-letter its tasks in time`() throws {
     var queues = KnownQueues()
-    let refusal = mismatch("x-message-ttl")
-    _ = try ask(target, [nil, refusal, refusal], &queues)
-    #expect(queues.cachedResult(for: target) == .failure(refusal))
+    let mismatchError = mismatch("x-message-ttl")
+    _ = try setUp(target, [nil, mismatchError, mismatchError], &queues)
+    #expect(queues.cachedResult(for: target) == .failure(mismatchError))
   }
 
   @Test func `declares a classic queue when the broker refuses a quorum queue, and says so once`() throws {
     var queues = KnownQueues()
-    let first = try ask(target, [missing, error(.unsupported, "no such type"), nil], &queues)
+    let first = try setUp(target, [missing, error(.unsupported, "no such type"), nil], &queues)
     #expect(
-      first.questions.dropFirst() == [.declare(waiting.declaration), .declare(waiting.declaration.asClassic)])
+      first.requests.dropFirst() == [
+        .declare(retryQueue.declaration), .declare(retryQueue.declaration.asClassic),
+      ])
     #expect(first.events == [.fellBackToClassic(queue: "q.retry.10000ms", reason: "no such type")])
     let other = DelayQueue.retry(of: "q", after: .seconds(20))
-    let second = try ask(.delayQueue(other), [missing, error(.unsupported, "no such type"), nil], &queues)
-    #expect(second.questions.last == .declare(other.declaration.asClassic))
+    let second = try setUp(.delayQueue(other), [missing, error(.unsupported, "no such type"), nil], &queues)
+    #expect(second.requests.last == .declare(other.declaration.asClassic))
     #expect(second.events == [])
   }
 
   @Test func `reports once that a broker other than RabbitMQ may ignore the queue's type`() throws {
     var queues = KnownQueues()
-    let events = try ask(target, [missing, nil], &queues, on: "LavinMQ 2.4.0").events
+    let events = try setUp(target, [missing, nil], &queues, on: "LavinMQ 2.4.0").events
     #expect(events == [.mayIgnoreQuorumArguments(queue: "q.retry.10000ms", serverVersion: "LavinMQ 2.4.0")])
     queues.forgetAll()
-    try expect(ask(target, [nil, nil], &queues, on: "LavinMQ 2.4.0").events, equals: [])
+    try expect(setUp(target, [nil, nil], &queues, on: "LavinMQ 2.4.0").events, equals: [])
   }
 
   @Test func `uses the queue name of version 1 when the user lacks permission for the new name`() throws {
-    for answers in [[error(.accessRefused, "no")], [missing, error(.accessRefused, "no")]] {
+    for responses in [[error(.accessRefused, "no")], [missing, error(.accessRefused, "no")]] {
       var queues = KnownQueues()
-      let made = try ask(target, answers + [missing, nil], &queues)
-      #expect(made.questions.last == .declare(waiting.legacyDeclaration))
+      let setup = try setUp(target, responses + [missing, nil], &queues)
+      #expect(setup.requests.last == .declare(retryQueue.legacyDeclaration))
       #expect(
-        made.events == [
+        setup.events == [
           .fellBackToLegacyName(queue: "q.retry.10000ms", legacyName: "q.retry.10000", reason: "no")
         ])
       #expect(queues.cachedResult(for: target) == .success("q.retry.10000"))
@@ -90,24 +95,25 @@ import Testing
 
   @Test func `reports the first refusal when the broker refuses both queue names`() throws {
     var queues = KnownQueues()
-    _ = try ask(target, [error(.accessRefused, "first"), missing, error(.accessRefused, "second")], &queues)
+    _ = try setUp(
+      target, [error(.accessRefused, "first"), missing, error(.accessRefused, "second")], &queues)
     #expect(queues.cachedResult(for: target) == .failure(error(.accessRefused, "first")))
   }
 
   @Test func `declares a quorum queue again when the first attempt failed with a temporary error`() throws {
     var queues = KnownQueues()
-    _ = try ask(target, [missing, error(.unavailable)], &queues)
+    _ = try setUp(target, [missing, error(.unavailable)], &queues)
     #expect(queues.cachedResult(for: target) == .failure(error(.unavailable)))
-    let made = try ask(target, [missing, nil], &queues)
-    #expect(made.questions[1] == .declare(waiting.declaration))
+    let setup = try setUp(target, [missing, nil], &queues)
+    #expect(setup.requests[1] == .declare(retryQueue.declaration))
   }
 
   @Test func `uses an existing failed queue as it is and declares a missing one`() throws {
     var queues = KnownQueues()
-    try expect(ask(.failedQueue("f"), [nil], &queues).questions, equals: [.declarePassive("f")])
-    let made = try ask(.failedQueue("g.failed"), [missing, nil], &queues)
+    try expect(setUp(.failedQueue("f"), [nil], &queues).requests, equals: [.declarePassive("f")])
+    let setup = try setUp(.failedQueue("g.failed"), [missing, nil], &queues)
     #expect(
-      made.questions[1]
+      setup.requests[1]
         == .declare(QueueSetup.failedQueueDeclaration("g.failed", version: BrokerVersion(major: 4, minor: 0)))
     )
     #expect(queues.cachedResult(for: .failedQueue("g.failed")) == .success("g.failed"))
@@ -115,7 +121,7 @@ import Testing
 
   @Test func `a queue for tasks is new exactly if it was missing`() throws {
     let forbidden = error(.accessRefused)
-    let cases: [(QueueSetup.Target, answers: [AMQPError?], isNew: Bool)] = [
+    let cases: [(QueueSetup.Target, responses: [AMQPError?], isNew: Bool)] = [
       (.queue("q"), [nil], false), (.queue("q"), [missing, nil], true),
       (.queue("q"), [missing, mismatch("x-queue-type")], true),
       (.failedQueue("f"), [nil], false), (.failedQueue("f"), [missing, nil], true),
@@ -123,19 +129,19 @@ import Testing
       (target, [missing, error(.unsupported), nil], true),
       (target, [forbidden, nil, nil], false), (target, [forbidden, missing, nil], true),
     ]
-    for (target, answers, isNew) in cases {
+    for (target, responses, isNew) in cases {
       var queues = KnownQueues()
       queues.beginSetup(of: target, serverVersion: "RabbitMQ 4.0.5")
-      let found = answers.compactMap { queues.handleResponse(error: $0) }
-      #expect(found.map(\.isNew) == [isNew], "\(target), \(answers)")
+      let found = responses.compactMap { queues.handleResponse(error: $0) }
+      #expect(found.map(\.isNew) == [isNew], "\(target), \(responses)")
     }
   }
 
   @Test func `uses a queue that another program has declared at the same time`() throws {
-    let refusal = mismatch("x-expires")
+    let mismatchError = mismatch("x-expires")
     for target in [target, .failedQueue("f")] {
       var queues = KnownQueues()
-      _ = try ask(target, [missing, refusal], &queues)
+      _ = try setUp(target, [missing, mismatchError], &queues)
       #expect(throws: Never.self) { try queues.cachedResult(for: target)?.get() }
       #expect(queues.cachedResult(for: target) != nil)
     }
@@ -143,9 +149,9 @@ import Testing
 
   @Test func `uses a queue that has other properties, and does not create one that must exist`() throws {
     var queues = KnownQueues()
-    _ = try ask(.queue("q"), [missing, error(.preconditionFailed)], &queues)
+    _ = try setUp(.queue("q"), [missing, error(.preconditionFailed)], &queues)
     #expect(queues.cachedResult(for: .queue("q")) == .success("q"))
-    try expect(ask(.existing("r"), [missing], &queues).questions, equals: [.declarePassive("r")])
+    try expect(setUp(.existing("r"), [missing], &queues).requests, equals: [.declarePassive("r")])
     guard case .failure(let error) = queues.cachedResult(for: .existing("r")) else { throw missing }
     #expect(error.kind == .notFound)
     #expect(error.detail == "queue 'r' does not exist")

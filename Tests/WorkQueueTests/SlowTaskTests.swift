@@ -6,8 +6,9 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct SlowTaskTests {
-  /// It comes in one piece, and what the broker owes us comes behind it.
-  @Test func `an answer is not late while a large task arrives`() throws {
+  /// The frames of a delivery are not interleaved with others, so the `basic.cancel-ok` can only follow the last of
+  /// them.
+  @Test func `a response is not late while a large task arrives`() throws {
     let broker = try FakeBroker { client in
       while let frame = client.read() {
         switch frame.method {
@@ -34,12 +35,12 @@ import Testing
     let connection = try Connection.open(to: broker.address, options: options)
     try connection.consume(queue: "q", consumerTag: "c", prefetch: 1, manualAck: true)
     try connection.cancel(consumerTag: "c")
-    var bodies: [Int] = []
+    var bodySizes: [Int] = []
     while true {
       let event = try connection.nextEvent(within: .seconds(60))
-      if case .delivered(let task) = event { bodies.append(task.message.body.count) }
+      if case .delivered(let task) = event { bodySizes.append(task.message.body.count) }
       if case .consumerCancelled = event { break }
     }
-    #expect(bodies == [20])
+    #expect(bodySizes == [20])
   }
 }

@@ -5,7 +5,7 @@ import Testing
 @testable import AMQP
 @testable import WorkQueue
 
-/// An outbox with messages for five queues, of which only one works as it should.
+/// Tests an outbox with messages for five queues, of which only one works as it should.
 @Suite(.units) struct UnusableQueueTests {
   private enum Queue: String, CaseIterable { case healthy, full, missing, silent, forbidden }
 
@@ -14,11 +14,12 @@ import Testing
     let number: Int
 
     init(_ number: Int, to queue: Queue) {
-      (to, self.number) = (queue, number)
+      to = queue
+      self.number = number
       let message = Message(body: Array("\(queue.rawValue) \(number)".utf8))
-      // Only the queue of this one is asked for before.
-      let needs: QueueSetup.Target? = queue == .forbidden ? .queue(queue.rawValue) : nil
-      super.init(Envelope(message, routingKey: queue.rawValue), requiredQueue: needs)
+      // Only the forbidden queue is set up before its messages are sent.
+      let requiredQueue: QueueSetup.Target? = queue == .forbidden ? .queue(queue.rawValue) : nil
+      super.init(Envelope(message, routingKey: queue.rawValue), requiredQueue: requiredQueue)
     }
   }
 
@@ -29,31 +30,35 @@ import Testing
     defer { broker.stop() }
     var options = OutboxOptions(
       brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
-    (options.missingQueuePolicy, options.allowsMultipleExchanges) = (.resendIfExists, true)
-    (options.confirmTimeout, options.retryTimeout) = (.seconds(2), .seconds(3))
+    options.missingQueuePolicy = .resendIfExists
+    options.allowsMultipleExchanges = true
+    options.confirmTimeout = .seconds(2)
+    options.retryTimeout = .seconds(3)
     var outbox = Outbox<Item>(options) { _ in }
-    // The silent queue alone would fill the window.
-    var rest = (0..<50).flatMap { round in
+    // The messages for the silent queue alone are enough to fill a confirm window.
+    var unsent = (0..<50).flatMap { round in
       all.flatMap { queue in
         (0..<(queue == .silent ? 22 : 1)).map { Item(100 * round + $0, to: queue) }
       }
     }[...]
-    var replies: [Queue: [Int: [AMQPError.Kind?]]] = [:]
-    let count = rest.count
-    while replies.values.reduce(0, { $0 + $1.count }) < count {
+    var results: [Queue: [Int: [AMQPError.Kind?]]] = [:]
+    let count = unsent.count
+    while results.values.reduce(0, { $0 + $1.count }) < count {
       try outbox.connector.connectIfDue()
       try outbox.flush()
-      while outbox.hasRoom, let item = rest.popFirst() {
+      while outbox.hasRoom {
+        guard let item = unsent.popFirst() else { break }
         outbox.add(item)
         try outbox.flush()
       }
       while let (item, error) = try outbox.nextResult() {
-        if let error, error.kind.isRecoverable, outbox.scheduleRetry(of: item, after: error) != nil {
-          continue
+        if let error, error.kind.isRecoverable {
+          let retryDelay = outbox.scheduleRetry(of: item, after: error)
+          if retryDelay != nil { continue }
         }
-        replies[item.to, default: [:]][item.number, default: []].append(error?.kind)
-        if item.to == .healthy, replies[.healthy]?.count == 50 {
-          #expect(replies[.silent] == nil, "healthy messages had to wait")
+        results[item.to, default: [:]][item.number, default: []].append(error?.kind)
+        if item.to == .healthy, results[.healthy]?.count == 50 {
+          #expect(results[.silent] == nil, "healthy messages had to wait")
           queues.open()
         }
       }
@@ -61,13 +66,13 @@ import Testing
       loop.watch(outbox.connector.connection)
       loop.wait(until: outbox.nextDeadline)
     }
-    let left = outbox.pendingCount
-    #expect(left == 0)
+    let pendingCount = outbox.pendingCount
+    #expect(pendingCount == 0)
     let expected: [Queue: AMQPError.Kind] = [
       .missing: .notFound, .silent: .timedOut, .forbidden: .accessRefused,
     ]
     for queue in all {
-      let wrong = (replies[queue] ?? [:]).filter { $0.value != [expected[queue]] }
+      let wrong = (results[queue] ?? [:]).filter { $0.value != [expected[queue]] }
       #expect(wrong.isEmpty, "\(queue): \(wrong)")
     }
     #expect(
@@ -75,16 +80,18 @@ import Testing
   }
 }
 
-/// A broker whose queues behave as their names say; the full one takes messages after `open()`.
+/// A broker whose queues behave as their names say; the full queue accepts messages after `open()`.
 private final class UnevenBroker: @unchecked Sendable {
   private let lock = NSLock()
-  private var (isOpen, numbers) = (false, [Int]())
+  private var isOpen = false
+  private var numbers: [Int] = []
 
-  /// What the full queue has taken.
+  /// The numbers of the messages that the full queue has accepted.
   var taken: [Int] { lock.withLock { numbers } }
   func open() { lock.withLock { isOpen = true } }
 
-  private func takes(_ number: Int) -> Bool {
+  /// Offers a message to the full queue, and returns whether the queue has accepted it.
+  private func offer(_ number: Int) -> Bool {
     lock.withLock {
       if isOpen { numbers.append(number) }
       return isOpen
@@ -92,7 +99,8 @@ private final class UnevenBroker: @unchecked Sendable {
   }
 
   func serve(_ client: FakeBroker.Client) {
-    var (tags, header) = ([UInt16: UInt64](), [UInt8]())
+    var tags: [UInt16: UInt64] = [:]
+    var header: [UInt8] = []
     func refuse(_ channel: UInt16, _ code: UInt16, _ reason: String) {
       client.send(channel, [20, 40], number(code) + text(reason) + number(UInt32(0)))
     }
@@ -117,7 +125,9 @@ private final class UnevenBroker: @unchecked Sendable {
         let parts = String(decoding: frame.payload, as: UTF8.self).split(separator: " ")
         switch parts[0] {
         case "silent": break
-        case "full" where !takes(Int(parts[1]) ?? 0): client.send(channel, [60, 120], number(tag) + [0])
+        case "full":
+          let isAccepted = offer(Int(parts[1]) ?? 0)
+          client.send(channel, isAccepted ? [60, 80] : [60, 120], number(tag) + [0])
         case "missing":
           let route = text("") + text("missing")
           client.send(channel, [60, 50], number(UInt16(312)) + text("NO_ROUTE") + route)

@@ -1,95 +1,119 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The messages of an outbox that have no reply: each waits, or is in flight.
+/// The messages of an outbox that have no result yet, each of which is either unsent or in flight.
 struct Backlog<Item: PendingPublish> {
-  /// From this number on, lanes that nothing needs are forgotten: each call has a reply queue of its own.
+  /// The states of destinations by their keys.
+  ///
+  /// This is a class that is created on demand, because most outboxes have only one destination, and the Swift runtime
+  /// takes a tenth of the time of a single publish to instantiate the dictionary's type.
+  private final class DestinationTable {
+    var states: [DestinationState.Key: DestinationState] = [:]
+  }
+
+  /// The number of destinations above which those without a message or a back-off are forgotten.
+  ///
+  /// The table would otherwise grow without limit, because each RPC call has a reply queue of its own.
   private static var destinationPruneThreshold: Int { 4000 }
 
-  /// In the order of adding, also those that were sent before.
+  /// The messages to send or to send again, in the order in which they were added.
   var unsent: [Item] = []
-  var window = ConfirmWindow<Item>()
-  private var lastSequenceNumber = 0
-
-  /// That of the last message added, and the others.
+  /// The messages in flight.
+  var window: ConfirmWindow<Item> = ConfirmWindow()
+  private var lastSequenceNumber: Int = 0
+  /// The destination of the message that was added last.
   private var lastDestination: DestinationState?
+  /// The destinations of earlier messages, or nil while all messages have had the same destination.
   private var otherDestinations: DestinationTable?
-  /// An object, because most outboxes need none, and the runtime takes a tenth of a publish's time to make its type.
-  private final class DestinationTable { var states: [DestinationState.Key: DestinationState] = [:] }
 
   var count: Int { unsent.count + window.count }
-  /// Number of messages that were sent: the broker may have them.
+
+  /// The number of messages that the broker may have, because they were sent at least once.
   var inDoubtCount: Int { window.count + unsent.count { $0.sentAt != .never } }
-  /// Whether more messages do not only use memory: they can be sent, or pass those that wait for another queue.
+
+  /// Whether another message is worth its memory, because it can be sent or can pass those of another destination.
   var hasRoom: Bool {
-    unsent.reduce(window.totalWeight) { $0 + $1.weight }
-      < (otherDestinations == nil
-        ? DestinationState.maxInFlightWeight : 2 * DestinationState.maxInFlightWeight)
+    let totalWeight = unsent.reduce(window.totalWeight) { $0 + $1.weight }
+    let destinationShares = otherDestinations == nil ? 1 : 2
+    return totalWeight < destinationShares * DestinationState.maxInFlightWeight
   }
 
   /// Adds a message behind all others.
-  mutating func add(_ parcel: Item) {
+  mutating func add(_ publish: Item) {
     lastSequenceNumber += 1
-    (parcel.sequenceNumber, parcel.sentAt, parcel.returnCount) = (lastSequenceNumber, .never, 0)
-    if let lane = lastDestination, lane.matches(parcel) {
-      parcel.destinationState = lane
+    publish.sequenceNumber = lastSequenceNumber
+    publish.sentAt = .never
+    publish.returnCount = 0
+    if let destination = lastDestination, destination.matches(publish) {
+      publish.destinationState = destination
     } else {
-      parcel.destinationState = switchLane(for: parcel)
+      publish.destinationState = switchDestination(for: publish)
     }
-    assert(parcel.destinationState.matches(parcel), "a message must be in the lane of its own destination")
-    unsent.append(parcel)
+    assert(publish.destinationState.matches(publish), "a message must have the state of its own destination")
+    unsent.append(publish)
   }
 
-  /// Makes the lane of a message the current lane, creating it if necessary, and returns it.
-  private mutating func switchLane(for parcel: Item) -> DestinationState {
-    if let lane = lastDestination {
-      let others = otherDestinations ?? DestinationTable()
-      self.otherDestinations = others
-      if others.states.count > Self.destinationPruneThreshold, unsent.isEmpty {
-        others.states = others.states.filter { $0.value.inFlightWeight > 0 || $0.value.isBackingOff }
+  /// Finds or creates the state of a message's destination, makes it `lastDestination`, and returns it.
+  private mutating func switchDestination(for publish: Item) -> DestinationState {
+    if let previous = lastDestination {
+      let table = otherDestinations ?? DestinationTable()
+      otherDestinations = table
+      if table.states.count > Self.destinationPruneThreshold, unsent.isEmpty {
+        table.states = table.states.filter { $0.value.inFlightWeight > 0 || $0.value.isBackingOff }
       }
-      others.states[lane.key] = lane
+      table.states[previous.key] = previous
     }
-    let lane =
-      otherDestinations?.states[parcel.destinationStateKey] ?? DestinationState(parcel.destinationStateKey)
-    self.lastDestination = lane
-    return lane
+    let key = publish.destinationStateKey
+    let destination = otherDestinations?.states[key] ?? DestinationState(key)
+    lastDestination = destination
+    return destination
   }
 
-  /// Lets a message wait at its place.
-  mutating func reinsert(_ parcel: Item) {
+  /// Puts a message back among the unsent messages, in the order in which they were added.
+  mutating func reinsert(_ publish: Item) {
     assert(
-      parcel.sequenceNumber > 0 && parcel.sequenceNumber <= lastSequenceNumber,
+      publish.sequenceNumber > 0 && publish.sequenceNumber <= lastSequenceNumber,
       "only a message that was added can be put back")
-    let index = unsent.lastIndex { $0.sequenceNumber < parcel.sequenceNumber }
-    unsent.insert(parcel, at: index.map { $0 + 1 } ?? 0)
+    let predecessorIndex = unsent.lastIndex { $0.sequenceNumber < publish.sequenceNumber }
+    unsent.insert(publish, at: predecessorIndex.map { $0 + 1 } ?? 0)
   }
 
-  /// The channel has ended: what is in flight waits again.
+  /// Makes all messages in flight unsent again, after their channel has ended.
   mutating func requeueUnconfirmed() {
-    unsent = (window.removeAll() + unsent).sorted { $0.sequenceNumber < $1.sequenceNumber }
+    let unconfirmed = window.removeAll()
+    unsent = (unconfirmed + unsent).sorted { $0.sequenceNumber < $1.sequenceNumber }
     assert(
       zip(unsent, unsent.dropFirst()).allSatisfy { $0.sequenceNumber < $1.sequenceNumber },
       "a message must be either unsent or in flight, and only once")
   }
 
-  /// Removes messages that wait.
-  mutating func removeUnsent(where isUnwanted: (Item) -> Bool) -> [Item] {
-    let removed = unsent.filter(isUnwanted)
-    unsent.removeAll(where: isUnwanted)
+  /// Removes and returns the matching unsent messages.
+  mutating func removeUnsent(where shouldRemove: (Item) -> Bool) -> [Item] {
+    let removed = unsent.filter(shouldRemove)
+    unsent.removeAll(where: shouldRemove)
     return removed
   }
 
-  /// Gives up the queue that owes the oldest reply, if only that does not reply: others do, or did when it was silent before.
+  // MARK: Unresponsive destinations
+
+  /// The destination to blame for a confirm timeout, or nil if the whole broker seems unresponsive.
   ///
-  /// - Returns: all its messages; nil when nothing replies.
-  mutating func abandonUnresponsiveDestination() -> [Item]? {
-    guard let late = window.oldestAwaited else { return nil }
-    let lane = late.destinationState
-    // What is sent alone cannot be overtaken, and must not hold up the others for ever.
-    let isAlone = window.hasIsolatedInFlight && unsent.contains { $0.destinationState !== lane }
-    guard window.isOvertaken(late) || lane.backoff.isUnresponsive || isAlone else { return nil }
-    lane.backoff.isUnresponsive = true
-    return window.removeAll(for: lane) + removeUnsent { $0.destinationState === lane }
+  /// The destination of the oldest awaited message is to blame if the broker has confirmed a later message, or if that
+  /// destination was blamed before.
+  var unresponsiveDestination: DestinationState? {
+    guard let oldest = window.oldestAwaited else { return nil }
+    let destination = oldest.destinationState
+    // An isolated message cannot be overtaken, and must not hold up the messages for other destinations for ever.
+    let blocksOthers = window.hasIsolatedInFlight && unsent.contains { $0.destinationState !== destination }
+    let isToBlame = window.isOvertaken(oldest) || destination.backoff.isUnresponsive || blocksOthers
+    return isToBlame ? destination : nil
+  }
+
+  /// Records that a destination is unresponsive, and removes and returns its messages, first those in flight.
+  mutating func abandon(_ destination: DestinationState) -> [Item] {
+    destination.recordConfirmTimeout()
+    let unconfirmed = window.removeAll(for: destination)
+    let removedUnsent = removeUnsent { $0.destinationState === destination }
+    return unconfirmed + removedUnsent
   }
 }

@@ -4,33 +4,45 @@ package struct BrokerVersion: Comparable, Sendable {
   package let minor: Int
 
   package init(major: Int, minor: Int) {
-    (self.major, self.minor) = (major, minor)
+    self.major = major
+    self.minor = minor
   }
 
-  /// Parses the product and version that a broker reports: "RabbitMQ 3.10.8".
+  /// Parses the product and version that a broker reports, such as "RabbitMQ 3.10.8".
   ///
-  /// - Returns: nil for another product, or another format.
-  package init?(serverVersion broker: String) {
-    let parts = broker.split(separator: " ")
-    guard parts.count == 2, parts[0] == "RabbitMQ" else { return nil }
-    let numbers = parts[1].split(separator: ".")
+  /// The initializer fails for another product or another format.
+  package init?(serverVersion: String) {
+    let words = serverVersion.split(separator: " ")
+    guard words.count == 2, words[0] == "RabbitMQ" else { return nil }
+    let numbers = words[1].split(separator: ".")
     guard numbers.count >= 2, let major = Int(numbers[0]), let minor = Int(numbers[1]) else { return nil }
     self.init(major: major, minor: minor)
   }
 
-  // MARK: What changed
+  // MARK: Differences between versions
 
   /// Whether a queue can have a consumer timeout of its own.
   package var supportsPerQueueConsumerTimeout: Bool { self >= BrokerVersion(major: 3, minor: 12) }
-  /// Whether a consumer can request a timeout; classic queues have none then.
+
+  /// Whether a consumer can request its own timeout.
+  ///
+  /// In these versions, classic queues have no consumer timeout.
   package var supportsPerConsumerTimeout: Bool { self >= BrokerVersion(major: 4, minor: 3) }
-  /// Whether a quorum queue drops or dead-letters a task after 20 returns, unless it was declared with another limit.
+
+  /// Whether a quorum queue drops or dead-letters a task after 20 requeues, unless it was declared with another limit.
+  ///
+  /// See `DEFAULT_DELIVERY_LIMIT` in RabbitMQ's module `rabbit_quorum_queue`, and `DeliveryLimitTests`.
   package var hasDefaultDeliveryLimit: Bool { self >= BrokerVersion(major: 4, minor: 0) }
-  /// Whether a quorum queue counts a return without a reject, such as those of shutdowns and looks.
+
+  /// Whether a quorum queue also counts requeues without `basic.reject`, such as those of a shutdown or of `peek`.
   package var countsEveryRequeue: Bool { self < BrokerVersion(major: 4, minor: 3) }
-  /// Whether a queue refuses everything on a channel on which it had no leader once.
+
+  /// Whether a quorum queue keeps nacking all messages of a channel whose first message found it without a leader.
+  ///
+  /// See `ClusterTests`: `publish --retry-for succeeds when the quorum queue has a leader again`.
   package var keepsNackingAfterLeaderLoss: Bool { self < BrokerVersion(major: 3, minor: 11) }
-  /// Whether a quorum queue can delay a task that is returned.
+
+  /// Whether a quorum queue can delay the redelivery of a requeued task.
   package var supportsDelayedRetry: Bool { self >= BrokerVersion(major: 4, minor: 3) }
 
   package static func < (left: Self, right: Self) -> Bool {

@@ -1,7 +1,9 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The same for messages that are equal in what a broker does not change: it may add headers.
+/// Returns a hash by which a `basic.return` is matched with its message.
+///
+/// The hash leaves out the headers, because the broker may add some.
 private func returnMatchKey(for message: Message, exchange: String, routingKey: String) -> Int {
   var hasher = Hasher()
   hasher.combine(exchange)
@@ -11,140 +13,171 @@ private func returnMatchKey(for message: Message, exchange: String, routingKey: 
   return hasher.finalize()
 }
 
-/// The parcels that are in flight, and what the broker's confirms and returns mean for them.
+/// The messages in flight on one channel, which are matched with the broker's confirms and returns.
 ///
-/// A return carries no tag, and arrives before its message's confirm. Equal messages are interchangeable: a return is
-/// matched with the first of them that is acked, because a broker never nacks what it has returned.
+/// A `basic.return` carries no tag, and arrives before the confirm of its message. Equal messages are interchangeable,
+/// so a return is matched with the first equal message that is acked. A broker never nacks a message that it has
+/// returned.
 struct ConfirmWindow<Item: PendingPublish> {
-  private(set) var publishes = TagWindow<Item>()
-  /// The exchanges and user ids with which the broker has confirmed a parcel.
+  /// The messages in flight by their publish tags.
+  private(set) var publishes: TagWindow<Item> = TagWindow()
+  /// The values of `PendingPublish.authorizationKey` with which the broker has confirmed a message.
   private var confirmedAuthorizationKeys: Set<String> = []
-  /// The reasons of the returns whose confirms have not arrived.
+  /// The reasons of the returns whose confirms have not arrived, by `returnMatchKey(for:exchange:routingKey:)`.
   private var returnReasons: [Int: [String]] = [:]
-  /// When the last parcel was sent that was confirmed before an older one.
-  private var latestOutOfOrderConfirm = Instant.past
-  private(set) var totalWeight = 0
-  /// Whether the last one was sent alone.
-  private var wasLastSendIsolated = false
+  /// The send time of the newest message that was confirmed before an older message.
+  private var latestOutOfOrderConfirm: Instant = .past
+  /// The sum of `PendingPublish.weight` over all messages in flight.
+  private(set) var totalWeight: Int = 0
+  private var wasLastSendIsolated: Bool = false
+
+  // MARK: Queries
 
   var count: Int { publishes.count }
-  /// Whether nothing is in flight that others have to wait for; they would wait too long for a silent queue.
+
+  /// Whether only messages for unresponsive destinations are in flight, if any.
+  ///
+  /// Other messages do not wait for these, because their confirms may take very long.
   var isEmptyExceptUnresponsive: Bool {
     publishes.elements.allSatisfy { $0.destinationState.backoff.isUnresponsive }
   }
-  /// Whether one that must be alone is in flight.
+
+  /// Whether an isolated message is in flight, so that no other message may be sent.
   var hasIsolatedInFlight: Bool { wasLastSendIsolated && !isEmptyExceptUnresponsive }
 
   private var oldest: Item? { publishes.first?.element }
-  /// The oldest one whose reply somebody still awaits.
+
+  /// The oldest message whose result is still awaited.
   var oldestAwaited: Item? {
-    guard let oldest, !oldest.isAwaited else { return oldest }
-    return publishes.elements.first(where: \.isAwaited)
-  }
-  /// Those that the broker may have refused when it closes the channel: it has read what was sent before one that it has
-  /// confirmed.
-  var channelCloseCandidates: [Item] { publishes.elements.filter { !isOvertaken($0) } }
-  func isOvertaken(_ parcel: Item) -> Bool { parcel.sentAt < latestOutOfOrderConfirm }
-
-  func canSend(_ parcel: Item, whileAwaitingReplies besideAnswers: Bool) -> Bool {
-    !requiresIsolation(parcel) || isEmptyExceptUnresponsive && !besideAnswers
+    guard let oldest else { return nil }
+    return oldest.isAwaited ? oldest : publishes.elements.first(where: \.isAwaited)
   }
 
-  /// Whether the broker may close the channel because of this parcel; it then confirms nothing that was in flight.
-  private func requiresIsolation(_ parcel: Item) -> Bool {
-    parcel.requiresIsolation
-      || parcel.authorizationKey.map { !confirmedAuthorizationKeys.contains($0) } == true
-  }
-
-  mutating func recordSend(of parcel: Item, tag: UInt64) {
-    (parcel.sentAt, wasLastSendIsolated) = (.now, requiresIsolation(parcel))
-    publishes.append(parcel, tag: tag)
-    totalWeight += parcel.weight
-    parcel.destinationState.inFlightWeight += parcel.weight
-    assertInvariants(for: parcel.destinationState)
-  }
-
-  private func assertInvariants(for lane: DestinationState) {
-    assert(totalWeight >= 0, "the window cannot release more weight than it has in flight")
-    assert(
-      (totalWeight == 0) == publishes.isEmpty, "the window must have weight exactly while it has messages")
-    assert(lane.inFlightWeight <= totalWeight, "the weight of a lane must be a part of the window's weight")
-  }
-
-  private mutating func subtractWeight(of parcel: Item) {
-    totalWeight -= parcel.weight
-    parcel.destinationState.inFlightWeight -= parcel.weight
-  }
-
-  /// Takes out the parcels of a lane: their replies are too late.
-  mutating func removeAll(for lane: DestinationState) -> [Item] {
-    let late = publishes.slots.filter { $0.element?.destinationState === lane }.compactMap {
-      publishes.remove($0.tag)
-    }
-    for parcel in late { subtractWeight(of: parcel) }
-    assert(lane.inFlightWeight == 0, "a lane without messages in the window must have no weight in flight")
-    assertInvariants(for: lane)
-    return late
-  }
-
-  mutating func recordReturn(_ back: Delivery, reason: String) {
-    returnReasons[
-      returnMatchKey(for: back.message, exchange: back.exchange, routingKey: back.routingKey), default: []
-    ].append(reason)
-  }
-
-  /// The broker has read nothing until now: the time for the replies begins.
+  /// The unconfirmed messages that could have caused a `channel.close`.
   ///
-  /// Otherwise the first reply after a long alarm would make the others late, and everything would be published twice.
-  func resetSendTimes() { for parcel in publishes.elements { parcel.sentAt = .now } }
+  /// The broker reads a channel in order. If it has confirmed a later message, the earlier messages did not close the
+  /// channel, so they are excluded.
+  var channelCloseCandidates: [Item] { publishes.elements.filter { !isOvertaken($0) } }
 
-  /// - Returns: the next parcel that a confirm settles, in the order of publishing.
+  /// Returns whether the broker has confirmed a message that was sent after this message.
+  func isOvertaken(_ publish: Item) -> Bool { publish.sentAt < latestOutOfOrderConfirm }
+
+  /// Returns whether a message may be sent without endangering other messages, or RPC replies on this channel.
+  func canSend(_ publish: Item, whileAwaitingReplies awaitsReplies: Bool) -> Bool {
+    guard requiresIsolation(publish) else { return true }
+    return isEmptyExceptUnresponsive && !awaitsReplies
+  }
+
+  /// Returns whether the broker may close the channel because of a message, and then confirm nothing that is in flight.
+  private func requiresIsolation(_ publish: Item) -> Bool {
+    if publish.requiresIsolation { return true }
+    guard let key = publish.authorizationKey else { return false }
+    return !confirmedAuthorizationKeys.contains(key)
+  }
+
+  // MARK: Sending
+
+  /// Adds a message that has just been published with this tag.
+  mutating func recordSend(of publish: Item, tag: UInt64) {
+    publish.sentAt = .now
+    wasLastSendIsolated = requiresIsolation(publish)
+    publishes.append(publish, tag: tag)
+    totalWeight += publish.weight
+    publish.destinationState.inFlightWeight += publish.weight
+    assertInvariants(for: publish.destinationState)
+  }
+
+  /// Restarts the confirm timeout of every message, when the broker resumes reading after `connection.blocked`.
+  ///
+  /// Otherwise the first confirm after a long alarm would make the other messages overdue, and they would all be
+  /// published twice.
+  mutating func resetSendTimes() {
+    for publish in publishes.elements { publish.sentAt = .now }
+  }
+
+  // MARK: Confirms and returns
+
+  /// Remembers a `basic.return` until the confirm of its message arrives.
+  mutating func recordReturn(_ returned: Delivery, reason: String) {
+    let key = returnMatchKey(
+      for: returned.message, exchange: returned.exchange, routingKey: returned.routingKey)
+    returnReasons[key, default: []].append(reason)
+  }
+
+  /// Removes the next message that a confirm covers, in the order of publishing.
+  ///
+  /// - Returns: The message, with an error if it was nacked or returned; nil if the confirm covers no more messages.
   mutating func takeConfirmed(
     tag: UInt64, multiple: Bool, accepted: Bool
-  ) -> (parcel: Item, error: AMQPError?)? {
-    guard let parcel = multiple ? publishes.popFirst(upTo: tag) : publishes.remove(tag) else {
-      // What was returned of one that was given up says nothing of the next one that is equal.
+  ) -> (publish: Item, error: AMQPError?)? {
+    let confirmed = multiple ? publishes.popFirst(upTo: tag) : publishes.remove(tag)
+    guard let publish = confirmed else {
+      // The return of an abandoned message must not be matched with a later, equal message.
       if !returnReasons.isEmpty, publishes.isEmpty { returnReasons = [:] }
       return nil
     }
-    subtractWeight(of: parcel)
-    assertInvariants(for: parcel.destinationState)
-    if let oldest, oldest.sentAt < parcel.sentAt {
-      latestOutOfOrderConfirm = max(latestOutOfOrderConfirm, parcel.sentAt)
+    subtractWeight(of: publish)
+    assertInvariants(for: publish.destinationState)
+    if let oldest, oldest.sentAt < publish.sentAt {
+      latestOutOfOrderConfirm = max(latestOutOfOrderConfirm, publish.sentAt)
     }
     guard accepted else {
-      return (
-        parcel,
-        AMQPError(
-          .unavailable, operation: AMQPError.publishOperation,
-          detail: "the queue is full or temporarily unavailable")
-      )
+      let detail = "the queue is full or temporarily unavailable"
+      return (publish, AMQPError(.unavailable, operation: AMQPError.publishOperation, detail: detail))
     }
-    if let risk = parcel.authorizationKey { confirmedAuthorizationKeys.insert(risk) }
-    guard let reason = takeReturn(matching: parcel) else { return (parcel, nil) }
-    return (
-      parcel, AMQPError(.unroutable, operation: AMQPError.publishOperation, detail: "unroutable: \(reason)")
-    )
+    if let key = publish.authorizationKey { confirmedAuthorizationKeys.insert(key) }
+    guard let reason = takeReturn(matching: publish) else { return (publish, nil) }
+    let detail = "unroutable: \(reason)"
+    return (publish, AMQPError(.unroutable, operation: AMQPError.publishOperation, detail: detail))
   }
 
-  /// Removes a `basic.return` of a message that equals this one, and returns its reason.
-  private mutating func takeReturn(matching parcel: Item) -> String? {
+  /// Removes a `basic.return` of a message that equals `publish`, and returns its reason.
+  private mutating func takeReturn(matching publish: Item) -> String? {
     guard !returnReasons.isEmpty else { return nil }
-    let envelope = parcel.envelope
-    let kind = returnMatchKey(
-      for: envelope.message, exchange: envelope.exchange, routingKey: parcel.routingKey)
-    guard let reason = returnReasons[kind]?.popLast() else { return nil }
-    if returnReasons[kind]?.isEmpty == true { returnReasons[kind] = nil }
+    let envelope = publish.envelope
+    let key = returnMatchKey(
+      for: envelope.message, exchange: envelope.exchange, routingKey: publish.routingKey)
+    guard let reason = returnReasons[key]?.popLast() else { return nil }
+    if returnReasons[key]?.isEmpty == true { returnReasons[key] = nil }
     return reason
   }
 
-  /// Takes all unconfirmed parcels out of the window, in order: their result on this channel is unknown.
+  // MARK: Removing unconfirmed messages
+
+  /// Removes and returns the messages for a destination whose confirms are overdue.
+  mutating func removeAll(for destination: DestinationState) -> [Item] {
+    let slots = publishes.slots.filter { $0.element?.destinationState === destination }
+    var removed: [Item] = []
+    for slot in slots {
+      guard let publish = publishes.remove(slot.tag) else { continue }
+      subtractWeight(of: publish)
+      removed.append(publish)
+    }
+    assert(destination.inFlightWeight == 0, "a destination without messages in flight must have no weight")
+    assertInvariants(for: destination)
+    return removed
+  }
+
+  /// Removes and returns all messages in order, and resets the window for a new channel.
   mutating func removeAll() -> [Item] {
     assert(
       totalWeight == publishes.elements.reduce(0) { $0 + $1.weight },
       "the window's weight must be the sum of the weights of its messages")
-    defer { self = ConfirmWindow() }
-    for parcel in publishes.elements { parcel.destinationState.inFlightWeight = 0 }
-    return publishes.removeAll()
+    for publish in publishes.elements { publish.destinationState.inFlightWeight = 0 }
+    let removed = publishes.removeAll()
+    self = ConfirmWindow()
+    return removed
+  }
+
+  private mutating func subtractWeight(of publish: Item) {
+    totalWeight -= publish.weight
+    publish.destinationState.inFlightWeight -= publish.weight
+  }
+
+  private func assertInvariants(for destination: DestinationState) {
+    assert(totalWeight >= 0, "the window cannot release more weight than it has in flight")
+    assert(
+      (totalWeight == 0) == publishes.isEmpty, "the window must have weight exactly while it has messages")
+    assert(destination.inFlightWeight <= totalWeight, "a destination's weight must be a part of the window's")
   }
 }

@@ -3,13 +3,15 @@ internal import SystemSupport
 
 /// Makes RabbitMQ write the definitions of new queues to disk, by declaring and deleting one quorum queue.
 ///
-/// RabbitMQ buffers the definition of a new queue, and confirms messages in the queue meanwhile: for up to a second in Ra's
-/// DETS table of server names (quorum queues, 3.10 to 4.3), and for up to two seconds in Mnesia's log (classic queues, 3.10
-/// and 4.0). Creating another quorum queue writes both buffers. `NewQueueTests` shows the loss without the flush.
+/// RabbitMQ buffers the definition of a new queue, and confirms messages in the queue meanwhile: for up to a second in
+/// Ra's DETS table of server names (quorum queues, 3.10 to 4.3), and for up to two seconds in Mnesia's log (classic
+/// queues, 3.10 and 4.0). Creating another quorum queue writes both buffers. `NewQueueTests` shows the loss without the
+/// flush.
 ///
-/// A flush never blocks and never fails. If the broker refuses the flush or does not reply, the flush ends at its deadline,
-/// by which the broker has written the definitions anyway. The flush has a connection of its own, because RabbitMQ may close
-/// the connection (541) of a client that declares a quorum queue while another client deletes that queue.
+/// A flush never blocks and never fails. If the broker refuses the flush or does not respond, the flush ends at its
+/// deadline, by which the broker has written the definitions anyway. The flush has a connection of its own, because
+/// RabbitMQ may close the connection (541) of a client that declares a quorum queue while another client deletes that
+/// queue.
 final class DefinitionFlush {
   private enum State {
     case loggingIn
@@ -20,6 +22,9 @@ final class DefinitionFlush {
     case waitingForDeadline
     case finished
   }
+
+  /// The range from which the `x-expires` of the flush queue is chosen.
+  private static let expiryRangeMilliseconds: Range<Int64> = 60_000..<120_000
 
   private let address: Address
   private let options: Connection.Options
@@ -51,7 +56,7 @@ final class DefinitionFlush {
   /// The latest time for the next call of `advance()`.
   var nextDeadline: Instant { min(deadline, connection?.nextDeadline ?? .never) }
 
-  /// Handles the replies that have arrived, without blocking.
+  /// Handles the responses that have arrived, without blocking.
   func advance() {
     do throws(AMQPError) {
       while let event = try connection?.nextEvent(within: .zero) { try handle(event) }
@@ -77,9 +82,13 @@ final class DefinitionFlush {
     case (.declaring, .queueResponse(_, .success)):
       state = .deleting
       try connection?.send(.delete(names.current))
-    case (.declaring, .queueResponse(_, .failure(let refusal))):
-      guard names.advance(after: refusal) else { return waitForDeadline(after: refusal) }
-      try declareFlushQueue()
+    case (.declaring, .queueResponse(_, .failure(let error))):
+      let hasOtherName = names.advance(after: error)
+      if hasOtherName {
+        try declareFlushQueue()
+      } else {
+        waitForDeadline(after: error)
+      }
     case (.deleting, .queueResponse):
       // If the broker has refused the delete, the flush queue expires.
       state = .closing
@@ -90,10 +99,10 @@ final class DefinitionFlush {
   }
 
   private func declareFlushQueue() throws(AMQPError) {
-    // `x-expires` removes the queue of a client that dies before its delete. The random value also makes the declare a lock:
-    // while another client has a queue of this name, the broker refuses ours as inequivalent (406). Otherwise, our declare
-    // would succeed without writing anything.
-    let expiryMilliseconds = Int64.random(in: 60_000..<120_000)
+    // `x-expires` removes the queue of a client that dies before its delete. The random value also makes the declare a
+    // lock: while another client has a queue of this name, the broker refuses ours as inequivalent (406). Otherwise,
+    // our declare would succeed without writing anything.
+    let expiryMilliseconds = Int64.random(in: Self.expiryRangeMilliseconds)
     let arguments: FieldTable = ["x-queue-type": .text("quorum"), "x-expires": .int64(expiryMilliseconds)]
     state = .declaring
     try connection?.send(.declare(Queue(name: names.current, arguments: arguments)))
@@ -104,7 +113,12 @@ final class DefinitionFlush {
     case .loggingIn:
       waitForDeadline(after: error)
     case .declaring:
-      if names.advance(after: error) { connect() } else { waitForDeadline(after: error) }
+      let hasOtherName = names.advance(after: error)
+      if hasOtherName {
+        connect()
+      } else {
+        waitForDeadline(after: error)
+      }
     case .deleting, .closing:
       // The declare has written the definitions. `connection.close-ok` is reported as a disconnect, too.
       disconnect(entering: .finished)
@@ -122,58 +136,5 @@ final class DefinitionFlush {
   private func disconnect(entering newState: State) {
     connection = nil
     state = newState
-  }
-}
-
-/// The names that a `DefinitionFlush` tries for its quorum queue.
-///
-/// The names come from a small fixed set. They cannot be random, because each new name of a quorum queue takes Erlang atoms
-/// that the broker never frees. One name is not enough, because clients that flush at the same time each need their own queue.
-struct FlushQueueNames {
-  /// The forms of a name, in the order in which they are tried while the user lacks the permission to configure them.
-  private enum NamePattern: Int {
-    case shared
-    /// A worker's permission for its retry queues covers this form. No real retry delay has a leading zero.
-    case retryQueue
-    /// The permission for the retry queues of workq 1.0, which have no unit in their names, covers this form.
-    case legacyRetryQueue
-  }
-
-  /// The number of flushes that can run at the same time in a virtual host.
-  static let slotCount: Int = 16
-
-  private let workQueue: String
-  private var slot: Int
-  private var remainingSlotCount: Int = slotCount - 1
-  private var pattern: NamePattern = .shared
-
-  init(workQueue: String, firstSlot: Int = .random(in: 0..<slotCount)) {
-    self.workQueue = workQueue
-    slot = firstSlot
-  }
-
-  /// The name to try now.
-  var current: String {
-    switch pattern {
-    case .shared: "workq.flush.\(slot)"
-    case .retryQueue: "\(workQueue).retry.0\(slot)ms"
-    case .legacyRetryQueue: "\(workQueue).retry.0\(slot)"
-    }
-  }
-
-  /// Moves on to a name that the broker may accept although declaring `current` has failed.
-  ///
-  /// - Returns: Whether there is such a name.
-  mutating func advance(after error: AMQPError) -> Bool {
-    if error.kind == .accessRefused, let nextForm = NamePattern(rawValue: pattern.rawValue + 1) {
-      pattern = nextForm
-      return true
-    }
-    // Another client has the queue (406), or is deleting the queue (404, 541).
-    let isCollision = error.mismatch != nil || error.kind == .notFound || error.reason == .internalError
-    guard isCollision, remainingSlotCount > 0 else { return false }
-    remainingSlotCount -= 1
-    slot = (slot + 1) % Self.slotCount
-    return true
   }
 }

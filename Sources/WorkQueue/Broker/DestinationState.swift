@@ -1,74 +1,103 @@
 internal import SystemSupport
 
-/// Whether the next message for a queue may be sent.
+/// The flow control of one destination, which decides when its next message may be sent.
 ///
-/// 1. A queue that takes its messages gets them at once, as far as its share of the window has room. So none can hold up
-///    another.
-/// 2. One that has refused or returned a message, or not replied to it, is on trial until it takes one: the next one follows
-///    when all others have their replies, and a pause is over.
+/// 1. A destination that accepts its messages gets them at once, as long as its own share of the confirm window has
+///    room. No destination can therefore hold up another.
+/// 2. A destination that has nacked or returned a message, or not confirmed it in time, is in back-off until it accepts
+///    a message. In back-off, a message is sent only when no other message for the destination is in flight, and the
+///    back-off delay has passed.
 final class DestinationState {
-  /// What tells the queue of a message from others.
+  /// The values that identify a destination.
   struct Key: Hashable {
     let exchange: String
     let routingKey: String
     let requiredQueue: QueueSetup.Target?
   }
 
-  /// How much of its messages may be in flight: more gains nothing, and makes a report of unknown results longer.
-  static var maxInFlightWeight: Int { 8_000_000 }
-
+  /// What has gone wrong since the destination last accepted a message.
   struct BackoffState {
-    /// Whether a message was returned because there is no such queue.
-    var isQueueMissing = false
-    /// Whether it has not replied to one in time, while others did.
-    var isUnresponsive = false
-    /// Number of brokers that were left because of it.
-    var failoverCount = 0
-    /// When the next message may be sent; after the last retry, they are sent at once, and each gets its reply.
-    var retries = RetrySchedule()
+    /// Whether the broker has returned a message because the queue does not exist.
+    var isQueueMissing: Bool = false
+    /// Whether a confirm has timed out although the broker as a whole was not to blame.
+    var isUnresponsive: Bool = false
+    /// The number of brokers that the outbox has left because of this destination.
+    var failoverCount: Int = 0
+    /// When the next message may be sent.
+    ///
+    /// After the schedule's deadline, the remaining messages are sent at once, so that each gets its own result.
+    var retries: RetrySchedule = RetrySchedule()
   }
 
+  /// The limit of `inFlightWeight`.
+  ///
+  /// A larger window is no faster, and leaves more messages in doubt when the connection is lost.
+  static var maxInFlightWeight: Int { 8_000_000 }
+
   let key: Key
-  /// How much is in flight, by `PendingPublish.weight`.
+  /// The sum of `PendingPublish.weight` over the destination's messages in flight.
   var inFlightWeight: Int = 0 {
-    didSet { assert(inFlightWeight >= 0, "a lane cannot release more weight than it has in flight") }
+    didSet { assert(inFlightWeight >= 0, "a destination cannot release more weight than it has in flight") }
   }
   private var activeBackoff: BackoffState?
 
-  init(_ target: Key) { self.key = target }
+  init(_ key: Key) { self.key = key }
 
-  /// Whether a message has this target; to make one and compare it costs more.
-  func matches(_ parcel: PendingPublish) -> Bool {
-    parcel.queue == key.routingKey && parcel.envelope.exchange == key.exchange
-      && parcel.requiredQueue == key.requiredQueue
+  // MARK: Queries
+
+  /// Returns whether a message goes to this destination, which is cheaper than making its key and comparing that.
+  func matches(_ publish: PendingPublish) -> Bool {
+    publish.queue == key.routingKey && publish.envelope.exchange == key.exchange
+      && publish.requiredQueue == key.requiredQueue
   }
 
   var isBackingOff: Bool { activeBackoff != nil }
-  /// To change it begins one.
-  var backoff: BackoffState {
-    get { activeBackoff ?? BackoffState() }
-    set { activeBackoff = newValue }
-  }
 
-  /// The queue has taken a message.
-  func resetBackoff() { if isBackingOff { activeBackoff = nil } }
+  /// The state of the back-off, which has its initial values if the destination is not in back-off.
+  var backoff: BackoffState { activeBackoff ?? BackoffState() }
 
-  /// When the next message may be sent; `never` if a reply must come first.
+  /// When the next message may be sent, which is `never` if a confirm must arrive first.
   var nextSendTime: Instant {
-    guard isBackingOff else { return inFlightWeight < Self.maxInFlightWeight ? .past : .never }
-    return min(
-      inFlightWeight == 0 ? backoff.retries.nextAttemptAt : .never,
-      backoff.isUnresponsive ? .never : backoff.retries.deadline)
+    guard let backoff = activeBackoff else { return inFlightWeight < Self.maxInFlightWeight ? .past : .never }
+    let nextAttempt = inFlightWeight == 0 ? backoff.retries.nextAttemptAt : .never
+    let endOfRetries = backoff.isUnresponsive ? .never : backoff.retries.deadline
+    return min(nextAttempt, endOfRetries)
   }
 
-  /// Delays the next attempt, unless it is delayed.
+  // MARK: Back-off
+
+  /// Ends the back-off, usually because the destination has accepted a message.
+  func resetBackoff() {
+    if isBackingOff { activeBackoff = nil }
+  }
+
+  /// Begins or continues the back-off, because the broker has returned a message as unroutable.
+  func recordMissingQueue() { updateBackoff { $0.isQueueMissing = true } }
+
+  /// Begins or continues the back-off, because the destination has not confirmed a message in time.
+  func recordConfirmTimeout() { updateBackoff { $0.isUnresponsive = true } }
+
+  /// Begins or continues the back-off, because the outbox leaves a broker at which the destination is unavailable.
+  func recordFailover() { updateBackoff { $0.failoverCount += 1 } }
+
+  /// Begins or continues the back-off, and schedules the next attempt unless one is scheduled.
   ///
-  /// `silence` is for how long it has not replied: that is a part of `retryFor`.
+  /// The time `silence`, for which a confirm was awaited in vain, counts towards `timeout`.
   ///
-  /// - Returns: the time until then; nil when `retryFor` is over, and there is no next attempt.
-  func scheduleRetry(timeout retryFor: Duration?, unresponsiveFor silence: Duration) -> Duration? {
-    backoff.isQueueMissing = false
-    backoff.retries.setDeadlineIfNeeded(timeout: retryFor, since: .after(.zero - silence))
-    return backoff.retries.scheduleNextAttempt()
+  /// - Returns: The time until the next attempt, or nil if `timeout` is over.
+  func scheduleRetry(timeout: Duration?, unresponsiveFor silence: Duration) -> Duration? {
+    updateBackoff { backoff in
+      backoff.isQueueMissing = false
+      backoff.retries.setDeadlineIfNeeded(timeout: timeout, since: .after(.zero - silence))
+      return backoff.retries.scheduleNextAttempt()
+    }
+  }
+
+  /// Changes the state of the back-off, and begins a back-off if there is none.
+  private func updateBackoff<Value>(_ change: (inout BackoffState) -> Value) -> Value {
+    var state = backoff
+    let value = change(&state)
+    activeBackoff = state
+    return value
   }
 }

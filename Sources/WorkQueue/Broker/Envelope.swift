@@ -2,11 +2,16 @@ package import AMQP
 
 /// A message and its destination.
 package struct Envelope: Equatable, Sendable {
+  /// The estimated size of everything but the body, in bytes.
+  private static var estimatedOverhead: Int { 256 }
+
   package var message: Message
-  /// The exchange's name; the default exchange (empty) routes to the queue that the routing key names.
+  /// The name of the exchange.
+  ///
+  /// The default exchange, whose name is empty, routes a message to the queue that the routing key names.
   package var exchange: String
   package var routingKey: String
-  /// The delay before its queue gets it.
+  /// How long the message waits in a delay queue before it reaches its work queue.
   package var delay: Duration?
 
   package init(_ message: Message, exchange: String = "", routingKey: String, delay: Duration? = nil) {
@@ -16,9 +21,11 @@ package struct Envelope: Equatable, Sendable {
     self.delay = delay
   }
 
-  /// What tells one destination from another: delayed tasks go to other queues first.
+  /// A value that identifies the destination.
+  ///
+  /// Delayed tasks count as a destination of their own, because they are published to delay queues.
   package var destinationKey: [String] { [exchange, routingKey] + (delay == nil ? [] : ["delayed"]) }
 
-  /// Its approximate size in memory, in bytes.
-  var estimatedByteCount: Int { message.body.count + 256 }
+  /// The approximate size of the envelope in memory, in bytes.
+  var estimatedByteCount: Int { message.body.count + Self.estimatedOverhead }
 }

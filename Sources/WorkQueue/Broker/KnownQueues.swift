@@ -1,96 +1,104 @@
 internal import AMQP
 internal import SystemSupport
 
-/// A fact about a queue that was set up, to report to users.
-package enum QueueSetupEvent: Equatable, Sendable {
-  /// There was no such work queue: it was created.
-  case created(queue: String)
-  /// The broker refuses quorum queues like this one, for the reason it gives: a classic one is used.
-  case fellBackToClassic(queue: String, reason: String)
-  /// The broker is not RabbitMQ: it accepts the arguments of quorum queues, and may ignore them.
-  case mayIgnoreQuorumArguments(queue: String, serverVersion: String)
-  /// The user may not configure the queue, for the reason the broker gives: that of workq 1.0 is used.
-  case fellBackToLegacyName(queue: String, legacyName: String, reason: String)
-
-  /// Equal for events that need no second report; nil if each does.
-  fileprivate var reportOnceKey: Int? {
-    switch self {
-    case .created: nil
-    case .fellBackToClassic: 0
-    case .mayIgnoreQuorumArguments: 1
-    case .fellBackToLegacyName: 2
-    }
-  }
-}
-
-/// What is known about the queues of messages; it finds out about one of them at a time.
+/// A cache of the queues that messages need, which runs one `QueueSetup` at a time to fill itself.
+///
+/// The cache does no I/O. Its owner sends `pendingRequest`, and passes the broker's response to
+/// `handleResponse(error:failureTimeToLive:)`.
 struct KnownQueues {
   typealias Target = QueueSetup.Target
 
-  /// The name of the queue that messages are published to, or why there is none: `notFound` if it must exist.
+  /// The name of the queue to publish to, or the reason why there is none.
+  ///
+  /// The error is of the kind `notFound` if the queue is missing and may not be created.
   typealias LookupResult = Result<String, AMQPError>
 
-  /// Limits the questions when there are many messages.
-  static let shortTimeToLive = Duration.seconds(1)
-  /// From this number on, answers that have expired are removed: each call has a reply queue of its own.
-  private static let cachePruneThreshold = 1000
+  private struct Entry {
+    let result: LookupResult
+    let expiry: Instant
+  }
+
+  /// The results of finished setups.
+  ///
+  /// This is a class that is created on demand, because most messages need no setup, and the Swift runtime takes a
+  /// tenth of the time of a single publish to instantiate the dictionary's type.
+  private final class Cache {
+    var entries: [Target: Entry] = [:]
+  }
+
+  /// How long a result that may change soon is cached, which limits the requests when there are many messages.
+  static let shortTimeToLive: Duration = .seconds(1)
+  /// The number of entries from which the expired entries are removed.
+  ///
+  /// The cache would otherwise grow without limit, because each RPC call has a reply queue of its own.
+  private static let cachePruneThreshold: Int = 1000
 
   var report: (QueueSetupEvent) -> Void = { _ in }
-  /// An object, because most messages need no answers, and the runtime takes a tenth of a publish's time to make their type.
-  private final class Cache {
-    var entries: [Target: (answer: LookupResult, expiry: Instant)] = [:]
-  }
   private var cache: Cache?
+  /// The setup that awaits a response.
   private var setup: QueueSetup?
-  private var reportedEventKeys: Set<Int> = []
+  private var reportedWarnings: Set<QueueSetupEvent.Warning> = []
 
-  /// - Returns: nil when it must be found out.
+  /// Returns the result for a target, or nil if the target needs a setup.
   func cachedResult(for target: Target) -> LookupResult? {
-    guard let (answer, expiry) = cache?.entries[target], !expiry.hasPassed else { return nil }
-    return answer
+    guard let entry = cache?.entries[target], !entry.expiry.hasPassed else { return nil }
+    return entry.result
+  }
+
+  /// The request whose response the running setup awaits, or nil if no setup is running.
+  var pendingRequest: QueueRequest? {
+    guard case .send(let request) = setup?.nextStep else { return nil }
+    return request
   }
 
   mutating func forget(_ target: Target) { cache?.entries[target] = nil }
 
-  mutating func forgetAll() { (cache, setup) = (nil, nil) }
-
-  /// The question that the broker has to answer; nil when there is none.
-  var pendingRequest: QueueRequest? {
-    guard case .send(let question) = setup?.nextStep else { return nil }
-    return question
+  /// Empties the cache, and abandons the running setup.
+  mutating func forgetAll() {
+    cache = nil
+    setup = nil
   }
 
-  /// Begins to find out about a target, at a broker that reports this product and version.
-  mutating func beginSetup(of target: Target, serverVersion broker: String) {
-    setup = QueueSetup(target, serverVersion: broker)
+  /// Begins the setup of a target, at a broker that reports this product and version.
+  mutating func beginSetup(of target: Target, serverVersion: String) {
+    setup = QueueSetup(target, serverVersion: serverVersion)
   }
 
-  /// Takes the answer to the question; nil means yes.
+  /// Passes the response to `pendingRequest` to the running setup; `error` is nil if the request has succeeded.
   ///
-  /// - Returns: The queue, if this answer has completed its setup.
+  /// - Returns: The queue, if this response has completed its setup.
   @discardableResult
-  mutating func handleResponse(error refusal: AMQPError?, failureTimeToLive lease: Duration = shortTimeToLive)
-    -> QueueSetup.ResolvedQueue?
-  {
+  mutating func handleResponse(
+    error: AMQPError?, failureTimeToLive: Duration = shortTimeToLive
+  ) -> QueueSetup.ResolvedQueue? {
     guard let setup else { return nil }
-    let known = cache ?? Cache()
-    self.cache = known
-    setup.recordResponse(error: refusal)
-    if known.entries.count >= Self.cachePruneThreshold {
-      known.entries = known.entries.filter { !$0.value.expiry.hasPassed }
+    let cache = self.cache ?? Cache()
+    self.cache = cache
+    setup.recordResponse(error: error)
+    if cache.entries.count >= Self.cachePruneThreshold {
+      cache.entries = cache.entries.filter { !$0.value.expiry.hasPassed }
     }
     switch setup.nextStep {
-    case .send: return nil
-    case .failed(let error):
-      self.setup = nil
-      known.entries[setup.target] = (.failure(error), .after(lease))
+    case .send:
       return nil
-    case .ready(let found):
+    case .failed(let setupError):
       self.setup = nil
-      known.entries[setup.target] = (.success(found.name), found.timeToLive.map { .after($0) } ?? .never)
-      guard let event = found.event else { return found }
-      if event.reportOnceKey.map({ reportedEventKeys.insert($0).inserted }) ?? true { report(event) }
-      return found
+      cache.entries[setup.target] = Entry(result: .failure(setupError), expiry: .after(failureTimeToLive))
+      return nil
+    case .ready(let queue):
+      self.setup = nil
+      let expiry: Instant = queue.timeToLive.map { .after($0) } ?? .never
+      cache.entries[setup.target] = Entry(result: .success(queue.name), expiry: expiry)
+      if let event = queue.event { reportUnlessRepeated(event) }
+      return queue
     }
+  }
+
+  private mutating func reportUnlessRepeated(_ event: QueueSetupEvent) {
+    if let warning = event.warning {
+      guard !reportedWarnings.contains(warning) else { return }
+      reportedWarnings.insert(warning)
+    }
+    report(event)
   }
 }

@@ -4,13 +4,13 @@ internal import SystemSupport
 /// Tracks the queues that this process has created, until they would survive a crash of the broker.
 ///
 /// The broker confirms messages in a queue whose definition is not on disk yet, so such a confirm promises nothing. The
-/// guard's owner therefore neither publishes to a queue nor consumes it while `isUnflushed(_:)` is true. Other queues are
-/// not affected. One `DefinitionFlush` runs at a time, and covers all queues that were created before it began.
+/// guard's owner therefore neither publishes to a queue nor consumes it while `isUnflushed(_:)` is true. Other queues
+/// are not affected. One `DefinitionFlush` runs at a time, and covers all queues that were created before it began.
 package final class NewQueueGuard {
-  /// The longest time for which RabbitMQ buffers a definition, which is two seconds, and a margin.
+  /// The longest time for which RabbitMQ buffers a definition, which is two seconds, plus a margin.
   static let maxBufferTime: Duration = .milliseconds(2500)
 
-  /// The queues for the next flush, with the connection details and the deadline of the newest.
+  /// The queues for the next flush, with the connection details and the deadline of the newest queue.
   private struct Batch {
     let queues: Set<String>
     let workQueue: String
@@ -35,7 +35,7 @@ package final class NewQueueGuard {
     return nextBatch == nil ? .never : .past
   }
 
-  /// Whether the definition of a queue may still be only in the broker's memory.
+  /// Returns whether the definition of a queue may still be only in the broker's memory.
   func isUnflushed(_ queue: String) -> Bool {
     flushingQueues.contains(queue) || nextBatch?.queues.contains(queue) == true
   }
@@ -64,7 +64,8 @@ package final class NewQueueGuard {
       flush = nil
       flushingQueues = []
     }
-    if flush == nil, let batch = nextBatch.take() {
+    if flush == nil, let batch = nextBatch {
+      nextBatch = nil
       flushingQueues = batch.queues
       flush = DefinitionFlush(
         at: batch.address, options: batch.options, workQueue: batch.workQueue, deadline: batch.deadline)
@@ -84,10 +85,10 @@ package final class NewQueueGuard {
     }
   }
 
-  /// The work queue to which a retry, delay or failed queue belongs by its name; any other queue is its own work queue.
+  /// Returns the work queue to which a delay queue or failed queue belongs by its name, and any other queue itself.
   static func workQueue(of queue: String) -> String {
-    if let waitingQueue = DelayQueue(name: queue) ?? DelayQueue(legacyName: queue) {
-      return waitingQueue.workQueue
+    if let delayQueue = DelayQueue(name: queue) ?? DelayQueue(legacyName: queue) {
+      return delayQueue.workQueue
     }
     let suffix = ".failed"
     return queue.hasSuffix(suffix) ? String(queue.dropLast(suffix.count)) : queue

@@ -1,38 +1,52 @@
 internal import AMQP
 internal import SystemSupport
 
-/// How an outbox sends its messages, and what it does about their queues.
+/// The write path of an outbox, which decides for each unsent message whether it may be published now.
 extension Outbox {
-  /// Without confirms: after how many messages the broker is asked whether it has read them.
+  private enum SendResult {
+    /// The message leaves the unsent messages, because it was sent, has a result, or is no longer awaited.
+    case handled
+    /// Messages for other destinations may pass the message.
+    case destinationMustWait
+    case allMustWait
+  }
+
+  /// The number of messages after which an outbox without confirms sends a barrier, to learn that they were read.
   private static var publishesPerBarrier: Int { 250 }
 
-  /// Sends added messages, and messages to be sent again, as far as allowed; starts to connect if necessary.
+  /// Sends as many unsent messages as flow control allows, and starts to connect if necessary.
   ///
-  /// - Throws: the error that ends the connection.
+  /// - Throws: The error that ends the connection.
   @inline(never)
   mutating func flush() throws(AMQPError) {
     nextFlushAt = .never
-    var (index, closed) = (0, DestinationState?.none)
-    sending: while index < backlog.unsent.count {
-      let parcel = backlog.unsent[index]
-      switch closed != nil && parcel.destinationState === closed ? .destinationMustWait : try trySend(parcel)
-      {
-      case .handled: backlog.unsent.remove(at: index)
-      case .destinationMustWait: (index, closed) = (index + 1, parcel.destinationState)
-      case .allMustWait: break sending
+    var index = 0
+    var lastWaitingDestination: DestinationState?
+    while index < backlog.unsent.count {
+      let publish = backlog.unsent[index]
+      if let destination = lastWaitingDestination, publish.destinationState === destination {
+        index += 1
+        continue
+      }
+      switch try trySend(publish) {
+      case .handled:
+        backlog.unsent.remove(at: index)
+      case .destinationMustWait:
+        lastWaitingDestination = publish.destinationState
+        index += 1
+      case .allMustWait:
+        return
       }
     }
   }
 
-  private enum SendResult { case handled, destinationMustWait, allMustWait }
-
-  /// Sends a message, or finds out about its queue; decides who must wait if neither is possible now.
-  private mutating func trySend(_ parcel: Item) throws(AMQPError) -> SendResult {
-    guard parcel.isAwaited else { return .handled }
-    let lane = parcel.destinationState
-    let opening = lane.nextSendTime
-    guard opening.hasPassed else {
-      nextFlushAt = min(nextFlushAt, opening)
+  /// Sends a message or starts the setup of its queue, or else decides which messages must wait.
+  private mutating func trySend(_ publish: Item) throws(AMQPError) -> SendResult {
+    guard publish.isAwaited else { return .handled }
+    let destination = publish.destinationState
+    let sendTime = destination.nextSendTime
+    guard sendTime.hasPassed else {
+      nextFlushAt = min(nextFlushAt, sendTime)
       return .destinationMustWait
     }
     guard connector.connection != nil || connector.nextAttemptAt.hasPassed else {
@@ -41,146 +55,113 @@ extension Outbox {
     }
     try connector.connect()
     guard maySend else { return .allMustWait }
-    if parcel.requiredQueue != nil || lane.isBackingOff {
-      let route = route(of: parcel)
-      parcel.routingKey = route.routingKey
+
+    if publish.requiredQueue != nil || destination.isBackingOff {
+      let route = router.route(of: publish, in: connector.knownQueues)
+      publish.routingKey = route.routingKey
       switch route.state {
-      case .ready: break
+      case .ready:
+        break
       case .unknown(let target):
         guard mayRequestQueue else { return .destinationMustWait }
-        startQueueSetup(target, for: parcel)
-        return try trySend(parcel)
-      case .failed(let error) where shouldReconnect(for: lane, after: error):
-        // What is in flight would be sent again; a silent queue need not hold this up.
+        startQueueSetup(target, for: publish)
+        // The setup may have failed without a request, for example because the queue's name is too long.
+        return try trySend(publish)
+      case .failed(let error) where shouldReconnect(for: destination, after: error):
+        // Wait for the confirms first, because the messages in flight would be sent again on the new connection.
         guard backlog.window.isEmptyExceptUnresponsive else { return .allMustWait }
-        lane.backoff.failoverCount += 1
+        destination.recordFailover()
         throw error
       case .failed(let error):
-        results.append((parcel, error))
+        results.append((publish, error))
         return .handled
       }
     }
-    // A delayed task needs both its delay queue and its work queue.
-    if connector.isUnflushed(parcel.routingKey) || connector.isUnflushed(parcel.queue) {
+
+    // A delayed task needs both its delay queue and its work queue to be on disk.
+    if connector.isUnflushed(publish.routingKey) || connector.isUnflushed(publish.queue) {
       return .destinationMustWait
     }
-    guard backlog.window.canSend(parcel, whileAwaitingReplies: awaitsReplies) else { return .allMustWait }
+    guard backlog.window.canSend(publish, whileAwaitingReplies: awaitsReplies) else { return .allMustWait }
     if needsNewChannel {
       if unconfirmedCount == 0 {
         try replaceChannel()
-      } else if mustWaitForNewChannel(lane) {
+      } else if mustWaitForNewChannel(destination) {
         return .allMustWait
       }
     }
-    publish(parcel)
+    send(publish)
     return .handled
   }
 
-  private mutating func publish(_ parcel: Item) {
+  /// Writes the `basic.publish` of a message, and adds the message to the confirm window.
+  private mutating func send(_ publish: Item) {
     assert(results.isEmpty, "the owner must see all results before another message is sent")
     assert(
       !backlog.window.hasIsolatedInFlight, "no message may be sent while an isolated message is in flight")
-    // Only whether it exists is of interest.
-    if case .existing = parcel.requiredQueue { return results.append((parcel, nil)) }
+    if case .existing = publish.requiredQueue {
+      // The owner only wants to know whether the queue exists, which the setup has just shown.
+      results.append((publish, nil))
+      return
+    }
     guard let connection = connector.connection else { return }
     do throws(AMQPError) {
       if options.receivesReplies { try connection.consumeDirectReplies() }
       let tag = try connection.publish(
-        parcel.envelope.message, exchange: parcel.envelope.exchange, routingKey: parcel.routingKey,
+        publish.envelope.message, exchange: publish.envelope.exchange, routingKey: publish.routingKey,
         confirms: options.usesConfirms, leavesHeadroom: options.leavesHeadroom)
-      backlog.window.recordSend(of: parcel, tag: tag)
+      backlog.window.recordSend(of: publish, tag: tag)
       if !options.usesConfirms, unconfirmedCount.isMultiple(of: Self.publishesPerBarrier) {
         try connection.sendPublishBarrier()
       }
     } catch {
-      // The headers or the routing key are too large: nothing was sent.
-      results.append((parcel, error))
+      // The headers or the routing key are too large, so nothing was sent.
+      results.append((publish, error))
     }
   }
 
-  // MARK: Queues
+  // MARK: Replacing the channel
 
   /// Whether the channel should be replaced, because the broker has nacked a message on it.
   private var needsNewChannel: Bool {
-    // A question may have the connection's other channel.
+    // There may be no channel to spare, because a queue request can occupy the connection's other channel.
     hasNackOnChannel && !options.receivesReplies && connector.connection?.hasFreeChannel == true
   }
 
-  /// Returns whether a lane must wait for the new channel, because this broker may nack everything on the old one.
-  private func mustWaitForNewChannel(_ lane: DestinationState) -> Bool {
-    // A silent queue need not hold this up.
-    lane.isBackingOff && !backlog.window.isEmptyExceptUnresponsive
-      && BrokerVersion(serverVersion: connector.serverVersion)?.keepsNackingAfterLeaderLoss == true
+  /// Returns whether a destination must wait for the new channel, because this broker may nack everything on the old
+  /// one.
+  private func mustWaitForNewChannel(_ destination: DestinationState) -> Bool {
+    guard destination.isBackingOff, !backlog.window.isEmptyExceptUnresponsive else { return false }
+    return BrokerVersion(serverVersion: connector.serverVersion)?.keepsNackingAfterLeaderLoss == true
   }
 
-  /// Closes the channel, so that the next message is sent on a new one.
+  /// Closes the channel, so that the next message is sent on a new channel.
   private mutating func replaceChannel() throws(AMQPError) {
     assert(unconfirmedCount == 0, "the confirms of messages in flight would be lost with the channel")
     hasNackOnChannel = false
     try connector.connection?.closeChannel()
   }
 
-  /// Whether another connection is tried because of a queue: another broker may reach it, and this one may be dead.
-  private func shouldReconnect(for lane: DestinationState, after refusal: AMQPError) -> Bool {
-    guard refusal.isTransient, !options.isRepublishing else { return false }
-    return connector.hasUntriedBroker(failoverCount: lane.backoff.failoverCount)
-      || refusal.kind == .timedOut && unconfirmedCount == 0 && !hasConfirmSinceQueueSetup
-  }
-
-  /// What is known about the queues that a message needs.
-  private enum RouteState {
-    /// All of the queues exist.
-    case ready
-    /// The broker must be asked for this queue first.
-    case unknown(QueueSetup.Target)
-    /// One of the queues cannot be used.
-    case failed(AMQPError)
-  }
-
-  /// Looks up the queues that a message needs, in order, up to the first one that is not known to exist.
-  ///
-  /// The routing key is the name of the last queue that was found, or the message's current key if none was.
-  private func route(of parcel: Item) -> (routingKey: String, state: RouteState) {
-    var routingKey = parcel.routingKey
-    for target in requiredQueues(of: parcel) {
-      switch connector.knownQueues.cachedResult(for: target) {
-      case .success(let name): routingKey = name
-      case .failure(let error): return (routingKey, .failed(error))
-      case nil: return (routingKey, .unknown(target))
-      }
-    }
-    return (routingKey, .ready)
-  }
+  // MARK: Setting up queues
 
   /// Whether a queue request may be sent now.
   ///
   /// If another request is pending, its response causes another flush.
   private var mayRequestQueue: Bool { connector.isOpen && connector.knownQueues.pendingRequest == nil }
 
-  /// Asks the broker for a queue that a message needs.
-  private mutating func startQueueSetup(_ target: QueueSetup.Target, for parcel: Item) {
-    if parcel.returnCount > 0, case .queue(let name, _, _) = target { report(.declaring(queue: name)) }
+  private mutating func startQueueSetup(_ target: QueueSetup.Target, for publish: Item) {
+    if publish.returnCount > 0, case .queue(let name, _, _) = target { report(.declaring(queue: name)) }
     hasConfirmSinceQueueSetup = false
     connector.startQueueSetup(target)
   }
 
-  /// The queues that must be found before a message is sent.
-  func requiredQueues(of parcel: Item) -> [QueueSetup.Target] {
-    guard parcel.requiredQueue != nil || parcel.destinationState.backoff.isQueueMissing else { return [] }
-    var queue: QueueSetup.Target {
-      parcel.alwaysCreatesQueue || options.missingQueuePolicy == .create
-        ? .queue(parcel.queue, type: options.newQueueType, isKnownMissing: parcel.requiredQueue == nil)
-        : .existing(parcel.queue)
-    }
-    guard let needed = parcel.requiredQueue else { return [queue] }
-    return parcel.envelope.delay == nil ? [needed] : [queue, needed]
-  }
-
-  func mayCreateQueue(of parcel: Item) -> Bool {
-    let envelope = parcel.envelope
-    // For an empty name, the broker would create a queue with a generated name.
-    return envelope.exchange.isEmpty && !envelope.routingKey.isEmpty
-      && parcel.returnCount < Self.maxReturnCount
-      && (parcel.requiredQueue != nil || parcel.alwaysCreatesQueue || options.missingQueuePolicy != .fail)
+  /// Returns whether the failed setup of a queue is a reason to make a new connection.
+  ///
+  /// Another broker may be able to reach the queue. After a timeout without any confirm, the current connection may
+  /// also be dead.
+  private func shouldReconnect(for destination: DestinationState, after error: AMQPError) -> Bool {
+    guard error.isTransient, !options.isRepublishing else { return false }
+    if connector.hasUntriedBroker(failoverCount: destination.backoff.failoverCount) { return true }
+    return error.kind == .timedOut && unconfirmedCount == 0 && !hasConfirmSinceQueueSetup
   }
 }

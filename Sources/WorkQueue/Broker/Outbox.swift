@@ -1,51 +1,58 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Publishes messages and reports the broker's reply to each; `publish`, the worker's copies and `move` use it.
+/// Publishes messages, and reports for each message whether a queue has accepted it.
 ///
-/// 1. It never blocks. After an error, its owner calls `handleDisconnect(_:)`.
-/// 2. Every message is mandatory and confirmed. Missing queues are created. An existing queue is used as it is,
-///    whatever its properties, and needs no question. A new queue gets no message before it is on disk: see `NewQueueGuard`.
-/// 3. After a lost connection it sends all unconfirmed messages again, in the order of adding. If the broker closes
-///    the channel because of one of several messages, they are sent again singly, to find out which.
-/// 4. What the broker says about one queue is the reply to the message for it. Its owner ends that message, or keeps it;
-///    the messages for other queues pass: see `DestinationState`.
-/// 5. After a message that the broker declines, the next one is sent on a new channel: RabbitMQ 3.10 declines everything on
-///    one whose first message met a quorum queue without a leader, even after a leader is elected. Only calls keep their
-///    channel: it brings the answers.
+/// `publish`, `move` and the worker use an outbox. Its owner adds messages, calls `flush()` to send them, and collects
+/// their results with `nextResult()`.
+///
+/// 1. The outbox never blocks. After an error, its owner calls `handleDisconnect(_:)`.
+/// 2. Every message is mandatory and confirmed. Missing queues are created. An existing queue is used whatever its
+///    properties are, and needs no `queue.declare`. A new queue gets no message before it is on disk (`NewQueueGuard`).
+/// 3. After a lost connection, all unconfirmed messages are sent again in the order in which they were added. If the
+///    broker closes the channel because of one of several messages, these are sent again singly to find that message.
+/// 4. An error of one queue becomes the result of the message for that queue. The owner gives that message up or
+///    schedules a retry, and the messages for other queues pass it (`DestinationState`).
+/// 5. After a nack, the next message is sent on a new channel. RabbitMQ 3.10 nacks everything on a channel whose first
+///    message has found a quorum queue without a leader, even after a leader is elected (`ClusterTests`). Only RPC
+///    requests keep their channel, because their replies arrive on it.
 /// 6. Without confirms, a message counts as confirmed when the broker has read it.
 struct Outbox<Item: PendingPublish>: ~Copyable {
-  /// A message, and why no queue has it; nil when one has.
-  typealias PublishResult = (parcel: Item, error: AMQPError?)
+  /// A message, and the reason why no queue has accepted it; the error is nil if a queue has.
+  typealias PublishResult = (publish: Item, error: AMQPError?)
 
-  /// The kernel buffers megabytes itself; more would only use memory.
+  /// The limit of the connection's write buffer.
+  ///
+  /// The kernel buffers megabytes itself, so a larger buffer would only use memory.
   private static var maxUnsentBytes: Int { 1 << 20 }
-  static var maxReturnCount: Int { 3 }
 
   let options: OutboxOptions
   let report: (OutboxEvent) -> Void
   var connector: ReconnectingConnection
-  /// Whether a broker has answered: before that, none has read a message.
-  private var hasReachedBroker = false
+  /// Whether any broker may have read a message, which is impossible before a broker has responded.
+  private var hasReachedBroker: Bool = false
 
-  var backlog = Backlog<Item>()
-  var results = Fifo<PublishResult>()
-  /// Those to messages, with `OutboxOptions.receivesReplies`.
-  var replies = Fifo<Message>()
-  /// Whether others are still to come: with the channel, they would be lost.
-  var awaitsReplies = false
+  var backlog: Backlog<Item> = Backlog()
+  /// The results that `nextResult()` has not returned yet.
+  var results: Fifo<PublishResult> = Fifo()
+  /// The RPC replies that have arrived, if `OutboxOptions.receivesReplies` is set.
+  var replies: Fifo<Message> = Fifo()
+  /// Whether the owner awaits more RPC replies, which would be lost with the channel.
+  var awaitsReplies: Bool = false
 
-  /// Whether the broker has confirmed a message since it was last asked for a queue.
-  var hasConfirmSinceQueueSetup = false
-  /// Whether it has declined one on this channel.
-  var hasNackOnChannel = false
-  /// When to send more, if no event arrives before.
-  var nextFlushAt = Instant.never
-  /// How long the queues may decline at least, while none has accepted a message.
+  /// Whether the broker has confirmed a message since the last queue setup began.
+  var hasConfirmSinceQueueSetup: Bool = false
+  /// Whether the broker has nacked a message on the current channel.
+  var hasNackOnChannel: Bool = false
+  /// When `flush()` must be called again, unless an event arrives before.
+  var nextFlushAt: Instant = .never
+  /// The value of `OutboxOptions.leaderElectionTimeout` until a queue has accepted a message, and then zero.
   private var leaderElectionTimeout: Duration
 
   init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
-    (self.options, self.report, leaderElectionTimeout) = (options, report, options.leaderElectionTimeout)
+    self.options = options
+    self.report = report
+    leaderElectionTimeout = options.leaderElectionTimeout
     connector = ReconnectingConnection(
       brokers: options.brokers, options: options.connectionOptions, pipelinesLogin: true,
       retryTimeout: options.retryTimeout)
@@ -54,32 +61,44 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
 
   // MARK: State
 
-  /// Number of messages that have no reply, or one that `next()` has not returned yet.
+  /// The number of messages that have no result, or a result that `nextResult()` has not returned yet.
   var pendingCount: Int { backlog.count + results.count }
-  /// Number of messages that wait for the next attempt of their queue.
+  /// The number of messages that wait for the back-off delay of their destination.
   var backingOffCount: Int {
     backlog.unsent.count { !$0.destinationState.backoff.retries.nextAttemptAt.hasPassed }
   }
+  /// The number of messages in flight on the current channel.
   var unconfirmedCount: Int { backlog.window.count }
-  /// Number of messages that were sent and are unsettled: the broker may have them.
+  /// The number of messages without a result that a broker may have, because they were sent.
   var inDoubtCount: Int { hasReachedBroker ? backlog.inDoubtCount : 0 }
   var isIdle: Bool { pendingCount == 0 && connector.connection?.hasUnsentBytes != true }
+  /// Whether the owner should add another message.
   var hasRoom: Bool { backlog.hasRoom && maySend }
+
+  /// Whether any message may be sent now.
+  ///
+  /// Nothing is sent while results are waiting, because the owner must first decide about the messages that have
+  /// failed.
   var maySend: Bool {
-    // The owner decides first about those that were refused.
     results.isEmpty && !backlog.window.hasIsolatedInFlight && connector.canPublish && !isRepublishingBlocked
       && (connector.connection?.unsentByteCount ?? 0) < Self.maxUnsentBytes
   }
-  /// Whether the broker blocks copies: one that is sent arrives after the alarm, when its task may have run meanwhile.
-  private var isRepublishingBlocked: Bool {
-    options.isRepublishing && connector.connection?.blockedReason != nil
+
+  /// Whether a worker's messages are held back because the broker blocks publishers.
+  ///
+  /// A copy that is sent during an alarm arrives after the alarm, by when its task may have run again.
+  private var isRepublishingBlocked: Bool { options.isRepublishing && isBlocked }
+
+  var router: PublishRouter {
+    PublishRouter(missingQueuePolicy: options.missingQueuePolicy, newQueueType: options.newQueueType)
   }
 
+  /// The latest time for the next calls of `flush()` and `nextResult()`.
   var nextDeadline: Instant {
     guard results.isEmpty else { return .past }
-    let nextService = min(
-      connector.connection?.nextDeadline ?? .never, connector.newQueues?.nextDeadline ?? .never)
-    return min(nextFlushAt, min(nextService, confirmDeadline))
+    let connectionDeadline = connector.connection?.nextDeadline ?? .never
+    let definitionFlushDeadline = connector.newQueues?.nextDeadline ?? .never
+    return min(min(nextFlushAt, confirmDeadline), min(connectionDeadline, definitionFlushDeadline))
   }
 
   /// Adds the outbox's connections to the descriptors that an event loop waits for.
@@ -89,70 +108,117 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   }
 
   private var confirmTimeout: Duration {
-    max(options.confirmTimeout, connector.connection?.blockedReason == nil ? .zero : options.blockedTimeout)
+    max(options.confirmTimeout, isBlocked ? options.blockedTimeout : .zero)
   }
 
-  /// When the broker must have confirmed the oldest message in flight, or read what was sent.
+  /// When the broker must have confirmed the oldest awaited message, or else have read more of the unsent bytes.
   private var confirmDeadline: Instant {
-    guard connector.isOpen, !isRepublishingBlocked, let progress = connector.connection?.lastProgressAt,
-      let oldest = backlog.window.oldestAwaited?.sentAt
-        ?? (connector.connection?.hasUnsentBytes == true ? progress : nil)
-    else { return .never }
-    return max(oldest, progress) + confirmTimeout
+    guard connector.isOpen, !isRepublishingBlocked, let connection = connector.connection else {
+      return .never
+    }
+    if let oldest = backlog.window.oldestAwaited {
+      return max(oldest.sentAt, connection.lastProgressAt) + confirmTimeout
+    }
+    return connection.hasUnsentBytes ? connection.lastProgressAt + confirmTimeout : .never
   }
 
-  // MARK: Sending
+  // MARK: Adding and removing messages
 
-  /// Adds a message; it is sent by `flush()`.
-  mutating func add(_ item: Item) {
-    backlog.add(item)
+  /// Adds a message, which the next `flush()` sends.
+  mutating func add(_ publish: Item) {
+    backlog.add(publish)
     nextFlushAt = .past
   }
 
-  // MARK: Replies
-
-  /// The next message that has its reply.
+  /// Puts a failed message back, to be sent again after the back-off delay of its destination.
   ///
-  /// - Throws: the error that ends the connection; `timedOut` when the broker has confirmed nothing in time.
-  @inline(never)  // otherwise each owner's loop would contain a copy
+  /// - Returns: The time until the next attempt, or nil if the retry timeout is over and the message was not put back.
+  mutating func scheduleRetry(of publish: Item, after error: AMQPError) -> Duration? {
+    let timeout = options.retryTimeout.map { max($0, leaderElectionTimeout) }
+    let silence = error.kind == .timedOut ? options.confirmTimeout : .zero
+    let delay = publish.destinationState.scheduleRetry(timeout: timeout, unresponsiveFor: silence)
+    guard let delay else { return nil }
+    publish.returnCount = 0
+    reinsert(publish)
+    return delay
+  }
+
+  /// Puts a message that has had a result back among the unsent messages, in its original order.
+  mutating func reinsert(_ publish: Item) {
+    backlog.reinsert(publish)
+    nextFlushAt = .past
+  }
+
+  /// Drops the connection, and removes and returns all messages without a result, in their order.
+  mutating func shutDownNow() -> [Item] {
+    connector.dropConnection()
+    backlog.requeueUnconfirmed()
+    return backlog.removeUnsent { _ in true }
+  }
+
+  // MARK: Results
+
+  /// Reads the broker's events without blocking, and returns the next message that has a result.
+  ///
+  /// - Throws: The error that ends the connection, which is of the kind `timedOut` if the broker has confirmed nothing
+  ///   in time.
+  @inline(never)  // Otherwise the loop of each owner would contain a copy of this method.
   mutating func nextResult() throws(AMQPError) -> PublishResult? {
     while true {
-      if let next = results.popFirst() {
-        nextFlushAt = .past  // the owner may have more to send
-        return next
+      if let result = results.popFirst() {
+        // Nothing was sent while this result was waiting.
+        nextFlushAt = .past
+        return result
       }
       do throws(AMQPError) {
         if !options.usesConfirms, unconfirmedCount > 0 { try connector.connection?.sendPublishBarrier() }
-        // Answers that the broker does not give while it blocks us are not late.
-        if let connection = connector.connection, connection.blockedReason != nil {
-          options.isRepublishing ? connection.keepAlive() : connection.resetResponseDeadline()
-        }
+        postponeTimeoutsWhileBlocked()
         guard let event = try connector.connection?.nextEvent(within: .zero) else { break }
         nextFlushAt = .past
         try handle(event)
       } catch {
-        // A pipelined log-in has the first messages with it: the broker has read none if it refuses that.
-        if !connector.serverVersion.isEmpty, error.kind == .noBroker { hasReachedBroker = true }
-        // The answers to come are lost with the connection: the owner sends their messages again.
-        if awaitsReplies, connector.isOpen, error.isTransient { throw error }
-        try connector.recover(from: error)
-        backlog.requeueUnconfirmed()
+        try recover(from: error)
       }
     }
-    if connector.newQueues?.advance() == true { nextFlushAt = .past }
-    let reason = "the broker has not confirmed the task in time"
-    guard confirmDeadline.hasPassed,
-      let error = connector.connection?.timeoutError(operation: options.operation, reason: reason)
-    else {
-      return nil
-    }
-    guard let silent = backlog.abandonUnresponsiveDestination() else { throw error }
-    assert(!silent.isEmpty, "an unresponsive queue must have at least the message whose confirm is late")
-    let doubtful = AMQPError(
-      error.kind, operation: error.operation, detail: error.detail + "; the task may have arrived")
-    for parcel in silent { results.append((parcel, parcel.sentAt == .never ? error : doubtful)) }
-    nextFlushAt = .past
+    let hasFlushedQueue = connector.newQueues?.advance() == true
+    if hasFlushedQueue { nextFlushAt = .past }
+    guard confirmDeadline.hasPassed, let connection = connector.connection else { return nil }
+    try handleConfirmTimeout(on: connection)
     return results.popFirst()
+  }
+
+  /// Keeps requests from timing out while the broker does not read them because it blocks publishers.
+  private func postponeTimeoutsWhileBlocked() {
+    guard let connection = connector.connection, connection.blockedReason != nil else { return }
+    if options.isRepublishing {
+      connection.keepAlive()
+    } else {
+      connection.resetResponseDeadline()
+    }
+  }
+
+  /// Continues on a new connection after a failed log-in or queue request, and throws any other error.
+  private mutating func recover(from error: AMQPError) throws(AMQPError) {
+    // A pipelined log-in carries the first messages. A broker that refuses the log-in has read none of them, but a
+    // broker that has sent `connection.start` and then fails without a refusal may have.
+    if !connector.serverVersion.isEmpty, error.kind == .noBroker { hasReachedBroker = true }
+    // Outstanding RPC replies are lost with the connection. The owner must see the error, to send their requests again.
+    if awaitsReplies, connector.isOpen, error.isTransient { throw error }
+    try connector.recover(from: error)
+    backlog.requeueUnconfirmed()
+  }
+
+  /// Fails all messages for the destination whose confirm is overdue, or throws if the whole broker is unresponsive.
+  private mutating func handleConfirmTimeout(on connection: Connection) throws(AMQPError) {
+    let error = connection.timeoutError(
+      operation: options.operation, reason: "the broker has not confirmed the task in time")
+    guard let destination = backlog.unresponsiveDestination else { throw error }
+    let abandoned = backlog.abandon(destination)
+    assert(!abandoned.isEmpty, "an unresponsive queue must have at least the message whose confirm is late")
+    let inDoubtError = AMQPError(
+      error.kind, operation: error.operation, detail: error.detail + "; the task may have arrived")
+    for publish in abandoned { results.append((publish, publish.sentAt == .never ? error : inDoubtError)) }
+    nextFlushAt = .past
   }
 
   private mutating func handle(_ event: Event) throws(AMQPError) {
@@ -163,17 +229,22 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
         report(.connected(serverVersion: connector.serverVersion, address: address))
       }
       connector.sendPendingRequest()
-    case .queueResponse(_, let answer): connector.handleQueueResponse(answer)
+    case .queueResponse(_, let response):
+      connector.handleQueueResponse(response)
     case .confirmed(let tag, let multiple, let accepted):
       hasConfirmSinceQueueSetup = true
-      hasNackOnChannel = hasNackOnChannel || !accepted
+      if !accepted { hasNackOnChannel = true }
       while let result = backlog.window.takeConfirmed(tag: tag, multiple: multiple, accepted: accepted) {
         handleResult(result)
       }
-    case .returned(let message, let reason): backlog.window.recordReturn(message, reason: reason)
-    case .delivered(let answer): replies.append(answer.message)
-    case .channelClosed(let error, _): try handleChannelClose(error)
-    case .blocked(let reason): report(.blocked(reason: reason, timeout: confirmTimeout))
+    case .returned(let message, let reason):
+      backlog.window.recordReturn(message, reason: reason)
+    case .delivered(let reply):
+      replies.append(reply.message)
+    case .channelClosed(let error, _):
+      try handleChannelClose(error)
+    case .blocked(let reason):
+      report(.blocked(reason: reason, timeout: confirmTimeout))
     case .unblocked:
       backlog.window.resetSendTimes()
       report(.unblocked)
@@ -182,50 +253,62 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     }
   }
 
+  /// Keeps a result for the owner, unless the message was returned and can be sent again after a queue setup.
   private mutating func handleResult(_ result: PublishResult) {
-    let parcel = result.parcel
+    let publish = result.publish
     guard let error = result.error else {
       leaderElectionTimeout = .zero
-      parcel.destinationState.resetBackoff()
+      publish.destinationState.resetBackoff()
       connector.recordSuccess()
-      return results.append(result)
+      results.append(result)
+      return
     }
-    parcel.sentAt = .never
+    publish.sentAt = .never
     switch error.kind {
-    case .unroutable where mayCreateQueue(of: parcel):
-      parcel.returnCount += 1
-      assert(parcel.returnCount <= Self.maxReturnCount, "a returned message is sent again only a few times")
-      parcel.destinationState.backoff.isQueueMissing = true
-      for target in requiredQueues(of: parcel) { connector.knownQueues.forget(target) }
-      return backlog.reinsert(parcel)
-    case .invalidMessage, .tooLarge: connector.recordSuccess()
-    default: break
+    case .unroutable where router.mayResendAfterReturn(publish):
+      publish.returnCount += 1
+      assert(
+        publish.returnCount <= PublishRouter.maxReturnCount,
+        "a returned message is sent again only a few times")
+      publish.destinationState.recordMissingQueue()
+      for target in router.requiredQueues(of: publish) { connector.knownQueues.forget(target) }
+      backlog.reinsert(publish)
+    case .invalidMessage, .tooLarge:
+      // The error is about the message alone, so the broker counts as working.
+      connector.recordSuccess()
+      results.append(result)
+    default:
+      results.append(result)
     }
-    results.append(result)
   }
 
-  /// Handles a channel closed because of one message in flight: finds out which one.
+  /// Finds the message that has caused a `channel.close`, or throws if the error is not about a single message.
   private mutating func handleChannelClose(_ error: AMQPError) throws(AMQPError) {
-    let isOfOne =
-      [.preconditionFailed, .tooLarge].contains(error.kind)
-      || [.notFound, .accessRefused].contains(error.kind) && options.allowsMultipleExchanges
-    let suspects = backlog.window.channelCloseCandidates
-    guard isOfOne, let parcel = suspects.first else { throw error }
-    guard suspects.count == 1 else {
-      for parcel in suspects {
-        parcel.requiresIsolation = true
-        // Others do not wait for a silent queue: they would be suspects again.
-        parcel.destinationState.resetBackoff()
+    let isCausedByOneMessage =
+      switch error.kind {
+      case .preconditionFailed, .tooLarge: true
+      case .notFound, .accessRefused: options.allowsMultipleExchanges
+      default: false
       }
-      return backlog.requeueUnconfirmed()
+    let candidates = backlog.window.channelCloseCandidates
+    guard isCausedByOneMessage, let publish = candidates.first else { throw error }
+    guard candidates.count == 1 else {
+      for candidate in candidates {
+        candidate.requiresIsolation = true
+        // An isolated message does not wait for an unresponsive destination, so without this reset there could be
+        // several candidates again.
+        candidate.destinationState.resetBackoff()
+      }
+      backlog.requeueUnconfirmed()
+      return
     }
-    // All queues are behind the default exchange.
-    if error.kind == .accessRefused, parcel.envelope.exchange.isEmpty { throw error }
+    // A missing permission for the default exchange affects the messages for every queue.
+    if error.kind == .accessRefused, publish.envelope.exchange.isEmpty { throw error }
     backlog.requeueUnconfirmed()
-    let removed = backlog.removeUnsent { $0 === parcel }
+    let removed = backlog.removeUnsent { $0 === publish }
     assert(removed.count == 1, "the message that closed the channel must have been in the backlog once")
     let kind = error.kind == .preconditionFailed ? .invalidMessage : error.kind
-    handleResult((parcel, AMQPError(kind, operation: error.operation, detail: error.detail)))
+    handleResult((publish, AMQPError(kind, operation: error.operation, detail: error.detail)))
   }
 
   // MARK: Connections
@@ -251,8 +334,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
 
   /// Drops the connection after `openConnection()` or a request on that connection has failed.
   ///
-  /// Unlike `handleDisconnect(_:)`, this method does not count an idle connection as a success, so the back-off continues.
-  /// It also leaves the unconfirmed messages as they are.
+  /// Unlike `handleDisconnect(_:)`, this method does not count an idle connection as a success, so the back-off
+  /// continues. It also leaves the unconfirmed messages as they are.
   ///
   /// - Returns: The time until the next attempt, or nil if the time for retries is over.
   mutating func handleRequestFailure(_ error: AMQPError) -> Duration? { connector.handleDisconnect(error) }
@@ -268,54 +351,27 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     connector.dropConnection()
   }
 
-  /// Closes the connection; nothing may be unconfirmed on it.
+  /// Sends `connection.close` and forgets the connection, on which no confirm may be awaited any more.
   mutating func disconnect() {
     connector.connection?.close()
     connector.dropConnection()
   }
 
-  /// Drops the connection after an error; unconfirmed messages are sent again over the next one.
+  /// Drops the connection after an error, and keeps the unconfirmed messages for the next connection.
   ///
-  /// - Returns: the time until the next attempt; nil when there is none.
+  /// - Returns: The time until the next attempt, or nil if the time for retries is over.
   mutating func handleDisconnect(_ error: AMQPError) -> Duration? {
-    // It was good until now.
+    // An idle connection has worked until now, so its loss begins a new outage with a fresh back-off.
     if pendingCount == 0, connector.isOpen { connector.recordSuccess() }
     let silence = error.kind == .timedOut ? confirmTimeout : .zero
-    // An alarm concerns all nodes of a cluster: each would get everything, and read it when the alarm is over.
-    let isBlocked =
-      error.kind == .timedOut && unconfirmedCount > 0 && connector.connection?.blockedReason != nil
-    let isOver = isBlocked && options.retryTimeout.map { silence >= $0 } == true
+    // An alarm affects all nodes of a cluster. After a fail-over, each node would get all messages, and would read them
+    // when the alarm ends. So no other broker is tried if an alarm has used up the time for retries.
+    let hasTimedOutInAlarm = error.kind == .timedOut && unconfirmedCount > 0 && isBlocked
+    let hasUsedUpRetryTimeout = options.retryTimeout.map { silence >= $0 } ?? false
     backlog.requeueUnconfirmed()
     nextFlushAt = .past
     let delay = connector.handleDisconnect(error, unresponsiveFor: silence)
-    return isOver ? nil : delay
-  }
-
-  // MARK: Messages that wait
-
-  /// Tries a message again that was refused, when its queue may take it.
-  ///
-  /// - Returns: the time until then; nil when `retryTimeout` is over.
-  mutating func scheduleRetry(of parcel: Item, after error: AMQPError) -> Duration? {
-    let retryFor = options.retryTimeout.map { max($0, leaderElectionTimeout) }
-    let silence = error.kind == .timedOut ? options.confirmTimeout : .zero
-    guard let delay = parcel.destinationState.scheduleRetry(timeout: retryFor, unresponsiveFor: silence)
-    else { return nil }
-    parcel.returnCount = 0
-    reinsert(parcel)
+    if hasTimedOutInAlarm, hasUsedUpRetryTimeout { return nil }
     return delay
-  }
-
-  /// Lets a message wait for its queue.
-  mutating func reinsert(_ parcel: Item) {
-    backlog.reinsert(parcel)
-    nextFlushAt = .past
-  }
-
-  /// Drops the connection, and removes all unsettled messages, in their order.
-  mutating func shutDownNow() -> [Item] {
-    connector.dropConnection()
-    backlog.requeueUnconfirmed()
-    return backlog.removeUnsent { _ in true }
   }
 }

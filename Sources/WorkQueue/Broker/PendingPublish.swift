@@ -1,51 +1,62 @@
 internal import AMQP
 internal import SystemSupport
 
-/// A message in flight to a queue, until the broker's reply is known.
+/// A message in an outbox, from when it is added until it has a result.
 ///
-/// A class, because it is passed on many times.
+/// This is a class, because it is passed on many times.
 package class PendingPublish {
-  /// By default, RabbitMQ 4 accepts no larger bodies.
-  private static let maxSafeBodySize = 16 << 20
+  /// The largest body that RabbitMQ 4 accepts by default (`max_message_size`).
+  private static let maxSafeBodySize: Int = 16 << 20
+  /// The weight of a small message, which limits the messages in flight to 1000 for each destination.
+  private static let minWeight: Int = 8000
 
-  /// The message; for a waiting queue its routing key is the work queue's name.
-  package let envelope: Envelope
-  /// The queue that must be found before it is sent; nil when only a return makes that necessary.
+  /// The message and its destination.
   ///
-  /// For an `existing` one nothing is sent: only whether it exists is of interest.
+  /// For a message that goes through a delay queue, the envelope's routing key is the name of the work queue.
+  package let envelope: Envelope
+  /// The queue that must be set up before the message is sent, or nil if only a `basic.return` causes a setup.
+  ///
+  /// With the target `existing`, the message is never sent, and its result only says whether the queue exists.
   let requiredQueue: QueueSetup.Target?
-  /// The place in the order of adding.
-  var sequenceNumber = 0
-  /// From adding on, that of all messages for its queue.
-  lazy var destinationState = DestinationState(destinationStateKey)
-  /// The routing key that it is sent with: the name of a waiting queue, or its own.
+  /// The position of the message in the order in which messages were added to the outbox.
+  var sequenceNumber: Int = 0
+  /// The flow control of the destination, which all messages for the destination share once they are in an outbox.
+  lazy var destinationState: DestinationState = DestinationState(destinationStateKey)
+  /// The routing key of `basic.publish`, which is the name of a delay queue or else the envelope's routing key.
   var routingKey: String
-  /// When it was last sent; `never` again when it came back.
-  var sentAt = Instant.never
-  /// Number of times it was returned because its queue was missing.
-  var returnCount = 0
-  /// Whether it is sent only while nothing else is in flight: the broker may close the channel because of it.
+  /// When the message was last sent, or `never` if it is new, or was nacked or returned since.
+  var sentAt: Instant = .never
+  /// The number of times that the broker has returned the message because its queue was missing.
+  var returnCount: Int = 0
+  /// Whether the message is sent only while nothing else is in flight, because it may make the broker close the
+  /// channel.
   var requiresIsolation: Bool
-  /// The exchange and the user id that the broker may refuse; nil when it cannot.
+  /// The exchange and the user id, which the broker may refuse; nil for the default exchange without a user id.
   let authorizationKey: String?
-  /// Its share of `DestinationState.maxInFlightWeight`: its size, and for small ones more, which limits their number to 1000.
+  /// The message's share of `DestinationState.maxInFlightWeight`, which is its size but at least `minWeight`.
   let weight: Int
 
   init(_ envelope: Envelope, requiredQueue: QueueSetup.Target? = nil) {
-    (self.envelope, self.requiredQueue, routingKey) = (envelope, requiredQueue, envelope.routingKey)
+    self.envelope = envelope
+    self.requiredQueue = requiredQueue
+    routingKey = envelope.routingKey
     requiresIsolation = envelope.estimatedByteCount > Self.maxSafeBodySize
-    weight = max(envelope.estimatedByteCount, 8000)
-    let (exchange, user) = (envelope.exchange, envelope.message.properties.userID)
-    authorizationKey = exchange.isEmpty && user == nil ? nil : "\(exchange) \(user ?? "")"
+    weight = max(envelope.estimatedByteCount, Self.minWeight)
+    let userID = envelope.message.properties.userID
+    let needsAuthorization = !envelope.exchange.isEmpty || userID != nil
+    authorizationKey = needsAuthorization ? "\(envelope.exchange) \(userID ?? "")" : nil
   }
 
-  /// The queue that it finally gets to.
+  /// The queue that finally receives the message, if it is published to the default exchange.
   var queue: String { envelope.routingKey }
+
   var destinationStateKey: DestinationState.Key {
     DestinationState.Key(exchange: envelope.exchange, routingKey: queue, requiredQueue: requiredQueue)
   }
-  /// Whether its queue is created if it is missing, whatever the options say.
+
+  /// Whether a missing queue is created for this message, whatever `OutboxOptions.missingQueuePolicy` is.
   var alwaysCreatesQueue: Bool { false }
-  /// Whether anybody still waits for the broker's reply; otherwise it is not sent, nor sent again.
+
+  /// Whether the owner still needs the result; otherwise the message is neither sent nor sent again.
   var isAwaited: Bool { true }
 }

@@ -1,168 +1,220 @@
 package import AMQP
 
-/// Finds the queue for messages, and declares it if it is missing: one question after the other.
+/// Finds the queue to which messages are published, and declares it if it is missing.
 ///
-/// The steps are written in a row. They run from the first one again with each answer, as far as the answers reach.
-/// 1. Existing queues are used as they are, but for waiting queues that would not return their tasks in time.
-/// 2. Missing waiting queues and failed queues are created as quorum queues where the broker has them, whatever the
-///    work queue is. They are classic only if the broker refuses the type or an argument: a timeout or a lost majority
-///    is temporary, and the next attempt must declare the quorum queue.
-/// 3. If the user lacks a permission for a waiting queue's new name, and has it for 1.0's, the latter is used.
+/// A setup does no I/O. Its owner sends the request of `nextStep` and records the response, until the step is final.
+///
+/// 1. An existing queue is used as it is, except for a delay queue that would not dead-letter its tasks in time.
+/// 2. A missing delay queue or failed queue is created as a quorum queue, whatever the type of the work queue is. It is
+///    classic only if the broker refuses the type or an argument. A timeout or a lost majority is temporary, so the
+///    next attempt declares the quorum queue again.
+/// 3. If the user lacks a permission for a delay queue's name, but has it for the name that workq 1.0 used, the queue
+///    with that legacy name is used.
 package final class QueueSetup {
-  /// Indirect, because each message has one, and most need none.
+  /// The queue to set up.
+  ///
+  /// The enum is indirect to keep messages small, because each message has a field for a target and most need none.
   package indirect enum Target: Hashable {
-    /// A durable queue of this name, created if it is missing; without a type, as the virtual host's default type.
+    /// A durable queue that is created if it is missing, without a `type` as the virtual host's default type.
     ///
-    /// With `isMissing`, a moment ago there was none: it is not looked for, which the broker would log as an error.
+    /// With `isKnownMissing`, the passive declare is skipped, because the broker would log its failure as an error.
     case queue(String, type: DelayQueue.QueueType? = nil, isKnownMissing: Bool = false)
-    /// A queue of this name that is not created.
+    /// A queue that must exist, and is not created.
     case existing(String)
     case delayQueue(DelayQueue)
     case failedQueue(String)
-    /// A new queue for the ends of tasks (`publish --wait`), which expires a day after its last use.
+    /// A new queue for the completions of `publish --wait`, which expires a day after its last use.
     case completionQueue(String)
   }
 
+  /// What the owner of a setup must do next.
+  ///
+  /// A step is an `Error`, so that the procedure can throw it to stop at the first request that has no response yet.
   enum Step: Equatable, Error {
     case send(QueueRequest)
     case ready(ResolvedQueue)
     case failed(AMQPError)
   }
 
+  /// A queue that has been found or created.
   package struct ResolvedQueue: Equatable {
-    /// Messages are published to the queue of this name.
+    /// The name of the queue to which messages are published.
     let name: String
+    /// What the user should learn about the setup.
     package var event: QueueSetupEvent?
-    /// After which time it must be looked for again; nil for never.
+    /// The time after which the queue must be set up again, or nil if it never must.
     var timeToLive: Duration?
     /// Whether the queue holds tasks and was missing a moment ago, so that it needs a `NewQueueGuard`.
     var isNew: Bool = false
   }
 
-  /// 1.0's delay queues expire an hour after their last declaration, or later.
-  private static let legacyTimeToLive = Duration.seconds(600)
-
   let target: Target
   private let serverVersion: String
-  /// The broker's refusals, nil for a yes, and how many of them the steps have used.
+  /// The error of each response so far, which is nil for a request that has succeeded.
   private var responseErrors: [AMQPError?] = []
-  private var replayedResponseCount = 0
 
-  init(_ target: Target, serverVersion broker: String) {
-    (self.target, self.serverVersion) = (target, broker)
+  init(_ target: Target, serverVersion: String) {
+    self.target = target
+    self.serverVersion = serverVersion
   }
 
-  /// The answer to the last question; nil means yes.
-  func recordResponse(error refusal: AMQPError?) { responseErrors.append(refusal) }
+  /// Records the response to the request of `nextStep`; `error` is nil if the request has succeeded.
+  func recordResponse(error: AMQPError?) { responseErrors.append(error) }
 
-  /// What is to be done now.
+  /// The step that follows from the responses so far.
   var nextStep: Step {
-    replayedResponseCount = 0
-    do throws(Step) { return .ready(try resolveTarget()) } catch { return error }
-  }
-
-  private func replayOrRequest(_ question: QueueRequest) throws(Step) -> AMQPError? {
-    guard replayedResponseCount < responseErrors.count else { throw .send(question) }
-    replayedResponseCount += 1
-    return responseErrors[replayedResponseCount - 1]
-  }
-
-  private func resolveTarget() throws(Step) -> ResolvedQueue {
-    switch target {
-    case .queue(let name, let type, let isMissing):
-      // An existing one needs no permission to configure it.
-      if !isMissing, try exists(name) { return ResolvedQueue(name: name) }
-      var queue = Queue(name: name)
-      queue.arguments["x-queue-type"] = type.map { .text($0.rawValue) }
-      let refusal = try replayOrRequest(.declare(queue))
-      // Another client may have declared it in the meantime, with other properties.
-      if let refusal, refusal.kind != .preconditionFailed { throw .failed(refusal) }
-      return ResolvedQueue(name: name, event: refusal == nil ? .created(queue: name) : nil, isNew: true)
-    case .existing(let name):
-      if try exists(name) { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
-      throw .failed(
-        AMQPError(.notFound, operation: "inspect queue '\(name)'", detail: "queue '\(name)' does not exist"))
-    case .failedQueue(let name):
-      if try exists(name) { return ResolvedQueue(name: name) }
-      var found = try declareQuorumOrClassic(
-        Self.failedQueueDeclaration(name, version: BrokerVersion(serverVersion: serverVersion)), isNew: true)
-      found.isNew = true
-      return found
-    case .completionQueue(let name):
-      var queue = Self.failedQueueDeclaration(name, version: BrokerVersion(serverVersion: serverVersion))
-      queue.arguments["x-expires"] = .int64(86_400_000)
-      return try declareQuorumOrClassic(queue, isNew: true)
-    case .delayQueue(let queue):
-      do throws(Step) {
-        let isNew = try !exists(queue.name)
-        var found = try declareQuorumOrClassic(queue.declaration, isNew: isNew)
-        found.isNew = isNew
-        return found
-      } catch .failed(let refusal) where refusal.kind == .accessRefused {
-        return try declareLegacy(queue, after: refusal)
-      }
+    var procedure = SetupProcedure(
+      target: target, serverVersion: serverVersion, unusedResponseErrors: responseErrors[...])
+    do throws(Step) {
+      return .ready(try procedure.run())
+    } catch {
+      return error
     }
   }
 
-  private func exists(_ name: String) throws(Step) -> Bool {
-    guard let refusal = try replayOrRequest(.declarePassive(name)) else { return true }
-    guard refusal.kind == .notFound else { throw .failed(refusal) }
-    return false
-  }
-
-  /// Declares a waiting queue or a failed queue, which shows whether an existing one has the same properties.
-  private func declareQuorumOrClassic(_ quorum: Queue, isNew: Bool) throws(Step) -> ResolvedQueue {
-    guard let refusal = try replayOrRequest(.declare(quorum)) else {
-      guard case .delayQueue = target, !isRabbitMQ else { return ResolvedQueue(name: quorum.name) }
-      return ResolvedQueue(
-        name: quorum.name, event: .mayIgnoreQuorumArguments(queue: quorum.name, serverVersion: serverVersion))
-    }
-    if isUsable(despite: refusal, isNew: isNew) { return ResolvedQueue(name: quorum.name) }
-    guard [.preconditionFailed, .unsupported].contains(refusal.kind) else { throw .failed(refusal) }
-    guard let second = try replayOrRequest(.declare(quorum.asClassic)) else {
-      // With a mismatch, there was a classic one.
-      let isRefused = isNew && refusal.mismatch == nil
-      return ResolvedQueue(
-        name: quorum.name,
-        event: isRefused ? .fellBackToClassic(queue: quorum.name, reason: refusal.detail) : nil)
-    }
-    guard isUsable(despite: second, isNew: isNew) else { throw .failed(second) }
-    return ResolvedQueue(name: quorum.name)
-  }
-
-  /// Whether a queue will do although the broker refuses its declaration.
+  /// Returns the declaration of a failed queue, which has no delivery limit so that inspecting it cannot empty it.
   ///
-  /// A new one may have been declared by another client in the meantime.
-  private func isUsable(despite refusal: AMQPError, isNew: Bool) -> Bool {
-    if refusal.kind == .accessRefused { return !isNew }
-    guard let mismatch = refusal.mismatch else { return false }
-    // Delay queues of an earlier version expire sooner.
-    if case .delayQueue = target { return mismatch.property == "x-expires" }
-    return true
-  }
-
-  private func declareLegacy(_ queue: DelayQueue, after refusal: AMQPError) throws(Step) -> ResolvedQueue {
-    // Any other refusal of the passive declare is repeated by the declare that follows.
-    let isNew = try replayOrRequest(.declarePassive(queue.legacyName))?.kind == .notFound
-    if let second = try replayOrRequest(.declare(queue.legacyDeclaration)) {
-      throw .failed(second.isTransient ? second : refusal)
-    }
-    return ResolvedQueue(
-      name: queue.legacyName,
-      event: .fellBackToLegacyName(queue: queue.name, legacyName: queue.legacyName, reason: refusal.detail),
-      timeToLive: queue.purpose == .delay ? Self.legacyTimeToLive : nil, isNew: isNew)
-  }
-
-  private var isRabbitMQ: Bool { serverVersion.isEmpty || serverVersion.hasPrefix("RabbitMQ") }
-
-  /// A failed queue without a delivery limit, so that inspecting it cannot empty it.
-  ///
-  /// From RabbitMQ 4.0 on, quorum queues drop a task after 20 deliveries by default, and each look is one. Before 4.0
-  /// there is no limit, and -1 would be a limit that is reached at once.
+  /// From RabbitMQ 4.0 on, a quorum queue drops a task after 20 deliveries by default, and each `peek` is a delivery.
+  /// The value -1 turns that limit off. Earlier versions have no default limit, and RabbitMQ 3.10 takes -1 for a limit
+  /// that the first requeue exceeds.
   static func failedQueueDeclaration(_ name: String, version: BrokerVersion?) -> Queue {
     var queue = Queue(name: name, arguments: ["x-queue-type": .text("quorum")])
     if version?.hasDefaultDeliveryLimit == true { queue.arguments["x-delivery-limit"] = .int64(-1) }
     return queue
+  }
+}
+
+/// The requests of a `QueueSetup`, written as straight-line code although their responses arrive asynchronously.
+///
+/// The procedure runs from its beginning each time. Each request consumes the next recorded response, and the first
+/// request without a response throws `Step.send`.
+private struct SetupProcedure {
+  typealias Step = QueueSetup.Step
+  typealias ResolvedQueue = QueueSetup.ResolvedQueue
+
+  /// How long a legacy queue for `--delay` is used without declaring it again.
+  ///
+  /// Such a queue expires an hour after its last declaration, or later.
+  private static let legacyTimeToLive: Duration = .seconds(600)
+  private static let completionQueueExpiryMilliseconds: Int64 = 86_400_000
+
+  let target: QueueSetup.Target
+  let serverVersion: String
+  var unusedResponseErrors: ArraySlice<AMQPError?>
+
+  private var version: BrokerVersion? { BrokerVersion(serverVersion: serverVersion) }
+
+  /// Whether the broker is RabbitMQ, which is assumed as long as it has not named its product.
+  private var isRabbitMQ: Bool { serverVersion.isEmpty || serverVersion.hasPrefix("RabbitMQ") }
+
+  mutating func run() throws(Step) -> ResolvedQueue {
+    switch target {
+    case .queue(let name, let type, let isKnownMissing):
+      return try setUpWorkQueue(name, type: type, isKnownMissing: isKnownMissing)
+    case .existing(let name):
+      let exists = try checkExistence(of: name)
+      if exists { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
+      throw .failed(
+        AMQPError(.notFound, operation: "inspect queue '\(name)'", detail: "queue '\(name)' does not exist"))
+    case .failedQueue(let name):
+      let exists = try checkExistence(of: name)
+      if exists { return ResolvedQueue(name: name) }
+      let declaration = QueueSetup.failedQueueDeclaration(name, version: version)
+      var resolved = try declareQuorumOrClassic(declaration, isNew: true)
+      resolved.isNew = true
+      return resolved
+    case .completionQueue(let name):
+      var declaration = QueueSetup.failedQueueDeclaration(name, version: version)
+      declaration.arguments["x-expires"] = .int64(Self.completionQueueExpiryMilliseconds)
+      return try declareQuorumOrClassic(declaration, isNew: true)
+    case .delayQueue(let queue):
+      do throws(Step) {
+        let exists = try checkExistence(of: queue.name)
+        var resolved = try declareQuorumOrClassic(queue.declaration, isNew: !exists)
+        resolved.isNew = !exists
+        return resolved
+      } catch .failed(let error) where error.kind == .accessRefused {
+        return try declareLegacy(queue, after: error)
+      }
+    }
+  }
+
+  /// Returns the error of the recorded response to a request, or stops the procedure so that the request is sent.
+  private mutating func perform(_ request: QueueRequest) throws(Step) -> AMQPError? {
+    guard !unusedResponseErrors.isEmpty else { throw .send(request) }
+    return unusedResponseErrors.removeFirst()
+  }
+
+  /// Performs a passive declare, and returns whether the queue exists.
+  private mutating func checkExistence(of name: String) throws(Step) -> Bool {
+    guard let error = try perform(.declarePassive(name)) else { return true }
+    guard error.kind == .notFound else { throw .failed(error) }
+    return false
+  }
+
+  private mutating func setUpWorkQueue(
+    _ name: String, type: DelayQueue.QueueType?, isKnownMissing: Bool
+  ) throws(Step) -> ResolvedQueue {
+    // The passive declare comes first, so that using an existing queue needs no permission to configure it.
+    if !isKnownMissing {
+      let exists = try checkExistence(of: name)
+      if exists { return ResolvedQueue(name: name) }
+    }
+    var declaration = Queue(name: name)
+    declaration.arguments["x-queue-type"] = type.map { .text($0.rawValue) }
+    guard let error = try perform(.declare(declaration)) else {
+      return ResolvedQueue(name: name, event: .created(queue: name), isNew: true)
+    }
+    // Another client may have declared the queue in the meantime, with other properties.
+    guard error.kind == .preconditionFailed else { throw .failed(error) }
+    return ResolvedQueue(name: name, isNew: true)
+  }
+
+  /// Declares a quorum queue, or else its classic variant, which also checks the properties of an existing queue.
+  private mutating func declareQuorumOrClassic(_ quorum: Queue, isNew: Bool) throws(Step) -> ResolvedQueue {
+    let name = quorum.name
+    guard let quorumError = try perform(.declare(quorum)) else {
+      guard case .delayQueue = target, !isRabbitMQ else { return ResolvedQueue(name: name) }
+      return ResolvedQueue(
+        name: name, event: .mayIgnoreQuorumArguments(queue: name, serverVersion: serverVersion))
+    }
+    if isUsable(despite: quorumError, isNew: isNew) { return ResolvedQueue(name: name) }
+    guard [.preconditionFailed, .unsupported].contains(quorumError.kind) else { throw .failed(quorumError) }
+
+    if let classicError = try perform(.declare(quorum.asClassic)) {
+      guard isUsable(despite: classicError, isNew: isNew) else { throw .failed(classicError) }
+      return ResolvedQueue(name: name)
+    }
+    // A mismatch means that a classic queue existed already, and not that the broker refuses quorum queues.
+    guard isNew, quorumError.mismatch == nil else { return ResolvedQueue(name: name) }
+    return ResolvedQueue(name: name, event: .fellBackToClassic(queue: name, reason: quorumError.detail))
+  }
+
+  /// Returns whether a queue can be used although the broker has refused its declaration.
+  ///
+  /// Even a new queue can cause a mismatch, because another client may have declared it in the meantime.
+  private func isUsable(despite error: AMQPError, isNew: Bool) -> Bool {
+    if error.kind == .accessRefused { return !isNew }
+    guard let mismatch = error.mismatch else { return false }
+    // A delay queue may differ only in its expiry, which is shorter if an earlier version of workq has declared it.
+    if case .delayQueue = target { return mismatch.property == "x-expires" }
+    return true
+  }
+
+  /// Declares a delay queue as workq 1.0 does, after the broker has refused access to the current name.
+  private mutating func declareLegacy(
+    _ queue: DelayQueue, after accessError: AMQPError
+  ) throws(Step) -> ResolvedQueue {
+    // Any other error of the passive declare is repeated by the declare that follows.
+    let isNew = try perform(.declarePassive(queue.legacyName))?.kind == .notFound
+    if let legacyError = try perform(.declare(queue.legacyDeclaration)) {
+      throw .failed(legacyError.isTransient ? legacyError : accessError)
+    }
+    return ResolvedQueue(
+      name: queue.legacyName,
+      event: .fellBackToLegacyName(
+        queue: queue.name, legacyName: queue.legacyName, reason: accessError.detail),
+      timeToLive: queue.purpose == .delay ? Self.legacyTimeToLive : nil, isNew: isNew)
   }
 }
 
@@ -171,10 +223,10 @@ extension Connection {
   ///
   /// - Parameters:
   ///   - target: The queue.
-  ///   - newQueues: Receives the queue if it is new, so that the caller can flush many queues at once. Without a guard, a new
-  ///     queue is on disk when this method returns.
+  ///   - newQueues: Receives the queue if it is new, so that the caller can flush many queues at once. Without a guard,
+  ///     a new queue is on disk when this method returns.
   /// - Returns: The queue to publish to.
-  /// - Throws: The broker's refusal, or the error that has ended the connection.
+  /// - Throws: The error with which the broker has refused a request, or the error that has ended the connection.
   @discardableResult
   package func setUp(
     _ target: QueueSetup.Target, guardedBy newQueues: NewQueueGuard? = nil
@@ -182,16 +234,17 @@ extension Connection {
     let setup = QueueSetup(target, serverVersion: serverVersion)
     while true {
       switch setup.nextStep {
-      case .ready(let found):
-        guard found.isNew else { return found }
+      case .ready(let queue):
+        guard queue.isNew else { return queue }
         let queueGuard = newQueues ?? NewQueueGuard()
-        queueGuard.add(found.name, createdOn: self)
+        queueGuard.add(queue.name, createdOn: self)
         if newQueues == nil { queueGuard.waitUntilFlushed() }
-        return found
-      case .failed(let error): throw error
-      case .send(let question):
+        return queue
+      case .failed(let error):
+        throw error
+      case .send(let request):
         do throws(AMQPError) {
-          try perform(question)
+          try perform(request)
           setup.recordResponse(error: nil)
         } catch {
           guard !error.isTransient, error.kind != .unsupported else { throw error }

@@ -1,82 +1,103 @@
 package import AMQP
 internal import SystemSupport
 
-/// A connection that is made again after it was lost, to the first broker that accepts it; connecting never blocks.
+/// A connection to the first of several brokers that accepts it, with fail-over and back-off after a failure.
 ///
-/// Pipelined, the log-in is sent together with the first messages. If this fails, it is repeated step by step, because
-/// some brokers do not support pipelining.
+/// Connecting does not block, except in `open()`. A pipelined log-in is sent together with the first messages. If it
+/// fails, the log-in is repeated step by step, because some brokers do not support pipelining.
 package struct ReconnectingConnection: ~Copyable {
   let brokers: BrokerList
   let options: Connection.Options
+  /// Whether the first attempt at each broker uses a pipelined log-in.
   private var pipelinesLogin: Bool
-  /// How long to try again after a failure; nil means no limit.
+  /// How long to retry after a failure, or nil for no limit.
   var retryTimeout: Duration?
-  /// The connection, even before the log-in is complete; nil without one.
+  /// The current connection, even if its log-in is not complete.
   package var connection: Connection?
-  private var isPipelined = false
-  var knownQueues = KnownQueues()
-  /// The queues that were created over this uplink and are not on disk yet; nil until the first queue is created.
+  /// Whether the log-in of the current connection is pipelined.
+  private var isPipelined: Bool = false
+  var knownQueues: KnownQueues = KnownQueues()
+  /// The created queues that are not on disk yet, or nil until the first queue is created.
   ///
-  /// The guard outlives a lost connection, because the next connection would take the queues for old ones.
+  /// The guard outlives a lost connection, because the next connection would take these queues for old queues.
   private(set) var newQueues: NewQueueGuard?
 
-  /// The addresses when they were last asked for; they are tried in a circle.
+  /// The addresses from the last refresh of `brokers`, which are tried round-robin.
   private var addresses: [Address] = []
-  /// Whose turn it is, and whose it was first since the last success: each broker that fails passes it on.
-  private var (brokerCursor, roundStartCursor) = (0, 0)
-  /// Why brokers have refused the present connection, in this order.
+  /// The index of the current broker, modulo the number of addresses; each broker that fails advances it.
+  private var brokerCursor: Int = 0
+  /// The value of `brokerCursor` at the last success or back-off, from which each broker is tried once without a delay.
+  private var roundStartCursor: Int = 0
+  /// The brokers that have failed since `connect()` began the current attempt, in order, with their errors.
   private var connectErrors: [(address: Address, error: AMQPError)] = []
-  private var attemptStartedAt = Instant.now
-  private var retries = RetrySchedule()
-  /// When to try again after a failure.
-  var nextAttemptAt: Instant { retries.nextAttemptAt }
+  private var attemptStartedAt: Instant = .now
+  private var retries: RetrySchedule = RetrySchedule()
 
   package init(
     brokers: BrokerList, options: Connection.Options, pipelinesLogin: Bool = false, retryTimeout: Duration?
   ) {
-    (self.brokers, self.options, self.pipelinesLogin, self.retryTimeout) = (
-      brokers, options, pipelinesLogin, retryTimeout
-    )
+    self.brokers = brokers
+    self.options = options
+    self.pipelinesLogin = pipelinesLogin
+    self.retryTimeout = retryTimeout
   }
 
+  /// The earliest time of the next attempt to connect.
+  var nextAttemptAt: Instant { retries.nextAttemptAt }
+  /// Whether there is a connection whose log-in is complete.
   var isOpen: Bool { connection?.isOpen == true }
-  /// Whether messages may be published; with a pipelined log-in, even before it is complete.
+  /// Whether messages may be published, which a pipelined log-in allows even before it is complete.
   var canPublish: Bool { connection != nil && (isPipelined || isOpen) }
+  /// The broker's product and version, which is empty until `connection.start` has arrived.
   var serverVersion: String { connection?.serverVersion ?? "" }
-  /// Whether there is a broker that has not failed since the last success, when this number was left for another reason.
-  func hasUntriedBroker(failoverCount left: Int) -> Bool {
-    max(brokerCursor - roundStartCursor, left) + 1 < addresses.count
+
+  /// Returns whether there is another broker that has not failed since the last success.
+  ///
+  /// `failoverCount` is the number of brokers that the caller has left for a reason of its own, such as a single queue.
+  func hasUntriedBroker(failoverCount: Int) -> Bool {
+    let failedCount = max(brokerCursor - roundStartCursor, failoverCount)
+    return failedCount + 1 < addresses.count
   }
 
   // MARK: Connecting
 
-  /// Starts to connect when it is time for the next attempt.
-  mutating func connectIfDue() throws(AMQPError) { if nextAttemptAt.hasPassed { try connect() } }
+  /// Starts to connect if there is no connection and the next attempt is due.
+  mutating func connectIfDue() throws(AMQPError) {
+    if nextAttemptAt.hasPassed { try connect() }
+  }
 
-  /// Starts to connect, unless it is connected.
+  /// Starts to connect if there is no connection.
   ///
-  /// - Throws: why no broker accepts the connection.
+  /// - Throws: The reason why no broker accepts the connection.
   mutating func connect() throws(AMQPError) {
     guard connection == nil else { return }
-    let present = brokers.refresh()
-    if present != addresses { (addresses, brokerCursor, roundStartCursor) = (present, 0, 0) }
-    (connectErrors, attemptStartedAt, retries.nextAttemptAt) = ([], .now, .past)
+    let currentAddresses = brokers.refresh()
+    if currentAddresses != addresses {
+      addresses = currentAddresses
+      brokerCursor = 0
+      roundStartCursor = 0
+    }
+    connectErrors = []
+    attemptStartedAt = .now
+    retries.nextAttemptAt = .past
     try startAttempt(isPipelined: pipelinesLogin)
   }
 
-  /// Connects, unless it is connected, and waits until a broker has accepted that.
+  /// Connects if there is no connection, and blocks until a broker has accepted the log-in.
   package mutating func open() throws(AMQPError) -> Connection {
     try connect()
     while let connection {
       do throws(AMQPError) {
         try connection.waitUntilOpen()
         return connection
-      } catch { try startNextAttempt(after: error) }
+      } catch {
+        try startNextAttempt(after: error)
+      }
     }
     throw AMQPError(combining: connectErrors)
   }
 
-  /// Starts to connect to the next broker that has not refused it.
+  /// Starts to connect to the current broker, and moves on to the next broker as long as that fails at once.
   private mutating func startAttempt(isPipelined: Bool) throws(AMQPError) {
     connection = nil
     self.isPipelined = isPipelined
@@ -85,22 +106,26 @@ package struct ReconnectingConnection: ~Copyable {
       do throws(AMQPError) {
         connection = try Connection(to: address, options: options, isPipelined: self.isPipelined)
         return
-      } catch { connectErrors.append((address, error)) }
-      (brokerCursor, self.isPipelined) = (brokerCursor + 1, pipelinesLogin)
+      } catch {
+        connectErrors.append((address, error))
+      }
+      brokerCursor += 1
+      self.isPipelined = pipelinesLogin
     }
     throw AMQPError(combining: connectErrors)
   }
 
-  /// Goes on after an attempt that failed: step by step if it was the log-in, or with the next broker.
+  /// Repeats a failed pipelined log-in step by step, and continues with the next broker after any other failed attempt.
   ///
-  /// - Throws: why no broker accepts the connection.
+  /// - Throws: The reason why no broker accepts the connection.
   mutating func startNextAttempt(after error: AMQPError) throws(AMQPError) {
     guard error.kind != .interrupted, let connection else { throw error }
-    // A refused log-in is not repeated: directories lock accounts.
+    // A log-in with refused credentials is not repeated, because directory services lock accounts after a few failures.
     if isPipelined, error.kind != .accessRefused, connection.isLoggingIn {
-      // A broker with lower limits will refuse the next one, too.
+      // A broker whose `connection.tune` has lower limits than ours would make the next pipelined log-in fail, too.
       if error.kind == .unavailable { pipelinesLogin = false }
-      return try startAttempt(isPipelined: false)
+      try startAttempt(isPipelined: false)
+      return
     }
     connectErrors.append((connection.address, error))
     brokerCursor += 1
@@ -108,71 +133,85 @@ package struct ReconnectingConnection: ~Copyable {
     try startAttempt(isPipelined: pipelinesLogin)
   }
 
-  /// Goes on after an error: with the next broker if the log-in failed, or without a feature that this one lacks.
+  /// Continues with the next attempt after a failed log-in, and reconnects after a queue request has ended the
+  /// connection.
   ///
-  /// - Throws: the error, if the connection was lost; why no broker accepts it.
+  /// - Throws: The error if the connection was lost in another way, or the reason why no broker accepts the connection.
   mutating func recover(from error: AMQPError) throws(AMQPError) {
-    guard isOpen else { return try startNextAttempt(after: error) }
-    guard let question = knownQueues.pendingRequest else { throw error }
-    let error = AMQPError(error.kind, operation: question.operation, detail: error.detail)
-    guard [.unsupported, .unavailable].contains(error.kind) else { throw error }
-    // The broker does not only refuse the question: it closes the connection. The next question follows the log-in, and
-    // the answer must outlast that.
+    guard isOpen else {
+      try startNextAttempt(after: error)
+      return
+    }
+    guard let request = knownQueues.pendingRequest else { throw error }
+    let requestError = AMQPError(error.kind, operation: request.operation, detail: error.detail)
+    guard [.unsupported, .unavailable].contains(error.kind) else { throw requestError }
+    // The broker has refused the request by closing the whole connection. The setup continues after the next log-in, so
+    // a failure must stay in the cache for longer than connecting may take.
     knownQueues.handleResponse(
-      error: error, failureTimeToLive: options.connectTimeout + KnownQueues.shortTimeToLive)
-    guard knownQueues.pendingRequest != nil || error.kind == .unavailable else { throw error }
-    // It is still this broker's turn: another one that is unreachable would let the answer be forgotten.
+      error: requestError, failureTimeToLive: options.connectTimeout + KnownQueues.shortTimeToLive)
+    guard knownQueues.pendingRequest != nil || error.kind == .unavailable else { throw requestError }
+    // Reconnect to the same broker. A failed attempt at another broker would empty the cache, and the request would be
+    // repeated for ever.
     connection = nil
     try connect()
   }
 
-  /// The next event that has arrived; a failed log-in goes on with the next broker.
+  /// Returns the next event without blocking, and recovers from errors as `recover(from:)` does.
   mutating func nextEvent() throws(AMQPError) -> Event? {
     while true {
-      do throws(AMQPError) { return try connection?.nextEvent(within: .zero) } catch {
+      do throws(AMQPError) {
+        return try connection?.nextEvent(within: .zero)
+      } catch {
         try recover(from: error)
       }
     }
   }
 
-  /// Waits for the connection, for a descriptor, or until there is something to do, at `next`.
+  /// Blocks until the connection needs attention, one of the descriptors is readable, or the deadline has passed.
   ///
-  /// While a connection is being made, that has to wait.
-  func wait(for descriptors: [Int32], until next: Instant) {
+  /// The deadline is ignored while a connection is being established, because the caller's work has to wait for that.
+  func wait(for descriptors: [Int32], until deadline: Instant) {
     var loop = EventLoop()
     for descriptor in descriptors { loop.watch(descriptor) }
     loop.watch(connection)
-    let service = connection?.nextDeadline ?? .never
-    loop.wait(until: connection == nil || isOpen ? min(next, service) : service)
+    let connectionDeadline = connection?.nextDeadline ?? .never
+    let isConnecting = connection != nil && !isOpen
+    loop.wait(until: isConnecting ? connectionDeadline : min(deadline, connectionDeadline))
   }
 
-  /// Drops the connection; the next one begins with another broker if this one fails for now.
+  // MARK: Disconnecting
+
+  /// Drops the connection after an error, and moves on to the next broker if the error is recoverable.
   ///
-  /// `silence` is for how long an open connection has not answered: like an attempt that fails, it is a part of
-  /// `retryTimeout`.
+  /// The time `silence`, for which an open connection has not responded, counts towards `retryTimeout`, as the duration
+  /// of a failed attempt to connect does.
   ///
-  /// - Returns: the time until the next attempt, zero with a broker that has not failed yet; nil when there is none.
-  package mutating func handleDisconnect(_ error: AMQPError, unresponsiveFor silence: Duration = .zero)
-    -> Duration?
-  {
-    let concernsBroker = connection != nil && error.kind.isRecoverable
-    retries.setDeadlineIfNeeded(
-      timeout: retryTimeout, since: isOpen ? .after(.zero - silence) : attemptStartedAt)
+  /// - Returns: The time until the next attempt, which is zero if a broker has not failed yet; nil if `retryTimeout` is
+  ///   over.
+  package mutating func handleDisconnect(
+    _ error: AMQPError, unresponsiveFor silence: Duration = .zero
+  ) -> Duration? {
+    let shouldFailOver = connection != nil && error.kind.isRecoverable
+    let outageStart: Instant = isOpen ? .after(.zero - silence) : attemptStartedAt
+    retries.setDeadlineIfNeeded(timeout: retryTimeout, since: outageStart)
     dropConnection()
     retryImmediately()
-    if concernsBroker {
+    if shouldFailOver {
       brokerCursor += 1
-      if brokerCursor - roundStartCursor < addresses.count { return .zero }  // also without time for a retry
+      // Each broker gets one attempt, even if there is no time left for retries.
+      if brokerCursor - roundStartCursor < addresses.count { return .zero }
     }
     return scheduleRetry()
   }
 
-  /// Drops the connection if there would be another one now: the brokers or the log-in have changed.
+  /// Refreshes the list of brokers, and drops the connection if their addresses or credentials have changed.
   mutating func dropConnectionIfBrokersChanged() {
-    if connection != nil, brokers.refresh() != addresses { dropConnection() }
+    guard connection != nil else { return }
+    let currentAddresses = brokers.refresh()
+    if currentAddresses != addresses { dropConnection() }
   }
 
-  /// Drops the connection: only its socket is closed.
+  /// Closes the socket without sending `connection.close`.
   mutating func dropConnection() {
     // The broker may have created a queue whose `queue.declare-ok` has not arrived.
     if case .declare(let queue, isPassive: false) = knownQueues.pendingRequest { guardNewQueue(queue.name) }
@@ -180,39 +219,45 @@ package struct ReconnectingConnection: ~Copyable {
     knownQueues.forgetAll()
   }
 
-  // MARK: Attempts
+  // MARK: Back-off
 
-  /// The broker does what it should: the next failure is a new one.
-  mutating func recordSuccess() {
-    // Those before it may accept the next connection.
-    (roundStartCursor, connectErrors, retries) = (brokerCursor, [], RetrySchedule())
-  }
-
-  /// Delays the next attempt by back-off, unless it is delayed.
+  /// Records that the broker works, so that the next failure begins a new outage.
   ///
-  /// - Returns: the time until then; nil when `retryTimeout` is over, and there is no next attempt.
-  mutating func scheduleRetry(respectsTimeout isLimited: Bool = true) -> Duration? {
+  /// The back-off and the retry timeout start afresh, and the brokers that have failed count as untried again.
+  mutating func recordSuccess() {
     roundStartCursor = brokerCursor
-    return retries.scheduleNextAttempt(respectsTimeout: isLimited)
+    connectErrors = []
+    retries = RetrySchedule()
   }
 
-  /// Does not wait for the next attempt.
+  /// Schedules the next attempt after a back-off delay, unless an attempt is scheduled.
+  ///
+  /// - Returns: The time until the next attempt, or nil if `retryTimeout` is over and `respectsTimeout` is true.
+  mutating func scheduleRetry(respectsTimeout: Bool = true) -> Duration? {
+    roundStartCursor = brokerCursor
+    return retries.scheduleNextAttempt(respectsTimeout: respectsTimeout)
+  }
+
+  /// Makes the next attempt due at once.
   mutating func retryImmediately() { retries.nextAttemptAt = .now }
 
   // MARK: Queues
 
+  /// Begins the setup of a queue, and sends its first request.
   mutating func startQueueSetup(_ target: QueueSetup.Target) {
     knownQueues.beginSetup(of: target, serverVersion: serverVersion)
     sendPendingRequest()
   }
 
-  mutating func handleQueueResponse(_ answer: Result<Queue.Status, AMQPError>) {
-    let refusal: AMQPError? = if case .failure(let error) = answer { error } else { nil }
-    if let found = knownQueues.handleResponse(error: refusal), found.isNew { guardNewQueue(found.name) }
+  /// Passes a response to the running setup, and sends the setup's next request if it has one.
+  mutating func handleQueueResponse(_ response: Result<Queue.Status, AMQPError>) {
+    let error: AMQPError? = if case .failure(let error) = response { error } else { nil }
+    let queue = knownQueues.handleResponse(error: error)
+    if let queue, queue.isNew { guardNewQueue(queue.name) }
     sendPendingRequest()
   }
 
-  /// Whether a queue is so new that a crash of the broker would lose the queue with its confirmed messages.
+  /// Returns whether a queue is so new that a crash of the broker would lose the queue with its confirmed messages.
   func isUnflushed(_ queue: String) -> Bool { newQueues?.isUnflushed(queue) == true }
 
   private mutating func guardNewQueue(_ name: String) {
@@ -221,56 +266,17 @@ package struct ReconnectingConnection: ~Copyable {
     newQueues?.add(name, createdOn: connection)
   }
 
-  /// Sends the question; a name that is too long is refused before.
+  /// Sends the request of the running setup.
+  ///
+  /// If the request cannot be encoded, because the queue's name is too long, the setup gets that error as the response.
   mutating func sendPendingRequest() {
-    while let question = knownQueues.pendingRequest {
+    while let request = knownQueues.pendingRequest {
       do throws(AMQPError) {
-        try connection?.send(question)
+        try connection?.send(request)
         return
-      } catch { knownQueues.handleResponse(error: error) }
+      } catch {
+        knownQueues.handleResponse(error: error)
+      }
     }
-  }
-}
-
-/// Attempts that are repeated after failures, less and less often, as long as there is time.
-struct RetrySchedule {
-  /// When the next one may be made.
-  var nextAttemptAt = Instant.past
-  /// When the last one is made.
-  private(set) var deadline = Instant.never
-  private var backoff = Backoff()
-
-  /// There was a failure: the first one decides how long is tried again, nil for no limit.
-  mutating func setDeadlineIfNeeded(timeout limit: Duration?, since start: Instant) {
-    if deadline == .never, let limit { deadline = start + limit }
-  }
-
-  /// Delays the next attempt by back-off, unless it is delayed.
-  ///
-  /// - Returns: the time until then; nil when there is no time left.
-  mutating func scheduleNextAttempt(respectsTimeout isLimited: Bool = true) -> Duration? {
-    let end = isLimited ? deadline : .never
-    guard !end.hasPassed else { return nil }
-    // The last attempt is at the end, not long before it.
-    if nextAttemptAt.hasPassed { nextAttemptAt = min(.after(backoff.nextDelay()), end) }
-    return nextAttemptAt.remaining ?? .zero
-  }
-}
-
-/// How long to wait before the next attempt: by default from half a second, doubled each time, to half a minute.
-struct Backoff {
-  private var baseDelay: Duration
-  private let maxDelay: Duration
-
-  init(from first: Duration = .milliseconds(500), to longest: Duration = .seconds(30)) {
-    (baseDelay, self.maxDelay) = (first, longest)
-  }
-
-  /// The time before the next attempt.
-  ///
-  /// Random, from half of it to all of it, so that workers do not all reconnect at the same moment.
-  mutating func nextDelay(jitter random: Double = .random(in: 0.5...1)) -> Duration {
-    defer { baseDelay = min(baseDelay * 2, maxDelay) }
-    return baseDelay * random
   }
 }

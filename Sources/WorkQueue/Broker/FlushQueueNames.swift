@@ -1,0 +1,56 @@
+internal import AMQP
+
+/// The names that a `DefinitionFlush` tries for its quorum queue.
+///
+/// The names come from a small fixed set. They cannot be random, because each new name of a quorum queue takes Erlang
+/// atoms that the broker never frees. One name is not enough, because clients that flush at the same time each need
+/// their own queue.
+struct FlushQueueNames {
+  /// The patterns of a name, in the order in which they are tried while the user lacks the permission to configure
+  /// them.
+  private enum NamePattern: Int {
+    case shared
+    /// A worker's permission for its retry queues covers this pattern. No real retry delay has a leading zero.
+    case retryQueue
+    /// The permission for the retry queues of workq 1.0, which have no unit in their names, covers this pattern.
+    case legacyRetryQueue
+  }
+
+  /// The number of flushes that can run at the same time in a virtual host.
+  static let slotCount: Int = 16
+
+  private let workQueue: String
+  private var slot: Int
+  private var remainingSlotCount: Int = slotCount - 1
+  private var pattern: NamePattern = .shared
+
+  init(workQueue: String, firstSlot: Int = .random(in: 0..<slotCount)) {
+    self.workQueue = workQueue
+    slot = firstSlot
+  }
+
+  /// The name to try now.
+  var current: String {
+    switch pattern {
+    case .shared: "workq.flush.\(slot)"
+    case .retryQueue: "\(workQueue).retry.0\(slot)ms"
+    case .legacyRetryQueue: "\(workQueue).retry.0\(slot)"
+    }
+  }
+
+  /// Moves on to a name that the broker may accept although declaring `current` has failed.
+  ///
+  /// - Returns: Whether there is such a name.
+  mutating func advance(after error: AMQPError) -> Bool {
+    if error.kind == .accessRefused, let nextPattern = NamePattern(rawValue: pattern.rawValue + 1) {
+      pattern = nextPattern
+      return true
+    }
+    // Another client has the queue (406), or is deleting the queue (404, 541).
+    let isCollision = error.mismatch != nil || error.kind == .notFound || error.reason == .internalError
+    guard isCollision, remainingSlotCount > 0 else { return false }
+    remainingSlotCount -= 1
+    slot = (slot + 1) % Self.slotCount
+    return true
+  }
+}
