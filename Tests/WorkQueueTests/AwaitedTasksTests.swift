@@ -4,7 +4,7 @@ import Testing
 @testable import AMQP
 @testable import WorkQueue
 
-/// What `publish --wait` knows of its tasks.
+/// Tests how `publish --wait` counts the completions of its tasks.
 @Suite(.units) struct AwaitedTasksTests {
   private func tasks(_ numbers: ClosedRange<Int>) -> AwaitedTasks {
     var tasks = AwaitedTasks()
@@ -12,35 +12,35 @@ import Testing
     return tasks
   }
 
-  @Test func `an end that comes twice counts once`() {
+  @Test func `a completion that comes twice counts once`() {
     var tasks = tasks(1...3)
-    let news = [1, 1, 2, 2].map { tasks.record(Completion(taskNumber: $0, status: .done)) }
-    #expect(news == [true, false, true, false])
+    let wereNew = [1, 1, 2, 2].map { tasks.record(Completion(taskNumber: $0, status: .done)) }
+    #expect(wereNew == [true, false, true, false])
     #expect(tasks.doneCount == 2)
     #expect(tasks.pendingNumbers == [3])
   }
 
   @Test func `a parked task can still be done, and a done one stays it`() {
     var tasks = tasks(1...1)
-    _ = tasks.record(Completion(taskNumber: 1, status: .parked, reason: "exit status 3"))
+    tasks.record(Completion(taskNumber: 1, status: .parked, reason: "exit status 3"))
     #expect(tasks.failures.map(\.reason) == ["exit status 3"])
-    _ = tasks.record(Completion(taskNumber: 1, status: .done))
-    _ = tasks.record(Completion(taskNumber: 1, status: .parked, reason: "exit status 3"))
+    tasks.record(Completion(taskNumber: 1, status: .done))
+    tasks.record(Completion(taskNumber: 1, status: .parked, reason: "exit status 3"))
     #expect(tasks.failures.map(\.reason) == [])
     #expect(tasks.doneCount == 1)
   }
 
   @Test func `ignores tasks of others`() {
     var tasks = tasks(5...5)
-    let news = [-1, 0, 4, 6, .max].map { tasks.record(Completion(taskNumber: $0, status: .done)) }
-    #expect(!news.contains(true))
+    let wereNew = [-1, 0, 4, 6, .max].map { tasks.record(Completion(taskNumber: $0, status: .done)) }
+    #expect(!wereNew.contains(true))
     #expect(tasks.pendingCount == 1)
   }
 
   @Test func `keeps 250 reasons, and counts the others together`() {
     var tasks = tasks(1...260)
     for number in 1...260 {
-      _ = tasks.record(Completion(taskNumber: number, status: .parked, reason: "reason \(number)"))
+      tasks.record(Completion(taskNumber: number, status: .parked, reason: "reason \(number)"))
     }
     #expect(tasks.failedCount == 260)
     let reasons = tasks.failures.map(\.reason)
@@ -48,23 +48,23 @@ import Testing
     #expect(Set(reasons[250...]) == ["other reasons"])
   }
 
-  @Test func `one message has the ends of many tasks`() {
-    let ends = [
+  @Test func `one message has the completions of many tasks`() {
+    let completions = [
       Completion(taskNumber: 17, status: .done),
       Completion(taskNumber: 18, status: .parked, reason: "exit status 3\nand more"),
       Completion(taskNumber: 19, status: .forwarded, reason: "next queue"),
     ]
-    let message = Message(body: Array((ends.map(\.encodedLine).joined() + "nonsense\n7\n").utf8))
+    let message = Message(body: Array((completions.map(\.encodedLine).joined() + "nonsense\n7\n").utf8))
     let reasons = Completion.all(in: message).map(\.reason)
     #expect(reasons == ["", "exit status 3 and more", "next queue"])
   }
 
-  @Test func `a task names its number and the queue for its end`() {
-    let address = Completion.waiter(in: [
+  @Test func `a task names its number and the queue for its completion`() {
+    let waiter = Completion.waiter(in: [
       TaskHeaders.waiter: Completion.waiterHeader(taskNumber: 7, queue: "a queue.worker.1")
     ])
-    #expect(address?.number == 7)
-    #expect(address?.queue == "a queue.worker.1")
+    #expect(waiter?.number == 7)
+    #expect(waiter?.queue == "a queue.worker.1")
     #expect(Completion.waiter(in: [TaskHeaders.waiter: .text("x")]) == nil)
   }
 }

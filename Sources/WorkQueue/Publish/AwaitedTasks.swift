@@ -1,61 +1,92 @@
-/// The tasks of a publish that waits for their ends, with one byte for each.
+/// The tasks whose completions `publish --wait` awaits, with one byte of state for each task.
 package struct AwaitedTasks {
-  private static let (unknownState, pendingState, doneState, firstFailureState) = (
-    UInt8(0), UInt8(1), UInt8(2), 3
-  )
-  private static let maxReasonCount = 250
+  /// The state of one task, packed into a byte.
+  private struct State: Equatable {
+    /// No task has been published with this number.
+    static var unknown: State { State(rawValue: 0) }
+    static var pending: State { State(rawValue: 1) }
+    static var done: State { State(rawValue: 2) }
+    /// The raw values from this value on mean that the task has failed, and encode an index into `reasons`.
+    private static var firstFailedValue: Int { 3 }
 
-  /// By their numbers; from `firstFailure` on it is the place of a reason.
-  private var states: [UInt8] = []
+    let rawValue: UInt8
+
+    static func failed(reasonIndex: Int) -> State { State(rawValue: UInt8(firstFailedValue + reasonIndex)) }
+
+    /// The index of the reason why the task has failed, or nil if it has not failed.
+    var reasonIndex: Int? { rawValue >= Self.firstFailedValue ? Int(rawValue) - Self.firstFailedValue : nil }
+  }
+
+  /// The number of different reasons that are kept, so that their indices fit into a `State`.
+  private static let maxReasonCount: Int = 250
+
+  /// The states by task number.
+  private var states: [State] = []
+  /// The different reasons of failures, followed by one entry for all reasons beyond `maxReasonCount`.
   private var reasons: [String] = []
-  package private(set) var (pendingCount, doneCount, failedCount) = (0, 0, 0)
+  package private(set) var pendingCount: Int = 0
+  package private(set) var doneCount: Int = 0
+  package private(set) var failedCount: Int = 0
 
   package init() {}
 
   package var count: Int { pendingCount + doneCount + failedCount }
 
-  /// A task is published.
+  /// The numbers of the tasks that have no completion yet.
+  package var pendingNumbers: [Int] { states.indices.filter { states[$0] == .pending } }
+
+  /// The numbers of the tasks that have failed, each with the reason.
+  package var failures: some Sequence<(number: Int, reason: String)> {
+    states.indices.lazy.compactMap { number in
+      states[number].reasonIndex.map { (number: number, reason: reasons[$0]) }
+    }
+  }
+
+  /// Adds a task that has been published.
   package mutating func add(_ number: Int) {
-    if number >= states.count { states += repeatElement(Self.unknownState, count: number + 1 - states.count) }
-    states[number] = Self.pendingState
+    if number >= states.count { states += repeatElement(.unknown, count: number + 1 - states.count) }
+    states[number] = .pending
     pendingCount += 1
   }
 
-  /// Takes an end; one that was parked can still be done, because somebody has brought it back.
+  /// Records a completion, unless it is a duplicate or belongs to an unknown task.
   ///
-  /// - Returns: whether it is news.
-  package mutating func record(_ end: Completion) -> Bool {
-    guard states.indices.contains(end.taskNumber), case let state = states[end.taskNumber],
-      state != Self.unknownState,
-      state != Self.doneState, state == Self.pendingState || end.status == .done
-    else { return false }
-    if state == Self.pendingState { pendingCount -= 1 } else { failedCount -= 1 }
-    if end.status == .done {
+  /// A task that has failed can still become done, because somebody may move a parked task back to its queue.
+  ///
+  /// - Returns: Whether the completion has changed the state of its task.
+  @discardableResult
+  package mutating func record(_ completion: Completion) -> Bool {
+    let number = completion.taskNumber
+    guard states.indices.contains(number) else { return false }
+    switch states[number] {
+    case .unknown, .done:
+      return false
+    case .pending:
+      pendingCount -= 1
+    default:
+      guard completion.status == .done else { return false }
+      failedCount -= 1
+    }
+    if completion.status == .done {
       doneCount += 1
-      states[end.taskNumber] = Self.doneState
+      states[number] = .done
     } else {
+      let prefix = completion.status == .parked ? "" : "\(completion.status.rawValue): "
+      let reasonIndex = internReason(prefix + completion.reason)
       failedCount += 1
-      states[end.taskNumber] = UInt8(
-        Self.firstFailureState
-          + internReason(end.status == .parked ? end.reason : "\(end.status.rawValue): \(end.reason)"))
+      states[number] = .failed(reasonIndex: reasonIndex)
     }
     return true
   }
 
+  /// Adds a reason to `reasons` if it is new and there is room, and returns the index that stands for it.
   private mutating func internReason(_ reason: String) -> Int {
-    if let place = reasons.firstIndex(of: reason) { return place }
-    if reasons.count <= Self.maxReasonCount {
-      reasons.append(reasons.count < Self.maxReasonCount ? reason : "other reasons")
+    if let index = reasons.firstIndex(of: reason) { return index }
+    if reasons.count < Self.maxReasonCount {
+      reasons.append(reason)
+    } else if reasons.count == Self.maxReasonCount {
+      reasons.append("other reasons")
     }
     return reasons.count - 1
-  }
-
-  /// Numbers of the tasks without an end.
-  package var pendingNumbers: [Int] { states.indices.filter { states[$0] == Self.pendingState } }
-
-  /// The tasks that have failed, and why.
-  package var failures: some Sequence<(number: Int, reason: String)> {
-    states.indices.lazy.filter { states[$0] >= Self.firstFailureState }
-      .map { ($0, reasons[Int(states[$0]) - Self.firstFailureState]) }
   }
 }

@@ -1,32 +1,37 @@
 internal import AMQP
 internal import SystemSupport
 
-/// What `publish --once-per` takes for the same task, and the queues by which all machines know that it was published.
+/// The identity of a task for `publish --once-per`, and the queues through which all machines learn that it was
+/// published.
 ///
-/// Who has the exclusive queue `lock` may publish. Then the mark, a message in a queue of its own, says for most of the
-/// period that it was done. The names are the same in all versions of workq, and on all machines.
+/// Only the connection that owns the exclusive lock queue may publish the task. It then publishes the token, a message
+/// in a queue of its own, which shows for most of the period that the task was published. The names of both queues must
+/// be the same on all machines and in all versions of workq.
 package struct DeduplicationToken: Equatable, Sendable {
-  package static let minPeriod = Duration.seconds(10)
-  /// The queue outlives its mark.
-  package static let maxPeriod = DelayQueue.maxDelay - expiryMargin
-  /// If a queue cannot be used, because its node is down, there are others, which are named by these numbers.
-  package static let slots = 1...3
-  private static let expiryMargin = Duration.seconds(3600)
+  package static let minPeriod: Duration = .seconds(10)
+  /// The longest period for which RabbitMQ accepts the `x-expires` of the token's queue.
+  package static let maxPeriod: Duration = DelayQueue.maxDelay - expiryMargin
+  /// The numbers of the alternative pairs of queues.
+  ///
+  /// The next slot is used if a queue is unavailable, for example because its node is down.
+  package static let slots: ClosedRange<Int> = 1...3
+  /// By how much the `x-expires` of the token's queue exceeds the period, so that the queue outlives the token.
+  private static let expiryMargin: Duration = .seconds(3600)
 
   package let period: Duration
   private let queueNamePrefix: String
 
-  /// With a key, the body does not count.
+  /// Makes the token for a task, which is identified by `key` if there is one, and otherwise by `body`.
   package init(queue: String, period: Duration, key: [UInt8]?, body: [UInt8]) {
-    let text = key.map { Array("key:".utf8) + $0 } ?? Array("body:".utf8) + body
+    let identity = key.map { Array("key:".utf8) + $0 } ?? Array("body:".utf8) + body
     self.period = period
-    queueNamePrefix = "\(queue).once.\(period.milliseconds)ms.\(text.digest)"
+    queueNamePrefix = "\(queue).once.\(period.milliseconds)ms.\(identity.digest)"
   }
 
-  /// The queue that has the mark.
+  /// Returns the declaration of the queue that holds the token.
   ///
-  /// It is classic, whatever the virtual host's default: only there does a declaration renew `x-expires`, and an
-  /// exact count come with the answer.
+  /// The queue is classic whatever the virtual host's default is, because only for a classic queue does `queue.declare`
+  /// renew `x-expires` and respond with an exact count.
   func tokenQueue(slot: Int) -> Queue {
     var queue = Queue(name: "\(queueNamePrefix).\(slot)")
     queue.arguments = [
@@ -35,20 +40,24 @@ package struct DeduplicationToken: Equatable, Sendable {
     return queue
   }
 
-  /// The queue that only one connection can have.
+  /// Returns the declaration of the exclusive queue that serves as the lock, because only one connection can own it.
   func lockQueue(slot: Int) -> Queue {
     var queue = Queue(name: "\(queueNamePrefix).\(slot).lock", arguments: ["x-queue-type": .text("classic")])
-    (queue.isExclusive, queue.isDurable) = (true, false)
+    queue.isExclusive = true
+    queue.isDurable = false
     return queue
   }
 
-  /// The mark for a task that was published.
+  /// Returns the token's message for a task that was published.
   ///
-  /// It expires before the period is over, so that a task of a schedule with the same period is not skipped.
+  /// The message expires after nine tenths of the period, so that a task that is scheduled once per period is not
+  /// skipped.
   func message(for task: Message) -> Message {
+    let timeToLive = period * 9 / 10
     var properties = Message.Properties(deliveryMode: .persistent)
-    properties.expiration = "\((period * 9 / 10).milliseconds)"
-    (properties.messageID, properties.timestamp) = (task.properties.messageID, task.properties.timestamp)
+    properties.expiration = "\(timeToLive.milliseconds)"
+    properties.messageID = task.properties.messageID
+    properties.timestamp = task.properties.timestamp
     return Message(body: [], properties: properties)
   }
 }

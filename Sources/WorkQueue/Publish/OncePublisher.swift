@@ -1,56 +1,98 @@
 package import AMQP
 internal import SystemSupport
 
-/// Publishes a task, unless the same one was published in the period, by whichever machine.
+/// Publishes a task, unless any machine has published the same task within the period of `--once-per`.
 ///
-/// 1. Look for the mark. 2. Take the lock; while another publisher has it, pause, and begin again.
-/// 3. Look for the mark again: the last owner of the lock may have left it. 4. Publish the task. 5. Publish the mark.
+/// 1. Check for the `DeduplicationToken`, and skip the task if the token exists.
+/// 2. Take the lock. While another publisher has the lock, pause and go back to step 1.
+/// 3. Check for the token again, because the last owner of the lock may have published it.
+/// 4. Publish the task.
+/// 5. Publish the token.
 ///
-/// All this is on one connection, and the broker ends the lock with it: who has lost the lock cannot publish. A publisher
-/// that dies between 4 and 5 leaves no mark, and the next one publishes the task again: there may be two, but never none.
+/// All steps use one connection, and the broker releases the lock when that connection ends. A publisher that has lost
+/// the lock therefore cannot publish. A publisher that dies between steps 4 and 5 leaves no token, and the next
+/// publisher publishes the task again, so there may be two tasks but never none (`OnceTests`).
 package struct OncePublisher: ~Copyable {
-  package enum Result: Equatable, Sendable {
-    /// The others may publish it, too, if there is a reason why there is no mark.
+  /// What has become of the task.
+  package enum PublishResult: Equatable, Sendable {
+    /// The task was published.
+    ///
+    /// If there is a `tokenError`, the token could not be published, so other machines may publish the task, too.
     case published(tokenError: String?)
-    /// It was published before; the mark is in this queue.
+    /// The task was published before, as the token in this queue shows.
     case skipped(tokenQueue: String)
+    /// The broker has refused the task.
     case failed(AMQPError)
   }
 
-  /// At most; in twice this time, the broker notices that the owner of the lock is frozen.
-  private static let maxHeartbeat = Duration.seconds(10)
-  /// How long to wait at most for an answer about the mark or the lock.
-  private static let maxRPCTimeout = Duration.seconds(10)
-  /// How long to wait for another publisher: in a cluster of RabbitMQ 4.3, a lock outlives the node of its owner.
-  private static let lockTimeout = Duration.seconds(60)
-  /// How long at least to connect again after a loss, if nothing was published.
-  private static let minRetryTimeout = Duration.seconds(10)
+  /// What to do after an error.
+  enum Recovery: Equatable {
+    /// Repeat the steps with the queues of the next slot.
+    case tryNextSlot
+    /// Repeat the steps from the first slot, as long as there is time for retries.
+    case restart
+    case fail
+
+    /// Chooses the recovery from an error.
+    ///
+    /// A task that may have been sent is sent again only if `isRetryEnabled`, which means that the user has asked for
+    /// it.
+    init(after error: AMQPError, ownsLock: Bool, slot: Int, isRetryEnabled: Bool) {
+      let isErrorOfSlot = !ownsLock && error.isTransientAfterLogin && error.kind != .connectionLost
+      if isErrorOfSlot, slot < DeduplicationToken.slots.upperBound {
+        self = .tryNextSlot
+        return
+      }
+      let mayRestart = isRetryEnabled || (!ownsLock && !isErrorOfSlot)
+      self = error.kind.isRecoverable && mayRestart ? .restart : .fail
+    }
+  }
+
+  private enum LockResult {
+    case acquired
+    /// The token exists, so nothing is to be published.
+    case alreadyPublished
+  }
+
+  /// The longest heartbeat interval; within twice this time, the broker notices that the owner of the lock is frozen.
+  private static let maxHeartbeat: Duration = .seconds(10)
+  /// The longest wait for the response to a `queue.declare` of the token's queue or the lock.
+  private static let maxRPCTimeout: Duration = .seconds(10)
+  /// How long to wait for another publisher to release the lock.
+  ///
+  /// The wait needs a limit, because in a cluster of RabbitMQ 4.3 a lock outlives the node of its owner.
+  private static let lockTimeout: Duration = .seconds(60)
+  /// The minimum time for which a lost connection is made again, as long as the task has not been sent.
+  private static let minRetryTimeout: Duration = .seconds(10)
 
   private let token: DeduplicationToken
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
   private var logVerbose: (String) -> Void { outbox.options.connectionOptions.logVerbose }
 
-  init(_ options: OutboxOptions, token mark: DeduplicationToken, report: @escaping (OutboxEvent) -> Void) {
-    (self.token, self.report) = (mark, report)
-    // Without heartbeats, a frozen owner would keep the lock.
-    func addresses() -> [Address] {
+  init(_ options: OutboxOptions, token: DeduplicationToken, report: @escaping (OutboxEvent) -> Void) {
+    self.token = token
+    self.report = report
+    // Heartbeats are always on, because otherwise a frozen owner would keep the lock.
+    func addressesWithHeartbeats() -> [Address] {
       options.brokers.refresh().map { address in
         var address = address
-        let given = address.heartbeat ?? options.connectionOptions.heartbeat
-        address.heartbeat = given > .zero ? min(given, Self.maxHeartbeat) : Self.maxHeartbeat
+        let configured = address.heartbeat ?? options.connectionOptions.heartbeat
+        address.heartbeat = configured > .zero ? min(configured, Self.maxHeartbeat) : Self.maxHeartbeat
         return address
       }
     }
-    var own = options
-    own.brokers = BrokerList([], reload: addresses)
-    own.connectionOptions.rpcTimeout = min(options.connectionOptions.rpcTimeout, Self.maxRPCTimeout)
-    outbox = Outbox(own, report: report)
+    var outboxOptions = options
+    outboxOptions.brokers = BrokerList([], reload: addressesWithHeartbeats)
+    outboxOptions.connectionOptions.rpcTimeout = min(options.connectionOptions.rpcTimeout, Self.maxRPCTimeout)
+    outbox = Outbox(outboxOptions, report: report)
   }
 
-  /// - Throws: why nothing is known to be published.
-  mutating func publish(_ task: PublishTask) throws(AMQPError) -> Result {
-    let retryFor = outbox.options.retryTimeout
+  /// Performs the steps, and repeats them after errors as `Recovery` decides.
+  ///
+  /// - Throws: The error because of which the task is not known to be published.
+  mutating func publish(_ task: PublishTask) throws(AMQPError) -> PublishResult {
+    let retryTimeout = outbox.options.retryTimeout
     var slot = DeduplicationToken.slots.lowerBound
     while true {
       var ownsLock = false
@@ -58,124 +100,115 @@ package struct OncePublisher: ~Copyable {
         let connection = try outbox.openConnection()
         report(.connected(serverVersion: connection.serverVersion, address: connection.address))
         defer { connection.close() }
-        ownsLock = try acquireLockUnlessPublished(slot: slot, on: connection)
-        guard ownsLock else { return .skipped(tokenQueue: token.tokenQueue(slot: slot).name) }
-        if let failure = try publishAndWaitForConfirm(task, on: connection) { return .failed(failure) }
-        return .published(tokenError: publishToken(slot: slot, for: task, on: connection))
+        let lock = try acquireLockUnlessPublished(slot: slot, on: connection)
+        guard lock == .acquired else { return .skipped(tokenQueue: token.tokenQueue(slot: slot).name) }
+        ownsLock = true
+        if let error = try publishAndWaitForConfirm(task, on: connection) { return .failed(error) }
+        let tokenError = publishToken(slot: slot, for: task, on: connection)
+        return .published(tokenError: tokenError?.detail)
       } catch {
-        let next = Recovery(after: error, ownsLock: ownsLock, slot: slot, isRetryEnabled: retryFor != .zero)
-        // What was sent during an alarm arrives when that is over.
-        let isSent = ownsLock && error.kind == .timedOut && outbox.isBlocked
-        guard next != .fail, !isSent else { throw error }
-        // A broker that was connected, and has nothing of the task, is tried again in any case.
-        let least = !ownsLock && error.isTransientAfterLogin ? Self.minRetryTimeout : .zero
-        outbox.setReconnectTimeout(retryFor.map { max($0, least) })
-        // Another broker, if there is one, may reach what this one does not.
-        let pause = outbox.handleRequestFailure(error)
-        // The task is sent again only with the lock.
+        let recovery = Recovery(
+          after: error, ownsLock: ownsLock, slot: slot, isRetryEnabled: retryTimeout != .zero)
+        // A task that was sent during an alarm arrives when the alarm ends, so a retry would duplicate it.
+        let wasSentInAlarm = ownsLock && error.kind == .timedOut && outbox.isBlocked
+        guard recovery != .fail, !wasSentInAlarm else { throw error }
+        // A broker that has accepted the log-in and has not been sent the task is retried even without `--retry-for`.
+        let minTimeout = !ownsLock && error.isTransientAfterLogin ? Self.minRetryTimeout : .zero
+        outbox.setReconnectTimeout(retryTimeout.map { max($0, minTimeout) })
+        // This moves on to the next broker, if there is one, which may reach a queue that this broker cannot reach.
+        let retryDelay = outbox.handleRequestFailure(error)
+        // The outbox must forget the task, because the task may be sent again only after the lock is taken again.
         _ = outbox.shutDownNow()
-        if next == .tryNextSlot {
-          // These do not answer, are on a node that is down, or stay locked.
+        if recovery == .tryNextSlot {
+          // The queues of this slot do not respond, are on a node that is down, or stay locked.
           slot += 1
           logVerbose("\(error.fullDescription); trying again with other queues")
         } else {
-          guard let pause else { throw error }
+          guard let retryDelay else { throw error }
           slot = DeduplicationToken.slots.lowerBound
-          report(.disconnected(error, unconfirmedCount: 0, retryDelay: pause))
+          report(.disconnected(error, unconfirmedCount: 0, retryDelay: retryDelay))
           EventLoop.wait(until: outbox.nextConnectionAttempt)
         }
       }
     }
   }
 
-  /// What follows an error.
-  enum Recovery: Equatable {
-    /// The same with the queues of the next slot.
-    case tryNextSlot
-    /// Everything from the beginning, as long as there is time.
-    case restart
-    case fail
-
-    /// With `retries`, the user has asked to try again: only then is a task sent again that may have been sent.
-    init(after error: AMQPError, ownsLock: Bool, slot: Int, isRetryEnabled retries: Bool) {
-      let concernsQueues = !ownsLock && error.isTransientAfterLogin && error.kind != .connectionLost
-      if concernsQueues, slot < DeduplicationToken.slots.upperBound {
-        self = .tryNextSlot
-      } else {
-        self = error.kind.isRecoverable && (retries || !ownsLock && !concernsQueues) ? .restart : .fail
-      }
-    }
-  }
-
   // MARK: Steps
 
-  /// Waits for the lock.
-  ///
-  /// - Returns: false when there is the mark, so that nothing is to be published.
-  private func acquireLockUnlessPublished(slot: Int, on connection: Connection) throws(AMQPError) -> Bool {
-    let (queue, lock) = (token.tokenQueue(slot: slot), token.lockQueue(slot: slot))
-    var (pause, end) = (Backoff(from: .milliseconds(60), to: .seconds(1)), nil as Instant?)
-    while try connection.perform(.declare(queue)).readyCount == 0 {
+  /// Waits until this connection has the lock, or the token exists.
+  private func acquireLockUnlessPublished(
+    slot: Int, on connection: Connection
+  ) throws(AMQPError) -> LockResult {
+    let tokenQueue = token.tokenQueue(slot: slot)
+    let lockQueue = token.lockQueue(slot: slot)
+    var backoff = Backoff(from: .milliseconds(60), to: .seconds(1))
+    var deadline: Instant?
+    while true {
+      // The token is counted and not fetched. A fetched token would be hidden from other publishers until the broker
+      // requeues it, which may happen after the lock has been released.
+      let statusBeforeLock = try connection.perform(.declare(tokenQueue))
+      guard statusBeforeLock.readyCount == 0 else { return .alreadyPublished }
       do throws(AMQPError) {
-        try connection.perform(.declare(lock))
-        return try connection.perform(.declare(queue)).readyCount == 0
+        try connection.perform(.declare(lockQueue))
+        let statusWithLock = try connection.perform(.declare(tokenQueue))
+        return statusWithLock.readyCount == 0 ? .acquired : .alreadyPublished
       } catch {
-        guard error.kind == .locked, end?.hasPassed != true else { throw error }
+        guard error.kind == .locked, deadline?.hasPassed != true else { throw error }
       }
-      if end == nil {
-        end = .after(Self.lockTimeout)
+      if deadline == nil {
+        deadline = .after(Self.lockTimeout)
         logVerbose("another 'workq publish' is publishing the same task; waiting for it")
       }
-      // Heartbeats are sent meanwhile.
-      _ = try connection.nextEvent(within: pause.nextDelay())
+      // Waiting for an event, instead of sleeping, keeps the heartbeats going.
+      _ = try connection.nextEvent(within: backoff.nextDelay())
     }
-    return false
   }
 
-  /// Publishes a task on the connection that has the lock.
+  /// Publishes a task on the connection that has the lock, and blocks until the task has a result.
   ///
-  /// - Returns: why the task was refused; nil when it is published.
-  private mutating func publishAndWaitForConfirm(_ task: PublishTask, on connection: Connection)
-    throws(AMQPError) -> AMQPError?
-  {
+  /// - Returns: The error with which the broker has refused the task for good, or nil if the task is published.
+  /// - Throws: A recoverable error of the task, or the error that has ended the connection.
+  private mutating func publishAndWaitForConfirm(
+    _ task: PublishTask, on connection: Connection
+  ) throws(AMQPError) -> AMQPError? {
     outbox.add(task)
     do throws(AMQPError) {
-      // The outbox may connect again by itself.
+      // The outbox may reconnect by itself, and a new connection does not have the lock.
       while outbox.connection === connection {
         try outbox.flush()
-        if let (_, error) = try outbox.nextResult() {
-          guard let error, error.kind.isRecoverable else { return error }
-          throw error
+        if let result = try outbox.nextResult() {
+          if let error = result.error, error.kind.isRecoverable { throw error }
+          return result.error
         }
         var loop = EventLoop()
         outbox.watch(on: &loop)
         loop.wait(until: outbox.nextDeadline)
       }
-      throw AMQPError(
-        .connectionLost, operation: AMQPError.publishOperation, detail: "the broker has closed the connection"
-      )
+      let detail = "the broker has closed the connection"
+      throw AMQPError(.connectionLost, operation: AMQPError.publishOperation, detail: detail)
     } catch {
       guard [.connectionLost, .timedOut].contains(error.kind) else { throw error }
-      throw AMQPError(
-        error.kind, operation: AMQPError.publishOperation,
-        detail: "\(error.detail); the task may have arrived")
+      let detail = "\(error.detail); the task may have arrived"
+      throw AMQPError(error.kind, operation: AMQPError.publishOperation, detail: detail)
     }
   }
 
-  /// Publishes the mark.
-  ///
-  /// - Returns: why there is none.
-  private mutating func publishToken(slot: Int, for task: PublishTask, on connection: Connection) -> String? {
+  /// Publishes the token for a task, and returns the error if that fails.
+  private mutating func publishToken(
+    slot: Int, for task: PublishTask, on connection: Connection
+  ) -> AMQPError? {
     let message = token.message(for: task.envelope.message)
     let envelope = Envelope(message, routingKey: token.tokenQueue(slot: slot).name)
     do throws(AMQPError) {
-      return try publishAndWaitForConfirm(PublishTask(number: 0, envelope: envelope), on: connection)?.detail
-    } catch { return error.detail }
+      return try publishAndWaitForConfirm(PublishTask(number: 0, envelope: envelope), on: connection)
+    } catch {
+      return error
+    }
   }
 }
 
 extension AMQPError {
-  /// Whether a broker that was connected does not answer, cannot use a queue for now, or is gone.
+  /// Whether a broker that has accepted the log-in does not respond, cannot use a queue for now, or is gone.
   fileprivate var isTransientAfterLogin: Bool {
     [.connectionLost, .timedOut, .unavailable, .locked].contains(kind)
   }

@@ -2,63 +2,113 @@ package import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// Publishes the tasks of a source, and reports the result of each.
+/// Publishes the tasks of a source, and reports the result of each task to that source.
 ///
 /// 1. A task is published when the broker has confirmed it; see `Outbox`.
-/// 2. A broker that is unreachable, or accepts nothing, is tried again for `OutboxOptions.retryTimeout`.
-/// 3. It reads its source only as fast as the broker confirms, and never waits for only one of the two.
-/// 4. After a signal to stop it waits for the confirms in flight, for `confirmTimeout` at most.
+/// 2. A broker that is unreachable, or accepts nothing, is retried for `OutboxOptions.retryTimeout`.
+/// 3. The publisher reads its source only as fast as the broker confirms. It waits for the source and the broker
+///    together, so that neither can keep it from serving the other.
+/// 4. After a signal to stop, the publisher waits for the outstanding confirms for at most
+///    `OutboxOptions.confirmTimeout`.
 package struct Publisher: ~Copyable {
+  private enum TurnResult {
+    case finished
+    case needsAnotherTurn
+  }
+
+  /// The reason why `fillOutbox(from:)` has stopped taking tasks.
+  private enum FillResult {
+    /// The confirm window is full, or nothing may be sent now.
+    case outboxFull
+    case sourceWouldBlock(descriptor: Int32?)
+    case sourceEnded
+  }
+
+  /// How often a publisher that is shutting down checks whether it must give up.
+  private static var shutdownPollInterval: Duration { .milliseconds(100) }
+
   private let options: OutboxOptions
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
-  /// Until when to wait for confirms after a signal to stop.
+  /// Until when to wait for confirms, or nil before a signal to stop.
   private var shutdownDeadline: Instant?
+  /// The error that has ended the last connection or the last attempt to connect.
   private var lastError: AMQPError?
-  /// Why a queue has declined the last task that it did not take.
+  /// The reason why a queue has last refused a task that is retried.
   private var lastNackReason: String?
 
   package init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
-    (self.options, self.report) = (options, report)
+    self.options = options
+    self.report = report
     outbox = Outbox(options, report: report)
   }
 
-  /// Number of tasks waiting in these queues together; a missing queue has none.
+  package mutating func close() { outbox.disconnect() }
+
+  // MARK: Requests before the first task
+
+  /// Returns the sum of the ready counts of the queues, where a missing queue counts as empty.
   package mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int {
     try withRetryingConnection { (connection) throws(AMQPError) in
-      var probe = QueueStatusReader(families: [family])
-      let readings = try probe.readQueues(on: &connection)
+      var reader = QueueStatusReader(families: [family])
+      let readings = try reader.readQueues(on: &connection)
       if let error = readings.compactMap(\.error).first { throw error }
       return readings.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
     }
   }
 
-  /// Declares the queue in which workers say how the tasks end.
+  /// Declares the queue to which workers publish the completions of the tasks.
   package mutating func declareCompletionQueue(_ name: String) throws(AMQPError) {
     try withRetryingConnection { (connection) throws(AMQPError) in
       _ = try connection.setUp(.completionQueue(name))
     }
   }
 
-  /// Asks a broker something before the first task is published.
-  private mutating func withRetryingConnection<Answer>(
-    _ body: (inout Connection) throws(AMQPError) -> Answer
-  ) throws(AMQPError) -> Answer {
+  /// Publishes an unroutable message, and throws unless the broker reads it.
+  ///
+  /// A task is no substitute for this check. During an alarm, the broker keeps each copy of a task that is sent to it,
+  /// and reads them all when the alarm ends (`OwnBrokerPublishTests`).
+  package mutating func checkForResourceAlarm() throws(AMQPError) {
+    let options = options
+    try withRetryingConnection { (connection) throws(AMQPError) in
+      // No queue has an empty name.
+      _ = try connection.publish(Message(body: []), exchange: "", routingKey: "", confirms: true)
+      while true {
+        switch try connection.nextEvent(within: options.confirmTimeout) {
+        case .confirmed, .channelClosed:
+          // A `channel.close` also shows that the broker has read the message.
+          return
+        case .blocked(let reason):
+          throw AMQPError(
+            .unavailable, operation: options.operation, detail: "the broker blocks publishers: \(reason)")
+        case nil:
+          throw connection.timeoutError(operation: options.operation, reason: "the broker does not answer")
+        default:
+          break
+        }
+      }
+    }
+  }
+
+  /// Makes synchronous requests on a connection that is closed afterwards, and retries them after transient errors.
+  private mutating func withRetryingConnection<Value>(
+    _ body: (inout Connection) throws(AMQPError) -> Value
+  ) throws(AMQPError) -> Value {
     assert(
       outbox.unconfirmedCount == 0, "a synchronous request would discard the confirms of tasks in flight")
-    // Nothing is published yet that the first signal would have to wait for.
+    // The first signal may interrupt the requests, because no confirm is outstanding that it would have to wait for.
     Signals.interruptRequests(afterSignalCount: 1)
     defer { Signals.interruptRequests(afterSignalCount: 2) }
     while true {
       do throws(AMQPError) {
         var connection = try outbox.openConnection()
-        let answer = try body(&connection)
+        let value = try body(&connection)
         connection.close()
         outbox.dropConnection()
-        return answer
+        return value
       } catch {
-        // No message says that this broker was good until now.
         guard Signals.stopSignal == nil, error.isTransient else { throw error }
+        // The log-in must not count as a success. Otherwise a request that is always refused would be retried for ever.
         guard let delay = outbox.handleRequestFailure(error) else { throw error }
         report(.disconnected(error, unconfirmedCount: 0, retryDelay: delay))
         EventLoop.wait(for: [Interruption.connectDescriptor], until: outbox.nextConnectionAttempt)
@@ -66,189 +116,197 @@ package struct Publisher: ~Copyable {
     }
   }
 
-  /// Finds out whether the broker takes messages: during an alarm, it would read one when that is over, however often it was sent.
-  package mutating func checkForResourceAlarm() throws(AMQPError) {
-    let options = options
-    try withRetryingConnection { (connection) throws(AMQPError) in
-      // No queue has this name.
-      _ = try connection.publish(Message(body: []), exchange: "", routingKey: "", confirms: true)
-      while true {
-        switch try connection.nextEvent(within: options.confirmTimeout) {
-        // A refusal shows that it reads messages, too.
-        case .confirmed, .channelClosed: return
-        case .blocked(let reason):
-          throw AMQPError(
-            .unavailable, operation: options.operation, detail: "the broker blocks publishers: \(reason)")
-        case nil:
-          throw connection.timeoutError(operation: options.operation, reason: "the broker does not answer")
-        default: break
-        }
-      }
-    }
-  }
+  // MARK: Publishing
 
-  /// Publishes all that the source has, and reports the result of each task to it.
+  /// Publishes all tasks of the source, and reports the result of each task to the source.
   ///
-  /// - Throws: the error that ended it before the end of the source. The unconfirmed tasks were reported as failed.
+  /// - Throws: The error with which the publisher has given up before the end of the source. The source has received
+  ///   the tasks without a result as abandoned.
   package mutating func publish(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) {
     while !source.hasFinishedAllCalls {
       do throws(AMQPError) {
-        if try runTurn(&source) { return }
+        let result = try runTurn(&source)
+        if result == .finished { return }
       } catch {
-        // Those that arrived before the end of the connection count.
-        while let answer = outbox.replies.popFirst() { source.handleReply(answer) }
+        // The replies that arrived before the connection ended still count.
+        deliverReplies(to: &source)
         _ = source.expireOverdueCalls { error }
         if source.hasFinishedAllCalls { return }
-        let doubt = inDoubtSuffix(after: error)
-        do throws(AMQPError) {
-          // Perhaps only one queue is silent: the source finds that out when no other broker is left.
-          guard source.retriesTransientFailures || error.kind != .timedOut || outbox.hasUntriedBroker
-          else { throw error }
-          try scheduleReconnect(after: error)
-        } catch {
-          let reason = AMQPError(error.kind, operation: error.operation, detail: error.detail + doubt)
-          for task in outbox.shutDownNow() { source.handleAbandonedTask(task, error: reason) }
-          assert(outbox.inDoubtCount == 0, "no task may stay in flight after the publisher has given up")
-          throw error
-        }
-        source.handleDisconnect()
+        try reconnectOrGiveUp(after: error, source: &source)
       }
     }
   }
 
-  /// Publishes a task, and leaves a mark; not if there is one.
-  package func publish(_ task: PublishTask, once mark: DeduplicationToken) throws(AMQPError)
-    -> OncePublisher.Result
-  {
-    var publisher = OncePublisher(options, token: mark, report: report)
+  /// Publishes a task and then its token, unless the token exists.
+  package func publish(
+    _ task: PublishTask, once token: DeduplicationToken
+  ) throws(AMQPError) -> OncePublisher.PublishResult {
+    var publisher = OncePublisher(options, token: token, report: report)
     return try publisher.publish(task)
   }
 
-  /// How many of the tasks without a result the broker may have.
-  private func inDoubtSuffix(after error: AMQPError) -> String {
-    // The broker's answer on an open connection leaves none uncertain; without a channel it has read none over this one.
-    let isUnread = error.reason == .channelLimit && lastError == nil
-    let isAnswer = outbox.isOpen && (isUnread || !error.isTransient)
-    let uncertain = options.receivesReplies || isAnswer ? 0 : outbox.inDoubtCount
-    guard uncertain > 1 else { return uncertain == 0 ? "" : "; the task may have arrived" }
-    return "; up to \(uncertain) of these may have arrived"
-  }
-
-  package mutating func close() { outbox.disconnect() }
-
-  // MARK: The loop
-
-  /// One turn of the loop: sends what may be sent, reads what has arrived, and waits for more.
-  ///
-  /// - Returns: whether everything is done.
-  private mutating func runTurn(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) -> Bool {
+  /// Runs one turn of the loop, which sends what may be sent, reads what has arrived, and waits for more.
+  private mutating func runTurn(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) -> TurnResult {
     try outbox.connectIfDue()
     outbox.awaitsReplies = source.awaitsReplies
     assert(options.receivesReplies || !outbox.awaitsReplies, "only a publisher of calls can await replies")
-    let item = try fillOutbox(from: &source)
+    let fillResult = try fillOutbox(from: &source)
     while let (task, error) = try outbox.nextResult() {
       try handleResult(of: task, error: error, source: &source)
     }
-    while let answer = outbox.replies.popFirst() { source.handleReply(answer) }
-    let answersEnd = source.expireOverdueCalls { unconfirmedError }
-    if source.hasFinishedAllCalls { return true }
-    if case .end = item, outbox.isIdle, !options.receivesReplies { return true }
-    if item == nil, outbox.hasRoom { return false }
-    startStopTimeoutIfSignalled()
-    let stopEnd = try checkShutdown()
+    deliverReplies(to: &source)
+    let nextCallDeadline = source.expireOverdueCalls { unconfirmedError }
+    if source.hasFinishedAllCalls { return .finished }
+    if case .sourceEnded = fillResult, outbox.isIdle, !options.receivesReplies { return .finished }
+    if case .outboxFull = fillResult, outbox.hasRoom { return .needsAnotherTurn }
+
+    startShutdownIfSignalled()
+    let nextShutdownCheck = try checkShutdown()
     var loop = EventLoop()
     outbox.watch(on: &loop)
-    if case .wouldBlock(let input) = item { loop.watch(input) }
-    if stopEnd == .never { loop.watch(Interruption.connectDescriptor) }
+    if case .sourceWouldBlock(let descriptor) = fillResult { loop.watch(descriptor) }
+    if nextShutdownCheck == .never { loop.watch(Interruption.connectDescriptor) }
     let nextAttempt = outbox.connection == nil ? outbox.nextConnectionAttempt : .never
-    loop.wait(until: min(stopEnd, nextAttempt, outbox.nextDeadline, answersEnd))
-    return false
+    loop.wait(until: min(nextShutdownCheck, nextAttempt, outbox.nextDeadline, nextCallDeadline))
+    return .needsAnotherTurn
   }
 
-  /// Why the broker has not confirmed a task yet.
-  private var unconfirmedError: AMQPError {
-    guard let connection = outbox.connection, connection.isOpen else {
-      return lastError ?? AMQPError(.unreachable, operation: "connect", detail: "no answer in time")
-    }
-    if let declined = lastNackReason, outbox.unconfirmedCount == 0 {
-      return AMQPError(.unavailable, operation: options.operation, detail: declined)
-    }
-    return connection.timeoutError(
-      operation: options.operation, reason: "the broker has not confirmed the task in time")
-  }
-
-  /// Sends tasks while there is room.
-  ///
-  /// - Returns: why no more was sent: the source's state, or nil when the window is full or nothing may be sent now.
-  private mutating func fillOutbox(from source: inout some TaskSource & ~Copyable) throws(AMQPError)
-    -> SourceItem?
-  {
+  /// Takes tasks from the source and sends them, as long as the outbox has room.
+  private mutating func fillOutbox(
+    from source: inout some TaskSource & ~Copyable
+  ) throws(AMQPError) -> FillResult {
     try outbox.flush()
     while outbox.hasRoom {
-      let item = source.next()
-      guard case .task(let task) = item else { return item }
-      outbox.add(task)
-      try outbox.flush()
+      switch source.next() {
+      case .task(let task):
+        outbox.add(task)
+        try outbox.flush()
+      case .wouldBlock(let descriptor):
+        return .sourceWouldBlock(descriptor: descriptor)
+      case .end:
+        return .sourceEnded
+      }
     }
-    return nil
+    return .outboxFull
   }
 
+  private mutating func deliverReplies(to source: inout some TaskSource & ~Copyable) {
+    while let reply = outbox.replies.popFirst() { source.handleReply(reply) }
+  }
+
+  /// Passes the result of a task to the source, unless the task is retried or the error affects all tasks.
   private mutating func handleResult(
     of task: PublishTask, error: AMQPError?, source: inout some TaskSource & ~Copyable
   ) throws(AMQPError) {
     if let error, error.kind.isQueueMisconfiguration, !options.allowsMultipleExchanges {
-      // All tasks go to this queue.
+      // All tasks go to this queue, so the error is treated like an error of the connection.
       outbox.reinsert(task)
       throw error
     }
     guard let error, error.kind.isRecoverable, source.retriesTransientFailures else {
-      return source.handleResult(of: task, error: error)
+      source.handleResult(of: task, error: error)
+      return
     }
     let retryDelay = outbox.scheduleRetry(of: task, after: error)
-    guard retryDelay != nil else { return source.handleResult(of: task, error: error) }
+    guard retryDelay != nil else {
+      source.handleResult(of: task, error: error)
+      return
+    }
     if lastNackReason == nil, options.retryTimeout != .zero {
       report(.nacked(reason: error.detail, timeout: options.retryTimeout ?? .zero))
     }
     lastNackReason = error.detail
   }
 
-  // MARK: Errors and signals
+  // MARK: Errors
 
-  /// Drops the connection after an error, if there is a next attempt.
+  /// The most likely reason why the broker has not confirmed a task yet.
+  private var unconfirmedError: AMQPError {
+    guard let connection = outbox.connection, connection.isOpen else {
+      return lastError ?? AMQPError(.unreachable, operation: "connect", detail: "no answer in time")
+    }
+    if let lastNackReason, outbox.unconfirmedCount == 0 {
+      return AMQPError(.unavailable, operation: options.operation, detail: lastNackReason)
+    }
+    return connection.timeoutError(
+      operation: options.operation, reason: "the broker has not confirmed the task in time")
+  }
+
+  /// Schedules a new connection after an error, or else abandons all tasks without a result and throws the error.
+  private mutating func reconnectOrGiveUp(
+    after error: AMQPError, source: inout some TaskSource & ~Copyable
+  ) throws(AMQPError) {
+    let suffix = inDoubtSuffix(after: error)
+    // A timeout may be the fault of a single queue. A source that handles transient failures itself gets the error once
+    // no other broker is left, so that it can find that out.
+    let leavesTimeoutToSource =
+      !source.retriesTransientFailures && error.kind == .timedOut && !outbox.hasUntriedBroker
+    do throws(AMQPError) {
+      if leavesTimeoutToSource { throw error }
+      try scheduleReconnect(after: error)
+    } catch {
+      let taskError = AMQPError(error.kind, operation: error.operation, detail: error.detail + suffix)
+      for task in outbox.shutDownNow() { source.handleAbandonedTask(task, error: taskError) }
+      assert(outbox.inDoubtCount == 0, "no task may stay in flight after the publisher has given up")
+      throw error
+    }
+    source.handleDisconnect()
+  }
+
+  /// Returns the end of an error message that says how many tasks without a result the broker may have.
+  private func inDoubtSuffix(after error: AMQPError) -> String {
+    // A broker that refuses to open the channel has read no task from this connection, and there was no earlier
+    // connection.
+    let hasReadNothing = error.reason == .channelLimit && lastError == nil
+    // A permanent error on an open connection is the broker's own response, which leaves no task in doubt.
+    let isConclusive = outbox.isOpen && (hasReadNothing || !error.isTransient)
+    let inDoubtCount = options.receivesReplies || isConclusive ? 0 : outbox.inDoubtCount
+    switch inDoubtCount {
+    case 0: return ""
+    case 1: return "; the task may have arrived"
+    default: return "; up to \(inDoubtCount) of these may have arrived"
+    }
+  }
+
+  /// Drops the connection after an error, and schedules the next attempt.
   ///
-  /// - Throws: the error, if there is no next attempt.
+  /// - Throws: The error, if there is no next attempt.
   private mutating func scheduleReconnect(after error: AMQPError) throws(AMQPError) {
     guard Signals.stopSignal == nil else { throw error }
-    let unconfirmed = outbox.inDoubtCount
+    let inDoubtCount = outbox.inDoubtCount
     lastError = error
     guard error.kind.isRecoverable else { throw error }
     guard let delay = outbox.handleDisconnect(error) else { throw error }
     assert(outbox.unconfirmedCount == 0, "no task can be in flight without a connection")
-    report(.disconnected(error, unconfirmedCount: unconfirmed, retryDelay: delay))
+    report(.disconnected(error, unconfirmedCount: inDoubtCount, retryDelay: delay))
   }
 
+  // MARK: Signals
+
   /// Starts the time limit for the outstanding confirms, the first time that a signal to stop is seen.
-  private mutating func startStopTimeoutIfSignalled() {
+  private mutating func startShutdownIfSignalled() {
     guard shutdownDeadline == nil, Signals.stopSignal != nil else { return }
     shutdownDeadline = .after(options.confirmTimeout)
   }
 
-  /// When to check again whether stopping has taken too long; `never` before a signal.
+  /// Checks whether a publisher that is shutting down may keep waiting.
   ///
-  /// - Throws: `interrupted` when it has, after a second signal, or when nothing is in flight.
+  /// - Returns: The time of the next check, which is `never` before a signal.
+  /// - Throws: An error of the kind `interrupted` after the deadline, after a second signal, or if there is nothing to
+  ///   wait for.
   private func checkShutdown() throws(AMQPError) -> Instant {
-    guard let signal = Signals.stopSignal, let end = shutdownDeadline else { return .never }
-    // Not for the next attempt of a queue that has refused its tasks.
-    let maySend =
+    guard let signal = Signals.stopSignal, let deadline = shutdownDeadline else { return .never }
+    // A shutdown does not wait for the back-off delay of a queue that has refused its tasks.
+    let mayMakeProgress =
       options.receivesReplies || outbox.backingOffCount == 0 || outbox.pendingCount > outbox.backingOffCount
-    let isWaiting = outbox.unconfirmedCount > 0 || (outbox.isOpen && maySend)
-    guard !end.hasPassed, !Interruption.hasInterruptedRequests, isWaiting else {
+    let isWorthWaiting = outbox.unconfirmedCount > 0 || (outbox.isOpen && mayMakeProgress)
+    guard !deadline.hasPassed, !Interruption.hasInterruptedRequests, isWorthWaiting else {
       throw Self.interruptedError(signal: signal)
     }
-    return min(end, .after(.milliseconds(100)))
+    return min(deadline, .after(Self.shutdownPollInterval))
   }
 
-  /// Why tasks are not published after a signal to stop.
+  /// Returns the error of the tasks that are not published because of a signal to stop.
   package static func interruptedError(signal: Int32) -> AMQPError {
     AMQPError(
       .interrupted, operation: AMQPError.publishOperation, detail: "stopped by \(Signals.name(of: signal))")

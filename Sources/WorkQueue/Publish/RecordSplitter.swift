@@ -2,24 +2,26 @@ internal import Glibc
 
 /// Splits a stream of bytes into records at a delimiter of one or more bytes, which is not part of the records.
 ///
-/// Every byte is examined once, however long a record is and in whatever chunks it arrives. A byte order mark at the
-/// start of a record is dropped, unless NULs end the records: "cat a b" puts marks between other lines.
+/// Every byte is examined once, however long a record is and in whatever chunks it arrives. Unless the delimiter is
+/// NUL, a byte order mark is dropped at the start of every record, because `cat a b` leaves such marks in the middle of
+/// a stream.
 package struct RecordSplitter {
   private let delimiter: [UInt8]
+  /// Whether the records are taken to be text, which they are if there is a delimiter other than NUL.
   let isText: Bool
   private var buffer: [UInt8] = []
-  /// Where the incomplete record begins.
-  private var recordStart = 0
-  /// No delimiter begins before this position.
-  private var searchStart = 0
+  /// The position in `buffer` at which the next record begins.
+  private var recordStart: Int = 0
+  /// The position in `buffer` before which no delimiter of the next record begins.
+  private var searchStart: Int = 0
 
-  /// With an empty delimiter the whole stream is one record.
+  /// Makes a splitter, for which the whole stream is one record if the delimiter is empty.
   package init(delimiter: [UInt8]) {
     self.delimiter = delimiter
     isText = !delimiter.isEmpty && delimiter != [0]
   }
 
-  /// Takes the next bytes of the input, copied.
+  /// Copies the next bytes of the stream into the buffer.
   package mutating func append(_ bytes: UnsafeRawBufferPointer) {
     if recordStart > 0 {
       buffer.removeFirst(recordStart)
@@ -29,24 +31,26 @@ package struct RecordSplitter {
     unsafe buffer.append(contentsOf: bytes)
   }
 
-  /// The next complete record; nil until more bytes arrive.
+  /// Removes and returns the next complete record, or returns nil if more bytes are needed.
   package mutating func next() -> [UInt8]? {
-    guard !delimiter.isEmpty, let end = findDelimiter() else { return nil }
-    defer {
-      recordStart = end + delimiter.count
-      searchStart = recordStart
-    }
-    return makeRecord(from: buffer[recordStart..<end])
+    guard !delimiter.isEmpty else { return nil }
+    guard let recordEnd = advanceToDelimiter() else { return nil }
+    let record = makeRecord(from: buffer[recordStart..<recordEnd])
+    recordStart = recordEnd + delimiter.count
+    searchStart = recordStart
+    return record
   }
 
-  /// The record after the last delimiter, when the stream has ended; nil when there is none.
+  /// Empties the buffer at the end of the stream, and returns the record after the last delimiter if there is one.
   package mutating func takeRemainder() -> [UInt8]? {
     defer {
       buffer = []
-      (recordStart, searchStart) = (0, 0)
+      recordStart = 0
+      searchStart = 0
     }
     guard recordStart < buffer.count else { return nil }
-    let record = recordStart == 0 && !isText ? buffer : makeRecord(from: buffer[recordStart...])
+    let isWholeBuffer = recordStart == 0 && !isText
+    let record = isWholeBuffer ? buffer : makeRecord(from: buffer[recordStart...])
     return record.isEmpty ? nil : record
   }
 
@@ -54,17 +58,19 @@ package struct RecordSplitter {
     Array(isText ? TextEncoding.droppingByteOrderMark(bytes) : bytes)
   }
 
-  /// Finds the delimiter's first byte by memchr(3), and then compares the rest.
-  private mutating func findDelimiter() -> Int? {
+  /// Advances `searchStart` to the next delimiter, and returns that position if the delimiter is complete.
+  ///
+  /// The search finds the delimiter's first byte with memchr(3), and then compares the other bytes.
+  private mutating func advanceToDelimiter() -> Int? {
     unsafe buffer.withUnsafeBytes { bytes in
       while searchStart + delimiter.count <= bytes.count, let base = bytes.baseAddress {
-        let rest = bytes.count - searchStart
-        guard let found = unsafe memchr(base + searchStart, Int32(delimiter[0]), rest) else {
+        let remainingCount = bytes.count - searchStart
+        guard let found = unsafe memchr(base + searchStart, Int32(delimiter[0]), remainingCount) else {
           searchStart = bytes.count
           return nil
         }
         searchStart = unsafe UnsafeRawPointer(found) - base
-        // The delimiter may continue in the next chunk: search again from here.
+        // The delimiter may continue in the next chunk, so the next search starts here again.
         guard searchStart + delimiter.count <= bytes.count else { return nil }
         if unsafe bytes[searchStart..<searchStart + delimiter.count].elementsEqual(delimiter) {
           return searchStart

@@ -1,29 +1,32 @@
 package import AMQP
-internal import Glibc
 package import SystemSupport
 
-/// Where a publisher's tasks come from, and where their results are reported.
+/// Supplies a `Publisher` with tasks, and receives their results.
 package protocol TaskSource: ~Copyable {
-  /// The next task, if there is one without waiting.
+  /// Returns the next task, if one is available without waiting.
   mutating func next() -> SourceItem
-  /// The broker has replied to a task: `error` is why no queue has it, and nil when one has.
+  /// Receives the result of a task; `error` is the reason why no queue has the task, and nil if a queue has it.
   mutating func handleResult(of task: PublishTask, error: AMQPError?)
-  /// Whether a task that its queue refuses for now is tried again; otherwise the source keeps it.
+  /// Whether the publisher retries a task that its queue refuses for now; otherwise the source gets that error at once.
   var retriesTransientFailures: Bool { get }
-  /// The run has ended before the reply to a task.
+  /// Receives a task that had no result yet when the publisher gave up.
   mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError)
 
   // MARK: Calls
 
-  mutating func handleReply(_ answer: Message)
-  /// The answers to all published tasks are lost with the connection: they are to be published again.
+  /// Receives an RPC reply.
+  mutating func handleReply(_ reply: Message)
+  /// Notifies the source that all outstanding replies are lost with the connection, so that it supplies their tasks
+  /// again.
   mutating func handleDisconnect()
-  /// When the first answer is too late, or `past` after it has ended the calls whose answers are. `obstacle` is why a task
-  /// is unconfirmed.
-  mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant
-  /// Whether answers to published tasks are still to come.
+  /// Ends the calls whose timeout has passed.
+  ///
+  /// - Parameter unconfirmedReason: Returns the reason why the broker has not confirmed a task.
+  /// - Returns: The time of the next timeout, or `.past` if a call has ended.
+  mutating func expireOverdueCalls(_ unconfirmedReason: () -> AMQPError) -> Instant
+  /// Whether replies to published tasks are outstanding.
   var awaitsReplies: Bool { get }
-  /// Whether every call has ended, and no other follows.
+  /// Whether every call has ended, and no other call follows.
   var hasFinishedAllCalls: Bool { get }
 }
 
@@ -31,40 +34,18 @@ extension TaskSource where Self: ~Copyable {
   package var retriesTransientFailures: Bool { true }
   package mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError) {}
 
-  // For tasks without answers.
-  package mutating func handleReply(_ answer: Message) {}
+  // The following defaults are for a source whose tasks get no replies.
+  package mutating func handleReply(_ reply: Message) {}
   package mutating func handleDisconnect() {}
-  package mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant { .never }
+  package mutating func expireOverdueCalls(_ unconfirmedReason: () -> AMQPError) -> Instant { .never }
   package var awaitsReplies: Bool { false }
   package var hasFinishedAllCalls: Bool { false }
 }
 
-/// A task to be published; a class, because it is passed on many times.
-package final class PublishTask: PendingPublish {
-  /// The source's own number for it.
-  package let number: Int
-  /// What it was made of, if that is still needed.
-  package let inputRecord: [UInt8]
-  /// Whether nobody waits for its answer any more: then it is not sent, nor sent again.
-  package var isCancelled = false
-  override var isAwaited: Bool { !isCancelled }
-
-  /// Without headers that a broker has added: it would take an old `x-death` for a cycle, and drop the task.
-  package init(number: Int, envelope: Envelope, inputRecord: [UInt8] = []) {
-    (self.number, self.inputRecord) = (number, inputRecord)
-    var envelope = envelope
-    if envelope.message.properties.headers != nil { envelope.message.removeBrokerHeaders() }
-    let needs: QueueSetup.Target? = envelope.delay.map { delay in
-      let week = ISOWeek(secondsSince1970: time(nil))
-      return .delayQueue(.delay(of: envelope.routingKey, by: delay, in: week))
-    }
-    super.init(envelope, requiredQueue: needs)
-  }
-}
-
+/// The result of asking a `TaskSource` for its next task.
 package enum SourceItem {
   case task(PublishTask)
-  /// None yet: this descriptor becomes readable when there may be one.
+  /// No task is available yet, and the descriptor becomes readable when there may be one.
   ///
   /// The descriptor is nil if the source waits for the results of earlier tasks, not for input.
   case wouldBlock(descriptor: Int32?)

@@ -1,66 +1,79 @@
 package import AMQP
 package import SystemSupport
 
-/// Waits until workers have ended the tasks of a publish (`--wait`).
+/// Waits until workers have completed the tasks of `publish --wait`.
 ///
-/// 1. Workers say how tasks end in a queue that is declared before the first task is published, and read after the last one. It
-///    outlives lost connections, restarts and nodes; an end that comes twice counts once.
-/// 2. When nothing is said for a while, it looks for the rest: tasks that are in no queue, and that no worker has, are lost. That
-///    is never certain: a worker that stops during an alarm cannot say what it has done, and a broker that returns tasks to a
-///    full queue shows them nowhere.
+/// 1. Workers publish completions to a queue that is declared before the first task is published, and consumed after
+///    the last task. The queue survives lost connections, restarts and failed nodes. A duplicate completion counts
+///    once.
+/// 2. When no completion arrives for a while, the waiter searches for the pending tasks. A task that is in no queue and
+///    that no worker holds is reported as lost. That is never certain: a worker that stops during an alarm cannot
+///    publish its completions, and no count includes the tasks that the broker is still dead-lettering to a full queue.
 package final class TaskWaiter {
   package enum Event {
     case completed(Completion)
-    /// The connection is lost; the next attempt is in `retry`.
+    /// The connection was lost, and the next attempt follows after `retryDelay`.
     case disconnected(AMQPError, retryDelay: Duration)
-    /// Tasks wait in this queue, and nobody takes them.
+    /// Tasks are waiting for this queue, which has no consumer.
     case noWorker(queue: String)
-    /// Some of the queue's consumers do not say how tasks end: other programs, or workers that nobody can ask or of earlier
-    /// versions.
+    /// This number of the queue's consumers are not known to publish completions.
+    ///
+    /// They are other programs, workers that get no control requests, or workers of earlier versions.
     case nonReportingConsumers(Int, queue: String)
-    /// Why the rest of the tasks cannot be looked for.
+    /// The search for lost tasks has failed with a permanent error.
     case lossCheckFailed(AMQPError)
-    /// Time has passed.
+    /// A turn of the loop has passed; the loop waits for at most half a second.
     case tick
   }
 
   package typealias Report = (Event, AwaitedTasks) -> Void
 
-  private static let tickInterval = Duration.milliseconds(500)
+  private static let tickInterval: Duration = .milliseconds(500)
+  private static let completionPrefetch: UInt16 = 1000
+  /// The delays between the loss checks, from the last completion on.
+  private static let initialLossCheckBackoff: Backoff = Backoff(from: .seconds(6), to: .seconds(60))
+  /// The number of loss checks that must find consumers without completions before these are reported.
+  ///
+  /// One check is not enough, because a worker that has just connected needs a moment to reply to control requests.
+  private static let checksBeforeReportingConsumers: Int = 2
 
   package let workQueue: String
-  /// The name of the queue for the ends.
+  /// The name of the queue to which workers publish the completions.
   package let completionQueue: String
-  package private(set) var tasks = AwaitedTasks()
-  /// How many are lost.
-  package private(set) var lostCount = 0
-  /// Whether the tasks have passed through other queues, too.
-  package var involvesOtherQueues: Bool {
-    usesExchange || delayQueuesByWorkQueue.keys.contains { $0 != workQueue }
-  }
+  package private(set) var tasks: AwaitedTasks = AwaitedTasks()
+  /// The number of tasks that were reported as lost.
+  package private(set) var lostCount: Int = 0
   private var connector: ReconnectingConnection
-  /// The queues of the tasks, each with those in which its tasks are delayed.
+  /// The work queues of the tasks, each with the queues to which its tasks were published, such as delay queues.
   private var delayQueuesByWorkQueue: [String: Set<String>] = [:]
-  /// Whether tasks were published to an exchange, so that other queues may have them.
-  private var usesExchange = false
+  /// Whether tasks were published to a named exchange, so that unknown queues may have them.
+  private var usesExchange: Bool = false
 
-  /// When to look for the rest, and whether the last look has found none.
-  private var lossCheckBackoff = Backoff(from: .seconds(6), to: .seconds(60))
-  private var (nextLossCheckAt, didLastCheckFindNoTasks) = (Instant.never, false)
-  /// How many looks have found consumers of a queue that do not say how tasks end.
+  private var lossCheckBackoff: Backoff = TaskWaiter.initialLossCheckBackoff
+  private var nextLossCheckAt: Instant = .never
+  /// Whether the last loss check has found no task, and no completion has arrived since.
+  private var didLastCheckFindNoTasks: Bool = false
+  /// For each queue, the number of loss checks that have found consumers that publish no completions.
   private var nonReportingCheckCounts: [String: Int] = [:]
-  /// Queues without a worker, each of which is reported once.
   private var queuesReportedWithoutWorker: Set<String> = []
-  private var hasReportedLossCheckFailure = false
+  private var hasReportedLossCheckFailure: Bool = false
 
-  /// For the tasks of a publish to `workQueue`; the documented permissions of workers allow such a name for the queue.
+  /// Makes a waiter for the tasks that are published to `workQueue`.
+  ///
+  /// The name of the completion queue follows a pattern that the documented permissions of workers cover.
   package init(workQueue: String, brokers: BrokerList, options: Connection.Options) {
+    let eightHexDigits = String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16)
     self.workQueue = workQueue
-    completionQueue = "\(workQueue).worker.\(String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16))"
+    completionQueue = "\(workQueue).worker.\(eightHexDigits)"
     connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: nil)
   }
 
-  /// A task is published.
+  /// Whether the tasks may have passed through other work queues than `workQueue`.
+  package var involvesOtherQueues: Bool {
+    usesExchange || delayQueuesByWorkQueue.keys.contains { $0 != workQueue }
+  }
+
+  /// Adds a task that has been published.
   package func add(_ task: PublishTask) {
     tasks.add(task.number)
     if task.envelope.exchange.isEmpty {
@@ -70,20 +83,22 @@ package final class TaskWaiter {
     }
   }
 
-  /// Waits until all tasks have ended, a signal arrives or the time is over.
+  /// Blocks until every task has a completion, a signal arrives, or the deadline passes.
   ///
-  /// - Throws: why the ends cannot be read any more.
-  package func wait(until end: Instant, report: Report) throws(AMQPError) {
+  /// - Throws: A permanent error because of which the completions cannot be consumed.
+  package func wait(until deadline: Instant, report: Report) throws(AMQPError) {
     Signals.interruptRequests(afterSignalCount: 1)
-    while tasks.pendingCount > 0, Signals.stopSignal == nil, !end.hasPassed {
+    while tasks.pendingCount > 0, Signals.stopSignal == nil, !deadline.hasPassed {
       do throws(AMQPError) {
         try connector.connectIfDue()
-        while let event = try connector.nextEvent() { try handle(event, report: report) }
+        try pollBroker(report: report)
         if nextLossCheckAt.hasPassed { try checkForLostTasks(report: report) }
       } catch {
         guard error.isTransient else { throw error }
-        (nextLossCheckAt, didLastCheckFindNoTasks) = (.never, false)
-        report(.disconnected(error, retryDelay: connector.handleDisconnect(error) ?? .zero), tasks)
+        nextLossCheckAt = .never
+        didLastCheckFindNoTasks = false
+        let retryDelay = connector.handleDisconnect(error)
+        report(.disconnected(error, retryDelay: retryDelay ?? .zero), tasks)
       }
       report(.tick, tasks)
       guard tasks.pendingCount > 0 else { break }
@@ -91,126 +106,165 @@ package final class TaskWaiter {
       loop.watch(connector.connection)
       loop.watch(Interruption.connectDescriptor)
       let nextAttempt = connector.connection == nil ? connector.nextAttemptAt : .never
-      loop.wait(until: min(end, nextAttempt, .after(Self.tickInterval)))
+      loop.wait(until: min(deadline, nextAttempt, .after(Self.tickInterval)))
     }
   }
 
-  /// Deletes the queue: workers say nothing more then.
-  package func deleteQueueAndClose(connectIfNeeded connects: Bool = false) {
-    if connects { _ = try? connector.open() }
-    // Without a connection, it expires.
+  /// Deletes the completion queue, which drops all later completions, and closes the connection.
+  package func deleteQueueAndClose(connectIfNeeded: Bool = false) {
+    if connectIfNeeded { _ = try? connector.open() }
+    // Without a connection, the queue stays until it expires.
     try? connector.connection?.send(.delete(completionQueue))
     connector.connection?.close(isInterruptible: false)
     connector.dropConnection()
+  }
+
+  // MARK: Completions
+
+  /// Handles the events that have arrived, without blocking.
+  private func pollBroker(report: Report) throws(AMQPError) {
+    while let event = try connector.nextEvent() { try handle(event, report: report) }
   }
 
   private func handle(_ event: AMQP.Event, report: Report) throws(AMQPError) {
     switch event {
     case .opened, .consumerCancelled:
       try connector.connection?.consume(
-        queue: completionQueue, consumerTag: "", prefetch: 1000, manualAck: true)
+        queue: completionQueue, consumerTag: "", prefetch: Self.completionPrefetch, manualAck: true)
     case .consumeOK:
       connector.recordSuccess()
-      nextLossCheckAt = .after(lossCheckBackoff.nextDelay())
-    case .delivered(let notice):
-      for end in Completion.all(in: notice.message) {
-        if end.status == .forwarded {
-          delayQueuesByWorkQueue[end.reason] = delayQueuesByWorkQueue[end.reason] ?? []
-        } else if tasks.record(end) {
-          report(.completed(end), tasks)
-        }
-      }
-      connector.connection?.settle(notice.tag, as: .ack)
-      (lossCheckBackoff, didLastCheckFindNoTasks) = (Backoff(from: .seconds(6), to: .seconds(60)), false)
-      nextLossCheckAt = .after(lossCheckBackoff.nextDelay())
-    case .channelClosed(let error, _): throw error
-    default: break
+      scheduleLossCheck()
+    case .delivered(let delivery):
+      for completion in Completion.all(in: delivery.message) { record(completion, report: report) }
+      connector.connection?.settle(delivery.tag, as: .ack)
+      lossCheckBackoff = Self.initialLossCheckBackoff
+      didLastCheckFindNoTasks = false
+      scheduleLossCheck()
+    case .channelClosed(let error, _):
+      throw error
+    default:
+      break
     }
+  }
+
+  private func record(_ completion: Completion, report: Report) {
+    guard completion.status != .forwarded else {
+      // The task continues in the queue that the reason names, so the loss checks must include that queue.
+      let nextQueue = completion.reason
+      if delayQueuesByWorkQueue[nextQueue] == nil { delayQueuesByWorkQueue[nextQueue] = [] }
+      return
+    }
+    let isNew = tasks.record(completion)
+    if isNew { report(.completed(completion), tasks) }
   }
 
   // MARK: Lost tasks
 
-  /// Looks for the rest of the tasks; what is nowhere twice, and has no end meanwhile, is lost.
+  private func scheduleLossCheck() { nextLossCheckAt = .after(lossCheckBackoff.nextDelay()) }
+
+  /// Searches for the pending tasks, and reports them as lost if two checks in a row find none, with no completion
+  /// between.
   private func checkForLostTasks(report: Report) throws(AMQPError) {
     guard let address = connector.connection?.address else { return }
-    nextLossCheckAt = .after(lossCheckBackoff.nextDelay())
-    let wasEmptyBefore = didLastCheckFindNoTasks
+    scheduleLossCheck()
+    let didPreviousCheckFindNoTasks = didLastCheckFindNoTasks
     do throws(AMQPError) {
       didLastCheckFindNoTasks = try checkAllQueuesAreIdle(at: address, report: report)
     } catch {
       didLastCheckFindNoTasks = false
-      guard !error.isTransient, !hasReportedLossCheckFailure else { return }
-      hasReportedLossCheckFailure = true
-      return report(.lossCheckFailed(error), tasks)
+      if !error.isTransient, !hasReportedLossCheckFailure {
+        hasReportedLossCheckFailure = true
+        report(.lossCheckFailed(error), tasks)
+      }
+      return
     }
-    while let event = try connector.nextEvent() { try handle(event, report: report) }
-    guard didLastCheckFindNoTasks, wasEmptyBefore else { return }
+    // A completion that has arrived during the check resets `didLastCheckFindNoTasks`.
+    try pollBroker(report: report)
+    guard didLastCheckFindNoTasks, didPreviousCheckFindNoTasks else { return }
     let reason = "no queue contains it, and no worker runs it; it may be done"
     for number in tasks.pendingNumbers {
-      let end = Completion(taskNumber: number, status: .lost, reason: reason)
-      _ = tasks.record(end)
+      let completion = Completion(taskNumber: number, status: .lost, reason: reason)
+      tasks.record(completion)
       lostCount += 1
-      report(.completed(end), tasks)
+      report(.completed(completion), tasks)
     }
   }
 
-  /// Whether nothing waits in the queues of the tasks, and nothing runs.
+  /// Checks each work queue of the tasks on a separate connection, and returns whether all are known to be idle.
   private func checkAllQueuesAreIdle(at address: Address, report: Report) throws(AMQPError) -> Bool {
-    var link = try Connection.open(to: address, options: connector.options)
-    defer { link.close() }
-    var isEmpty = !usesExchange
-    for queue in delayQueuesByWorkQueue.keys where link.blockedReason == nil {
-      if try !checkQueueIsIdle(queue, on: &link, report: report) { isEmpty = false }
+    var connection = try Connection.open(to: address, options: connector.options)
+    defer { connection.close() }
+    var areAllIdle = !usesExchange
+    for queue in delayQueuesByWorkQueue.keys where connection.blockedReason == nil {
+      let isIdle = try checkQueueIsIdle(queue, on: &connection, report: report)
+      if !isIdle { areAllIdle = false }
     }
-    return isEmpty && link.blockedReason == nil
+    return areAllIdle && connection.blockedReason == nil
   }
 
-  private func checkQueueIsIdle(_ queue: String, on link: inout Connection, report: Report) throws(AMQPError)
-    -> Bool
-  {
-    // Workers come first: a task that fails meanwhile is in a queue then.
-    var fleet = QueueWorkers(queue: queue)
-    do throws(AMQPError) { fleet = try QueueWorkers.collect(forQueue: queue, on: &link)[0] } catch {
+  /// Returns whether no worker holds a task of a work queue, and no task waits in it or in its delay queues.
+  ///
+  /// The check also reports a queue without consumers, and consumers that publish no completions.
+  private func checkQueueIsIdle(
+    _ queue: String, on connection: inout Connection, report: Report
+  ) throws(AMQPError) -> Bool {
+    // The workers are asked before the queues are counted, so that a task that fails in between is found in a queue.
+    var workers = QueueWorkers(queue: queue)
+    do throws(AMQPError) {
+      workers = try QueueWorkers.collect(forQueue: queue, on: &connection)[0]
+    } catch {
       guard error.kind == .notFound else { throw error }
     }
-    // What is asked behind these requests has no answer during an alarm.
-    guard link.blockedReason == nil else { return false }
-    let silent = fleet.unresponsiveConsumerCount + fleet.replies.count { $0.pendingCompletionCount == nil }
-    if silent > 0 {
-      nonReportingCheckCounts[queue, default: 0] += 1
-      // Only at the second look: a worker that connects needs a moment.
-      if nonReportingCheckCounts[queue] == 2 { report(.nonReportingConsumers(silent, queue: queue), tasks) }
-    }
-    guard
-      try !mayContainTasks(
-        QueueFamily(workQueue: queue, relatedNames: delayQueuesByWorkQueue[queue] ?? []), on: &link)
-    else {
-      if fleet.consumerCount == 0, queuesReportedWithoutWorker.insert(queue).inserted {
+    // During an alarm, the broker responds to nothing that follows the control request on this connection.
+    guard connection.blockedReason == nil else { return false }
+    reportNonReportingConsumers(among: workers, of: queue, report: report)
+
+    let publishedQueues = QueueFamily(workQueue: queue, relatedNames: delayQueuesByWorkQueue[queue] ?? [])
+    let hasWaitingTasks = try checkForReadyTasks(in: publishedQueues, on: &connection)
+    if hasWaitingTasks {
+      if workers.consumerCount == 0, !queuesReportedWithoutWorker.contains(queue) {
+        queuesReportedWithoutWorker.insert(queue)
         report(.noWorker(queue: queue), tasks)
       }
       return false
     }
-    let isRunning = fleet.replies.contains {
+    let hasBusyWorker = workers.replies.contains {
       $0.runningCount + $0.prefetchedCount + ($0.pendingCompletionCount ?? 0) > 0
     }
-    guard fleet.unresponsiveConsumerCount == 0, !isRunning else { return false }
-    // It may delay a retry itself (`work --retry-by broker`), which nobody sees.
-    if BrokerVersion(serverVersion: link.serverVersion)?.supportsDelayedRetry == true,
-      try link.detectType(ofQueue: queue) == "quorum"
-    {
-      return false
+    guard workers.unresponsiveConsumerCount == 0, !hasBusyWorker else { return false }
+
+    // From RabbitMQ 4.3 on, a quorum queue may be delaying a retry itself (`work --retry-by broker`), and no count
+    // includes such a task.
+    if BrokerVersion(serverVersion: connection.serverVersion)?.supportsDelayedRetry == true {
+      let queueType = try connection.detectType(ofQueue: queue)
+      if queueType == "quorum" { return false }
     }
-    // Not before: the broker logs each of these that is missing.
-    let listed = try QueueRegistry.read(at: link.address, options: link.options)[queue] ?? []
-    let retries = QueueFamily(
-      workQueue: queue, retryDelays: RetryPolicy().possibleDelays, registeredNames: listed, now: 0)
-    return try !mayContainTasks(retries.filtered(byRoles: .retry, .delay), on: &link)
+
+    // The retry queues are checked last, because the broker logs an error for each passive declare of a missing queue.
+    let registeredNames = try QueueRegistry.read(at: connection.address, options: connection.options)[queue]
+    let family = QueueFamily(
+      workQueue: queue, retryDelays: RetryPolicy().possibleDelays, registeredNames: registeredNames ?? [],
+      now: 0)
+    return try !checkForReadyTasks(in: family.filtered(byRoles: .retry, .delay), on: &connection)
   }
 
-  private func mayContainTasks(_ family: QueueFamily, on link: inout Connection) throws(AMQPError) -> Bool {
-    var probe = QueueStatusReader(families: [family])
-    return try probe.readQueues(on: &link).contains {
-      $0.error != nil || $0.status.map { $0.readyCount > 0 } == true
+  /// Counts a check that has found consumers that publish no completions, and reports these consumers once.
+  private func reportNonReportingConsumers(among workers: QueueWorkers, of queue: String, report: Report) {
+    let oldWorkerCount = workers.replies.count { $0.pendingCompletionCount == nil }
+    let count = workers.unresponsiveConsumerCount + oldWorkerCount
+    guard count > 0 else { return }
+    nonReportingCheckCounts[queue, default: 0] += 1
+    if nonReportingCheckCounts[queue] == Self.checksBeforeReportingConsumers {
+      report(.nonReportingConsumers(count, queue: queue), tasks)
     }
+  }
+
+  /// Declares the queues passively, and returns whether one of them has ready tasks or cannot be counted.
+  private func checkForReadyTasks(
+    in family: QueueFamily, on connection: inout Connection
+  ) throws(AMQPError) -> Bool {
+    var reader = QueueStatusReader(families: [family])
+    let readings = try reader.readQueues(on: &connection)
+    return readings.contains { $0.error != nil || ($0.status?.readyCount ?? 0) > 0 }
   }
 }

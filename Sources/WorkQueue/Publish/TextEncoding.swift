@@ -1,63 +1,103 @@
-/// What text files begin with on Windows, and how other data than text in UTF-8 is recognised.
+/// Recognises input that is not plain UTF-8 text: byte order marks, UTF-16 from Windows, and binary files.
 package enum TextEncoding {
-  private static let utf8ByteOrderMark: [UInt8] = [0xef, 0xbb, 0xbf]
-  private static let otherByteOrderMarks: [(bytes: [UInt8], name: String)] = [
-    ([0xff, 0xfe, 0, 0], "UTF-32"), ([0, 0, 0xfe, 0xff], "UTF-32"), ([0xff, 0xfe], "UTF-16"),
-    ([0xfe, 0xff], "UTF-16"),
-  ]
-  /// What files begin with that are no text, and how their text is had.
-  private static let binaryFileSignatures: [(bytes: [UInt8], objection: String)] = [
-    ([0x1f, 0x8b], "gzip data: unpack it with zcat"),
-    ([0x28, 0xb5, 0x2f, 0xfd], "zstd data: unpack it with zstdcat"),
-    ([0xfd, 0x37, 0x7a, 0x58, 0x5a, 0], "xz data: unpack it with xzcat"),
-    (Array("BZh".utf8) + [0x39, 0x31, 0x41, 0x59], "bzip2 data: unpack it with bzcat"),
-    (Array("PK".utf8) + [3, 4], "a workbook, a document or another zip file: save it as text"),
-    ([0xd0, 0xcf, 0x11, 0xe0], "a workbook or a document: save it as text"),
-    (Array("%PDF-".utf8), "a PDF: convert it with pdftotext"),
-  ]
-
-  package static func droppingByteOrderMark(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-    text.first == 0xef && text.starts(with: utf8ByteOrderMark)
-      ? text.dropFirst(utf8ByteOrderMark.count) : text
+  private struct ByteOrderMark {
+    let bytes: [UInt8]
+    let encoding: String
   }
 
-  /// The text of a list that begins with the mark of UTF-16, or the same bytes if they are UTF-32; nil when it goes on as
-  /// something else.
-  static func transcodeToUTF8(utf16 list: [UInt8]) -> [UInt8]? {
-    if list.starts(with: [0xff, 0xfe, 0, 0]) { return list }
-    let isBigEndian = list[0] == 0xfe
-    // A line in ASCII that a program has added would be a few Chinese characters.
-    let ascii = list.reversed().prefix { (9..<0x7f).contains($0) }
-    let isAdded = ascii.count > 2 && ascii.first == 10 && list.dropLast(ascii.count).suffix(2) == [10, 0]
-    // head(1) cuts at the first byte of a newline.
-    let bytes = list.count.isMultiple(of: 2) || list.last != 10 ? list : list + [0]
-    guard bytes.count.isMultiple(of: 2), isBigEndian || !isAdded else { return nil }
+  /// The first bytes of a binary file format.
+  private struct FileSignature {
+    let bytes: [UInt8]
+    /// The name of the format, and how to get text from it.
+    let reason: String
+  }
+
+  private static var newline: UInt8 { UInt8(ascii: "\n") }
+  /// The ASCII characters from the tab to the last printable character.
+  private static var asciiText: ClosedRange<UInt8> { UInt8(ascii: "\t")...UInt8(ascii: "~") }
+
+  private static let utf8ByteOrderMark: [UInt8] = [0xef, 0xbb, 0xbf]
+  private static let utf32LittleEndianByteOrderMark: [UInt8] = [0xff, 0xfe, 0, 0]
+  /// The byte order marks of other encodings, with UTF-32 first because one of its marks begins like a mark of UTF-16.
+  private static let otherByteOrderMarks: [ByteOrderMark] = [
+    ByteOrderMark(bytes: utf32LittleEndianByteOrderMark, encoding: "UTF-32"),
+    ByteOrderMark(bytes: [0, 0, 0xfe, 0xff], encoding: "UTF-32"),
+    ByteOrderMark(bytes: [0xff, 0xfe], encoding: "UTF-16"),
+    ByteOrderMark(bytes: [0xfe, 0xff], encoding: "UTF-16"),
+  ]
+  private static let binaryFileSignatures: [FileSignature] = [
+    FileSignature(bytes: [0x1f, 0x8b], reason: "gzip data: unpack it with zcat"),
+    FileSignature(bytes: [0x28, 0xb5, 0x2f, 0xfd], reason: "zstd data: unpack it with zstdcat"),
+    FileSignature(bytes: [0xfd, 0x37, 0x7a, 0x58, 0x5a, 0], reason: "xz data: unpack it with xzcat"),
+    FileSignature(
+      bytes: Array("BZh".utf8) + [0x39, 0x31, 0x41, 0x59], reason: "bzip2 data: unpack it with bzcat"),
+    FileSignature(
+      bytes: Array("PK".utf8) + [3, 4], reason: "a workbook, a document or another zip file: save it as text"),
+    FileSignature(bytes: [0xd0, 0xcf, 0x11, 0xe0], reason: "a workbook or a document: save it as text"),
+    FileSignature(bytes: Array("%PDF-".utf8), reason: "a PDF: convert it with pdftotext"),
+  ]
+
+  /// Returns the text without a leading byte order mark of UTF-8.
+  package static func droppingByteOrderMark(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    guard text.first == 0xef, text.starts(with: utf8ByteOrderMark) else { return text }
+    return text.dropFirst(utf8ByteOrderMark.count)
+  }
+
+  /// Converts an input that begins with a byte order mark of UTF-16 to UTF-8.
+  ///
+  /// - Returns: The text in UTF-8, or the unchanged bytes if they are UTF-32; nil if the input does not continue as
+  ///   UTF-16.
+  static func transcodeToUTF8(utf16 input: [UInt8]) -> [UInt8]? {
+    if input.starts(with: utf32LittleEndianByteOrderMark) { return input }
+    let isBigEndian = input[0] == 0xfe
+    if !isBigEndian, endsWithASCIILine(littleEndianUTF16: input) { return nil }
+    // head(1) cuts the input after the first of the two bytes of a newline.
+    let lacksHalfOfNewline = !input.count.isMultiple(of: 2) && input.last == newline
+    let bytes = lacksHalfOfNewline ? input + [0] : input
+    guard bytes.count.isMultiple(of: 2) else { return nil }
     let units = stride(from: 0, to: bytes.count, by: 2).map { index in
-      let unit = UInt16(bytes[index]) << 8 | UInt16(bytes[index + 1])
+      let unit = (UInt16(bytes[index]) << 8) | UInt16(bytes[index + 1])
       return isBigEndian ? unit : unit.byteSwapped
     }
     return String(validating: units, as: UTF16.self).map { Array($0.utf8) }
   }
 
-  /// Why the text that begins with this line cannot be read as UTF-8; nil when it can.
-  ///
-  /// sort(1) puts half a newline of UTF-16 first.
-  package static func unreadableReason(firstLine line: [UInt8]) -> String? {
-    if let file = binaryFileSignatures.first(where: { line.starts(with: $0.bytes) }) { return file.objection }
-    let name =
-      otherByteOrderMarks.first { line.starts(with: $0.bytes) }?.name
-      ?? (isUTF16(line) || line == [0] ? "UTF-16" : nil)
-    return name.map { "\($0) text: convert it, for example with iconv -f \($0) -t UTF-8" }
+  /// Returns whether a program has appended a line of ASCII, which would decode as a few Chinese characters.
+  private static func endsWithASCIILine(littleEndianUTF16 input: [UInt8]) -> Bool {
+    let asciiCount = input.reversed().prefix { asciiText.contains($0) }.count
+    let followsUTF16Newline = input.dropLast(asciiCount).suffix(2) == [newline, 0]
+    return asciiCount > 2 && input.last == newline && followsUTF16Newline
   }
 
-  /// Whether a line between others is UTF-16, as PowerShell appends it to any file: ASCII text in which every second byte, and no
-  /// other, is NUL, or a byte order mark before that.
+  /// Returns why an input that begins with this line cannot be read as UTF-8, or nil if it can.
+  package static func unreadableReason(firstLine line: [UInt8]) -> String? {
+    if let signature = binaryFileSignatures.first(where: { line.starts(with: $0.bytes) }) {
+      return signature.reason
+    }
+    guard let encoding = otherEncoding(ofFirstLine: line) else { return nil }
+    return "\(encoding) text: convert it, for example with iconv -f \(encoding) -t UTF-8"
+  }
+
+  /// Returns the name of the encoding of a first line, if it is UTF-16 or UTF-32.
+  private static func otherEncoding(ofFirstLine line: [UInt8]) -> String? {
+    if let mark = otherByteOrderMarks.first(where: { line.starts(with: $0.bytes) }) { return mark.encoding }
+    // sort(1) takes the NUL of the last newline of UTF-16 for a line, and puts it first.
+    return isUTF16(line) || line == [0] ? "UTF-16" : nil
+  }
+
+  /// Returns whether a line is UTF-16, which PowerShell appends to a file of any encoding.
+  ///
+  /// Such a line begins with a byte order mark, or it is ASCII text in which exactly every second byte is NUL.
   package static func isUTF16(_ line: [UInt8]) -> Bool {
     guard line.count >= 4 else { return false }
-    if line[0] >= 0xfe { return line[0] ^ line[1] == 1 && line[1] >= 0xfe }
-    // Where the NUL comes first, that of the newline belongs to the line.
-    let isFirst = line[0] == 0
-    return isFirst != (line[1] == 0) && line.count.isMultiple(of: 2) != isFirst
-      && line.indices.allSatisfy { (line[$0] == 0) == ($0.isMultiple(of: 2) == isFirst) }
+    if line[0] >= 0xfe { return line[1] >= 0xfe && line[1] != line[0] }
+    let startsWithNUL = line[0] == 0
+    guard startsWithNUL != (line[1] == 0) else { return false }
+    // A line that starts with a NUL also contains the NUL of a newline, so its length is odd.
+    guard line.count.isMultiple(of: 2) != startsWithNUL else { return false }
+    return line.indices.allSatisfy { index in
+      let mustBeNUL = index.isMultiple(of: 2) == startsWithNUL
+      return (line[index] == 0) == mustBeNUL
+    }
   }
 }
