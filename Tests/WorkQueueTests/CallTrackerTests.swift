@@ -23,9 +23,9 @@ import Testing
     .connectionLost, operation: "publish", detail: "the connection was lost")
   /// The numbers of the calls in the order in which they have ended.
   private var endedNumbers: [Int] = []
-  /// The numbers and the ends of the calls that were reported in order.
+  /// The numbers and the results of the calls that were reported in order.
   private var orderedNumbers: [Int] = []
-  private var orderedEnds: [PendingCall.Result] = []
+  private var orderedResults: [PendingCall.Result] = []
 
   private func request(_ number: Int, delay: Duration? = nil) -> CallRequest {
     var message = Message(body: [])
@@ -43,9 +43,9 @@ import Testing
       switch event {
       case .ended(let call, _):
         self.endedNumbers.append(call.number)
-      case .endedInOrder(let call, let end):
+      case .endedInOrder(let call, let result):
         self.orderedNumbers.append(call.number)
-        self.orderedEnds.append(end)
+        self.orderedResults.append(result)
       }
     }
   }
@@ -118,7 +118,7 @@ import Testing
       .missingQueue("q"), .invalidRecord(reason: "no JSON"), .delayTooLong, .publishFailed(full),
     ]
     #expect(orderedNumbers == [1, 2, 3, 4])
-    #expect(orderedEnds == reasons.map { .refused($0) })
+    #expect(orderedResults == reasons.map { .refused($0) })
     #expect(calls.failedCount == 4)
   }
 
@@ -131,7 +131,7 @@ import Testing
     #expect(endedNumbers == [])
     system.advance(by: .seconds(1))
     #expect(calls.expireOverdueCalls { lost } == .past)
-    #expect(orderedEnds == [.timedOut, .lost(lost, mayRun: true)])
+    #expect(orderedResults == [.timedOut, .lost(lost, mayRun: true)])
     #expect(calls.expireOverdueCalls { lost } == .never)
   }
 
@@ -161,7 +161,7 @@ import Testing
     calls.handleDisconnect()
     let unreachable = AMQPError(.unreachable, operation: "connect", detail: "connection refused")
     calls.abandonOpenCalls(because: unreachable)
-    #expect(orderedEnds == [.lost(unreachable, mayRun: true), .lost(unreachable, mayRun: false)])
+    #expect(orderedResults == [.lost(unreachable, mayRun: true), .lost(unreachable, mayRun: false)])
     #expect(calls.firstUnreadRecord == 3)
   }
 

@@ -1,27 +1,6 @@
 package import AMQP
 package import SystemSupport
 
-/// How calls are made.
-package struct CallOptions {
-  /// The queue of a call whose task names no queue of its own.
-  let queue: String
-  /// The maximum number of calls that have started and have not yet been reported in order.
-  let concurrency: Int
-  /// How long a call may take, from reading its record to receiving its reply.
-  let timeout: Duration
-  /// Whether the input is split into records.
-  ///
-  /// Otherwise the whole input is a single call.
-  let isBatch: Bool
-
-  package init(queue: String, concurrency: Int, timeout: Duration, isBatch: Bool) {
-    self.queue = queue
-    self.concurrency = concurrency
-    self.timeout = timeout
-    self.isBatch = isBatch
-  }
-}
-
 /// What a `CallTracker` reports.
 ///
 /// Each call is reported once with each case, in this order.
@@ -98,7 +77,7 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
       case .invalidRecord(let reason):
         failRecord(number: source.lastRecordNumber, because: .invalidRecord(reason: reason))
       case .unreadableInput(let error):
-        failRecord(number: 0, because: .unreadableInput(error))
+        failRecord(number: PendingCall.unreadableInputNumber, because: .unreadableInput(error))
       case .wouldBlock(let descriptor):
         return .wouldBlock(descriptor: descriptor)
       case .end:
@@ -126,7 +105,7 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
     return request
   }
 
-  /// Adds a call that has failed without being published, so that it is reported at its place in the input.
+  /// Adds a call that has failed without being published, so that it is reported in the order of the input.
   private mutating func failRecord(number: Int, because reason: PendingCall.UnpublishedReason) {
     let call = PendingCall(number: number, task: nil, queue: options.queue, startTime: environment.now())
     calls.append(call)
@@ -163,7 +142,7 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   // MARK: Timeouts and lost connections
 
   package mutating func handleDisconnect() {
-    // The outbox itself sends the unconfirmed tasks again, so only the confirmed ones are collected here.
+    // The outbox itself sends the unconfirmed tasks again, so only the confirmed tasks are collected here.
     for call in calls.reversed() where call.isPublished && call.result == nil {
       call.isPublished = false
       call.mayRun = true
@@ -204,17 +183,17 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
 
   // MARK: Ending calls
 
-  private mutating func finish(_ call: PendingCall, with end: PendingCall.Result) {
+  private mutating func finish(_ call: PendingCall, with result: PendingCall.Result) {
     assert(call.result == nil, "a call must end only once")
     if let id = call.task?.envelope.message.properties.correlationID { openCalls[id] = nil }
     // The task may still be in the outbox or in `tasksToRepublish`, and must not be sent from there.
     call.task?.isCancelled = true
     call.task = nil
-    call.result = end
+    call.result = result
     lastEndedCall = call
     endedCount += 1
-    if end.isFailure { failedCount += 1 }
-    report(.ended(call, end))
+    if result.isFailure { failedCount += 1 }
+    report(.ended(call, result))
     reportEndedCallsInOrder()
     assertInvariants()
   }
@@ -223,8 +202,8 @@ package struct CallTracker<Source: CallSource & ~Copyable>: ~Copyable, TaskSourc
   private mutating func reportEndedCallsInOrder() {
     var reportedCount = 0
     for call in calls {
-      guard let end = call.result else { break }
-      report(.endedInOrder(call, end))
+      guard let result = call.result else { break }
+      report(.endedInOrder(call, result))
       reportedCount += 1
     }
     calls.removeFirst(reportedCount)

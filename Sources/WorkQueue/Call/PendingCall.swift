@@ -1,11 +1,11 @@
 package import AMQP
 package import SystemSupport
 
-/// One call, from reading its record until its end has been reported in the order of the input.
+/// One call, from reading its record until its result has been reported in the order of the input.
 package final class PendingCall {
   /// How a call has ended.
   package enum Result: Equatable {
-    /// A reply has arrived. It may say that the task has failed.
+    /// A reply has arrived. Its headers may say that the task has failed.
     case replied(Message)
     /// No queue has received the task.
     case refused(UnpublishedReason)
@@ -14,6 +14,9 @@ package final class PendingCall {
     /// There was no connection, or it was lost before the reply arrived.
     case lost(AMQPError, mayRun: Bool)
 
+    /// What a shell adds to the number of a signal to make the status of a command that the signal has killed.
+    private static let signalStatusOffset: Int32 = 128
+
     /// The exit status of the worker's command as a shell would report it, or nil if there is no reply.
     ///
     /// The status is 1 if the task has failed without an exit status.
@@ -21,7 +24,9 @@ package final class PendingCall {
       guard case .replied(let reply) = self else { return nil }
       let headers = reply.properties.headers
       if let status = headers?[TaskHeaders.exitStatus] { return Self.number(status, in: 0...255) }
-      if let signal = headers?[TaskHeaders.signal] { return 128 + Self.number(signal, in: 1...127) }
+      if let signal = headers?[TaskHeaders.signal] {
+        return Self.signalStatusOffset + Self.number(signal, in: 1...127)
+      }
       return headers?[TaskHeaders.reason] == nil ? 0 : 1
     }
 
@@ -48,9 +53,10 @@ package final class PendingCall {
     case publishFailed(AMQPError)
   }
 
-  /// The number of the call's record, counting from 1.
-  ///
-  /// It is 0 for an input file that cannot be read.
+  /// The `number` of a call that stands for an input file that cannot be read.
+  package static let unreadableInputNumber: Int = 0
+
+  /// The number of the call's record, counting from 1, or `unreadableInputNumber`.
   package let number: Int
   package let queue: String
   package let messageID: String?
