@@ -4,9 +4,10 @@ import SystemSupport
 
 @testable import WorkQueue
 
-/// A disk that records every call, and simulates the death of the process at one of them.
+/// A disk that records every call, and simulates the death of the process at one of these calls.
 ///
-/// A simulated power failure may also lose what was not synced. A dead process makes no more calls, so all later calls fail without effect.
+/// A simulated power failure may also lose what was not synced. A dead process makes no more calls, so all later
+/// calls fail without effect.
 final class FailingDisk {
   /// The contents of unsynced files after a power failure.
   enum Unsynced: CaseIterable { case kept, empty }
@@ -17,29 +18,30 @@ final class FailingDisk {
     let undo: () throws -> Void
   }
 
+  /// The index of the first call that the dead process does not make.
   private let deathAt: Int
-  /// Keeps the contents of removed files: on the disk they exist until their directory is synced.
-  private let attic: String
+  /// A directory that keeps removed files, because on a real disk they exist until their own directory is synced.
+  private let backupDirectory: String
   private(set) var calls: [Disk.SystemCall] = []
   private var unsyncedFiles: Set<String> = []
   /// Changes of file names that have not reached the disk, oldest first.
   private var changes: [Change] = []
 
-  init(attic: String, deathAt: Int = .max) throws {
-    self.attic = attic
+  init(backupDirectory: String, deathAt: Int = .max) throws {
+    self.backupDirectory = backupDirectory
     self.deathAt = deathAt
-    try FileManager.default.createDirectory(atPath: attic, withIntermediateDirectories: true)
+    try FileManager.default.createDirectory(atPath: backupDirectory, withIntermediateDirectories: true)
   }
 
   var isDead: Bool { calls.count > deathAt }
-  var unsyncedNames: Int { changes.count }
+  var unsyncedNameChangeCount: Int { changes.count }
 
   var disk: Disk {
     var disk = Disk()
     disk.intercept = { [self] call in
       calls.append(call)
       if isDead { return EIO }
-      note(call)
+      record(call)
       return nil
     }
     return disk
@@ -48,12 +50,15 @@ final class FailingDisk {
   /// Undoes the unsynced name changes whose bits are set in the mask, and may empty unsynced files.
   func failPower(losingNames mask: Int, _ unsynced: Unsynced) throws {
     if unsynced == .empty { for path in unsyncedFiles { truncate(path, 0) } }
-    for (index, change) in changes.enumerated().reversed() where mask & 1 << index != 0 { try change.undo() }
+    for (index, change) in changes.enumerated().reversed() where (mask & (1 << index)) != 0 {
+      try change.undo()
+    }
   }
 
   /// Records what a call that is about to succeed changes, and how to undo it.
-  private func note(_ call: Disk.SystemCall) {
-    let (path, files) = (call.path.description, FileManager.default)
+  private func record(_ call: Disk.SystemCall) {
+    let path = call.path.description
+    let files = FileManager.default
     switch call.name {
     case .makeDirectory, .open:
       // An open without O_CREAT leaves nothing to undo either.
@@ -61,7 +66,7 @@ final class FailingDisk {
         if call.name == .open && path.hasSuffix(".rest.tmp") { unsyncedFiles.insert(path) }
         return
       }
-      change(path) { if files.fileExists(atPath: path) { try files.removeItem(atPath: path) } }
+      recordChange(path) { if files.fileExists(atPath: path) { try files.removeItem(atPath: path) } }
     case .write:
       unsyncedFiles.insert(path)
     case .sync:
@@ -69,27 +74,31 @@ final class FailingDisk {
       changes.removeAll { $0.directory == path }
     case .rename:
       guard let target = call.target?.description else { return }
-      if unsyncedFiles.remove(path) != nil { unsyncedFiles.insert(target) }
-      let old = keep(target)
-      change(target) {
+      if unsyncedFiles.contains(path) {
+        unsyncedFiles.remove(path)
+        unsyncedFiles.insert(target)
+      }
+      let backup = backUp(target)
+      recordChange(target) {
         try files.moveItem(atPath: target, toPath: path)
-        if let old { try files.linkItem(atPath: old, toPath: target) }
+        if let backup { try files.linkItem(atPath: backup, toPath: target) }
       }
     case .remove:
-      guard let old = keep(path) else { return }
-      change(path) { try files.linkItem(atPath: old, toPath: path) }
+      guard let backup = backUp(path) else { return }
+      recordChange(path) { try files.linkItem(atPath: backup, toPath: path) }
     case .access, .list, .lock, .read, .status: break
     }
   }
 
-  private func change(_ path: String, undo: @escaping () throws -> Void) {
+  private func recordChange(_ path: String, undo: @escaping () throws -> Void) {
     let directory = Disk.parent(of: FilePath(path))?.description ?? "."
     changes.append(Change(directory: directory, undo: undo))
   }
 
-  /// Links a file that is about to lose its name under another name; nil when the file does not exist.
-  private func keep(_ path: String) -> String? {
-    let other = "\(attic)/\(calls.count)"
-    return link(path, other) == 0 ? other : nil
+  /// Makes a hard link to a file that is about to lose its name, and returns the link, or nil if the file does not
+  /// exist.
+  private func backUp(_ path: String) -> String? {
+    let backup = "\(backupDirectory)/\(calls.count)"
+    return link(path, backup) == 0 ? backup : nil
   }
 }

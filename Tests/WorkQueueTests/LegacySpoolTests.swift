@@ -6,11 +6,12 @@ import Testing
 
 @testable import WorkQueue
 
-/// A spool of 1.0.0: three records of `publish --jsonl`, and a task with `--transient --delay 1500ms`.
-enum FormerSpool {
+/// A spool that workq 1.0.0 has written, with three records of `publish --jsonl` and a task with
+/// `--transient --delay 1500ms`.
+enum LegacySpool {
   private static let directory = "\(TestEnvironment.repository)/Tests/WorkQueueTests/SpoolOf1.0"
 
-  /// A copy in the directory "spool" of a scratch directory.
+  /// Copies the spool to the subdirectory "spool" of a new scratch directory.
   static func copy() throws -> Scratch {
     let scratch = try Scratch()
     try FileManager.default.copyItem(atPath: directory, toPath: "\(scratch.path)/spool")
@@ -50,13 +51,13 @@ enum FormerSpool {
   }()
 }
 
-/// A spool that 1.0 has written.
+/// Tests that a spool of workq 1.0 can be read and replaced.
 @Suite(.alone) struct LegacySpoolTests {
   private let scratch: Scratch
   private var directory: String { "\(scratch.path)/spool" }
 
   init() throws {
-    scratch = try FormerSpool.copy()
+    scratch = try LegacySpool.copy()
   }
 
   private func envelopes(_ spool: borrowing Spool) throws -> [Envelope] {
@@ -67,35 +68,35 @@ enum FormerSpool {
     let spool = try Spool(directory: directory)
     try expect(spool.segments().count, equals: 2)
     try spool.add([task("new")])
-    try expect(envelopes(spool), equals: FormerSpool.envelopes + [task("new")])
+    try expect(envelopes(spool), equals: LegacySpool.envelopes + [task("new")])
   }
 
   @Test func `replaces a version 1 segment at the same place, in the new format`() throws {
     let spool = try Spool(directory: directory)
     let segments = try spool.segments()
-    let rest = Array(try spool.read(segments[0]).dropFirst())
-    try spool.replace(segments[0], with: rest)
+    let remaining = Array(try spool.read(segments[0]).dropFirst())
+    try spool.replace(segments[0], with: remaining)
     try spool.add([task("new")])
     _ = try spool.lock(until: .now)
     try expect(spool.segments().first, equals: "\(segments[0]).tasks2")
-    try expect(envelopes(spool), equals: FormerSpool.envelopes.dropFirst() + [task("new")])
-    try spool.replace("\(segments[0]).tasks2", with: [rest[1]])
+    try expect(envelopes(spool), equals: LegacySpool.envelopes.dropFirst() + [task("new")])
+    try spool.replace("\(segments[0]).tasks2", with: [remaining[1]])
     try spool.replace(segments[1], with: [])
     try expect(spool.segments().first, equals: "\(segments[0]).tasks2")
     try expect(spool.segments().count, equals: 2)
-    try expect(envelopes(spool), equals: [FormerSpool.envelopes[2], task("new")])
+    try expect(envelopes(spool), equals: [LegacySpool.envelopes[2], task("new")])
   }
 
-  /// 1.0 treats names like "01700000000000000000.tasks" as its segments, and sets unreadable ones aside.
+  /// workq 1.0 treats names like "01700000000000000000.tasks" as its segments, and sets unreadable segments aside.
   @Test func `writes no file name that version 1 treats as its own segment`() throws {
     let spool = try Spool(directory: directory)
-    let former = try spool.segments()
-    try spool.replace(former[0], with: [task("rest")])
+    let legacySegments = try spool.segments()
+    try spool.replace(legacySegments[0], with: [task("rest")])
     try spool.add([task("new")])
-    let names = try scratch.names().filter { !former.contains($0) }
+    let names = try scratch.names().filter { !legacySegments.contains($0) }
     #expect(names.count == 3)
     for name in names { #expect(name.wholeMatch(of: /[0-9]{20}\.tasks/) == nil, "\(name)") }
-    // 1.0 considers the numbers of our segments, so that its next segment sorts after them.
+    // workq 1.0 considers the numbers of our segments, so that its next segment sorts after them.
     for name in names where name != "lock" { #expect(name.hasPrefix("\(name.prefix(20)).tasks")) }
   }
 
@@ -124,7 +125,7 @@ enum FormerSpool {
 
   // MARK: Tables
 
-  /// The table of the first record.
+  /// Returns the field table of the first record.
   private func table() throws -> [UInt8] {
     let spool = try Spool(directory: directory)
     let bytes = try scratch.bytes("spool/\(spool.segments()[0])")
@@ -134,7 +135,7 @@ enum FormerSpool {
 
   @Test func `decodes a damaged table without a crash, and refuses extra bytes after a table`() throws {
     let good = try table()
-    #expect(Envelope(legacyEncoding: good, body: Array("all".utf8)) == FormerSpool.envelopes[0])
+    #expect(Envelope(legacyEncoding: good, body: Array("all".utf8)) == LegacySpool.envelopes[0])
     var random = SeededRandom(seed: 1)
     for _ in Fuzz.cases(500) {
       var bytes = good

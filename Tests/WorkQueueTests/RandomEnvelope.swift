@@ -4,7 +4,9 @@ import SystemSupport
 @testable import WorkQueue
 
 extension Envelope {
-  /// An envelope with random properties, headers and bytes, without NaN, which does not equal itself.
+  /// Returns an envelope with random properties, headers and body.
+  ///
+  /// No header is NaN, because NaN does not equal itself.
   static func random(using random: inout some RandomNumberGenerator, bodyUpTo limit: Int = 300) -> Envelope {
     var envelope = Envelope(
       Message(body: bytes(upTo: limit, using: &random)), exchange: text(using: &random),

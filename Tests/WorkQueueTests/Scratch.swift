@@ -2,7 +2,7 @@ import Foundation
 
 /// A test's own temporary directory, which is deleted when the test ends.
 ///
-/// It is in memory if possible: thousands of syncs are slow on a disk, and wear it out.
+/// The directory is in memory if possible, because thousands of syncs are slow on a disk, and wear it out.
 final class Scratch {
   let path: String
 
@@ -18,7 +18,7 @@ final class Scratch {
     try? FileManager.default.removeItem(atPath: path)
   }
 
-  /// The names in a subdirectory, sorted.
+  /// Returns the names in a subdirectory, sorted.
   func names(in directory: String = "spool") throws -> [String] {
     try FileManager.default.contentsOfDirectory(atPath: "\(path)/\(directory)").sorted()
   }
@@ -31,7 +31,7 @@ final class Scratch {
     try Data(bytes).write(to: URL(filePath: "\(path)/\(name)"))
   }
 
-  /// The permission bits.
+  /// Returns the permission bits of a file.
   func mode(_ name: String) throws -> Int? {
     try FileManager.default.attributesOfItem(atPath: "\(path)/\(name)")[.posixPermissions] as? Int
   }

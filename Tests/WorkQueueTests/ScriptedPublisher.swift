@@ -1,5 +1,4 @@
 import AMQP
-import SystemSupport
 
 @testable import WorkQueue
 
@@ -20,7 +19,7 @@ struct ScriptedPublisher: SpoolPublisher {
   var alarm: () -> AMQPError? = { nil }
   var readyCount: Int = 0
   private(set) var alarmCheckCount: Int = 0
-  /// The bodies of all tasks that were sent, and of the confirmed ones among them.
+  /// The bodies of all tasks that were sent, and of the confirmed tasks among them.
   private(set) var sent: [String] = []
   private(set) var confirmed: [String] = []
 
@@ -47,43 +46,4 @@ struct ScriptedPublisher: SpoolPublisher {
       }
     }
   }
-}
-
-/// A spool in a temporary directory, with the events that were reported about it.
-final class SpoolFixture {
-  static let queueFull: AMQPError = AMQPError(.unavailable, operation: "publish", detail: "the queue is full")
-  static let unreachable: AMQPError = AMQPError(
-    .unreachable, operation: "connect", detail: "connection refused")
-  static let lost: AMQPError = AMQPError(
-    .connectionLost, operation: "publish", detail: "the connection was lost")
-
-  let scratch: Scratch
-  let system: ScriptedEnvironment = ScriptedEnvironment()
-  var options: SpoolOptions
-  private(set) var events: [SpoolEvent] = []
-
-  init() throws {
-    scratch = try Scratch()
-    let directory = FilePath("\(scratch.path)/spool")
-    options = SpoolOptions(directory: directory, replayedDirectories: [directory], lockTimeout: .zero)
-  }
-
-  /// Returns a task whose queue is the first character of its body: "a1" goes to the queue "a".
-  static func envelope(_ body: String) -> Envelope {
-    Envelope(Message(body: Array(body.utf8)), routingKey: String(body.prefix(1)))
-  }
-
-  func record(_ event: SpoolEvent) {
-    events.append(event)
-  }
-
-  func open() throws -> Spool { try Spool(directory: options.directory) }
-
-  /// Adds one segment for each list of bodies.
-  func add(_ segments: [String]...) throws {
-    for bodies in segments { try open().add(bodies.map(Self.envelope)) }
-  }
-
-  /// Returns the bodies in the spool, by segment.
-  func contents() throws -> [[String]] { try textsBySegment(open()) }
 }

@@ -10,24 +10,24 @@ extension Spool {
   }
 }
 
-/// A task whose body is this text.
+/// Returns a task whose body is this text.
 func task(_ text: String) -> Envelope {
   Envelope(Message(body: Array(text.utf8)), routingKey: "q")
 }
 
-/// The bodies in a spool, by segment.
+/// Returns the bodies in a spool, by segment.
 func textsBySegment(_ spool: borrowing Spool) throws -> [[String]] {
   try spool.segments().map { segment in
     try spool.read(segment).map { String(decoding: $0.message.body, as: UTF8.self) }
   }
 }
 
-/// The bodies in a spool, oldest first.
+/// Returns the bodies in a spool, oldest first.
 func texts(_ spool: borrowing Spool) throws -> [String] {
   try textsBySegment(spool).flatMap { $0 }
 }
 
-/// The error with which an operation of a spool fails.
+/// Runs an operation of a spool, and returns its error, or nil if the operation succeeds.
 func failure(_ body: () throws(SpoolError) -> Void) -> SpoolError? {
   do throws(SpoolError) {
     try body()

@@ -6,7 +6,7 @@ import Testing
 
 @testable import WorkQueue
 
-/// The process dies before each system call in turn, and no task is lost or duplicated.
+/// Simulates a crash before each system call in turn, and checks that no task is lost or duplicated.
 @Suite(.alone) struct SpoolCrashTests {
   /// What a run has done before it died.
   private struct Ledger: Equatable {
@@ -14,9 +14,9 @@ import Testing
     var kept: [String] = []
     /// Tasks for which `add` was called, by call.
     var tried: [[String]] = []
-    /// Confirmed tasks: they were removed, or were about to be removed.
+    /// Confirmed tasks, which were removed or were about to be removed.
     var sent: Set<String> = []
-    /// Tasks that were removed before `sync` has returned.
+    /// Tasks that were removed before a call of `sync` that has returned.
     var gone: Set<String> = []
   }
 
@@ -55,7 +55,7 @@ import Testing
     try add(["7"], to: second, &ledger)
   }
 
-  /// The tasks that the next process finds, by segment.
+  /// Returns the tasks that the next process finds, by segment.
   private static func survivors(_ directory: String) throws -> [[String]] {
     let spool = try Spool(directory: directory)
     guard try spool.lock(until: .now) else { throw POSIXError(.EWOULDBLOCK) }
@@ -80,17 +80,18 @@ import Testing
     }
   }
 
-  /// Replaces the first segment of a 1.0 spool by all but its first task, in the new format.
+  /// Replaces the first segment of a workq 1.0 spool by all but its first task, in the new format.
   private static func replace(_ directory: String, _ disk: Disk) throws {
     let spool = try Spool(directory: directory, disk: disk)
     guard try spool.lock(until: .now) else { throw POSIXError(.EWOULDBLOCK) }
     let segment = try spool.segments()[0]
-    let rest = Array(try spool.read(segment).dropFirst())
-    try spool.replace(segment, with: rest)
+    let remaining = Array(try spool.read(segment).dropFirst())
+    try spool.replace(segment, with: remaining)
   }
 
   private static let callsOfARun: [Disk.SystemCall] = {
-    guard let scratch = try? Scratch(), let disk = try? FailingDisk(attic: "\(scratch.path)/attic") else {
+    guard let scratch = try? Scratch(), let disk = try? FailingDisk(backupDirectory: "\(scratch.path)/backup")
+    else {
       return []
     }
     var ledger = Ledger()
@@ -111,25 +112,27 @@ import Testing
   func `a crash during the replacement of a version 1 segment leaves the old or the new one`(
     unsynced: FailingDisk.Unsynced
   ) throws {
-    var (death, hasDied) = (0, true)
+    var crashIndex = 0
+    var hasDied = true
     var bodies: Set<[String]> = []
     while hasDied {
-      var (mask, masks) = (0, 1)
-      while mask < masks {
-        let scratch = try FormerSpool.copy()
-        let disk = try FailingDisk(attic: "\(scratch.path)/attic", deathAt: death)
+      var mask = 0
+      var maskCount = 1
+      while mask < maskCount {
+        let scratch = try LegacySpool.copy()
+        let disk = try FailingDisk(backupDirectory: "\(scratch.path)/backup", deathAt: crashIndex)
         try? Self.replace("\(scratch.path)/spool", disk.disk)
         hasDied = disk.isDead
-        masks = 1 << disk.unsyncedNames
+        maskCount = 1 << disk.unsyncedNameChangeCount
         try disk.failPower(losingNames: mask, unsynced)
         bodies.insert(try Self.survivors("\(scratch.path)/spool").flatMap { $0 })
         mask += 1
       }
-      death += 1
+      crashIndex += 1
     }
-    let all = FormerSpool.envelopes.map { String(decoding: $0.message.body, as: UTF8.self) }
+    let all = LegacySpool.envelopes.map { String(decoding: $0.message.body, as: UTF8.self) }
     #expect(bodies == [all, Array(all.dropFirst())])
-    #expect(death > 8)
+    #expect(crashIndex > 8)
   }
 
   /// A power failure that loses nothing is the same as the death of the process.
@@ -137,16 +140,18 @@ import Testing
   func `no task is lost when the process is killed, or the power fails, before any system call`(
     unsynced: FailingDisk.Unsynced
   ) throws {
-    for death in 0...Self.callsOfARun.count {
-      var (mask, masks) = (0, 1)
-      while mask < masks {
+    for crashIndex in 0...Self.callsOfARun.count {
+      var mask = 0
+      var maskCount = 1
+      while mask < maskCount {
         let scratch = try Scratch()
-        let disk = try FailingDisk(attic: "\(scratch.path)/attic", deathAt: death)
+        let disk = try FailingDisk(backupDirectory: "\(scratch.path)/backup", deathAt: crashIndex)
         var ledger = Ledger()
         try? Self.run("\(scratch.path)/state/workq/spool", disk.disk, &ledger)
-        masks = 1 << disk.unsyncedNames
+        maskCount = 1 << disk.unsyncedNameChangeCount
         try disk.failPower(losingNames: mask, unsynced)
-        let comment: Comment = "power failed before call \(death), losing changes \(String(mask, radix: 2))"
+        let comment: Comment =
+          "power failed before call \(crashIndex), losing changes \(String(mask, radix: 2))"
         Self.check(try Self.survivors("\(scratch.path)/state/workq/spool"), ledger, comment)
         mask += 1
       }

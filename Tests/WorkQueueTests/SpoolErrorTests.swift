@@ -6,7 +6,7 @@ import Testing
 
 @testable import WorkQueue
 
-/// System calls that fail, and disks that are full or not writable.
+/// Tests a spool with system calls that fail, and with disks that are full or not writable.
 @Suite(.alone) struct SpoolErrorTests {
   private let scratch: Scratch
   private var directory: String { "\(scratch.path)/spool" }
@@ -22,31 +22,33 @@ import Testing
     let spool = try Spool(directory: directory)
     try spool.add([task("old")])
     let before = try scratch.names()
-    var (fails, hasFailed) = (0, true)
+    var failingIndex = 0
+    var hasFailed = true
     while hasFailed {
       var calls = 0
       var disk = Disk()
       disk.intercept = { _ in
         calls += 1
-        return calls == fails + 1 ? code : nil
+        return calls == failingIndex + 1 ? code : nil
       }
       let error = failure { () throws(SpoolError) in
         try Spool(directory: directory, disk: disk).add([task("new")])
       }
-      hasFailed = calls > fails
-      fails += 1
+      hasFailed = calls > failingIndex
+      failingIndex += 1
       guard hasFailed else { continue }
-      #expect(error?.errorNumber == code, "call \(fails): \(String(describing: error))")
+      #expect(error?.errorNumber == code, "call \(failingIndex): \(String(describing: error))")
       #expect(error?.path.description.hasPrefix(directory) == true)
       #expect(error?.detail == String(cString: strerror(code)))
-      try expect(scratch.names(), equals: before, "call \(fails)")
+      try expect(scratch.names(), equals: before, "call \(failingIndex)")
     }
-    #expect(fails > 10)
+    #expect(failingIndex > 10)
     try expect(texts(spool), equals: ["old", "new"])
   }
 
   @Test func `replacing keeps the old or the new tasks when any system call fails`() throws {
-    var (fails, hasFailed) = (0, true)
+    var failingIndex = 0
+    var hasFailed = true
     while hasFailed {
       let scratch = try Scratch()
       let spool = try Spool(directory: "\(scratch.path)/spool")
@@ -56,27 +58,28 @@ import Testing
       var disk = Disk()
       disk.intercept = { _ in
         calls += 1
-        return calls == fails + 1 ? EIO : nil
+        return calls == failingIndex + 1 ? EIO : nil
       }
       let other = try Spool(directory: "\(scratch.path)/spool", disk: disk)
       let error = failure { () throws(SpoolError) in try other.replace(segment, with: [task("2")]) }
-      hasFailed = calls > fails
-      fails += 1
+      hasFailed = calls > failingIndex
+      failingIndex += 1
       #expect((error != nil) == hasFailed)
       #expect([["1", "2"], ["2"]].contains(try texts(spool)))
       try expect(scratch.names(), equals: [segment, "lock"])
     }
-    #expect(fails > 5)
+    #expect(failingIndex > 5)
   }
 
   @Test func `stores and reads tasks when system calls are interrupted`() throws {
     var random = SeededRandom(seed: 3)
     let envelopes = (0..<20).map { _ in Envelope.random(using: &random, bodyUpTo: 100_000) }
-    var (isRepeated, interruptions) = (false, 0)
+    var isInterrupted = false
+    var interruptions = 0
     var disk = Disk()
     disk.intercept = { _ in
-      isRepeated.toggle()
-      guard isRepeated else { return nil }
+      isInterrupted.toggle()
+      guard isInterrupted else { return nil }
       interruptions += 1
       return EINTR
     }
@@ -116,7 +119,7 @@ import Testing
     let error = failure { () throws(SpoolError) in _ = try Spool(directory: directory, disk: disk) }
     #expect((error == nil) == works)
     #expect(hasFailed)
-    // The next process syncs it again only if the spool was not opened.
+    // The next process syncs the parent again only if the spool could not be opened.
     hasFailed = false
     _ = failure { () throws(SpoolError) in _ = try Spool(directory: directory, disk: disk) }
     #expect(hasFailed == !works)

@@ -8,7 +8,7 @@ import Testing
 
 /// Tests how `SpooledPublish` chooses between the broker and the spool.
 @Suite(.alone) final class SpoolFallbackTests {
-  /// An input with fixed tasks, which records what it is told about them.
+  /// An input with fixed tasks, which records what becomes of them.
   private struct Input: SpoolableSource {
     let system: ScriptedEnvironment
     var unread: ArraySlice<String>
@@ -22,7 +22,7 @@ import Testing
     var reconnectCount: Int = 0
     var spooledCount: Int = 0
     var failedCount: Int = 0
-    var endError: AMQPError?
+    var abortError: AMQPError?
 
     private mutating func read() -> PublishTask? {
       guard let body = unread.popFirst() else {
@@ -53,7 +53,8 @@ import Testing
     }
 
     mutating func takeTasksToSpool(readingUntil deadline: Instant?) -> [PublishTask] {
-      while let deadline, system.now < deadline, let task = read() {
+      while let deadline, system.now < deadline {
+        guard let task = read() else { break }
         heldBack.append(task)
         system.advance(by: readTime)
       }
@@ -68,7 +69,7 @@ import Testing
     mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError) {
       failedCount += tasks.count
     }
-    mutating func abort(with error: AMQPError) { endError = error }
+    mutating func abort(with error: AMQPError) { abortError = error }
   }
 
   private let spool: SpoolFixture
@@ -81,7 +82,9 @@ import Testing
   }
 
   @discardableResult
-  private func publish(_ bodies: String..., unlessWaiting count: Int? = nil) throws -> SpooledPublish.Result {
+  private func publish(
+    _ bodies: String..., unlessWaiting count: Int? = nil
+  ) throws -> SpooledPublish.PublishResult {
     input.unread = bodies[...]
     let queues = QueueFamily(workQueue: "a", relatedNames: [])
     let limit = count.map { SpooledPublish.BacklogLimit(queues: queues, count: $0) }
@@ -148,7 +151,7 @@ import Testing
     let error = AMQPError(.preconditionFailed, operation: "declare", detail: "other properties")
     publisher.respond = { _ in .giveUp(error) }
     try publish("a1", "a2")
-    #expect(input.endError == error)
+    #expect(input.abortError == error)
     #expect(input.unread == ["a2"])
     try expect(spool.contents(), equals: [])
   }
@@ -188,6 +191,6 @@ import Testing
     let error = AMQPError(.protocolViolation, operation: "read from the broker", detail: "it sent nonsense")
     publisher.alarm = { error }
     try expect(publish("a2", unlessWaiting: 1), equals: .finished)
-    #expect(input.endError == error)
+    #expect(input.abortError == error)
   }
 }

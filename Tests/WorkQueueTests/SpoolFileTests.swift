@@ -5,7 +5,7 @@ import Testing
 
 @testable import WorkQueue
 
-/// The format of spool files, and the detection of damaged and foreign files.
+/// Tests the format of spool files, and the detection of damaged and foreign files.
 @Suite(.units) struct SpoolFileTests {
   /// Small tasks that use every part of the format.
   private static let small: [Envelope] = {
@@ -13,19 +13,19 @@ import Testing
     envelope.delay = .milliseconds(1500)
     envelope.message.properties.headers = ["a": .array([.boolean(true), .table(["t": .void])])]
     envelope.message.properties.messageID = "id"
-    // The last byte must not be 0: a test replaces the end of the file with zeros.
+    // The last byte must not be 0, because a test replaces the end of the file with zeros.
     return [
       envelope, Envelope(Message(body: [], properties: .init(deliveryMode: .persistent)), routingKey: "q"),
     ]
   }()
 
   private func decode(_ bytes: [UInt8], size: Int? = nil) throws(SpoolError) -> [Envelope] {
-    var rest = bytes[...]
+    var unread = bytes[...]
     let size = size ?? bytes.count
     return try SpoolFile.decode("f", size: size) { count in
       #expect(count <= max(size, 43), "it believes a length that it found")
-      defer { rest = rest.dropFirst(count) }
-      return Array(rest.prefix(count))
+      defer { unread = unread.dropFirst(count) }
+      return Array(unread.prefix(count))
     }
   }
 
@@ -86,10 +86,10 @@ import Testing
       Issue.record("other types came back: \(headers)")
       return
     }
-    let back = doubles.map { value -> UInt64? in
+    let decodedPatterns = doubles.map { value -> UInt64? in
       if case .double(let double) = value { double.bitPattern } else { nil }
     }
-    #expect(back == patterns)
+    #expect(decodedPatterns == patterns)
     #expect(float.bitPattern == 0xffc0_1234)
   }
 
@@ -152,7 +152,8 @@ import Testing
       let envelope = Envelope.random(using: &random)
       let good = try EncodedMessage(
         envelope.message, exchange: envelope.exchange, routingKey: envelope.routingKey)
-      var (method, header) = (good.method, good.header)
+      var method = good.method
+      var header = good.header
       for _ in 0..<Int.random(in: 1...4, using: &random) {
         if Bool.random(using: &random) {
           method[.random(in: method.indices, using: &random)] = .random(in: 0...255, using: &random)

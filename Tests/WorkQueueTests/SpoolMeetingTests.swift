@@ -6,7 +6,7 @@ import Testing
 
 @testable import WorkQueue
 
-/// Several processes that use the same spool.
+/// Tests several processes that use the same spool.
 @Suite(.alone) struct SpoolMeetingTests {
   private let scratch: Scratch
   private var directory: String { "\(scratch.path)/spool" }
@@ -82,7 +82,8 @@ import Testing
   /// Both writers have the same clock, so that they choose the same names.
   @Test(arguments: [false, true])
   func `two writers and a clean-up lose no task when they meet at any system call`(dies: Bool) throws {
-    var (meeting, hasMet) = (0, true)
+    var meeting = 0
+    var hasMet = true
     while hasMet {
       let scratch = try Scratch()
       let path = "\(scratch.path)/spool"
@@ -107,12 +108,14 @@ import Testing
     #expect(meeting > 8)
   }
 
-  /// Another process adds tasks, or dies before its rename; if it adds them, a third process cleans up.
+  /// Simulates a second process that adds tasks, followed by a third process that cleans up.
+  ///
+  /// With `dies`, the second process dies before its rename, and no third process runs.
   private func meet(_ path: String, _ disk: Disk, dies: Bool) {
     var disk = disk
     var isDead = false
     disk.intercept = { call in
-      isDead = isDead || dies && call.name == .rename
+      if dies, call.name == .rename { isDead = true }
       return isDead ? EIO : nil
     }
     do throws(SpoolError) {

@@ -136,13 +136,14 @@ import Testing
     #expect(!SpoolName.isSegment(name))
   }
 
-  @Test func `reads a segment whose name has the mark of a destination`() throws {
+  @Test func `reads a segment whose name has the tag of a destination`() throws {
     let spool = try Spool(directory: directory)
     try spool.add([task("a")])
-    let (segment, marked) = (try spool.segments()[0], "00000000000000000001.tasks-1f0a9b3c.tasks2")
-    try FileManager.default.moveItem(atPath: "\(directory)/\(segment)", toPath: "\(directory)/\(marked)")
-    try expect(spool.segments(), equals: [marked])
-    try spool.replace(marked, with: [task("b")])
+    let segment = try spool.segments()[0]
+    let tagged = "00000000000000000001.tasks-1f0a9b3c.tasks2"
+    try FileManager.default.moveItem(atPath: "\(directory)/\(segment)", toPath: "\(directory)/\(tagged)")
+    try expect(spool.segments(), equals: [tagged])
+    try spool.replace(tagged, with: [task("b")])
     try expect(textsBySegment(spool), equals: [["b"]])
   }
 
@@ -214,7 +215,9 @@ import Testing
   @Test func `each broker has its own directory name`() {
     func name(_ host: String, _ port: UInt16 = 5672, _ vhost: String = "/") -> String {
       var address = Address.localDefault
-      (address.host, address.port, address.vhost) = (host, port, vhost)
+      address.host = host
+      address.port = port
+      address.vhost = vhost
       address.password = "geheim"
       return Spool.directoryName(for: address)
     }
@@ -225,15 +228,14 @@ import Testing
     #expect(name("h_1", 1, "v") != name("h", 1, "1_v"))
     #expect(name("h", 1, "%2f") != name("h", 1, "/"))
     #expect(name("h", 1, "ä") != name("h", 1, "a\u{308}"))
-    let long = (
-      name("h", 1, String(repeating: "/", count: 255)), name("h", 1, String(repeating: "/", count: 254))
-    )
-    #expect(long.0 != long.1)
-    for part in long.0.split(separator: "/") {
+    let longest = name("h", 1, String(repeating: "/", count: 255))
+    let secondLongest = name("h", 1, String(repeating: "/", count: 254))
+    #expect(longest != secondLongest)
+    for part in longest.split(separator: "/") {
       #expect(part.count <= 255)
       #expect(part != ".")
       #expect(part != "..")
     }
-    #expect(long.0.replacing("/+", with: "") == "h_1_" + String(repeating: "%2f", count: 255))
+    #expect(longest.replacing("/+", with: "") == "h_1_" + String(repeating: "%2f", count: 255))
   }
 }

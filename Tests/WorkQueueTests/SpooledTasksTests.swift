@@ -9,11 +9,11 @@ import Testing
     Envelope(Message(body: Array(queue.utf8)), routingKey: queue, delay: delay)
   }
 
-  /// The tasks that are sent until the source postpones more.
-  private func flight(_ tasks: inout SpooledTasks) -> [PublishTask] {
-    var flight: [PublishTask] = []
-    while case .task(let task) = tasks.next() { flight.append(task) }
-    return flight
+  /// Takes all tasks that the source lets a publisher send now.
+  private func takeSendable(from tasks: inout SpooledTasks) -> [PublishTask] {
+    var sent: [PublishTask] = []
+    while case .task(let task) = tasks.next() { sent.append(task) }
+    return sent
   }
 
   private func queues(_ envelopes: [Envelope]) -> [String] { envelopes.map(\.routingKey) }
@@ -27,9 +27,9 @@ import Testing
         tasks.add([task("q")], of: "\(number)")
       }
       #expect(tasks.isGroupFull)
-      let flight = flight(&tasks)
-      #expect(flight.count == size)
-      for task in flight { tasks.handleResult(of: task, error: nil) }
+      let sent = takeSendable(from: &tasks)
+      #expect(sent.count == size)
+      for task in sent { tasks.handleResult(of: task, error: nil) }
       #expect(tasks.changedSegments.map(\.segment) == (1...size).map { "\($0)" })
       tasks.beginNextGroup()
     }
@@ -44,21 +44,21 @@ import Testing
     tasks.add([task("full")], of: "2")
     tasks.add([task("b")], of: "3")
     tasks.add([task("c")], of: "4")
-    // One of each destination shows whether the broker takes any.
-    let first = self.flight(&tasks)
+    // At first only one task is sent to each destination, to learn whether the broker responds.
+    let first = takeSendable(from: &tasks)
     #expect(first.count == 5)
     tasks.handleResult(of: first[0], error: nil)
-    let flight = (first + self.flight(&tasks)).sorted { $0.number < $1.number }
+    let sent = (first + takeSendable(from: &tasks)).sorted { $0.number < $1.number }
     tasks.handleResult(
-      of: flight[1], error: AMQPError(.unavailable, operation: "publish", detail: "the queue is full"))
+      of: sent[1], error: AMQPError(.unavailable, operation: "publish", detail: "the queue is full"))
     tasks.handleResult(
-      of: flight[2], error: AMQPError(.invalidMessage, operation: "publish", detail: "too large"))
+      of: sent[2], error: AMQPError(.invalidMessage, operation: "publish", detail: "too large"))
     tasks.handleResult(
-      of: flight[3], error: AMQPError(.unavailable, operation: "publish", detail: "the queue is full"))
-    tasks.handleResult(of: flight[4], error: nil)
-    // Whatever the error: the task is not refused.
+      of: sent[3], error: AMQPError(.unavailable, operation: "publish", detail: "the queue is full"))
+    tasks.handleResult(of: sent[4], error: nil)
+    // An abandoned task is not rejected, whatever the error is.
     tasks.handleAbandonedTask(
-      flight[5], error: AMQPError(.protocolViolation, operation: "publish", detail: "?"))
+      sent[5], error: AMQPError(.protocolViolation, operation: "publish", detail: "?"))
     let results = tasks.changedSegments
     tasks.beginNextGroup()
     #expect(results.map(\.segment) == ["1", "3"])
@@ -66,23 +66,23 @@ import Testing
     #expect(results.map { queues($0.rejected.map(\.envelope)) } == [["bad"], []])
     #expect(results[0].rejected.map(\.error.detail) == ["too large"])
     #expect(tasks.blockedDestinations == [["", "full"]: "the queue is full"])
-    // The next group does not try them.
+    // The next group does not send the tasks of the blocked destination.
     tasks.add([task("full"), task("d")], of: "5")
-    #expect(queues(self.flight(&tasks).map(\.envelope)) == ["d"])
-    // Somebody must hear of what does not pass by itself.
+    #expect(queues(takeSendable(from: &tasks).map(\.envelope)) == ["d"])
+    // Only an error that lasts until somebody corrects its cause must be reported.
     #expect(tasks.persistentError == nil)
     tasks.add([task("forbidden")], of: "6")
     let forbidden = AMQPError(.accessRefused, operation: "declare", detail: "no")
-    for task in self.flight(&tasks) { tasks.handleResult(of: task, error: forbidden) }
+    for task in takeSendable(from: &tasks) { tasks.handleResult(of: task, error: forbidden) }
     #expect(tasks.persistentError == forbidden)
     #expect(tasks.blockedDestinations[["", "forbidden"]] == "no")
   }
 
-  /// Nothing would be in flight whose reply could end that.
+  /// Such a task would wait for ever, because no task would be in flight whose result could end the wait.
   @Test func `no task waits for the reply to one that is not tried`() {
     var tasks = SpooledTasks()
     tasks.add([task("q"), task("q")], of: "1")
-    #expect(flight(&tasks).count == 1)
+    #expect(takeSendable(from: &tasks).count == 1)
     #expect(tasks.onlyUnconfirmedDestination == ["", "q"])
     tasks.block(["", "q"], because: AMQPError(.timedOut, operation: "publish", detail: "no answer"))
     #expect(tasks.changedSegments.isEmpty)

@@ -27,6 +27,14 @@ struct Disk {
     return UInt64(max(time.tv_sec, 0)) * 1_000_000_000 + UInt64(time.tv_nsec)
   }
 
+  /// What fstat(2) reports about a file.
+  struct FileStatus {
+    /// The size in bytes, or nil unless the file is a regular file.
+    let size: Int?
+    /// The number of hard links, which is zero after the file has been removed.
+    let linkCount: Int
+  }
+
   /// A file that is closed when its owner releases it.
   struct OpenFile: ~Copyable {
     let path: FilePath
@@ -39,18 +47,19 @@ struct Disk {
   ///
   /// A new file has mode 0600.
   func open(_ path: FilePath, flags: Int32) throws(FileError) -> OpenFile {
-    let flags = flags | O_CLOEXEC | (flags & O_DIRECTORY == 0 ? O_NOFOLLOW : 0)
+    let isDirectory = (flags & O_DIRECTORY) != 0
+    let flags = flags | O_CLOEXEC | (isDirectory ? 0 : O_NOFOLLOW)
     let descriptor = try perform(.open, on: path) { unsafe Glibc.open(path.cString, flags, 0o600) }
     return OpenFile(path: path, descriptor: Int32(descriptor))
   }
 
   func write(_ bytes: [UInt8], to file: borrowing OpenFile) throws(FileError) {
-    var rest = bytes[...]
-    while !rest.isEmpty {
+    var unwritten = bytes[...]
+    while !unwritten.isEmpty {
       let count = try perform(.write, on: file.path) {
-        unsafe rest.withUnsafeBytes { unsafe Glibc.write(file.descriptor, $0.baseAddress, $0.count) }
+        unsafe unwritten.withUnsafeBytes { unsafe Glibc.write(file.descriptor, $0.baseAddress, $0.count) }
       }
-      rest = rest.dropFirst(count)
+      unwritten = unwritten.dropFirst(count)
     }
   }
 
@@ -61,8 +70,8 @@ struct Disk {
     while filled < count {
       let result = try perform(.read, on: file.path) {
         unsafe bytes.withUnsafeMutableBytes {
-          let rest = unsafe UnsafeMutableRawBufferPointer(rebasing: $0[filled...])
-          return unsafe Glibc.read(file.descriptor, rest.baseAddress, rest.count)
+          let unfilled = unsafe UnsafeMutableRawBufferPointer(rebasing: $0[filled...])
+          return unsafe Glibc.read(file.descriptor, unfilled.baseAddress, unfilled.count)
         }
       }
       if result == 0 { return Array(bytes[..<filled]) }
@@ -80,16 +89,16 @@ struct Disk {
   ///
   /// Closing the file releases the lock.
   func tryLock(_ file: borrowing OpenFile) throws(FileError) -> Bool {
-    try perform(.lock, on: file.path, allowingErrno: EWOULDBLOCK) {
+    try attempt(.lock, on: file.path, allowingErrno: EWOULDBLOCK) {
       flock(file.descriptor, LOCK_EX | LOCK_NB)
-    } == 0
+    }
   }
 
-  /// Returns the file's size, which is nil unless it is a regular file, and its number of hard links.
-  func status(_ file: borrowing OpenFile) throws(FileError) -> (size: Int?, names: Int) {
+  func status(_ file: borrowing OpenFile) throws(FileError) -> FileStatus {
     var status = stat()
     try perform(.status, on: file.path) { unsafe fstat(file.descriptor, &status) }
-    return (status.st_mode & S_IFMT == S_IFREG ? Int(status.st_size) : nil, Int(status.st_nlink))
+    let isRegularFile = (status.st_mode & S_IFMT) == S_IFREG
+    return FileStatus(size: isRegularFile ? Int(status.st_size) : nil, linkCount: Int(status.st_nlink))
   }
 
   func rename(_ path: FilePath, to target: FilePath) throws(FileError) {
@@ -101,7 +110,7 @@ struct Disk {
   }
 
   func exists(_ path: FilePath) throws(FileError) -> Bool {
-    try perform(.access, on: path, allowingErrno: ENOENT) { unsafe access(path.cString, F_OK) } == 0
+    try attempt(.access, on: path, allowingErrno: ENOENT) { unsafe access(path.cString, F_OK) }
   }
 
   /// Creates a directory and its parents with mode 0700.
@@ -109,15 +118,15 @@ struct Disk {
   /// Directories that exist are not changed.
   func makeDirectories(_ path: FilePath) throws(FileError) {
     if let parent = Self.parent(of: path), try !exists(parent) { try makeDirectories(parent) }
-    try perform(.makeDirectory, on: path, allowingErrno: EEXIST) { unsafe mkdir(path.cString, 0o700) }
+    _ = try attempt(.makeDirectory, on: path, allowingErrno: EEXIST) { unsafe mkdir(path.cString, 0o700) }
   }
 
   /// Returns the parent directory according to the path's text, or nil for "/" and ".".
   static func parent(of path: FilePath) -> FilePath? {
     let slash = UInt8(ascii: "/")
-    guard path != ".", let end = path.bytes.lastIndex(where: { $0 != slash }) else { return nil }
-    guard let last = path.bytes[...end].lastIndex(of: slash) else { return "." }
-    return last == 0 ? "/" : FilePath(bytes: Array(path.bytes[..<last]))
+    guard path != ".", let nameEnd = path.bytes.lastIndex(where: { $0 != slash }) else { return nil }
+    guard let separator = path.bytes[...nameEnd].lastIndex(of: slash) else { return "." }
+    return separator == 0 ? "/" : FilePath(bytes: Array(path.bytes[..<separator]))
   }
 
   /// Throws unless files can be listed, created and removed in the directory.
@@ -149,26 +158,35 @@ struct Disk {
     return names
   }
 
-  /// Makes a system call, and repeats it after EINTR.
+  /// Makes a system call, repeats it after EINTR, and returns its result.
   ///
-  /// The closure `body` makes the call, and returns a negative number if it has failed and has set errno.
-  ///
-  /// - Returns: The result of `body`, or -1 if it has failed with the errno `expected`.
+  /// The closure `body` makes the call, and returns a negative number if the call has failed and has set errno.
   @discardableResult
-  private func perform<Result: SignedInteger>(
-    _ name: SystemCall.Name, on path: FilePath, to target: FilePath? = nil,
-    allowingErrno expected: Int32? = nil,
-    _ body: () -> Result
+  private func perform<ReturnValue: SignedInteger>(
+    _ name: SystemCall.Name, on path: FilePath, to target: FilePath? = nil, _ body: () -> ReturnValue
   ) throws(FileError) -> Int {
     while true {
-      var code = intercept(SystemCall(name: name, path: path, target: target)) ?? 0
-      if code == 0 {
+      let code: Int32
+      if let injectedCode = intercept(SystemCall(name: name, path: path, target: target)) {
+        code = injectedCode
+      } else {
         let result = Int(body())
         if result >= 0 { return result }
         code = errno
       }
-      if code == expected { return -1 }
       guard code == EINTR else { throw FileError(path: path, code: code) }
+    }
+  }
+
+  /// Makes a system call that may fail with the errno `expected`, and returns whether the call has succeeded.
+  private func attempt(
+    _ name: SystemCall.Name, on path: FilePath, allowingErrno expected: Int32, _ body: () -> Int32
+  ) throws(FileError) -> Bool {
+    do throws(FileError) {
+      try perform(name, on: path, body)
+      return true
+    } catch let error where error.code == expected {
+      return false
     }
   }
 }

@@ -2,7 +2,7 @@ internal import AMQP
 internal import SystemSupport
 
 extension Envelope {
-  /// The envelope that 1.0 encoded in these bytes, without its body.
+  /// Decodes an envelope from the field table in which workq 1.0 stored everything but the body.
   ///
   /// The initializer fails if workq 1.0 cannot have written the bytes.
   init?(legacyEncoding bytes: [UInt8], body: [UInt8]) {
@@ -26,30 +26,31 @@ extension Envelope {
   }
 }
 
-/// 1.0's encoding of field tables: a type's letter, then the value; numbers in network byte order, and
-/// variable-length values after their length.
+/// Decodes the field tables in the spool files of workq 1.0.
 ///
-/// The letters are those of RabbitMQ, and "O" stands for a long string that is not UTF-8. Only the types that the
-/// `publish` of workq 1.0 could write are decoded. No length is trusted.
+/// Each value follows a letter for its type. Numbers are in network byte order, and a value of variable length follows
+/// its length. The letters are RabbitMQ's, except that "O" stands for a long string that is not UTF-8. Only the types
+/// that the `publish` of workq 1.0 could write are decoded. No length is trusted.
 struct LegacySpoolDecoder {
   struct Malformed: Error {}
 
   private var remainingBytes: ArraySlice<UInt8>
 
   static func decode(_ bytes: [UInt8]) throws(Malformed) -> FieldTable {
-    var reader = LegacySpoolDecoder(remainingBytes: bytes[...])
-    let table = try reader.readTable()
-    guard reader.remainingBytes.isEmpty else { throw Malformed() }
+    var decoder = LegacySpoolDecoder(remainingBytes: bytes[...])
+    let table = try decoder.readTable()
+    guard decoder.remainingBytes.isEmpty else { throw Malformed() }
     return table
   }
 
   private mutating func readInteger<Number: FixedWidthInteger>() throws(Malformed) -> Number {
-    try readBytes(count: Number.bitWidth / 8).reduce(0) { $0 << 8 | Number(truncatingIfNeeded: $1) }
+    try readBytes(count: Number.bitWidth / 8).reduce(0) { ($0 << 8) | Number(truncatingIfNeeded: $1) }
   }
 
   private mutating func readTable() throws(Malformed) -> FieldTable {
     var table = FieldTable()
-    for _ in 0..<(try readInteger() as UInt32) {
+    let count: UInt32 = try readInteger()
+    for _ in 0..<count {
       let name = try readText()
       table.entries.append(.init(name: name, value: try readValue()))
     }
@@ -58,7 +59,8 @@ struct LegacySpoolDecoder {
 
   private mutating func readArray() throws(Malformed) -> [FieldValue] {
     var values: [FieldValue] = []
-    for _ in 0..<(try readInteger() as UInt32) { values.append(try readValue()) }
+    let count: UInt32 = try readInteger()
+    for _ in 0..<count { values.append(try readValue()) }
     return values
   }
 
@@ -86,7 +88,8 @@ struct LegacySpoolDecoder {
   }
 
   private mutating func readLengthPrefixedBytes() throws(Malformed) -> [UInt8] {
-    Array(try readBytes(count: Int(try readInteger() as UInt32)))
+    let length: UInt32 = try readInteger()
+    return Array(try readBytes(count: Int(length)))
   }
 
   private mutating func readBytes(count: Int) throws(Malformed) -> ArraySlice<UInt8> {

@@ -4,8 +4,10 @@ package import SystemSupport
 
 /// A directory that stores tasks while the broker is unreachable.
 ///
+/// Each call of `add(_:)` writes one file, which is called a segment. While it is being written, the file is a draft.
+///
 /// 1. Tasks for which `add` has returned survive any crash, of this process or of the machine.
-/// 2. Incomplete files are never read: files get their names only when they are on the disk.
+/// 2. Incomplete files are never read, because files get their names only when they are on the disk.
 /// 3. File names sort by age, even if the clock is set back.
 /// 4. Adding needs no lock. A process that takes tasks out holds the lock from listing to removing them.
 /// 5. A crash while tasks are taken out loses none; segments removed since the last `sync()` may reappear, complete.
@@ -28,7 +30,7 @@ package struct Spool: ~Copyable {
 
   /// Opens the lock file of a spool, and creates the spool's directory first if it is missing.
   private static func openLockFile(in directory: FilePath, on disk: Disk) throws(FileError) -> Disk.OpenFile {
-    // The lock file is created last: its existence means that the directory itself is on the disk.
+    // The lock file is created last, so that its existence means that the directory itself is on the disk.
     let path = directory + "/\(SpoolName.lock)"
     if try !disk.exists(path) {
       try disk.makeDirectories(directory)
@@ -54,13 +56,15 @@ package struct Spool: ~Copyable {
 
   // MARK: The lock
 
-  /// Takes the lock, which is held as long as this value lives, and cleans up.
+  /// Takes the lock, which is held as long as this value lives, and removes what dead processes have left behind.
   ///
-  /// - Returns: Whether the lock was taken. It is not if another process holds it until the deadline, or until
-  ///   a signal asks to stop.
+  /// - Returns: Whether the lock was taken, which is false if another process holds it until the deadline or until a
+  ///   signal asks to stop.
   package func lock(until deadline: Instant) throws(SpoolError) -> Bool {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
-    while try !inSpool(disk.tryLock(lockFile)) {
+    while true {
+      let isLocked = try inSpool(disk.tryLock(lockFile))
+      if isLocked { break }
       guard !deadline.hasPassed, Signals.stopSignal == nil else { return false }
       EventLoop.wait(until: min(deadline, .after(backoff.nextDelay())))
     }
@@ -74,7 +78,9 @@ package struct Spool: ~Copyable {
     for name in names where SpoolName.isDraft(name) {
       do throws(FileError) {
         let draft = try disk.open(path(name), flags: O_WRONLY)
-        if try disk.tryLock(draft) { try disk.remove(draft.path) }
+        // A living writer holds the lock on its draft.
+        let isAbandoned = try disk.tryLock(draft)
+        if isAbandoned { try disk.remove(draft.path) }
       } catch let error where error.code == ENOENT {
         // The draft's writer is alive, and has just renamed the draft.
       }
@@ -90,12 +96,12 @@ package struct Spool: ~Copyable {
 
   // MARK: Segments
 
-  /// The names of the segments, oldest first.
+  /// Returns the names of the segments, oldest first.
   package func segments() throws(SpoolError) -> [String] {
     try inSpool(disk.list(directory)).filter { SpoolName.isSegment($0) }.sorted()
   }
 
-  /// The tasks of a segment, in the order in which they were added.
+  /// Returns the tasks of a segment, in the order in which they were added.
   ///
   /// - Throws: An error whose `isCorrupt` is true if any byte differs from what was written.
   package func read(_ segment: String) throws(SpoolError) -> [Envelope] {
@@ -114,15 +120,16 @@ package struct Spool: ~Copyable {
   /// - Throws: An error of the disk or of the encoding, after which none of the tasks is stored.
   package func add(_ envelopes: [Envelope]) throws(SpoolError) {
     guard !envelopes.isEmpty else { return }
-    var last = try inSpool(disk.list(directory)).compactMap { SpoolName.number(of: $0) }.max() ?? 0
-    while last < .max {
-      let number = max(disk.wallClockNanoseconds(), last + 1)
+    var lastNumber = try inSpool(disk.list(directory)).compactMap { SpoolName.number(of: $0) }.max() ?? 0
+    while lastNumber < .max {
+      let number = max(disk.wallClockNanoseconds(), lastNumber + 1)
       let segment = SpoolName.segment(number)
       assert(SpoolName.isSegment(segment), "new tasks must get a name under which they are replayed")
       if let draft = try inSpool(createDraft(reserving: segment)) {
-        return try store(envelopes, in: draft, as: path(segment), isNew: true)
+        try store(envelopes, in: draft, as: path(segment), isNew: true)
+        return
       }
-      last = number
+      lastNumber = number
     }
     throw SpoolError(
       path: directory, detail: "it has no file name left: one of its files has the highest number")
@@ -130,7 +137,7 @@ package struct Spool: ~Copyable {
 
   /// Removes a segment.
   ///
-  /// It may reappear after a crash, until `sync()` has been called.
+  /// The segment may reappear after a crash, until `sync()` has been called.
   package func remove(_ segment: String) throws(SpoolError) {
     assert(SpoolName.isSegment(segment), "only a segment may be removed, never a file that was set aside")
     try inSpool(disk.remove(path(segment)))
@@ -139,14 +146,17 @@ package struct Spool: ~Copyable {
   /// Waits until the removals have reached the disk.
   package func sync() throws(SpoolError) { try inSpool(disk.sync(directory: directory)) }
 
-  /// Replaces a segment by `rest`, at the same place in the order.
+  /// Replaces a segment by its remaining tasks, which keep their position in the order of the segments.
   ///
-  /// The tasks of `rest` are on the disk at all times, in the old file or in the new one.
-  package func replace(_ segment: String, with rest: [Envelope]) throws(SpoolError) {
-    guard !rest.isEmpty else { return try remove(segment) }
+  /// The remaining tasks are on the disk at all times, in the old file or in the new one.
+  package func replace(_ segment: String, with remaining: [Envelope]) throws(SpoolError) {
+    guard !remaining.isEmpty else {
+      try remove(segment)
+      return
+    }
     let replacement = SpoolName.replacement(of: segment)
     assert(SpoolName.isSegment(replacement), "remaining tasks must get a name under which they are replayed")
-    try store(rest, viaRemainderDraftOf: replacement, as: path(replacement))
+    try store(remaining, viaRemainderDraftOf: replacement, as: path(replacement))
     if replacement != segment { try remove(segment) }
   }
 
@@ -157,7 +167,7 @@ package struct Spool: ~Copyable {
     return target
   }
 
-  /// Stores tasks of a segment apart from it, so that they are ignored and can be inspected.
+  /// Stores some tasks of a segment in a separate file, so that they are ignored and can be inspected.
   package func quarantine(_ envelopes: [Envelope], of segment: String) throws(SpoolError) -> FilePath {
     let target = try inSpool(quarantinePath(for: segment, isPart: true))
     try store(envelopes, viaRemainderDraftOf: segment, as: target)
@@ -166,7 +176,7 @@ package struct Spool: ~Copyable {
 
   /// Returns an unused path for tasks that are set aside.
   ///
-  /// Without its ending, the path is a free name for a segment, so that the user can rename the file to have it
+  /// Without its suffix, the path is a free name for a segment, so that the user can rename the file to have it
   /// replayed. If only a part of a segment is set aside, the remaining tasks keep the segment's name, and the
   /// part gets the next free number.
   private func quarantinePath(for segment: String, isPart: Bool) throws(FileError) -> FilePath {
@@ -183,7 +193,7 @@ package struct Spool: ~Copyable {
     }
   }
 
-  /// The files that were set aside, oldest first.
+  /// Returns the files that were set aside, oldest first.
   package func quarantinedFiles() throws(SpoolError) -> [FilePath] {
     try inSpool(disk.list(directory)).filter { SpoolName.isQuarantined($0) }.sorted().map { path($0) }
   }
@@ -211,7 +221,8 @@ package struct Spool: ~Copyable {
     do throws(FileError) {
       // The lock on a draft shows that its writer is alive. Another process that has seen this draft before it
       // was locked may have removed it as a leftover.
-      guard try disk.tryLock(draft), try disk.status(draft).names > 0 else { return nil }
+      let isLocked = try disk.tryLock(draft)
+      guard isLocked, try disk.status(draft).linkCount > 0 else { return nil }
       guard try disk.exists(path(segment)) else { return draft }
     } catch {
       try? disk.remove(draft.path)
@@ -263,25 +274,5 @@ private func inSpool<Value: ~Copyable>(
     return try operation()
   } catch {
     throw SpoolError(error)
-  }
-}
-
-/// Why a spool cannot store or return tasks.
-package struct SpoolError: Error, Equatable, Sendable {
-  /// The file or directory.
-  package let path: FilePath
-  /// What is wrong: the system's message, if there is one.
-  package let detail: String
-  /// The errno; 0 if no system call failed.
-  let errorNumber: Int32
-  /// Whether a file's contents are not those that were written, or it is no spool file.
-  package let isCorrupt: Bool
-
-  init(_ error: FileError) {
-    self.init(path: error.path, detail: SystemError(code: error.code).description, errno: error.code)
-  }
-
-  init(path: FilePath, detail: String, errno code: Int32 = 0, isCorrupt: Bool = false) {
-    (self.path, self.detail, self.errorNumber, self.isCorrupt) = (path, detail, code, isCorrupt)
   }
 }

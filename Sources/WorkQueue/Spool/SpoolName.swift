@@ -1,12 +1,13 @@
 package import AMQP
 
-/// The names in a spool's directory: "01700000000000000000.tasks2", and names derived from it.
+/// The names of the files in a spool's directory, such as "01700000000000000000.tasks2" for a segment.
 ///
-/// The number is the time of adding in nanoseconds, with leading zeros, so that names sort by age. 1.0's segments end
-/// with ".tasks". 1.0 ignores other endings except for their numbers, and removes abandoned drafts. Names of an earlier
-/// version have a mark of the tasks' destination, too: "01700000000000000000.tasks-1f0a9b3c.tasks2".
+/// The number is the time of adding in nanoseconds, with leading zeros, so that names sort by age. The segments of
+/// workq 1.0 end with ".tasks". That version does not read files with other suffixes, but it respects their numbers and
+/// removes abandoned drafts. An earlier version of this format also put a tag for the tasks' destination into the name,
+/// as in "01700000000000000000.tasks-1f0a9b3c.tasks2".
 enum SpoolName {
-  /// The file whose lock is the spool's.
+  /// The name of the file that a process locks with flock(2) to lock the spool.
   static let lock: String = "lock"
 
   private static let digitCount: Int = 20
@@ -14,6 +15,8 @@ enum SpoolName {
   private static let legacySegmentSuffix: String = ".tasks"
   private static let draftSuffix: String = ".tmp"
   private static let quarantineSuffix: String = ".corrupt"
+  /// The length of a suffix with a destination tag, such as ".tasks-1f0a9b3c.tasks2".
+  private static let taggedSuffixLength: Int = 22
 
   static func segment(_ number: UInt64) -> String {
     let digits = String(number)
@@ -27,17 +30,17 @@ enum SpoolName {
 
   /// Returns the segment of workq 1.0 whose remaining tasks have this name, or nil for any other name.
   static func legacySegment(replacedBy name: String) -> String? {
-    name.hasSuffix(legacySegmentSuffix + segmentSuffix) && isSegment(name)
-      ? String(name.dropLast(segmentSuffix.count)) : nil
+    guard name.hasSuffix(legacySegmentSuffix + segmentSuffix), isSegment(name) else { return nil }
+    return String(name.dropLast(segmentSuffix.count))
   }
 
-  /// The draft of a new segment, which also reserves its number.
+  /// Returns the name of a new segment's draft, which also reserves the segment's number.
   static func draft(of segment: String) -> String { segment + draftSuffix }
 
-  /// The draft of the rest of a segment.
+  /// Returns the name of the draft to which some tasks of an existing segment are written.
   static func remainderDraft(of segment: String) -> String { segment + ".rest" + draftSuffix }
 
-  /// The name of a segment that was set aside.
+  /// Returns the name that a segment gets when it is set aside.
   static func quarantined(_ segment: String) -> String { segment + quarantineSuffix }
 
   static func isQuarantined(_ name: String) -> Bool {
@@ -46,11 +49,11 @@ enum SpoolName {
 
   static func isSegment(_ name: String) -> Bool {
     guard number(of: name) != nil else { return false }
-    let rest = Substring(name.utf8.dropFirst(digitCount))
-    let isMarked =
-      rest.utf8.count == 22 && rest.hasPrefix(legacySegmentSuffix + "-") && rest.hasSuffix(segmentSuffix)
-    return rest == segmentSuffix || rest == legacySegmentSuffix || rest == legacySegmentSuffix + segmentSuffix
-      || isMarked
+    let suffix = Substring(name.utf8.dropFirst(digitCount))
+    if suffix == segmentSuffix || suffix == legacySegmentSuffix { return true }
+    if suffix == legacySegmentSuffix + segmentSuffix { return true }
+    return suffix.utf8.count == taggedSuffixLength && suffix.hasPrefix(legacySegmentSuffix + "-")
+      && suffix.hasSuffix(segmentSuffix)
   }
 
   static func isDraft(_ name: String) -> Bool {
@@ -61,21 +64,27 @@ enum SpoolName {
   static func number(of name: String) -> UInt64? {
     let digits = name.utf8.prefix(digitCount)
     guard name.utf8.dropFirst(digitCount).starts(with: legacySegmentSuffix.utf8),
-      digits.allSatisfy({ (0x30...0x39).contains($0) })
+      digits.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) })
     else { return nil }
     return UInt64(Substring(digits))
   }
 }
 
 extension Spool {
-  /// The directory's name for a broker: "host_port_vhost", with all characters but letters, digits, "." and "-"
-  /// percent-encoded, so that no two brokers share a directory.
+  /// The longest file name that file systems accept, in bytes.
+  private static let maxFileNameLength: Int = 255
+  /// The length of the pieces into which a longer directory name is cut.
+  private static let nestedNameLength: Int = 200
+
+  /// Returns the name of the spool directory for a broker, which has the form "host_port_vhost".
+  ///
+  /// All characters but letters, digits, "." and "-" are percent-encoded, so that no two brokers share a directory. A
+  /// name that is too long for a file system becomes a path of nested directories.
   package static func directoryName(for address: Address) -> String {
     let name = "\(percentEncoded(address.host.lowercased()))_\(address.port)_\(percentEncoded(address.vhost))"
-    // File systems take 255 bytes at most.
-    guard name.count > 255 else { return name }
-    let starts = stride(from: 0, to: name.count, by: 200)
-    return starts.map { name.dropFirst($0).prefix(200) }.joined(separator: "/+")
+    guard name.count > maxFileNameLength else { return name }
+    let starts = stride(from: 0, to: name.count, by: nestedNameLength)
+    return starts.map { name.dropFirst($0).prefix(nestedNameLength) }.joined(separator: "/+")
   }
 
   private static func percentEncoded(_ text: String) -> String {

@@ -8,12 +8,12 @@ package import SystemSupport
 /// 3. If a queue does not accept tasks for now, because it is full or has no leader, its tasks stay in the
 ///    spool in their order. The tasks of other queues pass them.
 /// 4. A damaged segment, and a task that is rejected for its own properties, are set aside and reported.
-/// 5. A segment that cannot be read, or a directory with any error, does not keep the tasks of the others
-///    from being published.
+/// 5. A segment that cannot be read, or a directory with any error, does not keep the tasks of other segments
+///    or directories from being published.
 package struct SpoolReplay {
   /// The reason for which the spool is replayed.
   enum Purpose {
-    /// New tasks wait for the replay, so it does not retry a queue that accepts nothing for now.
+    /// New tasks wait for the replay, so the replay does not retry a queue that accepts nothing for now.
     case beforeNewTasks
     /// The replay is all that the command does, as with `publish --flush-spool`.
     case flushOnly
@@ -79,14 +79,14 @@ package struct SpoolReplay {
   ) throws(SpoolError) -> Summary {
     var replay = SpoolReplay(for: .flushOnly, options: options, environment: environment, report: report)
     let lock = try replay.run(using: &publisher, lockDeadline: environment.now() + options.lockTimeout)
-    var filesSetAside: [FilePath] = []
+    var quarantinedFiles: [FilePath] = []
     for directory in options.replayedDirectories {
-      filesSetAside += try Spool(directory: directory, disk: options.disk).quarantinedFiles()
+      quarantinedFiles += try Spool(directory: directory, disk: options.disk).quarantinedFiles()
     }
     return Summary(
       lock: lock, publishedCount: replay.tasks.publishedCount, brokerError: replay.brokerError,
-      blockedDestinations: replay.tasks.blockedDestinations, quarantinedFiles: filesSetAside,
-      filesQuarantinedEarlier: filesSetAside.filter { !replay.reportedFiles.contains($0) })
+      blockedDestinations: replay.tasks.blockedDestinations, quarantinedFiles: quarantinedFiles,
+      filesQuarantinedEarlier: quarantinedFiles.filter { !replay.reportedFiles.contains($0) })
   }
 
   /// Publishes the tasks of each directory, until the broker fails or a signal asks to stop.
@@ -169,7 +169,7 @@ package struct SpoolReplay {
     do throws(AMQPError) {
       try publisher.publish(&tasks)
     } catch {
-      // After a timeout, the broker may be in order while a single queue does not respond.
+      // After a timeout, the broker may be working while a single queue does not respond.
       if error.kind == .timedOut, !hasPublisherFailed, let destination = tasks.onlyUnconfirmedDestination {
         tasks.block(destination, because: error)
       } else {

@@ -27,13 +27,13 @@ package protocol SpoolableSource: TaskSource, ~Copyable {
   /// - Returns: The tasks for one segment of the spool, which may be none.
   mutating func takeTasksToSpool(readingUntil deadline: Instant?) -> [PublishTask]
 
-  /// Tells the source that the replay before its first task is over.
+  /// Notifies the source that the replay before its first task is over.
   mutating func didFinishFirstReplay()
-  /// Tells the source that these tasks are on the disk.
+  /// Notifies the source that these tasks are on the disk.
   mutating func recordSpooled(_ tasks: [PublishTask])
-  /// Tells the source that these tasks could be neither published nor spooled.
+  /// Notifies the source that these tasks could be neither published nor spooled.
   mutating func didFailToSpool(_ tasks: [PublishTask], because error: SpoolingError)
-  /// Tells the source that the publish ends early, because of an error that spooling cannot bridge.
+  /// Notifies the source that the publish ends early, because of an error that no later replay could overcome.
   mutating func abort(with error: AMQPError)
 }
 

@@ -25,8 +25,8 @@ package struct SpooledPublish: ~Copyable {
   }
 
   /// How a publish has ended.
-  package enum Result: Equatable {
-    /// The source has been told what became of each task that was read.
+  package enum PublishResult: Equatable {
+    /// The source has received the result of each task that was read.
     case finished
     /// No task was read, because the `BacklogLimit` was reached.
     case skipped(queue: String, backlogCount: Int)
@@ -75,17 +75,17 @@ package struct SpooledPublish: ~Copyable {
   package mutating func run(
     _ source: inout some SpoolableSource & ~Copyable, using publisher: inout some SpoolPublisher & ~Copyable,
     unless limit: BacklogLimit? = nil
-  ) throws(SpoolingError) -> Result {
+  ) throws(SpoolingError) -> PublishResult {
     let lock = replay(for: &source, using: &publisher, lockDeadline: environment.now() + options.lockTimeout)
     isBehindAnotherProcess = lock == .unavailable
     source.didFinishFirstReplay()
     if let limit {
       let spooledCount = spooledTaskCount(for: limit.queues.workQueue)
       let readyCount = requestReadyCount(of: limit.queues, using: &publisher)
-      let waitingCount = spooledCount + readyCount
+      let backlogCount = spooledCount + readyCount
       // A fatal error must end the command with a failure, however many tasks are waiting.
-      if fatalBrokerError == nil, waitingCount >= limit.count {
-        return .skipped(queue: limit.queues.workQueue, backlogCount: waitingCount)
+      if fatalBrokerError == nil, backlogCount >= limit.count {
+        return .skipped(queue: limit.queues.workQueue, backlogCount: backlogCount)
       }
     }
     try publishOrSpool(&source, using: &publisher)
@@ -138,7 +138,7 @@ package struct SpooledPublish: ~Copyable {
     return canPublish ? .heldBackTasks : .input(until: nextReplay)
   }
 
-  /// Stores tasks of the source in the spool, and tells the source whether that has succeeded.
+  /// Stores tasks of the source in the spool, and notifies the source whether that has succeeded.
   private func spool(
     _ scope: Scope, of source: inout some SpoolableSource & ~Copyable
   ) throws(SpoolingError) {
@@ -161,7 +161,7 @@ package struct SpooledPublish: ~Copyable {
     }
   }
 
-  /// Stores tasks as one new segment, or tells the source that they have failed.
+  /// Stores tasks as one new segment, or notifies the source that they have failed.
   private func store(
     _ tasks: [PublishTask], of source: inout some SpoolableSource & ~Copyable
   ) throws(SpoolingError) {
@@ -227,7 +227,7 @@ package struct SpooledPublish: ~Copyable {
     return lock
   }
 
-  // MARK: The waiting limit
+  // MARK: The backlog limit
 
   /// Counts the tasks in the spool that go to a queue.
   private func spooledTaskCount(for queue: String) -> Int {
