@@ -6,7 +6,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct DurationUnitsTests {
-  /// As numbers, 1.001 * 1000 is less than 1001.
+  /// In floating-point arithmetic, 1.001 * 1000 is less than 1001, so truncating the product would lose a millisecond.
   @Test func `a typed duration has exactly the milliseconds that were typed`() {
     let wrong = (1...5000).filter {
       Duration(argument: "\(Double($0) / 1000)s")?.milliseconds != Int64($0)

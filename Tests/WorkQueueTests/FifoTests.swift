@@ -12,9 +12,9 @@ import Testing
     queue.prepend([-2, -1])
     queue.prepend([])
     #expect(queue.count == 1003)
-    var rest: [Int] = []
-    while let element = queue.popFirst() { rest.append(element) }
-    #expect(rest == [-2, -1] + Array(2000...3000))
+    var remaining: [Int] = []
+    while let element = queue.popFirst() { remaining.append(element) }
+    #expect(remaining == [-2, -1] + Array(2000...3000))
     #expect(queue.isEmpty)
   }
 }

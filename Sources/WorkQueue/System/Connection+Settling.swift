@@ -2,41 +2,45 @@ internal import AMQP
 internal import SystemSupport
 
 extension Connection {
-  /// The broker acts on this number of settlements at once, for every type of queue: see `getTask(of:within:)`.
-  static let maxUnbufferedAcks = 16
-
-  /// Waits until the broker has acted on the acknowledgements for a queue, as far as that can be known.
+  /// The number of outstanding acks that the broker passes on to a queue of any type without buffering them.
   ///
-  /// - Returns: whether it has answered in time.
+  /// `getTask(of:within:)` explains the buffering, and how to wait for more acks than this.
+  static let maxUnbufferedAcks: Int = 16
+
+  /// Waits until a queue has applied the acks that were sent, as far as AMQP can show that.
+  ///
+  /// - Returns: `false` if the broker did not respond by the deadline, and `true` after success or any other error.
   func waitUntilQueueAppliesAcks(queue: String, by deadline: Instant) -> Bool {
     do throws(AMQPError) {
-      let more = try getTask(of: queue, within: deadline.remaining ?? .zero)
-      if let more { settle(more.tag, as: .nackRequeue) }
+      let extraTask = try getTask(of: queue, within: deadline.remaining ?? .zero)
+      if let extraTask { settle(extraTask.tag, as: .nackRequeue) }
       try perform(.declarePassive(queue), by: deadline)
       return true
     } catch {
-      // A stream, a queue with a single active consumer, or a lost connection: there is nothing more to do.
+      // Nothing more can be done if the connection is lost, or if the queue refuses `basic.get` because it is a stream
+      // or has a single active consumer.
       return error.kind != .timedOut
     }
   }
 
-  /// Waits until the broker has read all settlements that were sent.
+  /// Calls `waitForBarrier(by:)`, and returns whether the channel has processed all acks and nacks by the deadline.
   ///
-  /// - Returns: whether it has in time. Events other than its answer are dropped, so call this only at the end.
+  /// Other events are dropped meanwhile, so call this only when the connection has no other work left.
   func tryWaitForBarrier(by deadline: Instant) -> Bool {
     do throws(AMQPError) {
       try waitForBarrier(by: deadline)
       return true
     } catch {
-      return false  // The settlements may be lost with the connection.
+      // The acks and nacks may be lost with the connection.
+      return false
     }
   }
 
   /// Waits until the channel has processed all acks and nacks, by a `basic.qos` round trip behind them.
   ///
-  /// Events other than the reply are dropped, so call this only at the end.
+  /// Other events are dropped meanwhile, so call this only when the connection has no other work left.
   ///
-  /// - Throws: `timedOut` at the deadline; errors that end a connection.
+  /// - Throws: `timedOut` at the deadline, or the error that ended the connection.
   func waitForBarrier(by deadline: Instant) throws(AMQPError) {
     try sendBarrier()
     while let event = try nextEvent(within: deadline.remaining ?? .zero) {
@@ -45,37 +49,39 @@ extension Connection {
     throw timeoutError(operation: "acknowledge tasks")
   }
 
-  /// Gets one more task from a queue: the broker replies after it has processed the acknowledgements sent before.
+  /// Fetches a task with `basic.get`, to which the broker responds only after it has processed the earlier acks.
   ///
-  /// A later reply about the queue's state then confirms all of them.
+  /// The response to a later passive declare of the queue then confirms all of these acks.
   ///
-  /// The broker buffers acknowledgements for a quorum queue while 32 commands are in flight, and loses them when the
-  /// channel closes: tasks that are done would be redelivered. Events other than the reply are dropped, so call this
-  /// only at the end.
+  /// RabbitMQ 3.10 to 4.3 buffers the acks for a quorum queue while 32 commands are in flight
+  /// (`rabbit_fifo_client:settle` and `SOFT_LIMIT` in that module). It loses the buffer when the channel closes, so
+  /// finished tasks would be redelivered.
   ///
-  /// - Returns: the task, to be requeued; nil when none waits.
-  /// - Throws: `unsupported` for queues without `basic.get`; `timedOut`; errors that end a connection.
+  /// Other events are dropped meanwhile, so call this only when the connection has no other work left.
+  ///
+  /// - Returns: The task, which the caller must settle, or nil if no task is ready.
+  /// - Throws: `unsupported` if the queue refuses `basic.get`, `timedOut`, or the error that ended the connection.
   func getTask(of queue: String, within timeout: Duration) throws(AMQPError) -> Delivery? {
     try get(queue: queue)
-    let end = Instant.after(timeout)
-    while let event = try nextEvent(gettingFrom: queue, within: end.remaining ?? timeout) {
+    let deadline = Instant.after(timeout)
+    while let event = try nextEvent(gettingFrom: queue, within: deadline.remaining ?? timeout) {
       if case .getResponse(let task) = event { return task }
     }
     throw AMQPError(
       .timedOut, operation: "get tasks of queue '\(queue)'", detail: "the broker did not answer in time")
   }
 
-  /// The next event after tasks of a queue were requested; a refusal to deliver them is an error.
+  /// Returns the next event after a `basic.get` or `basic.consume`, and throws if the broker has closed the channel.
   ///
-  /// The queue was looked up before, so no other connection has exclusive use of it. A refusal to get tasks from a
-  /// "locked" queue therefore means that it delivers only to its single consumer.
+  /// The caller has already declared the queue passively, so the queue is not exclusive to another connection.
+  /// RESOURCE_LOCKED therefore means that the queue has a single active consumer, and is thrown as `unsupported`.
   func nextEvent(gettingFrom queue: String, within timeout: Duration) throws(AMQPError) -> Event? {
     let operation = "get tasks of queue '\(queue)'"
     let event: Event?
     do throws(AMQPError) {
       event = try nextEvent(within: timeout)
     } catch {
-      // For a stream, and for a queue without a leader, the broker closes the connection.
+      // The broker closes the whole connection if the queue is a stream or has no leader.
       throw AMQPError(error.kind, operation: operation, detail: error.detail)
     }
     guard case .channelClosed(let error, _) = event else { return event }

@@ -4,166 +4,205 @@ internal import Glibc
 internal import Synchronization
 package import SystemSupport
 
-/// Where the handler writes the numbers of signals; -1 means nowhere.
+// The state of the signal handler is global and atomic, because a handler has no context and can run at any moment.
+
+/// The socket to which the handler writes the number of each signal, or -1 while no `Signals` exists.
 private let signalWriteDescriptor = Atomic<Int32>(-1)
-/// The eventfd for children that ended.
+/// The eventfd(2) that the handler increments for SIGCHLD, or -1 while no `Signals` exists.
 private let childEventDescriptor = Atomic<Int32>(-1)
-/// The first signal that has asked to stop; 0 means none.
+/// The first stop signal, or 0 before any has arrived.
 private let firstStopSignal = Atomic<Int32>(0)
-/// When the last one arrived that counts, in nanoseconds of the monotonic clock; 0 means never.
+/// When the last stop signal that was not ignored arrived, in nanoseconds of the monotonic clock, or 0 before that.
 private let lastStopNanoseconds = Atomic<Int64>(0)
-/// The last signal that was handled, other than SIGCHLD, since `takeLastSignal()`; 0 means none.
+/// The last signal other than SIGCHLD since `takeLastSignal()`, or 0 if none has arrived.
 private let lastSignal = Atomic<Int32>(0)
-/// How many more stop signals until requests end, and the set of stop signals: bit N - 1 is signal N.
+/// The number of further stop signals after which requests to the broker are interrupted.
 private let signalsUntilInterrupt = Atomic<Int>(0)
+/// The set of stop signals, as the union of their `maskBit(of:)`.
 private let stopSignalMask = Atomic<UInt64>(0)
 
-/// The signals that ask a worker to stop, and those of its children, on descriptors that its loop can wait for.
+/// Catches signals, and reports them on descriptors that an `EventLoop` can wait for.
 ///
-/// 1. The handler only writes: everything else happens in the loop.
-/// 2. A signal that was ignored at our start stays ignored (nohup, a shell's background job); one that our parent
-///    left blocked is unblocked.
-/// 3. SIGPIPE and SIGXFSZ are ignored: the write fails instead.
-/// 4. A stop signal within 100 ms of the last one is the same request, and ignored: timeout(1) sends its signal to the
-///    process and to its group, and systemd can send HUP after TERM.
-/// 5. A signal ends attempts to connect; after the number of signals given to `init`, requests end, too.
-/// 6. `die(by:)` ends the process so that its parent sees the signal.
+/// A stop signal is a signal that asks the process to stop, such as SIGTERM.
+///
+/// 1. The handler only records a signal and writes to a descriptor. Everything else happens in the owner's loop.
+/// 2. A signal that was ignored when the process started stays ignored (nohup, a shell's background job), except for
+///    SIGTERM and SIGCHLD. A signal that the parent process left blocked is unblocked.
+/// 3. SIGPIPE and SIGXFSZ are ignored, so that write(2) fails instead.
+/// 4. A stop signal within 100 ms of the previous stop signal is ignored as a duplicate. timeout(1) sends its signal
+///    both to the process and to its group, and systemd can send SIGHUP after SIGTERM.
+/// 5. A signal interrupts attempts to connect. After the number of stop signals that was given to `init`, requests on
+///    open connections are interrupted, too.
+/// 6. `die(by:)` ends the process in such a way that its parent sees the signal.
 package struct Signals: ~Copyable {
-  /// All signals that would end a process silently, except those of faults.
-  package static let terminatingSignals =
+  /// All signals that would end a process silently, except for the signals that report a fault.
+  package static let terminatingSignals: [Int32] =
     [
       SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGALRM, SIGVTALRM, SIGPROF, SIGUSR2, SIGXCPU, SIGPOLL, SIGPWR,
       SIGSTKFLT,
-    ]
-    + Array(34...64)  // the real-time ones
+    ] + Array(realTimeSignals)
 
-  /// Readable when a signal has asked to stop.
+  /// `SIGRTMIN` to `SIGRTMAX`.
+  private static var realTimeSignals: ClosedRange<Int32> { 34...64 }
+  /// The value of a descriptor that is not open.
+  private static var noDescriptor: Int32 { -1 }
+  /// The value that stands for nil in the atomic variables with signal numbers.
+  fileprivate static var noSignal: Int32 { 0 }
+  /// The time within which a second stop signal is a duplicate of the first.
+  fileprivate static var duplicateWindowNanoseconds: Int64 { 100_000_000 }
+  /// The size of the counter of an eventfd(2), in bytes.
+  fileprivate static var eventCounterSize: Int { MemoryLayout<UInt64>.size }
+  private static var maxSignalsPerRead: Int { 256 }
+  /// A shell reports a process that a signal has killed with this number plus the signal's number.
+  private static var signalExitStatusBase: Int32 { 128 }
+
+  /// A descriptor that is readable when a signal other than SIGCHLD has arrived.
   package let descriptor: Int32
-  /// Readable when a child may have ended.
+  /// A descriptor that is readable when a child process may have exited.
   package let childDescriptor: Int32
+  /// The peer of the socket `descriptor`.
   private let writeEnd: Int32
+  /// The eventfd(2) by which `Interruption` ends the wait for a response from the broker.
   private let requestInterruptDescriptor: Int32
   private var handledSignals: [Int32] = []
 
-  /// Starts to catch the signals that ask to stop, the others, and SIGCHLD; only one of these may exist at a time.
+  /// Starts to catch the stop signals, the other signals, and SIGCHLD.
   ///
-  /// - Throws: `SignalSetupError`, when there are no descriptors left.
+  /// Only one instance may exist at a time, because the state of the handler is global.
+  ///
+  /// - Throws: `SignalSetupError` if no descriptors are left.
   package init(
-    stopSignals stops: [Int32], otherSignals others: [Int32] = [], interruptRequestsAfter count: Int
+    stopSignals: [Int32], otherSignals: [Int32] = [], interruptRequestsAfter signalCount: Int
   ) throws(SignalSetupError) {
-    var ends: [Int32] = [-1, -1]
-    let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
-    unsafe socketpair(AF_UNIX, type, 0, &ends)
-    ends += [csystem_event_counter(), csystem_event_counter()]
-    guard ends.allSatisfy({ $0 >= 0 }) else {
+    var sockets = [Self.noDescriptor, Self.noDescriptor]
+    let socketType = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
+    unsafe socketpair(AF_UNIX, socketType, 0, &sockets)
+    let childCounter = csystem_event_counter()
+    let interruptCounter = csystem_event_counter()
+    let allDescriptors = sockets + [childCounter, interruptCounter]
+    guard allDescriptors.allSatisfy({ $0 >= 0 }) else {
       let error = SignalSetupError(cause: SystemError(code: errno))
-      for end in ends where end >= 0 { close(end) }
+      for descriptor in allDescriptors where descriptor >= 0 { close(descriptor) }
       throw error
     }
-    (descriptor, writeEnd, childDescriptor, requestInterruptDescriptor) = (ends[0], ends[1], ends[2], ends[3])
+    descriptor = sockets[0]
+    writeEnd = sockets[1]
+    childDescriptor = childCounter
+    requestInterruptDescriptor = interruptCounter
+
     signalWriteDescriptor.store(writeEnd, ordering: .relaxed)
-    stopSignalMask.store(stops.reduce(0) { $0 | 1 << UInt64($1 - 1) }, ordering: .relaxed)
+    stopSignalMask.store(stopSignals.reduce(0) { $0 | maskBit(of: $1) }, ordering: .relaxed)
     childEventDescriptor.store(childDescriptor, ordering: .relaxed)
-    signalsUntilInterrupt.store(count, ordering: .relaxed)
-    firstStopSignal.store(0, ordering: .relaxed)
+    signalsUntilInterrupt.store(signalCount, ordering: .relaxed)
+    firstStopSignal.store(Self.noSignal, ordering: .relaxed)
     lastStopNanoseconds.store(0, ordering: .relaxed)
     Interruption.install(connectDescriptor: descriptor, requestDescriptor: requestInterruptDescriptor)
-    handledSignals = (stops + others + [SIGCHLD]).filter { number in
-      // If SIGCHLD is ignored, the kernel reaps children before we learn how they ended.
-      let mayBeIgnored = number != SIGTERM && number != SIGCHLD
-      return !(mayBeIgnored && csystem_is_ignored(number))
-        && Self.catchSignal(number, restarts: !stops.contains(number))
+
+    for number in stopSignals + otherSignals + [SIGCHLD] {
+      // If SIGCHLD stayed ignored, the kernel would reap child processes before their exit status could be read.
+      let mayStayIgnored = number != SIGTERM && number != SIGCHLD
+      if mayStayIgnored && csystem_is_ignored(number) { continue }
+      // Reading the terminal in the background stops the process. If read(2) restarted after a stop signal, it would
+      // stop the process again.
+      let isInstalled = Self.installHandler(for: number, restartsSystemCalls: !stopSignals.contains(number))
+      if isInstalled { handledSignals.append(number) }
     }
-    var open = sigset_t()
-    unsafe sigemptyset(&open)
-    for signal in handledSignals { unsafe sigaddset(&open, signal) }
-    unsafe pthread_sigmask(SIG_UNBLOCK, &open, nil)
-    // So that a write fails instead of ending the process: the reader is gone, or the file is too large.
+    var signalsToUnblock = sigset_t()
+    unsafe sigemptyset(&signalsToUnblock)
+    for number in handledSignals { unsafe sigaddset(&signalsToUnblock, number) }
+    unsafe pthread_sigmask(SIG_UNBLOCK, &signalsToUnblock, nil)
+    // A write to a pipe without a reader, or beyond the limit on file size, must fail instead of ending the process.
     for number in [SIGPIPE, SIGXFSZ] { signal(number, SIG_IGN) }
   }
 
   deinit {
     for number in handledSignals { signal(number, SIG_DFL) }
-    signalWriteDescriptor.store(-1, ordering: .relaxed)
-    childEventDescriptor.store(-1, ordering: .relaxed)
+    signalWriteDescriptor.store(Self.noDescriptor, ordering: .relaxed)
+    childEventDescriptor.store(Self.noDescriptor, ordering: .relaxed)
     Interruption.install(connectDescriptor: nil, requestDescriptor: nil)
-    for end in [descriptor, writeEnd, childDescriptor, requestInterruptDescriptor] { close(end) }
+    for owned in [descriptor, writeEnd, childDescriptor, requestInterruptDescriptor] { close(owned) }
   }
 
-  /// The first signal that has asked to stop.
+  /// The first stop signal that has arrived.
   package static var stopSignal: Int32? {
     let number = firstStopSignal.load(ordering: .relaxed)
-    return number == 0 ? nil : number
+    return number == noSignal ? nil : number
   }
 
-  /// The last signal that has arrived since the last call, whatever it asks for; 0 means none.
-  static func takeLastSignal() -> Int32 { lastSignal.exchange(0, ordering: .relaxed) }
+  /// Returns the last signal other than SIGCHLD that has arrived since the previous call, or 0 if none has arrived.
+  static func takeLastSignal() -> Int32 { lastSignal.exchange(noSignal, ordering: .relaxed) }
 
-  /// Sets after how many more stop signals requests end.
+  /// Sets the number of further stop signals after which requests to the broker are interrupted.
   package static func interruptRequests(afterSignalCount count: Int) {
     signalsUntilInterrupt.store(count, ordering: .relaxed)
   }
 
-  /// The signals that have arrived since the last call, in their order.
-  package func readSignals() -> [Int32] { Files.read(256, from: descriptor).map { Int32($0) } }
+  /// Returns the signals other than SIGCHLD that have arrived since the previous call, in the order of their arrival.
+  package func readSignals() -> [Int32] {
+    Files.read(Self.maxSignalsPerRead, from: descriptor).map { Int32($0) }
+  }
 
-  /// Resets the counter of ended children: the caller then checks each of its own.
-  package func clearChildEvents() { _ = Files.read(8, from: childDescriptor) }
+  /// Resets `childDescriptor`, after which the caller must check each of its child processes.
+  package func clearChildEvents() { _ = Files.read(Self.eventCounterSize, from: childDescriptor) }
 
-  /// "SIGKILL"; a number if it has no name.
+  /// Returns a name such as "SIGKILL", or "signal 40" for a signal that has no name.
   package static func name(of signal: Int32) -> String {
     unsafe sigabbrev_np(signal).map { unsafe "SIG\(String(cString: $0))" } ?? "signal \(signal)"
   }
 
-  /// Ends the process by the signal itself, so that a shell sees 128+N, and stops its loop, too.
+  /// Ends the process by raising a signal, so that a shell reports 128+N and also leaves a loop that runs the process.
   package static func die(by number: Int32) -> Never {
     signal(number, SIG_DFL)
     raise(number)
-    exit(128 + number)  // for a signal that does not end a process by default
+    // The default action of some signals does not end the process.
+    exit(signalExitStatusBase + number)
   }
 
-  /// In the background, the read of a terminal stops the process, and would do so again if it restarted after a signal that
-  /// asks to stop.
-  private static func catchSignal(_ number: Int32, restarts: Bool) -> Bool {
+  /// Installs `handleSignal(_:)` for a signal, and returns whether sigaction(2) has succeeded.
+  private static func installHandler(for number: Int32, restartsSystemCalls: Bool) -> Bool {
     var action = sigaction()
-    action.sa_flags = restarts ? SA_RESTART : 0
+    action.sa_flags = restartsSystemCalls ? SA_RESTART : 0
     unsafe action.__sigaction_handler.sa_handler = { number in
-      let saved = errno
+      let savedErrno = errno
       handleSignal(number)
-      errno = saved
+      errno = savedErrno
     }
     return unsafe sigaction(number, &action, nil) == 0
   }
 }
 
-/// The descriptors on which signals are received could not be created.
+/// The error that is thrown if the descriptors of `Signals` cannot be created.
 package struct SignalSetupError: Error {
-  /// What has failed, as a phrase that follows "cannot".
-  package static let operation = "listen for signals"
+  /// The failed operation, as a phrase that follows "cannot".
+  package static let operation: String = "listen for signals"
 
   package let cause: SystemError
 }
 
-/// What the handler does; async-signal-safe.
+/// Returns the bit that stands for a signal in `stopSignalMask`.
+private func maskBit(of signal: Int32) -> UInt64 { 1 << UInt64(signal - 1) }
+
+/// Records a signal and wakes the event loop; everything in this function must be async-signal-safe.
 private func handleSignal(_ number: Int32) {
   guard number != SIGCHLD else {
-    var one: UInt64 = 1
-    _ = unsafe write(childEventDescriptor.load(ordering: .relaxed), &one, 8)
+    var increment: UInt64 = 1
+    _ = unsafe write(childEventDescriptor.load(ordering: .relaxed), &increment, Signals.eventCounterSize)
     return
   }
   lastSignal.store(number, ordering: .relaxed)
-  let asksToStop = stopSignalMask.load(ordering: .relaxed) & 1 << UInt64(number - 1) != 0
-  if asksToStop {
-    let (now, last) = (Instant.now.nanoseconds, lastStopNanoseconds.load(ordering: .relaxed))
-    // Another signal can interrupt the handler here, and then that one counts.
-    guard now - last >= 100_000_000,
-      lastStopNanoseconds.compareExchange(expected: last, desired: now, ordering: .relaxed).exchanged
-    else { return }
-    _ = firstStopSignal.compareExchange(expected: 0, desired: number, ordering: .relaxed)
+  let isStopSignal = (stopSignalMask.load(ordering: .relaxed) & maskBit(of: number)) != 0
+  if isStopSignal {
+    let now = Instant.now.nanoseconds
+    let lastStop = lastStopNanoseconds.load(ordering: .relaxed)
+    guard now - lastStop >= Signals.duplicateWindowNanoseconds else { return }
+    // If another stop signal has interrupted this handler since the load, that signal counts instead of this signal.
+    let update = lastStopNanoseconds.compareExchange(expected: lastStop, desired: now, ordering: .relaxed)
+    guard update.exchanged else { return }
+    _ = firstStopSignal.compareExchange(expected: Signals.noSignal, desired: number, ordering: .relaxed)
   }
   var byte = UInt8(truncatingIfNeeded: number)
   _ = unsafe write(signalWriteDescriptor.load(ordering: .relaxed), &byte, 1)
-  if asksToStop, signalsUntilInterrupt.wrappingSubtract(1, ordering: .relaxed).newValue == 0 {
-    Interruption.interruptRequests()
-  }
+  guard isStopSignal else { return }
+  let remainingCount = signalsUntilInterrupt.wrappingSubtract(1, ordering: .relaxed).newValue
+  if remainingCount == 0 { Interruption.interruptRequests() }
 }
