@@ -1,38 +1,45 @@
 /// A strict JSON parser (RFC 8259).
 ///
-/// Text after the value, an unpaired surrogate and invalid UTF-8 are errors. Only a comma after the last item is
-/// allowed, because workq 1.0 accepted it.
+/// Text after the value, an unpaired surrogate and invalid UTF-8 are errors. The only extension is that a comma may
+/// follow the last item of an array or object, because workq 1.0 accepted that.
 package struct JSONParser {
+  /// The error for a text that is not valid JSON.
   package struct Malformed: Error, Equatable {
-    /// Where a part of the value is missing or wrong: at the end if the text ends too early.
+    /// The offset of the byte at which something is wrong or missing, which is the text's length if it ends too early.
     package let index: Int
   }
 
-  private static let maxDepth = 500
+  /// The depth of nested arrays and objects at which a text is rejected.
+  private static let maxDepth: Int = 500
+  /// The number of hexadecimal digits in a `\u` escape.
+  private static let hexDigitsPerCodeUnit: Int = 4
+
   private var remainingBytes: ArraySlice<UInt8>
-  private var depth = 0
+  private var depth: Int = 0
 
   private init(_ bytes: [UInt8]) {
     remainingBytes = bytes[...]
   }
 
+  /// Parses a text that consists of exactly one JSON value.
   package static func parse(_ bytes: [UInt8]) throws(Malformed) -> JSONValue {
     var parser = JSONParser(bytes)
     let value = try parser.parseValue()
-    guard parser.skipWhitespaceAndPeek() == nil else { throw parser.errorAtCurrentIndex }
+    parser.skipWhitespace()
+    guard parser.nextByte == nil else { throw parser.errorAtCurrentIndex }
     return value
   }
 
   private var errorAtCurrentIndex: Malformed { Malformed(index: remainingBytes.startIndex) }
+  private var nextByte: UInt8? { remainingBytes.first }
 
-  /// The next byte that is not whitespace.
-  private mutating func skipWhitespaceAndPeek() -> UInt8? {
+  private mutating func skipWhitespace() {
     remainingBytes = remainingBytes.drop { " \t\r\n".utf8.contains($0) }
-    return remainingBytes.first
   }
 
   private mutating func parseValue() throws(Malformed) -> JSONValue {
-    switch skipWhitespaceAndPeek() {
+    skipWhitespace()
+    switch nextByte {
     case UInt8(ascii: "{"): return .object(try parseObject())
     case UInt8(ascii: "["): return .array(try parseArray())
     case UInt8(ascii: "\""): return .text(try parseString())
@@ -40,8 +47,8 @@ package struct JSONParser {
     case UInt8(ascii: "f"): return try parseLiteral("false", as: .boolean(false))
     case UInt8(ascii: "n"): return try parseLiteral("null", as: .null)
     default:
-      let start = errorAtCurrentIndex
-      do throws(Malformed) { return try parseNumber() } catch { throw start }
+      let errorAtStart = errorAtCurrentIndex
+      do throws(Malformed) { return try parseNumber() } catch { throw errorAtStart }
     }
   }
 
@@ -54,9 +61,10 @@ package struct JSONParser {
   private mutating func parseObject() throws(Malformed) -> [String: JSONValue] {
     var values: [String: JSONValue] = [:]
     try parseItems(closedBy: UInt8(ascii: "}")) { (parser) throws(Malformed) in
-      guard parser.skipWhitespaceAndPeek() == UInt8(ascii: "\"") else { throw parser.errorAtCurrentIndex }
+      guard parser.nextByte == UInt8(ascii: "\"") else { throw parser.errorAtCurrentIndex }
       let key = try parser.parseString()
-      guard parser.skipWhitespaceAndPeek() == UInt8(ascii: ":") else { throw parser.errorAtCurrentIndex }
+      parser.skipWhitespace()
+      guard parser.nextByte == UInt8(ascii: ":") else { throw parser.errorAtCurrentIndex }
       parser.remainingBytes = parser.remainingBytes.dropFirst()
       values[key] = try parser.parseValue()
     }
@@ -71,26 +79,33 @@ package struct JSONParser {
     return values
   }
 
-  /// The items between brackets, separated by commas.
+  /// Parses comma-separated items from the opening bracket, which is the next byte, to the closing bracket.
+  ///
+  /// `parseItem` is called for each item, after the whitespace before the item was skipped.
   private mutating func parseItems(
-    closedBy end: UInt8, _ item: (inout JSONParser) throws(Malformed) -> Void
+    closedBy closingBracket: UInt8, _ parseItem: (inout JSONParser) throws(Malformed) -> Void
   ) throws(Malformed) {
     depth += 1
     defer { depth -= 1 }
     remainingBytes = remainingBytes.dropFirst()
     guard depth < Self.maxDepth else { throw errorAtCurrentIndex }
-    var hasMore = true
-    while skipWhitespaceAndPeek() != end {
-      guard hasMore else { throw errorAtCurrentIndex }
-      try item(&self)
-      hasMore = skipWhitespaceAndPeek() == UInt8(ascii: ",")
-      if hasMore { remainingBytes = remainingBytes.dropFirst() }
+    skipWhitespace()
+    while nextByte != closingBracket {
+      try parseItem(&self)
+      skipWhitespace()
+      if nextByte == UInt8(ascii: ",") {
+        remainingBytes = remainingBytes.dropFirst()
+        skipWhitespace()
+      } else if nextByte != closingBracket {
+        throw errorAtCurrentIndex
+      }
     }
     remainingBytes = remainingBytes.dropFirst()
   }
 
   // MARK: Strings
 
+  /// Parses a string from its opening quote, which is the next byte.
   private mutating func parseString() throws(Malformed) -> String {
     remainingBytes = remainingBytes.dropFirst()
     var bytes: [UInt8] = []
@@ -100,27 +115,28 @@ package struct JSONParser {
         guard let text = String(validating: bytes, as: UTF8.self) else { throw errorAtCurrentIndex }
         return text
       case UInt8(ascii: "\\"): bytes += try parseEscape()
-      case 0..<0x20: throw Malformed(index: remainingBytes.startIndex - 1)
+      // Control characters must be escaped.
+      case 0..<UInt8(ascii: " "): throw Malformed(index: remainingBytes.startIndex - 1)
       default: bytes.append(byte)
       }
     }
     throw errorAtCurrentIndex
   }
 
-  /// What the letters after a backslash stand for.
-  private static let escapes = Dictionary(
+  /// The byte that each character after a backslash stands for.
+  private static let escapes: [UInt8: UInt8] = Dictionary(
     uniqueKeysWithValues: zip(#""\/bfnrt"#.utf8, "\"\\/\u{8}\u{c}\n\r\t".utf8))
 
-  /// The UTF-8 of an escape sequence after its backslash.
+  /// Parses the part of an escape sequence after the backslash, and returns the UTF-8 that it stands for.
   private mutating func parseEscape() throws(Malformed) -> [UInt8] {
-    let start = errorAtCurrentIndex
-    guard let letter = remainingBytes.popFirst() else { throw start }
+    let errorAtStart = errorAtCurrentIndex
+    guard let letter = remainingBytes.popFirst() else { throw errorAtStart }
     if letter == UInt8(ascii: "u") { return Array(try parseUnicodeEscape().utf8) }
-    guard let byte = Self.escapes[letter] else { throw start }
+    guard let byte = Self.escapes[letter] else { throw errorAtStart }
     return [byte]
   }
 
-  /// The character of a `\u` escape, or of two that are a surrogate pair.
+  /// Parses the digits of a `\u` escape, and also the following escape if the two are a surrogate pair.
   private mutating func parseUnicodeEscape() throws(Malformed) -> String {
     var units = [try parseHexCodeUnit()]
     if UTF16.isLeadSurrogate(units[0]), remainingBytes.starts(with: #"\u"#.utf8) {
@@ -132,11 +148,12 @@ package struct JSONParser {
   }
 
   private mutating func parseHexCodeUnit() throws(Malformed) -> UInt16 {
-    let digits = remainingBytes.prefix(4)
-    guard digits.count == 4, digits.allSatisfy({ Unicode.Scalar($0).properties.isASCIIHexDigit }),
+    let digits = remainingBytes.prefix(Self.hexDigitsPerCodeUnit)
+    guard digits.count == Self.hexDigitsPerCodeUnit,
+      digits.allSatisfy({ Unicode.Scalar($0).properties.isASCIIHexDigit }),
       let value = UInt16(String(decoding: digits, as: UTF8.self), radix: 16)
     else { throw errorAtCurrentIndex }
-    remainingBytes = remainingBytes.dropFirst(4)
+    remainingBytes = remainingBytes.dropFirst(Self.hexDigitsPerCodeUnit)
     return value
   }
 
@@ -144,37 +161,41 @@ package struct JSONParser {
 
   private mutating func parseNumber() throws(Malformed) -> JSONValue {
     let start = remainingBytes
-    _ = skipByte(anyOf: "-")
-    let isZero = remainingBytes.first == UInt8(ascii: "0")
-    guard try skipDigits() == 1 || !isZero else { throw errorAtCurrentIndex }
-    let isFraction = skipByte(anyOf: ".")
-    if isFraction { _ = try skipDigits() }
-    let isPower = skipByte(anyOf: "eE")
-    if isPower {
-      _ = skipByte(anyOf: "+-")
-      _ = try skipDigits()
+    skipByte(anyOf: "-")
+    let startsWithZero = nextByte == UInt8(ascii: "0")
+    let integerDigitCount = try skipDigits()
+    if startsWithZero && integerDigitCount > 1 { throw errorAtCurrentIndex }
+    let hasFraction = skipByte(anyOf: ".")
+    if hasFraction { try skipDigits() }
+    let hasExponent = skipByte(anyOf: "eE")
+    if hasExponent {
+      skipByte(anyOf: "+-")
+      try skipDigits()
     }
     let text = String(decoding: start[..<remainingBytes.startIndex], as: UTF8.self)
     if let number = Int64(text) { return .integer(number) }
     if let number = UInt64(text) { return .unsigned(number) }
-    guard isFraction || isPower else {
-      // A larger integer is kept only if a floating-point number represents it exactly.
+    guard hasFraction || hasExponent else {
+      // An integer beyond 64 bits is kept only if a `Double` represents it exactly.
       return Int128(text).flatMap { Double(exactly: $0) }.map(JSONValue.number) ?? .oversizedInteger
     }
     guard let number = Double(text), number.isFinite else { throw errorAtCurrentIndex }
     return Int64(exactly: number).map(JSONValue.integer) ?? .number(number)
   }
 
+  /// Skips one or more decimal digits, and returns their number.
+  @discardableResult
   private mutating func skipDigits() throws(Malformed) -> Int {
-    let digits = remainingBytes.prefix { (0x30...0x39).contains($0) }
+    let digits = remainingBytes.prefix { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
     guard !digits.isEmpty else { throw errorAtCurrentIndex }
     remainingBytes = remainingBytes.dropFirst(digits.count)
     return digits.count
   }
 
-  /// Takes the next byte if it is one of these.
+  /// Skips the next byte if it is one of `bytes`, and returns whether it was skipped.
+  @discardableResult
   private mutating func skipByte(anyOf bytes: String) -> Bool {
-    guard let next = remainingBytes.first, bytes.utf8.contains(next) else { return false }
+    guard let nextByte, bytes.utf8.contains(nextByte) else { return false }
     remainingBytes = remainingBytes.dropFirst()
     return true
   }
