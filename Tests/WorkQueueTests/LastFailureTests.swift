@@ -33,7 +33,7 @@ import Testing
 }
 
 @Suite(.units) struct ParkedTaskTests {
-  private func message(_ headers: FieldTable, deadIn queues: [String]) -> Message {
+  private func message(_ headers: FieldTable, deadLetteredBy queues: [String]) -> Message {
     var message = Message(body: [])
     message.properties.headers = headers
     if !queues.isEmpty {
@@ -47,25 +47,25 @@ import Testing
     arguments: [
       (["x-workq-queue": .text("mail")], [], "mail"), (["x-workq-queue": .text("mail")], ["other"], "mail"),
       ([:], ["mail", "other"], "mail"), ([:], ["mail.retry.10000ms"], "mail"),
-      ([:], ["mail.failed"], "mail.failed"),
-      ([:], [], nil),
+      ([:], ["mail.failed"], "mail.failed"), ([:], [], nil),
     ] as [(FieldTable, [String], String?)])
-  func `a parked task says which work queue it came from`(headers: FieldTable, dead: [String], queue: String?)
-  {
-    let message = message(headers, deadIn: dead)
+  func `a parked task says which work queue it came from`(
+    headers: FieldTable, deathQueues: [String], queue: String?
+  ) {
+    let message = message(headers, deadLetteredBy: deathQueues)
     #expect(message.workQueue == queue)
-    var selection = QueueBrowser.Filter()
-    for wanted in ["mail", "other"] {
-      selection.workQueue = wanted
-      #expect(selection.includes(message) == (queue == nil || queue == wanted))
+    var filter = QueueBrowser.Filter()
+    for workQueue in ["mail", "other"] {
+      filter.workQueue = workQueue
+      #expect(filter.includes(message) == (queue == nil || queue == workQueue))
     }
   }
 
-  /// A copy has none of the broker's headers.
+  /// A copy has no `x-death` header, so workq's own headers must carry the queue and the reason.
   @Test func `a copy for the end of a failed queue still says where its task came from, and why`() {
     let task = Delivery(
       tag: .init(session: 0, number: 1), isRedelivered: true, exchange: "", routingKey: "bad",
-      message: message([:], deadIn: ["mail"]))
+      message: message([:], deadLetteredBy: ["mail"]))
     let copy = task.copy(forTailOf: "bad")
     #expect(copy.workQueue == "mail")
     #expect(copy.properties.headers?["x-death"] == nil)

@@ -5,7 +5,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct LegacyRegistryQueueTests {
-  @Test func `reads what the mark of an earlier version reports`() throws {
+  @Test func `reads what a legacy registry queue records`() throws {
     let usual = try #require(LegacyRegistryQueue(name: "mail.worker.00000002710000036ee80"))
     #expect(usual.workQueue == "mail")
     #expect(usual.queuesByRoutingKey["workq/marks/mail/failed"] == "mail.failed")
@@ -20,5 +20,5 @@ import Testing
     "mail", "mail.worker.1a2b3c4d", "mail.worker.0000000271", "mail.worker.00000036ee80000002710",
     "mail.worker.0zzzzzzzzzz0000036ee8",
   ])
-  func `other queues are no marks`(name: String) { #expect(LegacyRegistryQueue(name: name) == nil) }
+  func `rejects the names of other queues`(name: String) { #expect(LegacyRegistryQueue(name: name) == nil) }
 }

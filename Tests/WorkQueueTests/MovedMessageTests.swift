@@ -13,9 +13,9 @@ import Testing
     message.properties.deliveryMode = .transient
     message.properties.headers = [
       "mine": .int32(5), "x-death": .array([]), "x-first-death-queue": .text("q"),
-      "x-workq-attempts": .int64(5),
-      "x-last-death-reason": .text("r"), "x-workq-reason": .text("exit status 1"), "CC": .array([.text("k")]),
-      "x-delivery-count": .int64(2), "x-workq-exchange": .text("e"), "x-workq-routing-key": .text("k"),
+      "x-workq-attempts": .int64(5), "x-last-death-reason": .text("r"),
+      "x-workq-reason": .text("exit status 1"), "CC": .array([.text("k")]), "x-delivery-count": .int64(2),
+      "x-workq-exchange": .text("e"), "x-workq-routing-key": .text("k"),
     ]
     return message
   }
@@ -66,12 +66,14 @@ import Testing
       (.text(""), .void, false), (.bytes([1]), .bytes([1]), true), (.text("1.5"), .double(1.5), true),
       (.timestamp(7), .int64(7), true), (.text("x"), nil, false),
     ] as [(FieldValue, FieldValue?, Bool)])
-  func `matches a header against a user's value`(wanted: FieldValue, found: FieldValue?, matches: Bool) {
+  func `matches a header against a user's value`(
+    required: FieldValue, found: FieldValue?, matches: Bool
+  ) {
     var message = Message(body: [])
-    message.properties.headers = ["other": wanted]
+    message.properties.headers = ["other": required]
     message.properties.headers?["h"] = found
-    var selection = QueueBrowser.Filter()
-    selection.requiredHeaders = [FieldTable.Entry(name: "h", value: wanted)]
-    #expect(selection.includes(message) == matches)
+    var filter = QueueBrowser.Filter()
+    filter.requiredHeaders = [FieldTable.Entry(name: "h", value: required)]
+    #expect(filter.includes(message) == matches)
   }
 }

@@ -5,7 +5,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct QueueCheckTests {
-  /// In RabbitMQ 4.3, the queues of a killed node do not answer for more than a minute.
+  /// In RabbitMQ 4.3, the queues of a killed node do not respond to a passive declare for more than a minute.
   @Test func `a queue that does not answer is unavailable when the broker does`() throws {
     let broker = try FakeBroker { client in
       while let frame = client.read() {
@@ -21,13 +21,14 @@ import Testing
     }
     defer { broker.stop() }
     var options = Connection.Options()
-    options.rpcTimeout = .seconds(2)  // another thread must answer within half of it
+    // The fake broker's thread must respond within half of this timeout.
+    options.rpcTimeout = .seconds(2)
     let connection = try Connection.open(to: broker.address, options: options)
     let error = #expect(throws: AMQPError.self) { try connection.status(ofQueue: "q") }
     #expect(error?.kind == .unavailable)
   }
 
-  @Test func `a look at several queues has the answers of those that give one`() throws {
+  @Test func `a passive declare of several queues returns the status of each queue that responds`() throws {
     let broker = try FakeBroker { client in
       while let frame = client.read() {
         switch frame.method {
@@ -41,12 +42,13 @@ import Testing
     }
     defer { broker.stop() }
     var options = Connection.Options()
-    options.rpcTimeout = .seconds(2)  // another thread must answer within half of it
+    // The fake broker's thread must respond within half of this timeout.
+    options.rpcTimeout = .seconds(2)
     let connection = try Connection.open(to: broker.address, options: options)
-    let answers = try connection.declarePassive(queues: ["dead", "alive"])
-    let alive = try answers["alive"]?.get()
+    let responses = try connection.declarePassive(queues: ["dead", "alive"])
+    let alive = try responses["alive"]?.get()
     #expect(alive?.readyCount == 7)
-    let error = #expect(throws: AMQPError.self) { try answers["dead"]?.get() }
+    let error = #expect(throws: AMQPError.self) { try responses["dead"]?.get() }
     #expect(error?.kind == .unavailable)
   }
 }

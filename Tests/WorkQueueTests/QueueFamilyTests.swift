@@ -5,7 +5,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct QueueFamilyTests {
-  /// Friday, 2026-11-27.
+  /// The current time is Friday, 2026-11-27, in seconds since 1970.
   private let now = 1_795_737_600
 
   @Test func `a queue family contains the queues of workers, publishers and version 1`() {
@@ -17,12 +17,12 @@ import Testing
         "q", "q.retry.10000ms", "q.retry.20000ms", "q.retry.10000", "q.retry.20000",
         "q.delay.1500ms.2026w48", "q.delay.1500", "q.failed",
       ])
-    #expect(
-      members.map(\.role) == [.work, .retry, .retry, .retry, .retry, .delay, .delay, .failed])
-    let (short, long, delay) = (Duration.seconds(10), Duration.seconds(20), Duration.milliseconds(1500))
+    #expect(members.map(\.role) == [.work, .retry, .retry, .retry, .retry, .delay, .delay, .failed])
+    let short = Duration.seconds(10)
+    let long = Duration.seconds(20)
+    let delay = Duration.milliseconds(1500)
     #expect(members.map(\.delay) == [nil, short, long, short, long, delay, delay, nil])
-    #expect(
-      members.map(\.variant) == [nil, nil, nil, "1.0", "1.0", "2026w48", "1.0", nil])
+    #expect(members.map(\.variant) == [nil, nil, nil, "1.0", "1.0", "2026w48", "1.0", nil])
     #expect(
       QueueFamily(workQueue: "q", now: now).filtered(byRoles: .work, .delay).members.map(\.name) == ["q"])
     let other = QueueFamily(workQueue: "q", retryDelays: [short], failedQueue: "f", now: now)
@@ -43,19 +43,18 @@ import Testing
     let weeks = ["2026w48", "2026w47", "2026w46"]
     #expect(names(.seconds(4 * 86_400)).first == "q.delay.345600000ms.2026w48")
     #expect(names(.seconds(4 * 86_400)).count == 2)
-    #expect(
-      names(.seconds(5 * 86_400)) == weeks.prefix(2).map { "q.delay.432000000ms.\($0)" } + [
-        "q.delay.432000000"
-      ])
+    let weeklyNames = weeks.prefix(2).map { "q.delay.432000000ms.\($0)" }
+    #expect(names(.seconds(5 * 86_400)) == weeklyNames + ["q.delay.432000000"])
     #expect(
       names(.seconds(14 * 86_400)) == weeks.map { "q.delay.1209600000ms.\($0)" } + ["q.delay.1209600000"])
     #expect(names(.seconds(40 * 86_400)) == ["q.delay.3456000000ms", "q.delay.3456000000"])
   }
 
   @Test func `lists every delay of a retry, including those that only commands request`() {
-    func delays(_ first: Int, _ longest: Int) -> [Int64] {
+    func delays(initial: Int, max: Int) -> [Int64] {
       var policy = RetryPolicy()
-      (policy.initialDelay, policy.maxDelay) = (.seconds(first), .seconds(longest))
+      policy.initialDelay = .seconds(initial)
+      policy.maxDelay = .seconds(max)
       return policy.possibleDelays.map(\.components.seconds)
     }
     let usual = [10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600]
@@ -63,8 +62,8 @@ import Testing
       5000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000,
       20_000_000, 50_000_000, 100_000_000, 200_000_000, 315_360_000,
     ]
-    #expect(delays(10, 3600) == (usual + beyond).map(Int64.init))
-    #expect(delays(7200, 7200).prefix(3) == [7200, 10_000, 20_000])
-    #expect(delays(0, 5).prefix(4) == [0, 1, 2, 5])
+    #expect(delays(initial: 10, max: 3600) == (usual + beyond).map(Int64.init))
+    #expect(delays(initial: 7200, max: 7200).prefix(3) == [7200, 10_000, 20_000])
+    #expect(delays(initial: 0, max: 5).prefix(4) == [0, 1, 2, 5])
   }
 }

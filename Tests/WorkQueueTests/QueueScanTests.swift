@@ -8,16 +8,17 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct QueueScanTests {
-  /// A queue without a leader is reported to be empty after 250 ms.
-  @Test func `a distant broker is asked only once about an empty queue`() throws {
-    final class Looks: Sendable { let count = Atomic(0) }
-    let looks = Looks()
+  /// RabbitMQ reports a quorum queue without a leader as empty after 250 ms, so a slow response with no tasks is
+  /// normally checked again.
+  @Test func `an empty queue on a distant broker is declared passively only once`() throws {
+    final class Counter: Sendable { let count = Atomic(0) }
+    let declares = Counter()
     let broker = try FakeBroker { client in
       while let frame = client.read() {
         if frame.method == [20, 10] { client.send(frame.channel, [20, 11], long("")) }
         guard frame.method == [50, 10] else { continue }
         usleep(300_000)
-        looks.count.add(1, ordering: .sequentiallyConsistent)
+        declares.count.add(1, ordering: .sequentiallyConsistent)
         client.send(frame.channel, [50, 11], text("q") + number(UInt64(0)))
       }
     }
@@ -25,27 +26,29 @@ import Testing
     let connection = try Connection.open(to: broker.address, options: Connection.Options())
     for roundTrip in [Duration.seconds(60), .zero] {
       connection.roundTripTime = roundTrip
-      let before = looks.count.load(ordering: .sequentiallyConsistent)
+      let before = declares.count.load(ordering: .sequentiallyConsistent)
       _ = try connection.status(ofQueue: "q", retryTimeout: .seconds(2))
-      let count = looks.count.load(ordering: .sequentiallyConsistent) - before
+      let count = declares.count.load(ordering: .sequentiallyConsistent) - before
       #expect((count == 1) == (roundTrip > .zero))
     }
   }
 
-  /// It takes back the tasks of a look.
+  /// A classic queue responds to nothing while it requeues the tasks of a large scan.
   @Test func `a scan waits for a queue that is busy for long`() throws {
     let broker = try FakeBroker { client in
-      var looks: [UInt16] = []
+      var declareChannels: [UInt16] = []
       while let frame = client.read() {
         switch frame.method {
         case [20, 10]: client.send(frame.channel, [20, 11], long(""))
         case [60, 10]: client.send(frame.channel, [60, 11])
-        case [50, 10]: looks.append(frame.channel)
+        case [50, 10]: declareChannels.append(frame.channel)
         default: break
         }
-        guard looks.count == 2 else { continue }
-        for channel in looks { client.send(channel, [50, 11], text("q") + number(UInt64(7) << 32)) }
-        looks = []
+        guard declareChannels.count == 2 else { continue }
+        for channel in declareChannels {
+          client.send(channel, [50, 11], text("q") + number(UInt64(7) << 32))
+        }
+        declareChannels = []
       }
     }
     defer { broker.stop() }
@@ -57,57 +60,59 @@ import Testing
     #expect(count == 7)
   }
 
-  /// Otherwise a status of a distant broker takes ten seconds.
-  @Test func `many queues are looked at side by side, and a change waits for them`() throws {
+  /// With one passive declare at a time, `workq status` would take ten seconds on a distant broker.
+  @Test func `many passive declares run in parallel, and another request waits for them`() throws {
     let queues = (1...20).map { "q\($0)" }
-    let sizes = Mutex<[Int]>([])
+    let batchSizes = Mutex<[Int]>([])
     let broker = try FakeBroker { client in
-      var (waiting, opened) = ([FakeBroker.Frame](), Set<UInt16>())
+      var pendingDeclares: [FakeBroker.Frame] = []
+      var openChannels: Set<UInt16> = []
       while let frame = client.read() {
         if frame.method == [20, 10] {
-          #expect(opened.insert(frame.channel).inserted)
+          let wasClosed = openChannels.insert(frame.channel).inserted
+          #expect(wasClosed)
           client.send(frame.channel, [20, 11], long(""))
         }
-        if frame.method == [20, 41] { opened.remove(frame.channel) }
-        if frame.method == [50, 10] { waiting.append(frame) }
-        guard !waiting.isEmpty, !client.hasInput else { continue }
+        if frame.method == [20, 41] { openChannels.remove(frame.channel) }
+        if frame.method == [50, 10] { pendingDeclares.append(frame) }
+        guard !pendingDeclares.isEmpty, !client.hasInput else { continue }
         usleep(20_000)
         if client.hasInput { continue }
-        sizes.withLock { $0.append(waiting.count) }
-        for (index, frame) in waiting.enumerated().reversed() {
+        batchSizes.withLock { $0.append(pendingDeclares.count) }
+        for (index, frame) in pendingDeclares.enumerated().reversed() {
           // Every third queue is missing.
           if index % 3 == 2 {
-            opened.remove(frame.channel)
+            openChannels.remove(frame.channel)
             client.send(frame.channel, [20, 40], number(UInt16(404)) + text("no") + number(UInt32(0)))
           } else {
             let name = Array(frame.payload[6...].prefix(Int(frame.payload[6]) + 1))
             client.send(frame.channel, [50, 11], name + number(UInt64(0)))
           }
         }
-        waiting = []
+        pendingDeclares = []
       }
     }
     defer { broker.stop() }
     let connection = try Connection.open(to: broker.address, options: Connection.Options())
-    let answers = try connection.declarePassive(queues: queues)
-    #expect(Set(answers.keys) == Set(queues))
-    for (queue, answer) in answers {
-      guard case .success(let status) = answer else { continue }
+    let responses = try connection.declarePassive(queues: queues)
+    #expect(Set(responses.keys) == Set(queues))
+    for (queue, response) in responses {
+      guard case .success(let status) = response else { continue }
       #expect(status.name == queue)
     }
-    let looks = sizes.withLock { $0 }
-    #expect(looks.reduce(0, +) == 20)
-    #expect(looks.count < 8)
-    for question in [QueueRequest.declarePassive("a"), .declare(Queue(name: "b")), .declarePassive("c")] {
-      try connection.send(question)
+    let firstBatchSizes = batchSizes.withLock { $0 }
+    #expect(firstBatchSizes.reduce(0, +) == 20)
+    #expect(firstBatchSizes.count < 8)
+    for request in [QueueRequest.declarePassive("a"), .declare(Queue(name: "b")), .declarePassive("c")] {
+      try connection.send(request)
     }
     for _ in 1...3 { while try connection.nextEvent(within: .seconds(10)) == nil {} }
-    #expect(sizes.withLock { $0.dropFirst(looks.count) } == [1, 1, 1])
+    #expect(batchSizes.withLock { $0.dropFirst(firstBatchSizes.count) } == [1, 1, 1])
   }
 
-  /// RabbitMQ would close the connection when the channel's number is used again.
-  @Test func `a question that is refused after its time is over has its channel closed in order`() throws {
-    let replies = Mutex(0)
+  /// Without `channel.close-ok`, RabbitMQ would close the connection when the channel's number is used again.
+  @Test func `a request that is refused after its timeout has its channel closed in order`() throws {
+    let closeOkCount = Mutex(0)
     let broker = try FakeBroker { client in
       while let frame = client.read() {
         switch frame.method {
@@ -115,7 +120,7 @@ import Testing
         case [20, 40]:
           client.send(frame.channel, [20, 40], number(UInt16(404)) + text("late") + number(UInt32(0)))
           client.send(frame.channel, [20, 41])
-        case [20, 41]: replies.withLock { $0 += 1 }
+        case [20, 41]: closeOkCount.withLock { $0 += 1 }
         default: break
         }
       }
@@ -128,11 +133,12 @@ import Testing
     #expect(error?.kind == .timedOut)
     try waitUntil("the refusal has its reply") {
       while try connection.nextEvent(within: .milliseconds(10)) != nil {}
-      return replies.withLock { $0 } == 1
+      return closeOkCount.withLock { $0 } == 1
     }
   }
 
-  /// Up to RabbitMQ 4.2, the channel crashes otherwise, and tasks that were moved are in both queues.
+  /// Up to RabbitMQ 4.2, a `basic.cancel` before `basic.consume-ok` crashes the channel, which leaves the moved tasks
+  /// in both queues.
   @Test func `a scan ends its consumer only after the broker has begun it`() throws {
     final class Script: Sendable {
       let isStopped = DispatchSemaphore(value: 0)

@@ -1,72 +1,93 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Runs a command for one parked task after the other, which corrects the body: that is its stdin, and the new one its stdout.
+/// Runs the command of `retry --through` for one task at a time, with the old body as stdin and the new body as stdout.
 ///
-/// The command may take long, so that each task is taken when it is its turn, and none is held meanwhile but those that are not
-/// selected. If the command fails or prints nothing, a copy at the queue's end replaces the task.
+/// The command may take long, so each task is received only when it is its turn. Meanwhile the browser holds only the
+/// tasks that its filter has not selected. If the command fails or prints nothing, the browser replaces the task by a
+/// copy at the tail of the queue.
 final class BodyTransformer {
   private let command: Command
   private let workQueue: String
   private let report: (QueueBrowser.Event) -> Void
-  private let runs: CommandSupervisor<CommandRun>
-  private var task: Delivery?
-  /// Why the command could not be started.
+  private let supervisor: CommandSupervisor<CommandRun>
+  /// The task for which the command is running.
+  private var currentTask: Delivery?
+  /// Why the command could not be started for `currentTask`.
   private var startFailure: RunResult?
-  /// How many tasks may be received at once: more only after as many that are not selected.
-  private(set) var maxPrefetch = 1
+  /// How many tasks may be received at once, which is 1 plus the number of tasks skipped since the last command.
+  private(set) var maxPrefetch: Int = 1
 
-  init(_ command: Command.Options, workQueue: String, report: @escaping (QueueBrowser.Event) -> Void) {
-    (self.command, self.workQueue, self.report) = (Command(command), workQueue, report)
-    runs = CommandSupervisor(
-      command, concurrency: 1, outputSink: { report(.output($0, $1)) },
+  init(_ options: Command.Options, workQueue: String, report: @escaping (QueueBrowser.Event) -> Void) {
+    self.command = Command(options)
+    self.workQueue = workQueue
+    self.report = report
+    supervisor = CommandSupervisor(
+      options, concurrency: 1, outputSink: { report(.output($0, $1)) },
       reportUnstoppable: { report(.unstoppable(pid: $0)) })
   }
 
-  /// Whether the command runs: no other task is received meanwhile.
-  var isBusy: Bool { task != nil }
-  var nextDeadline: Instant { startFailure == nil ? runs.nextDeadline : .past }
+  /// Whether a task awaits the result of its command, in which case no other task may be received.
+  var isBusy: Bool { currentTask != nil }
+  /// When to call `pollResult(readyDescriptors:)` if no descriptor becomes ready before.
+  var nextDeadline: Instant { startFailure == nil ? supervisor.nextDeadline : .past }
 
+  /// Starts the command for a task; `pollResult(readyDescriptors:)` also reports a failure to start it.
   func start(_ task: Delivery) {
-    (self.task, maxPrefetch) = (task, 1)
+    assert(!isBusy, "the command runs for one task at a time")
+    currentTask = task
+    maxPrefetch = 1
     do throws(RunResult) {
-      runs.add(
-        CommandRun(try command.start(ParkedTask(delivery: task, queueName: workQueue), capturesStdout: true)))
-    } catch { startFailure = error }
+      let child = try command.start(ParkedTask(delivery: task, queueName: workQueue), capturesStdout: true)
+      supervisor.add(CommandRun(child))
+    } catch {
+      startFailure = error
+    }
   }
 
+  /// Records that the browser's filter has not selected a task.
   func recordSkippedTask() { maxPrefetch += 1 }
 
-  func watch(on loop: inout EventLoop) { runs.watch(on: &loop) }
+  func watch(on loop: inout EventLoop) { supervisor.watch(on: &loop) }
 
-  /// Asks the command to end: its task stays.
-  func interrupt() { runs.interruptAll() }
+  /// Asks the running command to exit, so that its task stays in the queue.
+  func interrupt() { supervisor.interruptAll() }
 
-  /// The task whose command has ended, and its new body, or why there is none; nil while it runs.
-  func pollResult(ready: DescriptorSet) -> (task: Delivery, result: Result<[UInt8], RunResult>)? {
-    guard let task else { return nil }
-    runs.readOutput(ready)
+  /// Reads the command's output, and returns the task with its new body or its failure once the command has exited.
+  func pollResult(readyDescriptors: DescriptorSet) -> (task: Delivery, result: Result<[UInt8], RunResult>)? {
+    guard let task = currentTask else { return nil }
+    supervisor.readOutput(readyDescriptors)
+    reapChildren()
+    _ = supervisor.processDeadlines(at: .now)
+    let finishedRun = supervisor.drainAndTakeFinished().first
+    let failureToStart = startFailure.take()
+    guard let runResult = failureToStart ?? finishedRun?.result else { return nil }
+    currentTask = nil
+    guard runResult == .exited(0), let finishedRun else { return (task, .failure(runResult)) }
+
+    let oldBody = task.message.body
+    var newBody = finishedRun.child.output.capturedStdout(upTo: .max)
+    // Most commands end their output with a newline, which is kept only if the old body had a final newline, too.
+    let newline = UInt8(ascii: "\n")
+    if newBody.last == newline, oldBody.last != newline { newBody.removeLast() }
+    if newBody.isEmpty && !oldBody.isEmpty { return (task, .failure(.noResult("it printed nothing"))) }
+    return (task, .success(newBody))
+  }
+
+  /// Reaps the child processes that have exited, and reports the child processes that a signal has suspended.
+  private func reapChildren() {
     while let change = ChildProcess.pollStateChange() {
       switch change {
-      case .exited(let pid): if runs.reap(pid: pid) == nil { ChildProcess.reap(pid) }
+      case .exited(let pid):
+        let run = supervisor.reap(pid: pid)
+        if run == nil { ChildProcess.reap(pid) }
       case .stopped(_, let signal): report(.commandStopped(signal: signal))
       }
     }
-    _ = runs.processDeadlines(at: .now)
-    let run = runs.drainAndTakeFinished().first
-    guard let outcome = startFailure.take() ?? run?.result else { return nil }
-    self.task = nil
-    guard outcome == .exited(0), let run else { return (task, .failure(outcome)) }
-    var body = run.child.output.capturedStdout(upTo: .max)
-    let (newline, old) = (UInt8(ascii: "\n"), task.message.body)
-    // Most commands end their output by a newline.
-    if body.last == newline, old.last != newline { body.removeLast() }
-    guard !body.isEmpty || old.isEmpty else { return (task, .failure(.noResult("it printed nothing"))) }
-    return (task, .success(body))
   }
 }
 
-/// A parked task, as the command learns of it.
+/// A parked task, as its transform command sees it in the environment.
 private struct ParkedTask: CommandTask {
   let delivery: Delivery
   let queueName: String

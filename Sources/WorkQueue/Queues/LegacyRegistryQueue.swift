@@ -1,101 +1,57 @@
 internal import AMQP
 internal import SystemSupport
 
-/// An empty queue with which a worker has reported a work queue before there was the list: see `QueueRegistry`.
+/// An empty queue by which workers of earlier versions have recorded a work queue, in place of the `QueueRegistry`.
 ///
-/// Its name has the work queue, the retry delays and the failed queue. A message to `amq.direct` with `key` expires in each
-/// mark at once, and the broker dead-letters it to who asks. Further keys are bound for the queues that were used.
+/// The queue's name is the name of the work queue, `.worker.0`, and then in hexadecimal the first retry delay, the
+/// longest retry delay, and the name of the failed queue unless that is the default name.
+///
+/// Every such queue is bound to `amq.direct` with `discoveryRoutingKey`. A message expires in the queue at once, and
+/// the broker dead-letters it with `replyRoutingKey`, so that its `x-death` header shows the queue's name. The queue
+/// also has a binding for each retry queue or failed queue that a worker has used.
 struct LegacyRegistryQueue {
-  static let exchange = "amq.direct"
-  static let discoveryRoutingKey = "workq/marks"
-  static let replyRoutingKey = "workq/marks/answers"
-  /// The hexadecimal digits of a delay in milliseconds.
-  private static let delayDigitCount = 10
+  static let exchange: String = "amq.direct"
+  static let discoveryRoutingKey: String = "workq/marks"
+  static let replyRoutingKey: String = "workq/marks/answers"
+  /// The number of hexadecimal digits of a delay, which is in milliseconds.
+  private static let digitsPerDelay: Int = 10
+  private static let digitsPerByte: Int = 2
 
   let workQueue: String
   private let policy: RetryPolicy
   private let failedQueue: String
 
-  /// nil for the name of another queue.
+  /// Parses a queue's name, or returns nil if that is not the name of a legacy registry queue.
   init?(name: String) {
-    guard let start = name.ranges(of: ".worker.0").last else { return nil }
-    var rest = name[start.upperBound...]
-    func next(_ count: Int) -> Int64? {
-      defer { rest = rest.dropFirst(count) }
-      return rest.utf8.count < count ? nil : Int64(rest.prefix(count), radix: 16)
+    guard let separator = name.ranges(of: ".worker.0").last else { return nil }
+    var remainder = name[separator.upperBound...]
+    func takeHexNumber(digitCount: Int) -> Int64? {
+      defer { remainder = remainder.dropFirst(digitCount) }
+      return remainder.utf8.count < digitCount ? nil : Int64(remainder.prefix(digitCount), radix: 16)
     }
-    guard let first = next(Self.delayDigitCount), let last = next(Self.delayDigitCount),
-      (0...last).contains(first)
-    else {
-      return nil
-    }
+    guard let initialDelay = takeHexNumber(digitCount: Self.digitsPerDelay) else { return nil }
+    guard let maxDelay = takeHexNumber(digitCount: Self.digitsPerDelay) else { return nil }
+    guard (0...maxDelay).contains(initialDelay) else { return nil }
     var policy = RetryPolicy()
-    (policy.initialDelay, policy.maxDelay) = (.milliseconds(first), .milliseconds(last))
-    var bytes: [UInt8] = []
-    while let byte = next(2) { bytes.append(UInt8(truncatingIfNeeded: byte)) }
-    workQueue = String(name[..<start.lowerBound])
+    policy.initialDelay = .milliseconds(initialDelay)
+    policy.maxDelay = .milliseconds(maxDelay)
+    var failedQueueBytes: [UInt8] = []
+    while let byte = takeHexNumber(digitCount: Self.digitsPerByte) {
+      failedQueueBytes.append(UInt8(truncatingIfNeeded: byte))
+    }
+    workQueue = String(name[..<separator.lowerBound])
     self.policy = policy
-    failedQueue = bytes.isEmpty ? "\(workQueue).failed" : String(decoding: bytes, as: UTF8.self)
+    failedQueue =
+      failedQueueBytes.isEmpty ? "\(workQueue).failed" : String(decoding: failedQueueBytes, as: UTF8.self)
   }
 
-  /// Which queue each of its further keys stands for.
+  /// The retry queues and the failed queue that workers may have used, by the routing key that is bound if they have.
   var queuesByRoutingKey: [String: String] {
-    var keys = ["\(Self.discoveryRoutingKey)/\(workQueue)/failed": failedQueue]
+    var queues = ["\(Self.discoveryRoutingKey)/\(workQueue)/failed": failedQueue]
     for delay in policy.possibleDelays {
-      keys["\(Self.discoveryRoutingKey)/\(workQueue)/\(delay.milliseconds)"] =
-        DelayQueue.retry(of: workQueue, after: delay).name
+      let routingKey = "\(Self.discoveryRoutingKey)/\(workQueue)/\(delay.milliseconds)"
+      queues[routingKey] = DelayQueue.retry(of: workQueue, after: delay).name
     }
-    return keys
-  }
-}
-
-/// Asks all marks of a virtual host which queues they report.
-final class LegacyRegistryReader {
-  /// For how long no answer must come.
-  private static let idleTimeout = Duration.milliseconds(300)
-
-  private let connection: Connection
-  private let replyQueue: String
-  private(set) var records: [QueueRegistry.Record] = []
-  /// When all answers have come.
-  private(set) var deadline = Instant.never
-
-  /// Begins to ask; the name of its own queue is one that workers of `workQueue` may use.
-  init(on connection: Connection, workQueue: String) throws(AMQPError) {
-    self.connection = connection
-    replyQueue = "\(workQueue).worker.\(String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16))"
-    var queue = Queue(name: replyQueue, arguments: ["x-queue-type": .text("classic")])
-    (queue.isDurable, queue.isExclusive) = (false, true)
-    try connection.send(.declare(queue))
-    try connection.send(
-      .bind(
-        replyQueue, exchange: LegacyRegistryQueue.exchange, routingKey: LegacyRegistryQueue.replyRoutingKey))
-  }
-
-  func handle(_ event: Event) throws(AMQPError) {
-    switch event {
-    case .queueResponse(.bind, .success):
-      try connection.consume(queue: replyQueue, consumerTag: "", prefetch: nil, manualAck: false)
-      try publishQueries(routingKeys: [LegacyRegistryQueue.discoveryRoutingKey])
-    case .queueResponse(_, .failure): deadline = .past  // without the permissions, there are no marks either
-    case .delivered(let answer):
-      guard let death = DeathRecord.all(in: answer.message.properties.headers).first,
-        let mark = LegacyRegistryQueue(name: death.queue)
-      else { return }
-      if let name = mark.queuesByRoutingKey[death.routingKey] {
-        records.append(QueueRegistry.Record(workQueue: mark.workQueue, relatedQueue: name))
-      } else {
-        try publishQueries(routingKeys: mark.queuesByRoutingKey.keys)
-      }
-    default: break
-    }
-  }
-
-  private func publishQueries(routingKeys keys: some Sequence<String>) throws(AMQPError) {
-    let message = Message(body: [], properties: Message.Properties(deliveryMode: .transient))
-    for key in keys {
-      _ = try connection.publish(message, exchange: LegacyRegistryQueue.exchange, routingKey: key)
-    }
-    deadline = .after(Self.idleTimeout)
+    return queues
   }
 }

@@ -2,28 +2,34 @@ package import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// Looks at something periodically, until a signal stops it.
+/// Takes a reading from the broker at a fixed interval until a signal stops it, as `status --watch` does.
 ///
-/// It reconnects with back-off, so that it also shows incidents that break connections.
+/// The monitor reconnects with back-off, so that it keeps running through incidents that break connections.
 package struct PeriodicMonitor<Reading>: ~Copyable {
+  /// The longest delay before a reconnect, which is short because a user is waiting at the terminal.
   private static var maxReconnectDelay: Duration { .seconds(5) }
 
-  /// From one look to the next.
+  /// The time from one reading to the next.
   private let interval: Duration
   private let read: (inout Connection) throws(AMQPError) -> Reading
   private let report: (MonitorEvent<Reading>) -> Void
   private var connector: ReconnectingConnection
-  private var hasReadings = false
-  private let startTime = Instant.now
-  private var nextReadingTime = Instant.now
+  private var hasReadings: Bool = false
+  private let startTime: Instant = .now
+  /// When to take the next reading or, without a connection, when to connect.
+  private var nextReadingTime: Instant = .now
 
-  /// `report` is called for each event, when it happens.
+  /// Creates a monitor that calls `read` for each reading, and `report` for each event.
+  ///
+  /// `read` may replace the connection with a new connection.
   package init(
     every interval: Duration, on brokers: BrokerList, options: Connection.Options,
     read: @escaping (inout Connection) throws(AMQPError) -> Reading,
     report: @escaping (MonitorEvent<Reading>) -> Void
   ) {
-    (self.interval, self.read, self.report) = (interval, read, report)
+    self.interval = interval
+    self.read = read
+    self.report = report
     connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: nil)
   }
 
@@ -40,9 +46,9 @@ package struct PeriodicMonitor<Reading>: ~Copyable {
       stopSignals: [SIGINT, SIGTERM, SIGHUP], otherSignals: [SIGTSTP, SIGWINCH], interruptRequestsAfter: 1)
   }
 
-  /// Watches until a signal asks it to stop.
+  /// Takes readings until a stop signal arrives.
   ///
-  /// - Throws: why the first look failed.
+  /// - Throws: The error of the first reading, unless that error is transient.
   package mutating func run(signals: borrowing Signals) throws(AMQPError) {
     report(.started)
     while true {
@@ -69,12 +75,13 @@ package struct PeriodicMonitor<Reading>: ~Copyable {
       while try connector.nextEvent() != nil {}
       if nextReadingTime.hasPassed, connector.isOpen { try readAndReport() }
     } catch  where error.kind == .interrupted {
-      return  // by the signal that is handled next
+      // `run(signals:)` handles the signal that has caused the interruption.
+      return
     } catch {
-      // Later, a missing permission is an incident like others.
+      // After the first reading, every error is reported and retried, even a missing permission.
       guard error.isTransient || hasReadings else { throw error }
-      // A user waits at the terminal.
-      let delay = min(connector.handleDisconnect(error) ?? .zero, Self.maxReconnectDelay)
+      let backoffDelay = connector.handleDisconnect(error) ?? .zero
+      let delay = min(backoffDelay, Self.maxReconnectDelay)
       nextReadingTime = .after(delay)
       report(.connectionLost(error, retryDelay: delay))
     }
@@ -82,28 +89,28 @@ package struct PeriodicMonitor<Reading>: ~Copyable {
 
   private mutating func readAndReport() throws(AMQPError) {
     guard var connection = connector.connection else { return }
-    let address = connection.address
+    let brokerAddress = connection.address
     let reading = try read(&connection)
     connector.connection = connection
     hasReadings = true
     connector.recordSuccess()
     nextReadingTime = nextReadingTime + interval
-    // After a stall, rates need the whole interval again.
+    // After a stall the monitor does not catch up, because rates are computed from readings a whole interval apart.
     if nextReadingTime.hasPassed { nextReadingTime = .after(interval) }
-    report(.reading(reading, time: Instant.now - startTime, address))
+    report(.reading(reading, time: Instant.now - startTime, brokerAddress))
   }
 }
 
-/// Events of a watch.
+/// What a `PeriodicMonitor` reports.
 package enum MonitorEvent<Reading> {
-  /// The watch starts, or continues after it was suspended.
+  /// The monitor has started, or continues after the process was suspended.
   case started
-  /// What was seen, and the time since the start.
+  /// A reading, with the time since the monitor was created and the address of the broker.
   case reading(Reading, time: Duration, Address)
-  /// The connection is lost, or reconnecting failed; the next attempt is in `retry`.
+  /// The connection was lost or a reconnect has failed, and the next attempt follows after `retryDelay`.
   case connectionLost(AMQPError, retryDelay: Duration)
   /// The terminal was resized.
   case resized
-  /// The process is about to be suspended by the terminal.
+  /// The process is about to suspend itself because of SIGTSTP.
   case suspended
 }

@@ -2,161 +2,149 @@ package import AMQP
 internal import SystemSupport
 
 extension QueueBrowser {
-  /// The queue, and which of its tasks to move where.
+  /// The queue to browse, and which of its tasks to move where.
   package struct Options {
+    /// How many tasks are visited beyond twice the initial ready count, if `maxVisitCount` allows that.
+    private static let maxExtraVisitCount: Int = 1000
+    private static let contentionPollInterval: Duration = .milliseconds(20)
+
     package var source: String
     /// Whether the source is a failed queue, whatever its name is.
     package var isFailedQueue: Bool
-    /// Maximum number of tasks to visit; nil means those that wait at the start.
+    /// The highest number of tasks to visit; without it, the browser visits the tasks that are ready at the start.
     package var maxVisitCount: Int?
-    /// Where to move the tasks; nil means that all stay.
+    /// The queue to which the selected tasks are moved; without it, all tasks stay in the source.
     package var target: String?
-    package var filter = Filter()
-    /// The command that corrects the body of each task that is moved; nil when they are moved as they are.
+    package var filter: Filter = Filter()
+    /// The command that transforms the body of each moved task; without it, bodies are moved unchanged.
     package var transformCommand: Command.Options?
 
     package init(from source: String, maxVisitCount: Int? = nil, isFailedQueue: Bool = false) {
-      (self.source, self.maxVisitCount, self.isFailedQueue) = (source, maxVisitCount, isFailedQueue)
+      self.source = source
+      self.maxVisitCount = maxVisitCount
+      self.isFailedQueue = isFailedQueue
     }
 
-    /// How many tasks to visit, of which this number waited at the start.
+    /// Returns how many tasks to visit in a queue that had `readyCount` ready tasks at the start.
+    func visitCount(forReadyCount readyCount: Int) -> Int {
+      // With a limit, the browser also visits tasks that arrive later, but not for ever while the queue is being
+      // filled.
+      if let maxVisitCount { return min(maxVisitCount, 2 * readyCount + Self.maxExtraVisitCount) }
+      let count = filter.includesAll ? min(filter.maxCount ?? readyCount, readyCount) : readyCount
+      // The broker may report a ready count of 0 although the queue has tasks.
+      return max(1, count)
+    }
+
+    /// How long to wait for another browser that holds the source's tasks.
     ///
-    /// A look also goes on when more are there, but not for ever if the queue is being filled.
-    func visitCount(forReadyCount waiting: Int) -> Int {
-      if let limit = maxVisitCount { return min(limit, 2 * waiting + 1000) }
-      // The broker may report none although some wait.
-      return max(1, filter.includesAll ? min(filter.maxCount ?? waiting, waiting) : waiting)
-    }
-
-    /// How long to wait for others who look at the tasks; other queues than failed ones have workers.
+    /// The timeout is short unless the source is a failed queue, because the consumers of other queues are workers.
     var contentionTimeout: Duration { isFailedQueue ? .seconds(5) : .milliseconds(300) }
 
-    /// The state of the source, if possible while nobody else looks at it.
+    /// Returns the status of the source, after waiting up to `contentionTimeout` for other browsers to finish.
     ///
-    /// - Throws: `notFound` when there is no such queue.
-    package func waitForSourceStatus(on source: Connection) throws(AMQPError) -> Queue.Status {
-      let end = Instant.after(contentionTimeout)
-      while let status = try source.status(ofQueue: self.source, retryTimeout: source.options.rpcTimeout) {
-        let isFree = status.consumerCount == 0 || status.readyCount > 0 && !isFailedQueue
-        if isFree || end.hasPassed { return status }
-        _ = try source.nextEvent(within: .milliseconds(20))
+    /// - Throws: `notFound` if the queue does not exist.
+    package func waitForSourceStatus(on connection: Connection) throws(AMQPError) -> Queue.Status {
+      let deadline = Instant.after(contentionTimeout)
+      while let status = try connection.status(ofQueue: source, retryTimeout: connection.options.rpcTimeout) {
+        let isUncontended = status.consumerCount == 0 || (status.readyCount > 0 && !isFailedQueue)
+        if isUncontended || deadline.hasPassed { return status }
+        _ = try connection.nextEvent(within: Self.contentionPollInterval)
       }
       let operation = target == nil ? "get tasks of" : "move from"
       throw AMQPError(
-        .notFound, operation: "\(operation) queue '\(self.source)'", detail: "there is no such queue")
+        .notFound, operation: "\(operation) queue '\(source)'", detail: "there is no such queue")
     }
 
-    /// For errors.
+    /// The operation that an error names if a copy cannot be published.
     var operationDescription: String { "move to queue '\(target ?? source)'" }
   }
 
-  /// Which tasks are moved, and how.
+  /// Which tasks are moved, and whether they keep their attempts.
   package struct Filter: Equatable, Sendable {
-    /// Maximum number of tasks; nil means all that wait at the start.
+    /// The highest number of tasks to move; without it, all selected tasks that are ready at the start are moved.
     package var maxCount: Int?
-    /// Headers that a task must have, with their values.
+    /// The headers that a task must have, with their values.
     package var requiredHeaders: [FieldTable.Entry] = []
-    /// Message IDs; empty means any.
+    /// The message IDs of which a task must have one, unless the set is empty.
     package var messageIDs: Set<String> = []
-    /// The work queue that it was parked from; nil means any.
+    /// The work queue from which a task must have been parked, if that matters.
     package var workQueue: String?
-    /// Whether a task that does not say where it was parked from belongs to that, too.
-    package var includesUnknownOrigin = true
-    /// Whether a task keeps its count of attempts.
-    package var keepsAttempts = false
+    /// Whether a task whose headers name no work queue counts as parked from `workQueue`.
+    package var includesUnknownOrigin: Bool = true
+    /// Whether a moved task keeps its count of attempts and its other failure headers.
+    package var keepsAttempts: Bool = false
 
     package init() {}
 
-    /// Whether every task is.
+    /// Whether the filter selects every task, up to `maxCount`.
     var includesAll: Bool { requiredHeaders.isEmpty && messageIDs.isEmpty && workQueue == nil }
 
-    /// Whether a task is selected; a header with 5 matches "5".
+    /// Returns whether the filter selects a task.
+    ///
+    /// Scalar headers are also compared as text, so that a header with the number 5 matches "5".
     package func includes(_ message: Message) -> Bool {
-      if let workQueue, message.workQueue != workQueue, message.workQueue != nil || !includesUnknownOrigin {
-        return false
+      if let workQueue {
+        let isFromWorkQueue = message.workQueue.map { $0 == workQueue } ?? includesUnknownOrigin
+        guard isFromWorkQueue else { return false }
       }
       guard messageIDs.isEmpty || message.properties.messageID.map(messageIDs.contains) == true else {
         return false
       }
-      return requiredHeaders.allSatisfy { wanted in
-        guard let found = message.properties.headers?[wanted.name] else { return false }
-        return found == wanted.value || found.scalarText != nil && found.scalarText == wanted.value.scalarText
+      return requiredHeaders.allSatisfy { required in
+        guard let value = message.properties.headers?[required.name] else { return false }
+        if value == required.value { return true }
+        return value.scalarText != nil && value.scalarText == required.value.scalarText
       }
     }
   }
 
-  /// Why a walk ended.
+  /// Why a browser has stopped.
   package enum ExitReason: Equatable, Sendable {
     case complete
-    /// The target did not accept a task.
+    /// The target did not accept the copy of a task.
     case publishFailed(AMQPError)
-    /// Stopped by a signal, with everything settled or requeued.
+    /// A signal has stopped the browser, after it had acked or requeued every task.
     case stopped(signal: Int32)
-    /// Stopped by a second signal, with copies unconfirmed.
+    /// A second signal has stopped the browser, while copies may have been unconfirmed.
     case killed(signal: Int32)
   }
 
   /// What became of the tasks.
   package struct Summary: Equatable, Sendable {
-    /// Number of tasks that waited at the start.
+    /// The number of ready tasks in the source at the start.
     package internal(set) var initialReadyCount: Int
-    package internal(set) var visitedCount = 0
-    /// Tasks that are in the target only.
-    package internal(set) var movedCount = 0
-    /// Tasks whose copies are unconfirmed: if the walk ended now, they might be in both queues.
-    package internal(set) var unconfirmedCount = 0
-    /// Tasks that stay because the command that corrects them has failed.
-    package internal(set) var transformFailureCount = 0
-    /// Visited tasks that stay in the source.
-    package var keptCount: Int { visitedCount - movedCount - unconfirmedCount }
-    /// Tasks that stay, and were replaced by copies at the queue's end.
-    package internal(set) var replacedCount = 0
-    /// Whether the tasks behind them were replaced, too.
-    package internal(set) var keepsOrder = true
-    /// Why others of them were not replaced; nil when there are none.
+    package internal(set) var visitedCount: Int = 0
+    /// The number of tasks whose copies the target has confirmed.
+    package internal(set) var movedCount: Int = 0
+    /// The number of tasks whose copies are unconfirmed, and which could be in both queues if the process ended now.
+    package internal(set) var unconfirmedCount: Int = 0
+    /// The number of tasks that stay in the source because the transform command has failed.
+    package internal(set) var transformFailureCount: Int = 0
+    /// The number of tasks that `ReplacementPolicy` has had replaced by copies at the tail of the source.
+    package internal(set) var replacedCount: Int = 0
+    /// Whether the source has kept its order, because all tasks behind a replaced task were replaced, too.
+    package internal(set) var keepsOrder: Bool = true
+    /// Why tasks that should have been replaced were requeued instead, if that has happened.
     package internal(set) var replacementFailureReason: String?
+
+    /// The number of visited tasks that stay in the source.
+    package var keptCount: Int { visitedCount - movedCount - unconfirmedCount }
   }
 
   package enum Event: Equatable, Sendable {
+    /// The target has confirmed another task, so that this number of the expected total is moved.
     case moved(Int, of: Int)
-    /// The command has failed for the task with this body, which stays.
+    /// The transform command has failed for the task with this body, which stays in the source.
     case transformFailed([UInt8], reason: String)
-    /// What the command has written to stderr.
+    /// The transform command has written to stderr.
     case output(OutputStream, ArraySlice<UInt8>)
-    /// A signal has stopped the command: SIGTTIN or SIGTTOU when it wants the terminal.
+    /// A signal has suspended the transform command, such as SIGTTIN or SIGTTOU when the command uses the terminal.
     case commandStopped(signal: Int32)
-    /// The group of this command has a process of another user, which nobody here may stop.
+    /// The process group of the transform command contains a process of another user, which cannot be signalled.
     case unstoppable(pid: Int32)
-    /// An event of the connection to the target.
+    /// An event of the connection that publishes the copies.
     case outbox(OutboxEvent)
-    /// A signal arrived; this number of copies is unconfirmed.
+    /// A signal has arrived, and the browser waits for this number of unconfirmed copies.
     case stopping(unconfirmed: Int)
-  }
-}
-
-extension Message {
-  /// The message as it is published to another queue.
-  ///
-  /// Without `keepsAttempts`, it has no headers of earlier attempts. The user ID is removed, because the broker
-  /// accepts only the ID of the user who publishes.
-  package func copyForMove(keepingAttempts keepsAttempts: Bool) -> Message {
-    var copy = self
-    copy.properties.userID = nil
-    copy.properties.headers?.entries.removeAll { entry in
-      TaskHeaders.isBrokerHeader(entry.name) || TaskHeaders.isRoutingHeader(entry.name)
-        || entry.name == TaskHeaders.isParked
-        || !keepsAttempts && TaskHeaders.isFailureHeader(entry.name)
-    }
-    // Only the broker's headers say where a task was published first that another program has rejected.
-    var headers = copy.properties.headers ?? FieldTable()
-    if let first = DeathRecord.all(in: properties.headers).last, !DelayQueue.isDelayQueueName(first.queue),
-      (first.exchange, first.routingKey) != ("", first.queue), headers[TaskHeaders.exchange] == nil
-    {
-      headers[TaskHeaders.exchange] = .text(first.exchange)
-      headers[TaskHeaders.routingKey] = .text(first.routingKey)
-      copy.properties.headers = headers
-    }
-    if copy.properties.headers?.entries.isEmpty == true { copy.properties.headers = nil }
-    return copy
   }
 }

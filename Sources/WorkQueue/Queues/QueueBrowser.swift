@@ -2,90 +2,107 @@ package import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// Goes through the tasks that wait in a queue, however many: each is visited, and stays at its place or is moved.
+/// Visits the ready tasks of a queue, however many there are, and either leaves each task in its position or moves it.
 ///
-/// 1. A moved task is acknowledged after the broker has confirmed its copy in the target. Whatever ends the walk, no task
-///    is lost; at worst, a task whose copy was in flight is in both queues.
-/// 2. The others are returned at the end, in their order: see `QueueScan`. Their next consumer sees them as redelivered.
-/// 3. Copies at the queue's end replace tasks that a return may bring to a delivery limit: see `ReplacementPolicy`. They are
-///    published while the scan has no consumer, which would receive them.
-/// 4. Only who receives a task sees how often it was returned, and must return it once more. So where returns count, a message
-///    shows before whether copies can be published.
-/// 5. With a command that corrects tasks, each is taken when it is its turn: see `BodyTransformer`.
-/// 6. The first signal stops the walk when the broker has confirmed the copies in flight, the second immediately.
+/// 1. A moved task is acked only after the broker has confirmed its copy in the target. Whatever stops the browser, no
+///    task is lost. At worst, a task whose copy was in flight is in both queues.
+/// 2. `QueueScan` requeues all other tasks at the end, in their order. Their next consumer sees them as redelivered.
+/// 3. A task that a requeue could bring to a delivery limit is replaced by a copy at the tail of the queue, as
+///    `ReplacementPolicy` decides. Such copies are published while the scan has no consumer, which would receive them.
+/// 4. The delivery count of a task is only visible in a delivery, after which the task must be replaced or requeued
+///    once more. So if the broker counts every requeue, as RabbitMQ does up to 4.2, a test publish first shows whether
+///    copies can be published (`PeekTests`, "looks of a user who may only read lose no task").
+/// 5. With a transform command, each task is received only when it is its turn; see `BodyTransformer`.
+/// 6. The first signal stops the browser when the copies in flight are confirmed. The second signal stops it at once.
 package final class QueueBrowser {
-  /// Maximum number of unconfirmed copies of tasks that stay: if the process is killed, these are in the queue twice.
-  private static let maxUnconfirmedReplacements = 100
+  private enum Progress {
+    /// The browser has to wait for an event or a deadline.
+    case waiting
+    /// All copies are confirmed, and the tasks that stay in the source are requeued.
+    case finished
+  }
+
+  /// The limit for unconfirmed replacements, because their tasks are in the queue twice if the process is killed.
+  private static let maxUnconfirmedReplacements: Int = 100
+  /// The results with which a shell reports that it cannot execute a command (126), or cannot find it (127).
+  private static let unrunnableCommandResults: [RunResult] = [.exited(126), .exited(127)]
 
   private let sourceConnection: Connection
   private let options: Options
   private let report: (Event) -> Void
   private var outbox: Outbox<BrowserPublish>
   private var scan: QueueScan
-  /// The tasks that are to be acknowledged.
-  private var pendingAcks = AckBuffer()
+  /// The acks of the tasks whose copies are confirmed.
+  private var pendingAcks: AckBuffer = AckBuffer()
   package private(set) var summary: Summary
-  /// Why no more tasks are visited; nil while they are.
+  /// Why the browser visits no more tasks, if something has stopped it early.
   private var exitReason: ExitReason?
-  /// Nil when no task is replaced.
+  /// The policy for replacements, which is absent if the source is a delay queue or if publishing has failed.
   private var replacementPolicy: ReplacementPolicy?
-  /// Copies of tasks that stay, to be published when the scan has no consumer.
-  private var unsentReplacements = Fifo<BrowserPublish>()
-  /// Whether nothing may be received yet, because it is not known whether copies can be published.
-  private var isAwaitingTestPublish = false
+  /// The copies of tasks that stay in the source, which are published when the scan has no consumer.
+  private var unsentReplacements: Fifo<BrowserPublish> = Fifo()
+  /// Whether no task may be received yet, because it is not known whether copies can be published.
+  private var isAwaitingTestPublish: Bool = false
   private let transformer: BodyTransformer?
 
-  /// `waiting` is the number of tasks in the source; `report` is called for each event of the walk.
+  /// Creates a browser for a source that has `readyCount` ready tasks; `report` is called for each event.
   package init(
-    _ options: Options, on source: Connection, readyCount waiting: Int,
+    _ options: Options, on connection: Connection, readyCount: Int,
     report: @escaping (Event) -> Void = { _ in }
   ) {
-    (self.sourceConnection, self.options, self.report) = (source, options, report)
-    summary = Summary(initialReadyCount: waiting)
+    self.sourceConnection = connection
+    self.options = options
+    self.report = report
+    summary = Summary(initialReadyCount: readyCount)
     scan = QueueScan(
-      queue: options.source, readyCount: waiting, waitsForOtherConsumers: options.transformCommand != nil,
-      on: source)
-    // At the source's own node, which is known to answer.
-    var copies = OutboxOptions(brokers: BrokerList([source.address]), connectionOptions: source.options)
-    copies.operation = options.operationDescription
-    outbox = Outbox(copies) { report(.outbox($0)) }
+      queue: options.source, readyCount: readyCount, waitsForOtherConsumers: options.transformCommand != nil,
+      on: connection)
+    // Copies are published to the node of the source connection, because that node is known to respond.
+    var outboxOptions = OutboxOptions(
+      brokers: BrokerList([connection.address]), connectionOptions: connection.options)
+    outboxOptions.operation = options.operationDescription
+    outbox = Outbox(outboxOptions) { report(.outbox($0)) }
     transformer = options.transformCommand.map {
       BodyTransformer($0, workQueue: options.target ?? options.source, report: report)
     }
-    // In a waiting queue, a copy would wait again; at the limit, the task only leaves it early.
+    // Tasks in a delay queue are not replaced, because a copy would wait for the whole delay again. A task that
+    // reaches the delivery limit there is only dead-lettered to its work queue early.
     guard !DelayQueue.isDelayQueueName(options.source) else { return }
+    let receivesWholeQueue =
+      options.filter.maxCount == nil && options.visitCount(forReadyCount: readyCount) >= readyCount
     replacementPolicy = ReplacementPolicy(
-      serverVersion: BrokerVersion(serverVersion: source.serverVersion), readyCount: waiting,
-      receivesWholeQueue: options.filter.maxCount == nil
-        && options.visitCount(forReadyCount: waiting) >= waiting)
+      serverVersion: BrokerVersion(serverVersion: connection.serverVersion), readyCount: readyCount,
+      receivesWholeQueue: receivesWholeQueue)
   }
 
-  /// Visits the tasks in their order; all stay in the source.
+  /// Visits the tasks in their order, and leaves all of them in the source.
   ///
-  /// After a signal it ends the process when they are requeued: if a process dies with tasks, the broker counts a failed
-  /// delivery for each of them.
+  /// After a signal, this function requeues the tasks and then ends the process by that signal. If the process died
+  /// while it held the tasks, the broker would count a failed delivery for each task.
   ///
-  /// - Throws: `notFound` when there is no such queue; what `run(visit:)` throws.
+  /// - Throws: `notFound` if the queue does not exist, or an error of `run(visit:)`.
   package static func browse(
-    _ options: Options, on source: Connection, visit: (Delivery) -> Void
+    _ options: Options, on connection: Connection, visit: (Delivery) -> Void
   ) throws(AMQPError) -> Summary {
-    let end = Instant.after(options.contentionTimeout)
+    let deadline = Instant.after(options.contentionTimeout)
     while true {
-      let status = try options.waitForSourceStatus(on: source)
-      let walk = QueueBrowser(options, on: source, readyCount: Int(status.readyCount))
-      switch try walk.run(visit: visit) {
+      let status = try options.waitForSourceStatus(on: connection)
+      let browser = QueueBrowser(options, on: connection, readyCount: Int(status.readyCount))
+      let exitReason = try browser.run(visit: visit)
+      switch exitReason {
       case .stopped(let signal), .killed(let signal): Signals.die(by: signal)
       case .complete, .publishFailed: break
       }
-      // Another look can have taken all since then.
-      guard walk.summary.visitedCount == 0, status.readyCount > 0, !end.hasPassed else { return walk.summary }
+      // Another browser may have taken all tasks since the passive declare.
+      let hasMissedAllTasks = browser.summary.visitedCount == 0 && status.readyCount > 0
+      if !hasMissedAllTasks || deadline.hasPassed { return browser.summary }
     }
   }
 
-  /// Starts to catch the signals that stop a walk.
+  /// Starts to catch the signals that stop a browser.
   ///
-  /// A failure is an `AMQPError` here, because callers handle it like a failure of the connection: after a shortage, they
-  /// try the next broker.
+  /// A failure is thrown as an `AMQPError`, because callers handle it like a failure of the connection, and try the
+  /// next broker after a shortage of descriptors.
   private static func catchSignals() throws(AMQPError) -> Signals {
     do throws(SignalSetupError) {
       return try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
@@ -94,17 +111,19 @@ package final class QueueBrowser {
     }
   }
 
-  /// Visits the tasks in their order until it has all, or a signal stops it.
+  /// Visits the tasks in their order, until all are visited or a signal stops the browser.
   ///
-  /// - Throws: the error that ended a connection; `unsupported` for a stream, and if the queue delivers only to another
-  ///   consumer; `timedOut`; why no copies can be published, if the queue may drop a task without them.
+  /// - Throws: The error that ended a connection; `unsupported` if the queue is a stream or delivers only to another
+  ///   consumer; `timedOut`; or the reason why copies cannot be published, if the queue could drop a task without them.
   package func run(visit: (Delivery) -> Void = { _ in }) throws(AMQPError) -> ExitReason {
     let signals = try Self.catchSignals()
     isAwaitingTestPublish = replacementPolicy?.serverVersion?.countsEveryRequeue == true
     if isAwaitingTestPublish { enqueueTestPublish() }
     var loop = EventLoop()
     do throws(AMQPError) {
-      while try !advance(ready: loop.readyDescriptors, visit: visit) {
+      while true {
+        let progress = try advance(readyDescriptors: loop.readyDescriptors, visit: visit)
+        if progress == .finished { return exitReason ?? .complete }
         loop.removeAll()
         if mayReadSource { loop.watch(sourceConnection.descriptor) }
         loop.watch(outbox.connector.connection)
@@ -121,81 +140,95 @@ package final class QueueBrowser {
           report(.stopping(unconfirmed: summary.unconfirmedCount))
         }
       }
-      return exitReason ?? .complete
     } catch {
-      guard error.kind == .interrupted, let signal = signals.readSignals().last else { throw error }
+      guard error.kind == .interrupted else { throw error }
+      guard let signal = signals.readSignals().last else { throw error }
       return .killed(signal: signal)
     }
   }
 
-  /// When to act if no event arrives before.
+  /// When to call `advance(readyDescriptors:visit:)` if no event arrives before.
   private var nextDeadline: Instant {
     if mayPublishReplacement, !unsentReplacements.isEmpty { return .past }
-    let others = min(
-      outbox.nextDeadline, min(sourceConnection.nextDeadline, transformer?.nextDeadline ?? .never))
-    return min(others, mayReadSource ? scan.nextDeadline : .never)
+    return min(
+      outbox.nextDeadline, sourceConnection.nextDeadline, transformer?.nextDeadline ?? .never,
+      mayReadSource ? scan.nextDeadline : .never)
   }
 
-  /// Does what can be done without waiting.
-  ///
-  /// - Returns: whether that was all, and the tasks that stay are returned.
-  private func advance(ready: DescriptorSet, visit: (Delivery) -> Void) throws(AMQPError) -> Bool {
-    if let (task, result) = transformer?.pollResult(ready: ready) {
+  /// Does all work that is possible without waiting, and requeues the remaining tasks when no work is left.
+  private func advance(
+    readyDescriptors: DescriptorSet, visit: (Delivery) -> Void
+  ) throws(AMQPError) -> Progress {
+    if let (task, result) = transformer?.pollResult(readyDescriptors: readyDescriptors) {
       try handleTransformedTask(task, result: result)
     }
     try serviceOutbox()
     pendingAcks.flush(to: sourceConnection, oldestUnsettledTag: scan.unacked.first?.tag)
-    while mayReadSource,
-      let task = try scan.receiveNext(upTo: targetReceiveCount, maxPrefetch: transformer?.maxPrefetch ?? .max)
-    {
+    while mayReadSource {
+      let maxPrefetch = transformer?.maxPrefetch ?? .max
+      guard let task = try scan.receiveNext(upTo: targetReceiveCount, maxPrefetch: maxPrefetch) else { break }
       try handleDelivery(task, visit: visit)
     }
     if !mayReadSource { sourceConnection.keepAlive() }
-    guard scan.isFinished, hasNoPendingWork else { return false }
+    guard scan.isFinished, hasNoPendingWork else { return .waiting }
     try scan.requeueUnacked(afterAckCount: pendingAcks.flushedMethodCount)
     outbox.disconnect()
-    return true
+    return .finished
   }
 
   // MARK: The source
 
+  private var isMove: Bool { options.target != nil }
+  private var plannedVisitCount: Int { options.visitCount(forReadyCount: summary.initialReadyCount) }
+
   private var shouldVisitMore: Bool {
-    exitReason == nil && summary.visitedCount < options.visitCount(forReadyCount: summary.initialReadyCount)
-      && summary.movedCount + summary.unconfirmedCount + summary.transformFailureCount < options.filter
-        .maxCount ?? .max
+    guard exitReason == nil, summary.visitedCount < plannedVisitCount else { return false }
+    let selectedCount = summary.movedCount + summary.unconfirmedCount + summary.transformFailureCount
+    return selectedCount < (options.filter.maxCount ?? .max)
   }
 
-  /// How many tasks the scan receives, at least.
+  /// The number of tasks that the scan should receive, which it may exceed in order to keep the order of the queue.
   private var targetReceiveCount: Int {
     if replacementPolicy?.replacesAllRemaining == true, exitReason == nil { return summary.initialReadyCount }
-    return shouldVisitMore
-      ? options.visitCount(forReadyCount: summary.initialReadyCount) : summary.visitedCount
+    return shouldVisitMore ? plannedVisitCount : summary.visitedCount
   }
 
-  /// Whether all copies are confirmed.
+  /// Whether all copies are confirmed, and no transform command is running.
   private var hasNoPendingWork: Bool {
     unsentReplacements.isEmpty && outbox.pendingCount == 0 && transformer?.isBusy != true
   }
 
-  /// Whether to read the source; the broker delivers no more while it is not read.
+  /// Whether to read from the source connection; not reading it holds back further deliveries.
   private var mayReadSource: Bool {
     guard !isAwaitingTestPublish, !scan.isFinished, transformer?.isBusy != true else { return false }
-    return scan.isIdle ? hasNoPendingWork : options.target == nil || outbox.hasRoom || !shouldVisitMore
+    // The next consumer starts only when all copies are confirmed.
+    if scan.isIdle { return hasNoPendingWork }
+    return !isMove || outbox.hasRoom || !shouldVisitMore
   }
 
   private func handleDelivery(_ task: Delivery, visit: (Delivery) -> Void) throws(AMQPError) {
-    // RabbitMQ reports 0 for a quorum queue whenever its leader does not answer.
+    // RabbitMQ 3.10 to 4.3 reports a ready count of 0 for a quorum queue whose leader does not respond in time
+    // (`rabbit_quorum_queue:stat`; `MoveTests`, "moves all tasks when the broker first reports an empty queue").
     if summary.initialReadyCount == 0 { summary.initialReadyCount = try scan.refreshExpectedCount() }
-    guard shouldVisitMore else { return keep(task) }
+    guard shouldVisitMore else {
+      keep(task)
+      return
+    }
     summary.visitedCount += 1
     visit(task)
-    guard options.target != nil, options.filter.includes(task.message) else {
+    guard isMove, options.filter.includes(task.message) else {
       transformer?.recordSkippedTask()
-      return keep(task)
+      keep(task)
+      return
     }
-    if let corrector = transformer { corrector.start(task) } else { try move(task, as: task.message) }
+    if let transformer {
+      transformer.start(task)
+    } else {
+      try move(task, as: task.message)
+    }
   }
 
+  /// Publishes a copy of `message` to the target; `task` is acked when that copy is confirmed.
   private func move(_ task: Delivery, as message: Message) throws(AMQPError) {
     summary.unconfirmedCount += 1
     let copy = message.copyForMove(keepingAttempts: options.filter.keepsAttempts)
@@ -203,33 +236,29 @@ package final class QueueBrowser {
     try outbox.flush()
   }
 
-  /// Lets a task stay; what arrives after the tasks that waited at the start can be a copy.
+  /// Leaves a task in the source, either to be requeued at the end or to be replaced by a copy.
   private func keep(_ task: Delivery) {
-    if scan.receivedCount <= summary.initialReadyCount,
-      replacementPolicy?.decideWhetherToReplace(task) == true
-    {
-      enqueueReplacement(for: task, purpose: .replacement)
-    }
+    // A task behind the tasks that were ready at the start may itself be a copy, and is never replaced.
+    guard scan.receivedCount <= summary.initialReadyCount else { return }
+    let shouldReplace = replacementPolicy?.decideWhetherToReplace(task) ?? false
+    if shouldReplace { enqueueReplacement(for: task, purpose: .replacement) }
   }
 
   private func enqueueReplacement(for task: Delivery, purpose: BrowserPublish.Purpose) {
-    unsentReplacements.append(
-      BrowserPublish(
-        purpose, original: task, message: task.copy(forTailOf: options.source), to: options.source))
+    let copy = task.copy(forTailOf: options.source)
+    unsentReplacements.append(BrowserPublish(purpose, original: task, message: copy, to: options.source))
   }
 
-  /// The command has ended: moves its task with the new body, or lets it stay.
-  private func handleTransformedTask(_ task: Delivery, result body: Swift.Result<[UInt8], RunResult>)
-    throws(AMQPError)
-  {
-    switch body {
+  /// Moves a task with the body that the transform command has printed, or keeps the task if the command has failed.
+  private func handleTransformedTask(_ task: Delivery, result: Result<[UInt8], RunResult>) throws(AMQPError) {
+    switch result {
     case .success(let body): try move(task, as: Message(body: body, properties: task.message.properties))
     case .failure where exitReason != nil: keep(task)
-    case .failure(let outcome):
+    case .failure(let runResult):
       summary.transformFailureCount += 1
-      report(.transformFailed(task.message.body, reason: outcome.description))
-      // A shell did not find the command, or cannot run it: so it is for all tasks.
-      if [.exited(126), .exited(127)].contains(outcome) { exitReason = .complete }
+      report(.transformFailed(task.message.body, reason: runResult.description))
+      // A command that the shell cannot run would fail for all other tasks, too.
+      if Self.unrunnableCommandResults.contains(runResult) { exitReason = .complete }
       if replacementPolicy != nil {
         enqueueReplacement(for: task, purpose: .transformFailed)
       } else {
@@ -244,79 +273,107 @@ package final class QueueBrowser {
     scan.isIdle && outbox.pendingCount < Self.maxUnconfirmedReplacements
   }
 
-  /// No queue has this name.
+  /// Adds a message with an empty routing key to the outbox, which is unroutable because no queue has an empty name.
   private func enqueueTestPublish() {
     outbox.add(BrowserPublish(.testPublish, original: nil, message: Message(body: []), to: ""))
   }
 
-  /// Sends the copies, and reads the replies; a look goes on if it cannot publish.
+  /// Publishes copies and handles their confirms.
+  ///
+  /// An error ends a move. A browser that only reads continues without replacements, if that is safe.
   private func serviceOutbox() throws(AMQPError) {
     do throws(AMQPError) {
-      if options.target != nil { try outbox.connector.connect() }
-      while mayPublishReplacement, let copy = unsentReplacements.popFirst() { outbox.add(copy) }
-      try outbox.flush()
-      while let (task, error) = try outbox.nextResult() { try handlePublishResult(task, error: error) }
-      // A broker that blocks publishers says so before it answers the first message.
-      if isAwaitingTestPublish, let reason = outbox.connector.connection?.blockedReason {
-        guard options.target == nil else {
-          // It answers a second one when the alarm is over: a move waits for that as long as a publisher does.
-          if outbox.pendingCount == 0 { enqueueTestPublish() }
-          return
-        }
-        throw AMQPError(
-          .unavailable, operation: AMQPError.publishOperation,
-          detail: "the broker blocks publishers: \(reason)")
+      if isMove { try outbox.connector.connect() }
+      while mayPublishReplacement {
+        guard let copy = unsentReplacements.popFirst() else { break }
+        outbox.add(copy)
       }
-      if outbox.pendingCount == 0 { isAwaitingTestPublish = false }
+      try outbox.flush()
+      while let (publish, error) = try outbox.nextResult() { try handlePublishResult(publish, error: error) }
+      try advanceTestPublish()
     } catch {
-      guard options.target == nil else { throw error }
-      // A quorum queue with a long name does not say its type.
-      if isAwaitingTestPublish,
-        try [nil, "quorum"].contains(sourceConnection.detectType(ofQueue: options.source))
-      {
+      guard !isMove else { throw error }
+      try giveUpReplacements(after: error)
+    }
+  }
+
+  /// Stops waiting for the test publish when the broker has confirmed it without blocking the connection.
+  private func advanceTestPublish() throws(AMQPError) {
+    guard isAwaitingTestPublish else { return }
+    // A broker with an alarm sends `connection.blocked` before it confirms the first message.
+    guard let reason = outbox.connector.connection?.blockedReason else {
+      if outbox.pendingCount == 0 { isAwaitingTestPublish = false }
+      return
+    }
+    guard isMove else {
+      throw AMQPError(
+        .unavailable, operation: AMQPError.publishOperation, detail: "the broker blocks publishers: \(reason)"
+      )
+    }
+    // The broker confirms a second message only when the alarm is over. A move waits for that as a publisher does.
+    if outbox.pendingCount == 0 { enqueueTestPublish() }
+  }
+
+  /// Continues to browse without publishing, unless the test publish has failed for a queue that may be a quorum queue.
+  private func giveUpReplacements(after error: AMQPError) throws(AMQPError) {
+    if isAwaitingTestPublish {
+      let type = try sourceConnection.detectType(ofQueue: options.source)
+      // The type of a quorum queue with a long name cannot be detected.
+      if type == nil || type == "quorum" {
         let operation = "read quorum queue '\(options.source)' without permission to publish copies of its "
         throw AMQPError(
           error.kind, operation: operation + "tasks, because its delivery limit counts each reading",
           detail: error.detail)
       }
-      if !isAwaitingTestPublish { summary.replacementFailureReason = error.detail }
-      (isAwaitingTestPublish, replacementPolicy, unsentReplacements) = (false, nil, Fifo())
-      _ = outbox.shutDownNow()
+    } else {
+      summary.replacementFailureReason = error.detail
     }
+    isAwaitingTestPublish = false
+    replacementPolicy = nil
+    unsentReplacements = Fifo()
+    _ = outbox.shutDownNow()
   }
 
-  /// The broker has confirmed a copy, or refuses it.
-  private func handlePublishResult(_ task: BrowserPublish, error: AMQPError?) throws(AMQPError) {
-    guard let original = task.original else {
-      // No queue has the name of a probe.
+  /// Handles the confirm of a publish, or the error with which the publish has failed.
+  private func handlePublishResult(_ publish: BrowserPublish, error: AMQPError?) throws(AMQPError) {
+    guard let original = publish.original else {
+      // The test publish is meant to be unroutable.
       if let error, error.kind != .unroutable { throw error }
       return
     }
-    if task.purpose == .move { summary.unconfirmedCount -= 1 }
+    if publish.purpose == .move { summary.unconfirmedCount -= 1 }
+    assert(summary.unconfirmedCount >= 0, "the count of unconfirmed copies is negative")
     if let error {
-      let isMissing = error.kind == .unroutable
-      let reason = isMissing ? "there is no such queue any more" : error.detail
-      guard task.purpose == .move else {
-        summary.replacementFailureReason = reason
-        return
-      }
-      exitReason =
-        exitReason
-        ?? .publishFailed(
-          AMQPError(
-            isMissing ? .notFound : error.kind, operation: options.operationDescription, detail: reason))
-      return keep(original)
+      handleFailedCopy(of: original, purpose: publish.purpose, error: error)
+      return
     }
-    if scan.removeUnacked(original) { pendingAcks.add(original.tag, as: .ack, isResult: true) }
-    if task.purpose == .replacement {
+    let wasUnacked = scan.removeUnacked(original)
+    if wasUnacked { pendingAcks.add(original.tag, as: .ack, isResult: true) }
+    switch publish.purpose {
+    case .replacement:
       summary.replacedCount += 1
       summary.keepsOrder = replacementPolicy?.replacesAllRemaining == true
-    } else if task.purpose == .move {
+    case .move:
       summary.movedCount += 1
-      report(
-        .moved(
-          summary.movedCount,
-          of: min(options.filter.maxCount ?? summary.initialReadyCount, summary.initialReadyCount)))
+      let expectedTotal = min(options.filter.maxCount ?? .max, summary.initialReadyCount)
+      report(.moved(summary.movedCount, of: expectedTotal))
+    case .testPublish, .transformFailed:
+      break
     }
+  }
+
+  /// Leaves a task in the source because its copy has failed, and stops a move.
+  private func handleFailedCopy(of original: Delivery, purpose: BrowserPublish.Purpose, error: AMQPError) {
+    let isQueueMissing = error.kind == .unroutable
+    let reason = isQueueMissing ? "there is no such queue any more" : error.detail
+    guard purpose == .move else {
+      summary.replacementFailureReason = reason
+      return
+    }
+    if exitReason == nil {
+      let kind = isQueueMissing ? .notFound : error.kind
+      exitReason = .publishFailed(AMQPError(kind, operation: options.operationDescription, detail: reason))
+    }
+    keep(original)
   }
 }

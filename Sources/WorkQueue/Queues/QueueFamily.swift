@@ -1,103 +1,114 @@
 internal import SystemSupport
 
-/// A work queue with the queues for its waiting tasks: those to be retried, delayed and failed ones.
+/// A work queue together with the queues that may hold its retried, delayed and parked tasks.
 package struct QueueFamily: Equatable, Sendable {
-  /// What the tasks in a queue wait for.
+  /// The purpose of a queue in its family, in the order in which queues are listed.
   package enum Role: String, CaseIterable, Sendable {
     case work
-    /// The next attempt, after one that failed.
+    /// The queue holds failed tasks until their next attempt.
     case retry
-    /// The first attempt.
+    /// The queue holds delayed tasks until their first attempt.
     case delay
-    /// Nothing: they are parked.
+    /// The queue holds parked tasks.
     case failed
   }
 
+  /// One queue of a family, which need not exist.
   package struct Member: Hashable, Sendable {
     package let name: String
     package let role: Role
-    /// How long tasks wait in it; nil for work and failed queues.
+    /// How long tasks wait in the queue; work queues and failed queues have no delay.
     package let delay: Duration?
-    /// Distinguishes it from others of its role: the week of publishing, or the version that used the name.
+    /// What tells queues with the same role and delay apart: the week of publishing, or the version that used the name.
     package let variant: String?
 
     package init(name: String, role: Role, delay: Duration? = nil, variant: String? = nil) {
-      (self.name, self.role, self.delay, self.variant) = (name, role, delay, variant)
+      self.name = name
+      self.role = role
+      self.delay = delay
+      self.variant = variant
     }
 
-    /// The waiting or failed queue of this name.
+    /// Creates the member for the name of a delay queue; any other name is taken for the name of a failed queue.
     init(parsingName name: String) {
-      let former = DelayQueue(legacyName: name)
-      if let queue = former ?? DelayQueue(name: name) {
+      let legacyQueue = DelayQueue(legacyName: name)
+      if let queue = legacyQueue ?? DelayQueue(name: name) {
         self.init(
           name: name, role: queue.purpose == .retry ? .retry : .delay,
           delay: .milliseconds(queue.delayMilliseconds),
-          variant: former == nil ? queue.week?.description : legacyVersion)
+          variant: legacyQueue == nil ? queue.week?.description : legacyVersion)
       } else {
         self.init(name: name, role: .failed)
       }
     }
   }
 
-  /// The version of workq whose names of waiting queues are also looked up.
-  private static let legacyVersion = "1.0"
+  /// The length of the longest name that a queue can have in AMQP, in bytes.
+  static let maxQueueNameLength: Int = 255
+  /// The earlier version of workq whose names for delay queues are also looked up.
+  private static let legacyVersion: String = "1.0"
 
   package let workQueue: String
+  /// The queues that are always looked up.
   package private(set) var members: [Member]
-  /// The retry queues of each delay, in this order: they exist only if one of the delay before does.
+  /// The retry queues for each delay, in the order of the attempts.
+  ///
+  /// The queues for a delay are looked up only if a queue for the previous delay exists.
   private(set) var retryQueuesByDelay: [[Member]] = []
 
-  /// A work queue with others of these names.
-  package init(workQueue: String, relatedNames others: some Sequence<String>) {
+  /// Creates the family of a work queue and the delay queues or failed queues with the given names.
+  package init(workQueue: String, relatedNames: some Sequence<String>) {
     self.workQueue = workQueue
-    members = [Member(name: workQueue, role: .work)] + Self.members(named: others)
+    members = [Member(name: workQueue, role: .work)] + Self.members(named: relatedNames)
   }
 
-  /// A work queue with those that the list has, and those that usually exist for these delays at `now`, in seconds since 1970.
+  /// Creates the family of a work queue from the names in the registry and the names that follow from the delays.
   ///
-  /// Without `failedQueue`, the failed queue has the work queue's name and ".failed".
+  /// `now` is in seconds since 1970. Without `failedQueue`, the failed queue has the default name `QUEUE.failed`.
   package init(
-    workQueue queue: String, retryDelays: [Duration] = [], delays: [Duration] = [],
-    failedQueue: String? = nil,
-    registeredNames listed: Set<String> = [], now: Int
+    workQueue: String, retryDelays: [Duration] = [], delays: [Duration] = [], failedQueue: String? = nil,
+    registeredNames: Set<String> = [], now: Int
   ) {
-    let names = listed.union([failedQueue ?? "\(queue).failed"]).sorted()
-    self.init(
-      workQueue: queue,
-      relatedNames: names + delays.flatMap { Self.delayQueueNames(of: queue, delay: $0, now: now) })
+    let knownNames = registeredNames.union([failedQueue ?? "\(workQueue).failed"]).sorted()
+    let delayQueueNames = delays.flatMap { Self.delayQueueNames(of: workQueue, delay: $0, now: now) }
+    self.init(workQueue: workQueue, relatedNames: knownNames + delayQueueNames)
     retryQueuesByDelay = retryDelays.map { delay in
-      let queue = DelayQueue.retry(of: queue, after: delay)
-      return Self.members(named: [queue.name, queue.legacyName])
+      let retryQueue = DelayQueue.retry(of: workQueue, after: delay)
+      return Self.members(named: [retryQueue.name, retryQueue.legacyName])
     }
   }
 
-  /// The queues that have the tasks of a waiting queue today, given its name in 1.0 (`mail.retry.10000`); nil for other
-  /// names.
-  package init?(legacyName name: String, now: Int) {
-    guard let former = DelayQueue(legacyName: name) else { return nil }
-    let (queue, delay) = (former.workQueue, Duration.milliseconds(former.delayMilliseconds))
-    self.init(
-      workQueue: queue,
-      relatedNames: former.purpose == .retry
-        ? [former.name, name] : Self.delayQueueNames(of: queue, delay: delay, now: now))
+  /// Creates the set of queues for which a name from workq 1.0, such as `mail.retry.10000`, stands today.
+  ///
+  /// The members do not include the work queue. The result is nil if the name is not that of a delay queue of 1.0.
+  package init?(legacyName: String, now: Int) {
+    guard let legacyQueue = DelayQueue(legacyName: legacyName) else { return nil }
+    let delay = Duration.milliseconds(legacyQueue.delayMilliseconds)
+    let names =
+      legacyQueue.purpose == .retry
+      ? [legacyQueue.name, legacyName]
+      : Self.delayQueueNames(of: legacyQueue.workQueue, delay: delay, now: now)
+    self.init(workQueue: legacyQueue.workQueue, relatedNames: names)
     members.removeFirst()
   }
 
-  /// There can be no queue with a longer name.
+  /// Returns the members for some names, without the names that are too long for a queue.
   private static func members(named names: some Sequence<String>) -> [Member] {
-    names.filter { $0.utf8.count <= 255 }.map { Member(parsingName: $0) }
+    names.filter { $0.utf8.count <= maxQueueNameLength }.map { Member(parsingName: $0) }
   }
 
-  /// The queues in which tasks with this delay may wait now; a long delay has one for all weeks.
-  private static func delayQueueNames(of queue: String, delay: Duration, now: Int) -> [String] {
-    let first = ISOWeek(secondsSince1970: now - Int(delay.components.seconds))
-    let queues = ISOWeek.weeks(from: first, to: ISOWeek(secondsSince1970: now)).map {
-      DelayQueue.delay(of: queue, by: delay, in: $0)
+  /// Returns the names of the queues in which tasks that were published with a delay may still be waiting at `now`.
+  private static func delayQueueNames(of workQueue: String, delay: Duration, now: Int) -> [String] {
+    let firstWeek = ISOWeek(secondsSince1970: now - Int(delay.components.seconds))
+    let weeklyQueues = ISOWeek.weeks(from: firstWeek, to: ISOWeek(secondsSince1970: now)).map {
+      DelayQueue.delay(of: workQueue, by: delay, in: $0)
     }
-    return queues.prefix(queues[0].week == nil ? 1 : .max).map(\.name) + [queues[0].legacyName]
+    // A long delay has a single queue for all weeks.
+    let queues = weeklyQueues[0].week == nil ? [weeklyQueues[0]] : weeklyQueues
+    return queues.map(\.name) + [queues[0].legacyName]
   }
 
-  /// Only the queues of these roles.
+  /// Returns the family with only the queues that have one of the roles.
   package func filtered(byRoles roles: Role...) -> QueueFamily {
     var family = self
     family.members.removeAll { !roles.contains($0.role) }
@@ -105,7 +116,7 @@ package struct QueueFamily: Equatable, Sendable {
     return family
   }
 
-  /// The same, but all retry queues are looked up, whether or not one of the delay before exists.
+  /// The family in which every retry queue is looked up, whether or not a queue for the previous delay exists.
   package var includingAllRetryQueues: QueueFamily {
     var family = self
     family.members += retryQueuesByDelay.joined()
@@ -115,12 +126,16 @@ package struct QueueFamily: Equatable, Sendable {
 }
 
 extension QueueFamily.Member: Comparable {
-  /// By role, those of former versions last; then the shortest delay first, and the latest week.
+  /// Orders by role, then current names before the names of 1.0, then the shortest delay first, then the latest week.
   package static func < (left: Self, right: Self) -> Bool {
-    func key(_ member: Self) -> (Int, Duration) {
-      let role = QueueFamily.Role.allCases.firstIndex(of: member.role) ?? 0
-      return (2 * role + (member.variant == QueueFamily.legacyVersion ? 1 : 0), member.delay ?? .zero)
-    }
-    return key(left) == key(right) ? left.name > right.name : key(left) < key(right)
+    if left.role != right.role { return left.roleIndex < right.roleIndex }
+    if left.hasLegacyName != right.hasLegacyName { return right.hasLegacyName }
+    let leftDelay = left.delay ?? .zero
+    let rightDelay = right.delay ?? .zero
+    if leftDelay != rightDelay { return leftDelay < rightDelay }
+    return left.name > right.name
   }
+
+  private var roleIndex: Int { QueueFamily.Role.allCases.firstIndex(of: role) ?? 0 }
+  private var hasLegacyName: Bool { variant == QueueFamily.legacyVersion }
 }

@@ -1,32 +1,38 @@
 package import AMQP
 internal import SystemSupport
 
-/// Records in the list which waiting and failed queues a worker uses; see `QueueRegistry`.
+/// Adds the delay queues and failed queues that a worker uses to the `QueueRegistry`.
 ///
-/// It does so beside the tasks, and none waits for it: what fails is left to the next task or worker that uses the queue.
+/// The writer works in the background, and no task waits for it. After a failure, the next task or worker that uses a
+/// queue registers that queue again.
 package final class QueueRegistryWriter {
   private enum Phase {
     case readingRegistry
-    /// There is no list yet.
+    /// The registry does not exist yet, and will begin with the queues that earlier versions have recorded.
     case readingLegacyRegistry(LegacyRegistryReader)
     case declaringStream
-    /// Until the last record, with this tag, is confirmed.
-    case awaitingConfirm(UInt64)
+    /// The writer waits for the confirm of the last record that it has published.
+    case awaitingConfirm(lastTag: UInt64)
     case closing
   }
 
-  /// How long its owner waits for it at the end.
-  private static let finishTimeout = Duration.seconds(2)
-  /// How long the broker may take to store records, and for how long nothing is noted when it has not.
-  private static let timeoutAndRetryDelay = Duration.seconds(60)
+  /// How long `finish()` waits.
+  private static let finishTimeout: Duration = .seconds(2)
+  /// How long the broker may take to declare the stream, to confirm records, or to close the connection.
+  private static let writeTimeout: Duration = .seconds(60)
+  /// How long new records are ignored after a failure.
+  private static let delayAfterFailure: Duration = .seconds(60)
 
   private let options: Connection.Options
+  /// The records that were registered since the last failure, whether or not they are written yet.
   private var seenRecords: Set<QueueRegistry.Record> = []
   private var unwrittenRecords: [QueueRegistry.Record] = []
+  /// The reader with the connection, which exists only while there is something to write.
   private var registry: QueueRegistry?
-  private var phase = Phase.readingRegistry { didSet { writeDeadline = .after(Self.timeoutAndRetryDelay) } }
-  private var (writeDeadline, nextAttemptTime) = (Instant.never, Instant.past)
-  private var brokerAddress = Address.localDefault
+  private var phase: Phase = .readingRegistry { didSet { writeDeadline = .after(Self.writeTimeout) } }
+  private var writeDeadline: Instant = .never
+  private var nextAttemptTime: Instant = .past
+  private var brokerAddress: Address = .localDefault
 
   package init(_ options: Connection.Options) {
     var options = options
@@ -35,92 +41,112 @@ package final class QueueRegistryWriter {
   }
 
   var connection: Connection? { registry?.connection }
+  /// When to call `poll()` if no event arrives before.
   var nextDeadline: Instant { min(connection?.nextDeadline ?? .never, phaseDeadline) }
+
   private var phaseDeadline: Instant {
     switch phase {
     case .readingRegistry: registry?.idleDeadline ?? .never
-    case .readingLegacyRegistry(let marks): marks.deadline
+    case .readingLegacyRegistry(let legacyReader): legacyReader.deadline
     case .declaringStream, .awaitingConfirm, .closing: registry == nil ? .never : writeDeadline
     }
   }
 
-  /// Notes that a work queue uses another queue at this broker; without a name, that all of these were deleted.
-  package func register(_ name: String?, forWorkQueue workQueue: String, at address: Address) {
-    let record = QueueRegistry.Record(workQueue: workQueue, relatedQueue: name)
-    guard nextAttemptTime.hasPassed, seenRecords.insert(record).inserted else { return }
+  /// Records that a work queue uses another queue or, if `relatedQueue` is nil, that all such queues were deleted.
+  package func register(_ relatedQueue: String?, forWorkQueue workQueue: String, at brokerAddress: Address) {
+    guard nextAttemptTime.hasPassed else { return }
+    let record = QueueRegistry.Record(
+      workQueue: workQueue, change: relatedQueue.map { .add(relatedQueue: $0) } ?? .removeAll)
+    let isNew = seenRecords.insert(record).inserted
+    guard isNew else { return }
     unwrittenRecords.append(record)
-    self.brokerAddress = address
-    if registry == nil { connectIfNeeded() }
+    self.brokerAddress = brokerAddress
+    if registry == nil { restart() }
   }
 
-  private func connectIfNeeded() {
+  /// Drops the connection, and begins to read the registry over a new connection if records are unwritten.
+  private func restart() {
     phase = .readingRegistry
     registry = unwrittenRecords.isEmpty ? nil : try? QueueRegistry(at: brokerAddress, options: options)
   }
 
-  /// Goes on as far as the broker has answered.
-  func poll() { while registry != nil, processNextEvent(until: .past) {} }
-
-  /// Waits until all is recorded, but not for long.
-  package func finish() {
-    let end = Instant.after(Self.finishTimeout)
-    // An alarm may last for days.
-    while let connection, connection.blockedReason == nil, !end.hasPassed { _ = processNextEvent(until: end) }
+  /// Handles all events that have arrived, without waiting.
+  func poll() {
+    while registry != nil {
+      let hadEvent = processNextEvent(until: .past)
+      if !hadEvent { return }
+    }
   }
 
-  /// - Returns: whether there was an event.
-  private func processNextEvent(until end: Instant) -> Bool {
-    guard let list = registry else { return false }
+  /// Waits until all records are written, but no longer than `finishTimeout`.
+  package func finish() {
+    let deadline = Instant.after(Self.finishTimeout)
+    // A blocked connection is not waited for, because an alarm can last for days.
+    while let connection, connection.blockedReason == nil, !deadline.hasPassed {
+      _ = processNextEvent(until: deadline)
+    }
+  }
+
+  /// Waits for one event and handles it, and returns whether an event has arrived and was handled without an error.
+  private func processNextEvent(until deadline: Instant) -> Bool {
+    guard let registry else { return false }
     do throws(AMQPError) {
-      let event = try list.connection.nextEvent(within: min(end, nextDeadline).remaining ?? .zero)
-      try handle(event, registry: list)
+      let event = try registry.connection.nextEvent(within: min(deadline, nextDeadline).remaining ?? .zero)
+      try handle(event, registry: registry)
       return event != nil
     } catch {
-      // After an orderly end, there may be more to record.
-      if !list.connection.isClosed {
-        (seenRecords, unwrittenRecords, nextAttemptTime) = ([], [], .after(Self.timeoutAndRetryDelay))
+      // An orderly close also ends with an error. The records that were registered during that close are kept.
+      if !registry.connection.isClosed {
+        seenRecords = []
+        unwrittenRecords = []
+        nextAttemptTime = .after(Self.delayAfterFailure)
       }
-      connectIfNeeded()
+      restart()
       return false
     }
   }
 
-  private func handle(_ event: Event?, registry list: QueueRegistry) throws(AMQPError) {
+  /// Handles an event of the connection or, if no event has arrived, checks the deadline of the phase.
+  private func handle(_ event: Event?, registry: QueueRegistry) throws(AMQPError) {
     switch (phase, event) {
     case (.readingRegistry, _):
-      do throws(AMQPError) { try list.handle(event) } catch {
-        guard error.kind == .notFound, let queue = unwrittenRecords.first?.workQueue else { throw error }
-        phase = .readingLegacyRegistry(try LegacyRegistryReader(on: list.connection, workQueue: queue))
+      do throws(AMQPError) {
+        try registry.handle(event)
+      } catch {
+        guard error.kind == .notFound, let workQueue = unwrittenRecords.first?.workQueue else { throw error }
+        phase = .readingLegacyRegistry(
+          try LegacyRegistryReader(on: registry.connection, workQueue: workQueue))
       }
-      if list.isComplete { try publishMissingRecords(to: list) }
-    case (.readingLegacyRegistry(let marks), nil) where marks.deadline.hasPassed:
-      unwrittenRecords += marks.records
-      try list.connection.send(.declare(QueueRegistry.streamDeclaration))
+      if registry.isComplete { try publishMissingRecords(to: registry) }
+    case (.readingLegacyRegistry(let legacyReader), nil) where legacyReader.deadline.hasPassed:
+      unwrittenRecords += legacyReader.records
+      try registry.connection.send(.declare(QueueRegistry.streamDeclaration))
       phase = .declaringStream
-    case (.readingLegacyRegistry(let marks), let event?): try marks.handle(event)
-    case (.declaringStream, .queueResponse(.declare(QueueRegistry.streamDeclaration, _), let answer)):
-      _ = try answer.get()
-      try publishMissingRecords(to: list)
-    case (.awaitingConfirm(let last), .confirmed(let tag, _, _)) where tag >= last:
-      try publishMissingRecords(to: list)
+    case (.readingLegacyRegistry(let legacyReader), let event?): try legacyReader.handle(event)
+    case (.declaringStream, .queueResponse(.declare(QueueRegistry.streamDeclaration, _), let response)):
+      _ = try response.get()
+      try publishMissingRecords(to: registry)
+    case (.awaitingConfirm(let lastTag), .confirmed(let tag, _, _)) where tag >= lastTag:
+      try publishMissingRecords(to: registry)
     case (_, .channelClosed(let error, _)): throw error
     case (_, nil) where phaseDeadline.hasPassed:
-      throw list.connection.timeoutError(operation: "write to queue '\(QueueRegistry.streamName)'")
+      throw registry.connection.timeoutError(operation: "write to queue '\(QueueRegistry.streamName)'")
     default: break
     }
   }
 
-  /// Publishes what is not in the list; ends the connection when all is.
-  private func publishMissingRecords(to list: QueueRegistry) throws(AMQPError) {
-    var last: UInt64?
-    for record in unwrittenRecords
-    where record.relatedQueue.map({ list.relatedQueuesByWorkQueue[record.workQueue]?.contains($0) == true })
-      != true
-    {
-      last = try list.connection.publish(record.message, routingKey: QueueRegistry.streamName)
+  /// Publishes the unwritten records that the registry lacks, or begins to close the connection if it lacks none.
+  private func publishMissingRecords(to registry: QueueRegistry) throws(AMQPError) {
+    var lastTag: UInt64?
+    for record in unwrittenRecords where !registry.contains(record) {
+      lastTag = try registry.connection.publish(record.message, routingKey: QueueRegistry.streamName)
     }
     unwrittenRecords = []
-    phase = last.map { .awaitingConfirm($0) } ?? .closing
-    if last == nil { list.connection.close(within: .zero) }
+    if let lastTag {
+      phase = .awaitingConfirm(lastTag: lastTag)
+    } else {
+      phase = .closing
+      registry.connection.close(within: .zero)
+    }
   }
 }

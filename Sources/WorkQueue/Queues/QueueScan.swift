@@ -1,111 +1,151 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Receives the first tasks of a queue in their order, and returns those that stay to their places.
+/// Receives the first tasks of a queue in order, and requeues the unacked tasks at their original positions.
 ///
-/// One consumer after the other receives them: in a quorum queue each `basic.get` is a consumer of its own, which takes a
-/// minute for 100,000 tasks. For each acknowledged task, a consumer gets another. If it is cancelled while one is in flight,
-/// that never arrives, and loses its place. So a consumer is left only when it holds its full prefetch, or when the queue is
-/// empty behind it.
+/// The tasks are received by a sequence of consumers rather than by `basic.get`, because a quorum queue makes a
+/// consumer of each `basic.get`, which takes a minute for 100,000 tasks.
+///
+/// The broker delivers a further task to a consumer for each ack. If the consumer is cancelled while such a delivery is
+/// in flight, the task never arrives and loses its position in the queue. So a consumer is cancelled only when it holds
+/// its full prefetch, or when the queue has no more ready tasks.
 struct QueueScan {
+  /// The way in which a task was received.
+  enum Receiver: Equatable {
+    case consumer(number: Int)
+    case basicGet
+  }
+
   private enum Phase: Equatable {
-    /// There is no consumer. All tasks that are open stay, or a copy replaces them before the next one begins.
+    /// There is no consumer, so the owner may publish copies to the queue without the scan receiving them.
+    ///
+    /// Each unacked task either stays in the queue, or is replaced by a copy before the next consumer starts.
     case idle
-    /// The broker has not begun the consumer. Up to RabbitMQ 4.2, the channel crashes if it is cancelled before.
+    /// `basic.consume` was sent.
+    ///
+    /// Up to RabbitMQ 4.2, the channel crashes if the consumer is cancelled before `basic.consume-ok`
+    /// (`QueueScanTests`).
     case awaitingConsumeOk
     case receiving
-    /// Expected tasks do not arrive: a `basic.get`, whose answer arrives behind them, finds out if others took them.
+    /// Expected tasks have not arrived, and a `basic.get` was sent to find out whether another consumer has taken them.
+    ///
+    /// The response arrives behind all deliveries that are in flight.
     case awaitingGetResponse
-    /// The consumer was cancelled: it was the last one if the queue is empty.
+    /// `basic.cancel` was sent; `isLast` if the queue is empty, so that no further consumer follows.
     case awaitingCancelOk(isLast: Bool)
     case done
   }
 
-  /// How long expected tasks may take.
-  private static let deliveryTimeout = Duration.seconds(1)
-  /// How long the broker may take to requeue further tasks.
-  private static let requeueTimeout = Duration.seconds(5)
-  /// A closed channel returns the tasks of up to 32 consumers in order; some more may follow these.
-  private static let prefetchGrowthThreshold = 16
+  /// How long to wait for an expected task before checking whether the queue is empty.
+  private static let deliveryTimeout: Duration = .seconds(1)
+  /// The number of checks after which the scan stops waiting for tasks that other consumers hold.
+  private static let maxChecksForOtherConsumers: Int = 5
+  /// The number of checks after which `basic.get` is sent although the broker reports ready tasks.
+  private static let maxChecksBeforeGet: Int = 10
+
+  /// The prefetch of the first consumer, which is small because the size of the tasks is still unknown.
+  private static let maxFirstPrefetch: Int = 10
+  /// The usual limit of a prefetch, which exceeds the number of copies that a move has in flight.
+  ///
+  /// Otherwise the tasks that only wait for the confirm of their copies would fill the consumer.
+  private static let maxUsualPrefetch: Int = 2000
+  /// The usual limit for the bodies that one consumer prefetches, because the broker holds them all in memory.
+  private static let maxPrefetchedBytes: Int = 64 << 20
+  /// The number of consumers after which `minPrefetch` applies, which leaves room for more below the limit of 32.
+  private static let prefetchGrowthThreshold: Int = 16
+  /// The offset that gives all consumer numbers four digits, so that the consumer tags sort in the order of the
+  /// numbers.
+  private static let consumerTagOffset: Int = 1000
+
+  /// How long to wait for the ready count to rise further after a requeue.
+  private static let requeueTimeout: Duration = .seconds(5)
+  /// How long to wait for a requeue if the queue has other consumers, which take the requeued tasks at once.
+  private static let requeueTimeoutWithConsumers: Duration = .milliseconds(100)
+  private static let requeuePollInterval: Duration = .milliseconds(20)
 
   private let connection: Connection
   private let queue: String
-  private var rpcTimeout: Duration { connection.options.rpcTimeout }
-  private var phase = Phase.idle
-  /// Number of tasks that wait, as far as known, including those received.
-  private var expectedCount: Int
-  /// Number of tasks received, and of their bytes.
-  private(set) var (receivedCount, receivedByteCount) = (0, 0)
-  /// Those that are neither acknowledged nor returned, with the number of their consumer; 0 for `basic.get`.
-  private(set) var unacked = TagWindow<Int>()
-  /// The number of the present consumer, how many tasks it holds, and with how many it is full.
-  private var (consumerNumber, consumerUnackedCount, consumerPrefetch) = (0, 0, 0)
-  /// How often the last task was returned before; classic queues count nothing, and return each task to its place.
-  private var lastDeliveryCount = 0
-  /// When the last task arrived, or the last question was asked; and how many were asked since.
-  private var (lastActivityTime, emptinessCheckCount) = (Instant.now, 0)
-  /// Whether to wait for tasks that others have.
+  /// Whether to wait for tasks that other consumers hold.
   private let waitsForOtherConsumers: Bool
+  private var phase: Phase = .idle
+  /// The number of tasks in the queue as far as it is known, including the tasks that were received.
+  private var expectedCount: Int
+  private(set) var receivedCount: Int = 0
+  /// The total size of the bodies of the received tasks.
+  private(set) var receivedByteCount: Int = 0
+  /// The delivery tags of the received tasks that are not to be acked.
+  private(set) var unacked: TagWindow<Receiver> = TagWindow()
+  /// The number of the current consumer, counted from 1.
+  private var consumerNumber: Int = 0
+  private var consumerUnackedCount: Int = 0
+  private var consumerPrefetch: Int = 0
+  /// How often the most recent task was requeued before.
+  ///
+  /// This is 0 for a classic queue, which counts no deliveries, and requeues each task at its original position.
+  private var lastDeliveryCount: Int = 0
+  /// When the scan last received a task, started a consumer or checked whether the queue is empty.
+  private var lastActivityTime: Instant = .now
+  /// How often the scan has checked whether the queue is empty since the most recent task.
+  private var emptinessCheckCount: Int = 0
 
-  init(
-    queue: String, readyCount waiting: Int, waitsForOtherConsumers: Bool = false, on connection: Connection
-  ) {
-    (self.queue, self.expectedCount, self.waitsForOtherConsumers, self.connection) = (
-      queue, waiting, waitsForOtherConsumers, connection
-    )
+  init(queue: String, readyCount: Int, waitsForOtherConsumers: Bool = false, on connection: Connection) {
+    self.queue = queue
+    self.expectedCount = readyCount
+    self.waitsForOtherConsumers = waitsForOtherConsumers
+    self.connection = connection
   }
 
   var isFinished: Bool { phase == .done }
-  /// Whether no consumer receives what is published to the queue.
+  /// Whether the scan has no consumer, which would receive what is published to the queue.
   var isIdle: Bool { phase == .idle || isFinished }
 
   /// When to call `receiveNext(upTo:maxPrefetch:)` if no event arrives before.
   var nextDeadline: Instant {
     switch phase {
-    // A large body arrives in many parts.
-    case .receiving:
-      receivedCount >= expectedCount
-        ? .past : max(lastActivityTime, connection.lastProgressAt) + Self.deliveryTimeout
-    case .awaitingGetResponse: max(lastActivityTime, connection.lastProgressAt) + rpcTimeout
+    case .receiving: receivedCount >= expectedCount ? .past : lastProgressTime + Self.deliveryTimeout
+    case .awaitingGetResponse: lastProgressTime + rpcTimeout
     case .idle: .past
     case .awaitingConsumeOk, .awaitingCancelOk, .done: .never
     }
   }
 
+  /// The start of a timeout, which bytes on the connection postpone because a large body arrives in many frames.
+  private var lastProgressTime: Instant { max(lastActivityTime, connection.lastProgressAt) }
+  private var rpcTimeout: Duration { connection.options.rpcTimeout }
+
   // MARK: Receiving
 
-  /// The next task, which stays open until `remove(_:)`; nil while none has arrived.
+  /// Returns the next task without waiting, or nil if no task has arrived yet or the scan `isFinished`.
   ///
-  /// The scan ends when it has received `goal` tasks, and some more if their order needs it. One consumer receives `most`
-  /// of them, if their order does not need more.
+  /// The task stays in `unacked` until `removeUnacked(_:)`. The scan finishes when it has received `targetCount` tasks,
+  /// and one consumer receives at most `maxPrefetch` of them. Both limits are exceeded if that is necessary to keep the
+  /// order of the queue.
   ///
-  /// - Throws: `unsupported` for a stream, and if the queue delivers only to another consumer; `timedOut`.
-  mutating func receiveNext(upTo goal: Int, maxPrefetch most: Int = .max) throws(AMQPError) -> Delivery? {
+  /// - Throws: `unsupported` if the queue is a stream or delivers only to another consumer, or `timedOut`.
+  mutating func receiveNext(upTo targetCount: Int, maxPrefetch: Int = .max) throws(AMQPError) -> Delivery? {
     while true {
       if phase == .idle {
-        guard let size = try chooseNextPrefetch(upTo: goal) else {
-          phase = .done
-          return nil
-        }
-        try startConsumer(prefetch: receivedCount < goal ? min(size, max(most, minPrefetch)) : size)
+        try startNextConsumerOrFinish(upTo: targetCount, maxPrefetch: maxPrefetch)
+        if isFinished { return nil }
       }
       if phase == .receiving, consumerUnackedCount >= consumerPrefetch { try cancelConsumer(isLast: false) }
-      switch (phase, try pollEvent()) {
+      let event = try pollEvent()
+      switch (phase, event) {
       case (_, .delivered(let task)):
         consumerUnackedCount += 1
-        return recordDelivery(task, consumerNumber: consumerNumber)
-      case (.awaitingGetResponse, .getResponse(let task)):
+        recordDelivery(task, by: .consumer(number: consumerNumber))
+        return task
+      case (.awaitingGetResponse, .getResponse(let task?)):
         phase = .receiving
-        if let task { return recordDelivery(task, consumerNumber: 0) }
-        // A look that has them returns them soon.
-        if waitsForOtherConsumers, unacked.isEmpty, emptinessCheckCount < 5 { break }
-        expectedCount = receivedCount
-        try cancelConsumer(isLast: true)
+        recordDelivery(task, by: .basicGet)
+        return task
+      case (.awaitingGetResponse, .getResponse(nil)): try handleEmptyQueue()
       case (.awaitingConsumeOk, .consumeOK): phase = .receiving
       case (.awaitingCancelOk(let isLast), .consumerCancelled):
         phase = isLast ? .done : .idle
         return nil
       case (_, .consumerCancelled):
+        // The broker also cancels a consumer when a quorum queue gets a new leader (story `moving-source`).
         throw makeError(.unavailable, reason: "the queue was deleted or has moved to another node")
       case (_, nil) where !nextDeadline.hasPassed: return nil
       case (.receiving, nil): try checkForMoreTasks()
@@ -115,22 +155,41 @@ struct QueueScan {
     }
   }
 
-  /// The consumer gets no more: the queue is empty behind it, or expected tasks are missing.
+  /// Finds out why the consumer receives nothing: the queue is empty, the broker is slow, or others took the tasks.
   private mutating func checkForMoreTasks() throws(AMQPError) {
-    guard receivedCount == 0 || receivedCount < expectedCount else {
-      if try refreshExpectedCount() == receivedCount { try cancelConsumer(isLast: true) }
+    if receivedCount > 0 && receivedCount >= expectedCount {
+      try refreshExpectedCount()
+      if expectedCount == receivedCount { try cancelConsumer(isLast: true) }
       return
     }
-    (lastActivityTime, emptinessCheckCount) = (.now, emptinessCheckCount + 1)
-    // A slow broker has more for the consumer: a task that is got would overtake those.
-    if receivedCount > 0, emptinessCheckCount < 10, try fetchReadyCount() > 0 { return }
+    lastActivityTime = .now
+    emptinessCheckCount += 1
+    if receivedCount > 0, emptinessCheckCount < Self.maxChecksBeforeGet {
+      // A slow broker may still have tasks for the consumer, and a task from `basic.get` would overtake these tasks.
+      // This was seen with 100,000 tasks on a busy RabbitMQ 3.10.
+      let readyCount = try fetchReadyCount()
+      if readyCount > 0 { return }
+    }
     try connection.get(queue: queue)
     phase = .awaitingGetResponse
   }
 
+  /// Handles `basic.get-empty`, which ends the scan unless it waits for other consumers.
+  private mutating func handleEmptyQueue() throws(AMQPError) {
+    phase = .receiving
+    // Another scan may hold the tasks, and requeues them soon.
+    if waitsForOtherConsumers, unacked.isEmpty, emptinessCheckCount < Self.maxChecksForOtherConsumers {
+      return
+    }
+    expectedCount = receivedCount
+    try cancelConsumer(isLast: true)
+  }
+
   private func pollEvent() throws(AMQPError) -> Event? {
-    do throws(AMQPError) { return try connection.nextEvent(gettingFrom: queue, within: .zero) } catch {
-      // A stream refuses the consumer. The reason why it refuses a `basic.get` is clearer.
+    do throws(AMQPError) {
+      return try connection.nextEvent(gettingFrom: queue, within: .zero)
+    } catch {
+      // A stream refuses the consumer. It refuses `basic.get` with a clearer reason, so that error is thrown instead.
       if error.kind == .unsupported, phase == .awaitingConsumeOk {
         _ = try connection.getTask(of: queue, within: rpcTimeout)
       }
@@ -138,28 +197,27 @@ struct QueueScan {
     }
   }
 
-  private mutating func recordDelivery(_ task: Delivery, consumerNumber consumer: Int) -> Delivery {
-    (receivedCount, receivedByteCount, lastActivityTime, emptinessCheckCount) = (
-      receivedCount + 1, receivedByteCount + task.message.body.count, .now, 0
-    )
-    unacked.append(consumer, tag: task.tag.number)
+  private mutating func recordDelivery(_ task: Delivery, by receiver: Receiver) {
+    receivedCount += 1
+    receivedByteCount += task.message.body.count
+    lastActivityTime = .now
+    emptinessCheckCount = 0
+    unacked.append(receiver, tag: task.tag.number)
     let headers = task.message.properties.headers
-    let count = max(
-      headers?.count(forHeader: "x-delivery-count") ?? 0, headers?.count(forHeader: "x-acquired-count") ?? 0)
-    lastDeliveryCount = task.isRedelivered ? count : 0
-    return task
+    let deliveryCount = headers?.count(forHeader: "x-delivery-count") ?? 0
+    let acquiredCount = headers?.count(forHeader: "x-acquired-count") ?? 0
+    lastDeliveryCount = task.isRedelivered ? max(deliveryCount, acquiredCount) : 0
   }
 
-  /// Notes that a task is to be acknowledged.
-  ///
-  /// - Returns: false if it was returned.
+  /// Records that the caller will ack a task, and returns whether the task was still in `unacked`.
   mutating func removeUnacked(_ task: Delivery) -> Bool {
-    guard let consumer = unacked.remove(task.tag.number) else { return false }
-    if consumer == consumerNumber { consumerUnackedCount -= 1 }
+    guard let receiver = unacked.remove(task.tag.number) else { return false }
+    if receiver == .consumer(number: consumerNumber) { consumerUnackedCount -= 1 }
     return true
   }
 
-  /// Counts the waiting tasks again, including those received.
+  /// Counts the queue's tasks again by a passive declare, and returns their number including the received tasks.
+  @discardableResult
   mutating func refreshExpectedCount() throws(AMQPError) -> Int {
     expectedCount = try receivedCount + fetchReadyCount()
     return expectedCount
@@ -169,12 +227,14 @@ struct QueueScan {
     Int(try fetchStatus()?.readyCount ?? 0)
   }
 
-  /// The queue's state; nil when there is no such queue.
-  ///
-  /// While a classic queue takes back very many tasks, it answers nothing. A look would take its node for dead.
+  /// Declares the queue passively, and returns nil if it does not exist.
   private func fetchStatus() throws(AMQPError) -> Queue.Status? {
-    do throws(AMQPError) { return try connection.status(ofQueue: queue, retryTimeout: rpcTimeout) } catch {
+    do throws(AMQPError) {
+      return try connection.status(ofQueue: queue, retryTimeout: rpcTimeout)
+    } catch {
       guard error.kind == .unavailable else { throw error }
+      // A classic queue responds to nothing while it requeues very many tasks, which `status(ofQueue:retryTimeout:)`
+      // takes for a dead node. So the queue gets the full RPC timeout (`QueueScanTests`).
       return try connection.perform(.declarePassive(queue))
     }
   }
@@ -185,85 +245,121 @@ struct QueueScan {
 
   // MARK: Consumers
 
-  /// How many tasks the next consumer receives; nil when the scan ends.
-  private mutating func chooseNextPrefetch(upTo goal: Int) throws(AMQPError) -> Int? {
-    // The broker may count none until it has requeued the tasks of a killed process.
-    if receivedCount == 0 { return goal > 0 ? prefetch(forTaskCount: max(1, min(goal, expectedCount))) : nil }
-    if receivedCount < goal {
-      let rest =
-        try min(goal, receivedCount < expectedCount ? expectedCount : refreshExpectedCount()) - receivedCount
-      return rest > 0 ? prefetch(forTaskCount: rest) : nil
+  private mutating func startNextConsumerOrFinish(upTo targetCount: Int, maxPrefetch: Int) throws(AMQPError) {
+    let needsMoreTasks = receivedCount < targetCount
+    if needsMoreTasks, receivedCount > 0, receivedCount >= expectedCount { try refreshExpectedCount() }
+    guard let taskCount = taskCountForNextConsumer(upTo: targetCount) else {
+      phase = .done
+      return
     }
-    // A quorum queue puts returned tasks behind others that were returned before: so all of those are received, too. Each look
-    // at the same tasks returns one more than the one before.
+    var prefetch = prefetch(forTaskCount: taskCount)
+    if needsMoreTasks { prefetch = min(prefetch, max(maxPrefetch, minPrefetch)) }
+    try startConsumer(prefetch: prefetch)
+  }
+
+  /// Returns how many tasks the next consumer should receive, or nil if the scan needs no further consumer.
+  private func taskCountForNextConsumer(upTo targetCount: Int) -> Int? {
+    if receivedCount == 0 {
+      // The first consumer starts even if the ready count is 0, because the broker may report 0 until it has requeued
+      // the tasks of a killed process.
+      return targetCount > 0 ? max(1, min(targetCount, expectedCount)) : nil
+    }
+    if receivedCount < targetCount {
+      let missingCount = min(targetCount, expectedCount) - receivedCount
+      return missingCount > 0 ? missingCount : nil
+    }
+    // A quorum queue puts requeued tasks behind the tasks that were requeued earlier, so the scan continues until it
+    // receives a task that was never requeued (`MoveTests`, "keeps the order of a queue that was looked at"). Each
+    // scan of the same tasks thus requeues one task more than the previous scan.
     guard lastDeliveryCount > 0, receivedCount < expectedCount else { return nil }
-    return prefetch(
-      forTaskCount: min(expectedCount - receivedCount, max(lastDeliveryCount + 1, receivedCount - goal)))
+    return min(expectedCount - receivedCount, max(lastDeliveryCount + 1, receivedCount - targetCount))
   }
 
-  /// The prefetch of a consumer if this number of tasks is wanted: the broker holds the bodies of all in memory.
-  private func prefetch(forTaskCount wanted: Int) -> Int {
-    // The first one shows how large they are.
-    guard receivedCount > 0 else { return min(wanted, 10) }
-    // More than the copies that a move has in flight: these must not fill it.
-    let fitting = min(2000, (64 << 20) / max(1, receivedByteCount / receivedCount))
-    return min(wanted, max(1, fitting, minPrefetch), Int(UInt16.max))
+  /// Returns the prefetch of a consumer that should receive `taskCount` tasks, limited by the size of the tasks.
+  private func prefetch(forTaskCount taskCount: Int) -> Int {
+    guard receivedCount > 0 else { return min(taskCount, Self.maxFirstPrefetch) }
+    let averageByteCount = max(1, receivedByteCount / receivedCount)
+    let usualLimit = min(Self.maxUsualPrefetch, Self.maxPrefetchedBytes / averageByteCount)
+    return min(taskCount, max(1, usualLimit, minPrefetch), Int(UInt16.max))
   }
 
-  /// No more than 32 consumers may hold tasks, see `requeueUnacked(afterAckCount:)`: so later ones hold as many as all before them.
+  /// The prefetch that lets a late consumer hold as many tasks as all earlier consumers together.
+  ///
+  /// This limits the number of consumers that hold tasks, because `requeueUnacked(afterAckCount:)` keeps the order for
+  /// no more than 32 consumers.
   private var minPrefetch: Int { consumerNumber < Self.prefetchGrowthThreshold ? 0 : unacked.count }
 
+  private var consumerTag: String { "#\(Self.consumerTagOffset + consumerNumber) \(connection.options.name)" }
+
   private mutating func startConsumer(prefetch: Int) throws(AMQPError) {
-    (consumerNumber, consumerUnackedCount, consumerPrefetch) = (consumerNumber + 1, 0, prefetch)
-    (phase, lastActivityTime) = (.awaitingConsumeOk, .now)
-    // Workers that are idle get new tasks before a look does. Streams have no priorities, and refuse it.
+    consumerNumber += 1
+    consumerUnackedCount = 0
+    consumerPrefetch = prefetch
+    phase = .awaitingConsumeOk
+    lastActivityTime = .now
+    // The low priority lets idle workers receive new tasks before the scan does. A stream has no consumer priorities,
+    // and refuses the argument.
     try connection.consume(
-      queue: queue, consumerTag: "#\(1000 + consumerNumber) \(connection.options.name)",
-      prefetch: UInt16(prefetch),
-      manualAck: true, arguments: ["x-priority": .int64(-1)])
+      queue: queue, consumerTag: consumerTag, prefetch: UInt16(prefetch), manualAck: true,
+      arguments: ["x-priority": .int64(-1)])
   }
 
   private mutating func cancelConsumer(isLast: Bool) throws(AMQPError) {
     phase = .awaitingCancelOk(isLast: isLast)
-    try connection.cancel(consumerTag: "#\(1000 + consumerNumber) \(connection.options.name)")
+    try connection.cancel(consumerTag: consumerTag)
   }
 
-  // MARK: Returning
+  // MARK: Requeuing
 
-  /// Returns the tasks that are open to their places, when the scan is at its end.
+  /// Requeues the unacked tasks at their original positions; call this when the scan `isFinished`.
   ///
-  /// Up to RabbitMQ 4.2, a closed channel returns them to the front of the queue: those of up to 32 consumers in the order of
-  /// the consumers' tags, then those of `basic.get`. `basic.nack` would put them behind all others, if the queue has no
-  /// delivery limit. From 4.3 on a closed channel is a failed delivery, and `basic.nack` is none.
+  /// This waits until the broker has applied the requeue, and the `ackCount` acks that were sent before it.
   ///
-  /// Waits until the broker has acted on this, and on the `settlements` before.
-  func requeueUnacked(afterAckCount settlements: Int) throws(AMQPError) {
-    let (expected, session) = (expectedCount - receivedCount + unacked.count, connection.session)
-    var another: Delivery?
-    // The broker would lose buffered acknowledgements with the channel, and answers behind them.
-    do throws(AMQPError) {
-      if settlements > Connection.maxUnbufferedAcks {
-        another = try connection.getTask(of: queue, within: rpcTimeout)
+  /// Up to RabbitMQ 4.2 the channel is closed, because `basic.nack` would put the tasks behind all other tasks of a
+  /// queue without a delivery limit (`FailedTests`, "a look at some parked tasks keeps the order of all"). Closing the
+  /// channel puts them at the front: first the tasks of up to 32 consumers in the order of the consumer tags, then the
+  /// tasks from `basic.get`. From RabbitMQ 4.3 on `basic.nack` is used, because only a closed channel counts as a
+  /// failed delivery there.
+  func requeueUnacked(afterAckCount ackCount: Int) throws(AMQPError) {
+    let expectedReadyCount = expectedCount - receivedCount + unacked.count
+    let session = connection.session
+    var extraTask: Delivery?
+    if ackCount > Connection.maxUnbufferedAcks {
+      // The broker would lose buffered acks together with the channel. It responds to `basic.get` behind these acks.
+      do throws(AMQPError) {
+        extraTask = try connection.getTask(of: queue, within: rpcTimeout)
+      } catch  where error.kind == .unsupported {
+        // The queue has a single active consumer, and the broker has closed the channel.
       }
-    } catch  where error.kind == .unsupported {}  // a single active consumer: the channel has ended
-    // The passive declares below use other channels, and can overtake the acks. If the process then ended by a signal, the
-    // broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies.
-    if settlements > 0 { try connection.waitForBarrier(by: .after(rpcTimeout)) }
+    }
+    // The passive declares below use other channels, and can overtake the acks. If the process then ended by a signal,
+    // the broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies (story
+    // `stopped-peek`).
+    if ackCount > 0 { try connection.waitForBarrier(by: .after(rpcTimeout)) }
     if BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true {
       try connection.closeChannel()
     } else {
-      for tag in [unacked.slots.last { $0.element != nil }?.tag, another?.tag.number].compactMap(\.self) {
+      let lastUnackedTag = unacked.slots.last { $0.element != nil }?.tag
+      for tag in [lastUnackedTag, extraTask?.tag.number].compactMap(\.self) {
         connection.settle(.init(session: session, number: tag), as: .nackRequeue, multiple: true)
       }
     }
-    let start = Instant.now
-    var (most, end) = (0, start + Self.requeueTimeout)
-    // Consumers take them at once.
-    while let status = try fetchStatus(), status.readyCount < expected, !end.hasPassed,
-      status.consumerCount == 0 || !(start + .milliseconds(100)).hasPassed
-    {
-      if status.readyCount > most { (most, end) = (Int(status.readyCount), .after(Self.requeueTimeout)) }
-      _ = try connection.nextEvent(within: .milliseconds(20))
+    try waitForRequeue(untilReadyCount: expectedReadyCount)
+  }
+
+  /// Polls the queue until it has the expected number of ready tasks, or until that number stops rising.
+  private func waitForRequeue(untilReadyCount expectedReadyCount: Int) throws(AMQPError) {
+    let startTime = Instant.now
+    var deadline = startTime + Self.requeueTimeout
+    var highestReadyCount = 0
+    while let status = try fetchStatus() {
+      if status.readyCount >= expectedReadyCount || deadline.hasPassed { return }
+      if status.consumerCount > 0, (startTime + Self.requeueTimeoutWithConsumers).hasPassed { return }
+      if status.readyCount > highestReadyCount {
+        highestReadyCount = Int(status.readyCount)
+        deadline = .after(Self.requeueTimeout)
+      }
+      _ = try connection.nextEvent(within: Self.requeuePollInterval)
     }
   }
 }

@@ -1,55 +1,39 @@
 internal import AMQP
 
-/// Which tasks that stay are replaced by copies at the end of their queue, before a delivery limit drops them.
+/// Decides which tasks a `QueueBrowser` replaces by copies at the tail of their queue, instead of requeuing them.
 ///
-/// Up to RabbitMQ 4.2, each return brings a task of a quorum queue nearer to the limit, which AMQP does not show. In a small
-/// queue, where copies cost little, a task is replaced when it was returned once.
+/// Up to RabbitMQ 4.2, every requeue brings a task in a quorum queue closer to the delivery limit, at which the broker
+/// drops the task. AMQP does not show that limit. A copy starts again with a delivery count of 0 (`DeliveryLimitTests`,
+/// "loses no task when 12 peeks and 12 moves return it to the queue"). In a small queue, where copies cost little, a
+/// task is replaced after a single requeue.
 struct ReplacementPolicy {
-  /// Number of returns from which on a task of another queue is replaced: few queues have a lower limit.
-  private static let deliveryCountThreshold = 3
-  private static let smallQueueLimits = (tasks: 1000, bytes: 16 << 20)
+  /// The delivery count from which a task in a large queue is replaced, because few queues have a lower limit.
+  private static let deliveryCountThreshold: Int = 3
+  private static let maxSmallQueueTaskCount: Int = 1000
+  private static let maxSmallQueueByteCount: Int = 16 << 20
 
   let serverVersion: BrokerVersion?
+  /// The number of ready tasks in the queue at the start.
   let readyCount: Int
-  /// Whether all waiting tasks are received in any case.
+  /// Whether the browser receives all ready tasks in any case.
   let receivesWholeQueue: Bool
-  /// Whether one was replaced, and all behind it follow to keep their order; in a small queue they are received for that.
-  private(set) var replacesAllRemaining = false
+  /// Whether a task was replaced, and all tasks behind it are replaced, too, in order to keep the order of the queue.
+  ///
+  /// In a small queue, the browser receives the remaining tasks for that purpose alone.
+  private(set) var replacesAllRemaining: Bool = false
 
-  /// Whether a task that stays is replaced.
+  /// Decides whether to replace the next task that stays in the queue, and updates `replacesAllRemaining`.
   mutating func decideWhetherToReplace(_ task: Delivery) -> Bool {
+    if replacesAllRemaining { return true }
     let history = task.history
-    let isSmall =
-      readyCount <= Self.smallQueueLimits.tasks
-      && readyCount * task.message.body.count <= Self.smallQueueLimits.bytes
-    guard !replacesAllRemaining, history.mustBeReplaced(on: serverVersion) else {
-      return replacesAllRemaining
-    }
+    guard history.mustBeReplaced(on: serverVersion) else { return false }
+    let isQueueSmall =
+      readyCount <= Self.maxSmallQueueTaskCount
+      && readyCount * task.message.body.count <= Self.maxSmallQueueByteCount
     let isNearLimit =
       history.deliveryCount >= Self.deliveryCountThreshold
       || history.recordedStarts >= DeliveryHistory.maxRecordedStarts
-    replacesAllRemaining = isSmall || receivesWholeQueue && isNearLimit
-    return isSmall || isNearLimit
-  }
-}
-
-/// A copy of a task for another queue, or for the end of its own.
-final class BrowserPublish: PendingPublish {
-  enum Purpose {
-    /// It only shows whether copies can be published.
-    case testPublish
-    case move
-    /// The task stays, and was returned often.
-    case replacement
-    /// The task stays, because the command that corrects it has failed.
-    case transformFailed
-  }
-
-  let purpose: Purpose
-  let original: Delivery?
-
-  init(_ purpose: Purpose, original: Delivery?, message copy: Message, to queue: String) {
-    (self.purpose, self.original) = (purpose, original)
-    super.init(Envelope(copy, routingKey: queue))
+    replacesAllRemaining = isQueueSmall || (receivesWholeQueue && isNearLimit)
+    return isQueueSmall || isNearLimit
   }
 }

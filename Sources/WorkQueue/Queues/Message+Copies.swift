@@ -1,0 +1,49 @@
+package import AMQP
+
+extension Message {
+  /// Returns the copy of a task that is published when the task is moved to another queue.
+  ///
+  /// Unless `keepingAttempts` is set, the copy has no headers about earlier attempts. The user ID is removed, because
+  /// the broker accepts only the ID of the user who publishes.
+  package func copyForMove(keepingAttempts: Bool) -> Message {
+    var copy = self
+    copy.properties.userID = nil
+    copy.properties.headers?.entries.removeAll { entry in
+      TaskHeaders.isBrokerHeader(entry.name) || TaskHeaders.isRoutingHeader(entry.name)
+        || entry.name == TaskHeaders.isParked || (!keepingAttempts && TaskHeaders.isFailureHeader(entry.name))
+    }
+    // If another program has rejected the task, only `x-death`, which the copy lacks, has the original exchange and
+    // routing key.
+    var headers = copy.properties.headers ?? FieldTable()
+    if let firstDeath = DeathRecord.all(in: properties.headers).last,
+      !DelayQueue.isDelayQueueName(firstDeath.queue), !firstDeath.wasPublishedDirectlyToQueue,
+      headers[TaskHeaders.exchange] == nil
+    {
+      headers[TaskHeaders.exchange] = .text(firstDeath.exchange)
+      headers[TaskHeaders.routingKey] = .text(firstDeath.routingKey)
+      copy.properties.headers = headers
+    }
+    if copy.properties.headers?.entries.isEmpty == true { copy.properties.headers = nil }
+    return copy
+  }
+}
+
+extension Delivery {
+  /// Returns the copy that replaces a task at the tail of the task's own queue.
+  ///
+  /// A copy has no `x-death` header. So the queue, the reason and the time of a dead-lettered task are recorded in
+  /// workq's own headers, unless the task already has these headers.
+  func copy(forTailOf queue: String) -> Message {
+    var copy = replacement(in: queue, starts: history.recordedStarts)
+    guard let lastDeath = DeathRecord.all(in: message.properties.headers).first,
+      !DelayQueue.isDelayQueueName(lastDeath.queue)
+    else { return copy }
+    var headers = copy.properties.headers ?? FieldTable()
+    headers[TaskHeaders.queue] = headers[TaskHeaders.queue] ?? .text(lastDeath.queue)
+    headers[TaskHeaders.reason] = headers[TaskHeaders.reason] ?? .text(lastDeath.explanation)
+    headers[TaskHeaders.lastFailure] =
+      headers[TaskHeaders.lastFailure] ?? lastDeath.firstTime.map { .timestamp($0) }
+    copy.properties.headers = headers
+    return copy
+  }
+}

@@ -1,0 +1,27 @@
+package import AMQP
+
+/// The result of counting the tasks of one queue.
+///
+/// A reading has a `status` if the tasks were counted, an `error` if they could not be counted, and neither if the
+/// queue does not exist.
+package struct QueueReading: Equatable, Sendable {
+  package let member: QueueFamily.Member
+  package let status: Queue.Status?
+  /// Why the tasks of an existing queue cannot be counted at present.
+  package let error: AMQPError?
+
+  package init(member: QueueFamily.Member, status: Queue.Status?, error: AMQPError? = nil) {
+    self.member = member
+    self.status = status
+    self.error = error
+  }
+
+  package var isMissing: Bool { status == nil && error == nil }
+
+  /// Whether the queue may have tasks, including unacked tasks that a consumer such as a `QueueBrowser` holds.
+  package var mayHoldTasks: Bool {
+    if error != nil { return true }
+    guard let status else { return false }
+    return status.readyCount + status.consumerCount > 0
+  }
+}
