@@ -5,26 +5,25 @@ import Testing
 
 @testable import WorkQueue
 
-/// The messages between `ps`, `cancel`, `pause` and workers.
+/// Tests the control requests of `ps`, `cancel` and `pause`, and the replies of workers.
 @Suite(.units) struct ControlMessageTests {
   @Test(arguments: [
     ControlRequest(.list), .init(.list, argument: "7c"), .init(.cancel, argument: "7c1e"),
-    .init(.pause, argument: "db1:42"),
-    .init(.resume, argument: "db1:42"),
+    .init(.pause, argument: "db1:42"), .init(.resume, argument: "db1:42"),
   ])
   func `a request is read as it was written`(request: ControlRequest) {
     #expect(ControlRequest(request.message) == request)
     #expect(request.message.body.isEmpty)
   }
 
-  /// In containers, processes on several machines can have the same host name and number.
+  /// In containers, processes on several machines can have the same host name and PID.
   @Test func `workers of the same name and number are told from each other`() throws {
-    let names = try (1...2).map { instance in
-      var answer = answer(tasks: 1)
-      answer.instanceID = instance
-      return try #require(ControlReply(answer.messages[0])).workerID
+    let workerIDs = try (1...2).map { instance in
+      var reply = makeReply(taskCount: 1)
+      reply.instanceID = instance
+      return try #require(ControlReply(reply.messages[0])).workerID
     }
-    #expect(Set(names).count == 2)
+    #expect(Set(workerIDs).count == 2)
   }
 
   @Test func `an unknown request is ignored`() {
@@ -34,31 +33,35 @@ import Testing
     #expect(ControlRequest(Message(body: [])) == nil)
   }
 
-  private func answer(tasks: Int) -> ControlReply {
-    var (answer, task) = (ControlReply(), ControlTaskInfo())
-    (answer.host, answer.pid, answer.isConsuming) = ("db1", 42, true)
-    (task.messageID, task.elapsed, task.progress, task.bodyPrefix) = (
-      "7c1e", .milliseconds(1500), "40 %", "a \"b\"\n"
-    )
-    answer.runningCount = tasks
-    answer.tasks = Array(repeating: task, count: tasks)
-    return answer
+  private func makeReply(taskCount: Int) -> ControlReply {
+    var task = ControlTaskInfo()
+    task.messageID = "7c1e"
+    task.elapsed = .milliseconds(1500)
+    task.progress = "40 %"
+    task.bodyPrefix = "a \"b\"\n"
+    var reply = ControlReply()
+    reply.host = "db1"
+    reply.pid = 42
+    reply.isConsuming = true
+    reply.runningCount = taskCount
+    reply.tasks = Array(repeating: task, count: taskCount)
+    return reply
   }
 
-  @Test func `an answer is read as it was written`() {
-    #expect(answer(tasks: 3).messages.map(ControlReply.init) == [answer(tasks: 3)])
+  @Test func `a reply is read as it was written`() {
+    #expect(makeReply(taskCount: 3).messages.map(ControlReply.init) == [makeReply(taskCount: 3)])
     #expect(ControlReply(ControlRequest(.list).message) == nil)
   }
 
-  @Test func `an answer with many tasks needs several messages`() throws {
-    let answer = answer(tasks: 2000)
-    let messages = answer.messages
+  @Test func `a reply with many tasks needs several messages`() throws {
+    let reply = makeReply(taskCount: 2000)
+    let messages = reply.messages
     let parts = messages.compactMap(ControlReply.init)
-    #expect(parts.flatMap(\.tasks) == answer.tasks)
+    #expect(parts.flatMap(\.tasks) == reply.tasks)
     #expect(parts.map(\.isContinuation) == [false] + Array(repeating: true, count: messages.count - 1))
     for message in messages {
       guard case .octets(let header)? = message.properties.headers?["x-workq-answer"] else {
-        throw Program.Failed(message: "there is no answer")
+        throw Program.Failed(message: "there is no reply")
       }
       #expect(header.count < 66_000)
     }

@@ -1,22 +1,26 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Makes a worker reachable for `ps`, `cancel` and `pause`: by an exclusive queue on the connection that carries its tasks.
+/// Receives control requests for a worker, through an exclusive queue on the connection that carries the worker's
+/// tasks.
 ///
-/// 1. It begins when the worker has consumed for a second, so that short runs declare nothing.
-/// 2. A refusal is reported once, and nothing is tried again by this process; an outage is no refusal.
+/// 1. The control queue is declared when the worker has consumed for a second, so that short runs declare nothing.
+/// 2. If the broker refuses a step, the listener reports that once and stays disabled for the life of the process. An
+///    outage of the broker does not disable the listener.
 struct ControlListener {
-  private static let startDelay = Duration.seconds(1)
+  private static let startDelay: Duration = .seconds(1)
 
   private let workQueue: String
   private let report: (WorkerEvent) -> Void
   private var isEnabled: Bool
-  /// Its queue on this connection; empty without one.
-  private var controlQueueName = ""
-  /// What must be answered before it listens; the first one is on the way, or has had no answer on this connection.
+  /// The control queue on the current connection, from the moment at which its `queue.declare` is sent.
+  private var controlQueueName: String?
+  /// The `queue.declare` and `queue.bind` requests that must succeed before the control queue is consumed.
+  ///
+  /// Only the first request has been sent. It stays here if it times out.
   private var pendingRequests: [QueueRequest] = []
-  /// When to begin; `never` while the worker does not consume, and afterwards.
-  private(set) var startTime = Instant.never
+  /// When to call `declareControlQueue(on:)`; `never` before the worker consumes, and after that call.
+  private(set) var startTime: Instant = .never
 
   init(workQueue: String, isEnabled: Bool, report: @escaping (WorkerEvent) -> Void) {
     self.workQueue = workQueue
@@ -24,43 +28,42 @@ struct ControlListener {
     self.isEnabled = isEnabled
   }
 
-  /// The worker consumes for the first time on a connection.
+  /// Sets `startTime`; call this when the worker consumes for the first time on a connection.
   mutating func scheduleStart() { if isEnabled { startTime = .after(Self.startDelay) } }
 
-  /// The connection is gone, and the queue with it.
+  /// Forgets the control queue, which the broker deletes together with the connection.
   mutating func handleDisconnect(_ error: AMQPError?) {
-    // It carries tasks: what may have ended it is not tried again. The broker also closes a connection that opens too many
-    // channels.
-    if let error, !pendingRequests.isEmpty && error.isCausedByRequest || error.reason == .channelLimit {
-      disable(reason: error.detail)
+    // The connection carries tasks, so the listener does not repeat anything that may have made the broker close it:
+    // a request that was pending, or one channel too many.
+    if let error {
+      let mayBeCausedByOwnRequest = !pendingRequests.isEmpty && error.isCausedByRequest
+      if mayBeCausedByOwnRequest || error.reason == .channelLimit { disable(reason: error.detail) }
     }
-    (controlQueueName, pendingRequests, startTime) = ("", [], .never)
+    reset(startingAt: .never)
   }
 
-  /// Declares the queue when it is time.
+  /// Begins to declare and bind the control queue; call this when `startTime` has passed.
   mutating func declareControlQueue(on connection: Connection?) {
     guard let connection else { return }
     startTime = .never
-    controlQueueName = "\(workQueue).worker.\(String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16))"
-    // The virtual host's default type may be another.
-    var queue = Queue(name: controlQueueName, arguments: ["x-queue-type": .text("classic")])
-    (queue.isDurable, queue.isExclusive) = (false, true)
+    let queue = Queue.makeExclusive(forWorkQueue: workQueue)
+    controlQueueName = queue.name
     pendingRequests = [.declare(queue)]
-    for key in [
-      ControlRequest.routingKey(forQueue: self.workQueue), ControlRequest.routingKey(forQueue: nil),
-    ] {
-      pendingRequests.append(.bind(controlQueueName, exchange: ControlRequest.exchange, routingKey: key))
+    let keyOfWorkQueue = ControlRequest.routingKey(forQueue: workQueue)
+    let keyOfAllQueues = ControlRequest.routingKey(forQueue: nil)
+    for key in [keyOfWorkQueue, keyOfAllQueues] {
+      pendingRequests.append(.bind(queue.name, exchange: ControlRequest.exchange, routingKey: key))
     }
     sendNextRequestOrListen(on: connection)
   }
 
-  func isAwaitingResponse(to question: QueueRequest) -> Bool { pendingRequests.first == question }
+  func isAwaitingResponse(to request: QueueRequest) -> Bool { pendingRequests.first == request }
 
-  /// Takes the answer to its question, and goes on.
-  mutating func handleResponse(_ answer: Result<Queue.Status, AMQPError>, on connection: Connection?) {
+  /// Handles the response to the first pending request, and continues with the next step.
+  mutating func handleResponse(_ response: Result<Queue.Status, AMQPError>, on connection: Connection?) {
     guard let connection else { return }
-    if case .failure(let error) = answer {
-      // The answer may still come, and be the end of the connection.
+    if case .failure(let error) = response {
+      // After a timeout the request stays pending, because the broker may still respond by closing the connection.
       if error.kind != .timedOut { disable(reason: error.detail) }
       return
     }
@@ -68,22 +71,40 @@ struct ControlListener {
     sendNextRequestOrListen(on: connection)
   }
 
-  /// Asks the next question, and listens after the last one.
+  /// Sends the next pending request, or consumes the control queue if no request is left.
   private mutating func sendNextRequestOrListen(on connection: Connection) {
     do throws(AMQPError) {
-      guard let question = pendingRequests.first else { return try connection.listen(on: controlQueueName) }
-      try connection.send(question)
-    } catch { disable(reason: error.detail) }  // a name is too long, or there are too few channels
+      if let request = pendingRequests.first {
+        try connection.send(request)
+      } else if let controlQueueName {
+        try connection.listen(on: controlQueueName)
+      }
+    } catch {
+      // A name is too long, or the broker allows too few channels.
+      disable(reason: error.detail)
+    }
   }
 
-  /// The broker has ended it; if only the queue was deleted, by a clean-up, it begins again.
+  /// Handles the end of the control queue's consumer.
+  ///
+  /// Without an error, the queue was only deleted, for example by a clean-up script, and is declared again.
   mutating func handleConsumerCancelled(error: AMQPError?) {
-    if let error { return disable(reason: error.detail) }
-    (controlQueueName, pendingRequests, startTime) = ("", [], .after(Self.startDelay))
+    if let error {
+      disable(reason: error.detail)
+    } else {
+      reset(startingAt: .after(Self.startDelay))
+    }
   }
 
   private mutating func disable(reason: String) {
     if isEnabled { report(.controlUnavailable(reason)) }
-    (controlQueueName, pendingRequests, isEnabled, startTime) = ("", [], false, .never)
+    isEnabled = false
+    reset(startingAt: .never)
+  }
+
+  private mutating func reset(startingAt startTime: Instant) {
+    controlQueueName = nil
+    pendingRequests = []
+    self.startTime = startTime
   }
 }

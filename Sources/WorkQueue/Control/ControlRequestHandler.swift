@@ -2,16 +2,27 @@ internal import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// A worker as one of its queue's fleet: it answers the requests of `ps`, `cancel` and `pause`.
+/// Carries out the requests of `workq ps`, `cancel` and `pause` in a worker, and replies to them.
 struct ControlRequestHandler: ~Copyable {
+  /// A process that has paused one of the worker's queues.
+  private struct Pauser {
+    let queue: TaskQueue
+    /// The direct reply-to token of the process.
+    let caller: String
+    let brokerAddress: Address
+  }
+
+  /// The highest instance ID, up to which every integer is exact as a floating-point number in JSON.
+  private static let maxInstanceID: Int = 1 << 53
+
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
   private let scheduler: TaskScheduler
   private let completionNotifier: CompletionNotifier
-  private let instanceID = Int.random(in: 1...(1 << 53))
+  private let instanceID: Int = .random(in: 1...ControlRequestHandler.maxInstanceID)
   var responder: ControlResponder
-  /// Who has asked for a pause, and of which queue, by their processes.
-  private var pausers: [String: (queue: TaskQueue, caller: String, address: Address)] = [:]
+  /// The pausing processes, keyed by the ID of the process followed by the name of the queue.
+  private var pausers: [String: Pauser] = [:]
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, scheduler: TaskScheduler,
@@ -24,94 +35,114 @@ struct ControlRequestHandler: ~Copyable {
     responder = ControlResponder(connectionOptions: environment.connectionOptions)
   }
 
-  /// Does what a request asks for, and answers; ignores other messages.
+  /// Carries out a request and queues the reply; a message that is not a valid request is ignored.
   mutating func handle(_ delivery: Delivery, from consumer: Consumer) {
-    guard let request = ControlRequest(delivery.message), let address = consumer.address,
-      // No other queue: anybody who may publish requests would choose where the tasks' bodies go.
-      let caller = delivery.replyTo, DirectReply.isToken(caller)
-    else { return }
-    let (queue, asker) = (consumer.queue, (caller: caller, address: address))
+    guard let request = ControlRequest(delivery.message), let brokerAddress = consumer.address else { return }
+    // Replies go only to a direct reply-to token. Otherwise, anybody who may publish requests could choose a queue to
+    // which the worker sends the bodies of its tasks.
+    guard let caller = delivery.replyTo, DirectReply.isToken(caller) else { return }
+    let queue = consumer.queue
     let argument = request.argument
-    var jobs: [HeldTask] = []
+    var matchingTasks: [HeldTask] = []
     switch request.kind {
-    case .list: jobs = self.activeTasks(of: queue) { $0.hasPrefix(argument) }
+    case .list: matchingTasks = activeTasks(of: queue) { $0.hasPrefix(argument) }
     case .cancel:
-      jobs = self.activeTasks(of: queue) { $0 == argument }
-      for job in jobs { job.cancellers.append(asker) }
+      matchingTasks = activeTasks(of: queue) { $0 == argument }
+      for task in matchingTasks { task.cancellers.append((caller: caller, address: brokerAddress)) }
     case .pause:
-      queue.pauses.recordPause(by: argument).map(environment.report)
+      if let event = queue.pauses.recordPause(by: argument) { environment.report(event) }
       scheduler.requeueIfGated(queue)
-      pausers[argument + queue.name] = (queue, asker.caller, asker.address)
+      pausers[argument + queue.name] = Pauser(queue: queue, caller: caller, brokerAddress: brokerAddress)
     case .resume:
-      queue.pauses.recordResume(by: argument).map(environment.report)
+      if let event = queue.pauses.recordResume(by: argument) { environment.report(event) }
       pausers[argument + queue.name] = nil
     }
-    var answer = makeReply(for: queue)
-    answer.tasks = jobs.map { ControlTaskInfo($0) }
+    var reply = makeReply(for: queue)
+    reply.tasks = matchingTasks.map { ControlTaskInfo($0) }
     if request.kind == .cancel {
-      for index in answer.tasks.indices { answer.tasks[index].state = .stopping }
-      scheduler.cancel(jobs)
+      for index in reply.tasks.indices { reply.tasks[index].state = .stopping }
+      scheduler.cancel(matchingTasks)
     }
-    responder.enqueue(answer, to: asker.caller, at: asker.address)
+    responder.enqueue(reply, to: caller, at: brokerAddress)
   }
 
-  /// Ends the connection, when no task runs any more: who waits for that would wait for long.
+  /// Sends a last reply to each pausing process, and closes the responder; call this when no task is running any more.
+  ///
+  /// Without that reply, `workq pause` would wait a long time for the tasks of a worker that has already exited.
   mutating func close() {
-    for (queue, caller, address) in pausers.values where queue.isPaused {
-      responder.enqueue(makeReply(for: queue), to: caller, at: address)
+    for pauser in pausers.values where pauser.queue.isPaused {
+      responder.enqueue(makeReply(for: pauser.queue), to: pauser.caller, at: pauser.brokerAddress)
     }
     responder.poll()
     responder.close()
   }
 
-  /// A queue's tasks with such message ids that wait or run.
-  private func activeTasks(of queue: TaskQueue, whereID isMeant: (String) -> Bool) -> [HeldTask] {
-    tasks.all { job in
-      (job.state == .prefetched || job.state == .running) && job.queue === queue
-        && isMeant(job.delivery.message.properties.messageID ?? "")
-    }
-  }
-
-  /// What this worker does for a queue.
-  private func makeReply(for queue: TaskQueue) -> ControlReply {
-    var answer = ControlReply()
-    (answer.host, answer.pid, answer.instanceID) = (environment.options.host, Int(getpid()), instanceID)
-    (answer.queue, answer.isConsuming, answer.isPaused) = (queue.name, queue.isConsumed, queue.isPaused)
-    (answer.runningCount, answer.prefetchedCount) = (
-      tasks.count(.running, of: queue), tasks.count(.prefetched, of: queue)
-    )
-    answer.pendingCompletionCount =
-      tasks.all { $0.queue === queue }.count + (completionNotifier.hasUnconfirmedCompletions ? 1 : 0)
-    return answer
-  }
-
-  /// Sends answers about cancelled tasks, when they are parked, and others that wait.
+  /// Replies to the callers of `workq cancel` with what became of their tasks, and publishes all queued replies.
   mutating func sendReplies(about cancellations: [AttemptResult]) {
-    for end in cancellations {
-      var (answer, task) = (makeReply(for: end.task.queue), ControlTaskInfo(end.task))
-      let isReturned = end.isOrphaned || end.decision == .release || end.task.state == .unpublishable
-      task.state = isReturned ? .redelivered : end.decision == .ack ? .done : .parked
-      answer.tasks = [task]
-      for (caller, address) in end.task.cancellers { responder.enqueue(answer, to: caller, at: address) }
+    for result in cancellations {
+      var reply = makeReply(for: result.task.queue)
+      var taskInfo = ControlTaskInfo(result.task)
+      taskInfo.state = Self.finalState(after: result)
+      reply.tasks = [taskInfo]
+      for canceller in result.task.cancellers {
+        responder.enqueue(reply, to: canceller.caller, at: canceller.address)
+      }
     }
     responder.poll()
+  }
+
+  /// Returns what became of a cancelled task.
+  private static func finalState(after result: AttemptResult) -> ControlTaskInfo.State {
+    if result.isOrphaned || result.decision == .release || result.task.state == .unpublishable {
+      return .redelivered
+    }
+    return result.decision == .ack ? .done : .parked
+  }
+
+  /// Returns the prefetched and running tasks of a queue whose message IDs satisfy `predicate`.
+  private func activeTasks(of queue: TaskQueue, whereID predicate: (String) -> Bool) -> [HeldTask] {
+    tasks.all { task in
+      let isActive = task.state == .prefetched || task.state == .running
+      return isActive && task.queue === queue && predicate(task.delivery.message.properties.messageID ?? "")
+    }
+  }
+
+  /// Returns a reply that describes this worker's state for a queue, without a task list.
+  private func makeReply(for queue: TaskQueue) -> ControlReply {
+    var reply = ControlReply()
+    reply.host = environment.options.host
+    reply.pid = Int(getpid())
+    reply.instanceID = instanceID
+    reply.queue = queue.name
+    reply.isConsuming = queue.isConsumed
+    reply.isPaused = queue.isPaused
+    reply.runningCount = tasks.count(.running, of: queue)
+    reply.prefetchedCount = tasks.count(.prefetched, of: queue)
+    let heldCount = tasks.all { $0.queue === queue }.count
+    reply.pendingCompletionCount = heldCount + (completionNotifier.hasUnconfirmedCompletions ? 1 : 0)
+    return reply
   }
 }
 
 extension ControlTaskInfo {
-  /// What callers see of a body, in bytes; they show 40 characters.
-  private static let maxBodyPrefixLength = 200
+  /// The number of bytes of a body that a reply contains, of which callers show 40 characters.
+  private static let maxBodyPrefixLength: Int = 200
 
-  fileprivate init(_ job: HeldTask) {
-    let message = job.delivery.message
+  fileprivate init(_ task: HeldTask) {
+    let message = task.delivery.message
     self.init()
     messageID = message.properties.messageID
-    commandPID = job.state == .running ? job.commandPID.map { Int($0) } : nil
-    state = job.state == .prefetched ? .prefetched : job.isOrphaned ? .orphaned : .running
-    elapsed = .now - (job.state == .prefetched ? job.deliveryTime : job.startTime)
-    attempt = job.attempt > 0 ? job.attempt : job.delivery.attempt
-    isRedelivered = job.history.wasDeliveredBefore
-    progress = job.progress
+    commandPID = task.state == .running ? task.commandPID.map { Int($0) } : nil
+    if task.state == .prefetched {
+      state = .prefetched
+      elapsed = .now - task.deliveryTime
+    } else {
+      state = task.isOrphaned ? .orphaned : .running
+      elapsed = .now - task.startTime
+    }
+    attempt = task.attempt > 0 ? task.attempt : task.delivery.attempt
+    isRedelivered = task.history.wasDeliveredBefore
+    progress = task.progress
     bodyPrefix = String(decoding: message.body.prefix(Self.maxBodyPrefixLength), as: UTF8.self)
   }
 }

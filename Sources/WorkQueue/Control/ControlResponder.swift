@@ -1,18 +1,27 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Sends answers to `ps`, `cancel` and `pause` over a connection that is opened for them, and closed after ten idle seconds.
+/// Publishes a worker's control replies over a connection that is opened on demand, and closed when it is idle.
 ///
-/// The connection with the tasks never publishes: a broker with an alarm stops reading those that do, and would read no
-/// acknowledgements. It lets one answer pass on each connection, because that has no body.
+/// The connection that carries the tasks never publishes, because a broker with an alarm stops reading from connections
+/// that publish, and would no longer read the acks. Such a broker still routes one reply from each connection, because
+/// a reply has no body.
 struct ControlResponder: ~Copyable {
-  private static let idleTimeout = Duration.seconds(10)
+  private struct UnsentReply {
+    let message: Message
+    /// The direct reply-to token of the process that has sent the request.
+    let caller: String
+  }
+
+  private static let idleTimeout: Duration = .seconds(10)
+  /// How long to wait for `connection.close-ok`.
+  private static let closeTimeout: Duration = .seconds(1)
 
   private let options: Connection.Options
   private(set) var connection: Connection?
-  private var unsentReplies: [(answer: Message, caller: String)] = []
-  /// When the connection is closed, and how long its reply is waited for then.
-  private var closeDeadline = Instant.never
+  private var unsentReplies: [UnsentReply] = []
+  /// When to send `connection.close` or, if the connection is already closing, when to stop waiting for the response.
+  private var closeDeadline: Instant = .never
 
   init(connectionOptions: Connection.Options) {
     var options = connectionOptions
@@ -20,41 +29,56 @@ struct ControlResponder: ~Copyable {
     self.options = options
   }
 
-  /// Sends an answer to a caller at the same broker as the request came from.
-  mutating func enqueue(_ answer: ControlReply, to caller: String, at address: Address) {
-    unsentReplies += answer.messages.map { ($0, caller) }
-    if connection?.isClosing == true || connection?.blockedReason != nil || connection?.address != address {
-      // Without a connection, the caller hears nothing, and says so.
-      connection = try? Connection(to: address, options: options)
+  /// When to call `poll()` if no event arrives before.
+  var nextDeadline: Instant { min(closeDeadline, connection?.nextDeadline ?? .never) }
+
+  /// Queues a reply for a caller; `brokerAddress` is the broker that has delivered the caller's request.
+  mutating func enqueue(_ reply: ControlReply, to caller: String, at brokerAddress: Address) {
+    unsentReplies += reply.messages.map { UnsentReply(message: $0, caller: caller) }
+    let isUnusable = connection?.isClosing == true || connection?.blockedReason != nil
+    if isUnusable || connection?.address != brokerAddress {
+      // An error is ignored here, because the caller reports a worker that does not reply.
+      connection = try? Connection(to: brokerAddress, options: options)
     }
     closeDeadline = .after(Self.idleTimeout)
   }
 
-  /// Sends what can be sent, and closes the connection when it is time.
+  /// Publishes the queued replies if the connection is open, and closes the connection after `idleTimeout`.
   mutating func poll() {
-    guard let connection else { return dropConnection() }
+    guard let connection else {
+      dropConnection()
+      return
+    }
     do throws(AMQPError) {
       while try connection.nextEvent(within: .zero) != nil {}
       if connection.isOpen, !unsentReplies.isEmpty {
-        for (answer, caller) in unsentReplies {
-          _ = try connection.publish(answer, routingKey: caller, confirms: false)
+        for reply in unsentReplies {
+          _ = try connection.publish(reply.message, routingKey: reply.caller, confirms: false)
         }
         unsentReplies = []
         connection.flush()
       }
       guard closeDeadline.hasPassed else { return }
-      if connection.isClosing || !connection.isOpen { return dropConnection() }
-      connection.close(within: .zero)
-      closeDeadline = .after(.seconds(1))
-    } catch { dropConnection() }
+      if connection.isClosing || !connection.isOpen {
+        dropConnection()
+      } else {
+        connection.close(within: .zero)
+        closeDeadline = .after(Self.closeTimeout)
+      }
+    } catch {
+      dropConnection()
+    }
   }
 
-  private mutating func dropConnection() { (connection, unsentReplies, closeDeadline) = (nil, [], .never) }
-
+  /// Closes the connection, and discards the replies that are still queued.
   mutating func close() {
     connection?.close()
     dropConnection()
   }
 
-  var nextDeadline: Instant { min(closeDeadline, connection?.nextDeadline ?? .never) }
+  private mutating func dropConnection() {
+    connection = nil
+    unsentReplies = []
+    closeDeadline = .never
+  }
 }

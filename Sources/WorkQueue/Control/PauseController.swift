@@ -2,121 +2,143 @@ package import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// Pauses the workers of one or more queues until a command has ended, or a signal comes.
+/// Pauses the workers of one or more queues until a command has exited, or until a signal arrives.
 ///
-/// A pause is a lease: the request is repeated each second, and a worker that hears nothing for some seconds goes on. So
-/// nothing has to be cleaned up, however this process ends.
+/// A pause is a lease. The controller repeats its request every second, and a worker resumes if it has received no
+/// request for `PauseMarkerQueue.timeToLive`. So nothing needs to be cleaned up, however this process ends.
 package struct PauseController: ~Copyable {
   package enum Event {
-    /// This number of tasks still run.
+    /// The controller waits for tasks that are still running.
     case waitingForTasks(runningCount: Int, workerCount: Int)
-    /// No task runs any more; the command starts.
+    /// No task is running any more, and the command is about to start.
     case paused(workerCount: Int)
-    /// The connection is lost; the next attempt is made after `retry`.
+    /// The connection was lost, and the next attempt to connect follows after `retryDelay`.
     case connectionLost(AMQPError, retryDelay: Duration)
-    /// Workers that start or connect again during the pause may run tasks, for this reason.
+    /// The broker has refused the marker queue, so workers that start or reconnect during the pause may run tasks.
     case cannotPauseNewWorkers(AMQPError)
-    /// The workers could not be told that the pause is over: they go on after some seconds.
+    /// The resume request could not be published, so the workers resume only when their leases expire.
     case resumeFailed(AMQPError)
   }
 
   package enum ExitReason: Equatable {
-    /// The command has ended with this status.
+    /// The command has exited with this status.
     case commandExited(Int32)
     case stopped(signal: Int32)
-    /// This number of consumers of this queue do not answer, and take tasks.
+    /// This number of consumers of a queue do not reply to pause requests, and keep taking tasks.
     case unresponsiveConsumers(Int, queue: String)
-    /// This number of tasks still run after the time limit.
+    /// Tasks were still running when `Options.timeout` had passed.
     case timedOut(runningCount: Int)
   }
 
-  /// What to run, and for whom.
+  /// The queues to pause, and the command to run meanwhile.
   package struct Options {
     package var queues: [String] = []
-    /// This process, for the workers' messages.
-    package var pauserID = ""
-    /// Without it, the pause lasts until a signal.
+    /// The text that identifies this process to the workers, which also show it in their messages.
+    package var pauserID: String = ""
+    /// The arguments of the command; if there are none, the pause lasts until a signal arrives.
     package var command: [[UInt8]] = []
     package var environment: [[UInt8]] = []
-    /// Whether consumers that do not answer are ignored.
-    package var ignoresUnresponsiveConsumers = false
-    /// How long running tasks may take.
+    /// Whether the command starts although some consumers do not reply to pause requests.
+    package var ignoresUnresponsiveConsumers: Bool = false
+    /// How long to wait for running tasks.
     package var timeout: Duration?
+
     package init() {}
   }
 
-  /// Between two requests: while tasks run, and afterwards.
-  private static let (requestIntervalWhileBusy, requestInterval) = (
-    Duration.milliseconds(300), Duration.seconds(1)
-  )
-  /// A lost connection is tried again before the workers go on.
-  private static let maxReconnectDelay = Duration.seconds(3)
+  /// The time between two pause requests while the controller waits for running tasks.
+  private static let requestIntervalWhileBusy: Duration = .milliseconds(300)
+  /// The time between two pause requests after all tasks have finished.
+  private static let requestInterval: Duration = .seconds(1)
+  /// The longest delay before a reconnect, which must happen before the workers' leases expire.
+  private static let maxReconnectDelay: Duration = .seconds(3)
+  /// The number of stop signals after which requests to the broker are interrupted.
+  private static let signalsUntilInterrupt: Int = 2
+  /// The exit status with which a shell reports a command that it cannot execute.
+  private static let notExecutableStatus: Int32 = 126
+  /// The exit status with which a shell reports a command that does not exist.
+  private static let notFoundStatus: Int32 = 127
 
   private let options: Options
   private let report: (Event) -> Void
   private var connector: ReconnectingConnection
   private var queues: [PausedQueue]
-  private let startTime = Instant.now
-  /// When the next request is sent; without a connection, when the next attempt to connect is made.
-  private var nextRequestTime = Instant.now
-  /// Whether to send a request when the answers about the queues are there.
-  private var isRequestDue = false
+  private let startTime: Instant = .now
+  /// When to send the next pause request or, without a connection, when to connect.
+  private var nextRequestTime: Instant = .now
+  /// Whether to publish a pause request as soon as the status of all queues has arrived.
+  private var isRequestDue: Bool = false
   private var command: ForegroundCommand?
-  private var isPaused = false
+  /// Whether all workers have paused and finished their tasks.
+  private var isPaused: Bool = false
   private var lastRunningCount: Int?
 
   package init(
-    _ options: Options, on brokers: BrokerList, connectionOptions connection: Connection.Options,
+    _ options: Options, on brokers: BrokerList, connectionOptions: Connection.Options,
     report: @escaping (Event) -> Void
   ) {
-    (self.options, self.report) = (options, report)
-    connector = ReconnectingConnection(brokers: brokers, options: connection, retryTimeout: nil)
+    self.options = options
+    self.report = report
+    connector = ReconnectingConnection(brokers: brokers, options: connectionOptions, retryTimeout: nil)
     queues = options.queues.map(PausedQueue.init)
   }
 
   /// Starts to catch the signals that `run(signals:)` handles.
   package func catchSignals() throws(SignalSetupError) -> Signals {
-    try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP, SIGQUIT], interruptRequestsAfter: 2)
+    try Signals(
+      stopSignals: [SIGINT, SIGTERM, SIGHUP, SIGQUIT], interruptRequestsAfter: Self.signalsUntilInterrupt)
   }
 
-  /// - Throws: why the first connection failed or the workers cannot be asked.
+  /// Pauses the workers, runs the command, and resumes the workers.
+  ///
+  /// - Throws: Why the first connection failed, or why no pause request can be published.
   package mutating func run(signals: borrowing Signals) throws(AMQPError) -> ExitReason {
     defer { resumeWorkers() }
-    var hasStopped = false
+    var hasForwardedSignal = false
     while true {
       do throws(AMQPError) {
         if let reason = try runTurn() { return reason }
       } catch  where error.kind == .interrupted {
-        // By the signal that is handled next.
+        // The signal that has caused the interruption is handled below.
       } catch {
-        // A command that runs is not left alone, whatever happens to the broker or the queue.
-        guard isPaused || queues.contains(where: \.hasRequestedPause) && error.isTransient else {
-          throw error
-        }
-        for index in queues.indices { queues[index].workers.isDisconnected = true }
-        let delay = min(connector.handleDisconnect(error) ?? .zero, Self.maxReconnectDelay)
-        nextRequestTime = .after(delay)
-        report(.connectionLost(error, retryDelay: delay))
+        try handleDisconnect(error)
       }
       connector.wait(for: [signals.descriptor, signals.childDescriptor], until: nextRequestTime)
       signals.clearChildEvents()
       if let status = command?.reapIfExited() { return .commandExited(status) }
       for signal in signals.readSignals() {
         guard let command else { return .stopped(signal: signal) }
-        if hasStopped {
+        guard !hasForwardedSignal else {
           command.kill()
-        } else if command.forwardSignal(signal) {
-          hasStopped = true
-        } else {
-          // Ctrl-C may only cancel a query in psql, and the next one, too.
-          Signals.interruptRequests(afterSignalCount: 2)
+          continue
+        }
+        hasForwardedSignal = command.forwardSignal(signal)
+        if !hasForwardedSignal {
+          // The terminal has sent the signal to the command, too, which may keep running: in psql, each Ctrl-C only
+          // cancels a query. So this signal does not count towards interrupting the requests that renew the pause.
+          Signals.interruptRequests(afterSignalCount: Self.signalsUntilInterrupt)
         }
       }
     }
   }
 
+  /// Schedules a reconnect, or throws the error if the controller must give up.
+  private mutating func handleDisconnect(_ error: AMQPError) throws(AMQPError) {
+    // A running command is never abandoned, whatever happens to the broker or the queue.
+    let mayReconnect = isPaused || (queues.contains(where: \.hasRequestedPause) && error.isTransient)
+    guard mayReconnect else { throw error }
+    for index in queues.indices { queues[index].workers.isDisconnected = true }
+    let backoffDelay = connector.handleDisconnect(error) ?? .zero
+    let delay = min(backoffDelay, Self.maxReconnectDelay)
+    nextRequestTime = .after(delay)
+    report(.connectionLost(error, retryDelay: delay))
+  }
+
   // MARK: Requests
 
+  /// Reads the broker's events, sends the requests that are due, and starts the command if the workers have paused.
+  ///
+  /// - Returns: The reason to exit, if there is one.
   private mutating func runTurn() throws(AMQPError) -> ExitReason? {
     if nextRequestTime.hasPassed { try connector.connect() }
     while let event = try connector.nextEvent() { try handle(event) }
@@ -129,19 +151,22 @@ package struct PauseController: ~Copyable {
         isRequestDue = true
       }
     }
-    // A broker that blocks us answers no more questions.
+    // After `connection.blocked`, the broker responds to no more queue requests, so the status is not awaited.
     guard connection.blockedReason != nil || queues.allSatisfy(\.hasCurrentStatus) else { return nil }
-    if !isPaused, let reason = startCommandIfReady(on: connection) { return reason }
+    if !isPaused {
+      if let reason = startCommandIfReady(on: connection) { return reason }
+    }
     if connection.blockedReason != nil {
-      // The answers come over the connection that has asked.
-      let end = queues[0].workers.requestTimes.last + queues[0].workers.replyTimeout(on: connection)
-      if end.hasPassed { connector.dropConnection() }
-      nextRequestTime = min(nextRequestTime, end)
+      // The next request needs a new connection. The blocked connection is kept until the reply timeout, because the
+      // replies arrive on the connection that has published the request.
+      let replyDeadline = queues[0].workers.lastRequestTime + queues[0].workers.replyTimeout(on: connection)
+      if replyDeadline.hasPassed { connector.dropConnection() }
+      nextRequestTime = min(nextRequestTime, replyDeadline)
     } else if isRequestDue {
-      var keys: [String] = []
-      for index in queues.indices { keys += queues[index].prepareRequestRoutingKeys() }
-      try QueueWorkers.send(
-        ControlRequest(.pause, argument: options.pauserID), routingKeys: keys, on: connection)
+      let routingKeys = queues.flatMap(\.requestRoutingKeys)
+      for index in queues.indices { queues[index].recordRequest() }
+      let request = ControlRequest(.pause, argument: options.pauserID)
+      try QueueWorkers.send(request, routingKeys: routingKeys, on: connection)
       isRequestDue = false
     }
     return nil
@@ -154,64 +179,74 @@ package struct PauseController: ~Copyable {
     }
   }
 
-  /// Starts the command when no task runs any more, and none can start.
+  /// Starts the command if no task is running any more, and no task can start.
   ///
-  /// - Returns: why it never can.
+  /// - Returns: The reason to exit, if the command will never start.
   private mutating func startCommandIfReady(on connection: Connection) -> ExitReason? {
     var isReady = true
     for index in queues.indices {
-      switch queues[index].updateReadiness(
+      let readiness = queues[index].updateReadiness(
         on: connection, ignoringUnresponsiveConsumers: options.ignoresUnresponsiveConsumers)
-      {
+      switch readiness {
       case .ready: break
       case .busy: isReady = false
       case .unresponsiveConsumers(let count):
         return .unresponsiveConsumers(count, queue: queues[index].workers.queue)
       }
     }
-    let running = queues.reduce(0) { $0 + $1.workers.runningCount }
-    let workers = Set(queues.flatMap(\.workers.replies).map(\.workerID)).count
+    let runningCount = queues.reduce(0) { $0 + $1.workers.runningCount }
+    let workerCount = Set(queues.flatMap(\.workers.replies).map(\.workerID)).count
     if isReady {
       isPaused = true
-      report(.paused(workerCount: workers))
+      report(.paused(workerCount: workerCount))
       return startCommand()
     }
-    if running > 0, running != lastRunningCount {
-      report(.waitingForTasks(runningCount: running, workerCount: workers))
+    if runningCount > 0, runningCount != lastRunningCount {
+      report(.waitingForTasks(runningCount: runningCount, workerCount: workerCount))
     }
-    lastRunningCount = running
-    // Until then, nobody has said that a task runs.
-    guard running > 0 || queues.allSatisfy(\.hasFirstReplyTimeoutPassed),
-      options.timeout.map({ (startTime + $0).hasPassed }) == true
-    else { return nil }
-    let other =
-      options.ignoresUnresponsiveConsumers || running > 0
-      ? nil : queues.first { $0.workers.unresponsiveConsumerCount > 0 }
-    return other.map { .unresponsiveConsumers($0.workers.unresponsiveConsumerCount, queue: $0.workers.queue) }
-      ?? .timedOut(runningCount: running)
+    lastRunningCount = runningCount
+    return exitReasonIfTimedOut(runningCount: runningCount)
   }
 
+  /// Returns what the controller is still waiting for, if `Options.timeout` has passed.
+  private func exitReasonIfTimedOut(runningCount: Int) -> ExitReason? {
+    // The timeout is for running tasks. While no worker has reported any, the workers get their full time to reply.
+    guard runningCount > 0 || queues.allSatisfy(\.hasFirstReplyTimeoutPassed) else { return nil }
+    guard let timeout = options.timeout, (startTime + timeout).hasPassed else { return nil }
+    if runningCount == 0, !options.ignoresUnresponsiveConsumers,
+      let workers = queues.first(where: { $0.workers.unresponsiveConsumerCount > 0 })?.workers
+    {
+      return .unresponsiveConsumers(workers.unresponsiveConsumerCount, queue: workers.queue)
+    }
+    return .timedOut(runningCount: runningCount)
+  }
+
+  /// Starts the command, if there is one.
+  ///
+  /// - Returns: The reason to exit, if the command cannot be started.
   private mutating func startCommand() -> ExitReason? {
     guard !options.command.isEmpty else { return nil }
     do throws(SystemError) {
       command = try ForegroundCommand(options.command, environment: options.environment)
       return nil
-    } catch { return .commandExited(error.code == ENOENT ? 127 : 126) }
+    } catch {
+      return .commandExited(error.code == ENOENT ? Self.notFoundStatus : Self.notExecutableStatus)
+    }
   }
 
-  /// Lets the workers go on; without a connection, they do so by themselves.
+  /// Removes the markers and publishes the resume request; if that fails, the workers resume when their leases expire.
   private mutating func resumeWorkers() {
     guard queues.contains(where: \.hasRequestedPause) else { return }
     do throws(AMQPError) {
-      if !connector.isOpen || connector.connection?.blockedReason != nil {
-        connector.dropConnection()
-      }
+      if !connector.isOpen || connector.connection?.blockedReason != nil { connector.dropConnection() }
       let connection = try connector.open()
       for queue in queues { try queue.removeMarker(on: connection) }
-      let keys = queues.map { ControlRequest.routingKey(forQueue: $0.workers.queue) }
-      try QueueWorkers.send(
-        ControlRequest(.resume, argument: options.pauserID), routingKeys: keys, on: connection)
+      let routingKeys = queues.map { ControlRequest.routingKey(forQueue: $0.workers.queue) }
+      let request = ControlRequest(.resume, argument: options.pauserID)
+      try QueueWorkers.send(request, routingKeys: routingKeys, on: connection)
       connection.close(within: Self.requestInterval)
-    } catch { report(.resumeFailed(error)) }
+    } catch {
+      report(.resumeFailed(error))
+    }
   }
 }

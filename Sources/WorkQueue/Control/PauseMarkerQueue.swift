@@ -1,17 +1,22 @@
 internal import AMQP
 internal import SystemSupport
 
-/// A queue that exists while `workq pause` holds the workers of another one, for those who start or connect again meanwhile.
+/// The queue from which a worker that starts or reconnects learns that `workq pause` has paused its work queue.
 ///
-/// 1. Each pause has one of its requests in it, and declares it again each second: without that it expires, like what workers
-///    know of the pause. It outlives a restart of the broker.
-/// 2. A worker asks to delete it if it is empty, before it consumes: that succeeds without a line in the broker's log if there is
-///    no pause, and needs no message from a connection that carries tasks.
+/// 1. Each pausing process keeps one pause request in the marker queue, and declares the queue again every second.
+///    Otherwise the queue expires, after the same time as the pause does in the workers. The queue is durable, so it
+///    survives a restart of the broker.
+/// 2. Before a worker consumes, it sends `queue.delete` with if-empty for the marker queue. If there is no pause, that
+///    succeeds without an error in the broker's log. It also needs no publish on the connection that carries tasks.
+///
+/// The stories `start-during-pause` and `restart-during-pause` test this.
 enum PauseMarkerQueue {
-  /// For how long a request pauses a queue: the process that asks repeats it each second, and may die.
-  static let timeToLive = Duration.seconds(15)
+  /// How long one request pauses a queue, which is limited because the pausing process may die.
+  ///
+  /// The pausing process repeats its request every second.
+  static let timeToLive: Duration = .seconds(15)
 
-  /// The documented permissions of workers allow such a name.
+  /// Returns the name of a work queue's marker queue, which the documented permissions of workers allow.
   static func name(for workQueue: String) -> String { "\(workQueue).worker.0" }
 
   static func declaration(for workQueue: String) -> Queue {

@@ -1,73 +1,114 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Who has paused a queue, as far as this worker knows.
+/// Tracks, in a worker, which processes have paused one of the worker's queues.
 ///
-/// A pause is a lease, which its process renews each second. On each connection, and when nothing was heard of a pause for too long,
-/// the worker asks the broker, which knows it by a `PauseMarkerQueue`.
+/// A pause is a lease, which the pausing process renews every second. The worker checks the `PauseMarkerQueue` on each
+/// new connection, and again when all leases have expired.
 struct PauseTracker {
-  private typealias ActivePause = (since: Instant, end: Instant)
+  private enum Pauser: Hashable {
+    /// A process whose pause the marker queue has shown, but from which no request has arrived yet.
+    case unknown
+    case process(id: String)
+
+    init(id: String) { self = id.isEmpty ? .unknown : .process(id: id) }
+
+    /// The ID for a `WorkerEvent`, which is empty for an unknown process.
+    var id: String { if case .process(let id) = self { id } else { "" } }
+  }
+
+  private struct Lease {
+    let startTime: Instant
+    var deadline: Instant
+  }
+
+  private enum MarkerCheckState {
+    case due
+    case sent
+    case completed
+  }
+
+  /// The shortest time after which the marker queue is checked again while the pausing process is unknown.
+  private static let minMarkerCheckInterval: Duration = .seconds(1)
 
   private let workQueue: String
-  /// By the names of the processes; "" is a pause that the broker knows, and that has not said its name yet.
-  private var pausesByPauser: [String: ActivePause] = [:]
-  /// Whether a process that had paused the queue was not heard of any more.
-  private var hasLostPauser = false
-  /// The question to the broker, once on each connection.
-  private enum MarkerCheckState { case due, sent, completed }
-  private var markerCheck = MarkerCheckState.due
+  private var leases: [Pauser: Lease] = [:]
+  /// Whether a pausing process has stopped renewing its lease without sending a resume request.
+  private var hasLostPauser: Bool = false
+  private var markerCheck: MarkerCheckState = .due
 
-  init(workQueue queue: String) { self.workQueue = queue }
+  init(workQueue: String) { self.workQueue = workQueue }
 
-  var isEmpty: Bool { pausesByPauser.isEmpty }
-  /// Whether tasks may be taken as far as the broker knows.
+  /// Whether no process has paused the queue.
+  var isEmpty: Bool { leases.isEmpty }
+  /// Whether the marker queue was checked on this connection, which must happen before the worker consumes.
   var hasCheckedMarker: Bool { markerCheck == .completed }
 
-  // MARK: Requests
+  // MARK: Control requests
 
-  /// A process has paused the queue, or renews that.
+  /// Starts or renews the lease of a process.
   ///
-  /// - Returns: what is to be reported.
-  mutating func recordPause(by process: String) -> WorkerEvent? {
-    let event: WorkerEvent? = isEmpty ? .pausedByRequest(queue: workQueue, pauser: process) : nil
-    if !process.isEmpty { hasLostPauser = false }
-    // It is the one that had not said its name.
-    let unnamed = pausesByPauser.removeValue(forKey: "")
-    let (now, since) = (Instant.now, pausesByPauser[process]?.since ?? unnamed?.since ?? .now)
-    // Until its requests arrive, the broker is asked again, less and less often.
-    let time = process.isEmpty ? max(.seconds(1), now - since) : PauseMarkerQueue.timeToLive
-    pausesByPauser[process] = (since, now + min(time, PauseMarkerQueue.timeToLive))
+  /// - Returns: The event to report, if the queue was not paused before.
+  mutating func recordPause(by processID: String) -> WorkerEvent? { recordPause(by: Pauser(id: processID)) }
+
+  /// Ends the lease of a process; the leases of other processes continue.
+  ///
+  /// - Returns: The event to report, if this has ended the last lease.
+  mutating func recordResume(by processID: String) -> WorkerEvent? { recordResume(by: Pauser(id: processID)) }
+
+  private mutating func recordPause(by pauser: Pauser) -> WorkerEvent? {
+    let event: WorkerEvent? = isEmpty ? .pausedByRequest(queue: workQueue, pauser: pauser.id) : nil
+    if pauser != .unknown { hasLostPauser = false }
+    // The process is taken to be the unknown pauser, if there is one, and takes over its lease.
+    let unknownLease = leases.removeValue(forKey: .unknown)
+    let now = Instant.now
+    let startTime = leases[pauser]?.startTime ?? unknownLease?.startTime ?? .now
+    var duration = PauseMarkerQueue.timeToLive
+    if pauser == .unknown {
+      // Until a request of the process arrives, the marker queue is checked again at growing intervals.
+      duration = min(duration, max(Self.minMarkerCheckInterval, now - startTime))
+    }
+    leases[pauser] = Lease(startTime: startTime, deadline: now + duration)
     return event
   }
 
-  /// A process goes on, which another one that pauses the queue does not notice.
-  mutating func recordResume(by process: String) -> WorkerEvent? {
+  private mutating func recordResume(by pauser: Pauser) -> WorkerEvent? {
     guard !isEmpty else { return nil }
-    if let unnamed = pausesByPauser[""], !process.isEmpty, pausesByPauser[process] == nil {
-      // That can be another one: the broker is asked.
-      pausesByPauser[""] = (unnamed.since, .now)
+    if leases[.unknown] != nil, leases[pauser] == nil {
+      // The unknown pauser may be another process, so its lease only expires, which makes the worker check the marker
+      // queue again (story `end-of-one-pause`).
+      leases[.unknown]?.deadline = .now
     } else {
-      (pausesByPauser[process], pausesByPauser[""]) = (nil, nil)
+      leases[pauser] = nil
+      leases[.unknown] = nil
     }
-    return isEmpty ? clearPauses(pauserWasLost: hasLostPauser) : nil
+    guard isEmpty else { return nil }
+    return clearPauses(isPauserLost: hasLostPauser)
   }
 
-  private mutating func clearPauses(pauserWasLost isLost: Bool) -> WorkerEvent {
-    (pausesByPauser, self.hasLostPauser) = ([:], false)
-    return .resumedByRequest(queue: workQueue, isPauserLost: isLost)
+  /// Ends all leases, and returns the event to report.
+  private mutating func clearPauses(isPauserLost: Bool) -> WorkerEvent {
+    leases = [:]
+    hasLostPauser = false
+    return .resumedByRequest(queue: workQueue, isPauserLost: isPauserLost)
   }
 
-  // MARK: The broker
+  // MARK: The marker queue
 
-  /// Asks the broker if it is time; without a connection, a pause of which nothing is heard is over.
-  mutating func checkMarkerIfDue(timer clock: LoopTimer, on connection: Connection?) throws(AMQPError)
-    -> WorkerEvent?
-  {
-    if let end = pausesByPauser.values.map(\.end).max(), clock.isDueOrSchedule(end) {
-      guard markerCheck == .completed, connection != nil else { return clearPauses(pauserWasLost: true) }
-      let since = pausesByPauser.values.map(\.since).min() ?? clock.turnTime
-      (hasLostPauser, markerCheck) = (hasLostPauser || pausesByPauser[""] == nil, .due)
-      pausesByPauser = ["": (since, clock.turnTime + PauseMarkerQueue.timeToLive)]
+  /// Begins a check of the marker queue if the connection is new, or if all leases have expired.
+  ///
+  /// If the leases expire without a connection, or before the previous check has completed, the pause is over.
+  ///
+  /// - Returns: The event to report, if the pause is over.
+  mutating func checkMarkerIfDue(
+    timer: LoopTimer, on connection: Connection?
+  ) throws(AMQPError) -> WorkerEvent? {
+    if let lastDeadline = leases.values.map(\.deadline).max() {
+      let haveAllExpired = timer.isDueOrSchedule(lastDeadline)
+      if haveAllExpired {
+        guard markerCheck == .completed, connection != nil else { return clearPauses(isPauserLost: true) }
+        stayPausedUntilMarkerIsChecked(from: timer.turnTime)
+      }
     }
     if markerCheck == .due, let connection {
       markerCheck = .sent
@@ -76,28 +117,41 @@ struct PauseTracker {
     return nil
   }
 
-  /// Takes the answer to such a question.
+  /// Replaces the expired leases with the lease of an unknown pauser, which the next check renews or ends.
+  private mutating func stayPausedUntilMarkerIsChecked(from now: Instant) {
+    let startTime = leases.values.map(\.startTime).min() ?? now
+    if leases[.unknown] == nil { hasLostPauser = true }
+    markerCheck = .due
+    leases = [.unknown: Lease(startTime: startTime, deadline: now + PauseMarkerQueue.timeToLive)]
+  }
+
+  /// Handles the response to a `queue.delete` or a passive declare of the marker queue.
+  ///
+  /// - Returns: The event to report, if a pause has begun or ended.
   mutating func handleResponse(
-    to question: QueueRequest, response answer: Result<Queue.Status, AMQPError>, on connection: Connection?
+    to request: QueueRequest, response: Result<Queue.Status, AMQPError>, on connection: Connection?
   ) throws(AMQPError) -> WorkerEvent? {
-    var isPaused = false
-    switch (question, answer) {
+    let isPaused: Bool
+    switch (request, response) {
     case (.delete, .failure(let error)) where error.kind == .preconditionFailed:
-      // There is a message in the queue, or its node is down.
+      // The marker queue contains a message, or its node is down. A passive declare tells the two cases apart.
       try connection?.send(.declarePassive(PauseMarkerQueue.name(for: workQueue)))
       return nil
-    case (.declare, .success(let status)): isPaused = status.readyCount > 0
-    // Without the permission to ask, a worker starts as in earlier versions.
-    default: break
+    case (.declare, .success(let status)):
+      isPaused = status.readyCount > 0
+    default:
+      // This includes a worker without permission for the marker queue, which starts as earlier versions did.
+      isPaused = false
     }
     markerCheck = .completed
-    return isPaused ? recordPause(by: "") : recordResume(by: "")
+    if isPaused { return recordPause(by: .unknown) }
+    return recordResume(by: .unknown)
   }
 
   mutating func handleDisconnect() { markerCheck = .due }
 
-  /// Who pauses the queue must connect again, too.
+  /// Renews all leases on a new connection, because the pausing processes need time to reconnect, too.
   mutating func renewAfterConnect() {
-    pausesByPauser = pausesByPauser.mapValues { ($0.since, .now + PauseMarkerQueue.timeToLive) }
+    leases = leases.mapValues { Lease(startTime: $0.startTime, deadline: .now + PauseMarkerQueue.timeToLive) }
   }
 }

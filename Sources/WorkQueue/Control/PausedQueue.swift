@@ -1,157 +1,180 @@
 internal import AMQP
 internal import SystemSupport
 
-/// One of the queues that `workq pause` holds, and what is known of its consumers.
+/// What `workq pause` knows about one of the queues that it pauses: the consumers and the `PauseMarkerQueue`.
 struct PausedQueue {
-  /// A worker that has answered before, and does not for this time, has ended.
-  private static let silentWorkerTimeout = Duration.seconds(5)
-  /// The same for one with running tasks: two heartbeats, and the longest pause between attempts to connect.
-  private static let silentBusyWorkerTimeout = Duration.seconds(90)
-  /// How long a consumer may take to answer: a worker listens when it has consumed for a second.
-  private static let firstReplyTimeout = Duration.seconds(8)
-
+  /// Whether the command of `workq pause` may start, as far as this queue is concerned.
   enum Readiness {
-    /// No task runs any more, and none can start.
+    /// No task is running, and no task can start.
     case ready
+    /// A task is still running or could start.
     case busy
-    /// This number of consumers do not answer, and take tasks.
+    /// This number of consumers do not reply to pause requests, and keep taking tasks.
     case unresponsiveConsumers(Int)
   }
 
-  /// Whether those who start or connect again meanwhile find a request of this process.
+  /// How far this process is with putting its pause request into the marker queue.
   private enum MarkerState {
-    /// Their queue has to be declared and bound first.
+    /// The marker queue must be declared and bound first.
     case missing
-    /// The next request goes to their queue, too.
+    /// The marker queue is bound, and the next pause request is routed to it, too.
     case bound
     case published
-    /// The broker permits none.
+    /// The broker has refused to declare or bind the marker queue.
     case refused
   }
 
+  private struct FirstRequest {
+    /// The number of consumers that the queue had before the request.
+    let consumerCount: Int
+    let sendTime: Instant
+  }
+
+  /// The time after which an idle worker that has stopped replying is taken to have exited.
+  private static let silentWorkerTimeout: Duration = .seconds(5)
+  /// The time after which a worker with running tasks that has stopped replying is taken to have exited.
+  ///
+  /// This is two heartbeat intervals plus the longest delay between a worker's attempts to reconnect.
+  private static let silentBusyWorkerTimeout: Duration = .seconds(90)
+  /// How long a consumer may take for its first reply, given that a worker listens only after consuming for a second.
+  private static let firstReplyTimeout: Duration = .seconds(8)
+  /// How long the `basic.get` that removes the request from the marker queue may take.
+  private static let markerGetTimeout: Duration = .seconds(1)
+
   var workers: QueueWorkers
-  /// The queue for those who start or connect again meanwhile.
   private let markerQueue: Queue
-  private var markerState = MarkerState.missing
-  /// The questions whose answers are due.
+  private var markerState: MarkerState = .missing
+  /// The queue requests to which the broker has not responded yet.
   private var pendingRequests: [QueueRequest] = []
-  /// The queue's consumers before the first request, and when that was sent.
-  private var firstRequest: (consumers: Int, time: Instant)?
-  /// Since when consumers do not answer: a worker that has just started needs a moment.
+  private var firstRequest: FirstRequest?
+  /// Since when some consumers have not replied, which is normal for a moment if a worker has just started.
   private var unresponsiveSince: Instant?
 
   init(_ name: String) {
-    (workers, markerQueue) = (QueueWorkers(queue: name), PauseMarkerQueue.declaration(for: name))
+    workers = QueueWorkers(queue: name)
+    markerQueue = PauseMarkerQueue.declaration(for: name)
   }
 
   var hasRequestedPause: Bool { firstRequest != nil }
   var hasFirstReplyTimeoutPassed: Bool {
-    firstRequest.map { ($0.time + Self.firstReplyTimeout).hasPassed } == true
+    guard let firstRequest else { return false }
+    return (firstRequest.sendTime + Self.firstReplyTimeout).hasPassed
   }
+  /// Whether all responses to `requestStatus(on:)` have arrived, and the number of consumers is known.
   var hasCurrentStatus: Bool { pendingRequests.isEmpty && workers.consumerCount != nil }
 
-  /// Asks for the state of both queues.
+  /// Declares the marker queue, which keeps it from expiring, and declares the work queue passively.
   mutating func requestStatus(on connection: Connection) throws(AMQPError) {
-    pendingRequests =
-      markerState == .refused
-      ? [.declarePassive(workers.queue)] : [.declare(markerQueue), .declarePassive(workers.queue)]
-    for question in pendingRequests { try connection.send(question) }
+    pendingRequests = markerState == .refused ? [] : [.declare(markerQueue)]
+    pendingRequests.append(.declarePassive(workers.queue))
+    for request in pendingRequests { try connection.send(request) }
   }
 
-  /// Takes an event of the connection; answers of earlier versions do not say which queue they are about.
+  /// Handles an event of the connection, unless the event is about another queue.
   ///
-  /// - Returns: why those who start meanwhile cannot be held, once.
+  /// - Returns: The error with which the broker has refused the marker queue, which is returned only once.
   mutating func handle(
-    _ event: AMQP.Event, isOnlyQueue isOnly: Bool, on connection: Connection?
+    _ event: AMQP.Event, isOnlyQueue: Bool, on connection: Connection?
   ) throws(AMQPError) -> AMQPError? {
-    if case .queueResponse(let question, let answer) = event {
-      pendingRequests.removeAll { $0 == question }
-      if [.declare(markerQueue), markerBindRequest].contains(question) {
-        return try handleMarkerResponse(to: question, response: answer, on: connection)
+    if case .queueResponse(let request, let response) = event {
+      pendingRequests.removeAll { $0 == request }
+      if [.declare(markerQueue), markerBindRequest].contains(request) {
+        return try handleMarkerResponse(to: request, response: response, on: connection)
       }
     }
-    if case .delivered(let delivery) = event, let answer = ControlReply(delivery.message),
-      answer.queue != workers.queue, answer.queue != nil || !isOnly
-    {
-      return nil
+    if case .delivered(let delivery) = event, let reply = ControlReply(delivery.message) {
+      // The replies of earlier versions do not name their queue, so they count only if a single queue is paused.
+      let isAboutThisQueue = reply.queue.map { $0 == workers.queue } ?? isOnlyQueue
+      guard isAboutThisQueue else { return nil }
     }
     _ = try workers.handle(event)
     return nil
   }
 
-  /// Whether the command may start, as far as this queue is concerned.
-  mutating func updateReadiness(
-    on connection: Connection, ignoringUnresponsiveConsumers ignoresStrangers: Bool
-  ) -> Readiness {
-    guard let first = firstRequest else { return .busy }
+  /// Forgets the workers that have exited, times the consumers that do not reply, and returns the resulting readiness.
+  mutating func updateReadiness(on connection: Connection, ignoringUnresponsiveConsumers: Bool) -> Readiness {
+    guard let firstRequest else { return .busy }
     workers.removeSilentWorkers(timeout: Self.silentWorkerTimeout, busyTimeout: Self.silentBusyWorkerTimeout)
-    let strangers = workers.unresponsiveConsumerCount
-    let hasAnswered = (first.time + workers.replyTimeout(on: connection)).hasPassed
-    // Nobody is missing who has consumed before, or was paused by another process.
-    let hasAll =
-      hasFirstReplyTimeoutPassed || workers.replies.count + strangers >= first.consumers && hasAnswered
-    // Paused workers end their consumers within a moment.
-    if workers.runningCount == 0, hasAll, markerState != .bound,
-      workers.consumerCount ?? 0 <= (ignoresStrangers ? strangers : 0)
-    {
+    let unresponsiveCount = workers.unresponsiveConsumerCount
+
+    // Every consumer from before the first request must be accounted for. The reply timeout must also have passed,
+    // because a worker that another process has paused is not a consumer, but may still be running tasks.
+    let hasReplyTimeoutPassed = (firstRequest.sendTime + workers.replyTimeout(on: connection)).hasPassed
+    let areConsumersAccountedFor = workers.replies.count + unresponsiveCount >= firstRequest.consumerCount
+    let areAllWorkersKnown = hasFirstReplyTimeoutPassed || (areConsumersAccountedFor && hasReplyTimeoutPassed)
+    // Paused workers cancel their consumers within a moment.
+    let toleratedConsumerCount = ignoringUnresponsiveConsumers ? unresponsiveCount : 0
+    let areConsumersGone = (workers.consumerCount ?? 0) <= toleratedConsumerCount
+    if workers.runningCount == 0, areAllWorkersKnown, markerState != .bound, areConsumersGone {
       return .ready
     }
-    unresponsiveSince = strangers > 0 ? unresponsiveSince ?? .now : nil
-    guard let since = unresponsiveSince, !ignoresStrangers, (since + Self.firstReplyTimeout).hasPassed else {
+
+    guard unresponsiveCount > 0 else {
+      unresponsiveSince = nil
       return .busy
     }
-    return .unresponsiveConsumers(strangers)
+    let since = unresponsiveSince ?? .now
+    unresponsiveSince = since
+    guard !ignoringUnresponsiveConsumers, (since + Self.firstReplyTimeout).hasPassed else { return .busy }
+    return .unresponsiveConsumers(unresponsiveCount)
   }
 
-  /// Notes that the next request is sent.
-  ///
-  /// - Returns: its routing keys, for the workers and those who start meanwhile.
-  mutating func prepareRequestRoutingKeys() -> [String] {
-    firstRequest = firstRequest ?? (workers.consumerCount ?? 0, .now)
-    workers.requestTimes = (.now, workers.requestTimes.last)
-    let key = ControlRequest.routingKey(forQueue: workers.queue)
-    guard markerState == .bound else { return [key] }
-    markerState = .published
-    return [key, markerQueue.name]
+  /// The routing keys of the next pause request: the key of the workers and, if necessary, the key of the marker queue.
+  var requestRoutingKeys: [String] {
+    let workersKey = ControlRequest.routingKey(forQueue: workers.queue)
+    return markerState == .bound ? [workersKey, markerQueue.name] : [workersKey]
   }
 
-  // MARK: Those who start meanwhile
+  /// Records that a pause request is being published with `requestRoutingKeys`.
+  mutating func recordRequest() {
+    if firstRequest == nil {
+      firstRequest = FirstRequest(consumerCount: workers.consumerCount ?? 0, sendTime: .now)
+    }
+    workers.recordRequest()
+    if markerState == .bound { markerState = .published }
+  }
+
+  // MARK: The marker queue
 
   private var markerBindRequest: QueueRequest {
     .bind(markerQueue.name, exchange: ControlRequest.exchange, routingKey: markerQueue.name)
   }
 
-  /// Takes an answer about the queue that holds them; its message can have been lost with the broker.
+  /// Handles the response to a `queue.declare` or `queue.bind` of the marker queue.
+  ///
+  /// - Returns: The error, if the broker has refused the request for good.
   private mutating func handleMarkerResponse(
-    to question: QueueRequest, response answer: Result<Queue.Status, AMQPError>, on connection: Connection?
+    to request: QueueRequest, response: Result<Queue.Status, AMQPError>, on connection: Connection?
   ) throws(AMQPError) -> AMQPError? {
-    switch answer {
-    case .success where question == markerBindRequest: markerState = .bound
+    switch response {
+    case .success where request == markerBindRequest:
+      markerState = .bound
     case .success(let status):
-      guard markerState != .published || status.readyCount == 0 else { return nil }
+      // A request that was published can be lost in a failure of the broker, and must then be published again.
+      let hasOwnRequest = markerState == .published && status.readyCount > 0
+      guard !hasOwnRequest else { return nil }
       pendingRequests.append(markerBindRequest)
       try connection?.send(markerBindRequest)
-    // A worker that starts can have deleted it since.
-    case .failure(let error)
-    where question == markerBindRequest && error.kind == .notFound || error.kind == .timedOut:
-      break
     case .failure(let error):
+      // A worker that starts deletes the marker queue while it is empty, which can happen between declare and bind.
+      let wasDeletedBeforeBind = request == markerBindRequest && error.kind == .notFound
+      if wasDeletedBeforeBind || error.kind == .timedOut { return nil }
       markerState = .refused
       return error
     }
     return nil
   }
 
-  /// Removes the message, and the queue if no other process pauses it.
+  /// Removes one request from the marker queue, and deletes that queue unless another process has a request in it.
   func removeMarker(on connection: Connection) throws(AMQPError) {
     guard markerState == .published else { return }
     do throws(AMQPError) {
-      if let message = try connection.getTask(of: markerQueue.name, within: .seconds(1)) {
-        connection.settle(message.tag, as: .ack)
+      if let request = try connection.getTask(of: markerQueue.name, within: Self.markerGetTimeout) {
+        connection.settle(request.tag, as: .ack)
       }
       try connection.perform(.delete(markerQueue.name, ifEmpty: true))
     } catch {
-      // Others hold it, or it has expired.
+      // PRECONDITION_FAILED means that another process still pauses the queue, and NOT_FOUND that the marker expired.
       guard [.preconditionFailed, .notFound].contains(error.kind) else { throw error }
     }
   }

@@ -1,109 +1,125 @@
 package import AMQP
 internal import SystemSupport
 
-/// The workers of a queue, as `ps`, `cancel` and `pause` see them: by their answers to a request.
+/// The workers of one queue, as `workq ps`, `cancel` and `pause` know them from their replies to control requests.
 package struct QueueWorkers: Sendable {
-  /// For how long nothing must come after the last answer: workers open a connection for it.
-  private static let (defaultReplyTimeout, manyConsumersReplyTimeout) = (
-    Duration.seconds(1), Duration.seconds(3)
-  )
-  /// The same when as many consumers have answered as there are.
-  private static let lateReplyTimeout = Duration.milliseconds(100)
-  /// The same for the workers of all queues, whose number is not known.
-  private static let allQueuesReplyTimeout = Duration.milliseconds(300)
-  private static let maxCollectDuration = Duration.seconds(10)
-  /// From this number of consumers on, answers take longer.
-  private static let manyConsumersThreshold = 200
+  /// How long to wait for a further reply, which includes the time that a worker needs to open a connection for it.
+  private static let defaultReplyTimeout: Duration = .seconds(1)
+  /// How long to wait for a further reply if the queue has more than `manyConsumersThreshold` consumers.
+  private static let manyConsumersReplyTimeout: Duration = .seconds(3)
+  private static let manyConsumersThreshold: Int = 200
+  /// How long to wait for a further reply after all of the queue's consumers have replied.
+  private static let lateReplyTimeout: Duration = .milliseconds(100)
+  /// How long to wait for a further reply from the workers of all queues, whose number is unknown.
+  private static let allQueuesReplyTimeout: Duration = .milliseconds(300)
+  /// The number of network round trips that are added to a reply timeout.
+  private static let roundTripsPerReply: Int = 6
+  private static let maxCollectDuration: Duration = .seconds(10)
 
   package let queue: String
-  /// The last answer of each worker.
+  /// The latest reply of each worker.
   package private(set) var replies: [ControlReply] = []
-  /// Number of the queue's consumers; nil before it is known.
+  /// The number of the queue's consumers according to the broker, if it is known.
   package private(set) var consumerCount: Int?
-  /// Whether the last request came back: no worker listens.
-  private var wasRequestUnroutable = false
-  /// Whether the connection was lost: until the next one, nobody can answer.
-  var isDisconnected = false
-  /// When each worker has answered last.
+  /// Whether the broker has sent `basic.return` for the last request, which means that no worker is listening.
+  private var wasRequestUnroutable: Bool = false
+  /// Whether the connection was lost, so that no reply can arrive until the next connection is open.
+  var isDisconnected: Bool = false
+  /// When each worker has replied last, by `ControlReply.workerID`.
   private var lastReplyTimes: [String: Instant] = [:]
-  /// When the last two requests were sent.
-  var requestTimes = (last: Instant.past, before: Instant.past)
+  /// When `recordRequest()` was called last.
+  private(set) var lastRequestTime: Instant = .past
+  /// When the request before the last request was sent.
+  private var previousRequestTime: Instant = .past
 
   package init(queue: String) { self.queue = queue }
 
-  /// Number of consumers that do not answer.
+  /// The number of the queue's consumers that have not replied.
   package var unresponsiveConsumerCount: Int {
     max(0, (consumerCount ?? 0) - replies.count { $0.isConsuming })
   }
-  /// Number of running tasks.
+  /// The number of running tasks in all workers that have replied.
   package var runningCount: Int { replies.reduce(0) { $0 + $1.runningCount } }
+  /// Whether the queue has consumers, and all of them have replied.
+  private var haveAllConsumersReplied: Bool { (consumerCount ?? 0) > 0 && unresponsiveConsumerCount == 0 }
 
-  /// Forgets all other workers.
-  package mutating func keepReplies(where isMeant: (ControlReply) -> Bool) {
-    replies.removeAll { !isMeant($0) }
+  /// Forgets the workers whose replies do not satisfy `predicate`, and the number of consumers.
+  package mutating func keepReplies(where predicate: (ControlReply) -> Bool) {
+    replies.removeAll { !predicate($0) }
     consumerCount = nil
   }
 
-  /// Sends a request to all workers with these routing keys; their answers arrive as events.
+  /// Returns the host and PID in a pauser's ID, without the random suffix that tells processes with equal names apart.
+  package static func displayName(ofPauser pauserID: String) -> String {
+    String(pauserID.prefix { $0 != " " })
+  }
+
+  // MARK: Requests and replies
+
+  /// Publishes a request to all workers that listen to any of the routing keys; the replies arrive as events.
   ///
-  /// It is one message, because a broker with an alarm takes no more over a connection.
-  static func send(_ request: ControlRequest, routingKeys keys: [String], on link: Connection)
-    throws(AMQPError)
-  {
-    try link.consumeDirectReplies()
+  /// The request is a single message with the further keys in its `CC` header, because a broker with an alarm accepts
+  /// only one message from each connection.
+  static func send(
+    _ request: ControlRequest, routingKeys: [String], on connection: Connection
+  ) throws(AMQPError) {
+    try connection.consumeDirectReplies()
     var message = request.message
-    if keys.count > 1 {
-      message.properties.headers?["CC"] = .array(keys.dropFirst().map { .text($0) })
+    if routingKeys.count > 1 {
+      message.properties.headers?["CC"] = .array(routingKeys.dropFirst().map { .text($0) })
     }
-    _ = try link.publish(message, exchange: ControlRequest.exchange, routingKey: keys[0], confirms: false)
-    link.flush()
+    _ = try connection.publish(
+      message, exchange: ControlRequest.exchange, routingKey: routingKeys[0], confirms: false)
+    connection.flush()
   }
 
-  /// Forgets workers that have not answered for this time, nor the last two requests: they have ended.
+  /// Records the time of a repeated request, for `removeSilentWorkers(timeout:busyTimeout:)`.
+  mutating func recordRequest() {
+    previousRequestTime = lastRequestTime
+    lastRequestTime = .now
+  }
+
+  /// Forgets the workers that have not replied to the last two requests, nor for `timeout`, because they have exited.
   ///
-  /// One that has running tasks may only have lost its connection, and has `longTime`.
-  mutating func removeSilentWorkers(timeout time: Duration, busyTimeout longTime: Duration) {
-    replies.removeAll { answer in
-      guard let last = lastReplyTimes[answer.workerID] else { return true }
-      return last < requestTimes.before && (last + (answer.runningCount > 0 ? longTime : time)).hasPassed
+  /// A worker with running tasks gets `busyTimeout` instead, because it may only have lost its connection.
+  mutating func removeSilentWorkers(timeout: Duration, busyTimeout: Duration) {
+    replies.removeAll { reply in
+      guard let lastReplyTime = lastReplyTimes[reply.workerID] else { return true }
+      let allowedSilence = reply.runningCount > 0 ? busyTimeout : timeout
+      return lastReplyTime < previousRequestTime && (lastReplyTime + allowedSilence).hasPassed
     }
   }
 
-  /// How long an answer may take.
-  func replyTimeout(on link: Connection) -> Duration {
-    (consumerCount ?? 0 > Self.manyConsumersThreshold
-      ? Self.manyConsumersReplyTimeout : Self.defaultReplyTimeout) + link.roundTripTime * 6
+  /// Returns how long a worker may take to reply.
+  func replyTimeout(on connection: Connection) -> Duration {
+    let hasManyConsumers = (consumerCount ?? 0) > Self.manyConsumersThreshold
+    let timeout = hasManyConsumers ? Self.manyConsumersReplyTimeout : Self.defaultReplyTimeout
+    return timeout + connection.roundTripTime * Self.roundTripsPerReply
   }
 
-  /// Takes an event of the connection.
+  /// Handles an event of the connection.
   ///
-  /// - Returns: the answer, if it is one.
-  /// - Throws: why the broker takes no request.
+  /// - Returns: The worker's reply, joined with its earlier parts, if the event has delivered a reply.
+  /// - Throws: The error with which the broker has closed the channel, or has refused a passive declare of the queue.
   mutating func handle(_ event: Event) throws(AMQPError) -> ControlReply? {
     switch event {
     case .delivered(let delivery):
-      guard let answer = ControlReply(delivery.message) else { return nil }
-      if answer.isContinuation, let index = replies.firstIndex(where: { $0.workerID == answer.workerID }) {
-        replies[index].tasks += answer.tasks
+      guard let reply = ControlReply(delivery.message) else { return nil }
+      if reply.isContinuation, let index = replies.firstIndex(where: { $0.workerID == reply.workerID }) {
+        replies[index].tasks += reply.tasks
         return replies[index]
       }
-      replies.removeAll { $0.workerID == answer.workerID }
-      lastReplyTimes[answer.workerID] = .now
-      replies.append(answer)
-      return answer
+      replies.removeAll { $0.workerID == reply.workerID }
+      lastReplyTimes[reply.workerID] = .now
+      replies.append(reply)
+      return reply
     case .opened:
-      if isDisconnected { for answer in replies { lastReplyTimes[answer.workerID] = .now } }
+      // The time without a connection does not count as silence of the workers.
+      if isDisconnected { for reply in replies { lastReplyTimes[reply.workerID] = .now } }
       isDisconnected = false
     case .returned: wasRequestUnroutable = true
-    case .queueResponse(.declare(let queue, isPassive: true), let status) where queue.name == self.queue:
-      // A queue that was there can be deleted, or have no leader for a while.
-      guard consumerCount != nil, case .failure(let error) = status,
-        error.kind == .notFound || error.isTransient
-      else {
-        consumerCount = Int(try status.get().consumerCount)
-        break
-      }
-      if error.kind == .notFound { consumerCount = 0 }
+    case .queueResponse(.declare(let queue, isPassive: true), let response) where queue.name == self.queue:
+      try updateConsumerCount(from: response)
     case .channelClosed(let error, _):
       throw AMQPError(error.kind, operation: "ask the workers of '\(queue)'", detail: error.detail)
     default: break
@@ -111,82 +127,105 @@ package struct QueueWorkers: Sendable {
     return nil
   }
 
-  /// The workers of a queue with their tasks whose ids begin so; without a queue those of all, one fleet for each.
+  private mutating func updateConsumerCount(from response: Result<Queue.Status, AMQPError>) throws(AMQPError)
+  {
+    switch response {
+    case .success(let status):
+      consumerCount = Int(status.consumerCount)
+    case .failure(let error):
+      // Only a queue that was counted before may be deleted, or be without a leader for a while.
+      guard consumerCount != nil, error.kind == .notFound || error.isTransient else { throw error }
+      if error.kind == .notFound { consumerCount = 0 }
+    }
+  }
+
+  // MARK: Listing
+
+  /// Asks workers for their tasks whose message IDs begin with `idPrefix`, and returns the replies by queue.
   ///
-  /// - Throws: `notFound` without the queue; `unavailable` when the broker has an alarm and takes no request.
+  /// If `queue` is nil, the workers of all queues are asked. The consumers of these queues are not counted, because an
+  /// alarm or a missing permission would prevent the passive declares.
+  ///
+  /// - Throws: `notFound` if the queue does not exist, or `unavailable` if an alarm makes the broker block the request.
   package static func collect(
-    forQueue queue: String?, idPrefix ids: String = "", on link: inout Connection
+    forQueue queue: String?, idPrefix: String = "", on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
-    try reconnectIfBlocked(&link)
-    var fleets: [String: QueueWorkers] = [:]
+    try reconnectIfBlocked(&connection)
+    var workersByQueue: [String: QueueWorkers] = [:]
     if let queue {
-      guard let status = try link.status(ofQueue: queue) else {
+      guard let status = try connection.status(ofQueue: queue) else {
         throw AMQPError(
           .notFound, operation: "ask the workers of '\(queue)'", detail: "there is no such queue")
       }
-      fleets[queue, default: QueueWorkers(queue: queue)].consumerCount = Int(status.consumerCount)
+      workersByQueue[queue, default: QueueWorkers(queue: queue)].consumerCount = Int(status.consumerCount)
     }
-    try send(
-      ControlRequest(.list, argument: ids), routingKeys: [ControlRequest.routingKey(forQueue: queue)],
-      on: link)
-    let quiet = (fleets.values.first ?? QueueWorkers(queue: "")).replyTimeout(on: link)
-    let short = queue == nil ? allQueuesReplyTimeout + link.roundTripTime * 6 : lateReplyTimeout
-    let end = Instant.after(maxCollectDuration)
-    var (next, isUnheard) = (Instant.after(quiet), false)
-    while !isUnheard, let event = try link.nextEvent(within: min(next, end).remaining ?? .zero) {
-      if case .returned = event { isUnheard = true }
-      var source = queue
-      if queue == nil, case .delivered(let answer) = event { source = ControlReply(answer.message)?.queue }
-      guard let name = source else { continue }
-      // Those of other queues are not counted: an alarm or a missing permission would prevent that.
-      guard try fleets[name, default: QueueWorkers(queue: name)].handle(event) != nil else { continue }
-      // Consumers that have not answered may be slow, or others.
-      let isComplete =
-        queue == nil
-        || fleets.values.allSatisfy { $0.consumerCount ?? 0 > 0 && $0.unresponsiveConsumerCount == 0 }
-      next = .after(isComplete ? short : quiet)
+    let request = ControlRequest(.list, argument: idPrefix)
+    try send(request, routingKeys: [ControlRequest.routingKey(forQueue: queue)], on: connection)
+
+    let fullTimeout = (workersByQueue.values.first ?? QueueWorkers(queue: "")).replyTimeout(on: connection)
+    let shortTimeout =
+      queue == nil ? allQueuesReplyTimeout + connection.roundTripTime * roundTripsPerReply : lateReplyTimeout
+    let deadline = Instant.after(maxCollectDuration)
+    var nextReplyDeadline = Instant.after(fullTimeout)
+    var isUnroutable = false
+    while !isUnroutable {
+      let timeout = min(nextReplyDeadline, deadline).remaining ?? .zero
+      guard let event = try connection.nextEvent(within: timeout) else { break }
+      if case .returned = event { isUnroutable = true }
+      guard let name = queue ?? queueName(inReply: event) else { continue }
+      let reply = try workersByQueue[name, default: QueueWorkers(queue: name)].handle(event)
+      guard reply != nil else { continue }
+      // A consumer that has not replied may be a slow worker or another program, so it gets the full timeout.
+      let isComplete = queue == nil || workersByQueue.values.allSatisfy(\.haveAllConsumersReplied)
+      nextReplyDeadline = .after(isComplete ? shortTimeout : fullTimeout)
     }
-    if !isUnheard, let reason = link.blockedReason,
-      fleets.values.allSatisfy({ $0.replies.isEmpty && $0.unresponsiveConsumerCount > 0 })
+
+    if !isUnroutable, let reason = connection.blockedReason,
+      workersByQueue.values.allSatisfy({ $0.replies.isEmpty && $0.unresponsiveConsumerCount > 0 })
     {
       throw AMQPError(
         .unavailable, operation: queue.map { "ask the workers of '\($0)'" } ?? "ask all workers",
         detail: "the broker blocks publishers (\(reason)), so workers get no requests")
     }
-    return fleets.values.sorted { $0.queue < $1.queue }
+    return workersByQueue.values.sorted { $0.queue < $1.queue }
   }
 
-  /// What to call a process that pauses workers: another one can have the same host name and number.
-  package static func displayName(ofPauser process: String) -> String { String(process.prefix { $0 != " " }) }
+  /// Returns the queue that a reply names, if the event has delivered such a reply.
+  private static func queueName(inReply event: Event) -> String? {
+    guard case .delivered(let delivery) = event else { return nil }
+    return ControlReply(delivery.message)?.queue
+  }
 
-  /// Cancels the tasks with this id, and waits until their commands have ended.
+  // MARK: Cancelling
+
+  /// Cancels the tasks with a message ID, and waits until their commands have exited.
   ///
-  /// - Returns: the answers about their ends, and whether all have come in time.
+  /// - Returns: The replies that say what became of the tasks, and whether every worker with such a task has replied.
   package mutating func cancelTask(
-    id: String, on link: inout Connection, within limit: Duration
-  ) throws(AMQPError) -> (ends: [ControlReply], isComplete: Bool) {
-    var awaited = Set(replies.filter { $0.tasks.contains { $0.messageID == id } }.map(\.workerID))
-    var ends: [ControlReply] = []
-    try Self.reconnectIfBlocked(&link)
+    id: String, on connection: inout Connection, within timeout: Duration
+  ) throws(AMQPError) -> (replies: [ControlReply], isComplete: Bool) {
+    var awaitedWorkers = Set(replies.filter { $0.tasks.contains { $0.messageID == id } }.map(\.workerID))
+    var finalReplies: [ControlReply] = []
+    try Self.reconnectIfBlocked(&connection)
     wasRequestUnroutable = false
-    try Self.send(
-      ControlRequest(.cancel, argument: id), routingKeys: [ControlRequest.routingKey(forQueue: queue)],
-      on: link)
-    let end = Instant.after(limit)
-    while !awaited.isEmpty, !wasRequestUnroutable,
-      let event = try link.nextEvent(within: end.remaining ?? .zero)
-    {
-      guard let answer = try handle(event), answer.tasks.allSatisfy({ $0.state != .stopping }) else {
-        continue
-      }
-      // Without the task, it had ended before the request came.
-      if awaited.remove(answer.workerID) != nil || !answer.tasks.isEmpty { ends.append(answer) }
+    let request = ControlRequest(.cancel, argument: id)
+    try Self.send(request, routingKeys: [ControlRequest.routingKey(forQueue: queue)], on: connection)
+    let deadline = Instant.after(timeout)
+    while !awaitedWorkers.isEmpty, !wasRequestUnroutable {
+      guard let event = try connection.nextEvent(within: deadline.remaining ?? .zero) else { break }
+      guard let reply = try handle(event) else { continue }
+      // A worker that is stopping a task replies again when the task is settled.
+      if reply.tasks.contains(where: { $0.state == .stopping }) { continue }
+      // If an awaited worker replies without the task, the task had finished before the request arrived.
+      let wasAwaited = awaitedWorkers.remove(reply.workerID) != nil
+      if wasAwaited || !reply.tasks.isEmpty { finalReplies.append(reply) }
     }
-    return (ends, awaited.isEmpty)
+    return (finalReplies, awaitedWorkers.isEmpty)
   }
 
-  /// While there is an alarm, a broker takes one request over each connection, and reads nothing after it.
-  private static func reconnectIfBlocked(_ link: inout Connection) throws(AMQPError) {
-    if link.blockedReason != nil { link = try Connection.open(to: link.address, options: link.options) }
+  /// Replaces a blocked connection, because a broker with an alarm reads nothing after a connection's first publish.
+  private static func reconnectIfBlocked(_ connection: inout Connection) throws(AMQPError) {
+    guard connection.blockedReason != nil else { return }
+    connection = try Connection.open(to: connection.address, options: connection.options)
   }
 }

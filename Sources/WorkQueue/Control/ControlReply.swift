@@ -1,0 +1,141 @@
+package import AMQP
+internal import SystemSupport
+
+/// A worker's reply to a `ControlRequest`, which describes the worker and its tasks for one queue.
+package struct ControlReply: Equatable, Sendable {
+  private static let replyHeader: String = "x-workq-answer"
+  /// The size of the task list in one message, in bytes, which is limited because headers must fit into one frame.
+  private static let maxTaskListSize: Int = 65_536
+  /// The highest count that is accepted from a reply, so that the sum of many counts cannot overflow.
+  private static let maxCount: Int = 1 << 32
+
+  package var host: String = ""
+  package var pid: Int = 0
+  /// A random number that tells workers apart, because processes in containers can have the same host name and PID.
+  package var instanceID: Int = 0
+  /// The work queue that the reply is about; workers of earlier versions do not send it.
+  package var queue: String?
+  /// Whether the broker counts the worker as a consumer of the queue.
+  package var isConsuming: Bool = false
+  /// Whether `workq pause` has paused the queue in this worker.
+  package var isPaused: Bool = false
+  /// A lower bound for the number of completions that the worker has yet to report to `publish --wait`.
+  ///
+  /// This is the number of tasks that the worker holds, plus 1 if any completion is unconfirmed. It is nil for workers
+  /// of earlier versions, which report no completions.
+  package var pendingCompletionCount: Int?
+  /// The number of running tasks, including orphaned tasks, whose connection was lost.
+  package var runningCount: Int = 0
+  /// The number of tasks that the worker has received, but not started.
+  package var prefetchedCount: Int = 0
+  package var tasks: [ControlTaskInfo] = []
+  /// Whether `tasks` continues the task list of the worker's previous message.
+  package var isContinuation: Bool = false
+
+  package init() {}
+
+  /// Decodes a reply, or returns nil if the message is not a reply.
+  package init?(_ message: Message) {
+    guard let text = message.properties.headers?[Self.replyHeader]?.verbatimText,
+      let values = try? JSONParser.parse(Array(text.utf8)), let host = values["host"]?.text,
+      let pid = values["pid"]?.intValue
+    else { return nil }
+    self.host = host
+    self.pid = pid
+    instanceID = values["instance"]?.intValue ?? 0
+    queue = values["queue"]?.text
+    pendingCompletionCount = values["ends"]?.intValue
+    isContinuation = values["rest"] == .boolean(true)
+    isConsuming = values["consuming"] == .boolean(true)
+    isPaused = values["paused"] == .boolean(true)
+    runningCount = Self.clampedCount(values["running"])
+    prefetchedCount = Self.clampedCount(values["waiting"])
+    if case .array(let list)? = values["tasks"] { tasks = list.compactMap { ControlTaskInfo(json: $0) } }
+  }
+
+  /// A text that identifies the worker's process.
+  package var workerID: String { "\(host):\(pid):\(instanceID)" }
+
+  /// The reply as JSON in a header, split into as many messages as the task list needs.
+  package var messages: [Message] {
+    var taskLists: [[JSONValue]] = [[]]
+    var lastListSize = 0
+    for task in tasks.map(\.json) {
+      let sizeWithComma = task.encodedBytes.count + 1
+      if lastListSize > 0, lastListSize + sizeWithComma > Self.maxTaskListSize {
+        taskLists.append([])
+        lastListSize = 0
+      }
+      taskLists[taskLists.count - 1].append(task)
+      lastListSize += sizeWithComma
+    }
+    return taskLists.enumerated().map { index, tasks in message(tasks: tasks, isContinuation: index > 0) }
+  }
+
+  private func message(tasks: [JSONValue], isContinuation: Bool) -> Message {
+    let value = JSONValue(omittingNil: [
+      "host": host, "pid": pid, "instance": instanceID, "queue": queue, "consuming": isConsuming,
+      "paused": isPaused, "ends": pendingCompletionCount, "running": runningCount, "waiting": prefetchedCount,
+      "rest": isContinuation, "tasks": JSONValue.array(tasks),
+    ])
+    var properties = Message.Properties(deliveryMode: .transient)
+    properties.headers = [Self.replyHeader: .octets(value.encodedBytes)]
+    return Message(body: [], properties: properties)
+  }
+
+  private static func clampedCount(_ value: JSONValue?) -> Int { max(0, min(value?.intValue ?? 0, maxCount)) }
+}
+
+/// The description of one task in a `ControlReply`.
+package struct ControlTaskInfo: Equatable, Sendable {
+  /// The state of a task, whose raw value is sent in the reply.
+  package enum State: String, Sendable {
+    /// The task was received, but has not started.
+    case prefetched = "waiting"
+    case running
+    /// The task is running, but the connection that delivered it was lost, so the broker redelivers it.
+    case orphaned = "stale"
+    /// The worker has begun to stop the task because of the cancel request to which it replies.
+    case stopping
+    /// The task was cancelled and parked.
+    case parked
+    /// The task succeeded before the cancellation took effect.
+    case done
+    /// The task was cancelled, but not parked, and the broker redelivers it.
+    case redelivered
+  }
+
+  package var messageID: String?
+  /// The PID of the task's command; nil if the task has no process, or if the worker is of an earlier version.
+  package var commandPID: Int?
+  package var state: State = .running
+  /// How long the task has been running or, if it has not started, how long it has been in the worker.
+  package var elapsed: Duration = .zero
+  package var attempt: Int = 1
+  package var isRedelivered: Bool = false
+  /// The progress that the task's command has reported last.
+  package var progress: String?
+  /// The beginning of the task's body, as text.
+  package var bodyPrefix: String = ""
+
+  package init() {}
+
+  fileprivate init?(json values: JSONValue) {
+    guard let stateName = values["state"]?.text, let state = State(rawValue: stateName) else { return nil }
+    self.state = state
+    messageID = values["id"]?.text
+    commandPID = values["pid"]?.intValue
+    elapsed = .milliseconds(values["milliseconds"]?.intValue ?? 0)
+    attempt = values["attempt"]?.intValue ?? 1
+    isRedelivered = values["redelivered"] == .boolean(true)
+    progress = values["progress"]?.text
+    bodyPrefix = values["body"]?.text ?? ""
+  }
+
+  fileprivate var json: JSONValue {
+    JSONValue(omittingNil: [
+      "id": messageID, "pid": commandPID, "state": state.rawValue, "milliseconds": elapsed.milliseconds,
+      "attempt": attempt, "redelivered": isRedelivered, "progress": progress, "body": bodyPrefix,
+    ])
+  }
+}
