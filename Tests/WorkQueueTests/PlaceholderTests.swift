@@ -12,8 +12,7 @@ import Testing
   @Test(arguments: [
     ("{}", "a/b.jpg"), ("{/}", "b.jpg"), ("{.}", "a/b"), ("{/.}", "b"), ("small-{/}", "small-b.jpg"),
     ("{}{}", "a/b.jpga/b.jpg"), ("{.}.png", "a/b.png"), ("{", "{"), ("{x}", "{x}"), ("{/", "{/"),
-    ("{{}}", "{a/b.jpg}"),
-    ("", ""),
+    ("{{}}", "{a/b.jpg}"), ("", ""),
   ])
   func `replaces placeholders anywhere in an argument with parts of the body`(
     argument: String, result: String
@@ -44,8 +43,8 @@ import Testing
     argument: String, misleading: [String], names: [String]
   ) {
     for body in misleading {
-      let refusal = #expect(throws: RunResult.self, "\(body)") { try replaced(["rm", "-r", argument], body) }
-      #expect(refusal?.description.hasSuffix("so '\(argument)' would name something else") == true)
+      let error = #expect(throws: RunResult.self, "\(body)") { try replaced(["rm", "-r", argument], body) }
+      #expect(error?.description.hasSuffix("so '\(argument)' would name something else") == true)
     }
     for body in names {
       #expect(throws: Never.self, "\(body)") { try replaced(["rm", "-r", argument], body) }

@@ -5,7 +5,7 @@ import Testing
 
 @testable import WorkQueue
 
-/// The search for a command in PATH, which is done once.
+/// Tests the search for a program in PATH.
 @Suite(.alone) struct ProgramPathTests {
   @Test func `finds the first executable file in PATH`() throws {
     let root = FileManager.default.temporaryDirectory.appending(path: "workq-path-\(UUID().uuidString)")
@@ -13,10 +13,10 @@ import Testing
     let previous = getenv("PATH").map { String(cString: $0) } ?? ""
     defer { setenv("PATH", previous, 1) }
     for (directory, mode) in [("plain", 0o644), ("good", 0o755), ("late", 0o755)] {
-      let place = root.appending(path: directory)
-      try FileManager.default.createDirectory(at: place, withIntermediateDirectories: true)
-      try Data("#!/bin/sh\nexit 7\n".utf8).write(to: place.appending(path: "tool"))
-      try #require(chmod(place.appending(path: "tool").path, mode_t(mode)) == 0)
+      let url = root.appending(path: directory)
+      try FileManager.default.createDirectory(at: url, withIntermediateDirectories: true)
+      try Data("#!/bin/sh\nexit 7\n".utf8).write(to: url.appending(path: "tool"))
+      try #require(chmod(url.appending(path: "tool").path, mode_t(mode)) == 0)
     }
     func find(_ path: String, _ name: String = "tool") throws -> String {
       setenv("PATH", path, 1)

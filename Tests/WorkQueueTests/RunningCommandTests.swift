@@ -6,14 +6,14 @@ import Testing
 
 @testable import WorkQueue
 
-/// Runs real programs, without a broker.
+/// Tests `Command` with real programs, and without a broker.
 @Suite(.alone) struct RunningCommandTests {
-  private func job(
+  private func makeTask(
     _ body: [UInt8] = [], _ properties: Message.Properties = .init(), number: Int = 1
   ) -> HeldTask {
-    let job = HeldTask(Delivery(Message(body: body, properties: properties)), from: TaskQueue("q"), at: .now)
-    job.beginAttempt(number: number, attempt: 1, at: .now)
-    return job
+    let task = HeldTask(Delivery(Message(body: body, properties: properties)), from: TaskQueue("q"), at: .now)
+    task.beginAttempt(number: number, attempt: 1, at: .now)
+    return task
   }
 
   private func options(_ arguments: String...) -> Command.Options {
@@ -36,20 +36,21 @@ import Testing
     _ options: Command.Options, _ body: [UInt8] = [], _ properties: Message.Properties = .init()
   ) throws -> Result {
     let command = Command(options)
-    let child = try command.start(job(body, properties))
-    var (output, error) = ([UInt8](), [UInt8]())
+    let child = try command.start(makeTask(body, properties))
+    var output: [UInt8] = []
+    var error: [UInt8] = []
     let sink: CommandOutput.Sink = { stream, bytes in
       if stream == .stdout { output += bytes } else { error += bytes }
     }
     var status: Int32?
     try waitUntil("the command exits") {
       child.output.readAvailable(into: sink)
-      status = child.ended()
+      status = child.reapIfExited()
       return status != nil
     }
-    var room = Int.max
-    let isComplete = child.output.drain(byteBudget: &room, into: sink)
-    #expect(isComplete)
+    var byteBudget = Int.max
+    let drainResult = child.output.drain(byteBudget: &byteBudget, into: sink)
+    #expect(drainResult == .complete)
     return Result(
       status: try #require(status), output: String(decoding: output, as: UTF8.self),
       error: String(decoding: error, as: UTF8.self))
@@ -60,7 +61,7 @@ import Testing
     chmod(file.path, 0o755)
     let command = Command(options(file.path))
     try FileManager.default.removeItem(atPath: file.path)
-    let failure = #expect(throws: RunResult.self) { try command.start(job()) }
+    let failure = #expect(throws: RunResult.self) { try command.start(makeTask()) }
     guard case .unrunnable(_, isTemporary: true) = failure else {
       Issue.record("\(String(describing: failure))")
       return
@@ -78,7 +79,7 @@ import Testing
   }
 
   @Test func `the command has its own process group, default signals and four descriptors`() throws {
-    // The command inherits neither our ignored nor our blocked signals.
+    // The command must inherit neither the signals that this process ignores, nor the signals that it blocks.
     let script = """
       grep -E 'Sig(Blk|Ign)' /proc/self/status; ls /proc/self/fd | wc -l; ps -o pid=,pgid= -p $$ | xargs
       """
@@ -96,7 +97,7 @@ import Testing
     let lines = try run(options("sh", "-c", script)).output.split(separator: "\n").map(String.init)
     try #require(lines.count == 4)
     #expect(lines[0].hasSuffix("0000000000000000"))
-    // The remaining two are glibc's internal signals, which no program can use.
+    // The mask 0x180000000 stands for glibc's two internal signals, which no program can use.
     #expect(lines[1].hasSuffix("0000000000000000") || lines[1].hasSuffix("0000000180000000"))
     #expect(Int(lines[2].trimmingCharacters(in: .whitespaces)) == 5, "and the directory that ls reads")
     let numbers = lines[3].split(separator: " ")
@@ -108,11 +109,12 @@ import Testing
     let arguments = ["printf", "<%s>", "", "a  b", "$HOME", "*", "'\"\\", "-n"]
     var options = options("printf")
     options.program = .arguments(arguments.map { Array($0.utf8) } + [[0xff, 0xfe]])
-    let child = try Command(options).start(job())
+    let child = try Command(options).start(makeTask())
     var output: [UInt8] = []
-    try waitUntil("printf exits") { child.ended() != nil }
-    var room = Int.max
-    #expect(child.output.drain(byteBudget: &room) { _, bytes in output += bytes })
+    try waitUntil("printf exits") { child.reapIfExited() != nil }
+    var byteBudget = Int.max
+    let drainResult = child.output.drain(byteBudget: &byteBudget) { _, bytes in output += bytes }
+    #expect(drainResult == .complete)
     #expect(output == Array("<><a  b><$HOME><*><'\"\\><-n><".utf8) + [0xff, 0xfe] + Array(">\n".utf8))
   }
 
@@ -188,9 +190,10 @@ import Testing
   }
 
   @Test func `stops a command and its process group when its owner is released`() throws {
-    var child: ChildProcess? = try Command(options("sh", "-c", "sleep 600 & wait")).start(job())
+    var child: ChildProcess? = try Command(options("sh", "-c", "sleep 600 & wait")).start(makeTask())
     let pid = try #require(child?.pid)
-    #expect(child?.ended() == nil)
+    let status = child?.reapIfExited()
+    #expect(status == nil)
     child = nil
     try waitUntil("the process group has exited") { kill(-pid, 0) == -1 && errno == ESRCH }
   }
@@ -210,8 +213,9 @@ import Testing
   @Test func `passes tagged output on line by line until the command exits`() throws {
     var options = options("sh", "-c", "echo out; echo err >&2; printf rest")
     options.outputMode = .tagged
-    let child = try Command(options).start(job(number: 9))
-    var (output, error) = ([UInt8](), [UInt8]())
+    let child = try Command(options).start(makeTask(number: 9))
+    var output: [UInt8] = []
+    var error: [UInt8] = []
     let sink: CommandOutput.Sink = { stream, bytes in
       if stream == .stdout { output += bytes } else { error += bytes }
     }
@@ -220,7 +224,7 @@ import Testing
       child.output.readAvailable(into: sink)
       return output.count >= 8 && error.count >= 8
     }
-    try waitUntil("the command exits") { child.ended() != nil }
+    try waitUntil("the command exits") { child.reapIfExited() != nil }
     try drain(child.output, sink)
     #expect(child.output.stderrTail == Array("err\n".utf8))
     #expect(String(decoding: output, as: UTF8.self) == "[9] out\n[9] rest\n")
@@ -231,32 +235,34 @@ import Testing
   func `passes a command's output of 1 MB on in bounded parts`(mode: OutputMode) throws {
     var options = options("sh", "-c", "yes 1234567 | head -c 1000000")
     options.outputMode = mode
-    let child = try Command(options).start(job())
+    let child = try Command(options).start(makeTask())
     try waitUntil("the command exits") {
       child.output.readAvailable { _, _ in }
-      return child.ended() != nil
+      return child.reapIfExited() != nil
     }
-    var (total, largest, turns) = (0, 0, 0)
+    var totalBytes = 0
+    var maxBytesInTurn = 0
+    var turnCount = 0
     try waitUntil("all output is passed on") {
-      var (room, bytes) = (100_000, 0)
-      defer {
-        turns += 1
-        total += bytes
-        largest = max(largest, bytes)
-      }
-      return child.output.drain(byteBudget: &room) { _, some in bytes += some.count }
+      var byteBudget = 100_000
+      var bytesInTurn = 0
+      let drainResult = child.output.drain(byteBudget: &byteBudget) { _, bytes in bytesInTurn += bytes.count }
+      turnCount += 1
+      totalBytes += bytesInTurn
+      maxBytesInTurn = max(maxBytesInTurn, bytesInTurn)
+      return drainResult == .complete
     }
-    #expect(total == 1_000_000)
-    #expect(turns > 5)
-    #expect(largest < 200_000)
+    #expect(totalBytes == 1_000_000)
+    #expect(turnCount > 5)
+    #expect(maxBytesInTurn < 200_000)
   }
 
   @Test(arguments: [OutputMode.grouped, .tagged, .passthrough])
   func `keeps the last 1024 bytes of stderr`(mode: OutputMode) throws {
     var options = options("sh", "-c", "seq 1 2000 >&2")
     options.outputMode = mode
-    let child = try Command(options).start(job())
-    try waitUntil("the command exits") { child.ended() != nil }
+    let child = try Command(options).start(makeTask())
+    try waitUntil("the command exits") { child.reapIfExited() != nil }
     try drain(child.output) { _, _ in }
     let tail = child.output.stderrTail
     #expect(tail.count == 1024)
@@ -264,8 +270,9 @@ import Testing
   }
 
   @Test func `passes stdout on together with stderr only when both are the same file`() throws {
-    let (one, other) = (try TemporaryFile(""), try TemporaryFile(""))
-    let files = [one, other].map { open($0.path, O_WRONLY | O_CLOEXEC) }
+    let firstFile = try TemporaryFile("")
+    let secondFile = try TemporaryFile("")
+    let files = [firstFile, secondFile].map { open($0.path, O_WRONLY | O_CLOEXEC) }
     let null = open("/dev/null", O_WRONLY | O_CLOEXEC)
     defer { for file in files + [null] { close(file) } }
     #expect(OutputRelay(stdout: files[0], stderr: files[0]).mergesStdoutAndStderr)
@@ -277,8 +284,8 @@ import Testing
 
   private func drain(_ output: CommandOutput, _ sink: CommandOutput.Sink) throws {
     try waitUntil("all output is passed on") {
-      var room = CommandOutput.maxBytesPerTurn
-      return output.drain(byteBudget: &room, into: sink)
+      var byteBudget = CommandOutput.maxBytesPerTurn
+      return output.drain(byteBudget: &byteBudget, into: sink) == .complete
     }
   }
 
@@ -289,8 +296,8 @@ import Testing
 }
 
 extension ChildProcess {
-  /// Its status from wait(2); nil while it runs.
-  fileprivate func ended() -> Int32? {
+  /// Reaps the command if it has exited, and returns its status from wait(2); nil while the command runs.
+  fileprivate func reapIfExited() -> Int32? {
     var information = siginfo_t()
     waitid(P_PID, id_t(pid), &information, WEXITED | WNOHANG | WNOWAIT)
     return information.si_signo == SIGCHLD ? killGroupAndReap() : nil

@@ -13,31 +13,37 @@ import Testing
     properties.headers = headers
     change(&properties)
     let delivery = Delivery(Message(body: [], properties: properties), isRedelivered: true)
-    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
-    job.beginAttempt(number: 1, attempt: 2, at: .now)
-    let bytes = TaskEnvironment(job).bytes
+    let task = HeldTask(delivery, from: TaskQueue("q"), at: .now)
+    task.beginAttempt(number: 1, attempt: 2, at: .now)
+    let bytes = TaskEnvironment(task).bytes
     #expect(bytes.last == 0)
     return bytes.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
   }
 
-  private let always = [
+  private let commonVariables = [
     "WORKQ_QUEUE=q", "WORKQ_ATTEMPT=2", "WORKQ_REDELIVERED=1", "WORKQ_EXCHANGE=", "WORKQ_ROUTING_KEY=q",
   ]
 
   @Test func `sets no variable for a property that the task does not have`() {
-    #expect(variables() == always)
+    #expect(variables() == commonVariables)
   }
 
   @Test func `sets a variable for every property`() {
     let trace: FieldTable = ["traceparent": .text(TraceContextTests.parent), "tracestate": .text("a=1")]
     let all = variables(headers: trace) { properties in
-      (properties.messageID, properties.priority, properties.contentType) = ("id", 3, "text/plain")
-      (properties.contentEncoding, properties.correlationID, properties.replyTo) = ("gzip", "c", "back")
-      (properties.timestamp, properties.type, properties.appID) = (1_700_000_000, "t", "app")
+      properties.messageID = "id"
+      properties.priority = 3
+      properties.contentType = "text/plain"
+      properties.contentEncoding = "gzip"
+      properties.correlationID = "c"
+      properties.replyTo = "back"
+      properties.timestamp = 1_700_000_000
+      properties.type = "t"
+      properties.appID = "app"
     }
     #expect(
       Set(all)
-        == Set(always).union([
+        == Set(commonVariables).union([
           "WORKQ_MESSAGE_ID=id", "WORKQ_PRIORITY=3", "WORKQ_CONTENT_TYPE=text/plain",
           "WORKQ_CONTENT_ENCODING=gzip", "WORKQ_CORRELATION_ID=c", "WORKQ_REPLY_TO=back",
           "WORKQ_TIMESTAMP=1700000000", "WORKQ_TYPE=t", "WORKQ_APP_ID=app",
@@ -67,12 +73,13 @@ import Testing
   }
 
   @Test func `omits values with NUL bytes and headers over the size limit`() {
-    let longest = String(repeating: "x", count: TaskEnvironment.maxHeaderSize)
+    let maxSizeValue = String(repeating: "x", count: TaskEnvironment.maxHeaderSize)
     let set = variables(headers: [
-      "nul": .text("a\0b"), "long": .text(longest + "x"), "just": .text(longest), "ok": .text("1"),
+      "nul": .text("a\0b"), "long": .text(maxSizeValue + "x"), "just": .text(maxSizeValue), "ok": .text("1"),
     ])
-    #expect(set.filter { $0.hasPrefix("WORKQ_HEADER_") }.map(\.utf8.count) == [18 + longest.utf8.count, 17])
-    #expect(variables { $0.messageID = "a\0b" } == always)
+    #expect(
+      set.filter { $0.hasPrefix("WORKQ_HEADER_") }.map(\.utf8.count) == [18 + maxSizeValue.utf8.count, 17])
+    #expect(variables { $0.messageID = "a\0b" } == commonVariables)
   }
 
   @Test func `limits the total size of the header variables`() {

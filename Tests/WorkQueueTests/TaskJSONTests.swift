@@ -13,10 +13,10 @@ import Testing
     let delivery = Delivery(
       tag: Delivery.Tag(session: 1, number: 1), isRedelivered: true, exchange: "e", routingKey: "k",
       message: message)
-    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
-    job.beginAttempt(number: 17, attempt: 2, at: .now)
+    let task = HeldTask(delivery, from: TaskQueue("q"), at: .now)
+    task.beginAttempt(number: 17, attempt: 2, at: .now)
     var bytes: [UInt8] = []
-    format.append(job, number: 17, to: &bytes)
+    format.append(task, number: 17, to: &bytes)
     return bytes
   }
 

@@ -6,7 +6,7 @@ import Testing
 
 @testable import WorkQueue
 
-/// Which of its tasks a resident command may have started.
+/// Tests the byte counts from which the worker knows which tasks a resident command may have started.
 @Suite(.units) struct TaskPipeTests {
   @Test func `counts the bytes read, keeps unsent bytes and detects that the reader is closed`() throws {
     signal(SIGPIPE, SIG_IGN)

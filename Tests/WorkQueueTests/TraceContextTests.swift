@@ -30,14 +30,14 @@ import Testing
 
   @Test func `adds what a task does not have, and nothing if it has a parent`() {
     let both: FieldTable = ["traceparent": .text(Self.parent), "tracestate": .text("a=1")]
-    let cases: [(own: FieldTable?, all: FieldTable)] = [
+    let cases: [(initial: FieldTable?, expected: FieldTable)] = [
       (nil, both), (["traceparent": .text("mine")], ["traceparent": .text("mine")]),
       (["tracestate": .text("mine=1")], ["tracestate": .text("mine=1"), "traceparent": .text(Self.parent)]),
     ]
-    for (own, all) in cases {
-      var headers = own
+    for (initial, expected) in cases {
+      var headers = initial
       TraceContext(parent: Self.parent, state: "a=1")?.add(to: &headers)
-      #expect(headers == all)
+      #expect(headers == expected)
     }
   }
 }

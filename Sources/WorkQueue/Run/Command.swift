@@ -2,175 +2,149 @@ internal import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// The command for the tasks, ready to be run any number of times.
+/// The user's command, prepared so that it can be started any number of times.
+///
+/// The methods that start a process throw the `RunResult` of its tasks: `invalidTask` if a task cannot be passed to the
+/// command, and `unrunnable` if the command cannot be run at all.
 package final class Command {
-  /// What to run for a task, how it gets the task, and how long it may take.
-  package struct Options: Equatable, Sendable {
-    /// What is run.
-    package enum Program: Equatable, Sendable {
-      /// A program and its arguments, unchanged.
-      case arguments([[UInt8]])
-      /// Each task is a command line for sh(1).
-      case shell
-    }
-
-    /// How many tasks one run gets.
-    package enum Mode: Equatable, Sendable {
-      case perTask
-      /// Started once per job, and given task after task: at most `window` without a result, and `maxTasks` in all
-      /// before it is replaced.
-      case resident(TaskFormat, window: Int, maxTasks: Int?)
-      /// Up to `size` tasks per run, which waits at most `wait` for them.
-      case batch(TaskFormat, size: Int, wait: Duration)
-    }
-
-    package var program = Program.arguments([])
-    package var mode = Mode.perTask
-    /// Whether the body becomes the last argument.
-    package var passesBodyAsArgument = false
-    /// Whether placeholders in the arguments are replaced by the body; see `Placeholders`.
-    package var replacesPlaceholders = false
-    /// Whether stdin has the body although it is an argument.
-    ///
-    /// Otherwise it is empty then: a task must not answer the questions of a command.
-    package var alsoPassesBodyOnStdin = false
-    /// Whether to find out if a command reads its task from stdin.
-    package var detectsUnreadStdin = false
-    /// The command's environment except the task's variables, as NAME=VALUE.
-    package var environment: [[UInt8]] = []
-    /// Host, port and virtual host of the worker's broker; nil if the environment has its URL.
-    package var brokerLocation: String?
-    package var outputMode = OutputMode.passthrough
-    /// The directory for output that is kept until a task ends.
-    package var temporaryDirectory = "/tmp"
-    /// How long a task may take; nil means no limit.
-    package var timeout: Duration?
-    /// The time from TERM to KILL.
-    package var killAfter = Duration.seconds(10)
-
-    package init() {}
-
-    /// Whether stdin has the body.
-    fileprivate var hasBodyOnStdin: Bool {
-      program != .shell && (alsoPassesBodyOnStdin || !passesBodyAsArgument && !replacesPlaceholders)
-    }
+  /// What a new process finds on its stdin.
+  private enum Input {
+    /// A sealed file in memory with these bytes.
+    case file([UInt8])
+    /// A pipe to which the worker writes task after task.
+    case pipe
   }
 
-  /// exec(2)'s limit for one string, in bytes, including its NUL.
-  private static let maxArgumentSize = 131_072
+  /// The limit of exec(2) for one string, in bytes, including its NUL.
+  private static let maxArgumentSize: Int = 131_072
+  /// The bytes of `ARG_MAX` that are assumed to suffice for the variables and arguments of a short task.
+  private static let shortTaskAllowance: Int = 4096
 
   let options: Options
-  /// Its arguments, and the variables that all runs share, each ended by a NUL.
-  private let (arguments, environment): ([UInt8], [UInt8])
-  /// Whether the program was found at first, and whether it was started since: then it may be missing only for a moment, as
-  /// during an update.
-  private let wasProgramFound: Bool
-  private var hasStarted = false
+  /// The arguments that all processes share, each terminated by a NUL.
+  private let arguments: [UInt8]
+  /// The environment variables that all processes share, each terminated by a NUL.
+  private let environment: [UInt8]
   private let programName: [UInt8]
+  /// Whether the program existed when this object was created.
+  private let wasProgramFound: Bool
+  /// Whether any process has been started successfully.
+  private var hasStarted: Bool = false
 
   init(_ options: Options) {
     self.options = options
-    let words =
-      if case .arguments(let list) = options.program { list } else { ["sh", "-c"].map { Array($0.utf8) } }
+    let words: [[UInt8]] =
+      switch options.program {
+      case .arguments(let words): words
+      case .shell: ["sh", "-c"].map { Array($0.utf8) }
+      }
     programName = words.first ?? []
     wasProgramFound = (try? ProgramPath.find(programName)) != nil
-    let broker = options.brokerLocation.map { Array("\(TaskEnvironment.brokerVariableName)=\($0)".utf8) }
-    let variables: [[UInt8]] =
-      TaskEnvironment.inheritedVariables(from: options.environment)
-      + [ResultChannel.environmentEntry, broker].compactMap(\.self)
-    (arguments, environment) = (words.flatMap { $0 + [0] }, variables.flatMap { $0 + [0] })
+    var variables = TaskEnvironment.inheritedVariables(from: options.environment)
+    variables.append(ResultChannel.environmentEntry)
+    if let location = options.brokerLocation {
+      variables.append(Array("\(TaskEnvironment.brokerVariableName)=\(location)".utf8))
+    }
+    arguments = words.flatMap { $0 + [0] }
+    environment = variables.flatMap { $0 + [0] }
   }
 
-  /// Starts the command on a task; with `isAnswered`, its stdout is the answer.
+  /// Returns why a body cannot be an argument or a command line; nil if it can, or if it is only passed on stdin.
+  func validationError(for body: [UInt8]) -> RunResult? {
+    let isShell = options.program == .shell
+    guard isShell || options.passesBodyAsArgument || options.replacesPlaceholders else { return nil }
+    let role = isShell ? "a command line" : "an argument"
+    if body.contains(0) { return .invalidTask("the task contains a NUL byte, which \(role) cannot contain") }
+    guard body.count >= Self.maxArgumentSize else { return nil }
+    return .invalidTask(
+      "the task has \(body.count) bytes, but \(role) can have at most \(Self.maxArgumentSize - 1)")
+  }
+
+  // MARK: Starting processes
+
+  /// Starts a process for one task.
   ///
-  /// - Throws: the task's outcome, as the other functions do: the command cannot get it, or cannot be run.
-  func start(_ task: some CommandTask, capturesStdout isAnswered: Bool = false) throws(RunResult)
-    -> ChildProcess
-  {
+  /// With `capturesStdout`, stdout is not printed, but collected for `CommandOutput.capturedStdout(upTo:)`.
+  func start(_ task: some CommandTask, capturesStdout: Bool = false) throws(RunResult) -> ChildProcess {
     let body = task.message.body
-    if let objection = validationError(for: body) { throw objection }
+    if let error = validationError(for: body) { throw error }
     var arguments = arguments
-    if options.replacesPlaceholders, case .arguments(let list) = options.program {
-      arguments = try Placeholders.expand(arguments: list, body: body).flatMap { $0 + [0] }
+    if options.replacesPlaceholders, case .arguments(let words) = options.program {
+      arguments = try Placeholders.expand(arguments: words, body: body).flatMap { $0 + [0] }
     }
     if options.passesBodyAsArgument { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
     if options.program == .shell { arguments += body + [0] }
     return try spawn(
-      arguments: arguments, variables: TaskEnvironment(task).bytes, input: options.hasBodyOnStdin ? body : [],
-      number: task.number,
-      capturesStdout: isAnswered)
+      arguments: arguments, variables: TaskEnvironment(task).bytes,
+      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, capturesStdout: capturesStdout)
   }
 
-  /// Starts the command on several tasks of a queue; `number` prefixes its output.
+  /// Starts a process for several tasks of one queue; `number` is the prefix of its tagged output.
   ///
-  /// A single task is passed unchanged, even if the format cannot represent it.
+  /// If the batch has only one task, and `format` cannot represent that task, stdin has the unchanged body.
   func startBatch(
-    _ tasks: [some CommandTask], format: TaskFormat, number: Int, capturesStdout isAnswered: Bool = false
+    _ tasks: [some CommandTask], format: TaskFormat, number: Int, capturesStdout: Bool = false
   ) throws(RunResult) -> ChildProcess {
     let bodies = tasks.map(\.message.body)
-    var (input, arguments) = ([UInt8](), arguments)
-    if options.hasBodyOnStdin, bodies.count == 1, format.validationError(for: bodies[0]) != nil {
-      input = bodies[0]
-    } else if options.hasBodyOnStdin {
-      input.reserveCapacity(bodies.reduce(0) { $0 + $1.count + 1 })
-      for (index, task) in tasks.enumerated() { format.append(task, number: index + 1, to: &input) }
+    var input: [UInt8] = []
+    if options.hasBodyOnStdin {
+      if bodies.count == 1, format.validationError(for: bodies[0]) != nil {
+        input = bodies[0]
+      } else {
+        input.reserveCapacity(bodies.reduce(0) { $0 + $1.count + 1 })
+        for (index, task) in tasks.enumerated() { format.append(task, number: index + 1, to: &input) }
+      }
     }
+    var arguments = arguments
     if options.passesBodyAsArgument {
       for body in bodies { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
     }
     let variables = "WORKQ_QUEUE=\(tasks[0].queueName)\0WORKQ_BATCH=\(tasks.count)\0"
     return try spawn(
-      arguments: arguments, variables: Array(variables.utf8), input: input, number: number,
-      capturesStdout: isAnswered)
+      arguments: arguments, variables: Array(variables.utf8), input: .file(input), number: number,
+      capturesStdout: capturesStdout)
   }
 
-  /// Starts the command with a pipe for its stdin, for any number of tasks; `number` prefixes its output.
+  /// Starts a process that reads any number of tasks from a pipe; `number` is the prefix of its tagged output.
   ///
-  /// `queue` is nil when it gets tasks of several queues.
+  /// `queue` is nil if the process gets tasks of several queues.
   func startResident(queue: String?, number: Int) throws(RunResult) -> ChildProcess {
     let variables = queue.map { Array("WORKQ_QUEUE=\($0)\0".utf8) } ?? []
-    return try spawn(arguments: arguments, variables: variables, input: nil, number: number)
+    return try spawn(arguments: arguments, variables: variables, input: .pipe, number: number)
   }
 
-  /// Why the command cannot get a body as an argument or a command line; nil when it can, or need not.
-  func validationError(for body: [UInt8]) -> RunResult? {
-    let isShell = options.program == .shell
-    guard isShell || options.passesBodyAsArgument || options.replacesPlaceholders else { return nil }
-    let what = isShell ? "a command line" : "an argument"
-    if body.contains(0) { return .invalidTask("the task contains a NUL byte, which \(what) cannot contain") }
-    guard body.count >= Self.maxArgumentSize else { return nil }
-    return .invalidTask(
-      "the task has \(body.count) bytes, but \(what) can have at most \(Self.maxArgumentSize - 1)")
-  }
-
-  /// Starts the command with these bytes on its stdin, or with a pipe.
+  /// Creates the descriptors of a process and starts it, with `variables` added to the shared environment.
   private func spawn(
-    arguments: [UInt8], variables: [UInt8], input: [UInt8]?, number: Int,
-    capturesStdout isAnswered: Bool = false
+    arguments: [UInt8], variables: [UInt8], input: Input, number: Int, capturesStdout: Bool = false
   ) throws(RunResult) -> ChildProcess {
     do throws(SystemError) {
       let stdin: Int32
-      var pipe: TaskPipe?
-      if let input {
-        stdin = try Files.makeSealedFile(containing: input)
-      } else {
+      var stdinPipe: TaskPipe?
+      switch input {
+      case .file(let bytes):
+        stdin = try Files.makeSealedFile(containing: bytes)
+      case .pipe:
         let ends = try Files.makePipe(isChildInput: true)
         stdin = ends.read
-        pipe = TaskPipe(writeEnd: ends.write)
+        stdinPipe = TaskPipe(writeEnd: ends.write)
       }
       defer { close(stdin) }
-      let results = try ResultChannel()
+      let resultChannel = try ResultChannel()
       let output = try CommandOutput(
         options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory,
-        capturesStdout: isAnswered)
+        capturesStdout: capturesStdout)
+
+      // Forget earlier signals, because only a signal that arrives during the spawn can reach the command.
       _ = Signals.takeLastSignal()
       let pid = try Spawner.spawn(
         arguments, environment: environment + variables,
-        descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, results.writeEnd])
+        descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
-      let child = ChildProcess(pid: pid, output: output, resultChannel: results, stdinPipe: pipe)
-      child.signalDuringSpawn = Signals.takeLastSignal()
-      if options.detectsUnreadStdin, input?.isEmpty == false {
+      let child = ChildProcess(pid: pid, output: output, resultChannel: resultChannel, stdinPipe: stdinPipe)
+      let lastSignal = Signals.takeLastSignal()
+      if lastSignal != 0 { child.signalDuringSpawn = lastSignal }
+
+      if options.detectsUnreadStdin, case .file(let bytes) = input, !bytes.isEmpty {
         let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)
         if duplicate >= 0 { child.stdinDescriptor = duplicate }
       }
@@ -180,11 +154,10 @@ package final class Command {
     }
   }
 
+  // MARK: Errors
+
   private func runResult(forSpawnError error: SystemError) -> RunResult {
-    // exec(2) counts a pointer for each string, too; and a run of a short task needs a page for its variables.
-    let strings = arguments + environment
-    let size = strings.count + strings.count { $0 == 0 } * MemoryLayout<Int>.size
-    if error.code == E2BIG, sysconf(Int32(_SC_ARG_MAX)) - size > 4096 {
+    if error.code == E2BIG, hasRoomForShortTask {
       return .invalidTask(
         "the task makes the command's arguments too long for this machine (its stack limit also limits them)")
     }
@@ -195,22 +168,26 @@ package final class Command {
       case ENOSPC: "in TMPDIR, for its output"
       default: ProgramPath.hint(for: programName, error: error)
       }
+    let name = String(decoding: programName, as: UTF8.self)
+    let hintSuffix = hint.map { " (\($0))" } ?? ""
     return .unrunnable(
-      "cannot run '\(String(decoding: programName, as: UTF8.self))': \(error.description)\(hint.map { " (\($0))" } ?? "")",
-      isTemporary: error.isTransient || hasStarted && error.code != E2BIG
-        || wasProgramFound && (try? ProgramPath.find(programName)) == nil)
+      "cannot run '\(name)': \(error.description)\(hintSuffix)", isTemporary: isTemporary(error))
   }
-}
 
-/// What a command learns of its task.
-protocol CommandTask {
-  var message: Message { get }
-  /// The queue that it was taken from, and where it was published first.
-  var queueName: String { get }
-  var origin: (exchange: String, routingKey: String) { get }
-  /// Whether it was delivered before.
-  var wasDelivered: Bool { get }
-  /// Its number in this worker, and that of the attempt.
-  var number: Int { get }
-  var attempt: Int { get }
+  /// Whether the shared arguments and variables leave room within `ARG_MAX`, so that `E2BIG` is the fault of a task.
+  private var hasRoomForShortTask: Bool {
+    let strings = arguments + environment
+    // exec(2) also counts a pointer for each string.
+    let sharedSize = strings.count + strings.count { $0 == 0 } * MemoryLayout<Int>.size
+    return sysconf(Int32(_SC_ARG_MAX)) - sharedSize > Self.shortTaskAllowance
+  }
+
+  /// Returns whether a later attempt to start the command may succeed.
+  ///
+  /// A program that has run before, or that existed at first, may be missing only for a moment, as during an update.
+  private func isTemporary(_ error: SystemError) -> Bool {
+    if error.isTransient { return true }
+    if hasStarted, error.code != E2BIG { return true }
+    return wasProgramFound && (try? ProgramPath.find(programName)) == nil
+  }
 }

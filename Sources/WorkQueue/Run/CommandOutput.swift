@@ -1,104 +1,100 @@
 internal import Glibc
 internal import SystemSupport
 
-/// How the output of parallel commands is kept apart.
-package enum OutputMode: Sendable {
-  /// The command's output goes to our stdout and stderr at once; see `OutputRelay`.
-  case passthrough
-  /// Each line is printed at once, prefixed with the task's number.
-  case tagged
-  /// A task's output is printed when the task has ended; text gets a newline at its end, if it has none.
-  case grouped
-  /// The same, byte for byte, without adding a newline; stdout is not printed.
-  case captured
-}
-
-/// Which of a command's two outputs, and the descriptor of ours.
-package enum OutputStream: Int32, Sendable {
-  case stdout = 1
-  case stderr = 2
-}
-
-/// Where one run of the command writes to.
+/// The stdout and stderr of one process, which workq reads and forwards to its own outputs.
+///
+/// Depending on the `OutputMode`, the output is streamed while the command runs, or buffered until the command has
+/// exited. In both cases, `drain(byteBudget:into:)` forwards what remains after the exit.
 final class CommandOutput {
+  /// Receives the output that is forwarded.
   typealias Sink = (OutputStream, ArraySlice<UInt8>) -> Void
 
-  /// The most that RabbitMQ 4 accepts by default, in bytes; a task with a larger answer is parked.
-  static let maxCapturedStdoutSize = 16 << 20
-  /// The number of last bytes of stderr that are stored with a failed task.
-  private static let stderrTailSize = 1024
-  /// Maximum bytes passed on per turn, so that a flood delays nothing else.
-  static let maxBytesPerTurn = 1 << 18
-  /// The most that a pipe holds after the command's end: any command can make it so large.
-  private static let maxPipeCapacity = 1 << 20
+  /// How far a call that forwards output has got.
+  enum ForwardResult {
+    /// Nothing is left to forward.
+    case complete
+    /// The byte budget is used up, or workq's own output is not writable.
+    case incomplete
+  }
 
-  /// One of the command's outputs.
+  /// A pipe or pseudo-terminal to which the command writes.
   private struct Source {
     let stream: OutputStream
-    /// The ends of a pipe or terminal.
+    /// Both ends of the channel.
     ///
-    /// We keep the command's end open, too: else its end would wake us up just before the command has exited.
+    /// workq keeps the write end open, too. Otherwise the end of file would wake the event loop just before the command
+    /// has exited.
     let ends: (read: Int32, write: Int32)
-    /// Prefixes the lines; nil unless they are tagged.
+    /// Prefixes the lines; nil unless the mode is `tagged`.
     var lineTagger: LineTagger?
-    /// What is passed on when the task has ended; nil when that happens at once.
+    /// Holds the output until the command has exited; nil if the output is streamed.
     var buffer: CommandOutputBuffer?
-    /// The number of bytes passed on of what is kept, or since the command ended.
-    var forwardedByteCount = 0
-    /// Whether our own output accepted no more of it when we last tried.
-    var isBlocked = false
+    /// The number of bytes that were forwarded since the command exited, which is also the read offset in `buffer`.
+    var forwardedByteCount: Int = 0
+    /// Whether workq's own output was not writable at the last attempt to forward this source.
+    var isBlocked: Bool = false
 
-    /// Reads what is to be kept, up to a number of bytes.
-    func readIntoBuffer(upTo most: Int = CommandOutput.maxBytesPerTurn) {
-      guard let kept = buffer else { return }
-      for _ in 0..<most / 65_536 {
-        let bytes = Files.read(65_536, from: ends.read)
-        kept.append(bytes)
-        if bytes.count < 65_536 { return }
+    /// Moves what is readable into `buffer`, up to a number of bytes.
+    func readIntoBuffer(upTo maxCount: Int = CommandOutput.maxBytesPerTurn) {
+      guard let buffer else { return }
+      for _ in 0..<maxCount / CommandOutput.readSize {
+        let bytes = Files.read(CommandOutput.readSize, from: ends.read)
+        buffer.append(bytes)
+        if bytes.count < CommandOutput.readSize { return }
       }
     }
   }
 
+  /// The limit for output that is published as a message, in bytes; a task with a larger output is parked.
+  ///
+  /// This is the default `max_message_size` of RabbitMQ 4.
+  static let maxCapturedStdoutSize: Int = 16 << 20
+  /// The limit for the bytes that are forwarded in one turn of the event loop, so that a flood delays nothing else.
+  static let maxBytesPerTurn: Int = 1 << 18
+  /// The number of bytes at the end of stderr that are stored with a failed task.
+  private static let stderrTailSize: Int = 1024
+  /// The capacity to which any command can enlarge its pipe, and so the limit for what it can leave there at its exit.
+  private static let maxPipeCapacity: Int = 1 << 20
+  /// The size of one read whose bytes need not be written to workq's own output at once.
+  private static let readSize: Int = 65_536
+
   private let mode: OutputMode
-  private let relay = OutputRelay.standard
+  private let relay: OutputRelay = .standard
+  /// The open channels, in the order in which they are drained.
   private var sources: [Source] = []
-  /// The command's stdout if it is the task's answer, which is not passed on.
+  /// The command's stdout if it is captured for `capturedStdout(upTo:)`, and so is never forwarded.
   private let stdoutBuffer: CommandOutputBuffer?
-  private var isCollectionFinished = false
-  /// The last bytes of stderr, if we passed it on.
+  private var isCollectionFinished: Bool = false
+  /// The last bytes of stderr that were forwarded, mixed with stdout if `OutputRelay` merges the two.
   private(set) var stderrTail: [UInt8] = []
 
-  /// With `isAnswer`, stdout is not passed on: see `capturedStdout(upTo:)`.
+  /// Opens the channels for one process; `number` is the prefix of tagged lines.
+  ///
+  /// With `capturesStdout`, stdout is not forwarded in any mode, but collected for `capturedStdout(upTo:)`.
   init(
-    _ mode: OutputMode, number: Int, temporaryDirectory directory: String,
-    capturesStdout isAnswer: Bool = false
+    _ mode: OutputMode, number: Int, temporaryDirectory: String, capturesStdout: Bool = false
   ) throws(SystemError) {
     self.mode = mode
-    stdoutBuffer = isAnswer ? CommandOutputBuffer(temporaryDirectory: directory) : nil
-    // The command would run, and its output be lost.
-    if isAnswer || !isStreamed, Files.isDiskFull(directory) { throw SystemError(code: ENOSPC) }
-    if isAnswer { sources.append(Source(stream: .stdout, ends: try Files.makePipe(), buffer: stdoutBuffer)) }
+    stdoutBuffer = capturesStdout ? CommandOutputBuffer(temporaryDirectory: temporaryDirectory) : nil
+    // Fail before the command starts. Otherwise it would do its work, and its output would be lost.
+    let mayNeedDisk = capturesStdout || !isStreamed
+    if mayNeedDisk, Files.isDiskFull(temporaryDirectory) { throw SystemError(code: ENOSPC) }
+    if capturesStdout {
+      sources.append(Source(stream: .stdout, ends: try Files.makePipe(), buffer: stdoutBuffer))
+    }
     if mode == .passthrough {
       if let ends = try relay.openChannel() { sources.append(Source(stream: relay.stream, ends: ends)) }
       return
     }
-    for stream in isAnswer ? [.stderr] : [OutputStream.stdout, .stderr] {
+    for stream in capturesStdout ? [.stderr] : [OutputStream.stdout, .stderr] {
       var source = Source(stream: stream, ends: try Files.makePipe())
       if mode == .tagged {
         source.lineTagger = LineTagger(number: number)
       } else {
-        source.buffer = CommandOutputBuffer(temporaryDirectory: directory)
+        source.buffer = CommandOutputBuffer(temporaryDirectory: temporaryDirectory)
       }
       sources.append(source)
     }
-  }
-
-  /// The command's stdout and stderr.
-  var writeEnds: (stdout: Int32, stderr: Int32) {
-    let stderr = sources.last { stdoutBuffer == nil || $0.buffer !== stdoutBuffer }
-    return (
-      sources.first { $0.stream == .stdout }?.ends.write ?? STDOUT_FILENO, stderr?.ends.write ?? STDERR_FILENO
-    )
   }
 
   deinit {
@@ -108,57 +104,43 @@ final class CommandOutput {
     }
   }
 
-  /// Gives up the first output.
-  ///
-  /// Processes that have outlived the command, such as daemons with a session of their own, may still write to it, and would
-  /// end if nobody read that. So cat(1) reads on until the last of them has ended, also after our exit. It writes to our
-  /// stderr, unless this output is kept for a task.
-  private func closeFirstSource() {
-    let source = sources.removeFirst()
-    close(source.ends.write)
-    defer { close(source.ends.read) }
-    var entry = pollfd(fd: source.ends.read, events: 0, revents: 0)
-    let hasWriter = unsafe poll(&entry, 1, 0) <= 0
-    guard hasWriter else { return }
-    let null = unsafe open("/dev/null", O_WRONLY | O_CLOEXEC)
-    defer { close(null) }
-    _ = fcntl(source.ends.read, F_SETFL, 0)  // cat waits for more
-    _ = try? Spawner.spawn(
-      Array("cat\0".utf8), environment: [],
-      descriptors: [source.ends.read, source.buffer == nil ? STDERR_FILENO : null, null])
+  // MARK: Queries
+
+  /// The descriptors that become the command's stdout and stderr; workq's own where there is no channel.
+  var writeEnds: (stdout: Int32, stderr: Int32) {
+    let stdout = sources.first { $0.stream == .stdout }
+    // The stream of this source is `stdout` if `OutputRelay` merges both outputs into one channel.
+    let stderr = sources.last { !isCapturedStdout($0.buffer) }
+    return (stdout?.ends.write ?? STDOUT_FILENO, stderr?.ends.write ?? STDERR_FILENO)
   }
 
-  /// Gives up all outputs.
-  func detach() { while !sources.isEmpty { closeFirstSource() } }
+  var readEnds: [Int32] { sources.map(\.ends.read) }
+  /// Whether any output is buffered for the task, so that what arrives after `finishCollecting()` is lost.
+  var isBuffered: Bool { sources.contains { $0.buffer != nil } }
+  /// Whether buffered output was lost because it could not be written to the disk.
+  var isTruncated: Bool { sources.contains { $0.buffer?.isTruncated == true } }
+  /// Whether `drain(byteBudget:into:)` cannot continue until workq's own output is writable.
+  var isDrainBlocked: Bool { sources.first?.isBlocked == true }
+  /// Whether any channel is not read until workq's own output is writable.
+  var isAnySourceBlocked: Bool { sources.contains(where: \.isBlocked) }
 
-  /// What the command has written to stdout, if that is an answer, up to this number of bytes.
-  func capturedStdout(upTo limit: Int) -> [UInt8] { stdoutBuffer?.contents(from: 0, maxCount: limit) ?? [] }
-
-  // MARK: Passing on
-
-  /// Whether output is passed on while the command runs.
+  /// Whether output is forwarded while the command runs.
   private var isStreamed: Bool { mode == .tagged || mode == .passthrough }
 
-  /// Whether any output is collected for the task, so that what arrives after `end()` is lost.
-  var isBuffered: Bool { sources.contains { $0.buffer != nil } }
-
-  /// The command has ended: takes the rest of what is kept; later output is ignored.
-  ///
-  /// - Returns: whether all of it is here; otherwise, the disk was full.
-  @discardableResult
-  func finishCollecting() -> Bool {
-    if !isCollectionFinished { for source in sources { source.readIntoBuffer(upTo: Self.maxPipeCapacity) } }
-    isCollectionFinished = true
-    return !sources.contains { $0.buffer?.isTruncated == true }
+  /// Returns up to `maxCount` bytes of the command's stdout; nothing if stdout is not captured.
+  func capturedStdout(upTo maxCount: Int) -> [UInt8] {
+    stdoutBuffer?.contents(from: 0, maxCount: maxCount) ?? []
   }
 
-  /// Whether `drain` waits until our own output accepts more.
-  var isDrainBlocked: Bool { sources.first?.isBlocked == true }
-  /// Whether something that the command writes waits for that.
-  var isAnySourceBlocked: Bool { sources.contains(where: \.isBlocked) }
-  var readEnds: [Int32] { sources.map(\.ends.read) }
+  private func isCapturedStdout(_ buffer: CommandOutputBuffer?) -> Bool {
+    stdoutBuffer != nil && buffer === stdoutBuffer
+  }
 
-  /// Watches what the command writes, or our output while that is blocked; after the command's end only the latter.
+  // MARK: While the command runs
+
+  /// Makes the event loop wait for each channel to be readable or, if it is blocked, for workq's output to be writable.
+  ///
+  /// After `finishCollecting()`, the loop only waits for the output on which `drain(byteBudget:into:)` is blocked.
   func watch(on loop: inout EventLoop) {
     for source in isCollectionFinished ? sources.prefix(1) : sources[...] {
       if source.isBlocked {
@@ -169,120 +151,125 @@ final class CommandOutput {
     }
   }
 
-  /// Goes on with `drain` if our own output accepts more.
-  func unblockIfWritable(_ ready: DescriptorSet) {
-    if isDrainBlocked, ready.contains(sources[0].stream.rawValue) { sources[0].isBlocked = false }
-  }
-
-  /// Reads what the command has written, and passes on what is to be shown now.
+  /// Calls `readAvailable(into:)` if a descriptor of `watch(on:)` is ready.
   func readIfReady(_ ready: DescriptorSet, into sink: Sink) {
     let isReady = sources.contains { ready.contains($0.isBlocked ? $0.stream.rawValue : $0.ends.read) }
     if isReady { readAvailable(into: sink) }
   }
 
+  /// Reads a bounded part of what the command has written, and buffers or forwards it.
   func readAvailable(into sink: Sink) {
     for index in sources.indices.reversed() {
-      var room = Self.maxBytesPerTurn
       if sources[index].buffer != nil {
         sources[index].readIntoBuffer()
       } else {
-        _ = forward(sourceAt: index, byteBudget: &room, into: sink)
+        var byteBudget = Self.maxBytesPerTurn
+        _ = forward(sourceAt: index, byteBudget: &byteBudget, into: sink)
       }
     }
   }
 
-  /// Passes on a part of the rest after the command's end; later output is ignored.
+  // MARK: After the command has exited
+
+  /// Moves what the command has left in its pipes into the buffers; later output is not buffered.
+  func finishCollecting() {
+    guard !isCollectionFinished else { return }
+    for source in sources { source.readIntoBuffer(upTo: Self.maxPipeCapacity) }
+    isCollectionFinished = true
+  }
+
+  /// Clears `isDrainBlocked` if workq's own output has become writable.
+  func unblockIfWritable(_ ready: DescriptorSet) {
+    if isDrainBlocked, ready.contains(sources[0].stream.rawValue) { sources[0].isBlocked = false }
+  }
+
+  /// Forwards a part of the remaining output, subtracts its size from `byteBudget`, and closes the finished channels.
   ///
-  /// - Parameters:
-  ///   - room: the number of bytes that may be passed on.
-  ///   - sink: where they go.
-  /// - Returns: whether that was all; false without room, or while our own output accepts no more.
-  func drain(byteBudget room: inout Int, into sink: Sink) -> Bool {
+  /// Call this until the result is `complete`. A streamed channel is closed after `maxPipeCapacity` bytes at the
+  /// latest, because further bytes were written after the command's exit.
+  func drain(byteBudget: inout Int, into sink: Sink) -> ForwardResult {
     finishCollecting()
     while !sources.isEmpty {
-      if stdoutBuffer != nil, sources[0].buffer === stdoutBuffer {
+      if isCapturedStdout(sources[0].buffer) {
         closeFirstSource()
         continue
       }
-      if isStreamed { room = min(room, Self.maxPipeCapacity - sources[0].forwardedByteCount) }
-      let before = room
-      let isAll = forward(sourceAt: 0, byteBudget: &room, into: sink)
-      sources[0].forwardedByteCount += before - room
-      guard isAll || isStreamed && sources[0].forwardedByteCount >= Self.maxPipeCapacity else { return false }
-      var end = sources[0].lineTagger?.finish() ?? []
-      // So that the next task's output begins on a new line.
-      if mode == .grouped, sources[0].buffer?.lacksTrailingNewline == true { end = [0x0a] }
-      if !end.isEmpty { sink(sources[0].stream, end[...]) }
+      if isStreamed { byteBudget = min(byteBudget, Self.maxPipeCapacity - sources[0].forwardedByteCount) }
+      let previousBudget = byteBudget
+      let result = forward(sourceAt: 0, byteBudget: &byteBudget, into: sink)
+      sources[0].forwardedByteCount += previousBudget - byteBudget
+      let hasForwardedFullPipe = isStreamed && sources[0].forwardedByteCount >= Self.maxPipeCapacity
+      guard result == .complete || hasForwardedFullPipe else { return .incomplete }
+
+      // Complete the last line, so that the next task's output begins on a new line.
+      var trailer = sources[0].lineTagger?.finish() ?? []
+      if mode == .grouped, sources[0].buffer?.lacksTrailingNewline == true { trailer = [UInt8(ascii: "\n")] }
+      if !trailer.isEmpty { sink(sources[0].stream, trailer[...]) }
       closeFirstSource()
     }
-    return true
+    return .complete
   }
 
-  /// Passes on what a source has, up to `room`.
+  /// Closes all channels without draining them; cat(1) takes over each channel that still has a writer.
+  func detach() {
+    while !sources.isEmpty { closeFirstSource() }
+  }
+
+  /// Closes the first channel, and hands it to cat(1) if another process still has its write end.
   ///
-  /// - Returns: whether that was all; false without room, or while our own output accepts no more.
-  private func forward(sourceAt index: Int, byteBudget room: inout Int, into sink: Sink) -> Bool {
-    let (stream, descriptor) = (sources[index].stream, sources[index].ends.read)
+  /// Processes that outlive the command, such as daemons with a session of their own, may still write to the channel,
+  /// and would die of SIGPIPE without a reader. cat(1) reads until the last writer has ended, even after workq's exit.
+  /// It copies a streamed channel to workq's stderr, and a buffered channel to `/dev/null`.
+  private func closeFirstSource() {
+    let source = sources.removeFirst()
+    close(source.ends.write)
+    defer { close(source.ends.read) }
+    // poll(2) reports POLLHUP for a channel without a writer, even if no event is requested.
+    var entry = pollfd(fd: source.ends.read, events: 0, revents: 0)
+    let hasWriter = unsafe poll(&entry, 1, 0) <= 0
+    guard hasWriter else { return }
+    let nullDevice = unsafe open("/dev/null", O_WRONLY | O_CLOEXEC)
+    defer { close(nullDevice) }
+    // Clear O_NONBLOCK, so that cat(1) waits for more output.
+    _ = fcntl(source.ends.read, F_SETFL, 0)
+    let destination = source.buffer == nil ? STDERR_FILENO : nullDevice
+    _ = try? Spawner.spawn(
+      Array("cat\0".utf8), environment: [], descriptors: [source.ends.read, destination, nullDevice])
+  }
+
+  // MARK: Forwarding
+
+  /// Forwards the buffer or the readable bytes of a source, and subtracts their number from `byteBudget`.
+  private func forward(sourceAt index: Int, byteBudget: inout Int, into sink: Sink) -> ForwardResult {
+    let stream = sources[index].stream
+    let readEnd = sources[index].ends.read
     var offset = sources[index].forwardedByteCount
-    // Captured stdout is not written now.
-    let isWritten = mode != .captured || stream == .stderr
-    let size = isWritten ? sources[index].lineTagger?.maxChunkSize ?? OutputRelay.chunkSize : 65_536
-    if mode == .passthrough { relay.copyTerminalSize(to: descriptor) }
-    while room > 0 {
-      sources[index].isBlocked = isWritten && !SystemSupport.isReady(stream.rawValue, for: POLLOUT)
-      if sources[index].isBlocked { return false }
+    // In the mode `captured`, the sink stores stdout instead of writing it, and so cannot block.
+    let isWrittenAtOnce = mode != .captured || stream == .stderr
+    let writableSize = sources[index].lineTagger?.maxChunkSize ?? OutputRelay.chunkSize
+    let chunkSize = isWrittenAtOnce ? writableSize : Self.readSize
+    if mode == .passthrough { relay.copyTerminalSize(to: readEnd) }
+    while byteBudget > 0 {
+      sources[index].isBlocked = isWrittenAtOnce && !SystemSupport.isReady(stream.rawValue, for: POLLOUT)
+      if sources[index].isBlocked { return .incomplete }
       let bytes =
-        sources[index].buffer?.contents(from: offset, maxCount: size) ?? Files.read(size, from: descriptor)
-      guard !bytes.isEmpty else { return true }
+        if let buffer = sources[index].buffer {
+          buffer.contents(from: offset, maxCount: chunkSize)
+        } else {
+          Files.read(chunkSize, from: readEnd)
+        }
+      guard !bytes.isEmpty else { return .complete }
       if stream == .stderr || mode == .passthrough { appendToStderrTail(bytes) }
-      room -= bytes.count
+      byteBudget -= bytes.count
       offset += bytes.count
-      let shown = sources[index].lineTagger?.add(bytes[...]) ?? bytes
-      if !shown.isEmpty { sink(stream, shown[...]) }
+      let forwardedBytes = sources[index].lineTagger?.add(bytes[...]) ?? bytes
+      if !forwardedBytes.isEmpty { sink(stream, forwardedBytes[...]) }
     }
-    return false
+    return .incomplete
   }
 
   private func appendToStderrTail(_ bytes: [UInt8]) {
     stderrTail += bytes.suffix(Self.stderrTailSize)
     stderrTail.removeFirst(max(0, stderrTail.count - Self.stderrTailSize))
-  }
-}
-
-/// Splits output into lines, each prefixed with a task's number.
-struct LineTagger {
-  /// An incomplete line of this length, in bytes, is printed as a line.
-  private static let maxLineLength = 65_536
-
-  private let tag: [UInt8]
-  private var partialLine: [UInt8] = []
-  /// Maximum bytes read at a time, so that its tagged lines fit in one write, even if all lines are empty.
-  var maxChunkSize: Int { OutputRelay.chunkSize / (tag.count + 1) }
-
-  init(number: Int) {
-    tag = Array("[\(number)] ".utf8)
-  }
-
-  /// Adds bytes.
-  ///
-  /// - Returns: the lines that are now complete.
-  mutating func add(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
-    var lines: [UInt8] = []
-    var bytes = bytes
-    while let end = bytes.firstIndex(of: UInt8(ascii: "\n")) {
-      lines += tag + partialLine + bytes[...end]
-      partialLine.removeAll(keepingCapacity: true)
-      bytes = bytes[(end + 1)...]
-    }
-    partialLine += bytes
-    if partialLine.count >= Self.maxLineLength { lines += finish() }
-    return lines
-  }
-
-  /// The incomplete last line, with a newline added; empty when there is none.
-  mutating func finish() -> [UInt8] {
-    guard !partialLine.isEmpty else { return [] }
-    defer { partialLine.removeAll(keepingCapacity: true) }
-    return tag + partialLine + [UInt8(ascii: "\n")]
   }
 }

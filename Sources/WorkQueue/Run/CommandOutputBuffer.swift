@@ -1,42 +1,49 @@
 internal import Glibc
 internal import SystemSupport
 
-/// What a command has written, until its task has ended: in memory, and from 64 KiB on in a file without a name.
+/// Holds one output of a command until its task has ended, in memory up to 64 KiB and beyond that in an unnamed file.
 ///
-/// The command itself gets a pipe, not the file: a script can open `/dev/stderr` again, and would overwrite the beginning.
+/// The command writes to a pipe and not to the file, because a script that opens `/dev/stderr` again would overwrite
+/// the beginning of a file.
 final class CommandOutputBuffer {
-  private static let maxSizeInMemory = 1 << 16
+  private static let maxSizeInMemory: Int = 1 << 16
+  /// Output counts as text if this many bytes at its beginning contain no NUL.
+  private static let textSampleSize: Int = 4096
 
   private let temporaryDirectory: String
+  /// The output, until it has been written to the file.
   private var bytes: [UInt8] = []
-  /// Used when `bytes` is empty.
+  /// The file, which has the output if `bytes` is empty.
   private var fileDescriptor: Int32?
-  private var size = 0
-  /// Whether the rest was lost: the disk is full.
-  private(set) var isTruncated = false
+  private var size: Int = 0
+  /// Whether creating or writing the file has failed, as on a full disk, so that all later output is discarded.
+  private(set) var isTruncated: Bool = false
 
-  /// For a disk, that of `directory`.
-  init(temporaryDirectory directory: String) { self.temporaryDirectory = directory }
+  init(temporaryDirectory: String) { self.temporaryDirectory = temporaryDirectory }
 
-  deinit { if let file = fileDescriptor { close(file) } }
+  deinit {
+    if let fileDescriptor { close(fileDescriptor) }
+  }
 
-  func append(_ more: [UInt8]) {
+  func append(_ newBytes: [UInt8]) {
     guard !isTruncated else { return }
-    if fileDescriptor == nil, size + more.count <= Self.maxSizeInMemory {
-      bytes += more
-      size += more.count
+    if fileDescriptor == nil, size + newBytes.count <= Self.maxSizeInMemory {
+      bytes += newBytes
+      size += newBytes.count
       return
     }
     do throws(SystemError) {
-      let file = try fileForAppending()
-      try Files.write(more, to: file, at: size)
-      size += more.count
-    } catch { isTruncated = true }
+      let file = try openFileIfNeeded()
+      try Files.write(newBytes, to: file, at: size)
+      size += newBytes.count
+    } catch {
+      isTruncated = true
+    }
   }
 
   /// Returns the file, which the first call creates and fills with the bytes in memory.
-  private func fileForAppending() throws(SystemError) -> Int32 {
-    if let file = fileDescriptor { return file }
+  private func openFileIfNeeded() throws(SystemError) -> Int32 {
+    if let fileDescriptor { return fileDescriptor }
     let newFile = try Files.makeUnnamedFile(in: temporaryDirectory)
     fileDescriptor = newFile
     try Files.write(bytes, to: newFile, at: 0)
@@ -44,24 +51,26 @@ final class CommandOutputBuffer {
     return newFile
   }
 
-  /// Whether it is text, by its beginning, and its last line has no newline.
+  /// Whether the output is text whose last line has no newline.
   var lacksTrailingNewline: Bool {
-    size > 0 && contents(from: size - 1, maxCount: 1) != [UInt8(ascii: "\n")]
-      && !contents(from: 0, maxCount: 4096).contains(0)
+    guard size > 0, contents(from: size - 1, maxCount: 1) != [UInt8(ascii: "\n")] else { return false }
+    return !contents(from: 0, maxCount: Self.textSampleSize).contains(0)
   }
 
-  /// At most `count` bytes, fewer at the end.
-  func contents(from offset: Int, maxCount count: Int) -> [UInt8] {
+  /// Returns `maxCount` bytes from an offset, or fewer if the output ends before that.
+  func contents(from offset: Int, maxCount: Int) -> [UInt8] {
     guard bytes.isEmpty, let file = fileDescriptor else {
-      return Array(bytes.dropFirst(offset).prefix(count))
+      return Array(bytes.dropFirst(offset).prefix(maxCount))
     }
-    return unsafe Array(unsafeUninitializedCapacity: min(count, max(0, size - offset))) { buffer, filled in
-      while filled < buffer.count {
-        let read = unsafe pread(
-          file, buffer.baseAddress.unsafelyUnwrapped + filled, buffer.count - filled, offset + filled)
-        if read < 0 && errno == EINTR { continue }
-        guard read > 0 else { return }
-        filled += read
+    let capacity = min(maxCount, max(0, size - offset))
+    return unsafe Array(unsafeUninitializedCapacity: capacity) { buffer, filledCount in
+      while filledCount < buffer.count {
+        let readCount = unsafe pread(
+          file, buffer.baseAddress.unsafelyUnwrapped + filledCount, buffer.count - filledCount,
+          offset + filledCount)
+        if readCount < 0 && errno == EINTR { continue }
+        guard readCount > 0 else { return }
+        filledCount += readCount
       }
     }
   }

@@ -2,83 +2,98 @@ internal import CSystem
 internal import Glibc
 internal import SystemSupport
 
-/// Passes a command's stderr on to ours (`OutputMode.passthrough`), so that its last bytes can be kept for a failed
-/// task.
+/// Provides the channel through which workq forwards a command's stderr in `OutputMode.passthrough`.
 ///
-/// 1. If stdout is another file, only stderr is passed on: each file gets its bytes in order.
-/// 2. If both are the same file, both are passed on by one channel, because two would lose the order; the bytes kept
-///    are then those of both.
-/// 3. The channel to a terminal is a pseudo-terminal, so that the command has one; else it is a pipe.
-/// 4. Nothing is read that could not be written at once: a slow reader of our output blocks the command, not us.
+/// The command does not inherit workq's stderr, because the last bytes of stderr are stored with a failed task.
+///
+/// 1. If workq's stdout and stderr are different files, the command inherits stdout, and only stderr is forwarded.
+/// 2. If they are the same file, both are forwarded through one channel, because two channels would lose the order of
+///    the writes. The bytes that are stored with a failed task then come from both outputs.
+/// 3. If workq's stderr is a terminal, the channel is a pseudo-terminal, so that the command still writes to a
+///    terminal. Otherwise the channel is a pipe.
+/// 4. workq reads only what it can write at once, so a slow reader of its output blocks the command and not the worker.
 package struct OutputRelay: Sendable {
-  /// Our output, to which the bytes are written.
+  /// How many bytes can be written without blocking after poll(2) has reported POLLOUT, which for a pipe is one page.
+  package static let chunkSize: Int = 4096
+
+  /// The relay for the stdout and stderr of this process.
+  package static let standard: OutputRelay = OutputRelay(stdout: STDOUT_FILENO, stderr: STDERR_FILENO)
+
+  /// The output of workq to which the channel is forwarded.
   let stream: OutputStream
-  /// Whether stdout is the same file or terminal, and passed on, too.
+  /// Whether workq's stdout and stderr are the same file or terminal, so that the channel carries both.
   package let mergesStdoutAndStderr: Bool
   private let isTerminal: Bool
 
-  /// How many bytes can be written when poll(2) reports writable: a pipe then has space for a page.
-  package static let chunkSize = 4096
-
-  /// Depends on our stdout and stderr.
-  package static let standard = OutputRelay(stdout: STDOUT_FILENO, stderr: STDERR_FILENO)
-
   init(stdout: Int32, stderr: Int32) {
     mergesStdoutAndStderr = Self.areSameFile(stdout, stderr)
-    // If both have one reader and it is gone, the write to stdout fails, which ends the worker.
+    // Merged output is written to stdout, so that the worker exits when the common reader is gone. A failed write to
+    // stderr would not end the worker.
     stream = mergesStdoutAndStderr ? .stdout : .stderr
     isTerminal = isatty(stderr) == 1
   }
 
-  /// Whether commands' stderr is passed on by us, provided that a pseudo-terminal is available.
-  package static var isAvailable: Bool {
+  /// Opens and closes a channel, to find out whether workq can forward the stderr of commands.
+  ///
+  /// At a terminal, that requires a pseudo-terminal.
+  package static func canOpenChannel() -> Bool {
     guard let ends = try? standard.openChannel() else { return false }
     close(ends.read)
     close(ends.write)
     return true
   }
 
-  /// Whether our stdout is a terminal, or was until it was closed: its HUP then ends the worker in order.
+  /// Whether workq's stdout is a character device, which includes a terminal that has hung up.
+  ///
+  /// A write error on such a terminal need not end the worker, because SIGHUP stops the worker in an orderly way.
   package static var isStdoutTerminal: Bool {
     var status = stat()
-    return unsafe fstat(STDOUT_FILENO, &status) == 0 && status.st_mode & S_IFMT == S_IFCHR
+    guard unsafe fstat(STDOUT_FILENO, &status) == 0 else { return false }
+    return status.st_mode & S_IFMT == S_IFCHR
   }
 
-  /// Whether nobody reads our stdout any more.
+  /// Whether the reader of workq's stdout is gone; false for a terminal.
   package static var hasStdoutLostReader: Bool {
     guard !isStdoutTerminal else { return false }
     var entry = pollfd(fd: STDOUT_FILENO, events: 0, revents: 0)
-    return unsafe poll(&entry, 1, 0) > 0 && Int32(entry.revents) & (POLLERR | POLLHUP) != 0
+    guard unsafe poll(&entry, 1, 0) > 0 else { return false }
+    return Int32(entry.revents) & (POLLERR | POLLHUP) != 0
   }
 
-  /// Whether two descriptors are the same file, so that the order of bytes matters.
+  /// Returns whether two descriptors refer to the same file or terminal, so that the order of their writes matters.
   private static func areSameFile(_ first: Int32, _ second: Int32) -> Bool {
     if isatty(first) == 1 && isatty(second) == 1 {
       return csystem_terminal_device(first) == csystem_terminal_device(second)
     }
-    var (one, other) = (stat(), stat())
-    guard unsafe fstat(first, &one) == 0, unsafe fstat(second, &other) == 0 else { return false }
-    // The order does not matter in /dev/null.
-    return one.st_mode & S_IFMT != S_IFCHR && one.st_dev == other.st_dev && one.st_ino == other.st_ino
+    var firstStatus = stat()
+    var secondStatus = stat()
+    guard unsafe fstat(first, &firstStatus) == 0 else { return false }
+    guard unsafe fstat(second, &secondStatus) == 0 else { return false }
+    // The order does not matter for a character device such as /dev/null.
+    guard firstStatus.st_mode & S_IFMT != S_IFCHR else { return false }
+    return firstStatus.st_dev == secondStatus.st_dev && firstStatus.st_ino == secondStatus.st_ino
   }
 
-  /// A channel for one run of the command; nil if no pseudo-terminal is available, so that the command gets our
-  /// terminal itself.
+  /// Opens the channel for one process.
+  ///
+  /// The result is nil if a pseudo-terminal is needed and none is available. The command then inherits the terminal.
   func openChannel() throws(SystemError) -> (read: Int32, write: Int32)? {
     guard isTerminal else { return try Files.makePipe() }
-    var (read, write, settings) = (Int32(-1), Int32(-1), termios())
-    guard unsafe openpty(&read, &write, nil, nil, nil) == 0 else { return nil }
-    // So that bytes arrive unchanged.
-    unsafe tcgetattr(write, &settings)
+    var readEnd: Int32 = -1
+    var writeEnd: Int32 = -1
+    guard unsafe openpty(&readEnd, &writeEnd, nil, nil, nil) == 0 else { return nil }
+    // Turn off output processing and echo, so that the command's bytes arrive unchanged.
+    var settings = termios()
+    unsafe tcgetattr(writeEnd, &settings)
     settings.c_oflag &= ~tcflag_t(OPOST)
     settings.c_lflag &= ~tcflag_t(ECHO)
-    unsafe tcsetattr(write, TCSANOW, &settings)
-    _ = fcntl(read, F_SETFL, O_NONBLOCK)
-    copyTerminalSize(to: read)
-    return (read, write)
+    unsafe tcsetattr(writeEnd, TCSANOW, &settings)
+    _ = fcntl(readEnd, F_SETFL, O_NONBLOCK)
+    copyTerminalSize(to: readEnd)
+    return (readEnd, writeEnd)
   }
 
-  /// Sets a pseudo-terminal to the size of our terminal.
+  /// Gives a pseudo-terminal the size of workq's terminal; does nothing if the channel is a pipe.
   func copyTerminalSize(to channel: Int32) {
     if isTerminal { csystem_copy_terminal_size(stream.rawValue, channel) }
   }

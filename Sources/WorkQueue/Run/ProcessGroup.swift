@@ -6,8 +6,8 @@ internal import Synchronization
 ///
 /// While this object exists, `killAll()` reaches the group.
 ///
-/// The kernel does not reuse the group's id while the group has a process, including a zombie. A process that calls setsid(2)
-/// leaves the group.
+/// The kernel does not reuse the group's id while the group has a process, including a zombie. A process that calls
+/// setsid(2) leaves the group.
 package final class ProcessGroup {
   private static let liveIDs: Mutex<Set<pid_t>> = Mutex([])
 
@@ -18,7 +18,9 @@ package final class ProcessGroup {
     Self.liveIDs.withLock { _ = $0.insert(leader) }
   }
 
-  deinit { Self.liveIDs.withLock { _ = $0.remove(id) } }
+  deinit {
+    Self.liveIDs.withLock { _ = $0.remove(id) }
+  }
 
   /// Sends SIGKILL to the groups of all commands.
   package static func killAll() {

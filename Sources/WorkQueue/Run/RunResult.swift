@@ -1,32 +1,47 @@
-/// How an attempt ended; thrown if it has not begun.
+/// How an attempt at a task has ended.
+///
+/// This is an `Error` because the result of an attempt whose command cannot be started is thrown.
 package enum RunResult: Error, Equatable {
-  /// Faked work, which always succeeds.
+  /// The work was only simulated, which always succeeds.
   case simulated
   case exited(Int32)
-  /// Killed by a signal that we did not send.
+  /// The command was killed by a signal that workq did not send.
   case signalled(Int32)
-  /// Stopped by us after this time limit.
+  /// workq has terminated the command after this time limit.
   case timedOut(Duration)
-  /// Failed without a valid result: no result line, or a malformed one.
+  /// The command has given no usable result, for example because its result line is missing or malformed.
   case noResult(String)
-  /// Stopped by us, because the worker had to exit.
+  /// workq has terminated the command, because the worker had to exit.
   case interrupted
-  /// Stopped by us, or not started, because somebody has cancelled the task.
+  /// The command was terminated or not started, because `workq cancel` has cancelled the task.
   case cancelled
-  /// Not started: the command cannot get this task, for this reason; or nobody can get its answer.
+  /// The task cannot be passed to the command, or its output cannot be published, for this reason.
   case invalidTask(String)
-  /// Not started: the task has had this many attempts already.
+  /// The command was not started, because the task has already had this many attempts.
   case attemptsExceeded(attemptCount: Int)
-  /// Not started: this many workers died after starting the task.
+  /// The command was not started, because this many workers have died after starting the task.
   case workersDied(startCount: Int)
-  /// Not started again: it is a call whose caller does not wait any more.
+  /// The command was not started again, because the task is a call whose caller no longer waits for the reply.
   case callerGone
   /// The command cannot be run for any task.
   ///
-  /// `isDraft` when memory or processes are short.
+  /// `isTemporary` is true if the cause may pass, such as a shortage of memory or processes.
   case unrunnable(String, isTemporary: Bool)
 
-  /// Whether it says nothing of the command: that was stopped, or could not be run.
+  /// The exit statuses by which a shell reports that a signal has killed its command.
+  ///
+  /// 129, for SIGHUP, is left out because git uses that status for a usage error.
+  private static let shellSignalStatuses: Range<Int32> = 130..<160
+
+  /// Decodes the status from wait(2).
+  init(waitStatus: Int32) {
+    switch WaitStatus(waitStatus) {
+    case .exited(let status): self = .exited(status)
+    case .signalled(let signal): self = .signalled(signal)
+    }
+  }
+
+  /// Whether the result does not show if the command works, because workq has stopped the command or could not run it.
   var isInconclusive: Bool {
     switch self {
     case .interrupted, .cancelled, .unrunnable: true
@@ -34,39 +49,35 @@ package enum RunResult: Error, Equatable {
     }
   }
 
-  /// From the status of wait(2).
-  init(waitStatus status: Int32) {
-    let signal = status & 0x7f
-    self = signal == 0 ? .exited(status >> 8 & 0xff) : .signalled(signal)
-  }
-
-  /// As a sentence without its subject, for logs and for the task itself.
+  /// The result as a phrase, for logs and for the headers of a failed task.
   package var description: String {
     switch self {
     case .simulated: "done"
-    // So a shell passes on that its command was killed; 129 is also git's usage error.
-    case .exited(let status) where (130..<160).contains(status):
-      "exit status \(status): killed by \(Signals.name(of: status - 128))"
+    case .exited(let status) where Self.shellSignalStatuses.contains(status):
+      "exit status \(status): killed by \(Signals.name(of: status - WaitStatus.shellSignalOffset))"
     case .exited(let status): "exit status \(status)"
     case .signalled(let signal): "killed by \(Signals.name(of: signal))"
-    case .timedOut(let limit): "timed out after \(Self.formattedTimeout(limit))"
+    case .timedOut(let timeout): "timed out after \(Self.formattedTimeout(timeout))"
     case .interrupted: "stopped because the worker exits"
     case .cancelled: "cancelled"
     case .noResult(let reason), .invalidTask(let reason), .unrunnable(let reason, _): reason
     case .callerGone: "nobody waits for the reply any more"
-    case .attemptsExceeded(let times): "it has had \(times == 1 ? "1 attempt" : "\(times) attempts")"
-    case .workersDied(let starts): "its workers died: \(starts) unfinished starts"
+    case .attemptsExceeded(let count): "it has had \(count == 1 ? "1 attempt" : "\(count) attempts")"
+    case .workersDied(let startCount): "its workers died: \(startCount) unfinished starts"
     }
   }
 
-  /// "0.3 s", "90 s", "5 min", "2 h".
-  private static func formattedTimeout(_ limit: Duration) -> String {
-    let seconds = limit / .seconds(1)
-    for (unit, size) in [("h", 3600.0), ("min", 60)] {
-      let count = seconds / size
+  /// Formats a time limit as "0.3 s", "90 s", "5 min" or "2 h".
+  ///
+  /// Hours and minutes are used only for a whole number of at least two.
+  private static func formattedTimeout(_ timeout: Duration) -> String {
+    let seconds = timeout / .seconds(1)
+    for (unit, secondsPerUnit) in [("h", 3600.0), ("min", 60)] {
+      let count = seconds / secondsPerUnit
       if count >= 2, count == count.rounded() { return "\(Int(count)) \(unit)" }
     }
     let tenths = (seconds * 10).rounded()
-    return tenths == (tenths / 10).rounded() * 10 ? "\(Int(tenths / 10)) s" : "\(tenths / 10) s"
+    let isWholeNumber = tenths == (tenths / 10).rounded() * 10
+    return isWholeNumber ? "\(Int(tenths / 10)) s" : "\(tenths / 10) s"
   }
 }

@@ -1,114 +1,132 @@
 internal import AMQP
 internal import SystemSupport
 
-/// A task's properties as environment variables.
+/// The properties and headers of a task as environment variables.
 ///
-/// No message can make the command fail to start: names consist of letters, digits and underscores, values contain no
-/// NUL, and long values are omitted, since exec(2) refuses a string of 128 KiB, and everything beyond its total
-/// limit.
+/// No message can make the command fail to start. Names consist of letters, digits and underscores, and values contain
+/// no NUL. Long headers are omitted, because exec(2) refuses a string of 128 KiB, and also limits the total size.
 package struct TaskEnvironment {
-  private static let headerPrefix = "WORKQ_HEADER_"
-  /// A header longer than this, in bytes, is omitted.
-  static let maxHeaderSize = 16_384
-  /// All headers of a task together get at most this many bytes.
-  static let maxTotalHeaderSize = 131_072
+  /// A header whose value has more bytes than this is omitted.
+  static let maxHeaderSize: Int = 16_384
+  /// The limit for the variables of all headers of a task together, in bytes.
+  static let maxTotalHeaderSize: Int = 131_072
+  private static let initialCapacity: Int = 512
+  private static let headerPrefix: String = "WORKQ_HEADER_"
 
-  /// The variables of one run, each ended by a NUL.
-  private(set) var bytes: [UInt8] = []
-
-  /// The names that a run sets, except those of headers; an outer worker's are removed.
-  static let taskVariableNames =
+  /// The names of the variables that describe a task, except for the variables of its headers.
+  static let taskVariableNames: [String] =
     ["WORKQ_QUEUE", "WORKQ_ATTEMPT", "WORKQ_REDELIVERED", "WORKQ_EXCHANGE", "WORKQ_ROUTING_KEY"]
     + propertyVariables.map(\.name) + [TraceContext.parentVariable, TraceContext.stateVariable]
+  /// The names of the variables that describe a process rather than a task.
+  static let processVariableNames: [String] = ["WORKQ_RESULT_FD", "WORKQ_BATCH", brokerVariableName]
+  /// The variable that names the worker's broker if the command does not get the broker's URL.
+  package static let brokerVariableName: String = "WORKQ_BROKER"
 
-  private static let propertyVariables: [(name: String, property: Message.Properties.Property)] =
+  private struct PropertyVariable {
+    let name: String
+    let property: Message.Properties.Property
+  }
+
+  private static let propertyVariables: [PropertyVariable] =
     [
       .messageID, .priority, .contentType, .contentEncoding, .correlationID, .replyTo, .timestamp, .type,
       .appID,
     ]
-    .map { ("WORKQ_\($0.fieldName.uppercased())", $0) }
+    .map { PropertyVariable(name: "WORKQ_\($0.fieldName.uppercased())", property: $0) }
 
-  /// The names that belong to a process instead of a task.
-  static let processVariableNames = ["WORKQ_RESULT_FD", "WORKQ_BATCH", brokerVariableName]
-  /// The worker's broker, whose URL the command does not get.
-  package static let brokerVariableName = "WORKQ_BROKER"
+  /// The variables as `NAME=VALUE`, each terminated by a NUL.
+  private(set) var bytes: [UInt8] = []
 
-  /// The variables that all runs share: ours, without those of an outer worker, and systemd's for this one.
+  /// Returns the part of the worker's environment that commands inherit.
+  ///
+  /// This leaves out the variables that another worker has set if this worker runs as its command, and the variables
+  /// for systemd's notifications and watchdog, which are meant for this worker alone.
   static func inheritedVariables(from environment: [[UInt8]]) -> [[UInt8]] {
-    let removed = taskVariableNames + processVariableNames + ["NOTIFY_SOCKET"]
+    let removedNames = taskVariableNames + processVariableNames + ["NOTIFY_SOCKET"]
     return environment.filter { entry in
       let name = String(decoding: entry.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
-      return !removed.contains(name) && !name.hasPrefix(headerPrefix) && !name.hasPrefix("WATCHDOG_")
+      return !removedNames.contains(name) && !name.hasPrefix(headerPrefix) && !name.hasPrefix("WATCHDOG_")
     }
   }
 
   init(_ task: some CommandTask) {
-    let (properties, origin) = (task.message.properties, task.origin)
-    bytes.reserveCapacity(512)
+    let properties = task.message.properties
+    let origin = task.origin
+    bytes.reserveCapacity(Self.initialCapacity)
     addVariable("WORKQ_QUEUE", value: task.queueName.utf8)
     addVariable("WORKQ_ATTEMPT", value: String(task.attempt).utf8)
     addVariable("WORKQ_REDELIVERED", value: (task.wasDelivered ? "1" : "0").utf8)
     addVariable("WORKQ_EXCHANGE", value: origin.exchange.octets)
     addVariable("WORKQ_ROUTING_KEY", value: origin.routingKey.octets)
-    for (name, property) in Self.propertyVariables {
-      if let value = properties[property]?.scalarText { addVariable(name, value: value.octets) }
+    for variable in Self.propertyVariables {
+      if let value = properties[variable.property]?.scalarText {
+        addVariable(variable.name, value: value.octets)
+      }
     }
     guard let headers = properties.headers else { return }
-    let start = bytes.count
+    let traceStart = bytes.count
     if let trace = TraceContext(headers) {
       addVariable(TraceContext.parentVariable, value: trace.parent.utf8)
       if let state = trace.state, state.utf8.count <= Self.maxHeaderSize {
         addVariable(TraceContext.stateVariable, value: state.utf8)
       }
     }
-    addHeaders(headers, byteBudget: Self.maxTotalHeaderSize - (bytes.count - start))
+    let traceSize = bytes.count - traceStart
+    addHeaders(headers, byteBudget: Self.maxTotalHeaderSize - traceSize)
   }
 
-  /// Adds a variable, unless its value has a NUL.
+  /// Adds a variable, unless its value contains a NUL.
   private mutating func addVariable(_ name: String, value: some Sequence<UInt8>) {
     let start = bytes.count
     bytes += name.utf8
     bytes.append(UInt8(ascii: "="))
     bytes += value
-    guard !bytes[start...].contains(0) else { return bytes.removeSubrange(start...) }
-    bytes.append(0)
+    if bytes[start...].contains(0) {
+      bytes.removeSubrange(start...)
+    } else {
+      bytes.append(0)
+    }
   }
 
-  /// Adds the headers that can be represented; if two names become the same, only the first.
-  private mutating func addHeaders(_ headers: FieldTable, byteBudget room: Int) {
-    var (seen, room) = (Set<String>(), room)
+  /// Adds the headers that can be represented and fit in the budget; of headers with one variable name, the first wins.
+  private mutating func addHeaders(_ headers: FieldTable, byteBudget: Int) {
+    // For each variable, exec(2) also counts the "=", the NUL and a pointer.
+    let overhead = 2 + MemoryLayout<Int>.size
+    var addedNames: Set<String> = []
+    var remainingBudget = byteBudget
     for entry in headers.entries {
       let name = Self.variableName(forHeader: entry.name)
-      guard !name.isEmpty, !seen.contains(name), let value = Self.bytes(of: entry.value),
-        value.count <= Self.maxHeaderSize, !value.contains(0)
-      else { continue }
-      // exec(2) counts a pointer for each string, too.
-      let size = Self.headerPrefix.utf8.count + name.utf8.count + value.count + 2 + MemoryLayout<Int>.size
-      guard size <= room else { continue }
-      room -= size
-      seen.insert(name)
+      guard !name.isEmpty, !addedNames.contains(name) else { continue }
+      guard let value = Self.bytes(of: entry.value) else { continue }
+      guard value.count <= Self.maxHeaderSize, !value.contains(0) else { continue }
+      let size = Self.headerPrefix.utf8.count + name.utf8.count + value.count + overhead
+      guard size <= remainingBudget else { continue }
+      remainingBudget -= size
+      addedNames.insert(name)
       bytes += Self.headerPrefix.utf8
       addVariable(name, value: value)
     }
   }
 
-  /// A name that every shell accepts: upper case, and "_" for what is neither a letter nor a digit.
+  /// Returns a header's name in a form that every shell accepts, without the prefix `WORKQ_HEADER_`.
+  ///
+  /// ASCII letters become upper case, and each byte that is neither such a letter nor a digit becomes "_".
   static func variableName(forHeader name: String) -> String {
     String(
       decoding: name.utf8.map { byte in
         switch byte {
-        case UInt8(ascii: "a")...UInt8(ascii: "z"): byte - 0x20
+        case UInt8(ascii: "a")...UInt8(ascii: "z"): byte - UInt8(ascii: "a") + UInt8(ascii: "A")
         case UInt8(ascii: "A")...UInt8(ascii: "Z"), UInt8(ascii: "0")...UInt8(ascii: "9"): byte
         default: UInt8(ascii: "_")
         }
       }, as: UTF8.self)
   }
 
-  /// A header's value as text; nil for tables and arrays.
+  /// Returns a header's value as the value of a variable; nil for tables and arrays.
   static func bytes(of value: FieldValue) -> [UInt8]? {
     switch value {
-    case .decimal(let scale, let it): Array("\(it)e-\(scale)".utf8)
-    case .octets(let it), .bytes(let it): it
+    case .decimal(let scale, let significand): Array("\(significand)e-\(scale)".utf8)
+    case .octets(let bytes), .bytes(let bytes): bytes
     case .void: []
     default: value.scalarText.map { Array($0.utf8) }
     }

@@ -1,25 +1,25 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The format of several tasks on a command's stdin.
+/// How a batch, or the tasks of a resident command, are written to the command's stdin.
 package enum TaskFormat: String, Sendable {
-  /// A JSON object and a newline.
+  /// Each task is a JSON object, followed by a newline.
   case jsonl
-  /// The body and a newline, unless the body ends with one.
+  /// Each body is followed by a newline, unless it already ends with a newline.
   case lines
-  /// The body and a NUL, unless the body ends with one.
+  /// Each body is followed by a NUL, unless it already ends with a NUL.
   case null
 
   private var delimiter: UInt8 { self == .null ? 0 : UInt8(ascii: "\n") }
 
-  /// Why a body cannot be represented in this format; nil when it can.
+  /// Returns why this format cannot represent a body; nil if it can.
   func validationError(for body: [UInt8]) -> RunResult? {
     guard self != .jsonl, body.dropLast().contains(delimiter) else { return nil }
-    let what = self == .null ? "NUL byte" : "newline"
-    return .invalidTask("the task contains a \(what), which ends a task in the format '\(rawValue)'")
+    let delimiterName = self == .null ? "NUL byte" : "newline"
+    return .invalidTask("the task contains a \(delimiterName), which ends a task in the format '\(rawValue)'")
   }
 
-  /// Adds a task to the bytes of a command's stdin, with the number that its result line has.
+  /// Appends a task to the bytes for a command's stdin; `number` is the number by which a result line names the task.
   func append(_ task: some CommandTask, number: Int, to bytes: inout [UInt8]) {
     switch self {
     case .jsonl: Self.appendJSONObject(task, number: number, to: &bytes)
@@ -32,15 +32,22 @@ package enum TaskFormat: String, Sendable {
 
   // MARK: JSON
 
-  private static let textProperties: [(key: String, property: Message.Properties.Property)] =
-    [.messageID, .correlationID, .replyTo, .type, .appID, .userID, .contentType, .contentEncoding]
-    .map { ($0.fieldName, $0) }
+  private struct TextProperty {
+    let key: String
+    let property: Message.Properties.Property
+  }
 
-  /// Adds a task as one object, with the keys of `peek --json`.
+  private static let textProperties: [TextProperty] =
+    [.messageID, .correlationID, .replyTo, .type, .appID, .userID, .contentType, .contentEncoding]
+    .map { TextProperty(key: $0.fieldName, property: $0) }
+
+  /// Appends a task as one JSON object, with the keys of `peek --json`.
   ///
-  /// It is written straight into the bytes that a command reads, because tens of thousands of tasks a second can pass here.
+  /// The members are written straight into the bytes that the command reads, because this code can run for tens of
+  /// thousands of tasks a second.
   private static func appendJSONObject(_ task: some CommandTask, number: Int, to bytes: inout [UInt8]) {
-    let (message, origin) = (task.message, task.origin)
+    let message = task.message
+    let origin = task.origin
     let properties = message.properties
     bytes += #"{"task":"#.utf8
     bytes += String(number).utf8
@@ -54,8 +61,10 @@ package enum TaskFormat: String, Sendable {
     appendMember("queue", value: .text(task.queueName), to: &bytes)
     appendMember("exchange", value: .text(origin.exchange), to: &bytes)
     appendMember("routing_key", value: .text(origin.routingKey), to: &bytes)
-    for (key, property) in textProperties {
-      if let text = properties[property]?.text { appendMember(key, value: .text(text), to: &bytes) }
+    for member in textProperties {
+      if let text = properties[member.property]?.text {
+        appendMember(member.key, value: .text(text), to: &bytes)
+      }
     }
     appendMember("ttl", value: properties.expiration.map { .text("\($0)ms") }, to: &bytes)
     appendMember("priority", value: properties.priority.map { .integer(Int64($0)) }, to: &bytes)
@@ -65,6 +74,7 @@ package enum TaskFormat: String, Sendable {
     bytes.append(UInt8(ascii: "}"))
   }
 
+  /// Appends a comma and a member, unless the value is nil; the key must not need escaping.
   private static func appendMember(_ key: String, value: JSONValue?, to bytes: inout [UInt8]) {
     guard let value else { return }
     bytes += #",""#.utf8

@@ -1,22 +1,22 @@
 internal import CSystem
 internal import Glibc
 
-/// The non-blocking pipe to the stdin of a resident command, with a buffer for what it does not accept yet.
+/// The non-blocking pipe to the stdin of a resident command, with a buffer for the bytes that do not fit in the pipe.
 final class TaskPipe {
-  /// Number of bytes that are kept ready for the command.
-  private static let bufferTargetSize = 65_536
-  /// A larger buffer is released when it is empty; in bytes.
-  private static let maxRetainedCapacity = 1 << 20
+  /// Tasks are added to the buffer until it has this many bytes.
+  private static let bufferTargetSize: Int = 65_536
+  /// An empty buffer is freed if its capacity exceeds this many bytes.
+  private static let maxRetainedCapacity: Int = 1 << 20
 
-  /// The write end; nil when it is closed.
+  /// The write end of the pipe; nil after `close()`.
   private(set) var writeEnd: Int32?
   private var buffer: [UInt8] = []
-  /// How many of these bytes are written.
-  private var writeOffset = 0
-  /// Number of bytes added so far.
-  private(set) var appendedByteCount = 0
-  /// Whether the command has closed its stdin, or has exited.
-  private(set) var hasNoReader = false
+  /// How many bytes at the beginning of `buffer` have been written to the pipe.
+  private var writeOffset: Int = 0
+  /// The number of bytes that have ever been appended.
+  private(set) var appendedByteCount: Int = 0
+  /// Whether write(2) has failed because the command has closed its stdin, or has exited.
+  private(set) var hasNoReader: Bool = false
 
   /// Takes ownership of the write end of a non-blocking pipe.
   init(writeEnd: Int32) {
@@ -28,26 +28,35 @@ final class TaskPipe {
   }
 
   private var isOpen: Bool { writeEnd != nil }
-  /// Whether bytes wait to be written.
+  /// Whether the buffer has bytes that have not been written to the pipe.
   var hasUnsent: Bool { writeOffset < buffer.count }
 
-  /// Whether another task may be added: not while the pipe accepts no more.
+  /// Whether another task may be appended, which it may not while the buffer is full or only partly written.
+  ///
+  /// - Important: This calls `flushIfFull()` first, and so may write to the pipe.
   var hasSpace: Bool {
-    if buffer.count >= Self.bufferTargetSize { flush() }
+    flushIfFull()
     return isOpen && !hasNoReader && writeOffset == 0 && buffer.count < Self.bufferTargetSize
   }
 
-  /// Number of bytes that the command has read.
+  /// The number of bytes that the command has read.
+  ///
+  /// After `close()`, the bytes that are still in the pipe count as read.
   var consumedByteCount: Int {
     let unreadCount = writeEnd.map { max(0, Int(csystem_unread($0))) } ?? 0
     return appendedByteCount - (buffer.count - writeOffset) - unreadCount
   }
 
-  /// Adds the bytes that `body` appends.
-  func append(_ body: (inout [UInt8]) -> Void) {
-    let before = buffer.count
-    body(&buffer)
-    appendedByteCount += buffer.count - before
+  /// Lets `appendBytes` append to the buffer; nothing is written to the pipe until `flush()`.
+  func append(_ appendBytes: (inout [UInt8]) -> Void) {
+    let previousCount = buffer.count
+    appendBytes(&buffer)
+    appendedByteCount += buffer.count - previousCount
+  }
+
+  /// Calls `flush()` if the buffer has reached its target size.
+  func flushIfFull() {
+    if buffer.count >= Self.bufferTargetSize { flush() }
   }
 
   /// Writes as many bytes as the pipe accepts.
@@ -71,17 +80,17 @@ final class TaskPipe {
     }
   }
 
-  /// Waits until it accepts more, or has no reader any more.
+  /// Makes the event loop wait until the pipe loses its reader or, if there are unsent bytes, is writable.
   func watch(on loop: inout EventLoop) { loop.watch(writeEnd, forReading: false, forWriting: hasUnsent) }
 
-  /// Whether the command reads no more, now that these are ready.
+  /// Returns whether the command has closed its stdin, given the descriptors that the event loop has found ready.
   func hasLostReader(_ ready: DescriptorSet) -> Bool {
     guard let writeEnd else { return hasNoReader }
-    // What is ready and waits for nothing has ended.
+    // Without unsent bytes, `watch(on:)` requests no event, so the descriptor is ready only if its reader is gone.
     return hasNoReader || (!hasUnsent && ready.contains(writeEnd))
   }
 
-  /// The command sees the end of its stdin when it has read everything.
+  /// Closes the write end, so that the command gets an end of file after the bytes that are in the pipe.
   func close() {
     guard let descriptor = writeEnd.take() else { return }
     _ = Glibc.close(descriptor)

@@ -1,0 +1,55 @@
+extension Command {
+  /// What to run for a task, how the command gets the task, and how long the command may take.
+  package struct Options: Equatable, Sendable {
+    package enum Program: Equatable, Sendable {
+      /// A program and its arguments, which no shell interprets.
+      case arguments([[UInt8]])
+      /// Each task is a command line for sh(1).
+      case shell
+    }
+
+    /// How many tasks one process gets.
+    package enum Mode: Equatable, Sendable {
+      case perTask
+      /// One process for each of the `--jobs` gets task after task.
+      ///
+      /// A process has at most `window` tasks without a result, and is replaced after `maxTasks` tasks.
+      case resident(TaskFormat, window: Int, maxTasks: Int?)
+      /// A process gets up to `size` tasks, and an incomplete batch starts after `wait`.
+      case batch(TaskFormat, size: Int, wait: Duration)
+    }
+
+    package var program: Program = .arguments([])
+    package var mode: Mode = .perTask
+    /// Whether the body becomes the last argument.
+    package var passesBodyAsArgument: Bool = false
+    /// Whether placeholders in the arguments are replaced by the body; see `Placeholders`.
+    package var replacesPlaceholders: Bool = false
+    /// Whether stdin has the body even if the body is in the arguments.
+    ///
+    /// By default stdin is empty in that case, because a command that prompts would take the task for the user's input.
+    package var alsoPassesBodyOnStdin: Bool = false
+    /// Whether to find out if a command reads its task from stdin; see `ChildProcess.isStdinUnread`.
+    package var detectsUnreadStdin: Bool = false
+    /// The command's environment without the task's variables, as `NAME=VALUE`.
+    package var environment: [[UInt8]] = []
+    /// The host, port and virtual host of the worker's broker; nil if `environment` has the broker's URL.
+    package var brokerLocation: String?
+    package var outputMode: OutputMode = .passthrough
+    /// The directory for output that is buffered until a task ends.
+    package var temporaryDirectory: String = "/tmp"
+    /// How long a task may take; nil means no limit.
+    package var timeout: Duration?
+    /// The time from SIGTERM to SIGKILL.
+    package var killAfter: Duration = .seconds(10)
+
+    package init() {}
+
+    /// Whether the command finds the task's body on its stdin.
+    var hasBodyOnStdin: Bool {
+      guard program != .shell else { return false }
+      let hasBodyInArguments = passesBodyAsArgument || replacesPlaceholders
+      return alsoPassesBodyOnStdin || !hasBodyInArguments
+    }
+  }
+}

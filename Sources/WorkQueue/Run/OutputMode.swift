@@ -1,0 +1,17 @@
+/// How the output of parallel commands is kept apart.
+package enum OutputMode: Sendable {
+  /// The command's output goes to workq's stdout and stderr at once; see `OutputRelay`.
+  case passthrough
+  /// Each line is printed at once, prefixed with the task's number.
+  case tagged
+  /// A task's output is printed when the task has ended, and a newline is added to text that does not end with one.
+  case grouped
+  /// A task's output is handed over unchanged when the task has ended, and the receiver prints only stderr.
+  case captured
+}
+
+/// One of a command's two outputs, whose raw value is the descriptor of workq's corresponding output.
+package enum OutputStream: Int32, Sendable {
+  case stdout = 1
+  case stderr = 2
+}

@@ -1,0 +1,91 @@
+internal import CSystem
+internal import Glibc
+package import SystemSupport
+
+/// Finds the program that a name stands for, as exec(3) does.
+package enum ProgramPath {
+  /// The directories that exec(3) searches if PATH is not set.
+  private static let defaultSearchPath: String = "/bin:/usr/bin"
+  /// How many bytes of a script are read to find its `#!` line.
+  private static let maxShebangLength: Int = 256
+  private static let slash: UInt8 = UInt8(ascii: "/")
+
+  /// Checks that a program can be executed and, if it is a script, that its interpreter exists.
+  package static func checkExecutable(_ name: [UInt8]) throws(SystemError) {
+    let path = try find(name)
+    if missingInterpreter(of: path) != nil { throw SystemError(code: ENOENT) }
+  }
+
+  /// Returns advice for the user about a program that could not be executed.
+  ///
+  /// For `ENOENT`, the advice names a missing interpreter, or the directory against which a relative path was resolved.
+  package static func hint(for name: [UInt8], error: SystemError) -> String? {
+    if error.code == EACCES { return "is it a program? a script needs: chmod +x" }
+    guard error.code == ENOENT else { return nil }
+    if let path = try? find(name) {
+      return missingInterpreter(of: path).map { interpreter in
+        interpreter.last == UInt8(ascii: "\r")
+          ? "the file exists, but its first line ends with CR LF: convert it, for example with dos2unix"
+          : "the file exists: its first line names '\(String(decoding: interpreter, as: UTF8.self))'"
+      }
+    }
+    let isRelativePath = name.contains(slash) && name.first != slash
+    guard isRelativePath else { return nil }
+    return FilePath.currentDirectory.map { "looked in \($0)" }
+  }
+
+  /// Returns the path of the first executable file of this name in PATH, or the name itself if it contains a slash.
+  ///
+  /// The result is a C string. A script whose interpreter is missing is returned only if PATH has no better match.
+  ///
+  /// - Throws: Why no file can be executed. `EACCES` for any match takes precedence over `ENOENT`.
+  package static func find(_ name: [UInt8]) throws(SystemError) -> [CChar] {
+    guard !name.isEmpty else { throw SystemError(code: ENOENT) }
+    guard !name.contains(slash) else { return try validatedExecutablePath(name) }
+    var failure = SystemError(code: ENOENT)
+    var firstBrokenScript: [CChar]?
+    for directory in searchPath.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false) {
+      do throws(SystemError) {
+        // An empty element of PATH means the current directory.
+        let path = try validatedExecutablePath(directory.isEmpty ? name : Array(directory) + [slash] + name)
+        // exec(3) continues its search after a script whose interpreter is missing.
+        guard missingInterpreter(of: path) != nil else { return path }
+        if firstBrokenScript == nil { firstBrokenScript = path }
+      } catch {
+        if error.code == EACCES { failure = error }
+      }
+    }
+    if let firstBrokenScript { return firstBrokenScript }
+    throw failure
+  }
+
+  private static var searchPath: [UInt8] {
+    guard let value = unsafe getenv("PATH") else { return Array(defaultSearchPath.utf8) }
+    return unsafe Array(UnsafeRawBufferPointer(start: value, count: strlen(value)))
+  }
+
+  /// Returns the interpreter that a script's `#!` line names, if that interpreter does not exist.
+  private static func missingInterpreter(of path: [CChar]) -> [UInt8]? {
+    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return nil }
+    defer { close(file) }
+    let firstLine = Files.read(maxShebangLength, from: file).prefix { $0 != UInt8(ascii: "\n") }
+    let shebang = "#!".utf8
+    guard firstLine.starts(with: shebang) else { return nil }
+    let blanks = " \t".utf8
+    let commandLine = firstLine.dropFirst(shebang.count).drop { blanks.contains($0) }
+    let interpreter = commandLine.prefix { !blanks.contains($0) }
+    let exists = unsafe access(interpreter.map(CChar.init(bitPattern:)) + [0], F_OK) == 0
+    return exists ? nil : Array(interpreter)
+  }
+
+  /// Returns a path as a C string if it names a regular file that this user may execute.
+  private static func validatedExecutablePath(_ bytes: [UInt8]) throws(SystemError) -> [CChar] {
+    let path = bytes.map(CChar.init(bitPattern:)) + [0]
+    var status = stat()
+    guard unsafe stat(path, &status) == 0 else { throw SystemError(code: errno) }
+    guard status.st_mode & S_IFMT == S_IFREG else { throw SystemError(code: EACCES) }
+    guard unsafe access(path, X_OK) == 0 else { throw SystemError(code: errno) }
+    return path
+  }
+}
