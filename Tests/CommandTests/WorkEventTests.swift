@@ -11,13 +11,12 @@ import Testing
     var options = Worker.Options()
     options.queues = ["first", "second"]
     let report = WorkReport(output: OutputSettings(), options: options)
-    let job = HeldTask(task([]), from: TaskQueue("second"), at: .now)
+    let heldTask = HeldTask(task([]), from: TaskQueue("second"), at: .now)
     let events: [WorkerEvent] = [
-      .attemptStarted(job), .possibleDuplicate(job), .replaced(job, recordedStarts: 1),
-      .replacementFailed(job, reason: ""),
-      .unpublishable(job, reason: ""),
-      .outputUndeliverable(job, queue: "answers", reason: "", isUnroutable: false),
-      .commandStopped(job, signal: 21), .nearConsumerTimeout(job, limit: .zero),
+      .attemptStarted(heldTask), .possibleDuplicate(heldTask), .replaced(heldTask, recordedStarts: 1),
+      .replacementFailed(heldTask, reason: ""), .unpublishable(heldTask, reason: ""),
+      .outputUndeliverable(heldTask, queue: "answers", reason: "", isUnroutable: false),
+      .commandStopped(heldTask, signal: 21), .nearConsumerTimeout(heldTask, limit: .zero),
     ]
     for event in events {
       let line = report.jsonObject(for: event)?.serialized ?? ""

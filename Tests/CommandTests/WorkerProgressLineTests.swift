@@ -8,15 +8,15 @@ import Testing
 @Suite(.units) struct WorkerProgressLineTests {
   private func state(
     done: Int = 0, parked: Int = 0, scheduled: Int = 0, running: Int = 0, waiting: Int? = nil,
-    seconds: Int = 0,
-    isConnected: Bool = true
+    seconds: Int = 0, isConnected: Bool = true
   ) -> WorkerState {
     var counts = TaskCounts()
-    (counts[.done], counts[.parked], counts.scheduledRetryCount) = (done, parked, scheduled)
+    counts[.done] = done
+    counts[.parked] = parked
+    counts.scheduledRetryCount = scheduled
     return WorkerState(
       brokerAddress: isConnected ? .localDefault : nil, runningCount: running, prefetchedCount: 0,
-      readyCount: waiting,
-      counts: counts, uptime: .seconds(seconds))
+      readyCount: waiting, counts: counts, uptime: .seconds(seconds))
   }
 
   @Test func `the live line shows counts, rate and remaining time as far as they are known`() {
@@ -33,10 +33,10 @@ import Testing
       line.sampleAndFormat(state(isConnected: false), columns: 80) == "not connected, 0 done, 0 running")
   }
 
-  /// Another worker does three fourths of the work.
+  /// The queue shrinks by 400 tasks while this worker does 100, as if other workers did the other 300.
   @Test func `the remaining time follows from how fast the queue shrinks`() {
     let line = WorkerProgressLine(drains: true)
-    _ = line.sampleAndFormat(state(waiting: 1000), columns: 80)
+    line.recordSample(state(waiting: 1000))
     let later = state(done: 100, waiting: 600, seconds: 10)
     #expect(line.sampleAndFormat(later, columns: 80) == "100 done, 0 running, 600 waiting, 10/s, 15 s left")
     let growing = state(done: 200, waiting: 2000, seconds: 20)
@@ -48,7 +48,7 @@ import Testing
 
   @Test func `the live line computes the rate over the last 10 s`() {
     let line = WorkerProgressLine(drains: false)
-    for second in 0...30 { _ = line.sampleAndFormat(state(done: second * 100, seconds: second), columns: 80) }
+    for second in 0...30 { line.recordSample(state(done: second * 100, seconds: second)) }
     #expect(
       line.sampleAndFormat(state(done: 3000, seconds: 35), columns: 80) == "3,000 done, 0 running, 50/s")
   }
@@ -63,10 +63,18 @@ import Testing
   ])
   func `the live line omits values that do not fit and keeps a column free`(columns: Int, text: String) {
     let line = WorkerProgressLine(drains: true)
-    _ = line.sampleAndFormat(state(waiting: 21_244), columns: 80)
+    line.recordSample(state(waiting: 21_244))
     let later = state(done: 1240, parked: 3, scheduled: 2, running: 4, waiting: 20_000, seconds: 10)
     let shown = line.sampleAndFormat(later, columns: columns)
     #expect(shown.count < columns)
     #expect(shown == text)
+  }
+}
+
+extension WorkerProgressLine {
+  /// Records a state and returns its line, as the `progress` event does.
+  fileprivate func sampleAndFormat(_ state: WorkerState, columns: Int) -> String {
+    recordSample(state)
+    return text(for: state, columns: columns)
   }
 }

@@ -2,7 +2,7 @@ internal import WorkQueue
 
 /// Says for each counter of tasks where the worker shows it.
 ///
-/// Every output has an exhaustive switch here, so a new counter does not compile until each output has a decision about it.
+/// Every output has an exhaustive switch in this file, so a new counter does not compile until each output handles it.
 extension TaskCounts.Counter {
   /// The key in the events `state` and `stopped`; nil if the counter has none.
   var jsonKey: JSONKey? {
@@ -40,55 +40,56 @@ extension TaskCounts.Counter {
 extension TaskCounts {
   /// A part of a message, such as "2 parked", which is left out if the count is zero.
   private struct Phrase {
-    /// Phrases are sorted by this.
+    /// The phrases of a message are sorted by their positions.
     let position: Int
     let count: Int
     let label: String
   }
 
-  /// The number of tasks that have failed for good.
+  /// The number of tasks that have failed and will not be retried.
   var finalFailureCount: Int { Counter.allCases.filter(\.isFinalFailure).reduce(0) { $0 + self[$1] } }
 
-  /// What the worker's last line lists after the tasks that are done.
+  /// The phrases that follow the count of done tasks in the line that a worker prints when it stops.
   var summaryPhrases: [String] {
-    phrases { key in
-      switch key {
+    phrases { counter in
+      switch counter {
       case .retried: Phrase(position: 1, count: scheduledRetryCount, label: "scheduled for retry")
       case .requeued:
         Phrase(position: 2, count: self[.requeued] + self[.released] - lostCount, label: "requeued")
       case .released: Phrase(position: 3, count: lostCount, label: "lost")
-      case .parked: Phrase(position: 4, count: self[key], label: "parked")
-      case .dropped: Phrase(position: 5, count: self[key], label: "dropped")
-      case .unpublishable: Phrase(position: 6, count: self[key], label: "held")
+      case .parked: Phrase(position: 4, count: self[counter], label: "parked")
+      case .dropped: Phrase(position: 5, count: self[counter], label: "dropped")
+      case .unpublishable: Phrase(position: 6, count: self[counter], label: "held")
       case .orphaned:
-        Phrase(position: 7, count: self[key] - settledAfterRedelivery, label: "to be redelivered")
+        Phrase(position: 7, count: self[counter] - settledAfterRedelivery, label: "to be redelivered")
       case .done, .publishAbandoned, .uncounted: nil
       }
     }
   }
 
-  /// What the worker's state lists after the tasks that are running, done and prefetched.
+  /// The phrases that follow the counts of running, done and prefetched tasks in a report of the worker's state.
   var statePhrases: [String] {
-    phrases { key in
-      switch key {
+    phrases { counter in
+      switch counter {
       case .retried: Phrase(position: 1, count: scheduledRetryCount, label: "scheduled for retry")
-      case .parked: Phrase(position: 2, count: self[key], label: "parked")
-      case .dropped: Phrase(position: 3, count: self[key], label: "dropped")
-      case .requeued: Phrase(position: 4, count: self[key], label: "requeued")
+      case .parked: Phrase(position: 2, count: self[counter], label: "parked")
+      case .dropped: Phrase(position: 3, count: self[counter], label: "dropped")
+      case .requeued: Phrase(position: 4, count: self[counter], label: "requeued")
       case .done, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted: nil
       }
     }
   }
 
-  /// Returns the counts that make a bounded run exit with 1; none if the run has succeeded.
+  /// Returns the phrases for the counts that make a bounded run exit with 1; none if the run has succeeded.
   func failurePhrases(options: Worker.Options, failsOnRetry: Bool) -> [String] {
     let failedQueues = Set(options.queues.map { "'\(options.failedQueue(of: $0))'" }).sorted()
     let unpublishedLabel = options.acksAfterRun ? "requeued" : "lost (--no-ack)"
-    return phrases { key in
-      switch key {
+    return phrases { counter in
+      switch counter {
       case .parked:
-        Phrase(position: 1, count: self[key], label: "parked in \(failedQueues.joined(separator: " or "))")
-      case .dropped: Phrase(position: 2, count: self[key], label: "dropped")
+        Phrase(
+          position: 1, count: self[counter], label: "parked in \(failedQueues.joined(separator: " or "))")
+      case .dropped: Phrase(position: 2, count: self[counter], label: "dropped")
       case .retried:
         Phrase(position: 3, count: failsOnRetry ? scheduledRetryCount : 0, label: "scheduled for retry")
       case .unpublishable:

@@ -2,86 +2,105 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// Reports the worker's state to systemd (sd_notify(3)): ready, counters, stopping, and the watchdog's keep-alive
-/// from the event loop.
+/// Sends systemd the worker's readiness, status and shutdown, and the watchdog's keep-alives, as sd_notify(3) does.
 ///
-/// It never waits for systemd: what the socket does not accept is dropped, and repeated by the next report.
+/// The keep-alives come from the worker's event loop. The notifier never waits for systemd, so a datagram that the
+/// socket does not accept is dropped.
 final class SystemdNotifier: WorkerObserver {
-  /// Longer than an attempt to connect takes.
-  private static let connectAllowance = Duration.seconds(60)
+  /// The time that each extension of the start timeout allows for connecting, which is longer than an attempt takes.
+  private static let connectAllowance: Duration = .seconds(60)
+  /// How often the start timeout is extended until the worker is ready.
+  private static let timeoutExtensionInterval: Duration = .seconds(1)
+  private static let maxProgressInterval: Duration = .seconds(1)
+  /// How many running tasks the status names.
+  private static let maxListedTasks: Int = 3
+  /// The size of `sun_path` in `sockaddr_un`, which must also hold a NUL.
+  private static let socketPathSize: Int = 108
 
-  private let descriptor: Int32
-  /// How often the worker must report its state.
+  /// One second, or half of the watchdog's timeout if that is shorter.
   let progressInterval: Duration
+  private let descriptor: Int32
   private let hasWatchdog: Bool
-  private var lastSentStatus = ""
-  /// When to ask for more time to start; `never` once the worker is ready.
-  private var nextTimeoutExtensionTime = Instant.after(.seconds(1))
+  private var lastSentStatus: String?
+  /// Whether `READY=1` was sent, after which the start timeout no longer applies.
+  private var isReady: Bool = false
+  private var nextTimeoutExtensionTime: Instant = .after(SystemdNotifier.timeoutExtensionInterval)
 
-  /// - Returns: nil without a service manager.
+  /// Connects to the socket that `NOTIFY_SOCKET` names; fails if there is no such socket.
   init?() {
-    guard let path = Environment.path("NOTIFY_SOCKET")?.bytes, path.count > 1, path.count < 108 else {
-      return nil
-    }
+    guard let path = Environment.path("NOTIFY_SOCKET")?.bytes else { return nil }
+    guard path.count > 1, path.count < Self.socketPathSize else { return nil }
     guard let descriptor = Self.connect(to: path) else { return nil }
     self.descriptor = descriptor
-    let isForUs = Environment["WATCHDOG_PID"].map { $0 == "\(getpid())" } ?? true
-    let watchdog = isForUs ? Environment["WATCHDOG_USEC"].flatMap { Int64($0) } : nil
-    hasWatchdog = watchdog != nil
-    progressInterval = min(.seconds(1), watchdog.map { .microseconds($0) / 2 } ?? .seconds(1))
+    let isWatchedProcess = Environment["WATCHDOG_PID"].map { $0 == "\(getpid())" } ?? true
+    let watchdogMicroseconds = isWatchedProcess ? Environment["WATCHDOG_USEC"].flatMap { Int64($0) } : nil
+    hasWatchdog = watchdogMicroseconds != nil
+    let keepAliveInterval = watchdogMicroseconds.map { Duration.microseconds($0) / 2 }
+    progressInterval = min(Self.maxProgressInterval, keepAliveInterval ?? Self.maxProgressInterval)
   }
 
   func handle(_ event: WorkerEvent) {
     switch event {
     case .consuming:
-      nextTimeoutExtensionTime = .never
+      isReady = true
       send("READY=1")
-    // A start that waits for the broker takes longer than systemd's start timeout.
-    case .unreachable(_, let retry?) where nextTimeoutExtensionTime != .never: extendStartTimeout(by: retry)
-    case .flushPoint where nextTimeoutExtensionTime.hasPassed: extendStartTimeout(by: .zero)
-    case .progress(let state): sendStatusAndWatchdog(state)
-    // systemd kills the worker some time after this: one that stops by itself finishes its tasks first.
-    case .stopping(.signal, _, _): send("STOPPING=1")
-    default: break
+    case .unreachable(_, let retryDelay?) where !isReady:
+      extendStartTimeout(by: retryDelay)
+    case .flushPoint where !isReady && nextTimeoutExtensionTime.hasPassed:
+      extendStartTimeout(by: .zero)
+    case .progress(let state):
+      sendStatusAndWatchdog(state)
+    case .stopping(.signal, _, _):
+      // systemd kills the worker some time after `STOPPING=1`. A worker that stops for another reason than a signal
+      // does not send it, so that the worker can finish its tasks.
+      send("STOPPING=1")
+    default:
+      break
     }
   }
 
+  /// Requests more time to start, because waiting for the broker can take longer than systemd's start timeout.
   private func extendStartTimeout(by delay: Duration) {
-    nextTimeoutExtensionTime = .after(.seconds(1))
-    send("EXTEND_TIMEOUT_USEC=\((delay + Self.connectAllowance).milliseconds * 1000)")
+    nextTimeoutExtensionTime = .after(Self.timeoutExtensionInterval)
+    let microseconds = (delay + Self.connectAllowance).milliseconds * 1000
+    send("EXTEND_TIMEOUT_USEC=\(microseconds)")
   }
 
+  /// Sends a keep-alive if there is a watchdog, and the status if it has changed.
   private func sendStatusAndWatchdog(_ state: WorkerState) {
     var lines = hasWatchdog ? ["WATCHDOG=1"] : []
     let status = Self.statusText(for: state)
-    if status != self.lastSentStatus { lines.append("STATUS=\(status)") }
-    self.lastSentStatus = status
+    if status != lastSentStatus { lines.append("STATUS=\(status)") }
+    lastSentStatus = status
     if !lines.isEmpty { send(lines.joined(separator: "\n")) }
   }
 
-  /// "connected to mq1:5672/, 1 running, 120 done, 2 parked; [123] resize cat.jpg for 5 min".
+  /// Returns a text such as "connected to mq1:5672/, 1 running, 120 done, 2 parked; [123] resize cat.jpg for 5 min".
   static func statusText(for state: WorkerState) -> String {
-    let tasks = state.oldestRunningTasks.prefix(3).map { "\($0.title) for \($0.elapsedTime.formatted)" }
-    let oldest = tasks.isEmpty ? "" : "; \(tasks.joined(separator: ", "))"
-    return "\(state.connectionSummary), \(state.taskSummary)\(oldest)"
+    let tasks = state.oldestRunningTasks.prefix(maxListedTasks)
+      .map { "\($0.title) for \($0.elapsedTime.formatted)" }
+    let taskList = tasks.isEmpty ? "" : "; \(tasks.joined(separator: ", "))"
+    return "\(state.connectionSummary), \(state.taskSummary)\(taskList)"
   }
 
-  /// Connects to a socket in the file system, or with "@" to an abstract one.
+  /// Connects to a socket with an absolute path, or to an abstract socket if the name begins with "@".
   private static func connect(to path: [UInt8]) -> Int32? {
-    guard [UInt8(ascii: "/"), UInt8(ascii: "@")].contains(path[0]) else { return nil }
+    let isAbstract = path[0] == UInt8(ascii: "@")
+    guard isAbstract || path[0] == UInt8(ascii: "/") else { return nil }
     var address = sockaddr_un()
     address.sun_family = sa_family_t(AF_UNIX)
+    // The name of an abstract socket begins with a NUL, whereas a path ends with a NUL.
     unsafe withUnsafeMutableBytes(of: &address.sun_path) { bytes in
       unsafe bytes.copyBytes(from: path)
-      if path[0] == UInt8(ascii: "@") { unsafe bytes[0] = 0 }
+      if isAbstract { unsafe bytes[0] = 0 }
     }
-    let length = socklen_t(2 + path.count + (path[0] == UInt8(ascii: "@") ? 0 : 1))
+    let addressLength = socklen_t(MemoryLayout<sa_family_t>.size + path.count + (isAbstract ? 0 : 1))
     let type = Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
     let descriptor = socket(AF_UNIX, type, 0)
     guard descriptor >= 0 else { return nil }
     let result = unsafe withUnsafePointer(to: &address) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        unsafe Glibc.connect(descriptor, $0, length)
+        unsafe Glibc.connect(descriptor, $0, addressLength)
       }
     }
     guard result == 0 else {

@@ -2,7 +2,10 @@ internal import AMQP
 internal import WorkQueue
 
 extension Work {
-  /// Which tasks the worker takes, and how many at a time.
+  /// The limit for `--batch-wait`, which is half of the broker's usual `consumer_timeout`.
+  private static let maxBatchTimeout: Duration = .seconds(15 * 60)
+
+  /// The options for which tasks the worker takes, and how many at a time.
   static var taskOptions: OptionGroup {
     OptionGroup(
       title: "Tasks",
@@ -51,7 +54,7 @@ extension Work {
       ])
   }
 
-  /// How the command gets its task, or what the worker does without one.
+  /// The options for how the command gets its task, and for what the worker does without a command.
   static var commandOptions: OptionGroup {
     OptionGroup(
       title: "How the command gets its task",
@@ -91,7 +94,7 @@ extension Work {
           "batch-wait", valueName: "duration", summary: "Run an incomplete batch after this time",
           details: "The default is 1s, and the longest time 15m: the broker waits for half an hour at most.",
           needs: ["batch"],
-          apply: OptionValue.duration { $0.work.batchTimeout = min($1, .seconds(900)) }),
+          apply: OptionValue.duration { $0.work.batchTimeout = min($1, maxBatchTimeout) }),
         .value(
           "batch-format", valueName: "format", complete: .values(["lines", "null", "jsonl"]),
           summary: "Format of a batch: lines, null or jsonl",
@@ -138,7 +141,7 @@ extension Work {
       ])
   }
 
-  /// What is printed, and in which form.
+  /// The options for what is printed, and in which form.
   static var outputOptions: OptionGroup {
     OptionGroup(
       title: "Output and log",
@@ -166,7 +169,7 @@ extension Work {
       ])
   }
 
-  /// Where a command's output goes as a message.
+  /// The options that publish a command's output as a message.
   static var replyOptions: OptionGroup {
     OptionGroup(
       title: "Replies and next tasks",

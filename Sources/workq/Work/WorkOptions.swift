@@ -47,7 +47,7 @@ extension Work {
       run: { try Work(settings: $0).run() })
   }
 
-  /// How long a task may take.
+  /// The options for how long a task may take.
   private static var timeLimitOptions: OptionGroup {
     OptionGroup(
       title: "Time limits",
@@ -72,7 +72,7 @@ extension Work {
       ])
   }
 
-  /// What becomes of a failed task.
+  /// The options for what becomes of a failed task.
   private static var failureOptions: OptionGroup {
     OptionGroup(
       title: "Failures",
@@ -146,7 +146,7 @@ extension Work {
       ])
   }
 
-  /// When the worker exits by itself.
+  /// The options that make the worker exit by itself.
   private static var exitOptions: OptionGroup {
     OptionGroup(
       title: "When to exit",
@@ -154,10 +154,9 @@ extension Work {
         .value(
           "count", short: "c", valueName: "n", common: true, summary: "Exit after this many tasks",
           apply: OptionValue.integer(in: 1...Int.max) { $0.work.worker.limits.maxTaskCount = $1 }),
-        .flag("drain", aliases: ["burst"], common: true, summary: "Exit once all waiting tasks have been run")
-        {
-          $0.work.worker.limits.drains = true
-        },
+        .flag(
+          "drain", aliases: ["burst"], common: true, summary: "Exit once all waiting tasks have been run"
+        ) { $0.work.worker.limits.drains = true },
         .flag(
           "wait-for-retries", summary: "With --drain: also run this worker's retries",
           details: "If a retry is more than 10 s late, the worker exits without it.", needs: ["drain"]
@@ -182,7 +181,7 @@ extension Work {
       ])
   }
 
-  /// How the worker meets a lost connection, and who learns of its state.
+  /// The options for reconnecting, for control requests, and for metrics.
   private static var monitoringOptions: OptionGroup {
     OptionGroup(
       title: "Connection and monitoring",

@@ -1,62 +1,80 @@
 internal import SystemSupport
 internal import WorkQueue
 
-/// Which tasks `workq work` takes, how the command gets them, and when the worker exits.
+/// The values of the options of `workq work`, from which `workerOptions(for:settings:)` derives the worker's options.
 struct WorkSettings: Equatable {
-  /// What the options say about the worker itself.
-  var worker = Worker.Options()
-  /// The same about its command.
-  var command = Command.Options()
-  /// More queues, in their order.
+  /// With `--no-ack`, the default prefetch is this many times the number of tasks that can run at once.
+  private static let noAckPrefetchFactor: Int = 10
+  /// With `--rate`, the prefetch is limited so that no task waits in the worker for longer than this.
+  private static let maxRateLimitedWait: Duration = .seconds(60)
+  /// The limit for a queue's name in bytes, because AMQP sends the name as a short string.
+  private static let maxQueueNameLength: Int = 255
+
+  /// The worker's options, as far as the command line sets them directly.
+  var worker: Worker.Options = Worker.Options()
+  /// The command's options, as far as the command line sets them directly.
+  var command: Command.Options = Command.Options()
+  /// The queues of `--also`, in descending order of priority.
   var additionalQueues: [String] = []
-  /// nil means the default, which depends on the jobs.
+  /// The value of `--prefetch`; the default depends on how many tasks can run at once.
   var prefetch: UInt16?
-  /// Whether faked work is requested, by `--fake`.
-  var hasFakeOption = false
-  /// nil is 1 s.
+  /// Whether `--fake` was given.
+  var hasFakeOption: Bool = false
+  /// The value of `--dot`; the default is one second.
   var durationPerDot: Duration?
-  var runsTasksInShell = false
-  var passesURL = false
-  /// The format in which a resident command reads its tasks; nil means one run per task.
+  /// Whether each task is a command line (`--shell`).
+  var runsTasksInShell: Bool = false
+  /// Whether the command's environment keeps the broker's URL (`--pass-url`).
+  var passesURL: Bool = false
+  /// The format in which a resident command reads its tasks; nil if the command is not resident.
   var residentFormat: TaskFormat?
-  var residentWindowSize = 1
+  /// How many tasks a resident command may have without a result (`--window`).
+  var residentWindowSize: Int = 1
   /// After how many tasks a resident command is replaced; nil means never.
   var maxTasksPerResident: Int?
-  /// Maximum tasks per run; nil means one run per task.
+  /// The maximum number of tasks in a batch; nil if tasks do not run in batches.
   var batchSize: Int?
-  var batchTimeout = Duration.seconds(1)
-  var batchFormat = TaskFormat.lines
-  /// nil means passthrough for one job, else grouped.
+  /// How long an incomplete batch waits for more tasks (`--batch-wait`).
+  var batchTimeout: Duration = .seconds(1)
+  var batchFormat: TaskFormat = .lines
+  /// The value of `--output`; the default depends on `--jobs`, `--resident` and `--json`.
   var outputMode: OutputMode?
-  /// The file for metrics; nil means none.
+  /// The file for metrics; nil if none are written.
   var metricsPath: FilePath?
-  /// The worker's name in the metrics; nil means the host's and the file's.
+  /// The worker's name in the metrics; the default consists of the names of the host and of the metrics file.
   var workerName: String?
   /// Whether a task that is left scheduled for retry makes the exit code 1.
-  var failsOnRetry = false
+  var failsOnRetry: Bool = false
+
+  // MARK: Validation
 
   /// Refuses options that contradict each other.
   static func validate(_ settings: Settings) throws(UsageError) {
-    let (work, worker, command) = (settings.work, settings.work.worker, settings.operands)
-    let isFake = command.isEmpty && !work.runsTasksInShell
+    let work = settings.work
+    let worker = work.worker
+    let command = settings.operands
+    let isSimulated = command.isEmpty && !work.runsTasksInShell
     try throwUsageError(
       if: work.runsTasksInShell && !command.isEmpty,
       reason: "--shell runs the task itself: it takes no command")
     try throwUsageError(
-      if: work.hasFakeOption && !isFake,
+      if: work.hasFakeOption && !isSimulated,
       reason: "--fake cannot be used with \(work.runsTasksInShell ? "--shell" : "a command")")
-    if isFake, !work.isSimulationRequested, let option = work.firstOptionRequiringCommand {
+    if isSimulated, !work.isSimulationRequested, let option = work.firstOptionRequiringCommand {
       throw UsageError(
         "\(option) needs a command, after '--'", advice: "to simulate work, add --fake instead")
     }
-    let options = [
-      ("--argument", work.command.passesBodyAsArgument), ("--replace", work.command.replacesPlaceholders),
-      ("--resident", work.residentFormat != nil), ("--batch", work.batchSize != nil),
-      ("--reply", isFake && worker.outputRouting.sendsReplies),
-      ("--then", isFake && worker.outputRouting.nextQueue != nil),
+    // These options need the words of a command. With `--shell`, `--reply` and `--then` work without them.
+    let optionsRequiringProgram: [(name: String, isGiven: Bool)] = [
+      ("--argument", work.command.passesBodyAsArgument),
+      ("--replace", work.command.replacesPlaceholders),
+      ("--resident", work.residentFormat != nil),
+      ("--batch", work.batchSize != nil),
+      ("--reply", isSimulated && worker.outputRouting.sendsReplies),
+      ("--then", isSimulated && worker.outputRouting.nextQueue != nil),
     ]
-    if command.isEmpty, let option = options.first(where: { $0.1 }) {
-      throw UsageError("\(option.0) needs a command, after '--'")
+    if command.isEmpty, let option = optionsRequiringProgram.first(where: \.isGiven) {
+      throw UsageError("\(option.name) needs a command, after '--'")
     }
     if work.command.replacesPlaceholders { try checkPlaceholders(command) }
     try throwUsageError(
@@ -77,61 +95,73 @@ struct WorkSettings: Equatable {
     if worker.retryPolicy.retriesByBroker { try work.checkRetriesByBroker() }
   }
 
-  /// Whether faked work is what the user wants, in whatever queue.
+  /// Whether the user has explicitly asked for simulated work, by `--fake` or `--dot`.
   var isSimulationRequested: Bool { hasFakeOption || durationPerDot != nil }
 
-  /// The first option that is given and means nothing without a command; nil when there is none.
+  /// The first option that was given although it has no effect on simulated work.
   private var firstOptionRequiringCommand: String? {
-    let (usual, policy, usualPolicy) = (Command.Options(), worker.retryPolicy, RetryPolicy())
-    let options = [
-      ("--argument", command.passesBodyAsArgument), ("--replace", command.replacesPlaceholders),
-      ("--stdin", command.alsoPassesBodyOnStdin), ("--timeout", command.timeout != nil),
-      ("--kill-after", command.killAfter != usual.killAfter), ("--output", outputMode != nil),
-      ("--pass-url", passesURL), ("--on-exit", !policy.actionsByExitStatus.isEmpty),
-      ("--on-failure", policy.failureAction != usualPolicy.failureAction),
-      ("--max-attempts", policy.maxAttempts != usualPolicy.maxAttempts),
-      ("--retry-delay", policy.initialDelay != usualPolicy.initialDelay),
-      ("--retry-max-delay", policy.maxDelay != usualPolicy.maxDelay),
-      ("--retry-by", policy.retriesByBroker), ("--pause-after", worker.failuresBeforePause != nil),
-      ("--max-failures", worker.maxFailures != nil), ("--fail-on-retry", failsOnRetry),
+    let defaultCommand = Command.Options()
+    let policy = worker.retryPolicy
+    let defaultPolicy = RetryPolicy()
+    let options: [(name: String, isGiven: Bool)] = [
+      ("--argument", command.passesBodyAsArgument),
+      ("--replace", command.replacesPlaceholders),
+      ("--stdin", command.alsoPassesBodyOnStdin),
+      ("--timeout", command.timeout != nil),
+      ("--kill-after", command.killAfter != defaultCommand.killAfter),
+      ("--output", outputMode != nil),
+      ("--pass-url", passesURL),
+      ("--on-exit", !policy.actionsByExitStatus.isEmpty),
+      ("--on-failure", policy.failureAction != defaultPolicy.failureAction),
+      ("--max-attempts", policy.maxAttempts != defaultPolicy.maxAttempts),
+      ("--retry-delay", policy.initialDelay != defaultPolicy.initialDelay),
+      ("--retry-max-delay", policy.maxDelay != defaultPolicy.maxDelay),
+      ("--retry-by", policy.retriesByBroker),
+      ("--pause-after", worker.failuresBeforePause != nil),
+      ("--max-failures", worker.maxFailures != nil),
+      ("--fail-on-retry", failsOnRetry),
       ("--wait-for-retries", worker.limits.waitsForRetries),
     ]
-    return options.first { $0.1 }?.0
+    return options.first(where: \.isGiven)?.name
   }
 
+  /// Returns warnings about options that are valid, but do not have the effect that the user probably expects.
   static func ineffectiveOptionWarnings(for settings: Settings) -> [String] {
-    let (work, command) = (settings.work, settings.operands)
+    let work = settings.work
+    let command = settings.operands
     guard work.runsTasksInShell || !command.isEmpty else {
-      return work.firstOptionRequiringCommand.map {
-        ["\($0) has no effect: no command was given, after '--'"]
-      } ?? []
+      guard let option = work.firstOptionRequiringCommand else { return [] }
+      return ["\(option) has no effect: no command was given, after '--'"]
     }
-    var reports: [String] = []
+    var warnings: [String] = []
     if work.durationPerDot != nil {
-      reports.append("--dot has no effect with \(work.runsTasksInShell ? "--shell" : "a command")")
+      warnings.append("--dot has no effect with \(work.runsTasksInShell ? "--shell" : "a command")")
     }
     if work.command.replacesPlaceholders, !command.contains(where: { Placeholders.occur(in: $0) }) {
-      reports.append("--replace has no effect: no argument contains {}")
+      warnings.append("--replace has no effect: no argument contains {}")
     }
     if let prefetch = work.prefetch, prefetch > 0, Int(prefetch) < work.worker.concurrency {
-      reports.append(
+      warnings.append(
         "--prefetch \(prefetch) lets only \(prefetch) of \(work.worker.concurrency) jobs run at a time")
     }
-    return reports
+    return warnings
   }
 
+  /// Refuses the options that cannot be combined with `--retry-by broker`.
   private func checkRetriesByBroker() throws(UsageError) {
-    let (policy, usual, most) = (worker.retryPolicy, RetryPolicy(), RetryPolicy.maxAttemptsByBroker)
+    let policy = worker.retryPolicy
+    let defaultPolicy = RetryPolicy()
+    let maxAttempts = RetryPolicy.maxAttemptsByBroker
     try throwUsageError(
-      if: !(1...most).contains(policy.maxAttempts),
+      if: !(1...maxAttempts).contains(policy.maxAttempts),
       reason: "--retry-by broker is limited by the queue's delivery limit",
-      advice: "use --max-attempts 1 to \(most)")
+      advice: "use --max-attempts 1 to \(maxAttempts)")
     try throwUsageError(if: !worker.acksAfterRun, reason: "--retry-by broker cannot be used with --no-ack")
     try throwUsageError(
       if: policy.mayRequeue,
       reason: "--retry-by broker cannot be used with 'requeue': the queue would delay requeued tasks, too")
     try throwUsageError(
-      if: policy.initialDelay != usual.initialDelay || policy.maxDelay != usual.maxDelay,
+      if: policy.initialDelay != defaultPolicy.initialDelay || policy.maxDelay != defaultPolicy.maxDelay,
       reason: "with --retry-by broker, the queue sets the delays", advice: "use workq declare --retry-delay")
     try throwUsageError(
       if: worker.limits.waitsForRetries || failsOnRetry,
@@ -140,12 +170,15 @@ struct WorkSettings: Equatable {
         + "when the queue delivers a retry")
   }
 
-  /// Refuses to put a body into code, as after `sh -c`; the arguments behind the code are data.
+  /// Refuses a placeholder in code, such as the argument of `sh -c`, because a task could then inject commands.
+  ///
+  /// Placeholders in the arguments after the code are safe, because these arguments are data. A command whose only
+  /// placeholders are unsupported, such as `{#}` or `{1}`, is refused, too.
   private static func checkPlaceholders(_ command: [String]) throws(UsageError) {
     if !command.contains(where: { Placeholders.occur(in: $0) }),
-      let other = command.lazy.compactMap({ $0.firstMatch(of: #/\{([#%]|[0-9]+)\}/#) }).first
+      let unsupported = command.lazy.compactMap({ $0.firstMatch(of: #/\{([#%]|[0-9]+)\}/#) }).first
     {
-      throw UsageError("--replace does not know '\(other.0)'", advice: "use {}, {/}, {//}, {.} or {/.}")
+      throw UsageError("--replace does not know '\(unsupported.0)'", advice: "use {}, {/}, {//}, {.} or {/.}")
     }
     for (index, word) in command.enumerated() {
       let name = FilePath(bytes: word.octets).lastComponent
@@ -161,22 +194,16 @@ struct WorkSettings: Equatable {
     }
   }
 
-  /// The options of a worker for this queue.
+  // MARK: The worker's options
+
+  /// Returns the options of a worker for this queue and the additional queues, with all defaults filled in.
   func workerOptions(for queue: String, settings: Settings) throws(Failure) -> Worker.Options {
     var options = worker
     options.queues = [queue] + additionalQueues
     options.consumerTag = "workq-\(ConnectionSettings.hostAndPID)"
     options.host = ConnectionSettings.hostName
-    let running = options.concurrency * (batchSize ?? residentWindowSize)
-    options.prefetch =
-      prefetch ?? UInt16(clamping: options.acksAfterRun || !additionalQueues.isEmpty ? running : 10 * running)
-    if let rate = options.rate {
-      // No task is held for more than a minute.
-      let most = UInt16(
-        clamping: max(rate.maxUsefulPrefetch, batchTimeout > .seconds(60) ? batchSize ?? 1 : 1))
-      options.prefetch = options.prefetch == 0 ? most : min(options.prefetch, most)
-    }
-    if let dot = durationPerDot { options.timePerDot = dot }
+    options.prefetch = effectivePrefetch
+    if let durationPerDot { options.timePerDot = durationPerDot }
     options.retryPolicy.maxDelay = max(options.retryPolicy.maxDelay, options.retryPolicy.initialDelay)
     try checkQueueNames(in: options)
     options.newQueueType = try settings.connection.newQueueType()
@@ -184,29 +211,43 @@ struct WorkSettings: Equatable {
     return options
   }
 
+  /// The prefetch count for `basic.qos`, where zero means no limit.
+  private var effectivePrefetch: UInt16 {
+    let maxRunningTasks = worker.concurrency * (batchSize ?? residentWindowSize)
+    let prefetchesAhead = !worker.acksAfterRun && additionalQueues.isEmpty
+    let defaultPrefetch = prefetchesAhead ? Self.noAckPrefetchFactor * maxRunningTasks : maxRunningTasks
+    let requestedPrefetch = prefetch ?? UInt16(clamping: defaultPrefetch)
+    guard let rate = worker.rate else { return requestedPrefetch }
+    // A batch that may wait for longer than the limit anyway must still be able to fill up.
+    let minPrefetch = batchTimeout > Self.maxRateLimitedWait ? (batchSize ?? 1) : 1
+    let maxPrefetch = UInt16(clamping: max(rate.maxUsefulPrefetch, minPrefetch))
+    return requestedPrefetch == 0 ? maxPrefetch : min(requestedPrefetch, maxPrefetch)
+  }
+
   private func commandOptions(_ settings: Settings) -> Command.Options {
     var command = command
     command.program = runsTasksInShell ? .shell : .arguments(settings.operands.map(\.octets))
     command.environment = passesURL ? Environment.all : settings.connection.environmentWithoutURL
-    let (isJSON, isParallel) = (settings.output.isJSON, worker.concurrency > 1)
-    if let resident = residentFormat {
-      command.mode = .resident(resident, window: residentWindowSize, maxTasks: maxTasksPerResident)
-      // Nothing is kept until a task's end, because it is unknown which task the output belongs to.
+    let isJSON = settings.output.isJSON
+    let isParallel = worker.concurrency > 1
+    if let residentFormat {
+      command.mode = .resident(residentFormat, window: residentWindowSize, maxTasks: maxTasksPerResident)
+      // The output is not buffered until a task ends, because workq cannot tell which task it belongs to.
       command.outputMode = outputMode ?? (isJSON || isParallel ? .tagged : .passthrough)
     } else {
-      if let batch = batchSize { command.mode = .batch(batchFormat, size: batch, wait: batchTimeout) }
+      if let batchSize { command.mode = .batch(batchFormat, size: batchSize, wait: batchTimeout) }
       command.outputMode = outputMode ?? (isParallel ? .grouped : .passthrough)
-      // The output is in the task's event.
+      // With `--json`, the output that would be grouped goes into the event for the task's result.
       if isJSON, outputMode == nil || outputMode == .grouped { command.outputMode = .captured }
     }
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
-    // Who opens it again has a place of their own in it.
-    let opensInput = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/dev/fd/0") }
-    command.detectsUnreadStdin = Console.stderrIsTerminal && !settings.output.isQuiet && !opensInput
+    // A command that opens stdin again by its path gets a file offset of its own, so workq would not see its reads.
+    let reopensStdin = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/dev/fd/0") }
+    command.detectsUnreadStdin = Console.stderrIsTerminal && !settings.output.isQuiet && !reopensStdin
     return command
   }
 
-  /// Refuses names of queues that the worker would mix up.
+  /// Refuses a queue that has two roles in the worker, and a failed queue whose name is too long.
   private func checkQueueNames(in options: Worker.Options) throws(Failure) {
     guard Set(options.queues).count == options.queues.count else {
       throw Failure(.usage, message: "--also needs other queues: one is given twice")
@@ -217,7 +258,7 @@ struct WorkSettings: Equatable {
           .usage, message: "--then needs another queue: each task of '\(queue)' would add another one")
       }
       let failedQueue = options.failedQueue(of: queue)
-      guard failedQueue.utf8.count <= 255, !options.queues.contains(failedQueue) else {
+      guard failedQueue.utf8.count <= Self.maxQueueNameLength, !options.queues.contains(failedQueue) else {
         throw Failure(.usage, message: "--failed-queue needs another name, of 255 bytes at most")
       }
     }

@@ -3,17 +3,39 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// The status line of a worker at a terminal: "12 done, 1 failed, 4 running, 230 waiting, 4.1/s, 56 s left".
+/// The status line of a worker at a terminal, such as "12 done, 1 failed, 4 running, 230 waiting, 4.1/s, 56 s left".
 final class WorkerProgressLine: WorkerObserver {
-  /// How often it is drawn, and how often the broker is asked for the number of waiting tasks.
-  let progressInterval = Duration.milliseconds(250)
-  static let readyCountInterval = Duration.seconds(2)
+  /// The importance of a part of the line; on a narrow terminal, the parts of later cases are omitted first.
+  private enum Rank: Comparable {
+    case essential
+    case failuresAndTimeLeft
+    case waitingCount
+    case retryCount
+    case rate
+    case runningCount
+    case taskProgress
+  }
 
+  private struct Part {
+    let text: String
+    let rank: Rank
+  }
+
+  /// How often the worker gets the ready count of its queues from the broker.
+  static let readyCountInterval: Duration = .seconds(2)
+  /// A rate is shown only when its samples span this time.
+  private static let minSampledDuration: Duration = .seconds(1)
+
+  /// How often the line is drawn.
+  let progressInterval: Duration = .milliseconds(250)
+  /// Whether the worker has `--drain`, so that the line estimates when it will exit.
   private let drains: Bool
   /// Whether the worker takes no more tasks, so that waiting tasks are not shown.
-  private var isStopping = false
-  /// The numbers of tasks that have ended, and that are left.
-  private var (finishedHistory, remainingHistory) = (RateEstimator(), RateEstimator())
+  private var isStopping: Bool = false
+  /// Samples of the number of tasks that have ended.
+  private var finishedHistory: RateEstimator = RateEstimator()
+  /// Samples of the number of tasks that are ready, prefetched or running.
+  private var remainingHistory: RateEstimator = RateEstimator()
 
   init(drains: Bool) {
     self.drains = drains
@@ -22,81 +44,85 @@ final class WorkerProgressLine: WorkerObserver {
   func handle(_ event: WorkerEvent) {
     switch event {
     case .progress(let state):
-      ProgressLine.draw(sampleAndFormat(state, columns: Terminal.size(of: STDERR_FILENO).columns))
+      recordSample(state)
+      ProgressLine.draw(text(for: state, columns: Terminal.size(of: STDERR_FILENO).columns))
     case .stopping: isStopping = true
     case .stopped, .exitingNow: ProgressLine.remove()
     default: break
     }
   }
 
-  /// A part of the line, and how early it is omitted on a narrow terminal.
-  private typealias Part = (text: String, rank: Int)
+  /// Adds a state to the samples from which the rate and the remaining time are estimated.
+  func recordSample(_ state: WorkerState) {
+    finishedHistory.addSample(UInt32(clamping: state.counts.finishedCount), at: state.uptime)
+    if let count = remainingCount(in: state) {
+      remainingHistory.addSample(UInt32(clamping: count), at: state.uptime)
+    }
+  }
 
-  /// The line for a terminal of this width, in columns; the last column stays free, because the cursor after it would
-  /// wrap.
-  func sampleAndFormat(_ state: WorkerState, columns: Int) -> String {
+  /// Returns the line for a terminal of this width; call `recordSample(_:)` with the state first.
+  ///
+  /// The last column stays free, because a character there would make the cursor wrap to the next line.
+  func text(for state: WorkerState, columns: Int) -> String {
+    var parts: [Part] = []
+    func addCount(_ count: Int, _ label: String, rank: Rank) {
+      parts.append(Part(text: "\(NumberFormat.grouped(count)) \(label)", rank: rank))
+    }
     let counts = state.counts
-    let failed = counts.finalFailureCount
-    let waiting = isStopping ? nil : state.readyCount.map { $0 + state.prefetchedCount }
-    let left = waiting.map { $0 + state.runningCount }
-    finishedHistory.addSample(UInt32(clamping: counts.finishedCount), at: state.uptime)
-    if let left { self.remainingHistory.addSample(UInt32(clamping: left), at: state.uptime) }
-    let rate = Self.rateOrZero(of: finishedHistory)
-    var parts: [Part] = state.brokerAddress == nil ? [("not connected", 0)] : []
-    parts.append(("\(NumberFormat.grouped(counts[.done])) done", 0))
-    if failed > 0 { parts.append(("\(NumberFormat.grouped(failed)) failed", 1)) }
-    if counts.scheduledRetryCount > 0 {
-      parts.append(("\(NumberFormat.grouped(counts.scheduledRetryCount)) to retry", 3))
-    }
-    parts.append(("\(NumberFormat.grouped(state.runningCount)) running", 5))
+    if state.brokerAddress == nil { parts.append(Part(text: "not connected", rank: .essential)) }
+    addCount(counts[.done], "done", rank: .essential)
+    let failureCount = counts.finalFailureCount
+    if failureCount > 0 { addCount(failureCount, "failed", rank: .failuresAndTimeLeft) }
+    if counts.scheduledRetryCount > 0 { addCount(counts.scheduledRetryCount, "to retry", rank: .retryCount) }
+    addCount(state.runningCount, "running", rank: .runningCount)
     if state.runningCount == 1, let progress = state.oldestRunningTasks.first?.progress {
-      parts.append((progress, 6))
+      parts.append(Part(text: progress, rank: .taskProgress))
     }
-    if let waiting { parts.append(("\(NumberFormat.grouped(waiting)) waiting", 2)) }
-    if rate > 0 { parts.append((NumberFormat.rate(rate), 4)) }
-    if drains, let left {
-      // Other workers take tasks, and publishers add some: what counts is how fast the queue shrinks.
-      let pace = -Self.rateOrZero(of: self.remainingHistory)
-      if left > 0, pace > 0 {
-        parts.append(("\(Duration.seconds((Double(left) / pace).rounded(.up)).formatted) left", 1))
-      } else if left == 0, let time = state.timeUntilNextRetry {
-        parts.append(("next retry in \(time.formatted)", 1))
-      }
+    if let count = waitingCount(in: state) { addCount(count, "waiting", rank: .waitingCount) }
+    if let rate = Self.rate(of: finishedHistory), rate > 0 {
+      parts.append(Part(text: NumberFormat.rate(rate), rank: .rate))
+    }
+    if drains, let text = timeLeftText(for: state) {
+      parts.append(Part(text: text, rank: .failuresAndTimeLeft))
     }
     return Self.fit(parts, in: columns - 1)
   }
 
+  /// Returns the number of ready and prefetched tasks; nil if it is unknown, or the worker will not run these tasks.
+  private func waitingCount(in state: WorkerState) -> Int? {
+    isStopping ? nil : state.readyCount.map { $0 + state.prefetchedCount }
+  }
+
+  /// Returns the number of waiting and running tasks.
+  private func remainingCount(in state: WorkerState) -> Int? {
+    waitingCount(in: state).map { $0 + state.runningCount }
+  }
+
+  /// Estimates when the queue will be empty or, if it is, says when the next retry is due.
+  private func timeLeftText(for state: WorkerState) -> String? {
+    guard let count = remainingCount(in: state) else { return nil }
+    guard count > 0 else { return state.timeUntilNextRetry.map { "next retry in \($0.formatted)" } }
+    // The estimate uses how fast the queue shrinks and not this worker's rate, because other workers take tasks, too,
+    // and publishers add tasks.
+    guard let growthRate = Self.rate(of: remainingHistory), growthRate < 0 else { return nil }
+    let seconds = (Double(count) / -growthRate).rounded(.up)
+    return "\(Duration.seconds(seconds).formatted) left"
+  }
+
+  /// Joins the parts, omitting the least important ones until the line fits; a single part is truncated instead.
   private static func fit(_ parts: [Part], in width: Int) -> String {
-    let (line, ranks) = (parts.map(\.text).joined(separator: ", "), parts.map(\.rank))
-    guard line.displayWidth > width, parts.count > 1, let last = ranks.firstIndex(of: ranks.max() ?? 0) else {
-      return String(line.prefix(max(width, 0)))
-    }
-    return fit(Array(parts[..<last] + parts[(last + 1)...]), in: width)
+    let line = parts.map(\.text).joined(separator: ", ")
+    let leastImportantRank = parts.map(\.rank).max()
+    guard line.displayWidth > width, parts.count > 1,
+      let index = parts.firstIndex(where: { $0.rank == leastImportantRank })
+    else { return String(line.prefix(max(width, 0))) }
+    var remainingParts = parts
+    remainingParts.remove(at: index)
+    return fit(remainingParts, in: width)
   }
 
-  /// Per second; 0 while it is unknown.
-  private static func rateOrZero(of history: RateEstimator) -> Double {
-    history.sampledDuration < .seconds(1) ? 0 : history.ratePerSecond ?? 0
-  }
-}
-
-extension HeldTask {
-  /// "[17] resize cat.jpg".
-  var title: String { "[\(number)] \(TaskLineFormatter.displayName(forBody: delivery.message.body))" }
-  /// How long it runs.
-  var elapsedTime: Duration { .now - startTime }
-  /// ", 40% page 12", if its command says so.
-  var progressSuffix: String { progress.map { ", \($0)" } ?? "" }
-}
-
-extension WorkerState {
-  /// "connected to mq1:5672/".
-  var connectionSummary: String { brokerAddress.map { "connected to \($0.location)" } ?? "not connected" }
-
-  /// "3 running, 120 done, 2 parked".
-  var taskSummary: String {
-    var phrases = ["\(runningCount) running", "\(counts[.done]) done"]
-    if prefetchedCount > 0 { phrases.append("\(prefetchedCount) prefetched") }
-    return (phrases + counts.statePhrases).joined(separator: ", ")
+  /// Returns the growth per second; nil while there are too few samples.
+  private static func rate(of history: RateEstimator) -> Double? {
+    history.sampledDuration < minSampledDuration ? nil : history.ratePerSecond
   }
 }
