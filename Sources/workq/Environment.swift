@@ -3,7 +3,7 @@ internal import SystemSupport
 
 /// The process's environment.
 enum Environment {
-  /// All variables as NAME=VALUE, byte for byte.
+  /// All variables as `NAME=VALUE` entries, byte for byte.
   static var all: [[UInt8]] {
     var entries: [[UInt8]] = []
     var next = unsafe environ
@@ -14,18 +14,18 @@ enum Environment {
     return entries
   }
 
-  /// The value of a variable as a path, byte for byte; an empty one counts as not set.
+  /// Returns the value of a variable as a path, byte for byte, or nil if the variable is unset or empty.
   static func path(_ name: String) -> FilePath? {
     guard let value = unsafe getenv(name) else { return nil }
     let bytes = unsafe RawArguments.bytes(at: value)
     return bytes.isEmpty ? nil : FilePath(bytes: bytes)
   }
 
-  /// Where programs keep what outlives them; nil without a home directory.
+  /// The XDG directory for state that outlives a process, or nil if neither XDG_STATE_HOME nor HOME is set.
   static var stateDirectory: FilePath? {
     Environment.path("XDG_STATE_HOME") ?? Environment.path("HOME").map { $0 + "/.local/state" }
   }
 
-  /// The value of a variable; an empty one counts as not set.
+  /// The value of a variable as text, or nil if the variable is unset or empty.
   static subscript(name: String) -> String? { path(name)?.description }
 }

@@ -2,24 +2,30 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// Why a command fails: an exit code, and a message of one line.
+/// An error that ends the program with an exit code and a one-line message.
 struct Failure: Error {
   let status: ExitStatus
   let message: String
-  /// That of the status, or the exit status of a command, which is then ours.
+  /// The code that the process exits with.
+  ///
+  /// This is the raw value of `status`, unless workq passes on the exit status of a command that was run.
   let exitCode: Int32
 
   init(_ status: ExitStatus, exitCode: Int32? = nil, message: String) {
-    (self.status, self.message, self.exitCode) = (status, message, exitCode ?? status.rawValue)
+    self.status = status
+    self.message = message
+    self.exitCode = exitCode ?? status.rawValue
   }
 
-  /// An error at a broker: its address, the operation, the reason, and what to do.
+  /// Creates the failure for an AMQP error, with the broker's address, the operation, the reason and a hint.
   init(_ error: AMQPError, at location: String) {
     let hint = Self.hint(for: error).map { " (\($0))" } ?? ""
     self.init(ExitStatus(error.kind), message: "\(location): \(error.fullDescription)\(hint)")
   }
 
-  /// Signals cannot be caught; like other messages, this one begins with the broker's address.
+  /// Creates the failure for signal handling that cannot be set up.
+  ///
+  /// The message begins with the broker's address, as the messages for AMQP errors do.
   init(_ error: SignalSetupError, at location: String) {
     let message = "\(location): cannot \(SignalSetupError.operation): \(error.cause.description)"
     if error.cause.isShortage {
@@ -29,9 +35,9 @@ struct Failure: Error {
     }
   }
 
-  private static let shortageHint = "try again later, or raise the limit: ulimit -n"
+  private static let shortageHint: String = "try again later, or raise the limit: ulimit -n"
 
-  /// What to do.
+  /// Returns what the user can do about an error, or nil if there is no general advice.
   static func hint(for error: AMQPError) -> String? {
     switch error.kind {
     case .unreachable: "is RabbitMQ running there? to use another broker, set --url or WORKQ_URL"
@@ -60,59 +66,26 @@ struct Failure: Error {
     }
   }
 
+  /// Returns the hint for a refused login or a missing permission.
   private static func accessHint(for reason: AMQPError.Reason?) -> String {
     switch reason {
     case .reservedName: "names that begin with 'amq.' are reserved for the broker; use another name"
     case .missingVirtualHost: "check the virtual host in the URL or --vhost"
     case .permissionDenied(let right, let object):
-      "the user has no permission to \(right == "write" ? "write to" : right ?? "use") this "
-        + "\(object == "vhost" ? "virtual host" : object); an administrator can grant it"
+      permissionHint(right: right, object: object)
     default: "check the user, the password, the virtual host, and the user's permissions there"
     }
   }
 
-  /// The default limit on a task's size, and where it is set; nil when the error is another.
+  private static func permissionHint(right: String?, object: String) -> String {
+    let verb = right == "write" ? "write to" : (right ?? "use")
+    let noun = object == "vhost" ? "virtual host" : object
+    return "the user has no permission to \(verb) this \(noun); an administrator can grant it"
+  }
+
+  /// Returns a hint that names the broker's limit on the size of a message, or nil if the error has another reason.
   static func messageSizeHint(for error: AMQPError) -> String? {
     guard error.reason == .messageSizeLimit else { return nil }
     return "see max_message_size in rabbitmq.conf; the default is 16 MiB in RabbitMQ 4, and 128 MiB in 3.x"
-  }
-}
-
-/// The exit codes: sysexits(3), as RabbitMQ's own tools use them.
-enum ExitStatus: Int32 {
-  case ok = 0
-  /// A bounded worker has parked or dropped tasks.
-  case tasksFailed = 1
-  /// Some tasks of a batch were published, and some were not.
-  case partiallyPublished = 3
-  case usage = 64
-  /// A task was refused because of the task itself.
-  case dataError = 65
-  case noInput = 66
-  /// No connection to the broker: it is unreachable, accepts none for now, or the connection was lost.
-  case unavailable = 69
-  /// A bug, or an unexpected reply from the broker.
-  case software = 70
-  /// The spool or another output file cannot be written.
-  case cannotCreate = 73
-  case ioError = 74
-  /// A temporary failure: the broker did not reply in time, or refuses for now.
-  case temporaryFailure = 75
-  case accessRefused = 77
-  /// A required queue does not exist, or exists with other properties.
-  case configuration = 78
-
-  init(_ kind: AMQPError.Kind) {
-    self =
-      switch kind {
-      case .badAddress: .usage
-      case .badFile: .noInput
-      case .unresolvable, .unreachable, .noBroker, .tls, .connectionLost, .connectionRefused: .unavailable
-      case .timedOut, .interrupted, .locked, .resourceShortage, .unavailable: .temporaryFailure
-      case .accessRefused: .accessRefused
-      case .notFound, .preconditionFailed, .unsupported: .configuration
-      case .unroutable, .invalidMessage, .tooLarge: .dataError
-      case .protocolViolation, .systemCall: .software
-      }
   }
 }

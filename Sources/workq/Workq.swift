@@ -2,13 +2,14 @@ internal import AMQP
 internal import Glibc
 internal import WorkQueue
 
-/// The program.
+/// The entry point, which runs a command line and turns any error into a message and an exit code.
 enum Workq {
   static func main() {
     StandardStreams.reserveDescriptors()
     let arguments = RawArguments.strings()
     var output = OutputSettings()
-    // Until the options are parsed, any word `--json` or `--log=json` counts.
+    // A usage error must be reported in the requested format, although the options could not be parsed. So until they
+    // are, any argument `--json` or `--log=json` before `--` selects that format.
     let words = arguments.prefix { $0 != "--" }
     output.isJSON = words.contains("--json")
     output.logsJSON =
@@ -35,7 +36,7 @@ enum Workq {
     }
   }
 
-  /// Reports why: on stderr, and with `--json` on stdout, too.
+  /// Reports a failure on stderr, and with `--json` also on stdout, and exits with its code.
   private static func exit(with failure: Failure, output: OutputSettings) -> Never {
     let message = failure.message.withoutPasswords
     output.console.error(message, exitCode: failure.exitCode)

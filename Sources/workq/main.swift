@@ -1,2 +1,3 @@
-// Without "@main", whose entry point needs the main actor: this keeps the concurrency runtime out of the program.
+// The program does not use `@main`, because that entry point needs the main actor and would link the concurrency
+// runtime.
 Workq.main()

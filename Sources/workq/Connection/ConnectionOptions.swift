@@ -1,7 +1,7 @@
 internal import AMQP
 
 extension OptionGroup {
-  /// The broker and the queue.
+  /// The options that choose the broker and the queue.
   static var connection: OptionGroup {
     OptionGroup(
       title: "Connection options",
@@ -26,7 +26,7 @@ extension OptionGroup {
           guard !value.contains("/"), !value.contains("@") else {
             throw UsageError("this is not a host name or an IP address", advice: "for a URL, use --url")
           }
-          // An IPv6 address is in brackets in a URL.
+          // Users may write an IPv6 address in brackets, as in a URL.
           let isBracketed = value.hasPrefix("[") && value.hasSuffix("]")
           settings.connection.host = isBracketed ? String(value.dropFirst().dropLast()) : value
         },
@@ -75,7 +75,7 @@ extension OptionGroup {
           environment: ["WORKQ_QUEUE"],
           summary: "Name of the queue", details: "Queues that are given as arguments take precedence."
         ) { (settings, value) in
-          if let first = settings.connection.queue, first != value {
+          if let previous = settings.connection.queue, previous != value {
             settings.terminalNotes.append("--queue was given twice; using the last one, '\(value)'")
           }
           settings.connection.queue = value
@@ -83,7 +83,7 @@ extension OptionGroup {
       ])
   }
 
-  /// How much is printed, and in which form; help and version.
+  /// The options that decide how much is printed and in which form, together with `--help` and `--version`.
   static var output: OptionGroup {
     OptionGroup(
       title: "Output options",
@@ -103,13 +103,13 @@ extension OptionGroup {
           "color", valueName: "when", complete: .values(["auto", "always", "never"]), default: "auto",
           summary: "Colour messages: auto, always or never",
           details: "With `auto`, messages have colours at a terminal, unless NO_COLOR is set.",
-          apply: OptionValue.choice([("auto", nil as Bool?), ("always", true), ("never", false)]) {
-            $0.output.usesColor = $1
+          apply: OptionValue.choice([("auto", .auto), ("always", .always), ("never", .never)]) {
+            $0.output.colorMode = $1
           }),
         .flag(
           "help", short: "h", common: true, summary: "Print the help",
           details: "-h shows the most used options, and --help shows all of them."
-        ) { _ in },  // the parser answers it
+        ) { _ in },  // `CommandLineParser` handles this option itself.
         .flag("version", short: "V", summary: "Print the versions of workq and rabbitmq-c") {
           $0.textToPrint = "\(Version.current) (rabbitmq-c \(Connection.libraryVersion))"
         },

@@ -3,8 +3,35 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// The broker and the queue, from options and the environment.
+/// The settings that choose the broker and the queue, which are combined with the environment when they are used.
 struct ConnectionSettings: Equatable {
+  /// Where the URLs of the brokers come from.
+  private enum URLSource: Equatable {
+    case urlOption
+    case urlFileOption
+    case variable(String)
+    case builtInDefault
+
+    /// The name of the source in messages.
+    var name: String {
+      switch self {
+      case .urlOption: "--url"
+      case .urlFileOption: "--url-file"
+      case .variable(let name): name
+      case .builtInDefault: "the built-in default"
+      }
+    }
+
+    /// Whether the user has given the URLs to workq in particular, unlike a variable that other programs read, too.
+    var isSpecificToWorkq: Bool {
+      switch self {
+      case .urlOption, .urlFileOption: true
+      case .variable(let name): name == "WORKQ_URL"
+      case .builtInDefault: false
+      }
+    }
+  }
+
   var urls: [String] = []
   var urlFile: FilePath?
   var host: String?
@@ -15,72 +42,83 @@ struct ConnectionSettings: Equatable {
   var caFile: FilePath?
   var certificateFile: FilePath?
   var keyFile: FilePath?
-  var skipsPeerVerification = false
-  var connectTimeout = Duration.seconds(5)
-  /// How long to connect to all brokers together, whatever a URL says: somebody waits.
+  var skipsPeerVerification: Bool = false
+  var connectTimeout: Duration = .seconds(5)
+  /// The time limit for trying all brokers together, for a subcommand that has a timeout of its own.
+  ///
+  /// This limit also shortens a connection timeout that a URL specifies.
   var totalConnectTimeout: Duration?
-  var heartbeat = Duration.seconds(30)
+  var heartbeat: Duration = .seconds(30)
   var queue: String?
 
-  /// The tutorial's queue.
-  static let defaultQueue = "task_queue"
+  /// The queue that RabbitMQ's tutorial on work queues uses.
+  static let defaultQueue: String = "task_queue"
 
-  /// Where a URL is looked for without an option, in this order.
+  /// The environment variables that supply the URL if no option does, in order of precedence.
   static let urlVariables = ["WORKQ_URL", "AMQP_URL", "RABBITMQ_URL", "CLOUDAMQP_URL"]
 
-  /// The brokers to try, in order; reports which option or variable decided (with `--verbose`), and any password that
-  /// others can see.
+  /// Returns the brokers in the order in which to try them.
   ///
-  /// The files of `--url-file` and `--password-file` are read again for each connection; while that fails, the last
-  /// URL and password are used.
+  /// This method reads the files of `--url-file` and `--password-file`, warns about a password that other users can
+  /// see, and reports with `--verbose` which option or variable chose the broker. The returned list reads the files
+  /// again for each connection, and keeps the last URL and password while that fails.
   func resolveBrokers(console: Console) throws -> BrokerList {
-    var (urlFile, passwordFile) = (urlFile.map(SecretFile.init), passwordFile.map(SecretFile.init))
+    var urlFile = urlFile.map(SecretFile.init)
+    var passwordFile = passwordFile.map(SecretFile.init)
     let (given, source) = try readAddresses(urlFile: &urlFile, console: console)
     if !urls.isEmpty && given.contains(where: \.hasSecretPassword) {
       console.warning("other users can see the password in --url (to hide it, use WORKQ_URL or --url-file)")
     }
-    let addresses = try applyingOverrides(to: given, password: passwordFile?.readFirstLine(console: console))
-    if host == nil, !["--url", "--url-file", "WORKQ_URL"].contains(source) {
-      try Self.checkMatchesWorkerBroker(addresses, source: source)
-    }
-    console.debug("broker: \(addresses.locations) (from \(source))")
+    let password = try passwordFile?.readFirstLine(console: console)
+    let addresses = try applyingOverrides(to: given, password: password)
+    if host == nil, !source.isSpecificToWorkq { try Self.checkMatchesWorkerBroker(addresses, source: source) }
+    console.debug("broker: \(addresses.locations) (from \(source.name))")
     for name in Set(addresses.flatMap(\.ignoredParameters)).sorted() {
       console.debug("the URL's parameter '\(name)' has no effect")
     }
     guard urlFile != nil || passwordFile != nil else { return BrokerList(addresses) }
-    var (locations, problem) = (addresses.locations, "")
+    var lastLocations = addresses.locations
+    var lastErrorMessage: String?
     return BrokerList(addresses) {
       do throws(Failure) {
-        let given = try self.readAddresses(urlFile: &urlFile, console: console).0
-        let present = try self.applyingOverrides(
-          to: given, password: passwordFile?.readFirstLine(console: console))
-        if present.locations != locations { console.warning("broker: \(present.locations) (from \(source))") }
-        (locations, problem) = (present.locations, "")
-        return present
+        let given = try self.readAddresses(urlFile: &urlFile, console: console).addresses
+        let password = try passwordFile?.readFirstLine(console: console)
+        let current = try self.applyingOverrides(to: given, password: password)
+        if current.locations != lastLocations {
+          console.warning("broker: \(current.locations) (from \(source.name))")
+        }
+        lastLocations = current.locations
+        lastErrorMessage = nil
+        return current
       } catch {
-        if error.message != problem { console.warning("\(error.message); using the previous contents") }
-        problem = error.message
+        if error.message != lastErrorMessage {
+          console.warning("\(error.message); using the previous contents")
+        }
+        lastErrorMessage = error.message
         return nil
       }
     }
   }
 
-  /// Refuses another broker than that of the worker whose command this runs in: its URL was hidden, and another variable is left.
-  private static func checkMatchesWorkerBroker(_ addresses: [Address], source: String) throws(Failure) {
-    guard let worker = Environment[TaskEnvironment.brokerVariableName] else { return }
+  /// Throws if this process runs in a worker's command and would use another broker than that worker.
+  ///
+  /// A worker hides its URL from its commands. A nested workq would therefore fall back to another variable or to the
+  /// default, and could send its tasks to the wrong broker.
+  private static func checkMatchesWorkerBroker(_ addresses: [Address], source: URLSource) throws(Failure) {
+    guard let workerLocations = Environment[TaskEnvironment.brokerVariableName] else { return }
     func normalized(_ locations: String) -> Set<String> {
-      let names = locations.replacing("127.0.0.1:", with: "localhost:").replacing(
-        "[::1]:", with: "localhost:")
-      return Set(names.split { ", ".contains($0) }.map(String.init))
+      var text = locations
+      for loopback in ["127.0.0.1:", "[::1]:"] { text.replace(loopback, with: "localhost:") }
+      return Set(text.split { ", ".contains($0) }.map(String.init))
     }
-    guard normalized(worker).isDisjoint(with: normalized(addresses.locations)) else { return }
+    guard normalized(workerLocations).isDisjoint(with: normalized(addresses.locations)) else { return }
     throw Failure(
       .usage,
-      message: "cannot use \(addresses.locations), from \(source): this is the command of a worker at "
-        + "\(Quoted.escaped(worker)) (to use the worker's broker, start the worker with --pass-url)")
+      message: "cannot use \(addresses.locations), from \(source.name): this is the command of a worker at "
+        + "\(Quoted.escaped(workerLocations)) (to use the worker's broker, start the worker with --pass-url)")
   }
 
-  /// The connection's options; `purpose` is the subcommand, for the connection's name at the broker.
+  /// Returns the options for a new connection, whose name at the broker contains the subcommand `purpose`.
   func connectionOptions(for purpose: String, console: Console) -> Connection.Options {
     var options = Connection.Options()
     options.name = "workq \(purpose) (\(Self.hostAndPID))"
@@ -90,12 +128,13 @@ struct ConnectionSettings: Equatable {
     return options
   }
 
-  /// Identifies this process: "host:pid".
+  /// The identity of this process, in the form `host:pid`.
   static var hostAndPID: String { "\(hostName):\(getpid())" }
 
   /// This machine's host name.
   static var hostName: String {
-    var name = [CChar](repeating: 0, count: 256)
+    let bufferSize = 256
+    var name = [CChar](repeating: 0, count: bufferSize)
     unsafe gethostname(&name, name.count - 1)
     let bytes = name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
     return String(decoding: bytes, as: UTF8.self)
@@ -106,19 +145,19 @@ struct ConnectionSettings: Equatable {
     !urls.isEmpty || urlFile != nil || host != nil || Self.urlVariables.contains { Environment[$0] != nil }
   }
 
-  /// The queue of `--queue` or WORKQ_QUEUE, or the tutorial's.
+  /// Returns the queue of `--queue` or WORKQ_QUEUE, or else the default queue.
   func queueName() throws -> String { try queueNames([])[0] }
 
-  /// The given queues, or that of `queueName()`.
+  /// Validates and returns the named queues, or the result of `queueName()` if the list is empty.
   func queueNames(_ named: [String]) throws -> [String] {
     let names = named.isEmpty ? [queue ?? Environment["WORKQ_QUEUE"] ?? Self.defaultQueue] : named
-    if let objection = names.lazy.compactMap(QueueName.validationError).first {
-      throw Failure(.usage, message: objection)
+    if let reason = names.lazy.compactMap(QueueName.validationError).first {
+      throw Failure(.usage, message: reason)
     }
     return names
   }
 
-  /// The type of work queues that are created, from WORKQ_QUEUE_TYPE; nil means the virtual host's default.
+  /// Returns the type that WORKQ_QUEUE_TYPE chooses for new work queues, or nil for the virtual host's default type.
   func newQueueType() throws(Failure) -> DelayQueue.QueueType? {
     guard let name = Environment["WORKQ_QUEUE_TYPE"] else { return nil }
     guard let type = DelayQueue.QueueType(rawValue: name) else {
@@ -128,22 +167,24 @@ struct ConnectionSettings: Equatable {
     return type
   }
 
+  /// Reads the addresses from the first source that has any, before options such as `--host` are applied.
   private func readAddresses(
     urlFile: inout SecretFile?, console: Console
-  ) throws(Failure) -> ([Address], source: String) {
+  ) throws(Failure) -> (addresses: [Address], source: URLSource) {
     var given: [Address] = []
-    for url in urls { given += try Self.parseURLs(url, source: "--url") }
-    if !given.isEmpty { return (given, "--url") }
+    for url in urls { given += try Self.parseURLs(url, source: .urlOption) }
+    if !given.isEmpty { return (given, .urlOption) }
     if let text = try urlFile?.readFirstLine(console: console) {
-      return (try Self.parseURLs(text, source: "--url-file"), "--url-file")
+      return (try Self.parseURLs(text, source: .urlFileOption), .urlFileOption)
     }
     for name in Self.urlVariables {
-      if let text = Environment[name] { return (try Self.parseURLs(text, source: name), name) }
+      guard let text = Environment[name] else { continue }
+      return (try Self.parseURLs(text, source: .variable(name)), .variable(name))
     }
-    return ([.localDefault], "the built-in default")
+    return ([.localDefault], .builtInDefault)
   }
 
-  /// The environment of commands: without the variables that contain the broker's URL, and its password.
+  /// The environment for commands, without WORKQ_URL and the variable that supplies the URL, which may hold a password.
   var environmentWithoutURL: [[UInt8]] {
     var removed: Set = ["WORKQ_URL"]
     if urls.isEmpty, urlFile == nil, let name = Self.urlVariables.first(where: { Environment[$0] != nil }) {
@@ -154,16 +195,16 @@ struct ConnectionSettings: Equatable {
     }
   }
 
-  private static func parseURLs(_ text: String, source: String) throws(Failure) -> [Address] {
+  private static func parseURLs(_ text: String, source: URLSource) throws(Failure) -> [Address] {
     do throws(AMQPError) {
-      // The other variables belong to all programs, which have parameters of their own.
-      return try Address.parseList(text, isShared: urlVariables.dropFirst().contains(source))
+      // A variable such as AMQP_URL may contain query parameters for other programs, which must not be refused.
+      return try Address.parseList(text, isShared: !source.isSpecificToWorkq)
     } catch {
-      throw Failure(.usage, message: "\(source): \(error.detail)")
+      throw Failure(.usage, message: "\(source.name): \(error.detail)")
     }
   }
 
-  /// The addresses with the parts that have options of their own.
+  /// Returns the addresses with the parts replaced that options such as `--host` and `--cert` specify.
   private func applyingOverrides(to given: [Address], password: String?) throws(Failure) -> [Address] {
     guard username == nil || password != nil else {
       throw Failure(.usage, message: "--username needs --password-file for the password")
@@ -175,9 +216,10 @@ struct ConnectionSettings: Equatable {
       address.vhost = vhost ?? address.vhost
       address.username = username ?? address.username
       address.password = password ?? address.password
-      if let connectLimit = totalConnectTimeout {
-        // A frozen node leaves time for the others.
-        address.connectTimeout = min(address.connectTimeout ?? connectTimeout, connectLimit / given.count)
+      if let totalConnectTimeout {
+        // Each broker gets an equal share, so that an unresponsive node cannot use up the time for the other nodes.
+        let share = totalConnectTimeout / given.count
+        address.connectTimeout = min(address.connectTimeout ?? connectTimeout, share)
       }
       try overrideTLS(of: &address)
       if address.mechanism == .external && address.tls?.certificateFile == nil {

@@ -1,36 +1,44 @@
 internal import SystemSupport
 
-/// Names that a queue can have.
+/// Validates the names of queues that users give.
 enum QueueName {
-  /// Why workq refuses a name; nil when it does not.
+  /// The maximum length in bytes, because AMQP sends the name as a short string.
+  private static let maxLength: Int = 255
+
+  /// Returns why workq refuses a name, or nil if the name is valid.
   ///
-  /// RabbitMQ accepts every character. But a carriage return, quotation marks or a non-breaking space come from a file
-  /// or a web page, and the task would wait in a queue that nobody reads.
+  /// RabbitMQ accepts every character. But a carriage return, a quotation mark or a non-breaking space has usually been
+  /// copied from a file or a web page by accident, and the task would wait in a queue that no worker consumes.
   static func validationError(for name: String) -> String? {
     guard let first = name.unicodeScalars.first, let last = name.unicodeScalars.last else {
       return "a queue's name is empty"
     }
-    guard name.utf8.count <= 255 else {
-      return "a queue's name has \(name.utf8.count) bytes; AMQP allows 255 at most"
+    guard name.utf8.count <= maxLength else {
+      return "a queue's name has \(name.utf8.count) bytes; AMQP allows \(maxLength) at most"
     }
     guard !name.containsEscapedOctets else { return "a queue's name is not valid UTF-8" }
-    // Without its text, which may hold a password.
+    // The message does not quote the name, because a URL may contain a password.
     guard !name.hasPrefix("amqp://"), !name.hasPrefix("amqps://") else {
       return "a queue's name is the URL of a broker (use --url)"
     }
-    var mark: String?
+    let defect: String
     if quotes.contains(first) {
-      mark = "a quotation mark"
-    } else if first == " " || last == " " {
-      mark = "a space at its \(first == " " ? "start" : "end")"
-    } else if !name.isPrintableASCII {
-      mark = name.unicodeScalars.contains(where: isInvisible) ? "an invisible character" : nil
+      defect = "a quotation mark"
+    } else if first == " " {
+      defect = "a space at its start"
+    } else if last == " " {
+      defect = "a space at its end"
+    } else if !name.isPrintableASCII, name.unicodeScalars.contains(where: isInvisible) {
+      defect = "an invisible character"
+    } else {
+      return nil
     }
-    return mark.map { "a queue's name contains \($0): \(Quoted.bytes(Array(name.utf8))) (remove it)" }
+    return "a queue's name contains \(defect): \(Quoted.bytes(Array(name.utf8))) (remove it)"
   }
 
   private static let quotes: [Unicode.Scalar] = ["\"", "'", "`", "“", "„", "‘"]
 
+  /// Returns whether a scalar is a control character, a line separator, or a non-breaking or zero-width space.
   private static func isInvisible(_ scalar: Unicode.Scalar) -> Bool {
     switch scalar {
     case "\0"..<" ", "\u{7f}"..."\u{a0}", "\u{200b}", "\u{2028}", "\u{2029}", "\u{202f}", "\u{feff}": true

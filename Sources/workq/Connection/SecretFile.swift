@@ -3,27 +3,35 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// A file with a secret in its first line: a password, or a URL with one.
+/// A file whose first line is a password, or a URL that may contain a password.
 struct SecretFile {
+  /// The permission bits that give the group or other users any access.
+  private static let forbiddenModeBits: mode_t = 0o077
+  /// The forbidden bits for a file that root owns, which the group may read, as is usual for the files of a service.
+  private static let forbiddenModeBitsForRoot: mode_t = 0o027
+  private static let rootUserID: uid_t = 0
+
   let path: FilePath
-  /// The line, if it cannot be read again: from a pipe ("--url-file <(pass show mq)").
+  /// The line of a file that cannot be read twice, such as the pipe of `--url-file <(pass show mq)`.
   private var cachedLine: String?
-  private var hasReportedPermissions = false
+  private var hasReportedPermissions: Bool = false
 
   init(_ path: FilePath) { self.path = path }
 
-  /// Reads the first line of a file that other users cannot read, or of a pipe, once.
+  /// Reads the first line, after checking that other users have no access to the file.
   ///
-  /// The group may read a file that root owns, as for services. Where this user cannot change the permissions, as of
-  /// the secrets that container engines mount, everybody may, and it is reported once (with `--verbose`).
+  /// A regular file is read on every call, and any other file only once. Loose permissions are accepted if this user
+  /// cannot change them, as with the secrets that container engines mount. They are then reported once, with
+  /// `--verbose`.
   ///
-  /// - Throws: `noInput` in one line, without the file's contents.
+  /// - Throws: A `noInput` failure, whose message never quotes the file's contents.
   mutating func readFirstLine(console: Console) throws(Failure) -> String {
-    if let kept = cachedLine { return kept }
+    if let cachedLine { return cachedLine }
     var status = stat()
     let isFile = unsafe stat(path.cString, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
-    let tooMany: mode_t = status.st_uid == 0 ? 0o027 : 0o077
-    if isFile && status.st_mode & tooMany != 0 {
+    let forbiddenBits =
+      status.st_uid == Self.rootUserID ? Self.forbiddenModeBitsForRoot : Self.forbiddenModeBits
+    if isFile, (status.st_mode & forbiddenBits) != 0 {
       guard !canChangePermissions(owner: status.st_uid) else {
         let word = Quoted.shellWord(path.description)
         throw Failure(
@@ -54,11 +62,11 @@ struct SecretFile {
     return text
   }
 
-  /// Whether this user may change the permissions of the file, which belongs to `owner`.
+  /// Returns whether this user can change the permissions of the file, which belongs to `owner`.
   private func canChangePermissions(owner: uid_t) -> Bool {
-    var system = statvfs()
+    var fileSystem = statvfs()
     let isReadOnly =
-      unsafe statvfs(path.cString, &system) == 0 && system.f_flag & UInt(ST_RDONLY) != 0
-    return !isReadOnly && [0, owner].contains(geteuid())
+      unsafe statvfs(path.cString, &fileSystem) == 0 && (fileSystem.f_flag & UInt(ST_RDONLY)) != 0
+    return !isReadOnly && [Self.rootUserID, owner].contains(geteuid())
   }
 }

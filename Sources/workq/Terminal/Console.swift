@@ -3,9 +3,11 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// The program's two outputs: data on stdout, diagnostics on stderr; unbuffered, unless data is held.
+/// Writes data to stdout and diagnostics to stderr.
+///
+/// A console is unbuffered unless it comes from `buffered(capacity:)`. Copies of a console share its buffer.
 struct Console {
-  /// The kind of a message, which decides its colour, and its syslog(3) priority in the journal.
+  /// The kind of a diagnostic, which decides its colour, and whose raw value is its syslog(3) priority in the journal.
   private enum Severity: Int {
     case error = 3
     case warning = 4
@@ -21,79 +23,100 @@ struct Console {
     }
   }
 
+  /// What a console does when a write of its lines to stdout fails.
+  private enum StdoutErrorPolicy {
+    /// The program exits at once.
+    case exit
+    /// The error is kept in `stdoutErrorNumber`, and further lines are dropped.
+    case record
+  }
+
   private let settings: OutputSettings
   var isQuiet: Bool { settings.isQuiet }
   var isVerbose: Bool { settings.isVerbose }
   var isJSON: Bool { settings.isJSON }
   private let stdoutBuffer: StdoutBuffer
 
-  init(
-    _ settings: OutputSettings = OutputSettings(), bufferCapacity limit: Int = 0,
-    errorNumber error: Int32? = nil
-  ) {
-    (self.settings, stdoutBuffer) = (settings, StdoutBuffer(capacity: limit, errorNumber: error))
+  /// Creates an unbuffered console that exits the program if stdout fails.
+  init(_ settings: OutputSettings = OutputSettings()) {
+    self.init(settings, bufferCapacity: 0, errorPolicy: .exit)
+  }
+
+  private init(_ settings: OutputSettings, bufferCapacity: Int, errorPolicy: StdoutErrorPolicy) {
+    self.settings = settings
+    stdoutBuffer = StdoutBuffer(capacity: bufferCapacity, errorPolicy: errorPolicy)
   }
 
   static var stdoutIsTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
   static var stderrIsTerminal: Bool { isatty(STDERR_FILENO) == 1 }
   /// Whether stdout is a terminal whose cursor can be moved.
   static var stdoutSupportsRedraw: Bool { Terminal.hasWindowSize(STDOUT_FILENO) && canMoveCursor }
-  /// The same for stderr.
+  /// Whether stderr is a terminal whose cursor can be moved.
   static var stderrSupportsRedraw: Bool { Terminal.hasWindowSize(STDERR_FILENO) && canMoveCursor }
   private static var canMoveCursor: Bool { ![nil, "dumb"].contains(Environment["TERM"]) }
 
   /// Lines of data that are not written to stdout yet.
   private final class StdoutBuffer {
     var bytes: [UInt8] = []
-    /// The maximum to hold, in bytes.
+    /// The number of bytes above which the buffer is flushed.
     let capacity: Int
-    var hasFlushed = false
-    /// The error number of the first failure; nil when the program exits at once then.
+    let errorPolicy: StdoutErrorPolicy
+    var hasFlushed: Bool = false
+    /// The errno of the first failed write, which is only set with the policy `record`.
     var errorNumber: Int32?
 
-    init(capacity: Int, errorNumber: Int32?) { (self.capacity, self.errorNumber) = (capacity, errorNumber) }
+    init(capacity: Int, errorPolicy: StdoutErrorPolicy) {
+      self.capacity = capacity
+      self.errorPolicy = errorPolicy
+    }
   }
 
-  /// A console that keeps up to `limit` bytes of data until `flush()`, or until something else is written.
-  func buffered(capacity limit: Int = 16 << 20) -> Console { Console(settings, bufferCapacity: limit) }
+  /// Returns a console that buffers up to `capacity` bytes of lines until `flush()`, or until it writes anything else.
+  func buffered(capacity: Int = 16 << 20) -> Console {
+    Console(settings, bufferCapacity: capacity, errorPolicy: .exit)
+  }
 
-  /// A console that drops data after stdout has failed, so that its user can end in order.
-  func recordingStdoutError() -> Console { Console(settings, errorNumber: 0) }
+  /// Returns a console that drops its lines after stdout has failed, so that the caller can shut down in an orderly
+  /// way.
+  func recordingStdoutError() -> Console { Console(settings, bufferCapacity: 0, errorPolicy: .record) }
 
-  /// The error number of the first failure of stdout (`recordingStdoutError()`).
-  var stdoutErrorNumber: Int32? { stdoutBuffer.errorNumber == 0 ? nil : stdoutBuffer.errorNumber }
+  /// The errno of the first failed write to stdout, if the console comes from `recordingStdoutError()`.
+  var stdoutErrorNumber: Int32? { stdoutBuffer.errorNumber }
 
-  /// Whether data that was held has been written.
+  /// Whether any line has been written from the buffer to stdout.
   var hasFlushed: Bool { stdoutBuffer.hasFlushed }
 
-  /// Writes the held data.
+  /// Writes the buffered lines to stdout.
   func flush() {
     guard !stdoutBuffer.bytes.isEmpty else { return }
     stdoutBuffer.hasFlushed = true
-    switch stdoutBuffer.errorNumber {
-    case nil: Self.writeOrExit(stdoutBuffer.bytes, to: STDOUT_FILENO, startsLine: true)
-    case 0: stdoutBuffer.errorNumber = ProgressLine.write(stdoutBuffer.bytes, to: STDOUT_FILENO)
-    default: break
+    switch stdoutBuffer.errorPolicy {
+    case .exit:
+      Self.writeOrExit(stdoutBuffer.bytes, to: STDOUT_FILENO, startsLine: true)
+    case .record:
+      if stdoutBuffer.errorNumber == nil {
+        stdoutBuffer.errorNumber = ProgressLine.write(stdoutBuffer.bytes, to: STDOUT_FILENO)
+      }
     }
     stdoutBuffer.bytes.removeAll(keepingCapacity: stdoutBuffer.capacity > 0)
   }
 
-  /// Writes a line of data.
+  /// Writes a line of data to stdout.
   func print(_ line: String) {
     stdoutBuffer.bytes.append(contentsOf: line.utf8)
     stdoutBuffer.bytes.append(UInt8(ascii: "\n"))
     if stdoutBuffer.bytes.count > stdoutBuffer.capacity { flush() }
   }
 
-  /// Writes an object of `--json`.
+  /// Writes an object of `--json` to stdout.
   func print(_ object: JSONObject) { print(object.serialized) }
 
-  /// Writes a result: with `--json` the object, or else the line, unless `--quiet` was given.
+  /// Writes the object with `--json`, and otherwise the line unless `--quiet` was given.
   func print(json object: JSONObject, orText line: String) {
     if isJSON { print(object) } else if !isQuiet { print(line) }
   }
 
-  /// Writes data unchanged.
+  /// Writes bytes to stdout unchanged and without buffering.
   func print(bytes: [UInt8]) { relay(bytes[...], to: .stdout) }
 
   /// Writes another program's output, byte for byte.
@@ -102,7 +125,7 @@ struct Console {
     Self.writeOrExit(Array(bytes), to: stream.rawValue)
   }
 
-  /// Writes an object of `--log json`.
+  /// Writes an object of `--log json` to stderr.
   func logJSON(_ object: JSONObject) {
     flush()
     Self.writeOrExit(Array("\(object.serialized)\n".utf8), to: STDERR_FILENO, startsLine: true)
@@ -113,7 +136,9 @@ struct Console {
     if !isQuiet { writeDiagnostic(text(), severity: .info) }
   }
 
-  /// Says what is allowed and may not be meant: only at a terminal, because cron mails every line.
+  /// Points out something that is valid but may not be what the user meant.
+  ///
+  /// The note is only written to a terminal, because cron mails every line of output.
   func terminalNote(_ text: String) {
     if !isQuiet, Self.stderrIsTerminal { writeDiagnostic(text.withoutPasswords, severity: .info) }
   }
@@ -128,50 +153,55 @@ struct Console {
     if isVerbose { writeDiagnostic(text(), severity: .debug) }
   }
 
-  /// Reports failed tasks, also with `--quiet`.
+  /// Reports a problem that `--quiet` must not hide, such as a failed task.
   func alwaysWarn(_ text: String) {
     writeDiagnostic(text, severity: .warning)
   }
 
-  /// Reports why the program exits, with this code.
-  func error(_ text: String, exitCode status: Int32) {
-    if settings.logsJSON { return logJSON([.time: WallClock.iso8601, .error: text, .code: status]) }
-    writeDiagnostic(text, severity: .error)
+  /// Reports the error with which the program exits.
+  func error(_ text: String, exitCode: Int32) {
+    if settings.logsJSON {
+      logJSON([.time: WallClock.iso8601, .error: text, .code: exitCode])
+    } else {
+      writeDiagnostic(text, severity: .error)
+    }
   }
 
-  /// Asks the user at the terminal.
+  /// Writes a question to stderr, and returns whether the user types "y" or "yes".
   ///
-  /// - Returns: whether the answer was yes.
+  /// Open connections keep sending heartbeats while the program waits for the user.
   func promptYesOrNo(_ question: String) -> Bool {
     Self.writeOrExit(Array("\(question) [y/N] ".utf8), to: STDERR_FILENO)
     _ = Interruption.waitSendingHeartbeats(for: STDIN_FILENO, events: POLLIN)
-    guard let answer = readLine() else {
-      Self.writeOrExit([0x0a], to: STDERR_FILENO)
+    guard let input = readLine() else {
+      Self.writeOrExit([UInt8(ascii: "\n")], to: STDERR_FILENO)
       return false
     }
     ProgressLine.didEchoNewline()
-    return ["y", "yes"].contains(answer.lowercased())
+    return ["y", "yes"].contains(input.lowercased())
   }
 
-  /// Sanitized, because it may contain untrusted text.
-  private func writeDiagnostic(_ text: String, severity style: Severity) {
+  /// Writes a message to stderr, with its control characters replaced because it may contain untrusted text.
+  private func writeDiagnostic(_ text: String, severity: Severity) {
     if settings.logsJSON {
-      return logJSON([.time: WallClock.iso8601, .event: "message", .message: text])
+      logJSON([.time: WallClock.iso8601, .event: "message", .message: text])
+      return
     }
     flush()
     let lines =
       text.isPrintableASCII ? [text[...]] : text.split(separator: "\n", omittingEmptySubsequences: false)
-    let priority = Self.stderrIsJournal ? "<\(style.rawValue)>" : ""
+    let priority = Self.stderrIsJournal ? "<\(severity.rawValue)>" : ""
     let text = lines.map { String($0).sanitized }.joined(separator: "\n\(priority)")
     var name = "workq:"
-    if let color = style.ansiColorCode, showsColor(on: STDERR_FILENO) {
+    if let color = severity.ansiColorCode, showsColor(on: STDERR_FILENO) {
       name = "\u{1b}[\(color)m\(name)\u{1b}[0m"
     }
     let time = settings.hasTimestamps ? "\(WallClock.iso8601) " : ""
     Self.writeOrExit(Array("\(priority)\(time)\(name) \(text)\n".utf8), to: STDERR_FILENO, startsLine: true)
   }
 
-  /// Whether stderr is the journal's socket (`JOURNAL_STREAM` of systemd.exec(5)), which takes priorities.
+  /// Whether stderr is the journal's socket (`JOURNAL_STREAM` in systemd.exec(5)), which reads a priority before each
+  /// line.
   private static let stderrIsJournal: Bool = {
     var status = stat()
     guard let stream = Environment["JOURNAL_STREAM"], unsafe fstat(STDERR_FILENO, &status) == 0 else {
@@ -180,64 +210,44 @@ struct Console {
     return stream == "\(status.st_dev):\(status.st_ino)"
   }()
 
+  /// Returns whether text that is written to a descriptor gets colours.
   func showsColor(on descriptor: Int32) -> Bool {
-    settings.usesColor ?? (Terminal.hasWindowSize(descriptor) && Environment["NO_COLOR"] == nil)
+    switch settings.colorMode {
+    case .auto: Terminal.hasWindowSize(descriptor) && Environment["NO_COLOR"] == nil
+    case .always: true
+    case .never: false
+    }
   }
 
-  /// Writes all bytes, or exits.
-  ///
-  /// Exits silently when the reader is gone, and with the reason when stdout cannot be written. The broker requeues
-  /// running tasks.
+  /// Writes all bytes, and exits the program if stdout cannot be written.
   private static func writeOrExit(_ bytes: [UInt8], to descriptor: Int32, startsLine: Bool = false) {
-    let code = ProgressLine.write(bytes, to: descriptor, startsLine: startsLine)
-    // A failure of stderr cannot be reported, and nobody reads a terminal that was closed.
-    guard code != 0, descriptor == STDOUT_FILENO, code != EIO || !OutputRelay.isStdoutTerminal else { return }
-    exitAfterStdoutError(code)
+    guard let errorNumber = ProgressLine.write(bytes, to: descriptor, startsLine: startsLine) else { return }
+    // There is nowhere to report a failure of stderr.
+    guard descriptor == STDOUT_FILENO else { return }
+    // A terminal that was closed has no reader who could miss the output, and its SIGHUP stops a worker in an orderly
+    // way.
+    let isClosedTerminal = errorNumber == EIO && OutputRelay.isStdoutTerminal
+    if !isClosedTerminal { exitAfterStdoutError(errorNumber) }
   }
 
-  /// Exits if the reader of stdout is gone, as a write would: a command that writes there itself fails of that.
+  /// Exits if the reader of stdout is gone, as a write to stdout would.
+  ///
+  /// A command that shares workq's stdout fails when it writes there. Without this check, a worker would go on until it
+  /// has parked every task.
   func exitIfStdoutIsBroken() {
     if OutputRelay.hasStdoutLostReader { Self.exitAfterStdoutError(EPIPE) }
   }
 
-  private static func exitAfterStdoutError(_ code: Int32) -> Never {
+  /// Kills all commands and exits, silently by SIGPIPE if the reader is gone, and otherwise with a message.
+  ///
+  /// The broker requeues the running tasks when the connection ends.
+  private static func exitAfterStdoutError(_ errorNumber: Int32) -> Never {
     ProgressLine.remove()
     ProcessGroup.killAll()
-    if code == EPIPE { Signals.die(by: SIGPIPE) }
+    if errorNumber == EPIPE { Signals.die(by: SIGPIPE) }
     let status = ExitStatus.ioError.rawValue
-    Console().error("cannot write to stdout: \(unsafe String(cString: strerror(code)))", exitCode: status)
+    let reason = unsafe String(cString: strerror(errorNumber))
+    Console().error("cannot write to stdout: \(reason)", exitCode: status)
     exit(status)
-  }
-}
-
-extension QueueSetupEvent {
-  /// Prints it: a new work queue, and a missing permission, since an administrator can grant it; the rest with `-v`.
-  func report(to console: Console) {
-    let risk = "a task is lost if its work queue is full, missing or unavailable when its delay ends"
-    switch self {
-    // The tutorial's queue is no surprise; another name can be a slip.
-    case .created(ConnectionSettings.defaultQueue): break
-    case .created(let queue):
-      let isList = queue.utf8.contains(UInt8(ascii: ","))
-      console.info(
-        "declared the missing queue '\(queue)'"
-          + (isList ? " (--queue accepts only one name; to add other queues, use 'work --also')" : ""))
-    case .fellBackToClassic(let queue, let reason):
-      console.debug(
-        "cannot declare '\(queue)' as a quorum queue: \(reason); using a classic queue, so \(risk)")
-    case .mayIgnoreQuorumArguments(let queue, let broker):
-      console.warning("\(broker) may not treat '\(queue)' as a quorum queue; then \(risk)")
-    case .fellBackToLegacyName(let queue, let former, let reason):
-      console.warning(
-        "cannot declare queue '\(queue)': \(reason); using '\(former)', as workq 1.0 does, so \(risk) "
-          + "(to avoid this, grant permission to configure and read '\(queue)')")
-    }
-  }
-}
-
-enum ResourceAlarm {
-  /// Why a broker blocks publishers, in RabbitMQ's terms: "memory alarm" for "low on memory".
-  static func description(of reason: String) -> String {
-    ["low on memory": "memory alarm", "low on disk": "disk alarm"][reason] ?? Quoted.escaped(reason)
   }
 }

@@ -2,9 +2,14 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// Numbers in messages.
+/// Formats numbers for messages.
 enum NumberFormat {
-  /// "1,204,000".
+  /// The smallest number that is shown without a decimal, because one decimal would round it to 10.
+  fileprivate static let decimalLimit: Double = 9.95
+  /// The largest rate that is shown, which keeps the conversion to `Int` from overflowing.
+  private static let maxRate: Double = 1e12
+
+  /// Returns a number with separators between groups of three digits, such as "1,204,000".
   static func grouped(_ number: some BinaryInteger) -> String {
     let digits = String(number.magnitude)
     var text = ""
@@ -15,24 +20,27 @@ enum NumberFormat {
     return number < 0 ? "-\(text)" : text
   }
 
-  /// "1 task", "1,204 tasks".
+  /// Returns a number of tasks with its noun, such as "1 task" or "1,204 tasks".
   static func taskCount(_ count: some BinaryInteger) -> String {
     count == 1 ? "1 task" : "\(grouped(count)) tasks"
   }
 
-  /// A rate without its sign: "40/s", "1.5/s".
+  /// Returns the magnitude of a rate, such as "40/s" or "1.5/s".
   static func rate(_ perSecond: Double) -> String {
-    let size = abs(perSecond)
-    return "\(size < 9.95 ? oneDecimal(size) : grouped(Int(min(size, 1e12).rounded())))/s"
+    let magnitude = abs(perSecond)
+    let number =
+      magnitude < decimalLimit ? oneDecimal(magnitude) : grouped(Int(min(magnitude, maxRate).rounded()))
+    return "\(number)/s"
   }
 
-  /// A rate of change: "+40/s", "-1.5/s", "0/s".
+  /// Returns a rate of change with its sign, such as "+40/s", "-1.5/s" or "0/s".
   static func signedRate(_ perSecond: Double) -> String {
     let text = rate(perSecond)
-    return text == "0/s" ? text : (perSecond < 0 ? "-" : "+") + text
+    guard text != "0/s" else { return text }
+    return (perSecond < 0 ? "-" : "+") + text
   }
 
-  /// With one decimal at most: "1.5", "2".
+  /// Returns a number with at most one decimal, such as "1.5" or "2".
   fileprivate static func oneDecimal(_ number: Double) -> String {
     let rounded = (number * 10).rounded() / 10
     return rounded == rounded.rounded() ? "\(Int(rounded))" : "\(rounded)"
@@ -40,30 +48,35 @@ enum NumberFormat {
 }
 
 extension Duration {
-  /// The time in its largest unit, with one decimal at most: "20 ms", "0.5 s", "45 s", "12 min", "1.5 h", "6 d".
+  /// The duration in a suitable unit with at most one decimal, such as "20 ms", "0.5 s", "45 s", "12 min", "1.5 h" or
+  /// "6 d".
   var formatted: String {
     let milliseconds = Int((self / .milliseconds(1)).rounded())
     guard milliseconds == 0 || milliseconds >= 100 else { return "\(milliseconds) ms" }
     let seconds = self / .seconds(1)
+    let minute = 60.0
+    let hour = 60 * minute
+    let day = 24 * hour
+    // Seconds and minutes end where rounding would yield "120 s" and "60 min".
     return switch seconds {
-    case ..<9.95: "\(NumberFormat.oneDecimal(seconds)) s"
+    case ..<NumberFormat.decimalLimit: "\(NumberFormat.oneDecimal(seconds)) s"
     case ..<119.5: "\(Int(seconds.rounded())) s"
-    case ..<3570: "\(Int((seconds / 60).rounded())) min"
-    case ..<172_800: "\(NumberFormat.oneDecimal(seconds / 3600)) h"
-    default: "\(NumberFormat.grouped(Int((seconds / 86_400).rounded()))) d"
+    case ..<(59.5 * minute): "\(Int((seconds / minute).rounded())) min"
+    case ..<(2 * day): "\(NumberFormat.oneDecimal(seconds / hour)) h"
+    default: "\(NumberFormat.grouped(Int((seconds / day).rounded()))) d"
     }
   }
 }
 
 extension FieldValue {
-  /// The value for messages: as a user would type it, if possible.
+  /// The value as text for messages, in the form that a user would type if there is such a form.
   var description: String {
     switch self {
-    case .decimal(let scale, let it): Self.decimalText(it, scale: scale)
-    case .octets(let it), .bytes(let it): Quoted.bytes(it)
-    case .array(let it): "[\(it.map(\.description).joined(separator: ", "))]"
-    case .table(let it):
-      "{\(it.entries.map { "\($0.name): \($0.value.description)" }.joined(separator: ", "))}"
+    case .decimal(let scale, let value): Self.decimalText(value, scale: scale)
+    case .octets(let bytes), .bytes(let bytes): Quoted.bytes(bytes)
+    case .array(let elements): "[\(elements.map(\.description).joined(separator: ", "))]"
+    case .table(let table):
+      "{\(table.entries.map { "\($0.name): \($0.value.description)" }.joined(separator: ", "))}"
     default: scalarText ?? ""
     }
   }

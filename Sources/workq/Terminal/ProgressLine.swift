@@ -5,89 +5,104 @@ internal import WorkQueue
 
 /// A line at the bottom of a terminal on stderr, redrawn in place, and erased before anything else is written.
 ///
-/// 1. Everything that the process writes to the terminal goes through `write(_:to:)`.
-/// 2. The cursor stays at the line's start, so that it is in the line's first row even if the terminal becomes
-///    narrower and wraps the line.
-/// 3. It is drawn on an empty line only: it waits until a command has written its newline.
-/// 4. There is none while the terminal belongs to another job, such as the shell, or while stdout is a pipe: its reader
-///    may write to the same terminal.
+/// 1. Everything that the process writes to the terminal goes through `write(_:to:startsLine:)`.
+/// 2. The cursor stays at the start of the progress line, so that it is in the line's first row even if the terminal
+///    becomes narrower and wraps the line.
+/// 3. The progress line is only drawn on an empty line, so it waits until a command has written its newline.
+/// 4. Nothing is drawn while another process group, such as the shell, is in the terminal's foreground. Nothing is
+///    drawn while stdout is a pipe either, because the pipe's reader may write to the same terminal.
 enum ProgressLine {
   private struct State {
+    /// The text to show, or nil if there is no progress line.
     var text: String?
-    var isShown = false
+    /// Whether `text` is on the screen now.
+    var isShown: Bool = false
     /// Whether the last byte was a newline, so that the cursor is at the start of an empty line.
-    var isAtLineStart = true
-    /// How many more times it may be drawn again below new lines before its next change.
-    var remainingRedraws = 0
+    var isAtLineStart: Bool = true
+    /// How often the line may still be redrawn below other output before the next call of `draw(_:)`.
+    var remainingRedraws: Int = 0
+
+    /// Forgets the progress line without erasing it from the screen.
+    mutating func discardLine() {
+      text = nil
+      isShown = false
+    }
   }
 
-  /// Limits drawing in a flood of lines.
-  private static let maxRedraws = 20
-  private static let eraseSequence = Array("\r\u{1b}[J".utf8)
+  /// The limit on redraws between two calls of `draw(_:)`, so that a flood of output does not redraw after every line.
+  private static let maxRedraws: Int = 20
+  /// Moves the cursor to the start of its row, and erases the screen from there.
+  private static let eraseSequence: [UInt8] = Array("\r\u{1b}[J".utf8)
 
-  private static let state = Mutex(State())
+  private static let state: Mutex<State> = Mutex(State())
 
+  /// Whether stdout is not a pipe, and no other process group is in the terminal's foreground.
   private static var mayDraw: Bool {
-    var output = stat()
-    let isPipe = unsafe fstat(STDOUT_FILENO, &output) == 0 && output.st_mode & S_IFMT == S_IFIFO
-    let group = tcgetpgrp(STDERR_FILENO)
-    return !isPipe && (group < 0 || group == getpgrp())
+    var status = stat()
+    let isPipe = unsafe fstat(STDOUT_FILENO, &status) == 0 && status.st_mode & S_IFMT == S_IFIFO
+    let foregroundGroup = tcgetpgrp(STDERR_FILENO)
+    return !isPipe && (foregroundGroup < 0 || foregroundGroup == getpgrp())
   }
 
-  /// Shows a text, cut to the terminal's width; does not wait for a stopped terminal (Ctrl-S).
+  /// Shows a text as the progress line, cut to the terminal's width.
+  ///
+  /// The text is dropped if the terminal is not writable, so that a terminal stopped with Ctrl-S does not block the
+  /// caller.
   static func draw(_ text: String) {
     let text = text.prefix(fittingWidth: Terminal.size(of: STDERR_FILENO).columns - 1)
     state.withLock { state in
       guard mayDraw else {
-        (state.text, state.isShown) = (nil, false)
+        state.discardLine()
         return
       }
       guard isReady(STDERR_FILENO, for: POLLOUT) else { return }
       state.remainingRedraws = maxRedraws
-      guard state.isAtLineStart, state.text != text || !state.isShown else {
-        state.text = text
-        return
-      }
-      (state.text, state.isShown) = (text, true)
-      _ = StandardStreams.write(drawSequence(for: text), to: STDERR_FILENO)
+      let isUpToDate = state.isShown && state.text == text
+      state.text = text
+      guard state.isAtLineStart, !isUpToDate else { return }
+      state.isShown = true
+      _ = StandardStreams.writeAll(drawSequence(for: text), to: STDERR_FILENO)
     }
   }
 
   /// Erases the line permanently.
   static func remove() {
     state.withLock { state in
-      if state.isShown, mayDraw { _ = StandardStreams.write(eraseSequence, to: STDERR_FILENO) }
-      (state.text, state.isShown) = (nil, false)
+      if state.isShown, mayDraw { _ = StandardStreams.writeAll(eraseSequence, to: STDERR_FILENO) }
+      state.discardLine()
     }
   }
 
-  /// Writes all bytes to stdout or stderr, and erases the line before if it is there.
+  /// Writes all bytes to stdout or stderr, above the progress line if they go to its terminal.
   ///
-  /// With `startsLine` they do not follow a command's output in its last line.
+  /// With `startsLine`, a newline is written first if earlier output, such as a command's, has left its line
+  /// unfinished.
   ///
-  /// - Returns: the errno that ended it; 0 when all is written.
-  static func write(_ bytes: [UInt8], to descriptor: Int32, startsLine: Bool = false) -> Int32 {
+  /// - Returns: The errno of the failed write(2), or nil if no write has failed.
+  static func write(_ bytes: [UInt8], to descriptor: Int32, startsLine: Bool = false) -> Int32? {
     state.withLock { state in
-      let (newline, isThere) = (
-        UInt8(ascii: "\n"), descriptor == STDERR_FILENO || OutputRelay.standard.mergesStdoutAndStderr
-      )
-      guard isThere, let last = bytes.last else { return StandardStreams.write(bytes, to: descriptor) }
+      let newline = UInt8(ascii: "\n")
+      let goesToStderrFile = descriptor == STDERR_FILENO || OutputRelay.standard.mergesStdoutAndStderr
+      guard goesToStderrFile, let lastByte = bytes.last else {
+        return StandardStreams.writeAll(bytes, to: descriptor)
+      }
       let bytes = startsLine && !state.isAtLineStart ? [newline] + bytes : bytes
-      state.isAtLineStart = last == newline
-      if state.isShown, !mayDraw { (state.text, state.isShown) = (nil, false) }
-      guard let text = state.text else { return StandardStreams.write(bytes, to: descriptor) }
-      var all = state.isShown ? eraseSequence + bytes : bytes
+      state.isAtLineStart = lastByte == newline
+      if state.isShown, !mayDraw { state.discardLine() }
+      guard let text = state.text else { return StandardStreams.writeAll(bytes, to: descriptor) }
+      var output = state.isShown ? eraseSequence + bytes : bytes
       state.isShown = state.isShown && state.isAtLineStart && state.remainingRedraws > 0
       if state.isShown {
-        all += drawSequence(for: text)
+        output += drawSequence(for: text)
         state.remainingRedraws -= 1
       }
-      return StandardStreams.write(all, to: descriptor)
+      return StandardStreams.writeAll(output, to: descriptor)
     }
   }
 
-  /// The terminal has shown the newline that the user typed.
+  /// Records that the terminal has echoed a newline that the user typed.
   static func didEchoNewline() { state.withLock { $0.isAtLineStart = true } }
 
+  /// Returns the bytes that overwrite the current row with a text, and leave the cursor at the start of the row.
   private static func drawSequence(for text: String) -> [UInt8] { Array("\r\(text)\u{1b}[J\r".utf8) }
 }

@@ -1,74 +1,85 @@
 internal import SystemSupport
 
-/// A body as text: Python's repr(), as in the tutorial.
-///
-/// UTF-8 text is shown as 'text', other bytes as b'bytes'; control characters are escaped.
+/// Quotes and escapes bodies and other untrusted text for display.
 enum Quoted {
+  /// The printable ASCII characters, from the space to the tilde.
+  private static var printableASCII: ClosedRange<UInt32> { 0x20...0x7e }
+
+  /// Returns bytes in the form of Python's `repr()`, which RabbitMQ's tutorial prints.
+  ///
+  /// UTF-8 text is shown as `'text'`, and other bytes as `b'bytes'`. Control characters are escaped.
   static func bytes(_ bytes: [UInt8]) -> String {
     let isPlain = bytes.allSatisfy { byte in
-      (0x20...0x7e).contains(byte) && byte != UInt8(ascii: "'") && byte != UInt8(ascii: "\\")
+      printableASCII.contains(UInt32(byte)) && byte != UInt8(ascii: "'") && byte != UInt8(ascii: "\\")
     }
     if isPlain { return "'\(String(decoding: bytes, as: UTF8.self))'" }
     guard let text = String(validating: bytes, as: UTF8.self) else {
       let scalars = bytes.reduce(into: "") { $0.unicodeScalars.append(Unicode.Scalar($1)) }
-      return "b" + quote(scalars) { $0.value < 0x20 || $0.value > 0x7e }
+      return "b" + quote(scalars) { !printableASCII.contains($0.value) }
     }
     return quote(text) { !isPrintable($0) }
   }
 
-  /// The first bytes of a long body in this form, and its length.
+  /// Formats a body, or only its beginning followed by its length if it is longer than `maxBytes`.
   static func truncated(
-    _ body: [UInt8], maxBytes most: Int = 100, format form: ([UInt8]) -> String = Quoted.bytes
+    _ body: [UInt8], maxBytes: Int = 100, format: ([UInt8]) -> String = Quoted.bytes
   ) -> String {
-    guard body.count > most else { return form(body) }
-    let beginning = PeekReport.droppingIncompleteCharacter(body.prefix(most))
-    return "\(form(beginning))… (\(NumberFormat.grouped(body.count)) bytes)"
+    guard body.count > maxBytes else { return format(body) }
+    let beginning = PeekReport.droppingIncompleteCharacter(body.prefix(maxBytes))
+    return "\(format(beginning))… (\(NumberFormat.grouped(body.count)) bytes)"
   }
 
-  /// Text with control characters escaped.
+  /// Returns the text with its unprintable characters escaped, and without quotation marks around it.
   static func escaped(_ text: String) -> String {
     guard !text.unicodeScalars.allSatisfy(isPrintable) else { return text }
     return text.escapingScalars { isPrintable($0) ? nil : escapeSequence(for: $0) }
   }
 
-  /// `text`, quoted for a shell if necessary.
+  /// Returns the text as one word for a POSIX shell, in single quotes if it needs them.
   static func shellWord(_ text: String) -> String {
     let isPlain = text.utf8.allSatisfy { byte in
-      (0x30...0x39).contains(byte) || (0x41...0x5a).contains(byte) || (0x61...0x7a).contains(byte)
-        || "_-./:=@%+,".utf8.contains(byte)
+      switch Unicode.Scalar(byte) {
+      case "0"..."9", "A"..."Z", "a"..."z": true
+      default: "_-./:=@%+,".utf8.contains(byte)
+      }
     }
     if isPlain && !text.isEmpty { return text }
-    // By scalars: a quotation mark and an accent behind it are one character.
+    // This works on scalars, because a quotation mark and a combining accent form one `Character`, which would not be
+    // recognised as a quotation mark.
     return "'\(text.escapingScalars { $0 == "'" ? #"'\''"# : nil })'"
   }
 
+  /// Encloses text in single quotes, or in double quotes if it contains only single quotes, as Python does.
   private static func quote(_ text: String, escaping mustEscape: (Unicode.Scalar) -> Bool) -> String {
     let scalars = text.unicodeScalars
-    let mark: Unicode.Scalar = scalars.contains("'") && !scalars.contains("\"") ? "\"" : "'"
+    let delimiter: Unicode.Scalar = scalars.contains("'") && !scalars.contains("\"") ? "\"" : "'"
     let escaped = text.escapingScalars { scalar in
-      if scalar == mark || scalar == "\\" { return "\\\(scalar)" }
+      if scalar == delimiter || scalar == "\\" { return "\\\(scalar)" }
       return mustEscape(scalar) ? escapeSequence(for: scalar) : nil
     }
-    return "\(mark)\(escaped)\(mark)"
+    return "\(delimiter)\(escaped)\(delimiter)"
   }
 
+  /// Returns Python's escape sequence for a scalar, or for the original byte if the scalar stands for invalid UTF-8.
   private static func escapeSequence(for scalar: Unicode.Scalar) -> String {
-    let (letter, width): (String, Int)
     let value = scalar.escapedOctet.map(UInt32.init) ?? scalar.value
-    switch value {
-    case 9: return #"\t"#
-    case 10: return #"\n"#
-    case 13: return #"\r"#
-    case ...0xff: (letter, width) = ("x", 2)
-    case ...0xffff: (letter, width) = ("u", 4)
-    default: (letter, width) = ("U", 8)
+    return switch value {
+    case UInt32(UInt8(ascii: "\t")): #"\t"#
+    case UInt32(UInt8(ascii: "\n")): #"\n"#
+    case UInt32(UInt8(ascii: "\r")): #"\r"#
+    case ...0xff: hexadecimalEscape(of: value, letter: "x", width: 2)
+    case ...0xffff: hexadecimalEscape(of: value, letter: "u", width: 4)
+    default: hexadecimalEscape(of: value, letter: "U", width: 8)
     }
+  }
+
+  private static func hexadecimalEscape(of value: UInt32, letter: String, width: Int) -> String {
     let digits = String(value, radix: 16)
     return "\\" + letter + String(repeating: "0", count: width - digits.count) + digits
   }
 
   private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
-    if scalar.isASCII { return scalar.value >= 0x20 && scalar.value < 0x7f }
+    if scalar.isASCII { return printableASCII.contains(scalar.value) }
     return switch scalar.properties.generalCategory {
     case .control, .format, .surrogate, .privateUse, .unassigned, .lineSeparator, .paragraphSeparator,
       .spaceSeparator:
@@ -79,9 +90,10 @@ enum Quoted {
 }
 
 extension String {
-  /// The text with a replacement for each scalar that has one.
+  /// Returns the text in which each scalar is replaced by the closure's result, unless that result is nil.
   func escapingScalars(_ replacement: (Unicode.Scalar) -> String?) -> String {
-    // Appending several scalars to its view at once would copy a string each time.
+    // A replacement is appended to the string, because appending several scalars to its `unicodeScalars` view would
+    // copy the whole string each time.
     unicodeScalars.reduce(into: "") { result, scalar in
       if let text = replacement(scalar) { result += text } else { result.unicodeScalars.append(scalar) }
     }

@@ -1,23 +1,28 @@
-/// A number over the last seconds, such as that of waiting tasks, and how fast it grows.
+/// Estimates how fast a count, such as a queue's ready count, has changed over the last seconds.
 struct RateEstimator {
-  /// Rates are computed over this time, so that one burst does not make the figures jump.
-  private static let rateWindow = Duration.seconds(10)
+  private struct Sample {
+    let time: Duration
+    let count: UInt32
+  }
 
-  private var samples: [(time: Duration, number: UInt32)] = []
+  /// The time over which the rate is averaged, so that a single burst does not make the figures jump.
+  private static let rateWindow: Duration = .seconds(10)
 
-  /// Adds a sample; `time` counts from any moment, the same for all samples.
-  mutating func addSample(_ number: UInt32, at time: Duration) {
-    samples.append((time, number))
-    // At least two samples, even if they are further apart than that.
+  private var samples: [Sample] = []
+
+  /// Adds a sample, whose `time` must be measured from the same origin as the times of the other samples.
+  mutating func addSample(_ count: UInt32, at time: Duration) {
+    samples.append(Sample(time: time, count: count))
+    // A rate needs two samples, so two are kept even if they are further apart than `rateWindow`.
     while samples.count > 2, samples[0].time < time - Self.rateWindow { samples.removeFirst() }
   }
 
-  /// The time from the first to the last sample.
+  /// The time from the oldest to the newest sample that is kept.
   var sampledDuration: Duration { samples.last.map { $0.time - samples[0].time } ?? .zero }
 
-  /// The present growth per second; nil before the second sample.
+  /// The change of the count per second, or nil until there are samples from two different times.
   var ratePerSecond: Double? {
     guard let first = samples.first, let last = samples.last, first.time < last.time else { return nil }
-    return (Double(last.number) - Double(first.number)) / ((last.time - first.time) / .seconds(1))
+    return (Double(last.count) - Double(first.count)) / ((last.time - first.time) / .seconds(1))
   }
 }

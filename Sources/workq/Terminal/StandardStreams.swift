@@ -3,22 +3,24 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// stdin, stdout and stderr, which the parent may have closed.
+/// Operations on stdin, stdout and stderr, any of which the parent process may have closed.
 enum StandardStreams {
-  /// Makes sure that the first three descriptors are open.
+  /// How long `readStdin` waits for the end of its input before it tells the user that it is reading stdin.
+  private static let stdinNoteDelay: Duration = .seconds(2)
+
+  /// Opens /dev/null on each of the first three descriptors that is closed.
   ///
-  /// Otherwise a socket could become one of them, and text be written to it. Reading or writing a closed one still
-  /// fails.
+  /// Otherwise a socket could get one of these descriptors, and text would be written to the socket. /dev/null is
+  /// opened for the opposite direction, so that reading or writing a stream that was closed still fails.
   static func reserveDescriptors() {
-    for (descriptor, useless) in [
-      (STDIN_FILENO, O_WRONLY), (STDOUT_FILENO, O_RDONLY), (STDERR_FILENO, O_RDONLY),
-    ]
-    where fcntl(descriptor, F_GETFD) == -1 {
-      _ = unsafe open("/dev/null", useless)
+    for descriptor in [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] where fcntl(descriptor, F_GETFD) == -1 {
+      let oppositeMode = descriptor == STDIN_FILENO ? O_WRONLY : O_RDONLY
+      // open(2) returns the lowest free descriptor, which is `descriptor`.
+      _ = unsafe open("/dev/null", oppositeMode)
     }
   }
 
-  /// Closes stdout, so that its reader sees the end.
+  /// Replaces stdout with /dev/null, so that its reader gets the end of the file.
   static func closeStdout() {
     let null = unsafe open("/dev/null", O_WRONLY | O_CLOEXEC)
     guard null >= 0 else { return }
@@ -28,25 +30,27 @@ enum StandardStreams {
 
   /// Whether stdin is a pipe or a file to read, instead of a terminal or /dev/null.
   static var stdinIsRedirected: Bool {
-    var (input, null) = (stat(), stat())
+    var input = stat()
+    var null = stat()
     guard isatty(STDIN_FILENO) == 0, unsafe fstat(STDIN_FILENO, &input) == 0 else { return false }
     guard unsafe stat("/dev/null", &null) == 0 else { return true }
     return input.st_rdev != null.st_rdev || input.st_mode & S_IFMT != S_IFCHR
   }
 
-  /// All of stdin, byte for byte.
+  /// Reads all of stdin, byte for byte.
   ///
-  /// - Throws: when it is empty, and, unless the rest is wanted, when another program has read a part of it: in
-  ///   `while read -r task; do workq publish $task; done <list` a blank line would make one task of all further lines.
-  static func readStdin(allowsPartlyRead isRest: Bool = false, console: Console) throws(Failure) -> [UInt8] {
-    guard isRest || remainingStdinSize == nil || lseek(STDIN_FILENO, 0, SEEK_CUR) <= 0 else {
+  /// - Throws: A failure if stdin is empty or unreadable. Unless `allowsPartlyRead` is true, it is also a failure if
+  ///   stdin is a file of which another program has read a part. In `while read -r task; do workq publish $task; done
+  ///   <list`, a blank line would otherwise turn all further lines into one task.
+  static func readStdin(allowsPartlyRead: Bool = false, console: Console) throws(Failure) -> [UInt8] {
+    guard allowsPartlyRead || remainingStdinSize == nil || lseek(STDIN_FILENO, 0, SEEK_CUR) <= 0 else {
       throw Failure(
         .usage,
         message: "no task given, and another program has read part of stdin "
           + "(if the task is in a variable, quote it: \"$task\"; to publish the rest of stdin, use --file -)")
     }
     var reader = RecordReader([.standardInput], delimiter: [])
-    var noticeAt = Instant.after(.seconds(2))
+    var noteDeadline = Instant.after(stdinNoteDelay)
     while true {
       switch reader.next() {
       case .record(let bytes):
@@ -59,9 +63,9 @@ enum StandardStreams {
         throw Failure(.ioError, message: error.fullDescription)
       case .wouldBlock(let descriptor):
         if let signal = Signals.stopSignal { Signals.die(by: signal) }
-        RecordReader.wait(for: descriptor, until: noticeAt)
-        if noticeAt.hasPassed {
-          noticeAt = .never
+        RecordReader.wait(for: descriptor, until: noteDeadline)
+        if noteDeadline.hasPassed {
+          noteDeadline = .never
           console.terminalNote("reading the task from stdin")
         }
       case .end: return []
@@ -69,31 +73,39 @@ enum StandardStreams {
     }
   }
 
-  /// Writes all bytes, and waits for a slow reader.
+  /// Writes all bytes, and keeps the connections' heartbeats going while it waits for a slow reader.
   ///
-  /// After the signal that ends requests, what cannot be written at once is dropped: the process ends by the signal.
+  /// Once a stop signal has interrupted requests (see `Interruption`), bytes that cannot be written at once are dropped
+  /// without an error, because the process is about to die by that signal.
   ///
-  /// - Returns: the errno that ended it; 0 when all is written.
-  static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
-    var (rest, status) = (bytes[...], stat())
-    // Lines of several processes stay whole in a file.
-    let isFile =
-      unsafe rest.count > OutputRelay.chunkSize && fstat(descriptor, &status) == 0
+  /// - Returns: The errno of the failed write(2), or nil if no write has failed.
+  static func writeAll(_ bytes: [UInt8], to descriptor: Int32) -> Int32? {
+    var unwritten = bytes[...]
+    var status = stat()
+    // A pipe or a terminal gets one chunk at a time, because a larger write could block even after poll(2). A regular
+    // file gets a single write, so that the lines of several processes do not interleave.
+    let writesAtOnce =
+      unsafe unwritten.count > OutputRelay.chunkSize && fstat(descriptor, &status) == 0
       && status.st_mode & S_IFMT == S_IFREG
-    while !rest.isEmpty, Interruption.waitSendingHeartbeats(for: descriptor, events: POLLOUT) {
-      let count = unsafe rest.prefix(isFile ? .max : OutputRelay.chunkSize).withUnsafeBytes {
+    while !unwritten.isEmpty {
+      let isWritable = Interruption.waitSendingHeartbeats(for: descriptor, events: POLLOUT)
+      guard isWritable else { break }
+      let count = unsafe unwritten.prefix(writesAtOnce ? .max : OutputRelay.chunkSize).withUnsafeBytes {
         unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
       }
       if count >= 0 {
-        rest = rest.dropFirst(count)
+        unwritten = unwritten.dropFirst(count)
       } else if errno != EAGAIN && errno != EINTR {
         return errno
       }
     }
-    return 0
+    return nil
   }
 
-  /// The number of bytes still to be read from stdin, if it is a file.
+  /// Calls `writeAll(_:to:)`, and returns its errno, or 0 if no write has failed.
+  static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 { writeAll(bytes, to: descriptor) ?? 0 }
+
+  /// The number of bytes that are still to be read from stdin, or nil if stdin is not a regular file.
   static var remainingStdinSize: Int? {
     var status = stat()
     guard unsafe fstat(STDIN_FILENO, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return nil }

@@ -1,0 +1,76 @@
+internal import AMQP
+internal import WorkQueue
+
+extension Settings {
+  /// Runs `body`, and turns an AMQP or signal error into a `Failure` that names the brokers' addresses.
+  func withBrokerLocationInErrors(_ brokers: BrokerList, body: () throws -> Void) throws {
+    do {
+      try body()
+    } catch let error as AMQPError {
+      throw Failure(error, at: brokers.locations)
+    } catch let error as SignalSetupError {
+      throw Failure(error, at: brokers.locations)
+    }
+  }
+
+  /// Returns the queues that the operands name, or the configured work queue if there are no operands.
+  ///
+  /// An operand may be the name that workq 1.0 gave to a delay queue. That name is replaced by the existing queues that
+  /// hold such tasks now, in descending order of their ready counts. Only in this case does the method connect to the
+  /// broker.
+  func resolveQueueNames(_ operands: [String]? = nil) throws -> [String] {
+    let names = try connection.queueNames(operands ?? self.operands)
+    let families = names.map { QueueFamily(legacyName: $0, now: WallClock.secondsSince1970) }
+    guard families.contains(where: { $0 != nil }) else { return names }
+    var resolvedNames: [String] = []
+    try withConnection(for: "status") { connection, console in
+      // The closure runs again if the broker fails and there is another broker to try.
+      resolvedNames = []
+      for (name, family) in zip(names, families) {
+        let statuses = try family?.members.compactMap { try connection.status(ofQueue: $0.name) } ?? []
+        let queues = statuses.sorted { $0.readyCount > $1.readyCount }.map(\.name)
+        if !queues.isEmpty, queues != [name] { console.debug("'\(name)' is now '\(queues[0])'") }
+        resolvedNames += queues.isEmpty ? [name] : queues
+      }
+    }
+    return resolvedNames
+  }
+
+  /// Connects, runs `body`, and closes the connection.
+  ///
+  /// After a transient error, `body` runs again on the next broker if `isRepeatable` is true. That expression is
+  /// evaluated after the error, and must only be true if `body` has neither changed nor printed anything. `purpose` is
+  /// the name of the subcommand, which becomes part of the connection's name at the broker.
+  func withConnection(
+    for purpose: String, isRepeatable: @autoclosure () -> Bool = true,
+    body: (inout Connection, Console) throws -> Void
+  ) throws {
+    let console = output.console
+    let brokers = try connection.resolveBrokers(console: console)
+    var connector = ReconnectingConnection(
+      brokers: brokers, options: connection.connectionOptions(for: purpose, console: console),
+      retryTimeout: .zero)
+    // An error from a broker that was reached says more than a later failure to connect to the other brokers.
+    var lastBrokerError: AMQPError?
+    try withBrokerLocationInErrors(brokers) {
+      while true {
+        var openConnection: Connection
+        do { openConnection = try connector.open() } catch { throw lastBrokerError ?? error }
+        // `body` may replace the connection. A second reference would keep the replaced connection open.
+        connector.connection = nil
+        console.debug("connected to \(openConnection.serverVersion) at \(openConnection.address.location)")
+        do {
+          try body(&openConnection, console)
+          openConnection.close()
+          return
+        } catch let error as AMQPError where error.isTransient && isRepeatable() {
+          connector.connection = openConnection
+          lastBrokerError = error
+          let retryDelay = connector.handleDisconnect(error)
+          guard retryDelay != nil else { throw error }
+          console.debug("\(error.fullDescription); trying the next broker")
+        }
+      }
+    }
+  }
+}

@@ -1,0 +1,29 @@
+internal import WorkQueue
+
+extension QueueSetupEvent {
+  /// Prints the event.
+  ///
+  /// A missing permission is a warning, because an administrator can grant it. A fallback to a classic queue is only
+  /// printed with `--verbose`.
+  func report(to console: Console) {
+    let risk = "a task is lost if its work queue is full, missing or unavailable when its delay ends"
+    switch self {
+    // The creation of the default queue is expected, whereas any other new name may be a typing error.
+    case .created(ConnectionSettings.defaultQueue): break
+    case .created(let queue):
+      let isList = queue.utf8.contains(UInt8(ascii: ","))
+      console.info(
+        "declared the missing queue '\(queue)'"
+          + (isList ? " (--queue accepts only one name; to add other queues, use 'work --also')" : ""))
+    case .fellBackToClassic(let queue, let reason):
+      console.debug(
+        "cannot declare '\(queue)' as a quorum queue: \(reason); using a classic queue, so \(risk)")
+    case .mayIgnoreQuorumArguments(let queue, let serverVersion):
+      console.warning("\(serverVersion) may not treat '\(queue)' as a quorum queue; then \(risk)")
+    case .fellBackToLegacyName(let queue, let legacyName, let reason):
+      console.warning(
+        "cannot declare queue '\(queue)': \(reason); using '\(legacyName)', as workq 1.0 does, so \(risk) "
+          + "(to avoid this, grant permission to configure and read '\(queue)')")
+    }
+  }
+}
