@@ -110,9 +110,11 @@ import WorkQueue
     ("mail me@h: a@b", "mail me@h: a@b"),
     ("https://u:p@h", "https://u:p@h"),
   ])
-  func `the argument scrubber masks the passwords of AMQP URLs`(argument: String, seen: String) {
+  func `the argument scrubber masks the passwords of AMQP URLs`(argument: String, masked: String) {
     var bytes = Array(argument.utf8)
-    for place in ArgumentScrubber.passwordRange(in: bytes) { bytes[place] = UInt8(ascii: "x") }
-    #expect(String(decoding: bytes, as: UTF8.self) == seen)
+    if let range = ArgumentScrubber.passwordRange(in: bytes) {
+      for index in range { bytes[index] = UInt8(ascii: "x") }
+    }
+    #expect(String(decoding: bytes, as: UTF8.self) == masked)
   }
 }

@@ -6,7 +6,7 @@ struct ArgumentLayout: Equatable {
   /// An optional value that was given as a separate argument, as in `--wait 60`.
   struct DetachedValue: Equatable {
     let text: String
-    /// Whether the next argument is a word, and neither an option nor `--`.
+    /// Whether the argument after the value is a word, and neither an option nor `--`.
     let isFollowedByWord: Bool
   }
 

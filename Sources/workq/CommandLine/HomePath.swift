@@ -1,7 +1,7 @@
 internal import SystemSupport
 
 extension FilePath {
-  /// The path with the home directory in place of a leading `~`, or nil if there is none or HOME is not set.
+  /// The path with the home directory in place of a leading `~`, or nil if it has no such tilde or HOME is not set.
   ///
   /// A shell expands the tilde only at the start of a word, so it reaches workq in `--spool=~/tasks`.
   var expandingTilde: FilePath? {

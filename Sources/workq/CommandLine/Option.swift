@@ -1,14 +1,17 @@
-/// One option of the command line: what the parser, the help, the manual and the completions know about it.
+/// One option of the command line, with everything that the parser, the help, the manual and the completions need.
 struct Option {
-  /// Whether a value follows.
+  /// Whether and how an option takes a value.
   enum Argument {
-    /// No. But a mark may, which says the same: `-I`, `-I{}` or `-I {}`, as for xargs(1).
+    /// The option takes no value.
+    ///
+    /// A placeholder may follow without any effect, so that `-I`, `-I{}` and `-I {}` are equivalent for users of
+    /// xargs(1).
     case none(placeholder: String?)
-    /// `-q NAME`, `-qNAME`, `--queue NAME` or `--queue=NAME`.
+    /// The option needs a value, as in `-q NAME`, `-qNAME`, `--queue NAME` or `--queue=NAME`.
     case required
-    /// `--spool` or `--spool=DIR`.
+    /// The option may have a value after `=`, as in `--spool` or `--spool=DIR`.
     case optional
-    /// `--watch`, `--watch=5s` or `--watch 5s`: the next word is the value when the closure accepts it.
+    /// The option may have a value after `=`, or in the next word if the closure accepts that word, as in `--watch 5s`.
     ///
     /// The help shows only the form with `=`, because the next word may also be meant as an operand.
     case optionalInNextWord((String) -> Bool)
@@ -30,42 +33,43 @@ struct Option {
   /// Other long names.
   var aliases: [String] = []
   let argument: Argument
-  /// The value's name in the help; empty for a flag.
-  var valueName = ""
-  var shellCompletion = ShellCompletion.none
-  /// Whether it can be given several times, and each value counts.
-  var isRepeatable = false
-  /// Whether `-h` shows it.
+  /// The name of the value in the help, which is empty for a flag.
+  var valueName: String = ""
+  var shellCompletion: ShellCompletion = .none
+  /// Whether the option can be given several times, with each value taking effect.
+  var isRepeatable: Bool = false
+  /// Whether the short help of `-h` shows the option.
   let isCommon: Bool
-  /// The default value; empty if there is none, or if the details say it.
-  var defaultValue = ""
-  /// The environment variables that are used without the option, in order.
+  /// The default value that the help shows, which is empty if there is no default or if the details describe it.
+  var defaultValue: String = ""
+  /// The environment variables that supply the value if the option is not given, in order of precedence.
   var environmentVariables: [String] = []
-  /// One line: an imperative or a noun phrase, without a full stop.
+  /// A one-line description, which is an imperative or a noun phrase without a full stop.
   let summary: String
   private let detailsText: String
-  /// Other options that must not be given with it, each with a reason or "", and those of which it needs one.
+  /// The long names of the options that must not be given with this option, each with a reason that may be empty.
   ///
-  /// The parser refuses them, the help names them, and completions leave them out.
+  /// The parser refuses such a combination, the help names the options, and the completions omit them.
   var excludes: KeyValuePairs<String, String> = [:]
+  /// The long names of the options of which at least one must be given with this option.
   var needs: [String] = []
   /// Applies the option to the settings; the value is nil if none was given.
   let apply: (inout Settings, String?) throws(UsageError) -> Void
 
-  /// An option without a value.
+  /// Creates an option that takes no value.
   static func flag(
-    _ long: String, short: Unicode.Scalar? = nil, aliases: [String] = [], placeholder mark: String? = nil,
+    _ long: String, short: Unicode.Scalar? = nil, aliases: [String] = [], placeholder: String? = nil,
     common: Bool = false, summary: String, details: String = "",
     excludes: KeyValuePairs<String, String> = [:], needs: [String] = [],
     apply: @escaping (inout Settings) throws(UsageError) -> Void
   ) -> Option {
     Option(
-      longName: long, shortName: short, aliases: aliases, argument: .none(placeholder: mark),
+      longName: long, shortName: short, aliases: aliases, argument: .none(placeholder: placeholder),
       isCommon: common, summary: summary, detailsText: details, excludes: excludes, needs: needs
     ) { (settings, _) throws(UsageError) in try apply(&settings) }
   }
 
-  /// An option with a value.
+  /// Creates an option that needs a value.
   static func value(
     _ long: String, short: Unicode.Scalar? = nil, aliases: [String] = [], valueName: String,
     complete completion: ShellCompletion = .none, repeats: Bool = false, common: Bool = false,
@@ -81,24 +85,24 @@ struct Option {
     ) { (settings, value) throws(UsageError) in try apply(&settings, value ?? "") }
   }
 
-  /// An option whose value can be left out.
+  /// Creates an option whose value can be omitted.
   static func optionalValue(
-    _ long: String, valueName: String, acceptsNextWord apart: ((String) -> Bool)? = nil,
+    _ long: String, valueName: String, acceptsNextWord: ((String) -> Bool)? = nil,
     complete completion: ShellCompletion = .none, common: Bool = false, default defaultValue: String = "",
     summary: String, details: String = "",
     excludes: KeyValuePairs<String, String> = [:], needs: [String] = [],
     apply: @escaping (inout Settings, String?) throws(UsageError) -> Void
   ) -> Option {
     Option(
-      longName: long, argument: apart.map(Argument.optionalInNextWord) ?? .optional, valueName: valueName,
-      shellCompletion: completion, isCommon: common, defaultValue: defaultValue, summary: summary,
-      detailsText: details, excludes: excludes, needs: needs, apply: apply)
+      longName: long, argument: acceptsNextWord.map(Argument.optionalInNextWord) ?? .optional,
+      valueName: valueName, shellCompletion: completion, isCommon: common, defaultValue: defaultValue,
+      summary: summary, detailsText: details, excludes: excludes, needs: needs, apply: apply)
   }
 
-  /// All names with their dashes, the short one first.
+  /// All names with their dashes, beginning with the short name.
   var names: [String] { (shortName.map { ["-\($0)"] } ?? []) + ([longName] + aliases).map { "--\($0)" } }
 
-  /// Further sentences, with a markup that `HelpMarkup` explains.
+  /// The sentences that follow the summary in the long help, in the markup that `HelpMarkup` describes.
   var details: String {
     let excluded =
       excludes.isEmpty ? "" : "Cannot be used with \(Self.formatAlternatives(excludes.map(\.key)))."
@@ -106,23 +110,24 @@ struct Option {
     return [detailsText, excluded, needed].filter { !$0.isEmpty }.joined(separator: " ")
   }
 
-  /// "--lines, --null or --jsonl".
+  /// Joins long names into a phrase such as "--lines, --null or --jsonl".
   private static func formatAlternatives(_ names: [String]) -> String {
     let names = names.map { "--\($0)" }
     let start = names.dropLast().joined(separator: ", ")
     return start.isEmpty ? names[0] : "\(start) or \(names[names.count - 1])"
   }
 
+  /// Returns whether either option excludes the other.
   func conflicts(with other: Option) -> Bool {
     excludes.contains { $0.key == other.longName } || other.excludes.contains { $0.key == longName }
   }
 
-  /// Refuses options that exclude each other, or that need another one.
+  /// Throws if two of the given options exclude each other, or if an option lacks another option that it needs.
   static func validateCombination(_ given: [Option]) throws(UsageError) {
     for option in given {
       for (name, reason) in option.excludes where given.contains(where: { $0.longName == name }) {
-        throw UsageError(
-          "--\(name) and --\(option.longName) cannot be used together\(reason.isEmpty ? "" : ": \(reason)")")
+        let explanation = reason.isEmpty ? "" : ": \(reason)"
+        throw UsageError("--\(name) and --\(option.longName) cannot be used together\(explanation)")
       }
       guard option.needs.isEmpty || given.contains(where: { option.needs.contains($0.longName) }) else {
         throw UsageError("--\(option.longName) needs \(formatAlternatives(option.needs))")
@@ -130,7 +135,7 @@ struct Option {
     }
   }
 
-  /// The names and the value: "-q, --queue <name>".
+  /// The option's names and value as the help shows them, such as `-q, --queue <name>`.
   var heading: String {
     let names = names.joined(separator: ", ")
     return switch argument {
@@ -145,24 +150,6 @@ struct Option {
 struct OptionGroup {
   let title: String
   /// A paragraph before the options, with the markup of `HelpMarkup`.
-  var introduction = ""
+  var introduction: String = ""
   let options: [Option]
-}
-
-/// Why a command line is refused: what is wrong and, if known, what is accepted instead.
-struct UsageError: Error, Equatable {
-  let reason: String
-  let advice: String?
-
-  init(_ reason: String, advice: String? = nil) {
-    self.reason = reason
-    self.advice = advice
-  }
-}
-
-/// Refuses a command line for this reason.
-func throwUsageError(
-  if isWrong: Bool, reason: @autoclosure () -> String, advice: String? = nil
-) throws(UsageError) {
-  if isWrong { throw UsageError(reason(), advice: advice) }
 }

@@ -2,7 +2,7 @@
 ///
 /// Options and words come in any order, `--` ends the options, short options can be joined (`-lv`), and a value
 /// follows in the same word (`-j4`, `--jobs=4`) or in the next one, even if that begins with a dash. Long names
-/// cannot be abbreviated. `-q=NAME` is `-q NAME`, but `-D=` is a delimiter.
+/// cannot be abbreviated. `-q=NAME` means `-q NAME`, except that `-D=` sets the delimiter to `=`.
 struct OptionScanner {
   enum Token {
     case option(Option, value: String?, isShort: Bool)
@@ -13,24 +13,25 @@ struct OptionScanner {
   /// The arguments that were not scanned yet.
   private(set) var remainingArguments: ArraySlice<String>
   /// The argument that was scanned last.
-  private(set) var currentArgument = ""
-  /// The rest of a word of short options.
-  private var remainingShortOptions = Substring()
+  private(set) var currentArgument: String = ""
+  /// The letters that are not scanned yet in an argument with several short options, such as `-lv`.
+  private var remainingShortOptions: Substring = Substring()
   var hasRemainingShortOptions: Bool { !remainingShortOptions.isEmpty }
   /// Whether `--` was found.
-  private(set) var isPastOptions = false
-  /// The option at the end whose value is missing.
+  private(set) var isPastOptions: Bool = false
+  /// The last argument's option if it lacks its required value, for which the completions then offer candidates.
   private(set) var optionWithoutValue: Option?
 
   init(arguments: ArraySlice<String>, options: [Option]) {
-    (remainingArguments, self.options) = (arguments, options)
+    remainingArguments = arguments
+    self.options = options
   }
 
-  /// The next option or word; nil at the end.
+  /// Scans the next option or word, and returns nil after the last argument.
   mutating func next() throws(UsageError) -> Token? {
     if !remainingShortOptions.isEmpty { return try scanShortOption() }
     guard let argument = remainingArguments.popFirst() else { return nil }
-    self.currentArgument = argument
+    currentArgument = argument
     guard !isPastOptions, argument.utf8.first == UInt8(ascii: "-"), argument.utf8.count > 1 else {
       return .word(argument)
     }
@@ -46,14 +47,14 @@ struct OptionScanner {
   }
 
   private mutating func scanLongOption(_ text: Substring) throws(UsageError) -> Token {
-    let mark = text.utf8.firstIndex(of: UInt8(ascii: "="))
-    let name = String(text[..<(mark ?? text.endIndex)])
-    let attached = mark.map { String(text[text.utf8.index(after: $0)...]) }
+    let equalsSign = text.utf8.firstIndex(of: UInt8(ascii: "="))
+    let name = String(text[..<(equalsSign ?? text.endIndex)])
+    let attached = equalsSign.map { String(text[text.utf8.index(after: $0)...]) }
     guard let option = options.first(where: { $0.longName == name || $0.aliases.contains(name) }) else {
       throw Suggestion.unknownOption("--\(name)", among: options)
     }
-    return .option(
-      option, value: try scanValue(of: option, name: "--\(name)", attached: attached), isShort: false)
+    let value = try scanValue(of: option, name: "--\(name)", attached: attached)
+    return .option(option, value: value, isShort: false)
   }
 
   private mutating func scanShortOption() throws(UsageError) -> Token {
@@ -63,36 +64,46 @@ struct OptionScanner {
       throw Suggestion.unknownOption(name, among: options)
     }
     var attached = remainingShortOptions.isEmpty ? nil : String(remainingShortOptions)
-    // Other options follow.
-    if case .none(let mark) = option.argument, attached != nil, attached != mark {
+    // The letters after a flag are further short options, unless they are the flag's placeholder.
+    if case .none(let placeholder) = option.argument, attached != nil, attached != placeholder {
       return .option(option, value: nil, isShort: true)
     }
     remainingShortOptions = ""
     if let text = attached, text.utf8.first == UInt8(ascii: "="), option.longName != "delimiter" {
       attached = String(text.dropFirst())
     }
-    return .option(option, value: try scanValue(of: option, name: name, attached: attached), isShort: true)
+    let value = try scanValue(of: option, name: name, attached: attached)
+    return .option(option, value: value, isShort: true)
   }
 
+  /// Returns an option's value, and consumes the next argument if that is the value or the placeholder.
+  ///
+  /// `attached` is the text that follows the option's name in the same argument.
   private mutating func scanValue(
     of option: Option, name: String, attached: String?
   ) throws(UsageError) -> String? {
     switch option.argument {
-    case .none(let mark):
-      guard attached == nil || attached == mark else {
-        throw UsageError("\(name) takes no value\(mark.map { " but \($0)" } ?? "")")
+    case .none(let placeholder):
+      guard attached == nil || attached == placeholder else {
+        throw UsageError("\(name) takes no value\(placeholder.map { " but \($0)" } ?? "")")
       }
-      if attached == nil, mark != nil, remainingArguments.first == mark { remainingArguments.removeFirst() }
+      if attached == nil, placeholder != nil, remainingArguments.first == placeholder {
+        remainingArguments.removeFirst()
+      }
       return nil
     case .required:
-      guard let value = attached ?? remainingArguments.popFirst() else {
+      if let attached { return attached }
+      guard let value = remainingArguments.popFirst() else {
         optionWithoutValue = option
         throw UsageError("\(name) needs a value: \(name) <\(option.valueName)>")
       }
       return value
     case .optional: return attached
     case .optionalInNextWord(let accepts):
-      return attached ?? (remainingArguments.first.map(accepts) == true ? remainingArguments.popFirst() : nil)
+      if let attached { return attached }
+      guard let nextWord = remainingArguments.first, accepts(nextWord) else { return nil }
+      remainingArguments.removeFirst()
+      return nextWord
     }
   }
 }

@@ -1,81 +1,140 @@
-/// Completions for the shells, whose scripts ask the program: it has the tables of options.
+/// The completion scripts for bash, zsh and fish, and the candidates that they show.
+///
+/// The scripts run the program to get the candidates, because only the program has the tables of options.
 enum ShellCompletions {
-  /// The hidden subcommand with which the scripts ask.
-  static let hiddenSubcommand = "__complete"
+  /// What the program prints for a completion script.
+  private enum Response {
+    /// Words to offer, each with an optional summary.
+    case candidates([Candidate])
+    /// The shell completes the name of a file.
+    case files
+    /// The shell completes the name of a directory.
+    case directories
+    /// The shell completes the command that begins at this word, where the program's name is word 0.
+    case command(firstWordIndex: Int)
 
-  /// The completions of a command line's last word, one per line, optionally followed by a tab and a summary.
-  ///
-  /// Instead, `:file` and `:directory` ask the shell for names, and `:command N` for the completions of the command
-  /// that begins at word N; the program's name is word 0. For `--option=value` only values are offered.
-  static func candidates(for arguments: ArraySlice<String>) -> String {
-    var options = Invocation.commonOptionGroups.flatMap(\.options)
-    var scanner = OptionScanner(arguments: arguments.dropLast(), options: options)
-    var (subcommand, isHelp, given, settings) = (Subcommand?.none, false, Set<String>(), Settings())
-    scan: while true {
-      do throws(UsageError) {
-        switch try scanner.next() {
-        case .option(let option, let value, _):
-          given.insert(option.longName)
-          try option.apply(&settings, value)
-        case let token where scanner.isPastOptions && subcommand != nil:
-          switch subcommand?.operands {
-          case .workerCommand, .queuesAndCommand: break
-          default: return ""
-          }
-          return ":command \(arguments.count - scanner.remainingArguments.count - (token == nil ? 0 : 1))"
-        case nil: break scan
-        case .word(let word) where subcommand != nil || isHelp: settings.operands.append(word)
-        case .word("help"): isHelp = true
-        case .word(let word):
-          guard let found = Subcommand.named(word) else { return "" }
-          (subcommand, options) = (found, found.options)
-          scanner = OptionScanner(arguments: scanner.remainingArguments, options: options)
-        }
-      } catch {
-        if let option = scanner.optionWithoutValue { return valueCandidates(for: option, settings: settings) }
+    /// The form that the scripts read.
+    var text: String {
+      switch self {
+      case .candidates(let candidates): candidates.map(\.line).joined(separator: "\n")
+      case .files: ":file"
+      case .directories: ":directory"
+      case .command(let firstWordIndex): ":command \(firstWordIndex)"
       }
     }
-    let word = arguments.last ?? ""
-    if word.hasPrefix("--"), let mark = word.firstIndex(of: "=") {
-      return options.first { $0.names.contains(String(word[..<mark])) }.map {
-        valueCandidates(for: $0, settings: settings)
-      } ?? ""
-    }
-    if word.hasPrefix("-") {
-      let used = options.filter { given.contains($0.longName) }
-      return formatCandidates(
-        options.filter { option in
-          (option.isRepeatable || !given.contains(option.longName))
-            && !used.contains { $0.conflicts(with: option) }
-        }.flatMap { option in
-          option.names.map { ($0, option.summary) }
-        })
-    }
-    if case .queueAndTaskID = subcommand?.operands {
-      return formatCandidates(RunningTasks.shellCompletions(settings))
-    }
-    guard subcommand == nil else { return "" }
-    let subcommands = Subcommand.all.map { ($0.name, $0.summary) }
-    return formatCandidates(subcommands + (isHelp ? [] : [("help", "Print the help of a subcommand")]))
   }
 
-  private static func formatCandidates(_ offers: [(String, summary: String)]) -> String {
-    offers.map { "\($0)\t\(HelpMarkup.plainText($1))" }.joined(separator: "\n")
+  private struct Candidate {
+    let word: String
+    var summary: String?
+
+    var line: String { summary.map { "\(word)\t\(HelpMarkup.plainText($0))" } ?? word }
   }
 
-  private static func valueCandidates(for option: Option, settings: Settings) -> String {
+  /// What the arguments before the incomplete word have specified.
+  private struct Context {
+    /// The options that are accepted at this point.
+    var options: [Option] = Invocation.commonOptionGroups.flatMap(\.options)
+    var subcommand: Subcommand?
+    /// Whether the word `help` stands in place of the subcommand.
+    var isHelp: Bool = false
+    var givenOptionNames: Set<String> = []
+    var settings: Settings = Settings()
+  }
+
+  /// The hidden subcommand that the scripts run.
+  static let hiddenSubcommand: String = "__complete"
+
+  /// Returns the completions of a command line's last word, one per line, optionally followed by a tab and a summary.
+  ///
+  /// The result can also be `:file`, `:directory` or `:command N`, which leave the completion to the shell. For
+  /// `--option=value`, the candidates are the values without the option's name.
+  static func candidates(for arguments: ArraySlice<String>) -> String { response(for: arguments).text }
+
+  private static func response(for arguments: ArraySlice<String>) -> Response {
+    var context = Context()
+    var scanner = OptionScanner(arguments: arguments.dropLast(), options: context.options)
+    while true {
+      do throws(UsageError) {
+        let token = try scanner.next()
+        if case .option(let option, let value, _) = token {
+          context.givenOptionNames.insert(option.longName)
+          try option.apply(&context.settings, value)
+          continue
+        }
+        if scanner.isPastOptions, let subcommand = context.subcommand {
+          guard subcommand.takesCommand else { return .candidates([]) }
+          // The command begins with the word that was just scanned, or else with the incomplete word.
+          let nextWordIndex = arguments.count - scanner.remainingArguments.count
+          return .command(firstWordIndex: token == nil ? nextWordIndex : nextWordIndex - 1)
+        }
+        guard case .word(let word) = token else { break }
+        if context.subcommand != nil || context.isHelp {
+          context.settings.operands.append(word)
+        } else if word == "help" {
+          context.isHelp = true
+        } else {
+          guard let subcommand = Subcommand.named(word) else { return .candidates([]) }
+          context.subcommand = subcommand
+          context.options = subcommand.options
+          scanner = OptionScanner(arguments: scanner.remainingArguments, options: context.options)
+        }
+      } catch {
+        // If the last complete argument lacks its value, the incomplete word is that value. Other errors are ignored.
+        if let option = scanner.optionWithoutValue { return values(of: option, settings: context.settings) }
+      }
+    }
+    return response(forIncompleteWord: arguments.last ?? "", in: context)
+  }
+
+  private static func response(forIncompleteWord word: String, in context: Context) -> Response {
+    if word.hasPrefix("--"), let equalsSign = word.firstIndex(of: "=") {
+      let name = String(word[..<equalsSign])
+      guard let option = context.options.first(where: { $0.names.contains(name) }) else {
+        return .candidates([])
+      }
+      return values(of: option, settings: context.settings)
+    }
+    if word.hasPrefix("-") { return .candidates(optionCandidates(in: context)) }
+    if case .queueAndTaskID = context.subcommand?.operands { return runningTaskIDs(context.settings) }
+    guard context.subcommand == nil else { return .candidates([]) }
+    var candidates = Subcommand.all.map { Candidate(word: $0.name, summary: $0.summary) }
+    if !context.isHelp {
+      candidates.append(Candidate(word: "help", summary: "Print the help of a subcommand"))
+    }
+    return .candidates(candidates)
+  }
+
+  /// Returns the names of the options that can still be added to the command line.
+  private static func optionCandidates(in context: Context) -> [Candidate] {
+    let givenOptions = context.options.filter { context.givenOptionNames.contains($0.longName) }
+    let allowedOptions = context.options.filter { option in
+      let canBeAdded = option.isRepeatable || !context.givenOptionNames.contains(option.longName)
+      return canBeAdded && !givenOptions.contains { $0.conflicts(with: option) }
+    }
+    return allowedOptions.flatMap { option in
+      option.names.map { Candidate(word: $0, summary: option.summary) }
+    }
+  }
+
+  private static func values(of option: Option, settings: Settings) -> Response {
     switch option.shellCompletion {
-    case .none: ""
-    case .file: ":file"
-    case .directory: ":directory"
-    case .values(let values): values.joined(separator: "\n")
-    case .runningTaskIDs: formatCandidates(RunningTasks.shellCompletions(settings))
+    case .none: .candidates([])
+    case .file: .files
+    case .directory: .directories
+    case .values(let values): .candidates(values.map { Candidate(word: $0) })
+    case .runningTaskIDs: runningTaskIDs(settings)
     }
+  }
+
+  /// Requests the ids of the running tasks from the workers, through the broker.
+  private static func runningTaskIDs(_ settings: Settings) -> Response {
+    .candidates(RunningTasks.shellCompletions(settings).map { Candidate(word: $0.0, summary: $0.1) })
   }
 
   // MARK: The scripts, without a newline at the end
 
-  static let bashScript = #"""
+  static let bashScript: String = #"""
     # Completions of workq for bash: the program itself says what can follow.
 
     _workq() {
@@ -112,7 +171,7 @@ enum ShellCompletions {
     complete -F _workq workq
     """#
 
-  static let zshScript = #"""
+  static let zshScript: String = #"""
     #compdef workq
     # Completions of workq for zsh: the program itself says what can follow.
 
@@ -140,7 +199,7 @@ enum ShellCompletions {
     _workq "$@"
     """#
 
-  static let fishScript = #"""
+  static let fishScript: String = #"""
     # Completions of workq for fish: the program itself says what can follow.
 
     function __workq_offers

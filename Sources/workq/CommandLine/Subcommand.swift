@@ -1,42 +1,61 @@
-/// A subcommand: its help, its options, and what it does.
+/// The definition of a subcommand, with its help, its options and the function that runs it.
 struct Subcommand {
-  /// The arguments that it takes besides options.
+  /// The arguments that a subcommand takes besides its options.
   enum Operands {
-    /// At most this number of arguments, with this name in the help; nil means any number.
+    /// A list of arguments with this name in the help, whose length is unlimited if `atMost` is nil.
     case list(String, atMost: Int?)
-    /// The words of a task; a single dash is stdin.
+    /// The words of a task, or a single dash for stdin.
     case taskWords
-    /// The id of a task, and a queue before that.
+    /// An optional queue, followed by the id of a task.
     case queueAndTaskID
     /// Two queues.
     case sourceAndDestination
-    /// A command, after `--`, and a queue before that.
+    /// An optional queue, followed by `--` and a command.
     case workerCommand
     /// Queues, and a command after `--`.
     case queuesAndCommand
   }
 
+  /// An entry of the table of subcommands.
+  private struct Entry {
+    let name: String
+    let make: @Sendable () -> Subcommand
+  }
+
   let name: String
-  /// One line, an imperative without a full stop.
+  /// A one-line description, which is an imperative without a full stop.
   let summary: String
   let operands: Operands
-  /// Command lines, each with a remark.
+  /// Example command lines for the help, each with a remark.
   let examples: String
-  /// Paragraphs, one on each line, with the markup of `HelpMarkup`.
+  /// The paragraphs of the long help, one on each line, in the markup of `HelpMarkup`.
   let description: String
-  /// Its own options; all subcommands have those of `Invocation.commonOptionGroups`, too.
+  /// Builds the subcommand's own options, which do not include `Invocation.commonOptionGroups`.
   let optionGroups: () -> [OptionGroup]
-  /// Refuses options that contradict each other, and notes those without effect, and what may not be meant.
+  /// Checks the settings after all arguments are parsed, and throws if options contradict each other.
+  ///
+  /// The closure may also change the settings. In particular, it adds warnings and notes about options that have no
+  /// effect or may be meant differently.
   var validate: (inout Settings) throws(UsageError) -> Void = { _ in }
   let run: (Settings) throws -> Void
 
-  /// In the order of the help; each is made when it is needed, because its options take time.
-  private static let table: [(name: String, make: @Sendable () -> Subcommand)] = [
-    ("publish", { Publish.subcommand }), ("work", { Work.subcommand }), ("call", { Call.subcommand }),
-    ("status", { Status.subcommand }), ("failed", { Failed.subcommand }), ("retry", { Retry.subcommand }),
-    ("peek", { Peek.subcommand }), ("move", { Move.subcommand }), ("declare", { Declare.subcommand }),
-    ("purge", { Purge.subcommand }), ("ps", { ProcessList.subcommand }), ("cancel", { Cancel.subcommand }),
-    ("pause", { Pause.subcommand }),
+  /// All subcommands, in the order of the help.
+  ///
+  /// A subcommand is built only when it is needed, because building its options takes time.
+  private static let table: [Entry] = [
+    Entry(name: "publish") { Publish.subcommand },
+    Entry(name: "work") { Work.subcommand },
+    Entry(name: "call") { Call.subcommand },
+    Entry(name: "status") { Status.subcommand },
+    Entry(name: "failed") { Failed.subcommand },
+    Entry(name: "retry") { Retry.subcommand },
+    Entry(name: "peek") { Peek.subcommand },
+    Entry(name: "move") { Move.subcommand },
+    Entry(name: "declare") { Declare.subcommand },
+    Entry(name: "purge") { Purge.subcommand },
+    Entry(name: "ps") { ProcessList.subcommand },
+    Entry(name: "cancel") { Cancel.subcommand },
+    Entry(name: "pause") { Pause.subcommand },
   ]
 
   static var names: [String] { table.map(\.name) }
@@ -44,7 +63,15 @@ struct Subcommand {
 
   static func named(_ name: String) -> Subcommand? { table.first { $0.name == name }?.make() }
 
-  /// The command line without the program's name: "work [options] [-- command [argument...]]".
+  /// Whether the arguments after `--` are a command to run.
+  var takesCommand: Bool {
+    switch operands {
+    case .workerCommand, .queuesAndCommand: true
+    case .list, .taskWords, .queueAndTaskID, .sourceAndDestination: false
+    }
+  }
+
+  /// The usage line without the program's name, such as `peek [options] [queue]`.
   var usage: String {
     let operands: String =
       switch operands {
@@ -59,5 +86,6 @@ struct Subcommand {
     return "\(name) [options] \(operands)"
   }
 
+  /// The subcommand's own options, followed by the options that all subcommands have.
   var options: [Option] { (optionGroups() + Invocation.commonOptionGroups).flatMap(\.options) }
 }

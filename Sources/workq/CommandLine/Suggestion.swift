@@ -1,6 +1,9 @@
 /// Suggestions for a subcommand or an option that does not exist.
 enum Suggestion {
-  /// The workq command line for a subcommand of other programs.
+  /// The largest edit distance at which a name is suggested as a correction.
+  private static let maxEditDistance: Int = 2
+
+  /// The workq equivalents of other programs' subcommands.
   private static let subcommandSynonyms: [String: String] = [
     "add": "publish", "enqueue": "publish", "push": "publish", "send": "publish", "submit": "publish",
     "consume": "work", "exec": "work", "run": "work", "start": "work", "worker": "work",
@@ -11,7 +14,7 @@ enum Suggestion {
     "version": "--version",
   ]
 
-  /// The workq option, with its value if it needs a certain one, for an option of other programs.
+  /// The workq equivalents of other programs' options, each with its value if it needs a particular value.
   private static let optionSynonyms: [String: String] = [
     "--max-retries": "--max-attempts", "--retries": "--max-attempts", "--tries": "--max-attempts",
     "-P": "--jobs", "--concurrency": "--jobs", "--max-procs": "--jobs",
@@ -19,6 +22,7 @@ enum Suggestion {
     "--stop-when-empty": "--drain",
   ]
 
+  /// Returns the error for an unknown subcommand, with a synonym or a similar name if there is any.
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.escaped(word))'"
     if let synonym = subcommandSynonyms[word.lowercased()] {
@@ -28,7 +32,7 @@ enum Suggestion {
     return UsageError("\(reason)\(hint)")
   }
 
-  /// What is wrong with an option, given with its dashes.
+  /// Returns the error for an unknown option, whose `name` includes its dashes.
   static func unknownOption(_ name: String, among options: [Option]) -> UsageError {
     let reason = "unknown option '\(Quoted.escaped(name))'"
     if let synonym = optionSynonyms[name] {
@@ -44,27 +48,31 @@ enum Suggestion {
     return UsageError("\(reason)\(hint)")
   }
 
-  /// The only name that begins with the word, or else the nearest one, if it is close.
+  /// Returns the only name that begins with the word, or else the most similar name if it is similar enough.
   static func nearest(to word: String, among names: [String]) -> String? {
-    let begun = names.filter { word.count > 1 && $0.hasPrefix(word) }
-    if let name = begun.first, begun.count == 1 { return name }
-    let near = names.map { (name: $0, distance: editDistance(word.lowercased(), $0)) }
-      .min { $0.distance < $1.distance }
-    guard let near, near.distance <= 2, near.distance < word.count - 1 else { return nil }
-    return near.name
+    let completions = names.filter { word.count > 1 && $0.hasPrefix(word) }
+    if completions.count == 1 { return completions[0] }
+    let distances = names.map { (name: $0, distance: editDistance(word.lowercased(), $0)) }
+    guard let closest = distances.min(by: { $0.distance < $1.distance }) else { return nil }
+    // A very short word is within a few edits of any short name.
+    let isSimilar = closest.distance <= maxEditDistance && closest.distance < word.count - 1
+    return isSimilar ? closest.name : nil
   }
 
-  /// The Levenshtein distance.
-  private static func editDistance(_ one: String, _ other: String) -> Int {
-    let letters = Array(other)
+  /// Returns the Levenshtein distance between two strings.
+  private static func editDistance(_ source: String, _ target: String) -> Int {
+    let letters = Array(target)
+    // Only one row of the matrix is kept. `diagonal` is the previous row's value to the left of the current cell.
     var row = Array(0...letters.count)
-    for (index, letter) in one.enumerated() {
-      var corner = row[0]
+    for (index, letter) in source.enumerated() {
+      var diagonal = row[0]
       row[0] = index + 1
       for column in letters.indices {
-        let changed = corner + (letter == letters[column] ? 0 : 1)
-        corner = row[column + 1]
-        row[column + 1] = min(changed, row[column] + 1, corner + 1)
+        let substitution = diagonal + (letter == letters[column] ? 0 : 1)
+        let insertion = row[column] + 1
+        let deletion = row[column + 1] + 1
+        diagonal = row[column + 1]
+        row[column + 1] = min(substitution, insertion, deletion)
       }
     }
     return row[letters.count]

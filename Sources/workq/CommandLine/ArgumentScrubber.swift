@@ -1,0 +1,39 @@
+/// Hides the passwords in workq's own command line from ps(1) and /proc/PID/cmdline.
+enum ArgumentScrubber {
+  /// Overwrites the passwords of AMQP URLs in the process's arguments.
+  ///
+  /// Other users can read a password until this has run, so `ConnectionSettings` also warns about a password in
+  /// `--url`.
+  static func hidePasswords() {
+    for index in 1..<Int(CommandLine.argc) {
+      guard let argument = unsafe CommandLine.unsafeArgv[index] else { continue }
+      let bytes = unsafe RawArguments.bytes(at: argument)
+      guard let range = passwordRange(in: bytes) else { continue }
+      for position in range { unsafe argument[position] = CChar(UInt8(ascii: "x")) }
+    }
+  }
+
+  /// Returns the range from after the colon that follows the first user name to the last `@`, or nil if the argument
+  /// has no AMQP URL with a password.
+  ///
+  /// In a list of URLs, this single range covers all passwords.
+  static func passwordRange(in argument: [UInt8]) -> Range<Int>? {
+    guard let atSign = argument.lastIndex(of: UInt8(ascii: "@")),
+      let schemeSeparator = argument.firstRange(of: Array("://".utf8)),
+      let colon = argument[schemeSeparator.upperBound...].firstIndex(of: UInt8(ascii: ":")), colon < atSign
+    else { return nil }
+    // An option may stand directly before the scheme, as in `-uamqp://`.
+    let schemeBytes = argument[..<schemeSeparator.lowerBound].suffix("amqps".utf8.count)
+    let scheme = String(decoding: schemeBytes, as: UTF8.self).lowercased()
+    guard scheme.hasSuffix("amqp") || scheme.hasSuffix("amqps") else { return nil }
+    return (colon + 1)..<atSign
+  }
+}
+
+extension String {
+  /// The text with the passwords of AMQP URLs masked, for messages that may quote an argument.
+  var withoutPasswords: String {
+    guard utf8.contains("://".utf8) else { return self }
+    return replacing(#/(?i)(amqps?:\/\/[^:\s]*:)\S+@/#) { "\($0.1)xxx@" }
+  }
+}
