@@ -1,7 +1,10 @@
-/// The keys of `--json` and `--log json`: one vocabulary for all subcommands, whose explanations are the table in workq-json(7).
+/// The keys of `--json` and `--log json`, which all subcommands share.
 ///
 /// A key has the same meaning everywhere: `queue` is a queue's name, `error` is why something failed, `time` is in
 /// ISO 8601, and keys of numbers of seconds end in `seconds`.
+///
+/// - Important: `make record` copies the comment of each case into the table in workq-json(7). Each comment must
+///   therefore be a single line in the words of the manual, without a full stop.
 enum JSONKey: String, CaseIterable {
   /// What the worker does with the task after an attempt
   case action

@@ -1,7 +1,7 @@
 internal import SystemSupport
 internal import WorkQueue
 
-/// An object that `--json` prints in one line, sorted by key; nil values are omitted.
+/// An object that `--json` prints on one line, sorted by key and without the keys whose value is nil.
 struct JSONObject: JSONRepresentable, ExpressibleByDictionaryLiteral {
   private var values: [String: JSONValue] = [:]
 
@@ -14,27 +14,27 @@ struct JSONObject: JSONRepresentable, ExpressibleByDictionaryLiteral {
     set { values[key.rawValue] = newValue?.json }
   }
 
-  /// Bytes as text if they are UTF-8, else as base64 under the other key.
-  mutating func setBytes(_ bytes: [UInt8], textKey text: JSONKey, base64Key base64: JSONKey) {
-    if let string = String(validating: bytes, as: UTF8.self) {
-      self[text] = string
+  /// Stores bytes as text under `textKey` if they are UTF-8, and otherwise in base64 under `base64Key`.
+  mutating func setBytes(_ bytes: [UInt8], textKey: JSONKey, base64Key: JSONKey) {
+    if let text = String(validating: bytes, as: UTF8.self) {
+      self[textKey] = text
     } else {
-      self[base64] = Base64.encoded(bytes)
+      self[base64Key] = Base64.encoded(bytes)
     }
   }
 
-  /// The same object, with the keys of 1.0 beside today's.
+  /// Returns the object with the keys of workq 1.0 added beside the current keys.
   func addingLegacyKeys(of source: LegacyJSONNames.Source) -> JSONObject {
     var object = self
-    for former in LegacyJSONNames.keys where former.source == source {
-      if let value = values[former.currentKey.rawValue].flatMap(former.legacyValue) {
-        object.values[former.legacyName] = value
+    for key in LegacyJSONNames.keys where key.source == source {
+      if let value = values[key.currentKey.rawValue].flatMap(key.legacyValue) {
+        object.values[key.legacyName] = value
       }
     }
     return object
   }
 
-  /// Without a newline at the end.
+  /// The object as JSON text, without a newline at the end.
   var serialized: String { String(decoding: json.encodedBytes, as: UTF8.self) }
 
   var json: JSONValue { .object(values) }

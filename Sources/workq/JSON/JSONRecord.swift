@@ -2,24 +2,37 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// One line of `--jsonl`: a body, and any of publish's properties by its long name.
+/// Parses the lines of `--jsonl`, each of which is an object with a body and any properties of a task.
+///
+/// The key of a property is the long name of its option in `workq publish`, with dashes or underscores.
 ///
 /// `workq peek --json` writes such lines, so that its output can be published again.
 struct JSONRecord {
-  /// Why a line is malformed, for messages.
+  /// An error in a line, with a reason that is shown to the user.
   struct ParseError: Error, Equatable {
     let reason: String
   }
 
-  private static let unexpectedArrayReason = "an array; write one object per line: jq -c '.[]'"
+  private static let unexpectedArrayReason: String = "an array; write one object per line: jq -c '.[]'"
 
-  /// Parses one line; missing keys have the template's values.
+  /// The maximum length in bytes of an exchange, a routing key or a header's name, which are AMQP short strings.
+  private static let maxNameLength: Int = 255
+  /// The number of characters of an unknown key that an error quotes.
+  private static let maxQuotedKeyLength: Int = 40
+  /// The limit below which a `Double` represents every integer exactly.
+  private static let exactIntegerLimit: Double = 0x1p53
+  /// The timestamps with thirteen digits, which are taken to be in milliseconds.
+  private static var millisecondTimestamps: Range<UInt64> { 1_000_000_000_000..<10_000_000_000_000 }
+
+  /// Parses one line into a task, which gets the template's values for the keys that the line omits.
   static func parseEnvelope(
-    _ line: [UInt8], template: TaskTemplate, messageIDs ids: inout MessageIDGenerator
+    _ line: [UInt8], template: TaskTemplate, messageIDs: inout MessageIDGenerator
   ) throws(ParseError) -> Envelope {
-    var (values, template) = (try normalizingKeys(of: try parseObject(line)), template)
-    let encoded = values.removeValue(forKey: "body-base64")
-    guard let body = values.removeValue(forKey: "body") ?? encoded else {
+    var values = try normalizingKeys(of: try parseObject(line))
+    var template = template
+    let base64Body = values.removeValue(forKey: "body-base64")
+    let textBody = values.removeValue(forKey: "body")
+    guard let bodyValue = textBody ?? base64Body else {
       throw ParseError(reason: "it has neither body nor body_base64; to publish lines unchanged, use --lines")
     }
     for (key, value) in values { try apply(key: key, value: value, to: &template) }
@@ -27,14 +40,16 @@ struct JSONRecord {
     if values["routing-key"] != nil && values["exchange"] == nil && template.exchange.isEmpty {
       throw ParseError(reason: "its routing_key needs an exchange")
     }
-    // In a failed queue, and back in its own, a task keeps its history; anywhere else it is a new one.
-    var origin: JSONValue?
-    if case .object(let delivery) = values["delivery"] { origin = delivery["routing_key"] }
-    if !template.routingKey.hasSuffix(".failed"), origin != .text(template.routingKey) {
+    // A task keeps its failure headers if it goes to a failed queue, or back to the queue that `peek` has recorded
+    // under `delivery`. In any other queue it is a new task.
+    var originalRoutingKey: JSONValue?
+    if case .object(let delivery) = values["delivery"] { originalRoutingKey = delivery["routing_key"] }
+    if !template.routingKey.hasSuffix(".failed"), originalRoutingKey != .text(template.routingKey) {
       template.properties.headers?.entries.removeAll { TaskHeaders.isFailureHeader($0.name) }
     }
     try validate(template)
-    return template.makeEnvelope(body: try Self.parseBody(body, isBase64: encoded != nil), messageIDs: &ids)
+    let body = try parseBody(bodyValue, isBase64: base64Body != nil)
+    return template.makeEnvelope(body: body, messageIDs: &messageIDs)
   }
 
   private static func parseObject(_ line: [UInt8]) throws(ParseError) -> [String: JSONValue] {
@@ -51,12 +66,12 @@ struct JSONRecord {
     return object
   }
 
-  /// Why the parser has refused a line, and what to do.
+  /// Returns why the JSON parser has refused a line, with a remedy if there is any.
   private static func syntaxErrorReason(for line: [UInt8], error: JSONParser.Malformed) -> String {
     if String(validating: line, as: UTF8.self) == nil {
       return "not UTF-8: convert it, for example with iconv -f ISO-8859-1 -t UTF-8"
     }
-    if let part = multilineValueReason(for: line, error: error) { return part }
+    if let reason = multilineValueReason(for: line, error: error) { return reason }
     guard line.first(where: { !isWhitespace($0) }) == UInt8(ascii: "{") else {
       return "it is not a JSON object"
     }
@@ -64,7 +79,7 @@ struct JSONRecord {
     return "unexpected \(Quoted.bytes(Array(next.utf8))) at byte \(error.index + 1)"
   }
 
-  /// Why a line is only the beginning of an array or an object; nil when it is not.
+  /// Returns the reason for a line that is only the beginning of an array or an object, and nil for any other line.
   private static func multilineValueReason(for line: [UInt8], error: JSONParser.Malformed) -> String? {
     guard error.index == line.count else { return nil }
     return switch line.first(where: { !isWhitespace($0) }) {
@@ -74,9 +89,10 @@ struct JSONRecord {
     }
   }
 
+  /// Returns whether JSON treats a byte as whitespace.
   static func isWhitespace(_ byte: UInt8) -> Bool { " \t\r\n".utf8.contains(byte) }
 
-  /// Why no line of an input is a record, when it begins with this one: an array or an object over several lines.
+  /// Returns why a whole input is not JSON Lines, if its first line begins an array or an object that spans lines.
   static func validationError(forFirstLine line: [UInt8]) -> String? {
     do throws(JSONParser.Malformed) {
       _ = try JSONParser.parse(line)
@@ -86,25 +102,31 @@ struct JSONRecord {
     }
   }
 
+  /// Returns whether a line is a valid JSON object, whatever its keys are.
   static func isObject(_ line: [UInt8]) -> Bool { (try? parseObject(line)) != nil }
 
-  /// The values by normalised key; keys have no order, so they must not contradict each other.
-  private static func normalizingKeys(of object: [String: JSONValue]) throws(ParseError) -> [String:
-    JSONValue]
-  {
+  /// Returns the values by their normalised keys, which have dashes in place of underscores.
+  ///
+  /// A null value counts as absent, except for a body. Keys that contradict each other are refused, because the keys of
+  /// an object have no order that could decide between them.
+  private static func normalizingKeys(
+    of object: [String: JSONValue]
+  ) throws(ParseError) -> [String: JSONValue] {
     var values: [String: JSONValue] = [:]
     for (name, value) in object where value != .null || name.hasPrefix("body") {
       let key = name.replacing("_", with: "-")
-      guard values.updateValue(value, forKey: key == "header" ? "headers" : key) == nil else {
-        throw ParseError(reason: "it has \(name) twice")
-      }
+      let previousValue = values.updateValue(value, forKey: key == "header" ? "headers" : key)
+      guard previousValue == nil else { throw ParseError(reason: "it has \(name) twice") }
     }
-    for (one, other) in [("body", "body-base64"), ("body-base64", "body")]
-    where values[one] == .some(.null) && values[other] != nil { values[one] = nil }
-    for (one, other) in [
+    // A null body is ignored if the record has the other form of the body.
+    if values["body"] == .some(.null), values["body-base64"] != nil { values["body"] = nil }
+    if values["body-base64"] == .some(.null), values["body"] != nil { values["body-base64"] = nil }
+    let conflicts = [
       ("body", "body_base64"), ("persistent", "transient"), ("queue", "exchange"), ("queue", "routing_key"),
-    ] where values[one] != nil && values[other.replacing("_", with: "-")] != nil {
-      throw ParseError(reason: "it has both \(one) and \(other)")
+    ]
+    for (key, otherKey) in conflicts
+    where values[key] != nil && values[otherKey.replacing("_", with: "-")] != nil {
+      throw ParseError(reason: "it has both \(key) and \(otherKey)")
     }
     return values
   }
@@ -129,26 +151,30 @@ struct JSONRecord {
     return bytes
   }
 
-  private static func apply(key: String, value: JSONValue, to template: inout TaskTemplate) throws(ParseError)
-  {
+  /// Sets the property or destination that a normalised key names.
+  private static func apply(
+    key: String, value: JSONValue, to template: inout TaskTemplate
+  ) throws(ParseError) {
     switch key {
-    case "delivery":  // peek's information about the delivery
+    case "delivery":
+      // `peek --json` describes the delivery under this key, which sets no property.
       guard case .object = value else { throw invalidValueError(key: key, expected: "an object") }
     case "headers":
       guard case .object(let headers) = value else {
         throw invalidValueError(key: key, expected: "an object")
       }
       var table = template.properties.headers ?? FieldTable()
-      let own = try FieldTable(headers)
-      // The two trace headers belong together: a record's `traceparent` replaces both.
-      if own[TraceContext.parentHeader] != nil { table[TraceContext.stateHeader] = nil }
-      for entry in own.entries { table[entry.name] = entry.value }
+      let recordHeaders = try FieldTable(headers)
+      // A `tracestate` belongs to its `traceparent`, so a record's `traceparent` replaces both headers of the template.
+      if recordHeaders[TraceContext.parentHeader] != nil { table[TraceContext.stateHeader] = nil }
+      for entry in recordHeaders.entries { table[entry.name] = entry.value }
       template.properties.headers = table
     case "persistent", "transient":
       guard let isOn = Bool(unquotedText(of: value)) else {
         throw invalidValueError(key: key, expected: "true or false")
       }
-      template.properties.deliveryMode = isOn == (key == "persistent") ? .persistent : .transient
+      let isPersistent = key == "persistent" ? isOn : !isOn
+      template.properties.deliveryMode = isPersistent ? .persistent : .transient
     case "priority":
       guard let number = UInt8(unquotedText(of: value)) else {
         throw invalidValueError(key: key, expected: "a number from 0 to 255")
@@ -163,15 +189,18 @@ struct JSONRecord {
         throw ParseError(reason: "its delay is longer than 10 years")
       }
       template.delay = delay
-    case "queue": (template.exchange, template.routingKey) = ("", try parseString(key: key, value: value))
+    case "queue":
+      template.routingKey = try parseString(key: key, value: value)
+      template.exchange = ""
     case "exchange": template.exchange = try parseName(key: key, value: value)
     case "routing-key": template.routingKey = try parseName(key: key, value: value)
     default:
-      // The key of the property expiration is ttl.
+      // The property `expiration` can only be set through the key `ttl`.
       guard let property = Message.Properties.Property(rawValue: key), property.isText,
         property != .expiration
       else {
-        throw ParseError(reason: "\(Quoted.bytes(Array(key.prefix(40).utf8))) is not a property; use headers")
+        let quotedKey = Quoted.bytes(Array(key.prefix(maxQuotedKeyLength).utf8))
+        throw ParseError(reason: "\(quotedKey) is not a property; use headers")
       }
       template.properties[property] = .text(try parseString(key: key, value: value))
     }
@@ -185,69 +214,74 @@ struct JSONRecord {
   }
 
   private static func parseName(key: String, value: JSONValue) throws(ParseError) -> String {
-    try validatedName(
-      try parseString(key: key, value: value), describedAs: "its \(key.replacing("-", with: "_"))")
+    let name = try parseString(key: key, value: value)
+    return try validatedName(name, describedAs: "its \(key.replacing("-", with: "_"))")
   }
 
-  /// Refuses what the options refuse, too: control characters, and more than 255 bytes.
-  fileprivate static func validatedName(_ name: String, describedAs what: @autoclosure () -> String)
-    throws(ParseError) -> String
-  {
+  /// Returns a name unless it has control characters or is too long, which the options of `publish` refuse, too.
+  fileprivate static func validatedName(
+    _ name: String, describedAs subject: @autoclosure () -> String
+  ) throws(ParseError) -> String {
     if let control = Publish.controlCharacterDescription(in: name) {
-      throw ParseError(reason: "\(what()) contains \(control); remove it")
+      throw ParseError(reason: "\(subject()) contains \(control); remove it")
     }
-    guard name.utf8.count <= 255 else {
-      throw ParseError(reason: "\(what()) has \(name.utf8.count) bytes, 255 at most")
+    guard name.utf8.count <= maxNameLength else {
+      throw ParseError(reason: "\(subject()) has \(name.utf8.count) bytes, \(maxNameLength) at most")
     }
     return name
   }
 
-  /// A number or a truth value as it is typed: spreadsheets and forms write them as text.
+  /// Returns the content of a string, or the JSON text of any other value.
+  ///
+  /// Numbers and Booleans are parsed from this text, because spreadsheets and forms export them as strings.
   private static func unquotedText(of value: JSONValue) -> String {
     if case .text(let text) = value { text } else { String(decoding: value.encodedBytes, as: UTF8.self) }
   }
 
-  /// Seconds since 1970, also with a fraction; with thirteen digits they are milliseconds.
+  /// Parses an ISO 8601 time or a number of seconds or milliseconds since 1970, and returns whole seconds.
   private static func parseTimestamp(key: String, value: JSONValue) throws(ParseError) -> UInt64 {
     let text = unquotedText(of: value)
-    let fraction = Double(text).flatMap { (0..<0x1p53).contains($0) ? UInt64($0) : nil }
-    // The regular expression comes last: it takes longer than the rest of a record.
-    guard let time = fraction ?? UInt64(text) ?? WallClock.secondsSince1970(iso8601: text) else {
+    let truncatedNumber = Double(text).flatMap { (0..<exactIntegerLimit).contains($0) ? UInt64($0) : nil }
+    // ISO 8601 is tried last, because its regular expression takes longer than parsing the rest of a record.
+    guard let time = truncatedNumber ?? UInt64(text) ?? WallClock.secondsSince1970(iso8601: text) else {
       throw invalidValueError(key: key, expected: "a time like 2026-11-30T09:05:00Z, or seconds since 1970")
     }
-    return (1_000_000_000_000..<10_000_000_000_000).contains(time) ? time / 1000 : time
+    return millisecondTimestamps.contains(time) ? time / 1000 : time
   }
 
   private static func parseDuration(key: String, value: JSONValue) throws(ParseError) -> Duration {
-    guard let span = Duration(argument: unquotedText(of: value)) else {
+    guard let duration = Duration(argument: unquotedText(of: value)) else {
       throw invalidValueError(key: key, expected: "a duration: 500ms, 30s, 5m, 2h, 1d or seconds")
     }
-    return span
+    return duration
   }
 
-  private static func invalidValueError(key: String, expected use: String) -> ParseError {
-    ParseError(reason: "\(key.replacing("-", with: "_")) must be \(use)")
+  private static func invalidValueError(key: String, expected: String) -> ParseError {
+    ParseError(reason: "\(key.replacing("-", with: "_")) must be \(expected)")
   }
 }
 
 extension JSONValue {
-  /// The same value in a table of headers.
+  /// Converts the value for a table of headers.
   ///
-  /// - Throws: when RabbitMQ cannot represent a number. It reads a large unsigned 64-bit integer as a negative one.
+  /// RabbitMQ 3.10 to 4.3 decode every 64-bit integer field as signed (`rabbit_binary_parser:parse_table/1`), so a
+  /// larger unsigned integer would become negative. Such an integer is sent as a double if that is exact.
+  ///
+  /// - Throws: A `ParseError` if an integer cannot be represented, or if the name of a nested header is invalid.
   func asFieldValue() throws(JSONRecord.ParseError) -> FieldValue {
     switch self {
     case .null: return .void
-    case .boolean(let it): return .boolean(it)
-    case .integer(let it): return .int64(it)
-    case .unsigned(let it):
-      guard let number = Double(exactly: it) else { throw Self.integerTooLargeError }
+    case .boolean(let boolean): return .boolean(boolean)
+    case .integer(let integer): return .int64(integer)
+    case .unsigned(let integer):
+      guard let number = Double(exactly: integer) else { throw Self.integerTooLargeError }
       return .double(number)
     case .oversizedInteger: throw Self.integerTooLargeError
-    case .number(let it): return .double(it)
-    case .text(let it): return .text(it)
-    case .array(let it):
-      return .array(try it.map { (value) throws(JSONRecord.ParseError) in try value.asFieldValue() })
-    case .object(let it): return .table(try FieldTable(it))
+    case .number(let number): return .double(number)
+    case .text(let text): return .text(text)
+    case .array(let elements):
+      return .array(try elements.map { (value) throws(JSONRecord.ParseError) in try value.asFieldValue() })
+    case .object(let object): return .table(try FieldTable(object))
     }
   }
 
@@ -260,7 +294,7 @@ extension JSONValue {
 }
 
 extension FieldTable {
-  /// The same names and values, in the order of the names.
+  /// Creates a table from the members of a JSON object, sorted by name.
   init(_ object: [String: JSONValue]) throws(JSONRecord.ParseError) {
     self.init()
     for (name, value) in object.sorted(by: { $0.key < $1.key }) {

@@ -1,11 +1,11 @@
 internal import WorkQueue
 
-/// The names that 1.0 gave to keys and events of JSON.
+/// The names that workq 1.0 gave to the keys and events of its JSON output.
 ///
-/// Scripts still read them, so they are printed beside today's: a key in the same object, an event a second time.
-/// docs/upgrade.md lists them as old.
+/// Scripts still read these names, so they are printed beside the current names. A legacy key is added to the same
+/// object, and an event is printed a second time under its legacy name. docs/upgrade.md lists them all.
 enum LegacyJSONNames {
-  /// The subcommands whose objects had other names; `peek` only in `delivery`.
+  /// The subcommands whose objects had other keys, which for `peek` only concerns the object under `delivery`.
   enum Source: String {
     case publish
     case status
@@ -13,22 +13,24 @@ enum LegacyJSONNames {
     case work
   }
 
+  /// A key of workq 1.0, and the current key from which its value is derived.
   struct Key {
     let source: Source
     let legacyName: String
     let currentKey: JSONKey
-    /// The value in 1.0; nil if the object did not have the key.
+    /// Converts the current value into the legacy value, or returns nil if workq 1.0 omitted the key for that value.
     var legacyValue: @Sendable (JSONValue) -> JSONValue? = { $0 }
   }
 
+  /// An event that had another name in workq 1.0.
   struct Event {
     let legacyName: String
     let currentName: String
-    /// Whether 1.0 used the other name for this event.
+    /// Returns whether workq 1.0 used the legacy name for this particular occurrence of the event.
     var matches: @Sendable (JSONObject) -> Bool = { _ in true }
   }
 
-  static let keys = [
+  static let keys: [Key] = [
     Key(source: .publish, legacyName: "reason", currentKey: .error),
     Key(source: .publish, legacyName: "status", currentKey: .event),
     Key(source: .status, legacyName: "delay_ms", currentKey: .delaySeconds) { value in
@@ -46,8 +48,8 @@ enum LegacyJSONNames {
     Key(source: .work, legacyName: "tasks_in_vain", currentKey: .stale),
   ]
 
-  /// Those of a worker.
-  static let workerEvents = [
+  /// The events of a worker that had other names in workq 1.0.
+  static let workerEvents: [Event] = [
     Event(legacyName: "abandoned", currentName: "killed"),
     Event(legacyName: "copied_in_vain", currentName: "duplicated"),
     Event(legacyName: "copies_blocked", currentName: "publishing_blocked"),
@@ -59,19 +61,21 @@ enum LegacyJSONNames {
     },
     Event(legacyName: "grace_is_over", currentName: "grace_over"),
     Event(legacyName: "lost", currentName: "disconnected"),
-    // Only faked work was "received".
+    // workq 1.0 used "received" only for simulated work, whose event includes the body.
     Event(legacyName: "received", currentName: "started") { $0[.body] != nil || $0[.bodyBase64] != nil },
     Event(legacyName: "waiting", currentName: "consuming"),
   ]
 
-  /// A worker's event, and the same under its name in 1.0 if it had another.
+  /// Returns a worker's event, followed by a copy under its legacy name if it has such a name.
   static func currentAndLegacyEvents(for object: JSONObject) -> [JSONObject] {
     var objects = [object]
-    if let former = workerEvents.first(where: {
+    let legacyEvent = workerEvents.first {
       object[.event]?.json == .text($0.currentName) && $0.matches(object)
-    }) {
-      objects.append(object)
-      objects[1][.event] = former.legacyName
+    }
+    if let legacyEvent {
+      var copy = object
+      copy[.event] = legacyEvent.legacyName
+      objects.append(copy)
     }
     return objects.map { $0.addingLegacyKeys(of: .work) }
   }
