@@ -7,7 +7,7 @@ struct CommandAdvice {
     "the script's 'while read' skips a last line without a newline, and this task ends without one "
     + "(write: while read -r line || [ -n \"$line\" ])"
 
-  /// Programs that have placeholders of their own, or other uses for `{}`.
+  /// The programs that have placeholders of their own, or other uses for `{}`.
   private static let programsWithBraces: Set<String> = [
     "curl", "fd", "fdfind", "find", "jq", "parallel", "xargs",
   ]
@@ -22,7 +22,7 @@ struct CommandAdvice {
     script = CommandScript(command: settings.operands)
   }
 
-  /// The notes about a worker's options, for a terminal.
+  /// Returns the notes about a worker's options, which are shown at a terminal.
   static func notes(for settings: Settings) -> [String] {
     settings.work.worker.limits.maxTime == .zero
       ? ["--max-time 0 ends the worker before its first task: leave it out for no limit"] : []
@@ -33,8 +33,8 @@ struct CommandAdvice {
     if let reason = unreplacedPlaceholderWarning { return reason }
     // A resident command has to report a result for each task, so it cannot miss one silently.
     guard work.residentFormat == nil else { return nil }
-    return passesTaskAsArgument
-      ? taskAsArgumentZeroWarning ?? emptyInputWarning : taskAsKeystrokesWarning ?? missingArgumentWarning
+    if passesTaskAsArgument { return taskAsArgumentZeroWarning ?? emptyInputWarning }
+    return taskAsKeystrokesWarning ?? missingArgumentWarning
   }
 
   /// Whether the command would miss a task on its stdin that does not end with a newline.
@@ -79,7 +79,7 @@ struct CommandAdvice {
     return "the script gets {} as it is (to have the task as $1, use -I -- sh -c '... \"$1\"' sh {})"
   }
 
-  /// The first word that is `{}` or a path with `{}`, unless the program has its own use for braces.
+  /// Returns the first word that is `{}` or a path with `{}`, unless the program has its own use for braces.
   private static func placeholder(in words: [String]) -> String? {
     guard !words.contains(where: { programsWithBraces.contains(CommandScript.basename(of: $0)) }) else {
       return nil
@@ -89,18 +89,21 @@ struct CommandAdvice {
 
   // MARK: The task is an argument
 
-  /// The first word after the code of `sh -c` becomes `$0`, which neither `$1` nor `$@` includes.
+  /// The warning for a task that is the first word after the code of `sh -c`.
+  ///
+  /// That word becomes `$0`, which neither `$1` nor `$@` includes.
   private var taskAsArgumentZeroWarning: String? {
     guard let script, script.isInline, let shell = script.shellScript else { return nil }
     guard shell.requiredArgument != nil, !shell.usesArgumentZero else { return nil }
     let words = script.trailingWords
-    let isTaskFirst =
-      work.command.passesBodyAsArgument ? words.isEmpty : words.count == 1 && Placeholders.occur(in: words[0])
+    let isOnlyWordPlaceholder = words.count == 1 && Placeholders.occur(in: words[0])
+    let isTaskFirst = work.command.passesBodyAsArgument ? words.isEmpty : isOnlyWordPlaceholder
     guard isTaskFirst else { return nil }
     let example = work.command.passesBodyAsArgument ? "... -c '...' sh" : "... -c '...' sh {}"
     return "the code gets the task as $0: to have it as $1, add a word after the code (\(example))"
   }
 
+  /// The warning for a script that reads lines from stdin and uses no argument, although the task is only an argument.
   private var emptyInputWarning: String? {
     guard !hasTaskOnInput, let shell = script?.shellScript, shell.skipsUnterminatedLine,
       !shell.usesAnyArgument

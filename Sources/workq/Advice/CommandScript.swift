@@ -4,8 +4,9 @@ internal import WorkQueue
 
 /// The script that a worker's command runs.
 ///
-/// It is the code of `sh -c CODE`, the file of `python3 FILE`, or a program that begins with `#!`.
+/// The script is the code of `sh -c CODE`, the file of `python3 FILE`, or a program that begins with `#!`.
 struct CommandScript {
+  /// The content of a script, which is parsed if it is for a POSIX shell and only searched otherwise.
   enum Source {
     case shell(ShellScript)
     case other(Language, text: [UInt8])
@@ -25,13 +26,14 @@ struct CommandScript {
       argumentExpressions: ["sys.argv"], stdinExpressions: ["stdin", "input(", "open(0", "os.read(0"]),
     "ruby": Language(argumentExpressions: ["ARGV"], stdinExpressions: ["STDIN", "$stdin", "gets", "ARGF"]),
   ]
-  /// Programs that run the rest of their command line with the same stdin.
+  /// The programs that run the rest of their command line with the same stdin.
   private static let launchers: Set<String> = ["env", "ionice", "nice", "nohup", "stdbuf", "timeout"]
-  /// The programs in these directories are not examined.
+  /// The directories whose programs are not examined.
   ///
-  /// Many of them, such as Debian's psql(1), are scripts that pass their arguments and stdin to another program.
+  /// Many system programs, such as Debian's psql(1), are scripts that pass their arguments and stdin to another
+  /// program.
   private static let systemDirectories: [String] = ["/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/"]
-  /// A larger file is not examined, so that the worker starts quickly.
+  /// The size of the largest file that is examined, which is limited so that the worker starts quickly.
   private static let maxFileSize: Int = 128 << 10
 
   let source: Source
@@ -39,10 +41,10 @@ struct CommandScript {
   let isInline: Bool
   /// The words after the script.
   ///
-  /// With `sh -c`, the first one becomes `$0`.
+  /// With `sh -c`, the first of these words becomes `$0`.
   let trailingWords: [String]
 
-  /// Returns nil if the command runs no script of a known language, or if its file cannot be read.
+  /// Finds a command's script, or returns nil if it runs no script of a known language or the file cannot be read.
   init?(command: [String]) {
     let command = Self.withoutLaunchers(command)
     guard let program = command.first else { return nil }
@@ -63,12 +65,11 @@ struct CommandScript {
         trailingWords = Array(operands.dropFirst())
       }
     } else {
-      // `Work` reports a program that cannot be found.
+      // A program that cannot be found needs no advice, because `Work` reports that error.
       guard let path = try? ProgramPath.find(program.octets), !Self.isSystemProgram(path),
-        let content = Self.content(of: path),
-        let named = Self.interpreter(inShebangOf: content)
+        let content = Self.content(of: path), let shebangInterpreter = Self.interpreter(inShebangOf: content)
       else { return nil }
-      interpreter = named
+      interpreter = shebangInterpreter
       text = content
       isInline = false
       trailingWords = Array(arguments)
@@ -89,11 +90,9 @@ struct CommandScript {
       guard argumentCount <= 0, !script.mayRunWithoutArguments else { return nil }
       return script.requiredArgument
     case .other(let language, let text):
-      guard trailingWords.isEmpty, !language.stdinExpressions.contains(where: { text.contains($0.utf8) })
-      else {
-        return nil
-      }
-      // Python's first element is the script's name.
+      let readsStdin = language.stdinExpressions.contains { text.contains($0.utf8) }
+      guard trailingWords.isEmpty, !readsStdin else { return nil }
+      // `sys.argv[0]` is the name of a Python script, and not an argument.
       let code = text.replacing("sys.argv[0]".utf8, with: [])
       return language.argumentExpressions.first { code.contains($0.utf8) }
     }
@@ -108,7 +107,7 @@ struct CommandScript {
     return Array(words)
   }
 
-  /// The last component of a program's path.
+  /// Returns the last component of a program's path.
   static func basename(of program: String) -> String { FilePath(bytes: program.octets).lastComponent }
 
   private static func isSystemProgram(_ path: [CChar]) -> Bool {
@@ -119,7 +118,7 @@ struct CommandScript {
     InlineCode.posixShells.contains(name) || language(of: name) != nil
   }
 
-  /// Ignores a version in the name, as in "python3.11".
+  /// Returns the language of an interpreter, whose name may end in a version as in "python3.11".
   private static func language(of interpreter: String) -> Language? {
     languages[String(interpreter.prefix { !$0.isNumber })]
   }
@@ -128,13 +127,13 @@ struct CommandScript {
   private static func interpreter(inShebangOf text: [UInt8]) -> String? {
     guard text.starts(with: "#!".utf8) else { return nil }
     let line = String(decoding: text.dropFirst(2).prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
-    return line.split(whereSeparator: \.isWhitespace).map { basename(of: String($0)) }.first(
-      where: isInterpreter)
+    let names = line.split(whereSeparator: \.isWhitespace).map { basename(of: String($0)) }
+    return names.first(where: isInterpreter)
   }
 
   /// Reads a small regular file.
   ///
-  /// Reading a FIFO would take the script away from its interpreter.
+  /// Other kinds of file are not read, because reading a FIFO would take the script away from its interpreter.
   private static func content(of path: [CChar]) -> [UInt8]? {
     var status = stat()
     guard unsafe stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_size <= maxFileSize
@@ -144,6 +143,7 @@ struct CommandScript {
     defer { close(file) }
     let size = Int(status.st_size)
     var bytes = [UInt8](repeating: 0, count: size)
-    return unsafe read(file, &bytes, size) == size ? bytes : nil
+    let readCount = unsafe read(file, &bytes, size)
+    return readCount == size ? bytes : nil
   }
 }

@@ -1,41 +1,44 @@
-/// Which word of a command line is code for a shell or an interpreter.
+/// Finds the word of a command line that is code for a shell or an interpreter.
 enum InlineCode {
   /// The shells whose syntax `ShellParser` understands.
   static let posixShells: [String] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"]
   static let shells: [String] = posixShells + ["fish", "csh", "tcsh"]
-  /// Other programs that run an argument as code, by the option before it.
+  /// The other programs that run an argument as code, each with the letter of the option that precedes the code.
   private static let optionLetters: [String: Character] = [
     "flock": "c", "node": "e", "perl": "e", "php": "r", "python": "c", "ruby": "e", "runuser": "c",
     "su": "c",
   ]
 
-  /// The letter of the option before a program's code; nil when it takes none.
+  /// Returns the letter of the option that precedes a program's code, or nil if the program takes no code.
   static func optionLetter(of name: String) -> Character? {
-    // "python3.11" is python.
+    // A version at the end of the name is ignored, as in "python3.11".
     shells.contains(name) ? "c" : optionLetters[String(name.prefix { !$0.isNumber })]
   }
 
-  /// A program's arguments up to the code that follows this option; empty when there is none.
+  /// Returns a program's arguments up to and including its code, which are empty if no option introduces code.
   static func argumentsThroughCode(
     of name: String, optionLetter letter: Character, in arguments: ArraySlice<String>
   ) -> ArraySlice<String> {
-    // Their command comes after a file or a user.
-    let isBehind = ["flock", "runuser", "su"].contains(name)
-    let first = isBehind ? arguments.firstIndex(of: "-c") ?? arguments.endIndex : arguments.startIndex
-    var (index, hasScript) = (first, false)
-    while index < arguments.endIndex, let sign = arguments[index].first, sign == "-" || sign == "+" {
+    // These programs take a file or a user before the option `-c`.
+    let takesOperandFirst = ["flock", "runuser", "su"].contains(name)
+    var index = arguments.startIndex
+    if takesOperandFirst { index = arguments.firstIndex(of: "-c") ?? arguments.endIndex }
+    var hasCodeOption = false
+    while index < arguments.endIndex, let sign = arguments[index].first, "-+".contains(sign) {
       let option = arguments[index]
       index += 1
       if option == "--" || option == "-" { break }
-      let isLong = option.hasPrefix("--")
-      hasScript = hasScript || (isLong ? option.hasPrefix("--command") : option.contains(letter))
-      // "-o pipefail", "--rcfile FILE", and fish's "-C COMMAND" have an argument.
-      let takesArgument =
-        isLong
-        ? ["--rcfile", "--init-file", "--init-command"].contains(option)
-        : option.contains { name == "fish" ? $0 == "C" : $0 == "o" || $0 == "O" }
-      if takesArgument { index += 1 }
+      let isCodeOption = option.hasPrefix("--") ? option.hasPrefix("--command") : option.contains(letter)
+      if isCodeOption { hasCodeOption = true }
+      if takesValue(option, of: name) { index += 1 }
     }
-    return hasScript ? arguments[..<min(index + 1, arguments.endIndex)] : []
+    return hasCodeOption ? arguments[..<min(index + 1, arguments.endIndex)] : []
+  }
+
+  /// Returns whether the next word is the option's value, as in `-o pipefail`, `--rcfile FILE` and fish's `-C COMMAND`.
+  private static func takesValue(_ option: String, of program: String) -> Bool {
+    if option.hasPrefix("--") { return ["--rcfile", "--init-file", "--init-command"].contains(option) }
+    let letters: [Character] = program == "fish" ? ["C"] : ["o", "O"]
+    return option.contains(where: letters.contains)
   }
 }

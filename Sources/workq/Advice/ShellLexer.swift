@@ -22,7 +22,7 @@ struct ShellLexer {
     var text: String { String(decoding: bytes, as: UTF8.self) }
   }
 
-  /// The rest of a script is ignored at this depth of nesting, so that recursion cannot overflow the stack.
+  /// The depth of nesting at which the rest of a script is ignored, so that recursion cannot overflow the stack.
   static let maxDepth: Int = 64
 
   private var remaining: ArraySlice<UInt8>
@@ -63,7 +63,11 @@ struct ShellLexer {
       case ";", "&", "|":
         tokens.append(scanControlOperator())
       default:
-        tokens += isAtRedirection ? scanRedirection() : [.word(scanWord())]
+        if isAtRedirection {
+          tokens += scanRedirection()
+        } else {
+          tokens.append(.word(scanWord()))
+        }
       }
     }
     return tokens
@@ -72,7 +76,9 @@ struct ShellLexer {
   // MARK: Operators
 
   private mutating func scanControlOperator() -> Token {
-    for text in ["&&", "||"] where skip(text) { return .control(text) }
+    if skip("&&") { return .control("&&") }
+    if skip("||") { return .control("||") }
+    // In bash, `|&` is a pipe that also carries stderr.
     if skip("|&") { return .control("|") }
     return .control(String(Unicode.Scalar(remaining.removeFirst())))
   }

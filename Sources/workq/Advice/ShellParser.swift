@@ -1,26 +1,3 @@
-/// A simple command of a shell script, with the facts about its context that decide what it reads.
-struct ShellCommand {
-  /// The command's name and arguments, without variable assignments and redirections.
-  var words: [String] = []
-  /// The parameter expansions in all of its words, as in `ShellLexer.Word.parameters`.
-  var parameters: [String] = []
-  /// Whether the command has the stdin of its script or function, and not a pipe or a file.
-  var inheritsInput: Bool = true
-  /// Whether the command is the first one after `while`.
-  var isLoopCondition: Bool = false
-  /// The name of the command that follows `||`, or nil if no `||` follows.
-  var fallbackCommandName: String?
-  /// The name of the function whose body contains the command.
-  var enclosingFunction: String?
-
-  var name: String { words.first ?? "" }
-
-  /// Whether the command is a `cat` that copies its inherited stdin to stdout.
-  var copiesInput: Bool {
-    inheritsInput && name == "cat" && words.dropFirst().allSatisfy { $0 == "-" || $0 == "/dev/stdin" }
-  }
-}
-
 /// Flattens a POSIX shell script into its simple commands.
 ///
 /// Like `ShellLexer`, the parser accepts any text. It reads the head of a `for` loop and the patterns of
@@ -52,9 +29,10 @@ struct ShellParser {
     }
   }
 
+  /// Parses commands up to and including the word `terminator`, or up to the last token.
   private mutating func parseList(until terminator: String?, isWhileLoop: Bool = false) -> [ShellCommand] {
     var commands: [ShellCommand] = []
-    var lastOperator = ""
+    var lastOperator: String?
     while let token = tokens.first {
       if let terminator, nextText == terminator {
         tokens.removeFirst()
@@ -75,7 +53,7 @@ struct ShellParser {
         parsed[condition].isLoopCondition = true
       }
       commands += parsed
-      lastOperator = ""
+      lastOperator = nil
     }
     return commands
   }
@@ -117,12 +95,13 @@ struct ShellParser {
   /// Consumes `name()`, `function name` or `function name()`, and returns the name.
   private mutating func parseFunctionHead() -> String? {
     let hasKeyword = isWord("function", at: 0)
-    var rest = tokens.dropFirst(hasKeyword ? 1 : 0)
-    // `name=()` assigns an empty array.
-    guard case .word(let name) = rest.popFirst(), !name.text.contains("=") else { return nil }
-    let hasParentheses = rest.starts(with: [.control("("), .control(")")])
+    let head = tokens.dropFirst(hasKeyword ? 1 : 0)
+    // `name=()` assigns an empty array, and does not define a function.
+    guard case .word(let name) = head.first, !name.text.contains("=") else { return nil }
+    let afterName = head.dropFirst()
+    let hasParentheses = afterName.starts(with: [.control("("), .control(")")])
     guard hasKeyword || hasParentheses else { return nil }
-    tokens = rest.dropFirst(hasParentheses ? 2 : 0).drop { $0 == .control("\n") }
+    tokens = afterName.dropFirst(hasParentheses ? 2 : 0).drop { $0 == .control("\n") }
     return name.text
   }
 

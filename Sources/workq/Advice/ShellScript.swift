@@ -1,6 +1,6 @@
-/// Answers how a POSIX shell script expects its input: in its arguments, or on stdin.
+/// Finds out whether a POSIX shell script expects its input in its arguments or on stdin.
 ///
-/// The answers are heuristics for warnings. Where the text is inconclusive, they lead to no warning.
+/// The properties are heuristics for warnings. Where the text is inconclusive, they lead to no warning.
 struct ShellScript {
   private static let testCommands: Set<String> = ["[", "[[", "test"]
 
@@ -51,7 +51,7 @@ struct ShellScript {
   private var topLevelCommands: [ShellCommand] { commands.filter { $0.enclosingFunction == nil } }
 
   private static func requiredArgument(of command: ShellCommand) -> String? {
-    // `[ "$1" = --verbose ]` looks for an option, which may be absent.
+    // A test such as `[ "$1" = --verbose ]` checks for an option, which may be absent.
     guard !testCommands.contains(command.name) else { return nil }
     for parameter in command.parameters {
       guard let name = parameter.first, "1@*".contains(name) else { continue }

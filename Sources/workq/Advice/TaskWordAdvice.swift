@@ -24,7 +24,7 @@ enum TaskWordAdvice {
     }
   }
 
-  /// A note about words that are joined with spaces into one task, for a terminal.
+  /// Returns a note for a terminal if joining the words with spaces into one task may not be what the user meant.
   static func note(onUnquoted words: [String]) -> String? {
     guard words.count > 1 else { return nil }
     if areFiles(words) {
@@ -38,7 +38,7 @@ enum TaskWordAdvice {
     return "'work --shell' would \(effect) in this task (to keep each word as it is, add --quote)"
   }
 
-  /// Whether each word is the name of an existing file.
+  /// Returns whether each word is the name of an existing file.
   static func areFiles(_ words: [String]) -> Bool {
     words.allSatisfy { unsafe access(FilePath(bytes: $0.octets).cString, F_OK) == 0 }
   }

@@ -1,0 +1,22 @@
+/// A simple command of a shell script, with the facts about its context that decide what it reads.
+struct ShellCommand {
+  /// The command's name and arguments, without variable assignments and redirections.
+  var words: [String] = []
+  /// The parameter expansions in all of its words, as in `ShellLexer.Word.parameters`.
+  var parameters: [String] = []
+  /// Whether the command has the stdin of its script or function, and not a pipe or a file.
+  var inheritsInput: Bool = true
+  /// Whether the command directly follows `while`.
+  var isLoopCondition: Bool = false
+  /// The name of the command that follows `||`, or nil if no `||` follows.
+  var fallbackCommandName: String?
+  /// The name of the function whose body contains the command.
+  var enclosingFunction: String?
+
+  var name: String { words.first ?? "" }
+
+  /// Whether the command is a `cat` that copies its inherited stdin to stdout.
+  var copiesInput: Bool {
+    inheritsInput && name == "cat" && words.dropFirst().allSatisfy { $0 == "-" || $0 == "/dev/stdin" }
+  }
+}
