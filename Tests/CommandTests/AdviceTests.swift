@@ -3,7 +3,7 @@ import Testing
 
 @testable import workq
 
-/// What a command line may not mean, by its text alone.
+/// Warnings about an input or a command line that is probably meant differently, judged by its text alone.
 @Suite(.units) struct AdviceTests {
   @Test(arguments: [
     ("a.jpg\nb.jpg\n", true), ("a.jpg\r\nb.jpg", true), ("a.jpg\n", false), ("", false),

@@ -126,8 +126,7 @@ import Testing
   @Test func `the shell parser ends on any text`() {
     let pieces = [
       "(", ")", "$(", "${", "{ ", "} ", "`", "'", "\"", "\\", "<<", "<", ">", "2", "|", "&", ";", "\n", " ",
-      "#",
-      "while ", "do ", "done ", "for ", "function ", "f", "read ", "$1", "=",
+      "#", "while ", "do ", "done ", "for ", "function ", "f", "read ", "$1", "=",
     ]
     var random = SeededRandom(seed: 5)
     for _ in Fuzz.cases(1000) {

@@ -4,7 +4,7 @@ import AMQP
 
 /// Parses command lines for tests.
 enum CommandLines {
-  /// The settings of a command line that runs a subcommand.
+  /// Returns the settings of a command line that runs a subcommand.
   static func settings(_ arguments: [String]) throws(Failure) -> Settings {
     guard case .run(_, let settings) = try Invocation.parse(arguments) else {
       throw Failure(.software, message: "this is no command line that runs a subcommand: \(arguments)")
@@ -13,7 +13,7 @@ enum CommandLines {
   }
 }
 
-/// A task as it comes from the queue "q".
+/// Returns a delivery from the queue "q", whose properties are set by `change`.
 func task(
   _ body: [UInt8], exchange: String = "", isRedelivered: Bool = false,
   _ change: (inout Message.Properties) -> Void = { _ in }

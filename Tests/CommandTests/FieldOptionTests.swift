@@ -16,12 +16,11 @@ import WorkQueue
       ("K: V w", "K", .text("V w")), ("K:   V", "K", .text("V")), ("K: a=b", "K", .text("a=b")),
       ("k=5", "k", .text("5")), ("k=true", "k", .text("true")),
     ] as [(String, String, FieldValue)])
-  func `the separator determines whether a value is text`(text: String, name: String, value: FieldValue)
-    throws
-  {
-    try expect(
-      OptionValue.parseTableEntry(text, acceptedForms: ""), equals: FieldTable.Entry(name: name, value: value)
-    )
+  func `the separator determines whether a value is text`(
+    text: String, name: String, value: FieldValue
+  ) throws {
+    let expected = FieldTable.Entry(name: name, value: value)
+    try expect(OptionValue.parseTableEntry(text, acceptedForms: ""), equals: expected)
   }
 
   @Test(arguments: [

@@ -14,13 +14,14 @@ import Testing
     var isRefused = false
   }
 
-  /// An option and its value as one string.
+  /// Returns an option and its value as one string.
   private static func text(_ long: String, _ value: String?) -> String {
     value.map { "\(long)=\($0)" } ?? long
   }
 
-  private static func ours(_ arguments: [String], _ options: [Option]) -> Found {
-    var (found, scanner) = (Found(), OptionScanner(arguments: arguments[...], options: options))
+  private static func parseWithScanner(_ arguments: [String], options: [Option]) -> Found {
+    var found = Found()
+    var scanner = OptionScanner(arguments: arguments[...], options: options)
     do throws(UsageError) {
       while let token = try scanner.next() {
         switch token {
@@ -36,12 +37,17 @@ import Testing
 
   /// The option table in the form of getopt_long.
   private struct Table {
-    let longs: [(name: String, option: Int)]
+    struct LongName {
+      let name: String
+      let optionIndex: Int
+    }
+
+    let longs: [LongName]
     let shorts: String
 
     init(_ options: [Option]) {
       longs = options.enumerated().flatMap { index, option in
-        ([option.longName] + option.aliases).map { ($0, index) }
+        ([option.longName] + option.aliases).map { LongName(name: $0, optionIndex: index) }
       }
       shorts = options.reduce(into: ":") { text, option in
         guard let short = option.shortName else { return }
@@ -51,14 +57,14 @@ import Testing
     }
   }
 
-  private static func theirs(_ arguments: [String], _ options: [Option], _ table: Table) -> Found {
+  private static func parseWithGetopt(_ arguments: [String], options: [Option], table: Table) -> Found {
     var found = Found()
     var argv = (["workq"] + arguments).map { strdup($0) } + [nil]
     let names = table.longs.map { strdup($0.name) }
     defer { for pointer in argv + names { free(pointer) } }
     var longs = zip(table.longs, names).map { entry, name in
       let hasArgument: Int32 =
-        switch options[entry.option].argument {
+        switch options[entry.optionIndex].argument {
         case .none: no_argument
         case .required: required_argument
         case .optional, .optionalInNextWord: optional_argument
@@ -68,17 +74,21 @@ import Testing
     longs.append(CGetopt.option())
     getopt_restart()
     while true {
-      var place: Int32 = -1
-      let letter = getopt_long(Int32(arguments.count + 1), &argv, table.shorts, longs, &place)
+      var longIndex: Int32 = -1
+      let letter = getopt_long(Int32(arguments.count + 1), &argv, table.shorts, longs, &longIndex)
       if letter == -1 { break }
-      guard letter != 0x3f, letter != 0x3a else {
+      // getopt_long returns "?" for an unknown option or an unexpected value, and ":" for a missing value.
+      guard letter != Int32(UInt8(ascii: "?")), letter != Int32(UInt8(ascii: ":")) else {
         found.isRefused = true
         return found
       }
       let value = getopt_value().map { String(cString: $0) }
       let index =
-        letter == 0
-        ? table.longs[Int(place)].option : options.firstIndex { $0.shortName?.value == UInt32(letter) } ?? 0
+        if letter == 0 {
+          table.longs[Int(longIndex)].optionIndex
+        } else {
+          options.firstIndex { $0.shortName?.value == UInt32(letter) } ?? 0
+        }
       found.options.append(text(options[index].longName, value))
     }
     found.operands = argv[Int(getopt_index())..<arguments.count + 1].compactMap {
@@ -87,8 +97,8 @@ import Testing
     return found
   }
 
-  /// A random argument: an option in any form, a value, or text that looks like an option.
-  private static func argument(_ options: [Option], _ random: inout SeededRandom) -> String {
+  /// Returns a random argument, which is an option in any form, a value, or text that resembles an option.
+  private static func randomArgument(for options: [Option], using random: inout SeededRandom) -> String {
     let values = ["a", "", "-", "--", "-x", "5", "a=b", "=", "é", "-q", "--json", "x y"]
     let value = values.randomElement(using: &random) ?? ""
     let option = options.randomElement(using: &random) ?? options[0]
@@ -105,9 +115,10 @@ import Testing
     }
   }
 
-  /// Whether the parsers differ on purpose: getopt_long accepts abbreviations, and reads `-q=a` as
-  /// the value `=a`.
-  private static func isLeftOut(_ arguments: [String], _ options: [Option]) -> Bool {
+  /// Returns whether the parsers are meant to differ on a command line.
+  ///
+  /// Unlike workq, getopt_long accepts abbreviations, and reads `-q=a` as the value `=a`.
+  private static func differsOnPurpose(_ arguments: [String], options: [Option]) -> Bool {
     let longs = options.flatMap { [$0.longName] + $0.aliases }
     return arguments.contains { argument in
       guard argument.hasPrefix("--"), argument.count > 2 else {
@@ -121,21 +132,28 @@ import Testing
   @Test func `the parser agrees with getopt_long on random command lines`() throws {
     var random = SeededRandom(seed: 31)
     let tables = Subcommand.all.map { subcommand in
-      // getopt_long cannot express the two options whose optional value may be the next argument.
+      // getopt_long cannot express an option whose optional value may be the next argument.
       let options = subcommand.options.filter { option in
         if case .optionalInNextWord = option.argument { false } else { true }
       }
       return (options: options, table: Table(options))
     }
-    var (compared, refused, withOperands) = (0, 0, 0)
+    var compared = 0
+    var refused = 0
+    var withOperands = 0
     for _ in Fuzz.cases(1000) {
       let (options, table) = tables[Int.random(in: tables.indices, using: &random)]
       var arguments: [String] = []
       repeat {
-        arguments = (0..<Int.random(in: 0...7, using: &random)).map { _ in Self.argument(options, &random) }
-      } while Self.isLeftOut(arguments, options)
-      var (ours, theirs) = (Self.ours(arguments, options), Self.theirs(arguments, options, table))
-      if ours.isRefused { (ours.operands, theirs.operands) = ([], []) }
+        let count = Int.random(in: 0...7, using: &random)
+        arguments = (0..<count).map { _ in Self.randomArgument(for: options, using: &random) }
+      } while Self.differsOnPurpose(arguments, options: options)
+      var ours = Self.parseWithScanner(arguments, options: options)
+      var theirs = Self.parseWithGetopt(arguments, options: options, table: table)
+      if ours.isRefused {
+        ours.operands = []
+        theirs.operands = []
+      }
       compared += 1
       refused += ours.isRefused ? 1 : 0
       withOperands += ours.operands.isEmpty ? 0 : 1

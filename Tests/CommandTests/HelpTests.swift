@@ -4,11 +4,11 @@ import Testing
 
 @testable import workq
 
-/// The texts of `--help` and `-h` are the committed ones; `make record` updates these.
+/// Compares the texts of `--help` and `-h` with the committed files, which `make record` updates.
 @Suite(.units) struct HelpTests {
   private static let directory = "\(TestEnvironment.repository)/Tests/CommandTests/Help"
 
-  /// By the names of their files, without ".txt".
+  /// The current help texts, by the names of their files without ".txt".
   private static let texts: [String: String] = {
     var texts: [String: String] = [:]
     for subcommand in [nil] + Subcommand.all.map(Optional.some) {

@@ -9,9 +9,9 @@ import WorkQueue
 @Suite(.units) struct JSONRecordTests {
   private let template = TaskTemplate(properties: Message.Properties(), routingKey: "default")
 
-  private func envelope(_ line: String, _ template: TaskTemplate? = nil) throws(JSONRecord.ParseError)
-    -> Envelope
-  {
+  private func envelope(
+    _ line: String, _ template: TaskTemplate? = nil
+  ) throws(JSONRecord.ParseError) -> Envelope {
     var ids = MessageIDGenerator()
     return try JSONRecord.parseEnvelope(
       Array(line.utf8), template: template ?? self.template, messageIDs: &ids)
@@ -32,8 +32,7 @@ import WorkQueue
 
   @Test(arguments: [
     "1796029500", #""1796029500""#, #""2026-11-30T09:05:00Z""#, "1796029500.25", #""1796029500.25""#,
-    "1796029500250",
-    #""2026-11-30 10:05:00+01:00""#,
+    "1796029500250", #""2026-11-30 10:05:00+01:00""#,
   ])
   func `a time is in seconds, or as peek prints it`(time: String) throws {
     let envelope = try envelope(#"{"body": "x", "timestamp": \#(time)}"#)
@@ -51,10 +50,17 @@ import WorkQueue
         """#.replacing("\n", with: " ").replacing("_", with: separator)
       let envelope = try envelope(line)
       var expected = Message.Properties()
-      (expected.contentType, expected.contentEncoding) = ("text/plain", "gzip")
-      (expected.messageID, expected.correlationID, expected.replyTo) = ("m", "c", "r")
-      (expected.type, expected.appID, expected.userID) = ("t", "a", "guest")
-      (expected.priority, expected.timestamp, expected.expiration) = (255, 1_700_000_000, "90000")
+      expected.contentType = "text/plain"
+      expected.contentEncoding = "gzip"
+      expected.messageID = "m"
+      expected.correlationID = "c"
+      expected.replyTo = "r"
+      expected.type = "t"
+      expected.appID = "a"
+      expected.userID = "guest"
+      expected.priority = 255
+      expected.timestamp = 1_700_000_000
+      expected.expiration = "90000"
       expected.deliveryMode = .transient
       expected.headers = [
         "d": .double(1.5), "l": .array([.int64(1), .text("x"), .table(["deep": .array([])])]), "n": .int64(1),
@@ -79,7 +85,7 @@ import WorkQueue
     #expect(envelope.message.properties.headers == ["l": .array([value]), "n": value])
   }
 
-  /// RabbitMQ would make these integers negative, and a floating-point number would change their values.
+  /// RabbitMQ decodes 64-bit integers as signed, and a floating-point number would change the values of these integers.
   @Test(arguments: [
     "18446744073709551615", "9223372036854775809", "-9223372036854775809", "123456789012345678901234567890",
   ])
@@ -150,7 +156,8 @@ import WorkQueue
     #expect(record.routingKey == "k")
     try expect(envelope(#"{"body": "x", "exchange": "e"}"#).routingKey, equals: "")
     var template = template
-    (template.exchange, template.routingKey) = ("e", "k")
+    template.exchange = "e"
+    template.routingKey = "k"
     try expect(envelope(#"{"body": "x", "routing_key": "other"}"#, template).exchange, equals: "e")
     let queue = try envelope(#"{"body": "x", "queue": "q"}"#, template)
     #expect(queue.exchange == "")
@@ -179,8 +186,8 @@ import WorkQueue
     ("// tasks", "it is not a JSON object"),
   ])
   func `names the cause when a line is not one valid JSON object`(line: String, reason: String) throws {
-    let refusal = try #require(self.reason(line))
-    #expect(refusal.contains(reason), "\(refusal)")
+    let actualReason = try #require(self.reason(line))
+    #expect(actualReason.contains(reason), "\(actualReason)")
   }
 
   @Test func `says that a line is not UTF-8`() {
@@ -277,11 +284,11 @@ import WorkQueue
   }
 
   @Test func `refuses a key that occurs twice in different spellings`() {
-    for (one, other) in [("message_id", "message-id"), ("headers", "header"), ("body_base64", "body-base64")]
-    {
-      let value = one == "headers" ? "{}" : "\"eA==\""
-      let body = one.hasPrefix("body") ? "" : #""body": "x", "#
-      #expect(reason("{\(body)\"\(one)\": \(value), \"\(other)\": \(value)}")?.hasSuffix("twice") == true)
+    let spellings = [("message_id", "message-id"), ("headers", "header"), ("body_base64", "body-base64")]
+    for (key, otherKey) in spellings {
+      let value = key == "headers" ? "{}" : "\"eA==\""
+      let body = key.hasPrefix("body") ? "" : #""body": "x", "#
+      #expect(reason("{\(body)\"\(key)\": \(value), \"\(otherKey)\": \(value)}")?.hasSuffix("twice") == true)
     }
   }
 
@@ -303,10 +310,9 @@ import WorkQueue
       reason(#"{"body": "x", "queue": "\#(queue)", "delay": 1}"#)?.contains("too long for a delay") == true)
   }
 
-  /// It must not exhaust the stack.
-  @Test(arguments: ["[", #"{"a":"#], [1000, 100_000]) func `refuses deeply nested JSON`(
-    open: String, depth: Int
-  ) {
+  /// The parser must not exhaust the stack.
+  @Test(arguments: ["[", #"{"a":"#], [1000, 100_000])
+  func `refuses deeply nested JSON`(open: String, depth: Int) {
     let deep = String(repeating: open, count: depth)
     for line in [deep, #"{"body": "x", "headers": {"a": \#(deep)"#] {
       #expect(reason(line) != nil)
@@ -338,9 +344,12 @@ import WorkQueue
       do throws(JSONRecord.ParseError) {
         let envelope = try JSONRecord.parseEnvelope(line, template: template, messageIDs: &ids)
         accepted[kind] += 1
-        let hasTime = envelope.message.properties.expiration.map { Int($0) != nil } ?? true
+        let hasValidTTL = envelope.message.properties.expiration.map { Int($0) != nil } ?? true
         let isForQueue = envelope.exchange.isEmpty && !envelope.routingKey.isEmpty
-        if !hasTime || !isForQueue && kind > 1 { Issue.record("\(String(decoding: line, as: UTF8.self))") }
+        let isDamagedRecord = kind > 1
+        if !hasValidTTL || (isDamagedRecord && !isForQueue) {
+          Issue.record("\(String(decoding: line, as: UTF8.self))")
+        }
       } catch {
         if error.reason.isEmpty || error.reason.contains("\n") { Issue.record("\(error)") }
       }

@@ -52,9 +52,8 @@ import WorkQueue
 
   @Test(arguments: [
     "", "01", "1.", ".5", "+1", "-", "1e", "1e+", "nul", "truex", "[,1]", "[1,,]", "[,]", "{\"a\"}",
-    "{a:1}",
-    "\"\\x\"", "\"\\u12\"", "\"\\u+123\"", "\"\\udc00\"", "\"\\ud800\\u0041\"", "\"a", "\"\t\"", "[1", "1 2",
-    "NaN", "\u{feff}1",
+    "{a:1}", "\"\\x\"", "\"\\u12\"", "\"\\u+123\"", "\"\\udc00\"", "\"\\ud800\\u0041\"", "\"a", "\"\t\"",
+    "[1", "1 2", "NaN", "\u{feff}1",
   ])
   func `refuses malformed JSON`(text: String) {
     #expect(throws: JSONParser.Malformed.self) { try JSONParser.parse(Array(text.utf8)) }
@@ -68,15 +67,15 @@ import WorkQueue
     for _ in Fuzz.cases(1500) {
       let others = Bool.random(using: &random) ? text : Array(0x20...0x7e)
       let damaged = random.damaged(text, in: .random(in: 1...3, using: &random), by: others)
-      let judged = try? JSONSerialization.jsonObject(with: Data(damaged), options: .fragmentsAllowed)
+      let reference = try? JSONSerialization.jsonObject(with: Data(damaged), options: .fragmentsAllowed)
       guard let value = try? JSONParser.parse(damaged) else {
-        if judged != nil { Issue.record("refused: \(String(decoding: damaged, as: UTF8.self))") }
+        if reference != nil { Issue.record("refused: \(String(decoding: damaged, as: UTF8.self))") }
         continue
       }
       accepted += 1
-      let again = try? JSONSerialization.jsonObject(
+      let rewritten = try? JSONSerialization.jsonObject(
         with: Data(value.encodedBytes), options: .fragmentsAllowed)
-      if (judged as? NSObject) != (again as? NSObject) {
+      if (reference as? NSObject) != (rewritten as? NSObject) {
         Issue.record("read differently: \(String(decoding: damaged, as: UTF8.self))")
       }
     }

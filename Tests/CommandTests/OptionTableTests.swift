@@ -8,7 +8,7 @@ import WorkQueue
 
 /// Properties of the option tables that the parser, the help, the man pages and the completions rely on.
 @Suite(.units) struct OptionTableTests {
-  /// The option table of a subcommand.
+  /// Returns the options of a subcommand.
   private static func options(_ name: String) throws -> [Option] {
     try #require(Subcommand.named(name)).options
   }
@@ -20,7 +20,7 @@ import WorkQueue
     #expect(names.allSatisfy { $0.utf8.allSatisfy { (0x2d...0x7a).contains($0) } })
   }
 
-  /// The settings after one option is applied; nil when the option refuses the value.
+  /// Returns the settings after one option is applied, or nil if the option refuses the value.
   private static func settings(_ option: Option, _ value: String?) -> Settings? {
     var settings = Settings()
     do throws(UsageError) {
@@ -38,9 +38,10 @@ import WorkQueue
       // These defaults are derived from other values, or apply to the option without a value.
       case "url", "queue", "spool", "dead-letter": break
       case "watch":
-        let (bare, given) = (Self.settings(option, nil), Self.settings(option, option.defaultValue))
+        let bare = Self.settings(option, nil)
+        let given = Self.settings(option, option.defaultValue)
         #expect(bare == given)
-      // Whether it is given decides about a warning.
+      // This setting is nil without the option, because giving `--dot` can cause a warning.
       case "dot": #expect(Self.settings(option, option.defaultValue)?.work.durationPerDot == .seconds(1))
       default: #expect(Self.settings(option, option.defaultValue) == Settings(), "\(option.longName)")
       }
@@ -67,7 +68,7 @@ import WorkQueue
     }
   }
 
-  /// The file paths in the settings.
+  /// Returns all file paths in the settings.
   private static func paths(in settings: Any) -> [FilePath] {
     if let path = settings as? FilePath { return [path] }
     return Mirror(reflecting: settings).children.flatMap { paths(in: $0.value) }
@@ -136,23 +137,33 @@ import WorkQueue
     let named = try CommandLines.settings(["publish", "--spool=/a=b", "--", "--spool=x"])
     #expect(named.publish.spool == SpoolSettings(isEnabled: true, directory: "/a=b"))
     #expect(named.operands == ["--spool=x"])
-    let watches: [([String], Duration, [String])] = [
-      (["--watch"], .seconds(2), []), (["--watch", "5s", "q"], .seconds(5), ["q"]),
-      (["--watch", "q"], .seconds(2), ["q"]), (["--watch=1m", "7"], .seconds(60), ["7"]),
-    ]
-    for (arguments, interval, queues) in watches {
-      let settings = try CommandLines.settings(["status"] + arguments)
-      #expect(settings.watchInterval == interval, "\(arguments)")
-      #expect(settings.operands == queues, "\(arguments)")
+    struct Case<Value> {
+      let arguments: [String]
+      let value: Value
+      let queues: [String]
     }
-    let letters: [([String], String?, [String])] = [
-      (["--dead-letter"], nil, []), (["--dead-letter", "d", "q"], "d", ["q"]),
-      (["--dead-letter", "--durable", "q"], nil, ["q"]), (["--dead-letter=-d"], "-d", []),
+    let watchCases: [Case<Duration>] = [
+      Case(arguments: ["--watch"], value: .seconds(2), queues: []),
+      Case(arguments: ["--watch", "5s", "q"], value: .seconds(5), queues: ["q"]),
+      Case(arguments: ["--watch", "q"], value: .seconds(2), queues: ["q"]),
+      Case(arguments: ["--watch=1m", "7"], value: .seconds(60), queues: ["7"]),
     ]
-    for (arguments, name, queues) in letters {
-      let settings = try CommandLines.settings(["declare"] + arguments)
-      #expect(settings.declare.queue.deadLetter == QueueSettings.DeadLetterTarget(name: name), "\(arguments)")
-      #expect(settings.operands == queues, "\(arguments)")
+    for expected in watchCases {
+      let settings = try CommandLines.settings(["status"] + expected.arguments)
+      #expect(settings.watchInterval == expected.value, "\(expected.arguments)")
+      #expect(settings.operands == expected.queues, "\(expected.arguments)")
+    }
+    let deadLetterCases: [Case<String?>] = [
+      Case(arguments: ["--dead-letter"], value: nil, queues: []),
+      Case(arguments: ["--dead-letter", "d", "q"], value: "d", queues: ["q"]),
+      Case(arguments: ["--dead-letter", "--durable", "q"], value: nil, queues: ["q"]),
+      Case(arguments: ["--dead-letter=-d"], value: "-d", queues: []),
+    ]
+    for expected in deadLetterCases {
+      let settings = try CommandLines.settings(["declare"] + expected.arguments)
+      let target = QueueSettings.DeadLetterTarget(name: expected.value)
+      #expect(settings.declare.queue.deadLetter == target, "\(expected.arguments)")
+      #expect(settings.operands == expected.queues, "\(expected.arguments)")
     }
   }
 
@@ -276,9 +287,9 @@ import WorkQueue
       ("publish --flush-spool", nil),
       ("publish --flush-spool -q a --ttl 1h", "no effect with --flush-spool: properties, --queue"),
     ] as [(String, String?)])
-  func `accepts an option that has no effect beside the others, and reports it`(line: String, report: String?)
-    throws
-  {
+  func `accepts an option that has no effect beside the others, and reports it`(
+    line: String, report: String?
+  ) throws {
     let arguments = line.split(separator: " ").map(String.init)
     let settings = try CommandLines.settings(arguments)
     #expect(settings.warnings == (report.map { [$0] } ?? []))

@@ -17,9 +17,9 @@ import Testing
     ("--wait 101", "the task is read from stdin"), ("--wait 101 -q jobs", "the task is read from stdin"),
     ("--wait 101 small", "not part of the task"),
   ])
-  func `a bare number after --wait that may be the task gets a warning`(arguments: String, part: String)
-    throws
-  {
+  func `a bare number after --wait that may be the task gets a warning`(
+    arguments: String, part: String
+  ) throws {
     let warning = try #require(try warningAboutWait(arguments, hasInput: true))
     #expect(warning.hasPrefix("101 after --wait is a time limit in seconds"))
     #expect(warning.contains(part))
@@ -49,11 +49,12 @@ import Testing
     ] as [(String, String?)])
   func `a word that looks like the value of the option before it gets a warning`(
     line: String, remedy: String?
-  )
-    throws
-  {
+  ) throws {
     let warnings = try settings(line).warnings
-    guard let remedy else { return #expect(warnings == []) }
+    guard let remedy else {
+      #expect(warnings == [])
+      return
+    }
     #expect(warnings.map { $0.contains("write \(remedy);") } == [true], "\(warnings)")
   }
 

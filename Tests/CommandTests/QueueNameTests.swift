@@ -22,8 +22,7 @@ import Testing
     (String(repeating: "é", count: 128), "has 256 bytes"),
   ])
   func `names the character that does not belong into a name`(name: String, reason: String) {
-    #expect(
-      QueueName.validationError(for: name)?.contains(reason) == true,
-      "\(QueueName.validationError(for: name) ?? "")")
+    let error = QueueName.validationError(for: name)
+    #expect(error?.contains(reason) == true, "\(error ?? "")")
   }
 }

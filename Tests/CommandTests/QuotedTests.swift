@@ -19,7 +19,7 @@ import Testing
     #expect(Quoted.bytes([0xff, 0x41, 0, 0x27, 0x0a, 0x5c]) == #"b"\xffA\x00'\n\\""#)
   }
 
-  /// A quotation mark and an accent are one character.
+  /// A quotation mark and a combining accent form one `Character`, and the quotation mark must still be escaped.
   @Test(.alone) func `a shell reads a word as it was, whatever follows a quotation mark`() throws {
     for word in ["p'\u{301};echo PASTED;:'", "it's", "-n", "~", "a b\n$x"] {
       let echo = Program("/bin/sh", ["-c", "printf %s \(Quoted.shellWord(word))"])
@@ -33,7 +33,7 @@ import Testing
     #expect(Quoted.truncated(Array("\(text)éa".utf8)) == "'\(text)'… (102 bytes)")
   }
 
-  /// In milliseconds; each escape once copied all that was before it.
+  /// This takes milliseconds, unless each escape copies all the text before it.
   @Test func `quotes a megabyte that is full of escapes`() {
     #expect(Quoted.bytes([UInt8](repeating: 0xff, count: 1 << 20)).utf8.count == 4 << 20 + 3)
   }

@@ -5,7 +5,7 @@ import Testing
 
 /// The candidates that the program offers to the shells' completions.
 @Suite(.units) struct ShellCompletionCandidateTests {
-  /// The candidates for a line whose last argument is incomplete, without summaries.
+  /// Returns the candidates, without their summaries, for a line whose last argument is incomplete.
   private static func offers(_ line: String) throws -> [String] {
     let arguments = line.split(separator: " ", omittingEmptySubsequences: false).map(String.init)
     return try text(for: arguments).split(separator: "\n").compactMap {
@@ -52,9 +52,9 @@ import Testing
     let line = name.map { "\($0) " } ?? ""
     let options = name.flatMap(Subcommand.named)?.options ?? Invocation.commonOptionGroups.flatMap(\.options)
     try expect(Self.offers("\(line)-"), equals: options.flatMap(\.names))
-    let others = ["verbose", "quiet", "queue", "exchange", "url-file"]
-    let rest = options.filter { !others.contains($0.longName) }.flatMap(\.names)
-    try expect(Self.offers("\(line)-u amqp://a -vq mail --"), equals: rest)
+    let omittedNames = ["verbose", "quiet", "queue", "exchange", "url-file"]
+    let offeredNames = options.filter { !omittedNames.contains($0.longName) }.flatMap(\.names)
+    try expect(Self.offers("\(line)-u amqp://a -vq mail --"), equals: offeredNames)
     let text = try Self.text(for: [name ?? "-v", "-"])
     #expect(text.contains("--url-file\tRead the URL from the first line of <file>\n"))
   }
