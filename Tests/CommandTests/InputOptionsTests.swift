@@ -30,8 +30,7 @@ import Testing
     ["-l", "-f", "-", "-f", "-"], ["-r", "key"], ["--delay", "3651d"], ["--priority", "256"],
     ["--priority", "-1"], ["--ttl", "soon"], ["-H", "no value"], ["-H", "=x"], ["-H", "n:=word"],
     ["--spool-directory="], ["--unless-waiting", "-1"], ["--once-per", "9s"], ["--once-per", "3650d"],
-    ["--once-key", "k"],
-    ["--once-per", "1h", "--once-key", ""], ["-e", String(repeating: "e", count: 256)],
+    ["--once-key", "k"], ["--once-per", "1h", "--once-key", ""], ["-e", String(repeating: "e", count: 256)],
     ["-e", "x", "-r", String(repeating: "r", count: 256)], ["-e", "x\r"], ["-e", "x", "-r", "r\r"],
     ["--reply-to", "answers\r"], ["--type", "t\n"], ["-H", "a\r=b"],
   ])

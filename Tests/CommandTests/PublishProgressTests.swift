@@ -6,8 +6,9 @@ import Testing
 @testable import workq
 
 @Suite(.units) struct PublishProgressTests {
-  private func line(_ published: Int, _ read: Int, _ total: Int?, seconds: Double) -> String {
-    PublishProgress(totalBytes: total).line(published: published, bytesRead: read, elapsed: .seconds(seconds))
+  private func line(_ published: Int, _ bytesRead: Int, _ totalBytes: Int?, seconds: Double) -> String {
+    PublishProgress(totalBytes: totalBytes)
+      .line(published: published, bytesRead: bytesRead, elapsed: .seconds(seconds))
   }
 
   @Test func `the progress line shows count, rate, percentage and remaining time as far as they are known`() {

@@ -47,15 +47,15 @@ import Testing
   }
 
   @Test func `the summary names the cause, the remedy and the first record that was not read`() {
-    let ended = failure {
+    let aborted = failure {
       $0.abortError = .broker(lost)
       $0.recordFailure(
         recordNumber: 1, error: AMQPError(.connectionLost, operation: "publish", detail: "gone"))
       $0.firstUnreadRecordNumber = 2
     }
-    #expect(ended?.status == .unavailable)
+    #expect(aborted?.status == .unavailable)
     #expect(
-      ended?.message == """
+      aborted?.message == """
         h:1/v: 0 published, 1 not: cannot read from the broker: the broker closed the connection (try \
         again later): record 1 (gone): the input was not read from record 2 on
         """)

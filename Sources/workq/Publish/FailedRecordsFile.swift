@@ -1,86 +1,116 @@
 internal import Glibc
 internal import SystemSupport
 
-/// The file of `--failed-to`: records that were not published, ready to be published again.
+/// The file of `--failed-to`, which receives the records that were not published, in the format of the input.
 ///
-/// It keeps its contents until the first record of the input is read.
+/// The file keeps its old contents until the first record of the input is read, so that a command that fails to start
+/// does not destroy the failed records of the previous run.
 struct FailedRecordsFile: ~Copyable {
+  private static let permissionBits: mode_t = 0o777
+
   let path: FilePath
   private let descriptor: Int32
   private let delimiter: [UInt8]
-  private var hasTruncated = false
-  /// The errno of the first failure; 0 when there was none.
-  private var errorNumber: Int32 = 0
+  private var hasTruncated: Bool = false
+  /// The errno of the first `write` or `fsync` that has failed.
+  private var errorNumber: Int32?
 
-  /// Opens the file, or creates it; nil without the option.
+  /// Opens or creates the file, or returns nil if `--failed-to` was not given.
   ///
-  /// - Throws: when it cannot be written, or is one of the inputs.
+  /// - Throws: A failure if the file cannot be written, or is one of the inputs.
   init?(_ input: InputSettings) throws(Failure) {
     guard let path = input.failedRecordsPath else { return nil }
-    let new = unsafe open(path.cString, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
-    guard new >= 0 else { throw Self.writeFailure(path: path, errorNumber: errno) }
-    if (input.files + ["/dev/stdin"]).contains(where: { Self.isSameRegularFile($0, descriptor: new) }) {
-      Glibc.close(new)
+    let descriptor = unsafe open(path.cString, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
+    guard descriptor >= 0 else { throw Self.writeFailure(path: path, errorNumber: errno) }
+    let inputPaths = input.files + ["/dev/stdin"]
+    if inputPaths.contains(where: { Self.isSameRegularFile($0, descriptor: descriptor) }) {
+      Glibc.close(descriptor)
       throw Failure(.usage, message: "--failed-to '\(path)' is also an input, and would be overwritten")
     }
     self.path = path
-    descriptor = new
+    self.descriptor = descriptor
     delimiter = input.delimiter
   }
 
-  /// Empties the file, the first time.
+  /// Empties the file on the first call, and does nothing on later calls.
   ///
-  /// A new file takes its place: the input may be a pipe from a program that still reads the old one.
+  /// A new file is renamed over the old file, because the input may be a pipe from a program that still reads the old
+  /// file. If the path is a symbolic link or the replacement fails, the old file is truncated instead.
   mutating func truncateOnce() {
     guard !hasTruncated else { return }
     hasTruncated = true
-    var (old, entry) = (stat(), stat())
-    // A terminal or pipe has no length.
-    guard unsafe fstat(descriptor, &old) == 0, old.st_size > 0 else { return }
-    let isLink = unsafe lstat(path.cString, &entry) != 0 || entry.st_ino != old.st_ino
-    let new = FilePath("\(path).\(getpid())")
-    let file = isLink ? -1 : unsafe open(new.cString, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-    defer { Glibc.close(file) }
-    // Others keep their access as far as we may give it.
-    _ = (fchown(file, old.st_uid, old.st_gid), fchmod(file, old.st_mode & 0o777))
-    if file >= 0, unsafe rename(new.cString, path.cString) == 0, dup2(file, descriptor) >= 0 { return }
-    if file >= 0 { unsafe unlink(new.cString) }
+    var oldStatus = stat()
+    // A terminal or a pipe has a size of 0, like a file that is empty already.
+    guard unsafe fstat(descriptor, &oldStatus) == 0, oldStatus.st_size > 0 else { return }
+    let canReplace = pathNamesDirectly(inode: oldStatus.st_ino)
+    let temporaryPath = FilePath("\(path).\(getpid())")
+    let newFile = canReplace ? Self.createPrivateFile(at: temporaryPath) : nil
+    defer { if let newFile { Glibc.close(newFile) } }
+    if let newFile {
+      // Other users keep their access to the file, as far as this process is permitted to grant it.
+      _ = fchown(newFile, oldStatus.st_uid, oldStatus.st_gid)
+      _ = fchmod(newFile, oldStatus.st_mode & Self.permissionBits)
+      if unsafe rename(temporaryPath.cString, path.cString) == 0 {
+        if dup2(newFile, descriptor) >= 0 { return }
+      }
+      unsafe unlink(temporaryPath.cString)
+    }
     _ = ftruncate(descriptor, 0)
   }
 
+  /// Appends a record and the delimiter, unless an earlier write has failed.
   mutating func write(_ record: [UInt8]) {
-    guard errorNumber == 0 else { return }
-    let end = lseek(descriptor, 0, SEEK_CUR)
-    errorNumber = StandardStreams.write(record + delimiter, to: descriptor)
-    // A part of a record would be another one.
-    if errorNumber != 0 { _ = ftruncate(descriptor, end) }
+    guard errorNumber == nil else { return }
+    let recordOffset = lseek(descriptor, 0, SEEK_CUR)
+    let code = StandardStreams.write(record + delimiter, to: descriptor)
+    guard code != 0 else { return }
+    errorNumber = code
+    // Remove what was written of the record, because that part would later be published as a different task.
+    _ = ftruncate(descriptor, recordOffset)
   }
 
-  /// Flushes the records to the disk, or removes the file if it is empty.
+  /// Flushes the records to the disk, and removes the file if it is empty.
   ///
-  /// - Throws: when some of them could not be written.
+  /// - Throws: A failure if some records could not be written.
   consuming func close() throws(Failure) {
-    var (status, entry) = (stat(), stat())
-    let isFile = unsafe fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
-    if errorNumber == 0 && isFile && fsync(descriptor) != 0 { errorNumber = errno }
+    var status = stat()
+    let hasStatus = unsafe fstat(descriptor, &status) == 0
+    let isRegularFile = hasStatus && status.st_mode & S_IFMT == S_IFREG
+    if isRegularFile, errorNumber == nil {
+      if fsync(descriptor) != 0 { errorNumber = errno }
+    }
     Glibc.close(descriptor)
-    // A link to another place stays.
-    if isFile, status.st_size == 0, unsafe lstat(path.cString, &entry) == 0, entry.st_ino == status.st_ino {
+    // A symbolic link is not removed, even if the file that it points to is empty.
+    if isRegularFile, status.st_size == 0, pathNamesDirectly(inode: status.st_ino) {
       unsafe unlink(path.cString)
     }
-    if errorNumber != 0 { throw Self.writeFailure(path: path, errorNumber: errorNumber) }
+    if let errorNumber { throw Self.writeFailure(path: path, errorNumber: errorNumber) }
   }
 
-  private static func writeFailure(path: FilePath, errorNumber code: Int32) -> Failure {
-    let reason = unsafe String(cString: strerror(code))
+  /// Returns whether `path` is a directory entry for this inode, and not a symbolic link to it.
+  private func pathNamesDirectly(inode: ino_t) -> Bool {
+    var entryStatus = stat()
+    guard unsafe lstat(path.cString, &entryStatus) == 0 else { return false }
+    return entryStatus.st_ino == inode
+  }
+
+  /// Creates a file that only its owner can access, and returns its descriptor, or nil after any error.
+  private static func createPrivateFile(at path: FilePath) -> Int32? {
+    let descriptor = unsafe open(path.cString, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    return descriptor >= 0 ? descriptor : nil
+  }
+
+  private static func writeFailure(path: FilePath, errorNumber: Int32) -> Failure {
+    let reason = SystemError(code: errorNumber).description
     return Failure(.cannotCreate, message: "cannot write the failed records to '\(path)': \(reason)")
   }
 
-  private static func isSameRegularFile(_ input: FilePath, descriptor: Int32) -> Bool {
-    var (one, other) = (stat(), stat())
-    guard unsafe stat(input.cString, &one) == 0, unsafe fstat(descriptor, &other) == 0
-    else { return false }
-    return one.st_dev == other.st_dev && one.st_ino == other.st_ino
-      && one.st_mode & S_IFMT == S_IFREG
+  private static func isSameRegularFile(_ inputPath: FilePath, descriptor: Int32) -> Bool {
+    var inputStatus = stat()
+    var fileStatus = stat()
+    guard unsafe stat(inputPath.cString, &inputStatus) == 0 else { return false }
+    guard unsafe fstat(descriptor, &fileStatus) == 0 else { return false }
+    let isSameFile = inputStatus.st_dev == fileStatus.st_dev && inputStatus.st_ino == fileStatus.st_ino
+    return isSameFile && inputStatus.st_mode & S_IFMT == S_IFREG
   }
 }

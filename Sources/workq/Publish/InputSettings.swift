@@ -2,26 +2,35 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// The inputs for tasks that are not given as words.
+/// The options that say where `publish` and `call` read their tasks, and how that input is split into records.
 struct InputSettings: Equatable {
-  /// The delimiter of records; empty when each input is one task.
+  /// The bytes that end a record, which are empty if each input is one task.
   var delimiter: [UInt8] = []
-  /// "-" is stdin, as is an empty list.
+  /// The files of `--file`, where "-" stands for stdin.
+  ///
+  /// Stdin is also the input if the list is empty.
   var files: [FilePath] = []
+  /// The file of `--failed-to`.
   var failedRecordsPath: FilePath?
-  var isJSONLines = false
-  /// Whether they are lines as people save them, and not any data between newlines.
-  var isTextLines = false
-  /// Whether the words are quoted for a shell.
-  var quotesWords = false
+  /// Whether each record is a JSON object that describes a task (`--jsonl`).
+  var isJSONLines: Bool = false
+  /// Whether the records are lines as an editor saves them (`--lines`), and not arbitrary bytes between newlines.
+  var isTextLines: Bool = false
+  /// Whether the words of a task are quoted for a shell (`--quote`).
+  var quotesWords: Bool = false
 
-  /// Whether an input may hold many tasks.
+  /// Whether each input is split into records.
   var hasDelimiter: Bool { !delimiter.isEmpty }
 
-  /// Whether an option names the input.
+  /// Whether an option names the input or says how to split it.
   var isSpecified: Bool { hasDelimiter || !files.isEmpty }
 
-  /// Refuses words beside an option that names the input; files need an option each.
+  /// Whether there may be more than one task.
+  var isBatch: Bool { hasDelimiter || files.count > 1 }
+
+  /// Checks that the input options agree with each other and with the words on the command line.
+  ///
+  /// Words are refused beside an input option, even if they name files, because each file needs its own `--file`.
   func validate(taskWords words: [String]) throws(UsageError) {
     guard files.count(where: { $0 == "-" }) < 2 else { throw UsageError("stdin can be read only once") }
     guard !quotesWords || !words.isEmpty else {
@@ -35,72 +44,86 @@ struct InputSettings: Equatable {
         : "if an option is part of the task, put -- before the task")
   }
 
-  /// Whether there may be more than one task.
-  var isBatch: Bool { hasDelimiter || files.count > 1 }
-
-  /// What the words or the options name; without any of them stdin, or else this body.
-  func resolveInputs(
-    taskWords words: [String], defaultBody body: String?, console: Console
+  /// Chooses the inputs, and prints a note at a terminal if they are probably not what the user meant.
+  ///
+  /// The input is the words, or else what the options name, or else a redirected stdin, or else `defaultBody`.
+  ///
+  /// - Important: If stdin is a single task, this method blocks until it has read all of stdin.
+  func loadInputs(
+    taskWords words: [String], defaultBody: String?, console: Console
   ) throws(Failure) -> [RecordReader.Input] {
     if !words.isEmpty {
       if !quotesWords, let note = TaskWordAdvice.note(onUnquoted: words) { console.terminalNote(note) }
       let words = quotesWords ? words.map(Quoted.shellWord) : words
       return [.record(Array(words.map(\.octets).joined(separator: [UInt8(ascii: " ")])))]
     }
-    let isStandardInput = files == ["-"] || files.isEmpty && StandardStreams.stdinIsRedirected
-    // Read completely before connecting: it may be empty, or slow.
+    let isStandardInput = files == ["-"] || (files.isEmpty && StandardStreams.stdinIsRedirected)
+    // A single task is read completely before the connection is opened, because stdin may be empty or slow.
     if !hasDelimiter, isStandardInput {
       let body = try StandardStreams.readStdin(allowsPartlyRead: files == ["-"], console: console)
-      // `--file -` asks for the whole input as one task.
+      // `--file -` gets no note, because it asks explicitly for the whole input as one task.
       if files.isEmpty, let note = InputAdvice.note(onSingleTask: body) { console.terminalNote(note) }
       return [.record(body)]
     }
     if !files.isEmpty { return files.map { $0 == "-" ? .standardInput : .file($0) } }
     if hasDelimiter { return [.standardInput] }
-    // An unset variable in a cron job must not send a wrong task.
-    guard let body else {
+    // The words may be missing because a variable in a cron job is unset, and that must not publish a wrong task.
+    guard let defaultBody else {
       throw Failure(.usage, message: "no task given (type it as words, or pass it on stdin; see --help)")
     }
-    return [.record(Array(body.utf8))]
+    return [.record(Array(defaultBody.utf8))]
   }
 
-  /// Checks that the files can be read, before anything is sent.
+  /// Checks that all files can be read, before anything is published.
   ///
-  /// - Returns: the sum of the inputs' sizes in bytes, if all are files.
+  /// - Returns: The total size of the inputs in bytes, or nil unless all inputs are regular files.
   @discardableResult
   func checkFilesAndSumSizes() throws(Failure) -> Int? {
     guard !files.isEmpty else { return StandardStreams.remainingStdinSize }
-    var total: Int? = 0
+    var totalSize = 0
+    var areAllRegular = true
     for path in files {
-      var (status, code) = (stat(), Int32(0))
-      if path != "-" {
-        if unsafe access(path.cString, R_OK) != 0 { code = errno }
-        if unsafe stat(path.cString, &status) == 0, status.st_mode & S_IFMT == S_IFDIR { code = EISDIR }
+      if let size = try Self.checkedSize(of: path) {
+        if areAllRegular { totalSize += size }
+      } else {
+        areAllRegular = false
       }
-      guard code == 0 else {
-        throw Failure(.noInput, message: "cannot read '\(path)': \(unsafe String(cString: strerror(code)))")
-      }
-      total = status.st_mode & S_IFMT == S_IFREG ? total.map { $0 + Int(status.st_size) } : nil
     }
-    return total
+    return areAllRegular ? totalSize : nil
   }
 
-  /// The bytes of a text with escape sequences; nil when it is malformed.
+  /// Returns the size of a regular file in bytes, or nil for "-" and for other kinds of files.
+  ///
+  /// - Throws: A failure if the file is not readable, or is a directory.
+  private static func checkedSize(of path: FilePath) throws(Failure) -> Int? {
+    guard path != "-" else { return nil }
+    var error: SystemError?
+    if unsafe access(path.cString, R_OK) != 0 { error = SystemError(code: errno) }
+    var status = stat()
+    let hasStatus = unsafe stat(path.cString, &status) == 0
+    let fileType = status.st_mode & S_IFMT
+    if hasStatus, fileType == S_IFDIR { error = SystemError(code: EISDIR) }
+    if let error { throw Failure(.noInput, message: "cannot read '\(path)': \(error.description)") }
+    return fileType == S_IFREG ? Int(status.st_size) : nil
+  }
+
+  /// Decodes the escape sequences `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH`, or returns nil if the text has another one.
   static func unescaped(_ text: [UInt8]) -> [UInt8]? {
-    let escapes = Dictionary(uniqueKeysWithValues: zip(#"ntr0\"#.utf8, "\n\t\r\0\\".utf8))
-    var (result, rest) = ([UInt8](), text[...])
-    while var byte = rest.popFirst() {
+    let bytesByLetter = Dictionary(uniqueKeysWithValues: zip(#"ntr0\"#.utf8, "\n\t\r\0\\".utf8))
+    var bytes: [UInt8] = []
+    var unread = text[...]
+    while var byte = unread.popFirst() {
       if byte == UInt8(ascii: "\\") {
-        guard let letter = rest.popFirst() else { return nil }
-        let digits = letter == UInt8(ascii: "x") ? rest.prefix(2) : []
+        guard let letter = unread.popFirst() else { return nil }
+        let digits = letter == UInt8(ascii: "x") ? unread.prefix(2) : []
         let isHex = digits.count == 2 && digits.allSatisfy { Unicode.Scalar($0).properties.isASCIIHexDigit }
-        let number = isHex ? UInt8(String(decoding: digits, as: UTF8.self), radix: 16) : nil
-        guard let value = number ?? escapes[letter] else { return nil }
-        rest = rest.dropFirst(digits.count)
+        let hexValue = isHex ? UInt8(String(decoding: digits, as: UTF8.self), radix: 16) : nil
+        guard let value = hexValue ?? bytesByLetter[letter] else { return nil }
+        unread = unread.dropFirst(digits.count)
         byte = value
       }
-      result.append(byte)
+      bytes.append(byte)
     }
-    return result
+    return bytes
   }
 }

@@ -2,7 +2,7 @@ internal import AMQP
 internal import WorkQueue
 
 extension Publish {
-  /// Publishes the only task of the source, unless the same one was published in the period, on any machine.
+  /// Publishes the source's only task, unless any machine has published an equal task within the period (`--once-per`).
   func publishOnce(per period: Duration, from source: inout PublishInput, publisher: borrowing Publisher) {
     var item = source.next()
     while case .wouldBlock(let descriptor) = item {
@@ -10,26 +10,30 @@ extension Publish {
       item = source.next()
     }
     guard case .task(let task) = item else { return }
-    let (queue, body) = (task.envelope.routingKey, task.envelope.message.body)
-    let mark = DeduplicationToken(
-      queue: queue, period: period, key: settings.publish.deduplicationKey, body: body)
+    let queue = task.envelope.routingKey
+    let token = DeduplicationToken(
+      queue: queue, period: period, key: settings.publish.deduplicationKey, body: task.envelope.message.body)
     do throws(AMQPError) {
-      switch try publisher.publish(task, once: mark) {
-      case .skipped(let mark): source.report.reportDuplicate(queue: queue, period: period, tokenQueue: mark)
-      case .failed(let failure): source.handleResult(of: task, error: failure)
-      case .published(let obstacle):
+      switch try publisher.publish(task, once: token) {
+      case .skipped(let tokenQueue):
+        source.report.reportDuplicate(queue: queue, period: period, tokenQueue: tokenQueue)
+      case .failed(let error):
+        source.handleResult(of: task, error: error)
+      case .published(let tokenError):
         source.handleResult(of: task, error: nil)
-        if let obstacle {
+        if let tokenError {
           settings.output.console.warning(
-            "published, but other machines may publish it, too: cannot record it at the broker: \(obstacle)")
+            "published, but other machines may publish it, too: cannot record it at the broker: \(tokenError)"
+          )
         }
       }
     } catch {
-      // RabbitMQ 3.10 does not name the right.
-      let isForbidden = error.kind == .accessRefused && error.operation.contains("'\(queue).once.")
-      let right = isForbidden ? "; --once-per needs permission to configure it" : ""
+      // The ACCESS_REFUSED of RabbitMQ 3.10 does not say which permission is missing, whereas 4.0 names it
+      // (`rabbit_access_control`). See `OnceTests`, "names the missing permission, and publishes nothing".
+      let isOnceQueueForbidden = error.kind == .accessRefused && error.operation.contains("'\(queue).once.")
+      let advice = isOnceQueueForbidden ? "; --once-per needs permission to configure it" : ""
       source.handleResult(
-        of: task, error: AMQPError(error.kind, operation: error.operation, detail: error.detail + right))
+        of: task, error: AMQPError(error.kind, operation: error.operation, detail: error.detail + advice))
       source.abort(with: error)
     }
   }

@@ -5,6 +5,11 @@ internal import WorkQueue
 
 /// `workq publish`: sends tasks to a queue or an exchange.
 struct Publish {
+  /// A process that a signal has ended has this exit code in a shell, plus the signal's number.
+  private static let signalExitCodeBase: Int32 = 128
+  /// How long nacked tasks are retried even without `--retry-for`, because a new queue may not have a leader yet.
+  private static let leaderElectionTimeout: Duration = .seconds(1)
+
   let settings: Settings
 
   private var publishSettings: PublishSettings { settings.publish }
@@ -13,56 +18,57 @@ struct Publish {
 
   func run() throws { try Self.withGracefulStop(settings: settings, body: publishAll) }
 
-  /// Runs a command so that a signal stops it in order; it ends the process if there is only one task, and no spool.
+  /// Runs `body` while SIGINT, SIGTERM and SIGHUP are caught, so that the command can stop in an orderly way.
+  ///
+  /// With a single task and neither a spool nor `--wait`, no handlers are installed, and a signal ends the process.
   static func withGracefulStop(settings: Settings, body: () throws -> Void) throws {
     let publish = settings.publish
-    guard publish.input.isBatch || publish.spool.isEnabled || publish.completionTimeout != nil else {
-      return try body()
+    guard publish.input.isBatch || publish.spool.isEnabled || publish.completionWait != .disabled else {
+      try body()
+      return
     }
     let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
     try body()
-    // Signals are caught until here.
+    // This call keeps `signals` alive until here, because its deinitializer removes the handlers.
     _ = signals.readSignals()
   }
 
   private func publishAll() throws {
     let brokers = try settings.connection.resolveBrokers(console: console)
     let options = try outboxOptions(for: brokers)
-    let isBridged = publishSettings.spool.isEnabled && !Console.stderrIsTerminal
+    let isSpoolingUnattended = publishSettings.spool.isEnabled && !Console.stderrIsTerminal
     func report(_ event: OutboxEvent) {
       switch event {
-      // Cron need not mail an alarm that the spool bridges.
-      case .blocked where isBridged, .unblocked where isBridged: break
+      // Cron mails every line on stderr, and a resource alarm needs no mail while the spool takes the tasks.
+      case .blocked where isSpoolingUnattended, .unblocked where isSpoolingUnattended: break
       default: Self.report(event, to: console)
       }
       if case .queueSetup(.created(let queue)) = event { printAdvice(forCreatedQueue: queue) }
     }
     var publisher = Publisher(options, report: report)
     defer { publisher.close() }
-    if publishSettings.spool.onlyFlushes { return try flushSpool(publisher: &publisher, brokers: brokers) }
+    if publishSettings.spool.onlyFlushes {
+      try flushSpool(publisher: &publisher, brokers: brokers)
+      return
+    }
     let queue = try settings.connection.queueName()
     var template = try TaskTemplate(settings: publishSettings, queue: queue, console: console)
-    let wait = publishSettings.completionTimeout.map { _ in
-      PublishWait(
-        settings: settings,
-        waiter: TaskWaiter(workQueue: queue, brokers: brokers, options: options.connectionOptions))
+    var wait: PublishWait?
+    if publishSettings.completionWait != .disabled {
+      let waiter = TaskWaiter(workQueue: queue, brokers: brokers, options: options.connectionOptions)
+      wait = PublishWait(settings: settings, waiter: waiter)
     }
     template.completionQueue = wait?.waiter.completionQueue
     let spool =
       publishSettings.spool.isEnabled ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
-    // The last that can fail before the start, because it reads stdin.
+    // The input is opened after all other preparations that can fail, because opening it may consume stdin.
     var source = try openInput(template: template)
     source.waiter = wait?.waiter
-    let counted = publishSettings.skipThreshold.map { _ in
-      // Tasks with the same delay count, too.
-      let delays = publishSettings.hasDelay ? [publishSettings.delay ?? .zero] : []
-      return QueueFamily(workQueue: queue, delays: delays, now: WallClock.secondsSince1970).filtered(
-        byRoles: .work, .delay)
-    }
+    let countedQueues = queuesToCount(forWorkQueue: queue)
     if let spool {
-      try publishOrSpool(from: &source, publisher: &publisher, spool: spool, countedQueues: counted)
+      try publishOrSpool(from: &source, publisher: &publisher, spool: spool, countedQueues: countedQueues)
     } else {
-      publishDirectly(from: &source, publisher: &publisher, countedQueues: counted)
+      publishDirectly(from: &source, publisher: &publisher, countedQueues: countedQueues)
     }
     if let signal = Signals.stopSignal {
       // Records that were read and not published go to the file of --failed-to or the spool.
@@ -72,8 +78,8 @@ struct Publish {
         bySignal: signal, at: brokers.locations, summary: source.tally.summaryAfterSignal,
         output: settings.output)
     }
-    if let code = source.stdoutErrorNumber {
-      try exitAfterStdoutError(source: &source, errorNumber: code, brokers: brokers)
+    if let errorNumber = source.stdoutErrorNumber {
+      try exitAfterStdoutError(source: &source, errorNumber: errorNumber, brokers: brokers)
     }
     var failure = source.tally.failure(
       at: brokers.locations, isBatch: isBatch, isRetryEnabled: publishSettings.retryTimeout > .zero)
@@ -84,9 +90,9 @@ struct Publish {
         error.status, message: [error.message, failure?.message].compactMap { $0 }.joined(separator: "; "))
     }
     if failure == nil, let progress = source.progress {
-      let spooled = source.tally.spooledCount
-      let others = spooled > 0 ? "; \(NumberFormat.taskCount(spooled)) spooled" : ""
-      console.warning(progress.summary(published: source.tally.publishedCount) + others)
+      let spooledCount = source.tally.spooledCount
+      let spoolNote = spooledCount > 0 ? "; \(NumberFormat.taskCount(spooledCount)) spooled" : ""
+      console.warning(progress.summary(published: source.tally.publishedCount) + spoolNote)
     }
     if source.tally.abortError == nil, let wait {
       publisher.close()
@@ -97,19 +103,30 @@ struct Publish {
       }
     }
     if let failure { throw failure }
-    // The reader of our output need not wait until the connection is closed.
+    // Close stdout first, so that a program that reads it need not wait until the connection is closed.
     StandardStreams.closeStdout()
   }
 
-  /// Publishes all tasks, or nothing when too many are waiting in the counted queues.
+  /// Returns the queues whose ready tasks `--unless-waiting` counts, or nil without that option.
+  ///
+  /// These are the work queue and, with `--delay`, the delay queues for the same delay.
+  private func queuesToCount(forWorkQueue queue: String) -> QueueFamily? {
+    guard publishSettings.skipThreshold != nil else { return nil }
+    let delays = publishSettings.hasDelay ? [publishSettings.delay ?? .zero] : []
+    let family = QueueFamily(workQueue: queue, delays: delays, now: WallClock.secondsSince1970)
+    return family.filtered(byRoles: .work, .delay)
+  }
+
+  /// Publishes all tasks without a spool, or nothing if the counted queues are at the limit of `--unless-waiting`.
   private func publishDirectly(
-    from source: inout PublishInput, publisher: inout Publisher, countedQueues counted: QueueFamily?
+    from source: inout PublishInput, publisher: inout Publisher, countedQueues: QueueFamily?
   ) {
     do throws(AMQPError) {
-      if let counted {
-        let waitingCount = try publisher.fetchReadyCount(in: counted)
-        guard waitingCount < publishSettings.waitingLimit else {
-          return source.report.reportSkip(queue: counted.workQueue, waitingCount: waitingCount)
+      if let countedQueues {
+        let readyCount = try publisher.fetchReadyCount(in: countedQueues)
+        guard readyCount < publishSettings.readyCountLimit else {
+          source.report.reportSkip(queue: countedQueues.workQueue, readyCount: readyCount)
+          return
         }
       }
       if let queue = source.waiter?.completionQueue { try publisher.declareCompletionQueue(queue) }
@@ -118,35 +135,44 @@ struct Publish {
       return
     }
     if let period = publishSettings.deduplicationPeriod {
-      return publishOnce(per: period, from: &source, publisher: publisher)
+      publishOnce(per: period, from: &source, publisher: publisher)
+      return
     }
     while true {
       do throws(AMQPError) {
-        return try publisher.publish(&source)
+        try publisher.publish(&source)
+        return
       } catch {
-        // What was not confirmed is in the file of --failed-to; the rest of the input need not get there.
-        guard let failedTo = publishSettings.input.failedRecordsPath, !source.hasStoppedReading,
+        // The unconfirmed records are in the file of --failed-to by now. Reconnect for the rest of the input, which
+        // would otherwise go to that file, too.
+        guard let failedRecordsPath = publishSettings.input.failedRecordsPath, !source.hasStoppedReading,
           source.mayReconnectAtOnce(after: error)
-        else { return source.abort(with: error) }
+        else {
+          source.abort(with: error)
+          return
+        }
         source.recordReconnect()
         console.warning(
-          "\(error.fullDescription); writing unconfirmed records to '\(failedTo)', and reconnecting for the rest"
-        )
+          "\(error.fullDescription); writing unconfirmed records to '\(failedRecordsPath)', "
+            + "and reconnecting for the rest")
       }
     }
   }
 
+  /// Replays the spool and publishes all tasks, and stores the tasks that the broker cannot accept now in the spool.
   private func publishOrSpool(
     from source: inout PublishInput, publisher: inout Publisher, spool: SpoolLocation,
-    countedQueues counted: QueueFamily?
+    countedQueues: QueueFamily?
   ) throws {
     let report = SpoolReport(settings: settings, spool: spool)
-    var spooled = SpooledPublish(options: spoolOptions(for: spool), report: report.print)
-    let limit = counted.map { SpooledPublish.BacklogLimit(queues: $0, count: publishSettings.waitingLimit) }
+    var spooledPublish = SpooledPublish(options: spoolOptions(for: spool), report: report.print)
+    let limit = countedQueues.map {
+      SpooledPublish.BacklogLimit(queues: $0, count: publishSettings.readyCountLimit)
+    }
     do throws(SpoolingError) {
-      let result = try spooled.run(&source, using: &publisher, unless: limit)
-      if case .skipped(let queue, let waitingCount) = result {
-        source.report.reportSkip(queue: queue, waitingCount: waitingCount)
+      let result = try spooledPublish.run(&source, using: &publisher, unless: limit)
+      if case .skipped(let queue, let readyCount) = result {
+        source.report.reportSkip(queue: queue, readyCount: readyCount)
       }
     } catch {
       let failure = Failure(error)
@@ -158,13 +184,20 @@ struct Publish {
     }
   }
 
+  /// Publishes the tasks in the spool, and no others (`--flush-spool`).
   private func flushSpool(publisher: inout Publisher, brokers: BrokerList) throws {
     let spool = publishSettings.spool.location(for: brokers.addresses[0])
     guard !spool.isMissing else {
       let message = "nothing to publish: there is no spool '\(spool.directory)'"
-      if publishSettings.spool.directory != nil { return console.warning(message) }
-      // Cron stays silent.
-      return console.isVerbose ? console.debug(message) : console.terminalNote(message)
+      if publishSettings.spool.directory != nil {
+        console.warning(message)
+      } else if console.isVerbose {
+        console.debug(message)
+      } else {
+        // A missing default spool is mentioned only at a terminal, because cron would mail the line after each run.
+        console.terminalNote(message)
+      }
+      return
     }
     let report = SpoolReport(settings: settings, spool: spool)
     let summary: SpoolReplay.Summary
@@ -177,47 +210,51 @@ struct Publish {
   }
 
   private func spoolOptions(for spool: SpoolLocation) -> SpoolOptions {
-    // A process that holds the lock and has the same options waits no longer than this for the broker.
+    // A process that holds the spool's lock and has the same options waits no longer than this for the broker.
     let lockTimeout = settings.connection.connectTimeout + publishSettings.confirmTimeout
     return SpoolOptions(
       directory: spool.directory, replayedDirectories: spool.directories, lockTimeout: lockTimeout)
   }
 
-  /// Prints the result of a command that a signal has stopped, and ends it by the signal.
+  /// Prints the result of a command that a signal has stopped, and ends the process by that signal.
   static func terminate(
-    bySignal signal: Int32, at location: String, summary result: String, output: OutputSettings
+    bySignal signal: Int32, at location: String, summary: String, output: OutputSettings
   ) -> Never {
-    let message = "\(location): stopped by \(Signals.name(of: signal)): \(result)"
-    output.console.error(message, exitCode: 128 + signal)
-    if output.isJSON { output.console.print([.error: message, .code: 128 + signal]) }
+    let message = "\(location): stopped by \(Signals.name(of: signal)): \(summary)"
+    let exitCode = signalExitCodeBase + signal
+    output.console.error(message, exitCode: exitCode)
+    if output.isJSON { output.console.print([.error: message, .code: exitCode]) }
     Signals.die(by: signal)
   }
 
-  /// Ends the command when stdout cannot be written; silently when its reader is gone.
-  private func exitAfterStdoutError(source: inout PublishInput, errorNumber code: Int32, brokers: BrokerList)
-    throws -> Never
-  {
-    let error = PublishError.output(SystemError(code: code))
+  /// Ends the process after a write to stdout has failed.
+  ///
+  /// After EPIPE, which means that the reader of stdout has gone, the process ends by SIGPIPE and prints no error.
+  private func exitAfterStdoutError(
+    source: inout PublishInput, errorNumber: Int32, brokers: BrokerList
+  ) throws -> Never {
+    let error = PublishError.output(SystemError(code: errorNumber))
     if isBatch { source.abort(with: error) }
     try source.finish()
-    if code == EPIPE { Signals.die(by: SIGPIPE) }
-    let fate =
+    if errorNumber == EPIPE { Signals.die(by: SIGPIPE) }
+    let summary =
       source.tally.failure(at: brokers.locations, isBatch: isBatch)?.message
       ?? "the task was \(source.tally.spooledCount > 0 ? "spooled" : "published")"
-    console.error(isBatch ? fate : "\(error.sentence); \(fate)", exitCode: ExitStatus.ioError.rawValue)
+    console.error(isBatch ? summary : "\(error.sentence); \(summary)", exitCode: ExitStatus.ioError.rawValue)
     exit(ExitStatus.ioError.rawValue)
   }
 
   private func openInput(template: TaskTemplate) throws -> PublishInput {
     let input = publishSettings.input
-    let size = try input.checkFilesAndSumSizes()
+    let totalBytes = try input.checkFilesAndSumSizes()
     let hasInput = StandardStreams.stdinIsRedirected
     if let warning = try OptionalValueAdvice.warningAboutWait(settings, hasInput: hasInput) {
       console.warning(warning)
     }
-    let hasDefault = publishSettings.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
-    let inputs = try input.resolveInputs(
-      taskWords: settings.operands, defaultBody: hasDefault ? "Hello World!" : nil, console: console)
+    let usesDefaultQueue =
+      publishSettings.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
+    let inputs = try input.loadInputs(
+      taskWords: settings.operands, defaultBody: usesDefaultQueue ? "Hello World!" : nil, console: console)
     let console = console.recordingStdoutError()
     return PublishInput(
       reader: TaskReader(
@@ -225,28 +262,28 @@ struct Publish {
         console: console),
       report: PublishReport(settings: settings, console: console),
       failedRecordsFile: try FailedRecordsFile(input),
-      progress: isBatch && settings.output.showsProgress ? PublishProgress(totalBytes: size) : nil)
+      progress: isBatch && settings.output.showsProgress ? PublishProgress(totalBytes: totalBytes) : nil)
   }
 
   private func outboxOptions(for brokers: BrokerList) throws -> OutboxOptions {
     var options = OutboxOptions(
       brokers: brokers,
       connectionOptions: settings.connection.connectionOptions(for: "publish", console: console))
-    // That of --wait holds for the whole command.
-    let limit = publishSettings.completionTimeout.flatMap(\.self) ?? .seconds(Int.max)
-    let confirmTimeout = min(publishSettings.confirmTimeout, limit)
+    // The timeout of --wait applies to the whole command, so it also limits the other timeouts.
+    let overallTimeout = publishSettings.completionWait.timeout ?? .seconds(Int.max)
+    let confirmTimeout = min(publishSettings.confirmTimeout, overallTimeout)
     options.connectionOptions.rpcTimeout = confirmTimeout
     options.missingQueuePolicy = publishSettings.declaresMissingQueue ? .create : .resendIfExists
     options.newQueueType = try settings.connection.newQueueType()
     options.leavesHeadroom = true
-    options.retryTimeout = min(publishSettings.retryTimeout, limit)
-    // The spool takes what a queue declines.
+    options.retryTimeout = min(publishSettings.retryTimeout, overallTimeout)
+    // With a spool, a task that the broker nacks or blocks is stored there, so these longer waits are not needed.
     if !publishSettings.spool.isEnabled {
-      // Other queues of an exchange would get the task again.
-      options.leaderElectionTimeout = publishSettings.exchange == nil ? .seconds(1) : .zero
+      // A task for an exchange is not retried, because the exchange's other queues would receive it again.
+      options.leaderElectionTimeout = publishSettings.exchange == nil ? Self.leaderElectionTimeout : .zero
       options.blockedTimeout = publishSettings.retryTimeout
     }
-    // Without confirms it is unknown what must be stored.
+    // The spool and --failed-to override --no-confirm, because only confirms show which tasks must be stored.
     options.usesConfirms =
       publishSettings.usesConfirms || publishSettings.spool.isEnabled
       || publishSettings.input.failedRecordsPath != nil
@@ -255,38 +292,47 @@ struct Publish {
     return options
   }
 
-  /// Says what may not be meant by a publish that has created its queue, also in a script: that happens once.
+  /// Prints notes about a command line that may not do what the user meant, after the publish has created its queue.
+  ///
+  /// The notes are printed even without a terminal, because a queue is created only once, so a script does not repeat
+  /// them.
   private func printAdvice(forCreatedQueue queue: String) {
     if !Console.stderrIsTerminal {
       for note in settings.terminalNotes { console.info(note) }
     }
-    guard publishSettings.properties.priority ?? 0 > 0 else { return }
+    guard (publishSettings.properties.priority ?? 0) > 0 else { return }
     let name = Quoted.shellWord(queue)
     console.info(
       "--priority has an effect only if '\(queue)' is a quorum queue or has priorities (to add them: workq "
         + "purge --delete \(name) && workq declare --max-priority 10 \(name); then publish the task again)")
   }
 
+  /// Prints an event of the outbox; `call` and `move` use this method, too.
   static func report(_ event: OutboxEvent, to console: Console) {
     switch event {
-    case .connected(let broker, let address):
-      console.debug("connected to \(broker) at \(address.location)")
+    case .connected(let serverVersion, let address):
+      console.debug("connected to \(serverVersion) at \(address.location)")
     case .declaring(let queue):
       console.debug("queue '\(queue)' does not exist; declaring it, and publishing again")
-    case .queueSetup(.mayIgnoreQuorumArguments): break  // workers print it
-    case .queueSetup(let event): event.report(to: console)
+    case .queueSetup(.mayIgnoreQuorumArguments):
+      // Only workers print this warning.
+      break
+    case .queueSetup(let event):
+      event.report(to: console)
     case .blocked(let reason, let timeout):
       console.warning(
-        "the broker blocks publishers (\(ResourceAlarm.description(of: reason))); waiting up to \(timeout.formatted)"
-      )
+        "the broker blocks publishers (\(ResourceAlarm.description(of: reason))); "
+          + "waiting up to \(timeout.formatted)")
     case .unblocked:
       console.warning("the broker accepts tasks again")
     case .nacked(let reason, let timeout):
       console.warning("the broker refused a task: \(reason); trying again for up to \(timeout.formatted)")
-    case .disconnected(let error, let unconfirmed, let retry):
-      let again = unconfirmed > 0 ? "; unconfirmed tasks (\(unconfirmed)) will be sent again" : ""
-      let next = retry == .zero ? "trying the next broker" : "trying again in \(retry.formatted)"
-      console.warning("\(error.fullDescription); \(next)\(again)")
+    case .disconnected(let error, let unconfirmedCount, let retryDelay):
+      let resendNote =
+        unconfirmedCount > 0 ? "; unconfirmed tasks (\(unconfirmedCount)) will be sent again" : ""
+      let nextStep =
+        retryDelay == .zero ? "trying the next broker" : "trying again in \(retryDelay.formatted)"
+      console.warning("\(error.fullDescription); \(nextStep)\(resendNote)")
     }
   }
 }

@@ -1,12 +1,13 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Why `workq publish` did not publish a task, or ended before the end of its input.
+/// The reason why `workq publish` did not publish a task, or stopped before the end of its input.
 enum PublishError: Equatable {
+  /// The broker or the connection has failed, or the record is not a valid task.
   case broker(AMQPError)
   /// A write to stdout has failed.
   case output(SystemError)
-  /// The spool cannot store tasks. The message is complete, and names the file.
+  /// The spool cannot store tasks; the message is complete, and names the file.
   case spool(message: String)
 
   var brokerError: AMQPError? {
@@ -23,7 +24,7 @@ enum PublishError: Equatable {
     }
   }
 
-  /// The operation and the reason: "cannot write to stdout: No space left on device".
+  /// The operation and the reason, as in "cannot write to stdout: No space left on device".
   var sentence: String {
     switch self {
     case .broker(let error): error.fullDescription
@@ -40,7 +41,7 @@ enum PublishError: Equatable {
     }
   }
 
-  /// Whether a summary lists the tasks of both errors together; the operations may differ.
+  /// Returns whether two errors differ at most in their operations, so that a summary lists their records together.
   func hasSameReason(as other: PublishError) -> Bool {
     brokerError?.kind == other.brokerError?.kind && detail == other.detail
   }

@@ -2,44 +2,53 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// The tasks of a publish, from the input to their results.
+/// Supplies the tasks of `workq publish` to the publisher, and receives the result of each task.
 ///
-/// 1. Records become tasks by the template and their JSON; a malformed one fails, and the others are published.
-/// 2. It counts results, and prints for each task what the options request: its id, a line, JSON.
-/// 3. Failed records are written to the file of `--failed-to`, ready to be published again.
-/// 4. After a signal to stop nothing more is read or published.
+/// 1. A malformed record fails on its own, and the other records are still published.
+/// 2. Each result is counted, and printed if the options ask for that: as a message id, a line of text, or JSON.
+/// 3. Failed records are written to the file of `--failed-to`, from which they can be published again.
+/// 4. With a spool, the tasks that the broker cannot accept now are buffered until `SpooledPublish` takes them.
+/// 5. After a stop signal, nothing more is read or published.
 struct PublishInput: ~Copyable, SpoolableSource {
-  /// Maximum number of tasks that wait for the spool, and the size in bytes from which on no other one waits.
-  private static let (maxTasksToSpool, maxBytesToSpool) = (1000, 8 << 20)
+  /// No more records are read while this number of tasks is buffered for the spool.
+  private static let maxTasksToSpool: Int = 1000
+  /// No more records are read while the bodies that are buffered for the spool have this number of bytes.
+  private static let maxBytesToSpool: Int = 8 << 20
+  /// How long the input may go on before a warning says that records have failed.
+  private static let warningDelay: Duration = .seconds(1)
+  /// The shortest time between two reconnects that are made without a back-off.
+  private static let minReconnectInterval: Duration = .seconds(1)
 
   let report: PublishReport
   private var reader: TaskReader
   private var failedRecordsFile: FailedRecordsFile?
-  /// Number of tasks that were given to the publisher, and have no result.
-  private var unsettledCount = 0
-  /// To be spooled, and the size of their bodies.
+  /// The number of tasks that were given to the publisher and have no result yet.
+  private var unsettledCount: Int = 0
   private var tasksToSpool: [PublishTask] = []
-  private var bytesToSpool = 0
-  /// Why one of them needs it until somebody has corrected its queue.
+  /// The total size of the bodies in `tasksToSpool`.
+  private var bytesToSpool: Int = 0
+  /// An unreported error that has sent a task to the spool, and that lasts until somebody corrects its cause.
   var persistentSpoolReason: AMQPError?
-  /// When failures are reported although the input goes on.
-  private var failureWarningTime = Instant.after(.seconds(1))
+  /// The time from which failed records are reported although the input goes on, or nil once that has been handled.
+  private var failureWarningTime: Instant? = .after(PublishInput.warningDelay)
   var replaySchedule: ReplaySchedule = ReplaySchedule()
-  /// Whether nothing more can be read: the input has ended, or the command was asked to stop.
-  private(set) var hasStoppedReading = false
-  private var hasReadAll = false
-  private(set) var tally = PublishTally()
-  /// When a lost connection may be followed by another one at once.
-  private var earliestReconnectTime = Instant.now
+  /// Whether nothing more can be read, because the input has ended or the command was asked to stop.
+  private(set) var hasStoppedReading: Bool = false
+  /// Whether the input was read to its end.
+  private var hasReadAll: Bool = false
+  private(set) var tally: PublishTally = PublishTally()
+  /// The time from which a lost connection may again be replaced without a back-off.
+  private var earliestReconnectTime: Instant = .now
   var progress: PublishProgress?
-  /// What waits for the ends of the tasks.
+  /// The waiter of `--wait`, to which each published task is added.
   var waiter: TaskWaiter?
 
   init(
     reader: consuming TaskReader, report: PublishReport, failedRecordsFile: consuming FailedRecordsFile?,
     progress: PublishProgress?
   ) {
-    (self.report, self.progress) = (report, progress)
+    self.report = report
+    self.progress = progress
     self.reader = reader
     self.failedRecordsFile = failedRecordsFile
   }
@@ -47,11 +56,11 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// Whether tasks that the broker cannot accept now go to the spool.
   private var usesSpool: Bool { report.settings.publish.spool.isEnabled }
 
-  /// Why stdout cannot be written; nothing more is published then.
+  /// The errno of the first failed write to stdout, after which nothing more is published.
   var stdoutErrorNumber: Int32? { report.console.stdoutErrorNumber }
   var hasOutputFailed: Bool { stdoutErrorNumber != nil }
 
-  /// Whether another task may wait for the spool.
+  /// Whether the buffer for the spool has room for another task.
   private var canBufferForSpool: Bool {
     tasksToSpool.count < Self.maxTasksToSpool && bytesToSpool < Self.maxBytesToSpool
   }
@@ -61,63 +70,78 @@ struct PublishInput: ~Copyable, SpoolableSource {
     bytesToSpool += task.envelope.message.body.count
   }
 
-  /// The next task to publish; `end` also when tasks are for the spool, and no other is there now.
+  /// Returns the next task to publish, and buffers the tasks of blocked destinations for the spool on the way.
+  ///
+  /// The result `.end` makes the publisher return, and does not always mean that the input has ended. It is also the
+  /// result after a stop signal or a failure of stdout, when a replay is due, and when the buffered tasks should be
+  /// spooled now, because the buffer is full or there is nothing else to do.
   mutating func next() -> SourceItem {
-    while Signals.stopSignal == nil, stdoutErrorNumber == nil, canBufferForSpool, !isSpoolFlushDue {
+    while Signals.stopSignal == nil, stdoutErrorNumber == nil, canBufferForSpool, !isReplayDue {
       switch readNextTask() {
       case .task(let task) where replaySchedule.blockedDestinations.contains(task.envelope.destinationKey):
         bufferForSpool(task)
       case .task(let task):
         unsettledCount += 1
         return .task(task)
-      case .wouldBlock where !tasksToSpool.isEmpty && unsettledCount == 0: return .end
-      case let item: return item
+      case .wouldBlock where !tasksToSpool.isEmpty && unsettledCount == 0:
+        return .end
+      case let item:
+        return item
       }
     }
     return .end
   }
 
-  /// Whether the publisher is needed for the spool; a queue that is tried for long would keep it from the input.
-  private var isSpoolFlushDue: Bool {
+  /// Whether the publisher should return, so that it is free to replay the spool.
+  ///
+  /// With `--retry-for`, the replay is postponed while tasks are unsettled. The publisher returns only when they have
+  /// results, so a task that is retried for a long time would keep the input from being read.
+  private var isReplayDue: Bool {
     replaySchedule.nextReplay.hasPassed
       && (unsettledCount == 0 || report.settings.publish.retryTimeout == .zero)
   }
 
-  mutating func expireOverdueCalls(_ obstacle: () -> AMQPError) -> Instant {
-    if tally.failedCount > 0, failureWarningTime.hasPassed {
-      failureWarningTime = .never
-      // Nobody may wait for the end of this input.
+  /// Warns once about failed records while the input goes on, and returns when the publisher must next wake up.
+  ///
+  /// A publish has no calls to expire. It implements this method because the publisher calls it in each turn.
+  mutating func expireOverdueCalls(_ unconfirmedError: () -> AMQPError) -> Instant {
+    if tally.failedCount > 0, failureWarningTime?.hasPassed == true {
+      failureWarningTime = nil
+      // The input may be a pipe that stays open, and then nobody would see the summary that is printed at its end.
       if report.settings.publish.input.isBatch, !hasStoppedReading {
         report.console.warning("not published so far: \(tally.failureSummary)")
       }
     }
     let nextReplay = replaySchedule.nextReplay
-    return min(
-      nextReplay.hasPassed ? .never : nextReplay, tally.failedCount > 0 ? failureWarningTime : .never)
+    let replayDeadline = nextReplay.hasPassed ? .never : nextReplay
+    guard tally.failedCount > 0, let failureWarningTime else { return replayDeadline }
+    return min(replayDeadline, failureWarningTime)
   }
 
-  /// The next task; after a signal to stop, only from what was read already.
+  /// Returns the next valid task, and records malformed records and unreadable inputs on the way.
+  ///
+  /// Once the command is stopping, only records that are in memory already are returned.
   private mutating func readNextTask() -> SourceItem {
     while true {
-      let isStopped =
-        Signals.stopSignal != nil || usesSpool && stdoutErrorNumber != nil && tally.abortError == nil
-      switch reader.nextRecord(bufferedOnly: isStopped) {
+      let isStopping =
+        Signals.stopSignal != nil || (usesSpool && stdoutErrorNumber != nil && tally.abortError == nil)
+      switch reader.nextRecord(bufferedOnly: isStopping) {
       case .end:
         hasStoppedReading = true
-        hasReadAll = hasReadAll || !isStopped
+        if !isStopping { hasReadAll = true }
         return .end
-      case .wouldBlock(let descriptor): return .wouldBlock(descriptor: descriptor)
-      case .unreadable(let input, let error): tally.recordReadFailure(of: input, error: error)
+      case .wouldBlock(let descriptor):
+        return .wouldBlock(descriptor: descriptor)
+      case .unreadable(let input, let error):
+        tally.recordReadFailure(of: input, error: error)
       case .record(let record):
         failedRecordsFile?.truncateOnce()
         do throws(JSONRecord.ParseError) {
           return .task(try reader.makeTask(from: record))
         } catch {
+          let cause = AMQPError(.invalidMessage, operation: AMQPError.publishOperation, detail: error.reason)
           recordFailure(
-            recordNumber: reader.recordNumber, envelope: nil, record: record,
-            error: .broker(
-              AMQPError(.invalidMessage, operation: AMQPError.publishOperation, detail: error.reason))
-          )
+            recordNumber: reader.recordNumber, envelope: nil, record: record, error: .broker(cause))
         }
       }
     }
@@ -126,6 +150,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   mutating func handleResult(of task: PublishTask, error: AMQPError?) {
     if let error {
       handleAbandonedTask(task, error: error)
+      // If the task goes to the spool, later tasks for its destination must not overtake it.
       if tasksToSpool.last === task { replaySchedule.block(task.envelope.destinationKey, at: .now) }
     } else {
       unsettledCount -= 1
@@ -136,23 +161,27 @@ struct PublishInput: ~Copyable, SpoolableSource {
     progress?.update(published: tally.publishedCount, bytesRead: reader.bytesRead)
   }
 
+  /// Buffers an unpublished task for the spool if a later attempt can succeed, and otherwise records it as failed.
   mutating func handleAbandonedTask(_ task: PublishTask, error: AMQPError) {
     unsettledCount -= 1
-    guard usesSpool, error.kind.isRecoverable else { return recordFailure(of: task, error: .broker(error)) }
+    guard usesSpool, error.kind.isRecoverable else {
+      recordFailure(of: task, error: .broker(error))
+      return
+    }
     bufferForSpool(task)
     if !error.isTransient { persistentSpoolReason = error }
   }
 
-  /// The task could be neither published nor spooled.
+  /// Records that a task could be neither published nor spooled.
   mutating func recordFailure(of task: PublishTask, error: PublishError) {
     recordFailure(recordNumber: task.number, envelope: task.envelope, record: task.inputRecord, error: error)
   }
 
   private mutating func recordFailure(
-    recordNumber number: Int, envelope task: Envelope?, record: [UInt8], error: PublishError
+    recordNumber: Int, envelope: Envelope?, record: [UInt8], error: PublishError
   ) {
-    report.reportFailed(recordNumber: number, envelope: task, reason: error.detail)
-    tally.recordFailure(recordNumber: number, error: error)
+    report.reportFailed(recordNumber: recordNumber, envelope: envelope, reason: error.detail)
+    tally.recordFailure(recordNumber: recordNumber, error: error)
     failedRecordsFile?.write(record)
   }
 
@@ -161,33 +190,36 @@ struct PublishInput: ~Copyable, SpoolableSource {
     abort(with: .broker(error))
   }
 
-  /// The run ended before the input: with `--failed-to`, the rest of the input has failed, too.
+  /// Records that an error has ended the run before the end of the input.
+  ///
+  /// With `--failed-to`, this method also reads the rest of the input, however long that takes, and writes it to that
+  /// file.
   mutating func abort(with error: PublishError) {
     tally.abortError = error
     defer { if !hasReadAll { tally.firstUnreadRecordNumber = reader.recordNumber + 1 } }
     guard failedRecordsFile != nil else { return }
-    // A command whose input goes on would seem to publish.
-    var noticeAt = Instant.after(.seconds(1))
+    // Without a warning, a command whose input stays open would seem to be still publishing.
+    var warningTime: Instant? = .after(Self.warningDelay)
     while true {
-      if noticeAt.hasPassed, let path = failedRecordsFile?.path {
-        noticeAt = .never
+      if warningTime?.hasPassed == true, let path = failedRecordsFile?.path {
+        warningTime = nil
         report.console.warning("\(error.sentence); writing the rest of the input to '\(path)'")
       }
       switch readNextTask() {
       case .task(let task): recordFailure(of: task, error: error)
-      case .wouldBlock(let descriptor): RecordReader.wait(for: descriptor, until: noticeAt)
+      case .wouldBlock(let descriptor): RecordReader.wait(for: descriptor, until: warningTime ?? .never)
       case .end: return
       }
     }
   }
 
-  /// Whether to connect again at once: after a lost connection, once in a second.
+  /// Returns whether to reconnect without a back-off, which is allowed once a second after a lost connection.
   func mayReconnectAtOnce(after error: AMQPError) -> Bool {
     error.kind == .connectionLost && Signals.stopSignal == nil && earliestReconnectTime.hasPassed
   }
 
   mutating func recordReconnect() {
-    earliestReconnectTime = .after(.seconds(1))
+    earliestReconnectTime = .after(Self.minReconnectInterval)
   }
 
   /// Restarts the progress line, so that its rate does not include the time of the replay.
@@ -195,10 +227,17 @@ struct PublishInput: ~Copyable, SpoolableSource {
     progress = progress.map { PublishProgress(totalBytes: $0.totalBytes) }
   }
 
-  /// The tasks for the spool: those that could not be published, and those that arrive until the deadline, if there is one.
+  /// Removes and returns the tasks that are buffered for the spool, in the order of the input.
+  ///
+  /// - Parameter deadline: If this is not nil, the tasks that can be read without blocking are added. As long as there
+  ///   is no task to return, the method waits for input until the deadline.
+  /// - Returns: The tasks for one segment of the spool, which may be none.
   mutating func takeTasksToSpool(readingUntil deadline: Instant?) -> [PublishTask] {
-    defer { (tasksToSpool, bytesToSpool) = ([], 0) }
-    // Those that were in flight come back one by one.
+    defer {
+      tasksToSpool = []
+      bytesToSpool = 0
+    }
+    // Tasks that were in flight were buffered in the order in which they failed.
     tasksToSpool.sort { $0.number < $1.number }
     while let deadline, canBufferForSpool {
       switch readNextTask() {
@@ -210,7 +249,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
     return tasksToSpool
   }
 
-  /// These tasks are in the spool, and count as accepted.
+  /// Counts and reports tasks that are now stored in the spool.
   mutating func recordSpooled(_ tasks: [PublishTask]) {
     for task in tasks {
       tally.spooledCount += 1
@@ -223,7 +262,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
     for task in tasks { recordFailure(of: task, error: reason) }
   }
 
-  /// Completes the file of failed records.
+  /// Removes the progress line, and closes the file of `--failed-to`.
   mutating func finish() throws(Failure) {
     ProgressLine.remove()
     try failedRecordsFile.take()?.close()

@@ -22,6 +22,7 @@ extension Publish {
       run: { try Publish(settings: $0).run() })
   }
 
+  /// The options that choose and split the input, which `call` shares except for `--failed-to`.
   static var inputOptions: OptionGroup {
     OptionGroup(
       title: "Input options",
@@ -58,7 +59,7 @@ extension Publish {
               "invalid escape in '\(Quoted.escaped(value))'", advice: #"use \n, \t, \r, \0, \\ or \xHH"#)
           }
           guard !bytes.isEmpty else { throw UsageError("the delimiter is empty") }
-          // A shell has removed the backslash.
+          // The user has probably typed `-D \n` without quotes, and the shell has removed the backslash.
           if ["n", "r", "t"].contains(value) {
             settings.terminalNotes.append(
               "tasks end with the letter '\(value)' (if you meant '\\\(value)', quote it: -D '\\\(value)')")
@@ -94,6 +95,7 @@ extension Publish {
       ])
   }
 
+  /// The options that set a message's properties, most of which `call` shares.
   static var propertyOptions: OptionGroup {
     OptionGroup(
       title: "Properties",
@@ -165,7 +167,10 @@ extension Publish {
     throw UsageError("the value contains \(control)", advice: "remove it")
   }
 
-  /// What a name must not hold: a carriage return comes from a file with CR LF, and makes another name.
+  /// Describes a name that contains a control character, for an error message, or returns nil for other names.
+  ///
+  /// Such a name is refused because it is usually a mistake. For example, a carriage return from a file with CR LF
+  /// makes it a different name that looks the same.
   static func controlCharacterDescription(in name: String) -> String? {
     guard !name.isPrintableASCII,
       name.unicodeScalars.contains(where: { $0.properties.generalCategory == .control })
@@ -189,8 +194,7 @@ extension Publish {
           "routing-key", short: "r", valueName: "key", summary: "Routing key",
           details: "The default is an empty key.",
           needs: ["exchange"]
-        ) {
-          (settings, value) throws(UsageError) in
+        ) { (settings, value) throws(UsageError) in
           settings.publish.routingKey = try rejectingControlCharacters(OptionValue.parseShortString(value))
         },
         .flag(
@@ -217,8 +221,7 @@ extension Publish {
           apply: OptionValue.duration { $0.publish.explicitRetryTimeout = $1 }),
         .optionalValue(
           "wait", valueName: "duration", acceptsNextWord: { (try? OptionValue.parseDuration($0)) != nil },
-          common: true,
-          summary: "Wait until workers have done the tasks",
+          common: true, summary: "Wait until workers have done the tasks",
           details: """
             The exit code is 1 if a task was parked or dropped, and 75 if some are not done <duration> after \
             the command started. See WAITING FOR THE TASKS in workq-publish(1).
@@ -228,8 +231,11 @@ extension Publish {
             "flush-spool": "", "unless-waiting": "",
           ]
         ) { (settings, value) throws(UsageError) in
-          settings.publish.completionTimeout = .some(
-            try value.map { (text) throws(UsageError) in try OptionValue.parseDuration(text) })
+          if let value {
+            settings.publish.completionWait = .limited(try OptionValue.parseDuration(value))
+          } else {
+            settings.publish.completionWait = .unlimited
+          }
         },
         .value(
           "unless-waiting", valueName: "n", summary: "Publish nothing if <n> or more tasks are waiting",
@@ -280,9 +286,7 @@ extension Publish {
         ) { (settings, value) throws(UsageError) in try settings.enableSpool(directory: value) },
         .value(
           "spool-directory", valueName: "dir", complete: .directory, summary: "The same as --spool=<dir>"
-        ) {
-          (settings, value) throws(UsageError) in try settings.enableSpool(directory: value)
-        },
+        ) { (settings, value) throws(UsageError) in try settings.enableSpool(directory: value) },
         .flag(
           "flush-spool", summary: "Publish the tasks in the spool, and nothing else",
           details: "Options that describe tasks or name a queue have no effect."

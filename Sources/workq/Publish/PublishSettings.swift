@@ -2,51 +2,77 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// What is published, and how.
+/// The options of `workq publish`, some of which `workq call` shares.
 struct PublishSettings: Equatable {
-  var input = InputSettings()
-  var properties = Message.Properties()
+  /// Whether the command waits for the completions of its tasks (`--wait`), and for how long.
+  enum CompletionWait: Equatable {
+    case disabled
+    case unlimited
+    /// The command gives up when this time has passed since its start.
+    case limited(Duration)
+
+    /// The time limit, if there is one.
+    var timeout: Duration? {
+      guard case .limited(let timeout) = self else { return nil }
+      return timeout
+    }
+  }
+
+  private static let defaultRetryTimeoutWhileWaiting: Duration = .seconds(60)
+
+  var input: InputSettings = InputSettings()
+  var properties: Message.Properties = Message.Properties()
   var delay: Duration?
-  /// nil means the default exchange, to the queue.
+  /// The exchange of `--exchange`, or nil to publish to the queue through the default exchange.
   var exchange: String?
   var routingKey: String?
-  var declaresMissingQueue = true
-  var usesConfirms = true
-  var confirmTimeout = Duration.seconds(30)
-  /// How long to retry after temporary errors, if that is given.
+  var declaresMissingQueue: Bool = true
+  var usesConfirms: Bool = true
+  var confirmTimeout: Duration = .seconds(30)
+  /// The value of `--retry-for`, if that option was given.
   var explicitRetryTimeout: Duration?
-  /// The same; who waits for workers can wait for a broker, too.
-  var retryTimeout: Duration {
-    explicitRetryTimeout ?? completionTimeout.map { min($0 ?? .seconds(60), .seconds(60)) } ?? .zero
-  }
-  /// If this number of tasks are waiting, nothing is published.
+  /// The number of ready tasks at which nothing is published (`--unless-waiting`).
   var skipThreshold: UInt32?
+  /// The period within which a task is skipped if an equal task was published (`--once-per`).
+  var deduplicationPeriod: Duration?
+  /// The bytes that are compared instead of the body to find an equal task (`--once-key`).
+  var deduplicationKey: [UInt8]?
+  var printsID: Bool = false
+  var completionWait: CompletionWait = .disabled
+  var spool: SpoolSettings = SpoolSettings()
+
+  /// How long to keep trying after temporary errors.
+  ///
+  /// The default is zero, except with `--wait`, because a user who waits for workers can wait for a broker, too.
+  var retryTimeout: Duration {
+    if let explicitRetryTimeout { return explicitRetryTimeout }
+    switch completionWait {
+    case .disabled: return .zero
+    case .unlimited: return Self.defaultRetryTimeoutWhileWaiting
+    case .limited(let timeout): return min(timeout, Self.defaultRetryTimeoutWhileWaiting)
+    }
+  }
+
   /// The limit of `--unless-waiting` as it is applied.
   ///
-  /// A limit of 0 counts as 1, or nothing would be published.
-  var waitingLimit: Int { Int(max(1, skipThreshold ?? 1)) }
-  /// A task is skipped if the same one was published in this time.
-  var deduplicationPeriod: Duration?
-  /// What is compared instead of the body.
-  var deduplicationKey: [UInt8]?
-  var printsID = false
-  /// Whether to wait for the ends of the tasks, and for how long; nil in it means no limit.
-  var completionTimeout: Duration??
-  var spool = SpoolSettings()
+  /// A limit of 0 counts as 1, because otherwise nothing would ever be published.
+  var readyCountLimit: Int { Int(max(1, skipThreshold ?? 1)) }
 
-  /// Whether tasks are delayed: not by `--delay 0`.
-  var hasDelay: Bool { delay ?? .zero > .zero }
+  /// Whether tasks are delayed, which they are not with `--delay 0`.
+  var hasDelay: Bool { (delay ?? .zero) > .zero }
 }
 
-/// Where tasks are stored while the broker is unreachable.
+/// The options for the spool, which stores tasks on disk while the broker is unreachable.
 struct SpoolSettings: Equatable {
-  var isEnabled = false
-  /// nil means the broker's default directory.
+  var isEnabled: Bool = false
+  /// The directory that the user has named, or nil for the default directory of the broker.
   var directory: FilePath?
-  /// Whether to send only the spooled tasks.
-  var onlyFlushes = false
+  /// Whether only the spooled tasks are published (`--flush-spool`).
+  var onlyFlushes: Bool = false
 
-  /// The given directory, or the default for this broker; its path is empty without a home directory.
+  /// Returns the named directory, or else the default directory for this broker.
+  ///
+  /// The path of the default directory is empty if there is no home directory.
   func location(for address: Address) -> SpoolLocation {
     let name = Spool.directoryName(for: address)
     return SpoolLocation(directory ?? Environment.stateDirectory.map { $0 + "/workq/spool/\(name)" } ?? "")
@@ -54,7 +80,7 @@ struct SpoolSettings: Equatable {
 }
 
 extension Settings {
-  /// Uses the spool in this directory, or in the default one.
+  /// Enables the spool in this directory, or in the default directory if `directory` is nil.
   mutating func enableSpool(directory: String?) throws(UsageError) {
     publish.spool.isEnabled = true
     guard let directory else { return }
@@ -64,40 +90,57 @@ extension Settings {
 }
 
 extension Publish {
-  /// Refuses options that contradict each other, and warns of those without effect that 1.0 accepted, too.
+  /// Refuses options that contradict each other, and adds warnings to `settings` about options that have no effect.
+  ///
+  /// Options without an effect are not refused, because workq 1.0 accepts them.
   static func validate(_ settings: inout Settings) throws(UsageError) {
-    let (publish, spool) = (settings.publish, settings.publish.spool)
+    let publish = settings.publish
     try throwUsageError(
       if: publish.deduplicationPeriod != nil && publish.input.isBatch,
       reason: "--once-per accepts only one task: words, stdin or a file")
     try publish.input.validate(taskWords: settings.operands)
-    guard !spool.onlyFlushes else {
+    if publish.spool.onlyFlushes {
       try throwUsageError(
         if: !settings.operands.isEmpty || publish.input.isSpecified,
         reason: "--flush-spool publishes only the tasks in the spool, and accepts no other")
-      let given = [
-        ("properties", publish.properties != Message.Properties() || publish.delay != nil),
-        ("--queue", settings.connection.queue != nil), ("--exchange", publish.exchange != nil),
-        ("--unless-waiting", publish.skipThreshold != nil), ("--print-id", publish.printsID),
-        ("--no-confirm", !publish.usesConfirms),
-      ]
-      let names = given.filter(\.1).map(\.0).joined(separator: ", ")
+      let names = optionsIgnoredByFlush(in: settings).joined(separator: ", ")
       if !names.isEmpty { settings.warnings = ["no effect with --flush-spool: \(names)"] }
       return
     }
     try throwUsageError(
       if: publish.exchange != nil && publish.hasDelay,
       reason: "--delay and --exchange cannot be used together: a delayed task needs a queue")
-    let idle = [
-      ("--ttl has no effect with --delay", publish.hasDelay && publish.properties.expiration != nil),
-      ("--no-confirm has no effect with --spool", !publish.usesConfirms && spool.isEnabled),
-      (
-        "--no-confirm has no effect with --failed-to",
-        !publish.usesConfirms && publish.input.failedRecordsPath != nil
-      ),
-      ("--unless-waiting 0 would never publish anything; using 1", publish.skipThreshold == 0),
-    ]
-    settings.warnings = idle.filter(\.1).map(\.0)
+    settings.warnings = ineffectiveOptionWarnings(for: publish)
     OptionalValueAdvice.reportWordAfterSpool(&settings)
+  }
+
+  /// Returns the names of the given options that have no effect with `--flush-spool`.
+  private static func optionsIgnoredByFlush(in settings: Settings) -> [String] {
+    let publish = settings.publish
+    var names: [String] = []
+    if publish.properties != Message.Properties() || publish.delay != nil { names.append("properties") }
+    if settings.connection.queue != nil { names.append("--queue") }
+    if publish.exchange != nil { names.append("--exchange") }
+    if publish.skipThreshold != nil { names.append("--unless-waiting") }
+    if publish.printsID { names.append("--print-id") }
+    if !publish.usesConfirms { names.append("--no-confirm") }
+    return names
+  }
+
+  private static func ineffectiveOptionWarnings(for publish: PublishSettings) -> [String] {
+    var warnings: [String] = []
+    if publish.hasDelay, publish.properties.expiration != nil {
+      warnings.append("--ttl has no effect with --delay")
+    }
+    if !publish.usesConfirms, publish.spool.isEnabled {
+      warnings.append("--no-confirm has no effect with --spool")
+    }
+    if !publish.usesConfirms, publish.input.failedRecordsPath != nil {
+      warnings.append("--no-confirm has no effect with --failed-to")
+    }
+    if publish.skipThreshold == 0 {
+      warnings.append("--unless-waiting 0 would never publish anything; using 1")
+    }
+    return warnings
   }
 }

@@ -8,7 +8,7 @@ internal import SystemSupport
 struct SpoolLocation {
   /// The directory in which new tasks are stored.
   let directory: FilePath
-  /// The directory that the path names literally, if it exists and is another one.
+  /// The directory that the path names literally, if it exists and differs from `directory`.
   let literalDirectory: FilePath?
 
   init(_ path: FilePath) {
@@ -23,9 +23,9 @@ struct SpoolLocation {
     literalDirectory = Self.mayExist(literal) && !Self.isSameFile(literal, expanded) ? literal : nil
   }
 
-  /// The directories whose tasks are sent, in this order.
+  /// The directories whose tasks are replayed, in this order.
   ///
-  /// The last one has the newest tasks.
+  /// The last directory has the newest tasks.
   var directories: [FilePath] { [literalDirectory, directory].compactMap(\.self) }
 
   /// The quoted directories, for a message.
@@ -44,8 +44,8 @@ struct SpoolLocation {
   private static func isSameFile(_ first: FilePath, _ second: FilePath) -> Bool {
     var firstStatus = stat()
     var secondStatus = stat()
-    guard unsafe stat(first.cString, &firstStatus) == 0, unsafe stat(second.cString, &secondStatus) == 0
-    else { return false }
+    guard unsafe stat(first.cString, &firstStatus) == 0 else { return false }
+    guard unsafe stat(second.cString, &secondStatus) == 0 else { return false }
     return firstStatus.st_dev == secondStatus.st_dev && firstStatus.st_ino == secondStatus.st_ino
   }
 }

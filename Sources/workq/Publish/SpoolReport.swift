@@ -45,7 +45,7 @@ struct SpoolReport {
 
   /// Reports the result of `--flush-spool`, and ends the process if a signal has stopped the replay.
   ///
-  /// - Throws: The reason why tasks stay in the spool, or why files are set aside, whether now or earlier.
+  /// - Throws: The reason why tasks stay in the spool, or why files are quarantined, whether now or earlier.
   func finishFlush(_ summary: SpoolReplay.Summary, at location: String) throws(Failure) {
     let directories = spool.quotedDirectories
     if let signal = Signals.stopSignal {
@@ -62,12 +62,13 @@ struct SpoolReport {
           + "(remove the file; or, to try again, remove .corrupt from its name)")
     }
     if let error = summary.brokerError { throw Failure(error, at: location) }
-    let kept = Self.describeBlockedDestinations(summary.blockedDestinations)
+    let blockedNote = Self.describeBlockedDestinations(summary.blockedDestinations)
     guard summary.quarantinedFiles.isEmpty else {
-      let setAside = "some spooled tasks could not be published; their files are listed above"
-      throw Failure(.dataError, message: [setAside, kept].compactMap { $0 }.joined(separator: "; other "))
+      let quarantineNote = "some spooled tasks could not be published; their files are listed above"
+      throw Failure(
+        .dataError, message: [quarantineNote, blockedNote].compactMap { $0 }.joined(separator: "; other "))
     }
-    if let kept { throw Failure(.temporaryFailure, message: "\(location): \(kept)") }
+    if let blockedNote { throw Failure(.temporaryFailure, message: "\(location): \(blockedNote)") }
   }
 
   /// Says why the tasks of each destination stay in the spool, or returns nil if no destination is blocked.
@@ -83,6 +84,7 @@ struct SpoolReport {
 }
 
 extension Failure {
+  /// Explains why the spool cannot be used; an empty path means that there is no home directory.
   init(_ error: SpoolError) {
     self.init(
       .cannotCreate,
@@ -91,6 +93,7 @@ extension Failure {
         : "cannot use the spool: '\(error.path)': \(error.detail)")
   }
 
+  /// Explains why tasks could be neither published nor spooled.
   init(_ error: SpoolingError) {
     let brokerReason = error.brokerError.map { "\($0.fullDescription); " } ?? ""
     self.init(.cannotCreate, message: brokerReason + Failure(error.spoolError).message)

@@ -1,65 +1,80 @@
 internal import AMQP
 internal import WorkQueue
 
-/// Reads the tasks of a command: records, which become tasks by the template and their JSON.
+/// Reads the records of `publish` and `call`, and turns them into tasks.
+///
+/// The reader also notices text that is not what the options say, such as UTF-16 or mixed line endings. It then refuses
+/// the records or prints a warning.
 struct TaskReader: ~Copyable {
-  private static let carriageReturn = UInt8(ascii: "\r")
+  /// Consecutive blank lines, which become empty tasks only if another line follows in the same input.
+  private struct BlankLines {
+    var count: Int = 0
+    /// The input that has the lines, as counted by `RecordReader.openedInputCount`.
+    var inputNumber: Int = 0
+  }
+
+  private static let carriageReturn: UInt8 = UInt8(ascii: "\r")
 
   private let inputSettings: InputSettings
   private let template: TaskTemplate
-  /// Whether an option names the queue, which records need not heed.
+  /// Whether `--queue` was given, in which case a JSON record that names another queue causes a warning.
   private let hasQueueOption: Bool
   private let console: Console
   private var reader: RecordReader
-  private var messageIDs = MessageIDGenerator()
-  /// The number of the last record, from 1.
-  private(set) var recordNumber = 0
-  /// The number of the input whose first line was checked, the number of that line, and why all its records fail.
-  private var (checkedInputNumber, firstRecordNumber) = (0, 0)
+  private var messageIDs: MessageIDGenerator = MessageIDGenerator()
+  /// The number of the last record that was read, counting from 1 across all inputs.
+  private(set) var recordNumber: Int = 0
+  /// The number of the last input whose format was detected.
+  private var checkedInputNumber: Int = 0
+  /// The number of the record from which the format was detected.
+  private var firstRecordNumber: Int = 0
+  /// The reason why all records of the current input are refused, or nil if its format is usable.
   private var inputFormatError: String?
-  /// Whether the last record was UTF-16, of which a newline leaves a half in the next one.
-  private var lastRecordWasUTF16 = false
-  private var (hasReportedCR, hasReportedEmptyRecord, hasReportedQueueOverride) = (false, false, false)
-  /// Whether the lines of the input end with CR LF, as the first one does.
-  private var stripsTrailingCR = false
-  /// The blank lines of an input until another line follows, and that line.
-  private var (pendingBlankLines, recordAfterBlankLines):
-    ((count: Int, input: Int), RecordReader.ReadResult?) = ((0, 0), nil)
-  /// The first record, until there is another one.
+  /// Whether the last record was UTF-16, whose two-byte newline leaves a NUL at the start of the next record.
+  private var lastRecordWasUTF16: Bool = false
+  private var hasReportedCR: Bool = false
+  private var hasReportedEmptyRecord: Bool = false
+  private var hasReportedQueueOverride: Bool = false
+  /// Whether a CR at the end of a line is removed, because the first line of the current input ends with CR LF.
+  private var stripsTrailingCR: Bool = false
+  private var pendingBlankLines: BlankLines = BlankLines()
+  /// The line that follows `pendingBlankLines`, which is held back until the blank lines have been returned.
+  private var recordAfterBlankLines: RecordReader.ReadResult?
+  /// The first record, which is kept for `suggestDelimiterForSoleRecord()` until a second record is read.
   private var soleRecord: [UInt8]?
 
   init(
-    inputs: [RecordReader.Input], settings input: InputSettings, template: TaskTemplate,
-    hasQueueOption: Bool = false,
-    console: Console
+    inputs: [RecordReader.Input], settings inputSettings: InputSettings, template: TaskTemplate,
+    hasQueueOption: Bool = false, console: Console
   ) {
-    (self.inputSettings, self.template, self.hasQueueOption, self.console) = (
-      input, template, hasQueueOption, console
-    )
-    reader = RecordReader(inputs, delimiter: input.delimiter)
+    self.inputSettings = inputSettings
+    self.template = template
+    self.hasQueueOption = hasQueueOption
+    self.console = console
+    reader = RecordReader(inputs, delimiter: inputSettings.delimiter)
   }
 
   var bytesRead: Int { reader.bytesRead }
 
-  /// The next record; with `isStopped`, only from what was read already.
-  mutating func nextRecord(bufferedOnly isStopped: Bool = false) -> RecordReader.ReadResult {
+  /// Returns the next record without blocking; with `bufferedOnly`, only a record that is in memory already.
+  mutating func nextRecord(bufferedOnly: Bool = false) -> RecordReader.ReadResult {
     while true {
-      let reading = readSkippingTrailingBlankLines(bufferedOnly: isStopped)
-      guard case .record(var bytes) = reading else {
-        if reading == .end, !isStopped { suggestDelimiterForSoleRecord() }
-        return reading
+      let result = readSkippingTrailingBlankLines(bufferedOnly: bufferedOnly)
+      guard case .record(var bytes) = result else {
+        if result == .end, !bufferedOnly { suggestDelimiterForSoleRecord() }
+        return result
       }
       recordNumber += 1
       soleRecord = recordNumber == 1 && inputSettings.hasDelimiter && !inputSettings.isJSONLines ? bytes : nil
-      // As jq does; lines keep their numbers.
+      // Blank JSON lines are skipped, as jq skips them. They are counted, so that records keep their line numbers.
       if inputSettings.isJSONLines && bytes.allSatisfy(JSONRecord.isWhitespace) { continue }
       if reader.openedInputCount != checkedInputNumber {
-        // An empty line says nothing.
+        // An empty line does not show the format, so detection waits for the input's first line that is not empty.
         if bytes.isEmpty { inputFormatError = nil } else { detectFormat(firstRecord: bytes) }
       } else if inputSettings.isJSONLines, inputFormatError != nil, recordNumber == firstRecordNumber + 1,
         JSONRecord.isObject(bytes)
       {
-        // Only the first line was cut off.
+        // The second line is an object, so the input has the right format, and only its first line was cut off.
         inputFormatError = nil
       }
       if inputSettings.isTextLines, inputFormatError == nil { warnAboutEmptyLineOrCR(bytes) }
@@ -68,28 +83,31 @@ struct TaskReader: ~Copyable {
     }
   }
 
-  /// The next record; blank lines at the end are none, as those of `echo "$list"` and of editors.
-  private mutating func readSkippingTrailingBlankLines(bufferedOnly isStopped: Bool)
-    -> RecordReader.ReadResult
-  {
+  /// Returns the next record, and with `--lines` drops the blank lines at the end of each input.
+  ///
+  /// Such lines are left by editors and by `echo "$list"`, and are not meant as tasks.
+  private mutating func readSkippingTrailingBlankLines(bufferedOnly: Bool) -> RecordReader.ReadResult {
     while recordAfterBlankLines == nil {
-      let reading = isStopped ? reader.nextBuffered() : reader.next()
-      guard inputSettings.isTextLines else { return reading }
-      // Those that were left belong to the input before.
-      if pendingBlankLines.input != reader.openedInputCount {
-        pendingBlankLines = (0, reader.openedInputCount)
+      let result = bufferedOnly ? reader.nextBuffered() : reader.next()
+      guard inputSettings.isTextLines else { return result }
+      // Blank lines that are pending when a new input begins were at the end of the previous input.
+      if pendingBlankLines.inputNumber != reader.openedInputCount {
+        pendingBlankLines = BlankLines(count: 0, inputNumber: reader.openedInputCount)
       }
-      switch reading {
-      case .record(let line) where line.isEmpty || line == [Self.carriageReturn]: pendingBlankLines.count += 1
-      case .record where pendingBlankLines.count > 0: recordAfterBlankLines = reading
-      case .record, .wouldBlock: return reading
+      switch result {
+      case .record(let line) where line.isEmpty || line == [Self.carriageReturn]:
+        pendingBlankLines.count += 1
+      case .record where pendingBlankLines.count > 0:
+        recordAfterBlankLines = result
+      case .record, .wouldBlock:
+        return result
       case .end, .unreadable:
-        if recordNumber == 0, pendingBlankLines.count > 0, reading == .end, !isStopped {
+        if recordNumber == 0, pendingBlankLines.count > 0, result == .end, !bufferedOnly {
           console.terminalNote(
             "no task published: the list is empty (to publish an empty task: workq publish '')")
         }
         pendingBlankLines.count = 0
-        return reading
+        return result
       }
     }
     guard pendingBlankLines.count > 0 else { return recordAfterBlankLines.take() ?? .end }
@@ -97,29 +115,30 @@ struct TaskReader: ~Copyable {
     return .record([])
   }
 
-  /// Checks by the first record of an input whether it is text as it must be.
+  /// Finds out from the first record of an input how its lines end, and whether it is text in the expected format.
   private mutating func detectFormat(firstRecord record: [UInt8]) {
-    (checkedInputNumber, firstRecordNumber) = (reader.openedInputCount, recordNumber)
+    checkedInputNumber = reader.openedInputCount
+    firstRecordNumber = recordNumber
     stripsTrailingCR =
       inputSettings.isTextLines && record.last == Self.carriageReturn
       && !record.dropLast().contains(Self.carriageReturn)
     guard inputSettings.hasDelimiter, inputSettings.delimiter != [0] else { return }
     inputFormatError = TextEncoding.unreadableReason(firstLine: record)
-    if inputSettings.isJSONLines {
-      inputFormatError = inputFormatError ?? JSONRecord.validationError(forFirstLine: record)
+    if inputSettings.isJSONLines, inputFormatError == nil {
+      inputFormatError = JSONRecord.validationError(forFirstLine: record)
     }
   }
 
+  /// Warns once about an empty line, and once about a carriage return that stays in a task.
   private mutating func warnAboutEmptyLineOrCR(_ line: [UInt8]) {
     if line.isEmpty, !hasReportedEmptyRecord {
       hasReportedEmptyRecord = true
       console.terminalNote(
         "record \(recordNumber) is empty, and becomes an empty task (to remove empty lines: grep .)")
     }
-    guard !hasReportedCR, !stripsTrailingCR,
-      line.last == Self.carriageReturn
-        || recordNumber == firstRecordNumber && line.contains(Self.carriageReturn)
-    else {
+    guard !hasReportedCR, !stripsTrailingCR else { return }
+    let isFirstLine = recordNumber == firstRecordNumber
+    guard line.last == Self.carriageReturn || (isFirstLine && line.contains(Self.carriageReturn)) else {
       return
     }
     hasReportedCR = true
@@ -130,11 +149,13 @@ struct TaskReader: ~Copyable {
     )
   }
 
-  /// Says at the end of an input of one record what may separate the tasks there.
+  /// Suggests another delimiter at a terminal, if the whole input was one record with several newlines or NUL bytes.
   private mutating func suggestDelimiterForSoleRecord() {
-    guard let record = soleRecord.take(), Console.stderrIsTerminal else { return }
+    guard let record = soleRecord.take() else { return }
+    guard Console.stderrIsTerminal else { return }
     let areLines = inputSettings.delimiter == [UInt8(ascii: "\n")]
-    let count = record.count { $0 == (areLines ? 0 : UInt8(ascii: "\n")) }
+    let likelyDelimiter = areLines ? 0 : UInt8(ascii: "\n")
+    let count = record.count { $0 == likelyDelimiter }
     guard count > 1 else { return }
     console.terminalNote(
       areLines
@@ -142,10 +163,13 @@ struct TaskReader: ~Copyable {
         : "publishing \(count) lines as one task (for one task per line, use --lines)")
   }
 
+  /// Turns the record that `nextRecord(bufferedOnly:)` has just returned into a task.
+  ///
+  /// - Throws: The reason why the record is not a valid task.
   mutating func makeTask(from record: [UInt8]) throws(JSONRecord.ParseError) -> PublishTask {
-    if let objection = inputFormatError { throw JSONRecord.ParseError(reason: objection) }
+    if let inputFormatError { throw JSONRecord.ParseError(reason: inputFormatError) }
     if inputSettings.hasDelimiter, inputSettings.delimiter != [0] {
-      lastRecordWasUTF16 = TextEncoding.isUTF16(record) || lastRecordWasUTF16 && record.first == 0
+      lastRecordWasUTF16 = TextEncoding.isUTF16(record) || (lastRecordWasUTF16 && record.first == 0)
       if lastRecordWasUTF16 {
         throw JSONRecord.ParseError(reason: "UTF-16 text among other lines; save the whole list as UTF-8")
       }

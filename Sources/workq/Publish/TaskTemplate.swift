@@ -3,31 +3,38 @@ internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
-/// What the tasks of one publish have in common.
+/// The properties and the destination that all tasks of one command share, unless a JSON record overrides them.
 struct TaskTemplate {
+  /// A queue's name is an AMQP short string, which has at most this number of bytes.
+  private static let maxQueueNameLength: Int = 255
+
   var properties: Message.Properties
-  var exchange = ""
+  /// The exchange, whose name is empty for the default exchange, which routes to the queue named by `routingKey`.
+  var exchange: String = ""
   var routingKey: String
   var delay: Duration?
-  /// The queue in which workers say how the tasks end; nil when nobody waits.
+  /// The queue to which workers publish the tasks' completions, or nil without `--wait`.
   var completionQueue: String?
 
-  /// Why the destination is invalid; nil when it is valid.
+  /// The reason why the destination is invalid, or nil if it is valid.
   var destinationError: String? {
-    if exchange.isEmpty, let objection = QueueName.validationError(for: routingKey) { return objection }
+    if exchange.isEmpty, let reason = QueueName.validationError(for: routingKey) { return reason }
     guard let delay, delay.milliseconds > 0 else { return nil }
     guard exchange.isEmpty else { return "it has a delay and an exchange, but a delayed task needs a queue" }
     let name = DelayQueue.delay(of: routingKey, by: delay, in: ISOWeek(secondsSince1970: time(nil))).name
-    return name.utf8.count > 255 ? "the queue's name is too long for a delay: '\(name)'" : nil
+    return name.utf8.count > Self.maxQueueNameLength
+      ? "the queue's name is too long for a delay: '\(name)'" : nil
   }
 
-  /// A task with this body, with an id and a timestamp if it has none.
-  func makeEnvelope(body: [UInt8], messageIDs ids: inout MessageIDGenerator) -> Envelope {
+  /// Makes a task with this body, and gives it a new message id and a timestamp unless the template has them.
+  func makeEnvelope(body: [UInt8], messageIDs: inout MessageIDGenerator) -> Envelope {
     var properties = properties
-    if properties.messageID == nil { properties.messageID = ids.next() }
+    if properties.messageID == nil { properties.messageID = messageIDs.next() }
     if properties.timestamp == nil { properties.timestamp = UInt64(time(nil)) }
     let delay = delay.flatMap { $0.milliseconds > 0 ? $0 : nil }
-    // RabbitMQ removes the TTL when the delay ends; a shorter one would end the delay.
+    // An `expiration` that is shorter than the delay would make the task leave its delay queue early. A longer one has
+    // no effect, because RabbitMQ removes the property when it dead-letters the task to the work queue
+    // (`rabbit_dead_letter` in 3.10; `mc_amqpl:set_property` in 4.0 and 4.3).
     if let delay, let expiration = properties.expiration.flatMap({ Int64($0) }),
       expiration < delay.milliseconds
     {
@@ -39,11 +46,14 @@ struct TaskTemplate {
 }
 
 extension TaskTemplate {
-  /// The template by the options, the environment's trace and the queue.
+  /// Makes the template from the options, the queue, and the W3C trace context in the environment.
   init(settings publish: PublishSettings, queue: String, console: Console) throws(Failure) {
     self.init(properties: publish.properties, routingKey: queue, delay: publish.delay)
     properties.deliveryMode = properties.deliveryMode ?? .persistent
-    if let exchange = publish.exchange { (self.exchange, routingKey) = (exchange, publish.routingKey ?? "") }
+    if let exchange = publish.exchange {
+      self.exchange = exchange
+      routingKey = publish.routingKey ?? ""
+    }
     if let parent = Environment[TraceContext.parentVariable] {
       if let trace = TraceContext(parent: parent, state: Environment[TraceContext.stateVariable]) {
         trace.add(to: &properties.headers)
@@ -51,17 +61,20 @@ extension TaskTemplate {
         console.debug("ignoring \(TraceContext.parentVariable): it does not follow W3C Trace Context")
       }
     }
-    var status = ExitStatus.usage
     do throws(AMQPError) {
       try properties.checkShortStringLengths()
-      status = .dataError
+    } catch {
+      throw Failure(.usage, message: error.detail)
+    }
+    do throws(AMQPError) {
       try properties.checkHeadroom()
     } catch {
-      throw Failure(status, message: error.detail)
+      throw Failure(.dataError, message: error.detail)
     }
     if let destinationError { throw Failure(.usage, message: destinationError) }
-    if let delay, case let rounded = DelayQueue.roundedDelay(delay), rounded != delay {
-      console.debug("the delay is rounded up to \(rounded.formatted)")
+    if let delay {
+      let roundedDelay = DelayQueue.roundedDelay(delay)
+      if roundedDelay != delay { console.debug("the delay is rounded up to \(roundedDelay.formatted)") }
     }
   }
 }
