@@ -1,45 +1,55 @@
 internal import AMQP
 internal import WorkQueue
 
-/// How long and for how many answers `workq call` waits.
+/// The options that `workq call` has in addition to `PublishSettings`.
 struct CallSettings: Equatable {
-  var concurrency = 1
-  var timeout = Duration.seconds(30)
+  /// The number of calls that may await their replies at the same time (`--jobs`).
+  var concurrency: Int = 1
+  /// How long each call waits for its reply.
+  var timeout: Duration = .seconds(30)
 }
 
-/// `workq call`: sends tasks to a queue, and prints the answers of its workers.
+/// `workq call`: sends tasks to a queue, and prints the replies of its workers.
 struct Call {
+  private static let stdoutBufferSize: Int = 65_536
+  /// The time by which the timeouts for the broker exceed `--timeout`, so that a call's own timeout expires first.
+  private static let brokerTimeoutMargin: Duration = .seconds(1)
+
   let settings: Settings
 
   func run() throws { try Publish.withGracefulStop(settings: settings, body: callAll) }
 
   private func callAll() throws {
-    let (publish, console) = (settings.publish, settings.output.console)
-    let (input, held) = (publish.input, console.buffered(capacity: 65_536))
+    let input = settings.publish.input
+    let console = settings.output.console
+    let bufferedConsole = console.buffered(capacity: Self.stdoutBufferSize)
     let queue = try settings.connection.queueName()
-    let inputs = try input.resolveInputs(taskWords: settings.operands, defaultBody: nil, console: console)
+    let inputs = try input.loadInputs(taskWords: settings.operands, defaultBody: nil, console: console)
     try input.checkFilesAndSumSizes()
-    let reader = TaskReader(
-      inputs: inputs, settings: input,
-      template: try TaskTemplate(settings: publish, queue: queue, console: console), console: held)
-    var connection = settings.connection
-    connection.totalConnectTimeout = settings.call.timeout
-    let brokers = try connection.resolveBrokers(console: console)
-    let report = CallReport(settings: settings, console: held)
+    let template = try TaskTemplate(settings: settings.publish, queue: queue, console: console)
+    let reader = TaskReader(inputs: inputs, settings: input, template: template, console: bufferedConsole)
+    var connectionSettings = settings.connection
+    connectionSettings.totalConnectTimeout = settings.call.timeout
+    let brokers = try connectionSettings.resolveBrokers(console: console)
+    let report = CallReport(settings: settings, console: bufferedConsole)
     let callOptions = CallOptions(
       queue: queue, concurrency: settings.call.concurrency, timeout: settings.call.timeout,
       isBatch: input.isBatch)
     var calls = CallTracker(source: reader, options: callOptions, report: report.handle)
     var publisher = Publisher(outboxOptions(for: brokers, console: console)) { event in
-      guard case .blocked(let reason, _) = event else { return Publish.report(event, to: console) }
-      Publish.report(.blocked(reason: reason, timeout: settings.call.timeout), to: console)
+      if case .blocked(let reason, _) = event {
+        // The warning names the call's timeout, which expires before the outbox's timeout.
+        Publish.report(.blocked(reason: reason, timeout: settings.call.timeout), to: console)
+      } else {
+        Publish.report(event, to: console)
+      }
     }
     do throws(AMQPError) {
       try publisher.publish(&calls)
     } catch {
       calls.abandonOpenCalls(because: error)
     }
-    held.flush()
+    bufferedConsole.flush()
     if let signal = Signals.stopSignal {
       Publish.terminate(
         bySignal: signal, at: brokers.locations, summary: report.resultAfterSignal(of: calls),
@@ -54,11 +64,10 @@ struct Call {
       brokers: brokers,
       connectionOptions: settings.connection.connectionOptions(for: "call", console: console))
     options.receivesReplies = true
-    // The last attempt leaves time for an answer.
+    // Retries stop after nine tenths of the timeout, so that the last attempt leaves time for a reply.
     options.retryTimeout = min(settings.publish.retryTimeout, settings.call.timeout * 9 / 10)
     options.allowsMultipleExchanges = settings.publish.input.isJSONLines
-    // The call's own limit comes first.
-    options.confirmTimeout = settings.call.timeout + .seconds(1)
+    options.confirmTimeout = settings.call.timeout + Self.brokerTimeoutMargin
     options.connectionOptions.rpcTimeout = options.confirmTimeout
     return options
   }
@@ -142,12 +151,12 @@ extension Call {
       options: input.options.filter { $0.longName != "failed-to" })
   }
 
-  /// Those that a call does not need itself.
+  /// The property options of `publish`, except for the properties that a call determines itself.
   private static var propertyOptions: OptionGroup {
-    let own = ["persistent", "transient", "ttl", "delay", "correlation-id", "reply-to"]
+    let excludedNames = ["persistent", "transient", "ttl", "delay", "correlation-id", "reply-to"]
     let properties = Publish.propertyOptions
     return OptionGroup(
       title: properties.title, introduction: properties.introduction,
-      options: properties.options.filter { !own.contains($0.longName) })
+      options: properties.options.filter { !excludedNames.contains($0.longName) })
   }
 }

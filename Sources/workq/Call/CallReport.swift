@@ -2,13 +2,13 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// Prints the answers to calls.
+/// Prints the replies and failures of `workq call`, and chooses the command's exit code.
 final class CallReport {
   let settings: Settings
   let console: Console
-  /// The last record whose answer was printed.
-  private var lastPrintedRecordNumber = 0
-  private var hasWarnedAboutDelimiter = false
+  /// The number of the last record whose reply was printed.
+  private var lastPrintedRecordNumber: Int = 0
+  private var hasWarnedAboutDelimiter: Bool = false
 
   init(settings: Settings, console: Console) {
     self.settings = settings
@@ -19,42 +19,42 @@ final class CallReport {
 
   func handle(_ event: CallEvent) {
     switch event {
-    case .ended(let call, let end): printJSON(for: call, result: end)
-    case .endedInOrder(let call, let end): printReply(for: call, result: end)
+    case .ended(let call, let result): printJSON(for: call, result: result)
+    case .endedInOrder(let call, let result): printReply(for: call, result: result)
     }
   }
 
-  /// A call has ended: JSON is printed at once.
-  func printJSON(for call: PendingCall, result end: PendingCall.Result) {
+  /// Prints the result of a call with `--json`, as soon as the call has ended, even if earlier calls are still open.
+  func printJSON(for call: PendingCall, result: PendingCall.Result) {
     guard settings.output.isJSON else { return }
     var object: JSONObject = [
-      .event: end.failure == nil ? "answered" : "failed", .record: isBatch ? call.number : nil,
-      .queue: call.queue,
-      .messageID: call.messageID, .seconds: .now - call.startTime, .error: end.failure,
+      .event: result.failure == nil ? "answered" : "failed", .record: isBatch ? call.number : nil,
+      .queue: call.queue, .messageID: call.messageID, .seconds: .now - call.startTime, .error: result.failure,
     ]
-    if case .replied(let answer) = end {
-      object.setBytes(answer.body, textKey: .body, base64Key: .bodyBase64)
-      object[.exitStatus] = end.status
-      object[.contentType] = answer.properties.contentType
+    if case .replied(let reply) = result {
+      object.setBytes(reply.body, textKey: .body, base64Key: .bodyBase64)
+      object[.exitStatus] = result.status
+      object[.contentType] = reply.properties.contentType
     }
     console.print(object)
     console.flush()
   }
 
-  /// All calls before this one are printed, too.
-  func printReply(for call: PendingCall, result end: PendingCall.Result) {
-    if isBatch, let reason = end.failure {
-      let failure = reason + end.lastLine
-      console.warning(call.number > 0 ? "record \(call.number): \(failure)" : failure)
+  /// Prints the reply to a call, or a warning about its failure, after all earlier calls have been printed.
+  func printReply(for call: PendingCall, result: PendingCall.Result) {
+    if isBatch, let reason = result.failure {
+      let message = reason + result.lastLine
+      console.warning(call.hasRecord ? "record \(call.number): \(message)" : message)
     }
-    // An unreadable file is no record.
-    guard !settings.output.isJSON, call.number > 0 || !isBatch else { return }
+    guard !settings.output.isJSON else { return }
+    // A failed record of a batch gets an empty reply, but an unreadable file gets none.
+    guard call.hasRecord || !isBatch else { return }
     var body: [UInt8] = []
-    if case .replied(let answer) = end, !isBatch || end.failure == nil { body = answer.body }
+    if case .replied(let reply) = result, !isBatch || result.failure == nil { body = reply.body }
     let delimiter = settings.publish.input.delimiter
-    // A single answer is printed as it is.
+    // Without a delimiter, the reply is printed unchanged.
     if !delimiter.isEmpty {
-      // Most commands end their output by a newline.
+      // Most commands end their output with a newline, which must not be doubled by the delimiter.
       if body.suffix(delimiter.count).elementsEqual(delimiter) { body.removeLast(delimiter.count) }
       if !hasWarnedAboutDelimiter, body.contains(delimiter[0]), body.contains(delimiter) {
         hasWarnedAboutDelimiter = true
@@ -63,9 +63,9 @@ final class CallReport {
         let remedy = isLines ? "--null or --json" : "--json"
         console.warning("the reply to record \(call.number) \(fault) (to tell replies apart, use \(remedy))")
       }
-      // The blank lines of --jsonl are no calls, but keep their places.
-      let blankLines = max(0, call.number - lastPrintedRecordNumber - 1)
-      body = Array(repeatElement(delimiter, count: blankLines).joined()) + body + delimiter
+      // A blank line of --jsonl is not a call. It is printed as a blank line, so that replies keep their line numbers.
+      let blankLineCount = max(0, call.number - lastPrintedRecordNumber - 1)
+      body = Array(repeatElement(delimiter, count: blankLineCount).joined()) + body + delimiter
       lastPrintedRecordNumber = max(lastPrintedRecordNumber, call.number)
     }
     console.print(bytes: body)
@@ -77,33 +77,40 @@ final class CallReport {
     return "\(calls.endedCount - calls.failedCount) of \(calls.endedCount) calls succeeded\(unread)"
   }
 
-  /// The result of the command; nil when all calls have succeeded.
+  /// Returns the failure with which the command exits, or nil if all calls have succeeded.
   func failure(of calls: borrowing CallTracker<TaskReader>, at location: String) -> Failure? {
-    if isBatch {
-      guard calls.failedCount > 0 || calls.publisherError != nil else { return nil }
-      let counts = "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed"
-      guard let end = calls.publisherError else { return Failure(.tasksFailed, message: counts) }
-      let failure = Failure(end, at: location)
-      let unread =
-        calls.firstUnreadRecord.map { "; \(PublishTally.unreadInputMessage(fromRecord: $0))" } ?? ""
-      let noun = calls.failedCount == 1 ? "call" : "calls"
+    if isBatch { return failureOfBatch(calls, at: location) }
+    guard let call = calls.lastEndedCall else { return nil }
+    return failureOfOnlyCall(call, at: location)
+  }
+
+  private func failureOfBatch(_ calls: borrowing CallTracker<TaskReader>, at location: String) -> Failure? {
+    guard let publisherError = calls.publisherError else {
+      guard calls.failedCount > 0 else { return nil }
       return Failure(
-        failure.status, message: "\(failure.message); \(calls.failedCount) \(noun) failed\(unread)")
+        .tasksFailed, message: "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed")
     }
-    guard let last = calls.lastEndedCall, let end = last.result, let reason = end.failure else { return nil }
-    switch end {
+    let failure = Failure(publisherError, at: location)
+    let unread = calls.firstUnreadRecord.map { "; \(PublishTally.unreadInputMessage(fromRecord: $0))" } ?? ""
+    let noun = calls.failedCount == 1 ? "call" : "calls"
+    return Failure(
+      failure.status, message: "\(failure.message); \(calls.failedCount) \(noun) failed\(unread)")
+  }
+
+  private func failureOfOnlyCall(_ call: PendingCall, at location: String) -> Failure? {
+    guard let result = call.result, let reason = result.failure else { return nil }
+    switch result {
     case .replied:
-      // With `--on-exit 0=park`, a status of 0 is a failure, too.
+      // The exit code is the status of the worker's command, but not 0, which is a failure with `--on-exit 0=park`.
       return Failure(
-        .tasksFailed, exitCode: end.status == 0 ? 1 : end.status,
-        message: "\(location): the task failed: \(reason)\(end.lastLine)")
-    case .refused(let cause): return Failure(cause.exitStatus, message: "\(location): \(reason)")
+        .tasksFailed, exitCode: result.status == 0 ? 1 : result.status,
+        message: "\(location): the task failed: \(reason)\(result.lastLine)")
+    case .refused(let cause):
+      return Failure(cause.exitStatus, message: "\(location): \(reason)")
     case .timedOut:
-      let time = settings.call.timeout.formatted
-      return Failure(
-        .temporaryFailure,
-        message: "\(location): no reply within \(time) (is 'workq work --reply' running for '\(last.queue)'?)"
-      )
+      let timeout = settings.call.timeout.formatted
+      let hint = "is 'workq work --reply' running for '\(call.queue)'?"
+      return Failure(.temporaryFailure, message: "\(location): no reply within \(timeout) (\(hint))")
     case .lost(let error, let mayRun):
       let failure = Failure(error, at: location)
       return Failure(
@@ -111,6 +118,11 @@ final class CallReport {
         message: mayRun ? "\(failure.message); the task may still run" : failure.message)
     }
   }
+}
+
+extension PendingCall {
+  /// Whether the call stands for a record, and not for an input file that cannot be read.
+  fileprivate var hasRecord: Bool { number > 0 }
 }
 
 extension PendingCall.Result {
