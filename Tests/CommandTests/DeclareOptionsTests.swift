@@ -49,7 +49,7 @@ import WorkQueue
         ]
       ),
       (
-        // The maximum is raised, as a worker's is.
+        // The maximum delay is raised to the first delay, as it is for a worker.
         ["--type", "quorum", "--retry-delay", "2s", "--retry-max-delay", "1s"],
         [
           "x-queue-type": .text("quorum"), "x-delayed-retry-type": .text("failed"),
@@ -93,8 +93,8 @@ import WorkQueue
   func `the advice depends on the broker's version`(options: [String], version: String, note: String?) throws
   {
     let queue = try #require(try parsed(options).declaration(named: "q"))
-    let broker = try #require(BrokerVersion(serverVersion: "RabbitMQ \(version).0"))
-    let notes = DeclareAdvice.warnings(for: queue, on: broker)
+    let brokerVersion = try #require(BrokerVersion(serverVersion: "RabbitMQ \(version).0"))
+    let notes = DeclareAdvice.warnings(for: queue, on: brokerVersion)
     if let note {
       #expect(notes.count == 1, "\(notes)")
       #expect(notes.first?.contains(note) == true, "\(notes)")

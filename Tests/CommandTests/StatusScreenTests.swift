@@ -5,10 +5,10 @@ import WorkQueue
 @testable import AMQP
 @testable import workq
 
-/// Counts of a queue, one every two seconds.
-private func history(_ waiting: [UInt32]) -> RateEstimator {
+/// Returns an estimator that has sampled these ready counts of a queue, two seconds apart.
+private func history(_ readyCounts: [UInt32]) -> RateEstimator {
   var history = RateEstimator()
-  for (index, count) in waiting.enumerated() {
+  for (index, count) in readyCounts.enumerated() {
     history.addSample(count, at: .seconds(index * 2))
   }
   return history
@@ -16,15 +16,15 @@ private func history(_ waiting: [UInt32]) -> RateEstimator {
 
 @Suite(.units) struct StatusScreenTests {
   private func reading(
-    _ name: String, _ role: QueueFamily.Role, _ waiting: UInt32?, _ consumers: UInt32 = 0,
+    _ name: String, _ role: QueueFamily.Role, _ readyCount: UInt32?, _ consumers: UInt32 = 0,
     delay: Duration? = nil
   ) -> QueueReading {
     QueueReading(
       member: QueueFamily.Member(name: name, role: role, delay: delay),
-      status: waiting.map { Queue.Status(name: name, readyCount: $0, consumerCount: consumers) })
+      status: readyCount.map { Queue.Status(name: name, readyCount: $0, consumerCount: consumers) })
   }
 
-  private func screen(trouble: String? = nil) -> StatusScreen {
+  private func screen(connectionWarning: String? = nil) -> StatusScreen {
     StatusScreen(
       location: "host:5672/", timeText: "20:15:03", interval: .seconds(2),
       readings: [
@@ -37,7 +37,7 @@ private func history(_ waiting: [UInt32]) -> RateEstimator {
         "task_queue.retry.10000ms": history([12, 12, 12, 12, 12, 12]),
         "task_queue.failed": history([0, 0, 0, 1, 2, 3]),
       ],
-      connectionWarning: trouble)
+      connectionWarning: connectionWarning)
   }
 
   @Test func `the status screen lists each queue with its retry and failed queues, and notes`() {
@@ -64,7 +64,8 @@ private func history(_ waiting: [UInt32]) -> RateEstimator {
   }
 
   @Test func `the status screen shows a connection error before other notes`() {
-    let lines = screen(trouble: "connection lost: x; reconnecting in 1 s").lines(columns: 80, rows: 24)
+    let lines = screen(connectionWarning: "connection lost: x; reconnecting in 1 s")
+      .lines(columns: 80, rows: 24)
     #expect(
       lines[8] == ScreenLine(text: "connection lost: x; reconnecting in 1 s", style: .warning))
   }
@@ -73,7 +74,7 @@ private func history(_ waiting: [UInt32]) -> RateEstimator {
     let widths = (1...80).flatMap { columns in [5, 24].map { (columns, $0) } }
     let heights = (1...14).flatMap { rows in [1, 40].map { ($0, rows) } }
     for (columns, rows) in widths + heights {
-      let lines = screen(trouble: "trouble").lines(columns: columns, rows: rows)
+      let lines = screen(connectionWarning: "trouble").lines(columns: columns, rows: rows)
       #expect(lines.count <= rows)
       #expect(lines.allSatisfy { $0.text.count <= columns })
     }
@@ -99,9 +100,9 @@ private func history(_ waiting: [UInt32]) -> RateEstimator {
 }
 
 @Suite(.units) struct HistoryTests {
-  private func history(_ waiting: [Int], every step: Double = 1) -> RateEstimator {
+  private func history(_ readyCounts: [Int], every step: Double = 1) -> RateEstimator {
     var history = RateEstimator()
-    for (index, count) in waiting.enumerated() {
+    for (index, count) in readyCounts.enumerated() {
       history.addSample(UInt32(count), at: .seconds(Double(index) * step))
     }
     return history
@@ -112,9 +113,9 @@ private func history(_ waiting: [UInt32]) -> RateEstimator {
     #expect(history([5]).ratePerSecond == nil)
     #expect(history([0, 40]).ratePerSecond == 40)
     #expect(history([100, 90, 80]).ratePerSecond == -10)
-    // Neither the 30 idle seconds before nor the sample before them count.
+    // Only the last 10 s count, so the first sample and the 30 idle seconds after it are ignored.
     #expect(history([9999] + Array(repeating: 0, count: 30) + (1...10).map { $0 * 3 }).ratePerSecond == 3)
-    // With a longer interval, the last two samples count.
+    // If the samples are more than 10 s apart, the last two samples count.
     #expect(history([0, 0, 600], every: 60).ratePerSecond == 10)
   }
 }

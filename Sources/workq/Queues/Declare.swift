@@ -2,15 +2,24 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// What `workq declare` does, besides creating the queue or instead of it.
+/// The options of `workq declare`.
 struct DeclareSettings: Equatable {
-  var onlyChecks = false
+  /// Whether missing queues are only reported, and not created (`--check`).
+  var onlyChecks: Bool = false
   var bindings: [Declare.Binding] = []
-  var queue = QueueSettings()
+  var queue: QueueSettings = QueueSettings()
 }
 
 /// `workq declare`: makes sure that queues exist.
 struct Declare {
+  /// What the command has found or done for one queue.
+  private enum QueueResult {
+    case existed(Queue.Status)
+    case created(Queue.Status)
+    /// The queue does not exist, because `--check` creates nothing or because it was deleted again meanwhile.
+    case missing
+  }
+
   let settings: Settings
   private let newQueueGuard: NewQueueGuard = NewQueueGuard()
   private var declareSettings: DeclareSettings { settings.declare }
@@ -18,114 +27,135 @@ struct Declare {
 
   func run() throws {
     let names = try settings.connection.queueNames(settings.operands)
-    var (remaining, missing) = (names, [String]())
-    // One flush covers all queues, including those that were created before a failure.
+    // If the closure below is repeated on another broker, it continues with the queues that it has not finished.
+    var remainingNames = names
+    var missingNames: [String] = []
+    // One flush covers all queues, including queues that were created before a failure.
     defer { newQueueGuard.waitUntilFlushed() }
-    try settings.withConnection(for: "declare") { link, console in
-      if remaining.count == names.count {
-        warnAboutProperties(of: names, serverVersion: link.serverVersion, console: console)
+    try settings.withConnection(for: "declare") { connection, console in
+      if remainingNames.count == names.count {
+        warnAboutProperties(of: names, serverVersion: connection.serverVersion, console: console)
       }
-      let recorder = QueueRegistryWriter(link.options)
-      let failure = try settings.forEachContinuingOnFailure(remaining, on: &link, console: console) {
-        name, link in
-        if let (status, isNew) = try declareWithBindings(name, registryWriter: recorder, on: &link) {
-          if try isExpiringQuorumQueue(name, on: link) {
-            console.warning(DeclareAdvice.expiryWarning(forQuorumQueue: name))
-          }
-          report(status, isNew: isNew, to: console)
-        } else {
-          missing.append("'\(name)'")
+      let registryWriter = QueueRegistryWriter(connection.options)
+      let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection, console: console)
+      {
+        name, connection in
+        switch try declareWithBindings(name, registryWriter: registryWriter, on: &connection) {
+        case .existed(let status):
+          try warnIfExpiringQuorumQueue(name, on: connection, console: console)
+          report(status, isNew: false, to: console)
+        case .created(let status):
+          try warnIfExpiringQuorumQueue(name, on: connection, console: console)
+          report(status, isNew: true, to: console)
+        case .missing:
+          missingNames.append(name)
         }
-        remaining.removeAll { $0 == name }
+        remainingNames.removeAll { $0 == name }
       }
-      recorder.finish()
+      registryWriter.finish()
       if let failure { throw failure }
-      guard missing.isEmpty else {
+      guard missingNames.isEmpty else {
+        let quotedNames = missingNames.map { "'\($0)'" }.joined(separator: ", ")
         throw Failure(
-          .configuration,
-          message: "\(link.address.location): no such queue: \(missing.joined(separator: ", "))")
+          .configuration, message: "\(connection.address.location): no such queue: \(quotedNames)")
       }
     }
   }
 
-  private func warnAboutProperties(of names: [String], serverVersion broker: String, console: Console) {
-    guard let version = BrokerVersion(serverVersion: broker) else { return }
+  /// Prints the warnings of `DeclareAdvice` once, because all named queues get the same properties.
+  private func warnAboutProperties(of names: [String], serverVersion: String, console: Console) {
+    guard let version = BrokerVersion(serverVersion: serverVersion) else { return }
     guard let queue = names.first.flatMap({ queueSettings.declaration(named: $0) }) else { return }
-    for note in DeclareAdvice.warnings(for: queue, on: version) { console.warning(note) }
+    for warning in DeclareAdvice.warnings(for: queue, on: version) { console.warning(warning) }
   }
 
-  /// Declares one queue as the options say, with its bindings and its dead-letter queue.
-  ///
-  /// - Returns: nil when it is missing, with `--check`.
+  /// Declares one queue as the options say, with its dead-letter queue and its bindings.
   private func declareWithBindings(
-    _ name: String, registryWriter recorder: QueueRegistryWriter, on link: inout Connection
-  ) throws -> (Queue.Status, isNew: Bool)? {
-    let found = try Connection.verifiedStatus(ofQueue: name, on: &link)
-    if declareSettings.onlyChecks { return found.map { ($0, false) } }
-    let waiting = DelayQueue(name: name)
+    _ name: String, registryWriter: QueueRegistryWriter, on connection: inout Connection
+  ) throws -> QueueResult {
+    let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
+    if declareSettings.onlyChecks { return existingStatus.map { .existed($0) } ?? .missing }
+    let isClassic = queueSettings.type == "classic"
+    let delayQueue = DelayQueue(name: name)
     if let queue = queueSettings.declaration(named: name) {
-      // With other properties than its name says, a waiting queue would not return its tasks.
-      let declaration = waiting?.declaration
-      try declare((queueSettings.type == "classic" ? declaration?.asClassic : declaration) ?? queue, on: link)
-      if found == nil, queue.isDurable { newQueueGuard.add(name, createdOn: link) }
-    } else if found == nil {
-      try link.setUp(
-        waiting.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
+      // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
+      // not dead-letter its tasks to the work queue.
+      let delayDeclaration = isClassic ? delayQueue?.declaration.asClassic : delayQueue?.declaration
+      try declare(delayDeclaration ?? queue, on: connection)
+      if existingStatus == nil, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
+    } else if existingStatus == nil {
+      try connection.setUp(
+        delayQueue.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
     }
-    if waiting == nil, let other = queueSettings.deadLetter?.queue(for: name) {
-      // While a broker starts, a classic queue loses the tasks that it dead-letters to a quorum queue.
-      let sameType = QueueSetup.Target.queue(other, type: queueSettings.type == "classic" ? .classic : nil)
-      try link.setUp(
-        try isQuorumQueue(name, on: link) ? .failedQueue(other) : sameType, guardedBy: newQueueGuard)
-      if other != name { recorder.register(other, forWorkQueue: name, at: link.address) }
+    if delayQueue == nil, let deadLetterQueue = queueSettings.deadLetter?.queue(for: name) {
+      // Only a quorum queue gets a quorum queue for its dead letters. When RabbitMQ starts, it dead-letters the oldest
+      // tasks of a classic queue that is over its length limit, and loses them if their target is a quorum queue.
+      // `RestartTests` restarts RabbitMQ 3.10 and 4.3 with such a queue.
+      let isQuorum = try detectQuorumType(ofQueue: name, on: connection)
+      let otherTarget = QueueSetup.Target.queue(deadLetterQueue, type: isClassic ? .classic : nil)
+      try connection.setUp(isQuorum ? .failedQueue(deadLetterQueue) : otherTarget, guardedBy: newQueueGuard)
+      if deadLetterQueue != name {
+        registryWriter.register(deadLetterQueue, forWorkQueue: name, at: connection.address)
+      }
     }
-    for binding in declareSettings.bindings { try self.bind(name, to: binding, on: link) }
-    return try (found ?? link.status(ofQueue: name)).map { ($0, found == nil) }
+    for binding in declareSettings.bindings { try self.bind(name, to: binding, on: connection) }
+    if let existingStatus { return .existed(existingStatus) }
+    return try connection.status(ofQueue: name).map { .created($0) } ?? .missing
   }
 
-  /// Whether the options give `x-expires` to a quorum queue.
+  /// Warns if the options give `x-expires` to a quorum queue.
   ///
-  /// A waiting queue ignores the options.
-  private func isExpiringQuorumQueue(_ name: String, on link: Connection) throws(AMQPError) -> Bool {
-    guard let arguments = queueSettings.declaration(named: name)?.arguments, arguments["x-expires"] != nil,
-      DelayQueue(name: name) == nil
-    else { return false }
-    if let type = arguments["x-queue-type"]?.text { return type == "quorum" }
-    return try isQuorumQueue(name, on: link)
+  /// A delay queue gets no warning, because it ignores the options.
+  private func warnIfExpiringQuorumQueue(
+    _ name: String, on connection: Connection, console: Console
+  ) throws(AMQPError) {
+    guard let arguments = queueSettings.declaration(named: name)?.arguments else { return }
+    guard arguments["x-expires"] != nil, DelayQueue(name: name) == nil else { return }
+    let isQuorum: Bool
+    if let type = arguments["x-queue-type"]?.text {
+      isQuorum = type == "quorum"
+    } else {
+      isQuorum = try detectQuorumType(ofQueue: name, on: connection)
+    }
+    if isQuorum { console.warning(DeclareAdvice.expiryWarning(forQuorumQueue: name)) }
   }
 
-  /// Whether a queue is one by its option, or by the virtual host's default type.
-  private func isQuorumQueue(_ name: String, on link: Connection) throws(AMQPError) -> Bool {
+  /// Finds out whether a queue is a quorum queue.
+  ///
+  /// Without `--type`, the virtual host's default type applies, so this method asks the broker with `basic.consume`.
+  private func detectQuorumType(ofQueue name: String, on connection: Connection) throws(AMQPError) -> Bool {
     if let type = queueSettings.type { return type == "quorum" }
-    do throws(AMQPError) { return try link.detectType(ofQueue: name) == "quorum" } catch {
-      // Who may declare a queue may not always read it.
+    do throws(AMQPError) {
+      return try connection.detectType(ofQueue: name) == "quorum"
+    } catch {
+      // A user who may declare a queue does not always have the read permission that `basic.consume` needs.
       guard error.kind == .accessRefused else { throw error }
       return false
     }
   }
 
-  private func declare(_ queue: Queue, on link: Connection) throws {
+  /// Sends `queue.declare`, and turns a permanent refusal into a failure that explains it.
+  private func declare(_ queue: Queue, on connection: Connection) throws {
     do throws(AMQPError) {
-      try link.perform(.declare(queue))
+      try connection.perform(.declare(queue))
     } catch {
       guard !error.isTransient else { throw error }
-      let location = link.address.location
+      let location = connection.address.location
       guard let mismatch = error.mismatch else { throw Failure(declareError: error, at: location) }
-      let difference = try QueueDifference.find(mismatch, declaration: queue, on: link)
+      let difference = try QueueDifference.find(mismatch, declaration: queue, on: connection)
       throw Failure(difference, of: queue.name, at: location)
     }
   }
 
-  private func bind(_ name: String, to binding: Binding, on link: Connection) throws {
+  private func bind(_ name: String, to binding: Binding, on connection: Connection) throws {
     do throws(AMQPError) {
-      try link.perform(.bind(name, exchange: binding.exchange, routingKey: binding.routingKey))
+      try connection.perform(.bind(name, exchange: binding.exchange, routingKey: binding.routingKey))
     } catch {
       guard error.kind == .notFound else { throw error }
       throw Failure(
         .configuration,
-        message:
-          "\(link.address.location): \(error.fullDescription) (create the exchange first; the queue exists now)"
-      )
+        message: "\(connection.address.location): \(error.fullDescription) "
+          + "(create the exchange first; the queue exists now)")
     }
   }
 
@@ -139,15 +169,17 @@ struct Declare {
 }
 
 extension Declare {
-  /// An exchange and a routing key, as they are typed: "logs:error.#"; the key of "logs:" is empty.
+  /// The exchange and the routing key of one `--bind`.
   struct Binding: Equatable {
     let exchange: String
     let routingKey: String
 
+    /// Parses EXCHANGE:KEY, such as "logs:error.#"; the key may be empty or contain colons.
     init?(argument: String) {
       let parts = argument.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
       guard parts.count == 2, !parts[0].isEmpty, !argument.containsEscapedOctets else { return nil }
-      (exchange, routingKey) = (String(parts[0]), String(parts[1]))
+      exchange = String(parts[0])
+      routingKey = String(parts[1])
     }
   }
 }
@@ -232,8 +264,7 @@ extension Declare {
         .value(
           "max-bytes", valueName: "size",
           summary: "Maximum size of the waiting tasks' bodies, such as 64k or 16M"
-        ) {
-          (settings, value) throws(UsageError) in
+        ) { (settings, value) throws(UsageError) in
           settings.declare.queue.arguments["x-max-length-bytes"] = .int64(
             try OptionValue.parseByteCount(value))
         },
@@ -254,11 +285,10 @@ extension Declare {
           apply: setDurationArgument("x-expires")),
         .optionalValue(
           "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },
-          common: true,
-          default: "<queue>.failed", summary: "Send rejected and expired tasks to <queue>",
+          common: true, default: "<queue>.failed", summary: "Send rejected and expired tasks to <queue>",
           details: "A missing <queue> is created. The next word is its name, unless it begins with a dash."
         ) { (settings, value) throws(UsageError) in
-          if let value, let objection = QueueName.validationError(for: value) { throw UsageError(objection) }
+          if let value, let reason = QueueName.validationError(for: value) { throw UsageError(reason) }
           settings.declare.queue.deadLetter = QueueSettings.DeadLetterTarget(name: value)
         },
         .value(
@@ -305,22 +335,23 @@ extension Declare {
       ])
   }
 
-  /// Sets a queue's argument to the option's value: one of these words.
+  /// Returns a setter that stores the option's value, which must be one of `words`, in a queue argument.
   private static func setWordArgument(_ argument: String, allowed words: [String]) -> OptionValue.Setter {
     OptionValue.choice(words.map { ($0, $0) }) { $0.declare.queue.arguments[argument] = .text($1) }
   }
 
+  /// Returns a setter that stores the option's value, which must be in `range`, in a queue argument.
   private static func setIntegerArgument(
     _ argument: String, in range: ClosedRange<Int64> = 0...Int64(UInt32.max)
   ) -> OptionValue.Setter {
     OptionValue.integer(in: range) { $0.declare.queue.arguments[argument] = .int64($1) }
   }
 
-  /// As the broker counts: in milliseconds.
-  private static func setDurationArgument(_ argument: String, atMost longest: Duration? = nil)
-    -> OptionValue.Setter
-  {
-    OptionValue.duration(atMost: longest) {
+  /// Returns a setter that stores the option's duration in a queue argument, in milliseconds as the broker expects.
+  private static func setDurationArgument(
+    _ argument: String, atMost maxDuration: Duration? = nil
+  ) -> OptionValue.Setter {
+    OptionValue.duration(atMost: maxDuration) {
       $0.declare.queue.arguments[argument] = .int64($1.roundedMilliseconds)
     }
   }

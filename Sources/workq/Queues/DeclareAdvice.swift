@@ -11,56 +11,61 @@ enum DeclareAdvice {
     return "declaring '\(ConnectionSettings.defaultQueue)', because '\(name)' is the value of --dead-letter"
   }
 
-  /// The warning about a quorum queue with `x-expires`.
+  /// Returns the warning about a quorum queue with `x-expires`.
   ///
-  /// A worker that takes no tasks from a queue has no consumer on it. Its passive declares renew the lease of a
-  /// classic queue, but not that of a quorum queue.
+  /// A worker that takes no tasks from a queue has no consumer on it. Its passive declares restart the expiry timer
+  /// of a classic queue, but not the timer of a quorum queue. This was seen on RabbitMQ 3.10, 4.0 and 4.3; see
+  /// `LastHopTests`.
   static func expiryWarning(forQuorumQueue name: String) -> String {
     "'\(name)' is a quorum queue with --expires: the broker deletes it with its tasks even while its workers "
       + "are only paused or busy with another queue (to keep the tasks, create it without --expires, or with "
       + "--type classic)"
   }
 
-  /// One sentence for each property that the broker ignores, or that loses tasks where users do not expect it.
+  /// Returns a warning for each property that the broker ignores, or that loses tasks where users do not expect it.
   static func warnings(for queue: Queue, on version: BrokerVersion) -> [String] {
     ignoredOptionWarnings(for: queue, on: version) + taskLossWarnings(for: queue)
   }
 
   private static func taskLossWarnings(for queue: Queue) -> [String] {
-    var notes: [String] = []
+    var warnings: [String] = []
     if queue.isAutoDelete {
-      notes.append(
+      warnings.append(
         "with --auto-delete, the broker deletes the queue with its tasks even when its last worker is only "
           + "paused, throttled or busy with another queue")
     }
     let arguments = queue.arguments
-    guard arguments["x-dead-letter-exchange"] == nil else { return notes }
+    guard arguments["x-dead-letter-exchange"] == nil else { return warnings }
     let hasLengthLimit = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
     let mayBeClassic = (arguments["x-queue-type"]?.text ?? "classic") == "classic"
     if mayBeClassic, hasLengthLimit, arguments["x-overflow"]?.text == "reject-publish" {
-      notes.append(
+      warnings.append(
         "despite reject-publish, a full classic queue drops its oldest tasks when the broker restarts while "
           + "tasks run (to keep them, add --type quorum or --dead-letter)")
     }
     // Workers replace a task with a fresh copy before it can reach a higher limit.
     let lowestSafeLimit = Int64(DeliveryHistory.suspiciousDeliveryCount)
     if case .int64(let limit) = arguments["x-delivery-limit"], (0..<lowestSafeLimit).contains(limit) {
-      notes.append(
+      warnings.append(
         "with --delivery-limit \(limit), lost connections and killed workers can make the broker drop a task "
           + "that has never failed (to keep it, add --dead-letter, or use a limit of \(lowestSafeLimit) or more)"
       )
     }
-    return notes
+    return warnings
   }
 
   private static func ignoredOptionWarnings(for queue: Queue, on version: BrokerVersion) -> [String] {
-    let options = [
-      ("x-consumer-timeout", "--consumer-timeout", version.supportsPerQueueConsumerTimeout, "3.12"),
-      ("x-delayed-retry-type", "--retry-delay", version.supportsDelayedRetry, "4.3"),
-    ]
-    return options.filter { queue.arguments[$0.0] != nil && !$0.2 }.map { _, option, _, first in
-      "RabbitMQ \(version.major).\(version.minor) ignores \(option), which needs \(first) or later"
+    func warning(about option: String, minVersion: String) -> String {
+      "RabbitMQ \(version.major).\(version.minor) ignores \(option), which needs \(minVersion) or later"
     }
+    var warnings: [String] = []
+    if queue.arguments["x-consumer-timeout"] != nil, !version.supportsPerQueueConsumerTimeout {
+      warnings.append(warning(about: "--consumer-timeout", minVersion: "3.12"))
+    }
+    if queue.arguments["x-delayed-retry-type"] != nil, !version.supportsDelayedRetry {
+      warnings.append(warning(about: "--retry-delay", minVersion: "4.3"))
+    }
+    return warnings
   }
 }
 

@@ -2,14 +2,15 @@ internal import AMQP
 internal import Glibc
 internal import WorkQueue
 
-/// What `workq purge` removes: the tasks only, or also the queue, and on which conditions.
+/// The options of `workq purge`.
 struct PurgeSettings: Equatable {
-  var skipsConfirmation = false
-  var deletesQueue = false
-  var ifEmpty = false
-  var ifUnused = false
-  /// Whether the queue's retry and delay queues are deleted, too.
-  var includesRelatedQueues = false
+  var skipsConfirmation: Bool = false
+  /// Whether the queue is deleted, and not only emptied (`--delete`).
+  var deletesQueue: Bool = false
+  var ifEmpty: Bool = false
+  var ifUnused: Bool = false
+  /// Whether the queue's retry, delay and failed queues are purged or deleted, too (`--all`).
+  var includesRelatedQueues: Bool = false
 
   /// Whether the queue is deleted only on a condition.
   var isConditional: Bool { ifEmpty || ifUnused }
@@ -22,127 +23,256 @@ struct Purge {
 
   func run() throws {
     let names = try settings.resolveQueueNames()
-    guard purgeSettings.skipsConfirmation || isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 else {
+    guard purgeSettings.skipsConfirmation || Self.canPrompt else {
       throw Failure(
         .usage,
         message: "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")
     }
     var hasBegun = false
-    try settings.withConnection(for: "purge", isRepeatable: !hasBegun) { link, console in
-      try settings.queueFamily.warnIfFailedQueueIsMissing(on: link, console: console)
-      let list = try settings.readRegistry(on: link, console: console)
-      var probe = QueueStatusReader(families: names.map { family(of: $0, registeredNames: list[$0] ?? []) })
-      let found = try probe.readFamilies(on: &link)
-      // A misspelt name is found before anything is removed.
-      for (name, queues) in zip(names, found)
-      where queues[0].isMissing && !(purgeSettings.includesRelatedQueues && queues.count > 1) {
-        throw AMQPError(
-          .notFound, operation: "\(purgeSettings.deletesQueue ? "delete" : "purge") queue '\(name)'",
-          detail: "there is no such queue")
-      }
-      for queue in found.map({ $0[0] }) where purgeSettings.isConditional && !queue.isMissing {
-        try checkDeleteConditions(for: queue.member.name, on: &link, console: console)
+    try settings.withConnection(for: "purge", isRepeatable: !hasBegun) { connection, console in
+      try settings.queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
+      let registry = try settings.readRegistry(on: connection, console: console)
+      var reader = QueueStatusReader(
+        families: names.map { family(of: $0, registeredNames: registry[$0] ?? []) })
+      let readingsByFamily = try reader.readFamilies(on: &connection)
+      // All queues are checked first, so that nothing is removed if one name is misspelt.
+      try checkExistence(of: names, readingsByFamily: readingsByFamily)
+      if purgeSettings.isConditional {
+        for queue in readingsByFamily.map({ $0[0] }) where !queue.isMissing {
+          try checkDeleteConditions(for: queue.member.name, on: &connection, console: console)
+        }
       }
       hasBegun = true
-      let recorder = QueueRegistryWriter(link.options)
-      // Several queues can share a failed queue.
-      var seen = Set(names)
-      let failure = try settings.forEachContinuingOnFailure(found, on: &link, console: console) {
-        queues, link in
-        let queue = queues[0]
-        let all = queues.dropFirst().filter { seen.insert($0.member.name).inserted }
-        let others = all.filter { belongsExclusively($0.member, to: queue.member.name) }
-        if let error = queue.error, !purgeSettings.deletesQueue { throw error }
-        guard confirmRemoval(of: queue, related: others, on: link, console: console) else { return }
-        // Tasks of the others can return to it: they find no queue, or are removed, too.
-        if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: link, console: console) }
-        let failure = try settings.forEachContinuingOnFailure(
-          purgeSettings.includesRelatedQueues ? others : [], on: &link, console: console
-        ) { other, link in
-          let name = other.member.name
-          report(
-            other,
-            removedCount: try sendRemoval(
-              purgeSettings.deletesQueue ? .delete(name) : .purge(name), on: link), to: console)
+      let registryWriter = QueueRegistryWriter(connection.options)
+      // Each related queue is handled only once, although several work queues can share a failed queue.
+      var handledNames = Set(names)
+      let failure = try settings.forEachContinuingOnFailure(
+        readingsByFamily, on: &connection, console: console
+      ) {
+        readings, connection in
+        let queue = readings[0]
+        var related: [QueueReading] = []
+        for reading in readings.dropFirst() where !handledNames.contains(reading.member.name) {
+          handledNames.insert(reading.member.name)
+          related.append(reading)
         }
-        if let failure { throw failure }
-        guard purgeSettings.deletesQueue else { return try purgeOrDelete(queue, on: link, console: console) }
-        guard purgeSettings.includesRelatedQueues else { return }
-        if others.count < all.count {
-          let rest = all.filter { !belongsExclusively($0.member, to: queue.member.name) }
-          console.warning(
-            "not deleted, because other queues may use it: \(Self.describe(rest)) (to delete it, too, use "
-              + "--failed-queue)")
-        } else if list[queue.member.name] != nil, queue.status?.consumerCount ?? 0 == 0 {
-          // Running workers would not record their queues again.
-          recorder.register(nil, forWorkQueue: queue.member.name, at: link.address)
-        }
+        try purgeFamily(
+          of: queue, related: related, isRegistered: registry[queue.member.name] != nil,
+          registryWriter: registryWriter, on: &connection, console: console)
       }
-      recorder.finish()
-      if purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues,
-        settings.queueFamily.delays.isEmpty
-      {
+      registryWriter.finish()
+      let affectsDelayedTasks = purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues
+      if affectsDelayedTasks, settings.queueFamily.delays.isEmpty {
         console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
       }
       if let failure { throw failure }
     }
   }
 
-  /// Whether a queue is certainly no other's: anybody can add to the list, and work queues can share a failed queue.
+  // MARK: Choosing the queues
+
+  /// Returns a work queue with its retry, delay and failed queues, as far as their names are known.
+  private func family(of name: String, registeredNames: Set<String>) -> QueueFamily {
+    let hasNameOptions = settings.queueFamily != QueueFamilySettings()
+    guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues || hasNameOptions else {
+      // The related queues are only mentioned in a warning, for which the registry is enough. Guessing more names would
+      // make the broker log each queue that is missing.
+      return QueueFamily(workQueue: name, relatedNames: registeredNames)
+    }
+    return settings.queueFamily.family(of: name, registeredNames: registeredNames).includingAllRetryQueues
+  }
+
+  /// Returns whether a related queue certainly belongs to this work queue and to no other.
+  ///
+  /// The registry does not prove that, because anybody can add to it, and work queues can share a failed queue.
   private func belongsExclusively(_ member: QueueFamily.Member, to queue: String) -> Bool {
     member.role == .failed
       ? ["\(queue).failed", settings.queueFamily.failedQueue].contains(member.name)
       : member.name.hasPrefix("\(queue).")
   }
 
-  /// The queue with those for its waiting and failed tasks, as far as their names are known.
-  private func family(of name: String, registeredNames listed: Set<String>) -> QueueFamily {
-    guard
-      purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues
-        || settings.queueFamily != QueueFamilySettings()
-    else {
-      // The others are only named: the list is enough, and the broker logs no missing queues.
-      return QueueFamily(workQueue: name, relatedNames: listed)
+  // MARK: Checks
+
+  /// Throws if a named queue is missing, unless `--all` has found related queues that it has left behind.
+  private func checkExistence(of names: [String], readingsByFamily: [[QueueReading]]) throws(AMQPError) {
+    for (name, readings) in zip(names, readingsByFamily) where readings[0].isMissing {
+      if purgeSettings.includesRelatedQueues, readings.count > 1 { continue }
+      let verb = purgeSettings.deletesQueue ? "delete" : "purge"
+      throw AMQPError(.notFound, operation: "\(verb) queue '\(name)'", detail: "there is no such queue")
     }
-    return settings.queueFamily.family(of: name, registeredNames: listed).includingAllRetryQueues
   }
 
-  /// Says what is removed; a person is asked.
-  private func confirmRemoval(
-    of queue: QueueReading, related others: [QueueReading], on link: Connection, console: Console
-  ) -> Bool {
-    // Parked tasks stay where they are, and others return to the queue.
-    let rest =
-      purgeSettings.deletesQueue
-      ? others : others.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
-    if !rest.isEmpty && !purgeSettings.includesRelatedQueues {
+  /// Refuses `--if-empty` and `--if-unused` where the broker does not support them or cannot check them.
+  private func checkDeleteConditions(for name: String, on connection: inout Connection, console: Console)
+    throws
+  {
+    let location = connection.address.location
+    var type: String?
+    do throws(AMQPError) {
+      type = try connection.detectType(ofQueue: name)
+    } catch {
+      // A user who may delete a queue does not always have the read permission that detecting its type needs. Only
+      // --if-empty cannot go on without the type, because the queue might be a stream.
+      guard error.kind == .accessRefused, !purgeSettings.ifEmpty else { throw error }
+    }
+    // RabbitMQ 3.10 to 4.3 respond to a conditional `queue.delete` of a quorum queue with NOT_IMPLEMENTED
+    // (`rabbit_quorum_queue:delete`). `PurgeTests` covers this case and the next.
+    if type == "quorum" {
+      throw Self.unsupportedConditionFailure(
+        queue: name, reason: "RabbitMQ has no conditions for quorum queues", at: location)
+    }
+    // RabbitMQ 3.10 to 4.3 ignore the conditions for a stream, and delete it even if it is not empty
+    // (`rabbit_stream_queue:delete`).
+    if type == "stream", purgeSettings.ifEmpty {
+      throw Failure(
+        .configuration,
+        message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
+    }
+    guard purgeSettings.ifUnused else { return }
+    // The broker only counts consumers. A stopping worker has cancelled its consumer, but may still be running tasks.
+    var workers = QueueWorkers(queue: name)
+    do {
+      workers = try QueueWorkers.collect(forQueue: name, on: &connection)[0]
+    } catch {
+      guard error.kind == .accessRefused else { throw error }
+      // The deletion can go on, because the broker still checks that the queue has no consumers.
       console.warning(
-        "not \(purgeSettings.deletesQueue ? "deleted" : "purged"): \(Self.describe(rest)) (to include them, use --all)"
-      )
+        "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)")
     }
-    return purgeSettings.skipsConfirmation
-      || console.promptYesOrNo(
-        confirmationPrompt(for: queue, related: others, location: link.address.location))
+    let runningCount = workers.runningCount
+    guard runningCount > 0 else { return }
+    let tasks = "\(NumberFormat.taskCount(runningCount)) \(runningCount == 1 ? "runs" : "run")"
+    throw Failure(
+      .temporaryFailure,
+      message: "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
   }
 
-  private func purgeOrDelete(_ queue: QueueReading, on link: Connection, console: Console) throws {
+  private static func unsupportedConditionFailure(
+    queue name: String, reason: String, at location: String
+  ) -> Failure {
+    Failure(
+      .usage,
+      message: "\(location): '\(name)' was not deleted: \(reason) (leave out --if-empty and --if-unused)")
+  }
+
+  // MARK: Removing
+
+  /// Purges or deletes one work queue, and with `--all` its related queues, after the user has confirmed that.
+  private func purgeFamily(
+    of queue: QueueReading, related: [QueueReading], isRegistered: Bool, registryWriter: QueueRegistryWriter,
+    on connection: inout Connection, console: Console
+  ) throws {
+    let name = queue.member.name
+    let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
+    if let error = queue.error, !purgeSettings.deletesQueue { throw error }
+    if !purgeSettings.includesRelatedQueues { warnAboutRemainingQueues(ownQueues, to: console) }
+    if !purgeSettings.skipsConfirmation {
+      let prompt = confirmationPrompt(for: queue, related: ownQueues, location: connection.address.location)
+      guard console.promptYesOrNo(prompt) else { return }
+    }
+    // The delay queues can dead-letter tasks to the work queue at any time. So the work queue is deleted first, and
+    // these tasks find no queue, or it is purged last, and they are removed with the rest.
+    if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: connection, console: console) }
+    if purgeSettings.includesRelatedQueues {
+      try purgeOrDeleteRelated(ownQueues, on: &connection, console: console)
+    }
+    if !purgeSettings.deletesQueue { try purgeOrDelete(queue, on: connection, console: console) }
+
+    guard purgeSettings.deletesQueue, purgeSettings.includesRelatedQueues else { return }
+    let sharedQueues = related.filter { !belongsExclusively($0.member, to: name) }
+    let hadConsumers = (queue.status?.consumerCount ?? 0) > 0
+    if !sharedQueues.isEmpty {
+      console.warning(
+        "not deleted, because other queues may use it: \(Self.describe(sharedQueues)) "
+          + "(to delete it, too, use --failed-queue)")
+    } else if isRegistered, !hadConsumers {
+      // The registry's entries are removed only if no worker is running, because a running worker would not register
+      // its queues again.
+      registryWriter.register(nil, forWorkQueue: name, at: connection.address)
+    }
+  }
+
+  /// Purges or deletes a work queue if it exists, and warns if it has consumers.
+  private func purgeOrDelete(_ queue: QueueReading, on connection: Connection, console: Console) throws {
     guard !queue.isMissing else { return }
     let name = queue.member.name
-    report(
-      queue,
-      removedCount: try purgeSettings.deletesQueue
-        ? deleteQueue(name, on: link) : sendRemoval(.purge(name), on: link), to: console)
-    guard let consumers = queue.status?.consumerCount, consumers > 0 else { return }
-    let holders = consumers == 1 ? "its consumer has" : "its \(consumers) consumers have"
+    let removedCount =
+      try purgeSettings.deletesQueue
+      ? deleteQueue(name, on: connection) : sendRemoval(.purge(name), on: connection)
+    report(queue, removedCount: removedCount, to: console)
+    guard let consumerCount = queue.status?.consumerCount, consumerCount > 0 else { return }
+    let holders = consumerCount == 1 ? "its consumer has" : "its \(consumerCount) consumers have"
     console.warning(
       purgeSettings.deletesQueue
         ? "'\(name)' had consumers: a running worker creates it again"
         : "tasks of '\(name)' that \(holders) received are not purged")
   }
 
-  private func confirmationPrompt(for queue: QueueReading, related others: [QueueReading], location: String)
+  /// Purges or deletes retry, delay and failed queues without conditions, and throws the first failure at the end.
+  private func purgeOrDeleteRelated(
+    _ queues: [QueueReading], on connection: inout Connection, console: Console
+  ) throws {
+    let failure = try settings.forEachContinuingOnFailure(queues, on: &connection, console: console) {
+      queue, connection in
+      let name = queue.member.name
+      let removedCount = try sendRemoval(
+        purgeSettings.deletesQueue ? .delete(name) : .purge(name), on: connection)
+      report(queue, removedCount: removedCount, to: console)
+    }
+    if let failure { throw failure }
+  }
+
+  /// Sends `queue.purge` or `queue.delete`, and returns the number of tasks that the broker has removed.
+  private func sendRemoval(_ request: QueueRequest, on connection: Connection) throws(AMQPError) -> UInt32 {
+    do throws(AMQPError) {
+      return try connection.perform(request).readyCount
+    } catch {
+      guard error.kind == .timedOut || error.kind == .connectionLost else { throw error }
+      throw AMQPError(
+        error.kind, operation: error.operation, detail: "\(error.detail); the broker may still do it")
+    }
+  }
+
+  /// Deletes a work queue on the conditions of the options, and returns the number of tasks that it had.
+  private func deleteQueue(_ name: String, on connection: Connection) throws -> UInt32 {
+    do throws(AMQPError) {
+      return try sendRemoval(
+        .delete(name, ifUnused: purgeSettings.ifUnused, ifEmpty: purgeSettings.ifEmpty), on: connection)
+    } catch {
+      let location = connection.address.location
+      switch error.kind {
+      case .preconditionFailed:
+        throw Failure(.temporaryFailure, message: "\(location): '\(name)' was not deleted: \(error.detail)")
+      case .unsupported where purgeSettings.isConditional:
+        throw Self.unsupportedConditionFailure(
+          queue: name, reason: "RabbitMQ has no conditions for its type: \(error.detail)", at: location)
+      default:
+        throw error
+      }
+    }
+  }
+
+  // MARK: Messages
+
+  private static var canPrompt: Bool { isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 }
+
+  /// Names the related queues that are left alone without `--all`.
+  ///
+  /// Without `--delete`, only queues whose tasks will come back to the work queue are named, so failed queues and empty
+  /// queues are not.
+  private func warnAboutRemainingQueues(_ related: [QueueReading], to console: Console) {
+    let remaining =
+      purgeSettings.deletesQueue
+      ? related : related.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
+    guard !remaining.isEmpty else { return }
+    let participle = purgeSettings.deletesQueue ? "deleted" : "purged"
+    console.warning("not \(participle): \(Self.describe(remaining)) (to include them, use --all)")
+  }
+
+  private func confirmationPrompt(for queue: QueueReading, related: [QueueReading], location: String)
     -> String
   {
+    if queue.isMissing { return "Delete \(Self.describe(related)) at \(location)?" }
     let name = queue.member.name
     let tasks =
       switch queue.status?.readyCount {
@@ -150,15 +280,15 @@ struct Purge {
       case 1: "the waiting task"
       case let count?: "the \(count) waiting tasks"
       }
-    if queue.isMissing { return "Delete \(Self.describe(others)) at \(location)?" }
-    let question =
+    let action =
       purgeSettings.deletesQueue
       ? "Delete '\(name)' at \(location) with \(tasks) and those that workers hold"
       : "Remove \(tasks) of '\(name)' at \(location)"
-    return purgeSettings.includesRelatedQueues && !others.isEmpty
-      ? "\(question), and \(Self.describe(others))?" : "\(question)?"
+    guard purgeSettings.includesRelatedQueues, !related.isEmpty else { return "\(action)?" }
+    return "\(action), and \(Self.describe(related))?"
   }
 
+  /// Lists queues with their ready counts, such as "'mail.failed' (3 tasks)".
   private static func describe(_ queues: [QueueReading]) -> String {
     queues.map { queue in
       let tasks = queue.status.map { NumberFormat.taskCount($0.readyCount) }
@@ -166,91 +296,22 @@ struct Purge {
     }.joined(separator: ", ")
   }
 
-  /// Refuses conditions that the broker does not support for this type of queue, or that it cannot check.
-  private func checkDeleteConditions(for name: String, on link: inout Connection, console: Console) throws {
-    let location = link.address.location
-    var type: String?
-    do throws(AMQPError) { type = try link.detectType(ofQueue: name) } catch {
-      // Who may delete a queue may not always read it. Only streams are deleted although they are not empty.
-      guard error.kind == .accessRefused, !purgeSettings.ifEmpty else { throw error }
-    }
-    if type == "quorum" {
-      throw Self.unsupportedConditionFailure(
-        queue: name, reason: "RabbitMQ has no conditions for quorum queues", at: location)
-    }
-    // RabbitMQ deletes a stream even if it is not empty.
-    if type == "stream", purgeSettings.ifEmpty {
-      throw Failure(
-        .configuration,
-        message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
-    }
-    guard purgeSettings.ifUnused else { return }
-    // A worker that stops is no consumer any more, but still has its running tasks.
-    var fleet = QueueWorkers(queue: name)
-    do {
-      fleet = try QueueWorkers.collect(forQueue: name, on: &link)[0]
-    } catch {
-      guard error.kind == .accessRefused else { throw error }
-      // The broker still checks for consumers.
-      console.warning(
-        "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)")
-    }
-    guard fleet.runningCount > 0 else { return }
-    let tasks = "\(NumberFormat.taskCount(fleet.runningCount)) \(fleet.runningCount == 1 ? "runs" : "run")"
-    throw Failure(
-      .temporaryFailure,
-      message: "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
-  }
-
-  private static func unsupportedConditionFailure(queue name: String, reason: String, at location: String)
-    -> Failure
-  {
-    Failure(
-      .usage,
-      message: "\(location): '\(name)' was not deleted: \(reason) (leave out --if-empty and --if-unused)")
-  }
-
-  private func sendRemoval(_ question: QueueRequest, on link: Connection) throws(AMQPError) -> UInt32 {
-    do throws(AMQPError) {
-      return try link.perform(question).readyCount
-    } catch  where [.timedOut, .connectionLost].contains(error.kind) {
-      throw AMQPError(
-        error.kind, operation: error.operation, detail: "\(error.detail); the broker may still do it")
-    }
-  }
-
-  private func deleteQueue(_ name: String, on link: Connection) throws -> UInt32 {
-    do throws(AMQPError) {
-      return try sendRemoval(
-        .delete(name, ifUnused: purgeSettings.ifUnused, ifEmpty: purgeSettings.ifEmpty), on: link)
-    } catch {
-      switch error.kind {
-      case .preconditionFailed:
-        throw Failure(
-          .temporaryFailure, message: "\(link.address.location): '\(name)' was not deleted: \(error.detail)")
-      case .unsupported where purgeSettings.isConditional:
-        throw Self.unsupportedConditionFailure(
-          queue: name, reason: "RabbitMQ has no conditions for its type: \(error.detail)",
-          at: link.address.location)
-      default: throw error
-      }
-    }
-  }
-
-  private func report(_ queue: QueueReading, removedCount removed: UInt32, to console: Console) {
-    let (name, isKnown) = (queue.member.name, queue.error == nil)
-    let text = "\(removed) removed\(purgeSettings.deletesQueue ? ", deleted" : "")"
+  private func report(_ queue: QueueReading, removedCount: UInt32, to console: Console) {
+    let name = queue.member.name
+    let isCountKnown = queue.error == nil
+    let text = "\(removedCount) removed\(purgeSettings.deletesQueue ? ", deleted" : "")"
     console.print(
-      json: [.queue: name, .removed: isKnown ? removed : nil, .deleted: purgeSettings.deletesQueue],
-      orText: "\(name): \(isKnown ? text : "deleted, with an unknown number of tasks")")
+      json: [
+        .queue: name, .removed: isCountKnown ? removedCount : nil, .deleted: purgeSettings.deletesQueue,
+      ],
+      orText: "\(name): \(isCountKnown ? text : "deleted, with an unknown number of tasks")")
   }
 }
 
 extension Purge {
   static var subcommand: Subcommand {
     Subcommand(
-      name: "purge", summary: "Remove waiting tasks, or whole queues",
-      operands: .list("queue", atMost: nil),
+      name: "purge", summary: "Remove waiting tasks, or whole queues", operands: .list("queue", atMost: nil),
       examples: """
         $ workq purge                       asks before it removes tasks
         $ workq purge --force old older     in a script

@@ -5,9 +5,11 @@ internal import WorkQueue
 struct QueueDifference: Equatable {
   private static let deadLetterExchange: String = "x-dead-letter-exchange"
   private static let deadLetterRoutingKey: String = "x-dead-letter-routing-key"
+  /// The value that the broker's reply gives for an argument that the existing queue does not have.
+  private static let unsetValue: String = "none"
   /// The arguments whose values are milliseconds.
   ///
-  /// Their options would read a bare number as seconds.
+  /// These values are printed with a unit, because the options would read a bare number as seconds.
   private static let durationArguments: Set<String> = [
     "x-consumer-timeout", "x-delayed-retry-max", "x-delayed-retry-min", "x-expires", "x-message-ttl",
   ]
@@ -17,12 +19,14 @@ struct QueueDifference: Equatable {
   /// The existing queue's value, "not set", or "different" if the broker's reply was truncated.
   let value: String
 
+  /// Translates a property that the broker has named into the terms of the options.
+  ///
   /// - Parameters:
   ///   - property: The property that the broker has named.
   ///   - currentValue: The existing queue's value, as in `PropertyMismatch.currentValue`.
   ///   - declaration: The declaration that the broker has refused.
   init(property: String, currentValue: String?, declaration: Queue) {
-    let isUnset = currentValue == "none"
+    let isUnset = currentValue == Self.unsetValue
     let isValueOfOption: Bool =
       switch property {
       // The value of --dead-letter is the routing key, and only together with the default exchange.
@@ -66,7 +70,7 @@ struct QueueDifference: Equatable {
     } catch {
       guard error.kind == .preconditionFailed else { throw error }
       guard let second = error.mismatch else { return first }
-      if second.property == deadLetterRoutingKey, second.currentValue == "none" { return first }
+      if second.property == deadLetterRoutingKey, second.currentValue == unsetValue { return first }
       return QueueDifference(property: second.property, currentValue: second.currentValue, declaration: probe)
     }
   }

@@ -1,94 +1,117 @@
 internal import AMQP
 internal import WorkQueue
 
-/// Which queues a command is about, when it is not about one that was named.
+/// Chooses the queues of the commands that can act on several queues or on all queues.
 extension Settings {
+  /// Whether an operand, `--queue` or WORKQ_QUEUE names a queue.
   var hasExplicitQueue: Bool {
     !operands.isEmpty || connection.queue != nil || Environment["WORKQ_QUEUE"] != nil
   }
 
-  /// Whether all queues are meant: by `--all-queues`, or because a person at a terminal names none.
+  /// Whether the command acts on all queues.
   ///
-  /// A script gets the same answer at a terminal and elsewhere: its questions are about one queue.
+  /// It does with `--all-queues`. If no queue is named, it also does for `ps --worker`, and for a person at a terminal.
+  /// With options that scripts use, the terminal does not count, so that a script behaves the same wherever it runs.
   var targetsAllQueues: Bool {
-    selectsAllQueues
-      || !hasExplicitQueue
-        && (control.workerFilter != nil || !hasScriptingOptions && Console.stdoutIsTerminal)
+    if selectsAllQueues { return true }
+    if hasExplicitQueue { return false }
+    return control.workerFilter != nil || (!hasScriptingOptions && Console.stdoutIsTerminal)
   }
 
   private var hasScriptingOptions: Bool {
     output.isJSON || status.hasThresholds || queueFamily != QueueFamilySettings()
   }
 
-  /// Says to a person whose output goes elsewhere that there are more queues.
+  /// Mentions `--all-queues` to a person at a terminal who sees only the default queue because stdout is redirected.
   func printAllQueuesHint(to console: Console) {
     guard !hasExplicitQueue, !targetsAllQueues, !hasScriptingOptions, Console.stderrIsTerminal else { return }
     console.terminalNote(
       "showing only '\(ConnectionSettings.defaultQueue)' (to see all queues, use --all-queues)")
   }
 
-  /// The work queues that are meant, with their waiting and failed queues: those that the list has, and those with usual
-  /// names.
-  func discoverFamilies(on link: Connection, console: Console) throws -> [QueueFamily] {
+  /// Reads the registry, and returns the selected work queues with their retry, delay and failed queues.
+  ///
+  /// This method also prints the hint about `--all-queues`.
+  func discoverFamilies(on connection: Connection, console: Console) throws -> [QueueFamily] {
     printAllQueuesHint(to: console)
-    return families(of: try workQueueNames(), registry: try readRegistry(on: link, console: console))
+    let names = try resolveWorkQueueNames()
+    let registry = try readRegistry(on: connection, console: console)
+    return families(of: names, registry: registry)
   }
 
-  /// Those that are named, or the first one of all.
-  func workQueueNames() throws -> [String] {
+  /// Returns the named work queues, or only the default queue if all queues are selected.
+  ///
+  /// This method connects to the broker if an operand names a delay queue in the way that workq 1.0 does.
+  func resolveWorkQueueNames() throws -> [String] {
     try targetsAllQueues ? [ConnectionSettings.defaultQueue] : resolveQueueNames()
   }
 
-  /// The same for a list that was read before.
-  func families(of names: [String], registry list: [String: Set<String>]) -> [QueueFamily] {
-    let families = names.map { queueFamily.family(of: $0, registeredNames: list[$0] ?? []) }
-    guard targetsAllQueues else { return families }
-    return families
-      + list.filter { $0.key != names[0] }.sorted { $0.key < $1.key }
-      .map { QueueFamily(workQueue: $0.key, relatedNames: $0.value) }
+  /// Returns the families of these work queues, followed by the registry's other families if all queues are selected.
+  ///
+  /// The families of `names` have the related queues in the registry, and also the queues with the usual names.
+  func families(of names: [String], registry: [String: Set<String>]) -> [QueueFamily] {
+    let namedFamilies = names.map { queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
+    guard targetsAllQueues else { return namedFamilies }
+    let otherEntries = registry.filter { $0.key != names[0] }.sorted { $0.key < $1.key }
+    return namedFamilies + otherEntries.map { QueueFamily(workQueue: $0.key, relatedNames: $0.value) }
   }
 
-  /// The list of queues; without it, usual names are enough for most purposes.
-  func readRegistry(on link: Connection, console: Console) throws(AMQPError) -> [String: Set<String>] {
-    do throws(AMQPError) { return try QueueRegistry.read(at: link.address, options: link.options) } catch {
+  /// Reads the registry, which has the names of the related queues of each work queue.
+  ///
+  /// Except with `--all-queues`, an unreadable registry counts as empty, because the usual names suffice for most
+  /// purposes.
+  func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> [String: Set<String>] {
+    do throws(AMQPError) {
+      return try QueueRegistry.read(at: connection.address, options: connection.options)
+    } catch {
       guard !selectsAllQueues, error.kind != .interrupted else { throw error }
       let text = "cannot read the list of queues: \(error.detail); only queues with the usual names are found"
-      // Who may not read it names the queues.
+      // It is normal for a user who may not read the registry to name the queues, so that case needs no message.
       let isExpected = error.kind == .accessRefused && !targetsAllQueues && !purge.deletesQueue
       if isExpected { console.debug(text) } else { console.info(text) }
       return [:]
     }
   }
 
-  /// Whether nobody has named a queue, and the user may not see it.
+  /// Returns whether a queue is left out because the user has neither named it nor the permission to inspect it.
   func shouldHide(_ reading: QueueReading) -> Bool {
     targetsAllQueues && reading.error?.kind == .accessRefused
   }
 
-  /// Does something with each queue; one that fails stops no others.
+  /// Calls `body` for each item, and continues with the next item after an error that concerns only one queue.
   ///
-  /// - Returns: why the first one has failed; the others are reported.
-  /// - Throws: an error that concerns all.
+  /// - Returns: The first failure, if any. Later failures are printed as warnings.
+  /// - Throws: An error that concerns all items, such as a signal, a lost connection or a timeout.
   func forEachContinuingOnFailure<Item>(
-    _ items: some Sequence<Item>, on link: inout Connection, console: Console,
+    _ items: some Sequence<Item>, on connection: inout Connection, console: Console,
     body: (Item, inout Connection) throws -> Void
   ) throws -> Failure? {
-    var (first, hasFailed) = (Failure?.none, false)
+    var firstFailure: Failure?
+    var hasPreviousItemFailed = false
     for item in items {
-      // The broker may have closed the connection because of the queue before.
-      if hasFailed { link = try Connection.open(to: link.address, options: link.options) }
-      hasFailed = false
-      do { try body(item, &link) } catch {
-        let cause = error as? AMQPError
-        if let cause, [.interrupted, .connectionLost, .timedOut].contains(cause.kind) { throw cause }
-        guard let failure = cause.map({ Failure($0, at: link.address.location) }) ?? error as? Failure else {
-          throw error
+      // The broker may have closed the connection because of the previous item's queue.
+      if hasPreviousItemFailed {
+        connection = try Connection.open(to: connection.address, options: connection.options)
+      }
+      hasPreviousItemFailed = false
+      do {
+        try body(item, &connection)
+      } catch {
+        let brokerError = error as? AMQPError
+        if let brokerError, [.interrupted, .connectionLost, .timedOut].contains(brokerError.kind) {
+          throw brokerError
         }
-        if first != nil { console.warning(failure.message) }
-        (first, hasFailed) = (first ?? failure, true)
+        let brokerFailure = brokerError.map { Failure($0, at: connection.address.location) }
+        guard let failure = brokerFailure ?? (error as? Failure) else { throw error }
+        if firstFailure == nil {
+          firstFailure = failure
+        } else {
+          console.warning(failure.message)
+        }
+        hasPreviousItemFailed = true
       }
     }
-    return first
+    return firstFailure
   }
 
   static var allQueuesOption: Option {
@@ -98,7 +121,7 @@ extension Settings {
     ) { $0.selectsAllQueues = true }
   }
 
-  /// Refuses a queue beside `--all-queues`.
+  /// Refuses an operand or `--queue` together with `--all-queues`.
   func validateAllQueuesOption() throws(UsageError) {
     try throwUsageError(
       if: selectsAllQueues && (!operands.isEmpty || connection.queue != nil),

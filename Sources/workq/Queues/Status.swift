@@ -2,20 +2,20 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// Limits for `workq status`.
+/// The thresholds that `workq status` checks for monitoring.
 struct StatusSettings: Equatable {
   var maxReadyCount: UInt32?
   var minConsumerCount: UInt32?
-  /// The limit for the failed queue of each queue.
+  /// The highest ready count that each failed queue may have.
   var maxParkedCount: UInt32?
 
   var hasThresholds: Bool { maxReadyCount != nil || minConsumerCount != nil || maxParkedCount != nil }
 }
 
-/// `workq status`: shows how many tasks wait, and who consumes them.
+/// `workq status`: shows the ready count and the number of consumers of queues.
 struct Status {
-  /// How often `--watch` reads the list of queues again.
-  private static let registryRefreshInterval = Duration.seconds(10)
+  /// How often `--watch` reads the registry again.
+  private static let registryRefreshInterval: Duration = .seconds(10)
 
   let settings: Settings
   private var thresholds: StatusSettings { settings.status }
@@ -23,130 +23,144 @@ struct Status {
 
   func run() throws {
     if let interval = settings.watchInterval {
-      var all: [QueueFamily] = []
-      try settings.withConnection(for: "status") { link, console in
-        all = try settings.discoverFamilies(on: link, console: console)
-      }
-      let names = try settings.workQueueNames()
-      var (probe, nextList) = (QueueStatusReader(families: all), Instant.after(Self.registryRefreshInterval))
-      return try settings.watch(for: "status", every: interval, report: StatusScreen(interval: interval)) {
-        (link) throws(AMQPError) in
-        // Workers add queues to the list meanwhile.
-        if nextList.hasPassed {
-          nextList = .after(Self.registryRefreshInterval)
-          let present = (try? QueueRegistry.read(at: link.address, options: link.options)).map {
-            settings.families(of: names, registry: $0)
-          }
-          if let present, present != all { (all, probe) = (present, QueueStatusReader(families: present)) }
-        }
-        return try readVisibleQueues(using: &probe, on: &link)
-      }
-    }
-    try settings.withConnection(for: "status") { link, console in
-      try settings.queueFamily.warnIfFailedQueueIsMissing(on: link, console: console)
-      let families =
-        try thresholds.hasThresholds
-        ? familiesToCheck(on: link, console: console) : settings.discoverFamilies(on: link, console: console)
-      var probe = QueueStatusReader(families: families, reportsAccessErrors: thresholds.hasThresholds)
-      let readings = try readVisibleQueues(using: &probe, on: &link)
-      if output.isJSON || !output.isQuiet && !thresholds.hasThresholds { report(readings, to: console) }
-      try check(readings, workQueues: families.map(\.workQueue), location: link.address.location)
+      try watch(every: interval)
+    } else {
+      try reportOnce()
     }
   }
 
-  /// The queues that conditions are about: monitoring looks every minute, perhaps as a user with few permissions.
-  private func familiesToCheck(on link: Connection, console: Console) throws -> [QueueFamily] {
+  private func watch(every interval: Duration) throws {
+    var families: [QueueFamily] = []
+    try settings.withConnection(for: "status") { connection, console in
+      families = try settings.discoverFamilies(on: connection, console: console)
+    }
+    let names = try settings.resolveWorkQueueNames()
+    var reader = QueueStatusReader(families: families)
+    var nextRefreshTime = Instant.after(Self.registryRefreshInterval)
+    try settings.watch(for: "status", every: interval, report: StatusScreen(interval: interval)) {
+      (connection) throws(AMQPError) in
+      // Workers add queues to the registry while the command is watching.
+      if nextRefreshTime.hasPassed {
+        nextRefreshTime = .after(Self.registryRefreshInterval)
+        let registry = try? QueueRegistry.read(at: connection.address, options: connection.options)
+        let currentFamilies = registry.map { settings.families(of: names, registry: $0) }
+        if let currentFamilies, currentFamilies != families {
+          families = currentFamilies
+          reader = QueueStatusReader(families: currentFamilies)
+        }
+      }
+      return try readVisibleQueues(using: &reader, on: &connection)
+    }
+  }
+
+  private func reportOnce() throws {
+    try settings.withConnection(for: "status") { connection, console in
+      try settings.queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
+      let families =
+        try thresholds.hasThresholds
+        ? discoverFamiliesToCheck(on: connection, console: console)
+        : settings.discoverFamilies(on: connection, console: console)
+      var reader = QueueStatusReader(families: families, reportsAccessErrors: thresholds.hasThresholds)
+      let readings = try readVisibleQueues(using: &reader, on: &connection)
+      if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) { report(readings, to: console) }
+      try check(readings, workQueues: families.map(\.workQueue), location: connection.address.location)
+    }
+  }
+
+  /// Finds only the queues to which the thresholds apply, and reads the registry only for `--all-queues`.
+  ///
+  /// Monitoring runs the command every minute, perhaps as a user with few permissions, and the broker logs each passive
+  /// declare of a missing queue.
+  private func discoverFamiliesToCheck(on connection: Connection, console: Console) throws -> [QueueFamily] {
     let families =
       try settings.selectsAllQueues
-      ? settings.discoverFamilies(on: link, console: console)
+      ? settings.discoverFamilies(on: connection, console: console)
       : settings.resolveQueueNames().map { settings.queueFamily.family(of: $0) }
     return families.map {
       thresholds.maxParkedCount == nil ? $0.filtered(byRoles: .work) : $0.filtered(byRoles: .work, .failed)
     }
   }
 
-  /// The present queues; of all queues, none that holds nothing and belongs to no work queue any more.
-  private func readVisibleQueues(using probe: inout QueueStatusReader, on link: inout Connection)
-    throws(AMQPError)
-    -> [QueueReading]
-  {
-    let readings = try probe.readQueues(on: &link)
+  /// Reads the status of the queues that the command shows.
+  ///
+  /// If all queues are selected, this leaves out the queues that the user may not inspect, the missing work queues, and
+  /// the empty queues whose work queue is missing.
+  private func readVisibleQueues(
+    using reader: inout QueueStatusReader, on connection: inout Connection
+  ) throws(AMQPError) -> [QueueReading] {
+    let readings = try reader.readQueues(on: &connection)
     guard settings.targetsAllQueues else { return readings }
-    var isPresent = false
-    return readings.filter { reading in
-      if reading.member.role == .work { isPresent = !reading.isMissing }
-      return !settings.shouldHide(reading) && (isPresent || reading.mayHoldTasks)
+    var visibleReadings: [QueueReading] = []
+    var workQueueExists = false
+    // Each work queue comes before its related queues.
+    for reading in readings {
+      if reading.member.role == .work { workQueueExists = !reading.isMissing }
+      guard !settings.shouldHide(reading) else { continue }
+      if workQueueExists || reading.mayHoldTasks { visibleReadings.append(reading) }
     }
+    return visibleReadings
   }
 
-  /// Prints a table or JSON.
+  /// Prints the readings as a table, or as one JSON object for each queue.
   private func report(_ readings: [QueueReading], to console: Console) {
     if output.isJSON {
-      for reading in readings { console.print(reading.json) }
+      for reading in readings { console.print(reading.statusJSON) }
       return
     }
-    let rows = readings.map { [$0.member.name] + $0.countCells }
+    let rows = readings.map { [$0.member.name] + $0.statusCells }
     Table.lines([["QUEUE", "WAITING", "CONSUMERS"]] + rows, rightAligned: 1..<3).forEach(console.print)
     if Console.stderrIsTerminal { console.info(StatusScreen.footnote) }
   }
 
-  /// Fails when a queue is missing, cannot be counted or exceeds a limit.
-  private func check(_ readings: [QueueReading], workQueues names: [String], location: String) throws {
+  /// Throws a failure if a queue is missing, cannot be counted, or violates a threshold.
+  private func check(_ readings: [QueueReading], workQueues: [String], location: String) throws {
     let missing = readings.filter(\.isMissing).map { "'\($0.member.name)'" }
     guard missing.isEmpty else {
       throw Failure(.configuration, message: "\(location): no such queue: \(missing.joined(separator: ", "))")
     }
     if let error = readings.compactMap(\.error).first { throw Failure(error, at: location) }
-    let complaints = readings.flatMap { self.thresholdViolations(of: $0, workQueues: names) }
-    guard complaints.isEmpty else {
-      throw Failure(.temporaryFailure, message: "\(location): \(complaints.joined(separator: "; "))")
+    let violations = readings.flatMap { thresholdViolations(of: $0, workQueues: workQueues) }
+    guard violations.isEmpty else {
+      throw Failure(.temporaryFailure, message: "\(location): \(violations.joined(separator: "; "))")
     }
   }
 
-  /// The limits that a queue exceeds; a queue can be named by the user and be the failed queue of another.
-  private func thresholdViolations(of reading: QueueReading, workQueues names: [String]) -> [String] {
+  /// Describes each threshold that a queue violates.
+  ///
+  /// All thresholds can apply to one queue, because the user can name a queue that is the failed queue of another.
+  private func thresholdViolations(of reading: QueueReading, workQueues: [String]) -> [String] {
     guard let status = reading.status else { return [] }
-    let (isNamed, waiting, consumers) = (names.contains(status.name), status.readyCount, status.consumerCount)
-    let isFailed =
+    let readyCount = status.readyCount
+    let consumerCount = status.consumerCount
+    let isWorkQueue = workQueues.contains(status.name)
+    let isFailedQueue =
       reading.member.role == .failed || status.name.hasSuffix(".failed")
       || status.name == settings.queueFamily.failedQueue
-    var complaints: [String] = []
-    if isNamed, let most = thresholds.maxReadyCount, waiting > most {
-      complaints.append("\(waiting) waiting \(waiting == 1 ? "task" : "tasks"), more than \(most)")
+    let taskNoun = readyCount == 1 ? "task" : "tasks"
+    var violations: [String] = []
+    if isWorkQueue, let maxCount = thresholds.maxReadyCount, readyCount > maxCount {
+      violations.append("\(readyCount) waiting \(taskNoun), more than \(maxCount)")
     }
-    if isNamed, let least = thresholds.minConsumerCount, consumers < least {
-      complaints.append("\(consumers) \(consumers == 1 ? "consumer" : "consumers"), fewer than \(least)")
+    if isWorkQueue, let minCount = thresholds.minConsumerCount, consumerCount < minCount {
+      let consumerNoun = consumerCount == 1 ? "consumer" : "consumers"
+      violations.append("\(consumerCount) \(consumerNoun), fewer than \(minCount)")
     }
-    if isFailed, let most = thresholds.maxParkedCount, waiting > most {
-      complaints.append("\(waiting) parked \(waiting == 1 ? "task" : "tasks"), more than \(most)")
+    if isFailedQueue, let maxCount = thresholds.maxParkedCount, readyCount > maxCount {
+      violations.append("\(readyCount) parked \(taskNoun), more than \(maxCount)")
     }
-    return complaints.map { "'\(status.name)' has \($0)" }
-  }
-}
-
-extension StatusScreen {
-  func printReading(to console: Console) {
-    for reading in readings {
-      let rate = histories[reading.member.name]?.ratePerSecond
-      if console.isJSON {
-        var object = reading.json
-        object[.changePerSecond] = rate.map { ($0 * 1000).rounded() / 1000 }
-        console.print(object)
-      } else {
-        let cells = [WallClock.localTimeOfDay, reading.member.name] + reading.countCells
-        console.print((cells + [rate.map(NumberFormat.signedRate) ?? "-"]).joined(separator: "  "))
-      }
-    }
+    return violations.map { "'\(status.name)' has \($0)" }
   }
 }
 
 extension QueueReading {
-  fileprivate var countCells: [String] {
+  /// The cells for the ready count and the number of consumers in the plain output of `status`.
+  var statusCells: [String] {
     guard let status else { return [isMissing ? "missing" : "unknown", "-"] }
     return ["\(status.readyCount)", "\(status.consumerCount)"]
   }
 
-  fileprivate var json: JSONObject {
+  /// The object that `status --json` prints for the queue, with the current time.
+  var statusJSON: JSONObject {
     let object: JSONObject = [
       .time: WallClock.iso8601, .queue: member.name, .exists: !isMissing, .role: member.role.rawValue,
       .waiting: status?.readyCount, .consumers: status?.consumerCount, .delaySeconds: member.delay,
@@ -159,8 +173,7 @@ extension QueueReading {
 extension Status {
   static var subcommand: Subcommand {
     Subcommand(
-      name: "status", summary: "Count waiting tasks and consumers",
-      operands: .list("queue", atMost: nil),
+      name: "status", summary: "Count waiting tasks and consumers", operands: .list("queue", atMost: nil),
       examples: """
         $ workq status                   task_queue, its retries, its parked tasks
         $ workq status mail pdf --watch  every two seconds, until Ctrl-C

@@ -1,44 +1,66 @@
 internal import AMQP
 internal import WorkQueue
 
-/// The screen of `status --watch`, as a function of the counts and the size of the terminal.
+/// The output of `status --watch`, which is a screen at a terminal and a line for each reading elsewhere.
 struct StatusScreen: WatchReport {
-  static let footnote = "not counted: running tasks (see workq ps), and delayed tasks without --delay"
+  static let footnote: String = "not counted: running tasks (see workq ps), and delayed tasks without --delay"
+  /// The width that is reserved for the columns with numbers.
+  private static let countColumnsWidth: Int = 32
+  private static let minLabelWidth: Int = 12
 
-  var location = ""
-  var timeText = ""
+  /// The broker's address, which is empty before the first reading.
+  var location: String = ""
+  /// The time of day of the last reading.
+  var timeText: String = ""
   let interval: Duration
   var readings: [QueueReading] = []
-  /// Those of the present queues, by their names.
+  /// The recent ready counts of each queue that could be counted in the last reading, by the queue's name.
   var histories: [String: RateEstimator] = [:]
-  /// Why the numbers are out of date.
+  /// The reason why the numbers are out of date, if they are.
   var connectionWarning: String?
 
   mutating func record(_ readings: [QueueReading], at time: Duration, from address: Address) {
-    (self.readings, location, timeText) = (readings, address.location, WallClock.localTimeOfDay)
-    let former = histories
+    self.readings = readings
+    location = address.location
+    timeText = WallClock.localTimeOfDay
+    let previousHistories = histories
     histories = [:]
     for reading in readings {
       guard let status = reading.status else { continue }
-      histories[reading.member.name] = former[reading.member.name] ?? RateEstimator()
+      histories[reading.member.name] = previousHistories[reading.member.name] ?? RateEstimator()
       histories[reading.member.name]?.addSample(status.readyCount, at: time)
+    }
+  }
+
+  func printReading(to console: Console) {
+    for reading in readings {
+      let rate = histories[reading.member.name]?.ratePerSecond
+      if console.isJSON {
+        var object = reading.statusJSON
+        // The rate is rounded to three decimal places.
+        object[.changePerSecond] = rate.map { ($0 * 1000).rounded() / 1000 }
+        console.print(object)
+      } else {
+        let cells = [WallClock.localTimeOfDay, reading.member.name] + reading.statusCells
+        console.print((cells + [rate.map(NumberFormat.signedRate) ?? "-"]).joined(separator: "  "))
+      }
     }
   }
 
   func lines(columns: Int, rows: Int) -> [ScreenLine] {
     guard !location.isEmpty else { return [] }
-    // The counts keep their places in a narrow terminal.
+    // In a narrow terminal, the labels are shortened so that the counts stay visible.
+    let labelWidth = max(Self.minLabelWidth, columns - Self.countColumnsWidth)
     let table = readings.map { reading in
-      [Self.rowLabel(for: reading).ellipsizedInMiddle(toWidth: max(12, columns - 32))]
-        + countCells(for: reading)
+      [Self.rowLabel(for: reading).ellipsizedInMiddle(toWidth: labelWidth)] + countCells(for: reading)
     }
     return ScreenLine.layOutScreen(
       title: "\(location)  \(timeText), every \(interval.formatted), Ctrl-C ends",
       table: Table.lines([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + table, rightAligned: 1..<4),
-      notes: notes(),
-      footer: [Self.footnote], columns: columns, rows: rows)
+      notes: notes(), footer: [Self.footnote], columns: columns, rows: rows)
   }
 
+  /// Returns the warnings below the table, about the connection, errors, missing consumers and parked tasks.
   private func notes() -> [String] {
     var notes = connectionWarning.map { [$0] } ?? []
     for reading in readings {

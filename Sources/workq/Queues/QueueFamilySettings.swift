@@ -1,0 +1,78 @@
+internal import AMQP
+internal import WorkQueue
+
+/// The options from which the names of a work queue's retry, delay and failed queues are derived.
+///
+/// Commands need these options because AMQP cannot list queues.
+struct QueueFamilySettings: Equatable {
+  /// The workers' retry delays, which are part of the names of the retry queues.
+  private var retryPolicy: RetryPolicy = RetryPolicy()
+  /// The delays with which tasks were published, which are part of the names of the delay queues.
+  private(set) var delays: [Duration] = []
+  /// The value of `--failed-queue`, or nil for the work queue's name with ".failed".
+  private(set) var failedQueue: String?
+
+  /// Returns a work queue with the related queues that the options imply, and with the queues in the registry.
+  func family(of queue: String, registeredNames: Set<String> = []) -> QueueFamily {
+    var policy = retryPolicy
+    policy.maxDelay = max(policy.maxDelay, policy.initialDelay)
+    // A queue that `--failed-queue` names replaces the failed queues in the registry.
+    let includedNames =
+      failedQueue == nil ? registeredNames : registeredNames.filter { DelayQueue(name: $0) != nil }
+    return QueueFamily(
+      workQueue: queue, retryDelays: policy.possibleDelays, delays: delays, failedQueue: failedQueue,
+      registeredNames: includedNames, now: WallClock.secondsSince1970)
+  }
+
+  /// Warns if `--failed-queue` names a missing queue, because the name may be misspelt.
+  func warnIfFailedQueueIsMissing(on connection: Connection, console: Console) throws(AMQPError) {
+    guard let failedQueue else { return }
+    guard try connection.status(ofQueue: failedQueue) == nil else { return }
+    console.warning("there is no queue '\(failedQueue)'; workers create it when they park the first task")
+  }
+}
+
+extension QueueFamilySettings {
+  /// The title of these options in the help, which workq-queues(7) explains once for all subcommands.
+  static let optionGroupTitle: String = "Names of other queues"
+
+  /// The group with all options for the names of related queues.
+  static var optionGroup: OptionGroup {
+    optionGroup(with: [failedQueueOption] + retryOptions + [delayOption])
+  }
+
+  /// Returns the group for a subcommand that has only some of the options.
+  static func optionGroup(with options: [Option]) -> OptionGroup {
+    OptionGroup(
+      title: optionGroupTitle,
+      introduction: "Repeat the settings of the queue's workers; see workq-queues(7).",
+      options: options)
+  }
+
+  static var retryOptions: [Option] {
+    [
+      .value(
+        "retry-delay", valueName: "duration", common: true, default: "10s",
+        summary: "The workers' delay before the first retry",
+        apply: OptionValue.duration { $0.queueFamily.retryPolicy.initialDelay = $1 }),
+      .value(
+        "retry-max-delay", valueName: "duration", common: true, default: "1h",
+        summary: "The --retry-max-delay of the queue's workers",
+        apply: OptionValue.duration { $0.queueFamily.retryPolicy.maxDelay = $1 }),
+    ]
+  }
+
+  static var failedQueueOption: Option {
+    .value(
+      "failed-queue", valueName: "name", common: true, summary: "Queue with the parked tasks",
+      details: "The default is `QUEUE.failed`.",
+      apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
+  }
+
+  private static var delayOption: Option {
+    .value(
+      "delay", valueName: "duration", repeats: true, common: true,
+      summary: "A delay that tasks were published with",
+      details: "Can be repeated.", apply: OptionValue.duration { $0.queueFamily.delays.append($1) })
+  }
+}
