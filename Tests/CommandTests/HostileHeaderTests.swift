@@ -6,7 +6,7 @@ import Testing
 @testable import WorkQueue
 @testable import workq
 
-/// Everybody who can publish can set the headers that workq reads: none of their values ends a program.
+/// Checks that no value of a header crashes workq, because anybody who can publish can set the headers that it reads.
 @Suite(.units) struct HostileHeaderTests {
   private static let values: [FieldValue] =
     [
@@ -24,13 +24,12 @@ import Testing
   private static let names = [
     TaskHeaders.attempts, TaskHeaders.starts, TaskHeaders.reason, TaskHeaders.exitStatus, TaskHeaders.signal,
     TaskHeaders.firstFailure, TaskHeaders.lastFailure, TaskHeaders.host, TaskHeaders.stderr,
-    TaskHeaders.callTimeout,
-    TaskHeaders.queue, TaskHeaders.exchange, TaskHeaders.routingKey, "x-delivery-count", "x-acquired-count",
-    "x-death",
-    "x-first-death-queue", "x-first-death-reason", "traceparent", "tracestate", "mine",
+    TaskHeaders.callTimeout, TaskHeaders.queue, TaskHeaders.exchange, TaskHeaders.routingKey,
+    "x-delivery-count", "x-acquired-count", "x-death", "x-first-death-queue", "x-first-death-reason",
+    "traceparent", "tracestate", "mine",
   ]
 
-  /// Everything that reads a task's headers.
+  /// Passes a task with these headers to all code that reads headers.
   private func read(_ headers: FieldTable) {
     let task = task(Array("body".utf8), isRedelivered: true) { $0.headers = headers }
     _ = PeekReport.lines(task, number: 1)
@@ -42,23 +41,24 @@ import Testing
     _ = task.history.mustBeReplaced(on: BrokerVersion(major: 3, minor: 10))
     _ = task.replacement(in: "q", starts: task.history.recordedStarts + 1)
     _ = task.message.copyForMove(keepingAttempts: true)
-    let job = HeldTask(task, from: TaskQueue("q"), at: .now)
-    job.beginAttempt(number: 1, attempt: task.attempt, at: .now)
-    _ = TaskEnvironment(job).bytes
+    let heldTask = HeldTask(task, from: TaskQueue("q"), at: .now)
+    heldTask.beginAttempt(number: 1, attempt: task.attempt, at: .now)
+    _ = TaskEnvironment(heldTask).bytes
     for format in [TaskFormat.jsonl, .lines] {
       var bytes: [UInt8] = []
-      format.append(job, number: 1, to: &bytes)
+      format.append(heldTask, number: 1, to: &bytes)
     }
     _ = RetryPolicy().delay(afterAttempt: task.attempt)
-    let answer = PendingCall.Result.replied(task.message)
-    _ = (answer.status, answer.failure)
+    let callResult = PendingCall.Result.replied(task.message)
+    _ = callResult.status
+    _ = callResult.failure
   }
 
   @Test(arguments: names) func `any value can be read from the header`(name: String) {
     for value in Self.values {
       read([name: value])
       guard name == "x-death" else { continue }
-      // As the broker writes its history of dead-lettering.
+      // Also put the value into the fields of an entry, in the structure that the broker gives to `x-death`.
       let entry: FieldTable = [
         "count": value, "reason": value, "queue": value, "time": value, "routing-keys": value,
       ]

@@ -17,9 +17,9 @@ import Testing
   }
 
   @Test func `a task line has all columns when the output is not a terminal`() {
-    let line = TaskLineFormatter(width: nil, now: 1000 + 7200)
+    let formatter = TaskLineFormatter(width: nil, now: 1000 + 7200)
     let cells = ["0b5c4a1e-7d55-4d1f-9e0e-0c7b1a8f5b3a", "    2 h", "       5", "exit status 2         "]
-    #expect(line.line(for: task()) == (cells + ["'resize cat.jpg'"]).joined(separator: "  "))
+    #expect(formatter.line(for: task()) == (cells + ["'resize cat.jpg'"]).joined(separator: "  "))
   }
 
   @Test(arguments: [(60, "0b5c…5b3a      2 h"), (40, "0b5c…5b3a")])
@@ -30,9 +30,9 @@ import Testing
   }
 
   @Test(arguments: [80, 50, 20]) func `a task line is no wider than the terminal`(width: Int) {
-    let line = TaskLineFormatter(width: width, now: 2000)
-    #expect(line.line(for: task(String(repeating: "x", count: 300))).count == width)
-    #expect(line.heading.count <= width)
+    let formatter = TaskLineFormatter(width: width, now: 2000)
+    #expect(formatter.line(for: task(String(repeating: "x", count: 300))).count == width)
+    #expect(formatter.heading.count <= width)
   }
 
   @Test func `truncates a body after 40 characters, never inside a character`() {
@@ -45,8 +45,7 @@ import Testing
   @Test(arguments: [
     ("cat.jpg", "cat.jpg"), ("cat.jpg\n", "cat.jpg"), ("", "(empty)"), ("\n", "(empty)"),
     ("a\nb\tc\r\n", #"a\nb\tc\r"#), ("\u{1b}[2Jx\u{202e}", #"\x1b[2Jx\u202e"#), ("it's", "it's"),
-    ("grün", "grün"),
-    (String(repeating: "x", count: 40), String(repeating: "x", count: 40)),
+    ("grün", "grün"), (String(repeating: "x", count: 40), String(repeating: "x", count: 40)),
     (String(repeating: "x", count: 41), String(repeating: "x", count: 40) + "…"),
     (String(repeating: "é", count: 300), String(repeating: "é", count: 40) + "…"),
   ])

@@ -1,72 +1,80 @@
 internal import AMQP
 internal import WorkQueue
 
-/// The tasks of a work queue in one of its retry queues, or in a failed queue.
+/// A retry queue or a failed queue, with the filter that selects the failed tasks of one work queue in it.
 struct FailedTaskSource {
+  /// The subcommands that read failed tasks, with their names on the command line.
+  enum Reader: String {
+    case failed
+    case retry
+  }
+
   let workQueue: String
+  /// The queue that holds the tasks.
   let member: QueueFamily.Member
-  /// Why its tasks cannot be counted for now.
+  /// The reason why the queue's tasks cannot be counted at present, if there is one.
   let error: AMQPError?
   let filter: QueueBrowser.Filter
 }
 
 extension Settings {
-  /// Whether the work queue is only the usual one, beside a failed queue that was named and may belong to another.
+  /// Whether `--failed-queue` is given without a work queue, so that the failed queue may not be the default queue's.
   var hasOnlyFailedQueueName: Bool { queueFamily.failedQueue != nil && !hasExplicitQueue }
 
-  /// The retry queues and failed queues that hold tasks, the failed ones first.
+  /// Finds the failed queues and retry queues that may hold tasks, with the failed queues of each family first.
   ///
-  /// - Throws: why there can be none: the name is misspelt, or that of a failed queue.
+  /// - Throws: A failure if the name of the work queue seems to be misspelt, or is the name of a failed queue.
   func findFailedTaskSources(
-    in families: [QueueFamily], on link: inout Connection, console: Console, subcommand command: String
+    in families: [QueueFamily], on connection: inout Connection, console: Console,
+    subcommand: FailedTaskSource.Reader
   ) throws -> [FailedTaskSource] {
-    try queueFamily.warnIfFailedQueueIsMissing(on: link, console: console)
-    var found: [FailedTaskSource] = []
-    var probe = QueueStatusReader(families: families, reportsAccessErrors: true)
-    for (family, readings) in zip(families, try probe.readFamilies(on: &link)) {
-      var selection = move.filter
-      // A look at a failed queue whose work queue is unknown shows all.
-      selection.workQueue = hasOnlyFailedQueueName && command == "failed" ? nil : family.workQueue
-      if !targetsAllQueues, !hasOnlyFailedQueueName, readings.count == 1,
+    try queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
+    var reader = QueueStatusReader(families: families, reportsAccessErrors: true)
+    let readingsByFamily = try reader.readFamilies(on: &connection)
+    var sources: [FailedTaskSource] = []
+    for (family, readings) in zip(families, readingsByFamily) {
+      let hasNoRelatedQueues = readings.count == 1
+      if !targetsAllQueues, !hasOnlyFailedQueueName, hasNoRelatedQueues,
         readings[0].isMissing || family.workQueue.hasSuffix(".failed")
       {
-        throw missingQueueFailure(family.workQueue, at: link.address.location, subcommand: command)
+        throw missingQueueFailure(family.workQueue, at: connection.address.location, subcommand: subcommand)
       }
       guard family.workQueue != queueFamily.failedQueue else {
         throw Failure(.usage, message: "--failed-queue cannot be the queue itself, '\(family.workQueue)'")
       }
+      var filter = move.filter
+      // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.
+      filter.workQueue = hasOnlyFailedQueueName && subcommand == .failed ? nil : family.workQueue
       for reading in readings.reversed() where reading.member.role != .work {
-        let name = reading.member.name
-        guard reading.mayHoldTasks || name == queueFamily.failedQueue, !shouldHide(reading),
-          // Some users may only see the parked tasks.
-          reading.error?.kind != .accessRefused || reading.member.role == .failed
-        else { continue }
-        // Other queues with dead letters may be work queues, too.
-        selection.includesUnknownOrigin =
-          reading.member.role == .retry
-          || [queueFamily.failedQueue, "\(family.workQueue).failed"].contains(name)
-        found.append(
-          FailedTaskSource(
-            workQueue: family.workQueue, member: reading.member, error: reading.error, filter: selection))
+        let member = reading.member
+        guard reading.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
+        guard !shouldHide(reading) else { continue }
+        // A forbidden retry queue is skipped, because some users are permitted to read only the failed queue.
+        if reading.error?.kind == .accessRefused, member.role != .failed { continue }
+        // A task that does not name its work queue is included only in queues that certainly belong to this family. Any
+        // other dead-letter queue may be a work queue, too, and have tasks of its own.
+        filter.includesUnknownOrigin =
+          member.role == .retry
+          || [queueFamily.failedQueue, "\(family.workQueue).failed"].contains(member.name)
+        sources.append(
+          FailedTaskSource(workQueue: family.workQueue, member: member, error: reading.error, filter: filter))
       }
     }
-    return found
+    return sources
   }
 
-  private func missingQueueFailure(_ queue: String, at location: String, subcommand command: String)
-    -> Failure
-  {
+  private func missingQueueFailure(
+    _ queue: String, at location: String, subcommand: FailedTaskSource.Reader
+  ) -> Failure {
     guard queue.hasSuffix(".failed") else {
       return Failure(
         .configuration,
-        message: "\(location): there is no queue '\(queue)', and no '\(queue).failed' (check the name)"
-      )
+        message: "\(location): there is no queue '\(queue)', and no '\(queue).failed' (check the name)")
     }
-    let name = Quoted.shellWord(String(queue.dropLast(".failed".count)))
+    let workQueue = Quoted.shellWord(String(queue.dropLast(".failed".count)))
     return Failure(
       .configuration,
-      message:
-        "\(location): there is no queue '\(queue).failed' (for the tasks in '\(queue)': workq \(command) \(name))"
-    )
+      message: "\(location): there is no queue '\(queue).failed' "
+        + "(for the tasks in '\(queue)': workq \(subcommand.rawValue) \(workQueue))")
   }
 }

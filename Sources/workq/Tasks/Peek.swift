@@ -1,49 +1,52 @@
 internal import AMQP
 internal import WorkQueue
 
-/// How many tasks `workq peek` shows, and how.
+/// The options of `workq peek`.
 struct PeekSettings: Equatable {
-  var maxCount = 10
-  /// Whether only the first body is written.
-  var isRaw = false
+  var maxCount: Int = 10
+  /// Whether only the body of the first task is written, byte for byte (`--raw`).
+  var isRaw: Bool = false
 }
 
-/// `workq peek`: shows waiting tasks without taking them.
+/// `workq peek`: shows the ready tasks of a queue, and requeues them.
 struct Peek {
   let settings: Settings
   private var peekSettings: PeekSettings { settings.peek }
 
   func run() throws {
     guard let queue = try settings.resolveQueueNames().first else { return }
-    // A slow reader, such as less(1), must not delay the requeue of the tasks.
-    var held = settings.output.console.buffered()
-    try settings.withConnection(for: "peek", isRepeatable: !held.hasFlushed) { link, console in
-      held = console.buffered()
+    // The output is buffered, because a slow reader, such as less(1), must not delay the requeue of the tasks.
+    var bufferedConsole = settings.output.console.buffered()
+    try settings.withConnection(for: "peek", isRepeatable: !bufferedConsole.hasFlushed) {
+      connection, console in
+      bufferedConsole = console.buffered()
       let options = QueueBrowser.Options(
         from: queue, maxVisitCount: peekSettings.isRaw ? 1 : peekSettings.maxCount)
-      var (shown, rawBody) = (0, [UInt8]?.none)
-      let result = try QueueBrowser.browse(options, on: link) { task in
-        shown += 1
+      var shownCount = 0
+      var rawBody: [UInt8]?
+      let summary = try QueueBrowser.browse(options, on: connection) { task in
+        shownCount += 1
         if peekSettings.isRaw {
           rawBody = task.message.body
         } else {
-          show(task, number: shown, of: queue, to: held)
+          show(task, number: shownCount, of: queue, to: bufferedConsole)
         }
       }
-      ReplacementReport.report(result, queue: queue, to: console)
-      held.flush()
+      ReplacementReport.report(summary, queue: queue, to: console)
+      bufferedConsole.flush()
       if peekSettings.isRaw {
         guard let rawBody else {
-          throw Failure(.temporaryFailure, message: "\(link.address.location): no task waits in '\(queue)'")
+          throw Failure(
+            .temporaryFailure, message: "\(connection.address.location): no task waits in '\(queue)'")
         }
-        return console.print(bytes: rawBody)
+        console.print(bytes: rawBody)
+        return
       }
-      if shown == 0 { console.warning("no task waits in '\(queue)'") }
-      // Otherwise workers took the others meanwhile.
-      if result.initialReadyCount > shown, shown == peekSettings.maxCount {
-        console.warning(
-          "showed \(shown) of \(NumberFormat.grouped(result.initialReadyCount)) waiting tasks (for more, use --count)"
-        )
+      if shownCount == 0 { console.warning("no task waits in '\(queue)'") }
+      // If fewer tasks than --count were shown, workers have taken the rest meanwhile, so the hint would not help.
+      if summary.initialReadyCount > shownCount, shownCount == peekSettings.maxCount {
+        let readyCount = NumberFormat.grouped(summary.initialReadyCount)
+        console.warning("showed \(shownCount) of \(readyCount) waiting tasks (for more, use --count)")
       }
     }
   }
@@ -52,9 +55,9 @@ struct Peek {
     if settings.output.isJSON {
       console.print(PeekReport.json(task, queue: queue))
     } else if settings.listsTasks {
-      let line = TaskLineFormatter()
-      if number == 1 { console.print(line.heading) }
-      console.print(line.line(for: task))
+      let formatter = TaskLineFormatter()
+      if number == 1 { console.print(formatter.heading) }
+      console.print(formatter.line(for: task))
     } else {
       if number > 1 { console.print("") }
       for line in PeekReport.lines(task, number: number) { console.print(line) }

@@ -1,111 +1,127 @@
 internal import AMQP
 internal import WorkQueue
 
-/// A waiting task as text, or as JSON.
+/// Formats all that is known about one task in a queue, as text or as JSON.
 enum PeekReport {
-  /// Of a body and of each header, more bytes are not shown as text.
-  private static let maxDisplayedBytes = 4096
-  /// The headers that workers write, with their labels.
-  private static let labelledHeaders = [
-    (TaskHeaders.attempts, "attempts"), (TaskHeaders.reason, "failed because"),
-    (TaskHeaders.exitStatus, "exit status"), (TaskHeaders.signal, "signal"), (TaskHeaders.host, "on host"),
-    (TaskHeaders.firstFailure, "first failure"), (TaskHeaders.lastFailure, "last failure"),
+  /// One line of the text, whose value is escaped already.
+  private typealias Row = (label: String, value: String)
+
+  /// The text shows at most this number of bytes of the body and of each header.
+  private static let maxDisplayedBytes: Int = 4096
+  /// The start of the year 10000 in seconds since 1970, from which on a year has more than four digits.
+  private static let startOfYear10000: UInt64 = 253_402_300_800
+  /// The headers that workers add to a failed task, with their labels, in the order in which they are shown.
+  private static let labelsByHeader: KeyValuePairs<String, String> = [
+    TaskHeaders.attempts: "attempts",
+    TaskHeaders.reason: "failed because",
+    TaskHeaders.exitStatus: "exit status",
+    TaskHeaders.signal: "signal",
+    TaskHeaders.host: "on host",
+    TaskHeaders.firstFailure: "first failure",
+    TaskHeaders.lastFailure: "last failure",
   ]
 
   // MARK: Text
 
-  /// A heading, the properties that the task has, and its body.
+  /// Returns a heading with the task's number, followed by its properties, its failures, its headers and its body.
   static func lines(_ task: Delivery, number: Int) -> [String] {
     let deaths = deathRows(of: task)
-    let (before, after) = (
-      propertyRows(of: task) + deaths + failureRows(of: task),
-      headerRows(of: task, omittingDeathHeaders: !deaths.isEmpty)
-        + [("body", Quoted.truncated(task.message.body, maxBytes: maxDisplayedBytes))]
-    )
-    let width = (before + after).map(\.0.count).max() ?? 0
-    let heading = "[\(number)]\(task.isRedelivered ? " redelivered" : "")"
-    let rows = [before, after].map { $0.map { "  \($0.0.padded(to: width))  \($0.1)" } }
-    return [heading] + rows[0] + stderrLines(of: task) + rows[1]
+    let rowsBeforeStderr = propertyRows(of: task) + deaths + failureRows(of: task)
+    let bodyRow: Row = ("body", Quoted.truncated(task.message.body, maxBytes: maxDisplayedBytes))
+    let rowsAfterStderr = headerRows(of: task, omittingDeathHeaders: !deaths.isEmpty) + [bodyRow]
+    let labelWidth = (rowsBeforeStderr + rowsAfterStderr).map(\.label.count).max() ?? 0
+    func line(for row: Row) -> String { "  \(row.label.padded(to: labelWidth))  \(row.value)" }
+
+    var lines = ["[\(number)]\(task.isRedelivered ? " redelivered" : "")"]
+    lines += rowsBeforeStderr.map(line(for:))
+    lines += stderrLines(of: task)
+    lines += rowsAfterStderr.map(line(for:))
+    return lines
   }
 
-  /// The command's stderr, indented, line by line.
+  /// Returns the stderr that a worker has recorded for the task's failed command, as indented lines.
   private static func stderrLines(of task: Delivery) -> [String] {
     guard let value = task.message.properties.headers?[TaskHeaders.stderr] else { return [] }
-    let text = truncated(value.text ?? value.description).split(
-      omittingEmptySubsequences: false, whereSeparator: \.isNewline)
-    let lines = text.last == "" ? text.dropLast() : text[...]
+    let text = truncated(value.text ?? value.description)
+    var lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+    if lines.last == "" { lines.removeLast() }
     return ["  stderr"] + lines.map { $0.isEmpty ? "" : "    \(Quoted.escaped(String($0)))" }
   }
 
-  /// Why the broker dead-lettered the task, the last event first.
-  private static func deathRows(of task: Delivery) -> [(String, String)] {
+  /// Returns a row for each entry of `x-death`, which says why the broker has dead-lettered the task, the newest first.
+  private static func deathRows(of task: Delivery) -> [Row] {
     DeathRecord.all(in: task.message.properties.headers).map { death in
       let count = death.count == 1 ? "" : ", \(death.count) times"
-      let first =
-        death.firstTime.map { "\(death.count == 1 ? ", " : ", first at ")\(formattedDate($0))" } ?? ""
-      return ("dead-lettered", "\(Quoted.escaped(death.explanation))\(count)\(first)")
+      let timePrefix = death.count == 1 ? ", " : ", first at "
+      let time = death.firstTime.map { timePrefix + formattedDate($0) } ?? ""
+      return ("dead-lettered", "\(Quoted.escaped(death.explanation))\(count)\(time)")
     }
   }
 
-  private static func propertyRows(of task: Delivery) -> [(String, String)] {
+  private static func propertyRows(of task: Delivery) -> [Row] {
     let properties = task.message.properties
-    let texts = [
-      ("exchange", task.exchange.isEmpty ? nil : task.exchange), ("routing key", task.routingKey),
-      ("message id", properties.messageID), ("correlation id", properties.correlationID),
-      ("reply to", properties.replyTo), ("type", properties.type), ("app id", properties.appID),
-      ("user id", properties.userID), ("content type", properties.contentType),
-      ("content encoding", properties.contentEncoding),
-      ("expires after", properties.expiration.map { "\($0) ms" }),
-      ("priority", properties.priority.map { "\($0)" }),
-      ("published", properties.timestamp.map(formattedDate)),
-      ("delivery mode", properties.deliveryMode.map { $0 == .persistent ? "persistent" : "transient" }),
+    let valuesByLabel: KeyValuePairs<String, String?> = [
+      "exchange": task.exchange.isEmpty ? nil : task.exchange,
+      "routing key": task.routingKey,
+      "message id": properties.messageID,
+      "correlation id": properties.correlationID,
+      "reply to": properties.replyTo,
+      "type": properties.type,
+      "app id": properties.appID,
+      "user id": properties.userID,
+      "content type": properties.contentType,
+      "content encoding": properties.contentEncoding,
+      "expires after": properties.expiration.map { "\($0) ms" },
+      "priority": properties.priority.map { "\($0)" },
+      "published": properties.timestamp.map(formattedDate),
+      "delivery mode": properties.deliveryMode.map { $0 == .persistent ? "persistent" : "transient" },
     ]
-    return texts.compactMap { name, text in text.map { (name, Quoted.escaped($0)) } }
+    return valuesByLabel.compactMap { label, value in value.map { (label, Quoted.escaped($0)) } }
   }
 
-  private static func failureRows(of task: Delivery) -> [(String, String)] {
+  private static func failureRows(of task: Delivery) -> [Row] {
     guard let headers = task.message.properties.headers else { return [] }
-    return labelledHeaders.compactMap { name, label in headers[name].map { (label, Self.text(of: $0)) } }
+    return labelsByHeader.compactMap { name, label in headers[name].map { (label, Self.text(of: $0)) } }
   }
 
-  private static func headerRows(of task: Delivery, omittingDeathHeaders hasDeaths: Bool) -> [(
-    String, String
-  )] {
-    (task.message.properties.headers?.entries ?? []).filter { entry in
-      let isOfDeaths =
+  /// Returns a row for each header that the other rows do not show.
+  private static func headerRows(of task: Delivery, omittingDeathHeaders: Bool) -> [Row] {
+    let entries = task.message.properties.headers?.entries ?? []
+    let otherEntries = entries.filter { entry in
+      let isDeathHeader =
         entry.name == "x-death" || entry.name.wholeMatch(of: #/x-(first|last)-death-.*/#) != nil
-      return entry.name != TaskHeaders.stderr && !(hasDeaths && isOfDeaths)
-        && !labelledHeaders.contains { $0.0 == entry.name }
-    }.map { ("header \(Quoted.escaped($0.name))", Self.text(of: $0.value)) }
+      if omittingDeathHeaders, isDeathHeader { return false }
+      return entry.name != TaskHeaders.stderr && !labelsByHeader.contains { $0.key == entry.name }
+    }
+    return otherEntries.map { ("header \(Quoted.escaped($0.name))", Self.text(of: $0.value)) }
   }
 
   private static func text(of value: FieldValue) -> String {
-    guard case .timestamp(let seconds) = value else {
-      return Quoted.escaped(truncated(value.description))
-    }
+    guard case .timestamp(let seconds) = value else { return Quoted.escaped(truncated(value.description)) }
     return formattedDate(seconds)
   }
 
-  /// A long text is cut, as a body is.
+  /// Cuts a long text in the same way as a long body, but without quotation marks.
   private static func truncated(_ text: String) -> String {
     Quoted.truncated(Array(text.utf8), maxBytes: maxDisplayedBytes) { String(decoding: $0, as: UTF8.self) }
   }
 
-  /// A time as ISO 8601.
+  /// Formats seconds since 1970 as ISO 8601, or as a number if the year would have more than four digits.
   static func formattedDate(_ seconds: UInt64) -> String {
-    // Later years have more than four digits.
-    seconds < 253_402_300_800
-      ? WallClock.iso8601(secondsSince1970: Int(seconds)) : "\(seconds) s after 1970"
+    seconds < startOfYear10000 ? WallClock.iso8601(secondsSince1970: Int(seconds)) : "\(seconds) s after 1970"
   }
 
+  /// Removes up to three bytes from the end to make the bytes valid UTF-8, or returns all bytes if that does not help.
   static func droppingIncompleteCharacter(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
-    let shorter = (0..<4).lazy.map { Array(bytes.dropLast($0)) }
-    return shorter.first { String(validating: $0, as: UTF8.self) != nil } ?? Array(bytes)
+    let candidates = (0...3).lazy.map { Array(bytes.dropLast($0)) }
+    return candidates.first { String(validating: $0, as: UTF8.self) != nil } ?? Array(bytes)
   }
 
-  // MARK: As JSON
+  // MARK: JSON
 
-  /// The task's keys are those of `publish --jsonl`, which publishes it to this queue again and ignores `delivery`.
+  /// Returns the task as an object that `publish --jsonl` accepts.
+  ///
+  /// That command publishes the task to `queue` again, and ignores the key `delivery`.
   static func json(_ task: Delivery, queue: String) -> JSONObject {
     let properties = task.message.properties
     var object: JSONObject = [
@@ -113,7 +129,7 @@ enum PeekReport {
       .persistent: properties.deliveryMode == .persistent,
     ]
     for property in Message.Properties.Property.allCases {
-      // The two above have other keys.
+      // The expiration and the delivery mode have no key of their own name, and are `ttl` and `persistent` above.
       guard let key = JSONKey(rawValue: property.fieldName) else { continue }
       object[key] = properties[property].map { JSONValue($0) }
     }
@@ -121,7 +137,7 @@ enum PeekReport {
     return object
   }
 
-  /// How the task came to its queue.
+  /// Returns the object that says how the task has come to its queue.
   private static func deliveryJSON(of task: Delivery) -> JSONObject {
     let headers = task.message.properties.headers
     let object: JSONObject = [

@@ -1,20 +1,31 @@
 internal import AMQP
 internal import WorkQueue
 
-/// Tasks as one line each: for `failed --list`, `peek --list` and a dry run of `move` and `retry`.
+/// Formats each task as one line, for `failed --list`, `peek --list` and a dry run of `move` and `retry`.
 struct TaskLineFormatter {
-  private static let maxBodyCharacters = 40
-  private static let reasonWidth = 22
+  private static let maxBodyCharacters: Int = 40
+  private static let maxBytesPerScalar: Int = 4
+  /// The width of the ID column in a wide terminal, which is the length of a UUID.
+  private static let fullIDWidth: Int = 36
+  private static let shortIDWidth: Int = 9
+  private static let ageWidth: Int = 7
+  private static let reasonWidth: Int = 22
+  private static let minLineWidthForAge: Int = 50
+  private static let minLineWidthForFullID: Int = 80
+  private static let minLineWidthForAttempts: Int = 100
 
-  /// The width that lines are cut to; nil means in full.
+  /// The width of the terminal, to which lines are cut, or nil if stdout is not a terminal and nothing is cut.
   private let width: Int?
-  /// Seconds since 1970.
+  /// The time from which ages are computed, in seconds since 1970.
   private let now: Int
-  private var idWidth: Int { width ?? .max < 80 ? 9 : 36 }
+  private var availableWidth: Int { width ?? .max }
+  private var idWidth: Int {
+    availableWidth < Self.minLineWidthForFullID ? Self.shortIDWidth : Self.fullIDWidth
+  }
 
-  /// `width` is that of the terminal, nil without one; `now` is in seconds since 1970.
   init(width: Int? = Terminal.stdoutWidth, now: Int = WallClock.secondsSince1970) {
-    (self.width, self.now) = (width, now)
+    self.width = width
+    self.now = now
   }
 
   var heading: String { line(id: "ID", age: "AGE", attempts: "ATTEMPTS", reason: "REASON", body: "BODY") }
@@ -30,22 +41,22 @@ struct TaskLineFormatter {
       reason: shortened(failure.reason, to: Self.reasonWidth), body: Self.preview(of: task))
   }
 
-  /// At a terminal, all columns must fit; elsewhere the text is in full.
+  /// Escapes the text of a cell, and at a terminal shortens it to the width of its column.
   private func shortened(_ text: String?, to columnWidth: Int) -> String {
     (text.map(Quoted.escaped) ?? "-").ellipsizedInMiddle(toWidth: width == nil ? .max : columnWidth)
   }
 
-  private func line(
-    id: String, age: String, attempts: String, reason: String, body: String
-  ) -> String {
+  private func line(id: String, age: String, attempts: String, reason: String, body: String) -> String {
     var cells = [id.padded(to: idWidth)]
-    if width ?? .max >= 50 { cells.append(age.paddedLeft(to: 7)) }
-    if width ?? .max >= 100 { cells.append(attempts.paddedLeft(to: "ATTEMPTS".count)) }
+    if availableWidth >= Self.minLineWidthForAge { cells.append(age.paddedLeft(to: Self.ageWidth)) }
+    if availableWidth >= Self.minLineWidthForAttempts {
+      cells.append(attempts.paddedLeft(to: "ATTEMPTS".count))
+    }
     cells += [reason.padded(to: Self.reasonWidth), body]
     return cells.joined(separator: "  ").ellipsizedAtEnd(toWidth: width)
   }
 
-  /// For `failed` and `peek`.
+  /// The option `--list` of `failed` and `peek`.
   static var listOption: Option {
     .flag(
       "list", common: true, summary: "Print a line for each task",
@@ -56,38 +67,38 @@ struct TaskLineFormatter {
 
   // MARK: Bodies
 
-  /// The beginning of the body, and the last line that a failed command has written to stderr.
+  /// Returns the start of the body, followed by the last line that a failed command has written to stderr.
   static func preview(of task: Delivery) -> String {
     let body = quotedPrefix(of: task.message.body)
-    return TaskHeaders.lastStderrLine(in: task.message.properties.headers).map {
-      "\(body): \(Quoted.escaped(String($0)))"
-    } ?? body
+    guard let stderrLine = TaskHeaders.lastStderrLine(in: task.message.properties.headers) else {
+      return body
+    }
+    return "\(body): \(Quoted.escaped(String(stderrLine)))"
   }
 
-  /// The body's first 40 characters; nil if it is not UTF-8.
+  /// Returns the body's first 40 characters, or nil if the start of the body is not UTF-8.
   static func textPrefix(of body: [UInt8]) -> String? {
-    // A scalar has at most four bytes.
-    let most = maxBodyCharacters * 4
-    let bytes = body.count > most ? PeekReport.droppingIncompleteCharacter(body.prefix(most)) : body
+    let maxBytes = maxBodyCharacters * maxBytesPerScalar
+    let bytes = body.count > maxBytes ? PeekReport.droppingIncompleteCharacter(body.prefix(maxBytes)) : body
     return String(validating: bytes, as: UTF8.self).map { String($0.prefix(maxBodyCharacters)) }
   }
 
-  /// The body's first 40 characters, in quotes.
+  /// Returns the body's first 40 characters, in quotation marks.
   static func quotedPrefix(of body: [UInt8]) -> String {
     prefix(of: body) { Quoted.bytes(Array($0.utf8)) }
   }
 
-  /// The body's first 40 characters as the task's name, without a newline at the end.
+  /// Returns a name for a task in messages, which is the body's first 40 characters without a final newline.
   static func displayName(forBody body: [UInt8]) -> String {
     let body = body.last == UInt8(ascii: "\n") ? Array(body.dropLast()) : body
     return body.isEmpty ? "(empty)" : prefix(of: body, formattedBy: Quoted.escaped)
   }
 
-  /// The first 40 characters in this form, or as many bytes if the body is not UTF-8.
-  private static func prefix(of body: [UInt8], formattedBy form: (String) -> String) -> String {
+  /// Formats the body's first 40 characters, or quotes its first 40 bytes if it is not UTF-8, and marks a cut with "…".
+  private static func prefix(of body: [UInt8], formattedBy format: (String) -> String) -> String {
     guard let text = textPrefix(of: body) else {
       return Quoted.bytes(Array(body.prefix(maxBodyCharacters))) + (body.count > maxBodyCharacters ? "…" : "")
     }
-    return form(text) + (text.utf8.count < body.count ? "…" : "")
+    return format(text) + (text.utf8.count < body.count ? "…" : "")
   }
 }

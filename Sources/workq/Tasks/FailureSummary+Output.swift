@@ -1,0 +1,92 @@
+internal import AMQP
+internal import WorkQueue
+
+/// Formats the failed tasks by reason for `workq failed`, as a table or as JSON.
+extension FailureSummary {
+  private static let noReasonLabel: String = "no reason recorded"
+  private static let otherReasonsLabel: String = "other reasons"
+
+  // MARK: Table
+
+  /// Returns a table with a row for each reason, or no lines if no task has failed.
+  ///
+  /// Below each row is a sample, which has the start of one task's body and the last line of its command's stderr. If
+  /// the table is wider than `width`, the FIRST column is left out. `width` is nil if stdout is not a terminal.
+  static func lines(
+    _ summaries: [(queue: String, summary: FailureSummary)], showsQueues: Bool = false, width: Int?
+  ) -> [String] {
+    var rows = [["QUEUE", "TASKS", "REASON", "FIRST", "LAST"]]
+    // This array has an element for each row, which is nil for the heading and for the rows of other reasons.
+    var samples: [String?] = [nil]
+    for (queue, summary) in summaries {
+      for group in summary.groups {
+        rows.append([
+          Quoted.escaped(queue), NumberFormat.grouped(group.taskCount), reasonText(of: group),
+          group.firstFailureTime.map(PeekReport.formattedDate) ?? "-",
+          group.lastFailureTime.map(PeekReport.formattedDate) ?? "-",
+        ])
+        samples.append(TaskLineFormatter.preview(of: group.sample))
+      }
+      guard summary.ungroupedCount > 0 else { continue }
+      rows.append([
+        Quoted.escaped(queue), NumberFormat.grouped(summary.ungroupedCount), otherReasonsLabel, "-", "-",
+      ])
+      samples.append(nil)
+    }
+    guard rows.count > 1 else { return [] }
+    if !showsQueues { rows = rows.map { Array($0.dropFirst()) } }
+    let tasksColumn = showsQueues ? 1 : 0
+    let rightAligned = tasksColumn..<tasksColumn + 1
+    var table = Table.lines(rows, rightAligned: rightAligned)
+    if let width, table.contains(where: { $0.displayWidth > width }) {
+      table = Table.lines(rows.map { $0.dropLast(2) + $0.suffix(1) }, rightAligned: rightAligned)
+    }
+    // Without the QUEUE column, the samples are aligned with the reasons.
+    let skippedWidth = showsQueues ? 0 : rows.map { $0[0].displayWidth }.max() ?? 0
+    let indent = String(repeating: " ", count: skippedWidth + 2)
+    var lines: [String] = []
+    for (row, sample) in zip(table, samples) {
+      lines.append(row)
+      if let sample { lines.append(indent + sample) }
+    }
+    return lines.map { $0.ellipsizedAtEnd(toWidth: width) }
+  }
+
+  /// Returns the text of the REASON column, with the delay if the tasks wait for a retry.
+  static func reasonText(of group: Group) -> String {
+    let reason = group.failure.reason.map(Quoted.escaped) ?? noReasonLabel
+    guard let delay = group.queue.delay else { return reason }
+    return "\(reason) (retry within \(delay.formatted))"
+  }
+
+  // MARK: JSON
+
+  /// Returns an object for each reason, and a last object that counts the tasks with other reasons under `failedQueue`.
+  func jsonObjects(failedQueue: String) -> [JSONObject] {
+    var objects = groups.map { Self.json($0) }
+    if ungroupedCount > 0 {
+      objects.append([.queue: failedQueue, .error: Self.otherReasonsLabel, .tasks: ungroupedCount])
+    }
+    return objects
+  }
+
+  private static func json(_ group: Group) -> JSONObject {
+    [
+      .queue: group.queue.name, .error: group.failure.reason ?? noReasonLabel, .tasks: group.taskCount,
+      .exitStatus: group.failure.exitStatus, .signal: group.failure.signal,
+      .firstTime: group.firstFailureTime.map(PeekReport.formattedDate),
+      .lastTime: group.lastFailureTime.map(PeekReport.formattedDate), .sample: json(sample: group.sample),
+    ]
+  }
+
+  /// Returns the object for a group's sample, which is the last task that has failed for the group's reason.
+  private static func json(sample task: Delivery) -> JSONObject {
+    let properties = task.message.properties
+    var object: JSONObject = [
+      .messageID: properties.messageID, .attempt: LastFailure(headers: properties.headers).attemptCount,
+      .stderr: properties.headers?[TaskHeaders.stderr]?.scalarText,
+    ]
+    object.setBytes(task.message.body, textKey: .body, base64Key: .bodyBase64)
+    return object
+  }
+}
