@@ -5,104 +5,119 @@ internal import WorkQueue
 struct Cancel {
   let settings: Settings
 
-  /// Whether the id is that of a task, or the beginning of a random one: other ids can begin like their neighbours.
-  private static func matches(_ id: String?, idPrefix start: String) -> Bool {
+  /// Returns whether a message id equals what the user has typed, or is a UUID that begins with it.
+  ///
+  /// A prefix is accepted only for UUIDs, because ids that users choose can be prefixes of each other.
+  private static func matches(_ id: String?, idPrefix: String) -> Bool {
     guard let id else { return false }
-    return id == start
-      || id.hasPrefix(start)
-        && id.wholeMatch(of: #/[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}/#) != nil
+    if id == idPrefix { return true }
+    guard id.hasPrefix(idPrefix) else { return false }
+    return id.wholeMatch(of: #/[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}/#) != nil
   }
 
   func run() throws {
-    let limit = settings.control.cancelTimeout
-    var hasAsked = false
-    try settings.withConnection(for: "cancel", isRepeatable: !hasAsked) { link, console in
-      let start = settings.control.taskIDPrefix ?? ""
-      var fleet = try findWorkers(idPrefix: start, on: &link)
-      let queue = fleet.queue
-      let id = try resolveID(prefix: start, in: fleet, location: link.address.location)
-      if fleet.replies.contains(where: { $0.tasks.contains { $0.messageID == id && $0.isRedelivered } }) {
+    var hasSentCancel = false
+    try settings.withConnection(for: "cancel", isRepeatable: !hasSentCancel) { connection, console in
+      let idPrefix = settings.control.taskIDPrefix ?? ""
+      var workers = try findWorkers(idPrefix: idPrefix, on: &connection)
+      let id = try resolveID(prefix: idPrefix, in: workers, location: connection.address.location)
+      if workers.replies.contains(where: { $0.tasks.contains { $0.messageID == id && $0.isRedelivered } }) {
         console.warning(
           "the task was redelivered: its earlier command may still run on a worker that has lost its connection"
         )
       }
-      hasAsked = true
-      let (ends, isComplete) = try fleet.cancelTask(id: id, on: &link, within: limit)
-      for answer in ends { report(id: id, reply: answer, queue: queue, to: console) }
-      // One that was parked or done elsewhere was the same task.
-      let states = Set(ends.flatMap(\.tasks).map(\.state))
-      guard !isComplete || states.isEmpty || states == [.redelivered] else { return }
-      let task = "task \(Quoted.escaped(id))"
-      let reason =
-        if !isComplete {
-          "the command of \(task) has not ended within \(limit.formatted), or the task cannot be parked"
-            + (link.blockedReason.map {
-              ": the broker blocks publishers (\(ResourceAlarm.description(of: $0)))"
-            }
-              ?? "")
-        } else if states.isEmpty {
-          "\(task) had already ended; if it failed, it is retried"
-        } else {
-          "the command was stopped, but the task is redelivered (cancel it again)"
-        }
-      let status = isComplete && states.isEmpty ? ExitStatus.tasksFailed : .temporaryFailure
-      throw Failure(status, message: "\(link.address.location): \(reason)")
+      hasSentCancel = true
+      let (replies, isComplete) = try workers.cancelTask(
+        id: id, on: &connection, within: settings.control.cancelTimeout)
+      for reply in replies { report(id: id, reply: reply, queue: workers.queue, to: console) }
+      guard isComplete else { throw timeoutFailure(id: id, on: connection) }
+      try checkFinalStates(in: replies, id: id, location: connection.address.location)
     }
   }
 
-  /// The workers of the queue, or of the one that has such a task.
-  private func findWorkers(idPrefix id: String, on link: inout Connection) throws -> QueueWorkers {
-    guard !settings.hasExplicitQueue else {
+  /// Returns the failure for a cancel that not all of the task's workers have confirmed within `--timeout`.
+  private func timeoutFailure(id: String, on connection: Connection) -> Failure {
+    let timeout = settings.control.cancelTimeout.formatted
+    let alarm = connection.blockedReason.map {
+      ": the broker blocks publishers (\(ResourceAlarm.description(of: $0)))"
+    }
+    return Failure(
+      .temporaryFailure,
+      message: "\(connection.address.location): the command of task \(Quoted.escaped(id)) has not ended "
+        + "within \(timeout), or the task cannot be parked\(alarm ?? "")")
+  }
+
+  /// Throws a failure if the task had ended before the request arrived, or if it will run again.
+  private func checkFinalStates(in replies: [ControlReply], id: String, location: String) throws(Failure) {
+    let states = Set(replies.flatMap(\.tasks).map(\.state))
+    if states.isEmpty {
+      throw Failure(
+        .tasksFailed,
+        message: "\(location): task \(Quoted.escaped(id)) had already ended; if it failed, it is retried")
+    }
+    // A run that reports a redelivery does not count if another run was parked or done, because that other run was the
+    // redelivery of the same task.
+    if states == [.redelivered] {
+      throw Failure(
+        .temporaryFailure,
+        message: "\(location): the command was stopped, but the task is redelivered (cancel it again)")
+    }
+  }
+
+  /// Asks for the workers of the named queue, or else finds the only queue whose workers have a matching task.
+  private func findWorkers(idPrefix: String, on connection: inout Connection) throws -> QueueWorkers {
+    if settings.hasExplicitQueue {
       let queue = try settings.connection.queueNames(settings.operands)[0]
-      return try QueueWorkers.collect(forQueue: queue, idPrefix: id, on: &link)[0]
+      return try QueueWorkers.collect(forQueue: queue, idPrefix: idPrefix, on: &connection)[0]
     }
-    let fleets = try QueueWorkers.collect(forQueue: nil, idPrefix: id, on: &link).filter { fleet in
-      fleet.replies.contains { $0.tasks.contains { Self.matches($0.messageID, idPrefix: id) } }
+    let workersByQueue = try QueueWorkers.collect(forQueue: nil, idPrefix: idPrefix, on: &connection)
+    let candidates = workersByQueue.filter { workers in
+      workers.replies.contains { $0.tasks.contains { Self.matches($0.messageID, idPrefix: idPrefix) } }
     }
-    guard fleets.count < 2 else {
-      let names = fleets.map { "'\($0.queue)'" }.joined(separator: ", ")
+    guard candidates.count < 2 else {
+      let names = candidates.map { "'\($0.queue)'" }.joined(separator: ", ")
       throw Failure(
         .usage,
-        message:
-          "tasks of several queues have ids that begin with '\(Quoted.escaped(id))': \(names) (name the queue)"
-      )
+        message: "tasks of several queues have ids that begin with '\(Quoted.escaped(idPrefix))': \(names) "
+          + "(name the queue)")
     }
-    if let fleet = fleets.first { return fleet }
+    if let workers = candidates.first { return workers }
     throw Failure(
       .tasksFailed,
-      message: "\(link.address.location): no worker has a task '\(Quoted.escaped(id))'")
+      message: "\(connection.address.location): no worker has a task '\(Quoted.escaped(idPrefix))'")
   }
 
-  /// The id of the only task that is meant.
-  private func resolveID(prefix start: String, in fleet: QueueWorkers, location: String) throws(Failure)
-    -> String
+  /// Returns the message id that equals `prefix`, or else the only id that matches it.
+  private func resolveID(prefix: String, in workers: QueueWorkers, location: String) throws(Failure) -> String
   {
-    let ids = Set(
-      fleet.replies.flatMap(\.tasks).compactMap(\.messageID).filter { Self.matches($0, idPrefix: start) })
-    if ids.contains(start) || ids.count == 1 { return ids.contains(start) ? start : ids.first ?? start }
-    guard ids.isEmpty else {
+    let allIDs = workers.replies.flatMap(\.tasks).compactMap(\.messageID)
+    let ids = Set(allIDs.filter { Self.matches($0, idPrefix: prefix) })
+    if ids.contains(prefix) { return prefix }
+    guard ids.count < 2 else {
       throw Failure(
         .usage,
-        message: "\(ids.count) tasks have ids that begin with '\(Quoted.escaped(start))': "
+        message: "\(ids.count) tasks have ids that begin with '\(Quoted.escaped(prefix))': "
           + ids.sorted().map(Quoted.escaped).joined(separator: ", "))
     }
-    let note = fleet.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
+    if let id = ids.first { return id }
+    let note = workers.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
     throw Failure(
       .tasksFailed,
-      message: "\(location): no worker of '\(fleet.queue)' has a task '\(Quoted.escaped(start))'\(note)")
+      message: "\(location): no worker of '\(workers.queue)' has a task '\(Quoted.escaped(prefix))'\(note)")
   }
 
-  private func report(id: String, reply answer: ControlReply, queue: String, to console: Console) {
-    guard let task = answer.tasks.first else { return }
-    let end =
+  /// Prints what has become of the task on one worker, unless the task had ended before the request arrived.
+  private func report(id: String, reply: ControlReply, queue: String, to console: Console) {
+    guard let task = reply.tasks.first else { return }
+    let result =
       switch task.state {
       case .done: "done before it could be stopped"
       case .redelivered: "stopped; the broker redelivers it"
       default: "cancelled and parked"
       }
     console.print(
-      json: ProcessReport.jsonObject(for: task, worker: answer, queue: queue),
-      orText: "\(Quoted.escaped(id)): \(end) (\(Quoted.escaped(answer.host)), process \(answer.pid))")
+      json: ProcessReport.jsonObject(for: task, worker: reply, queue: queue),
+      orText: "\(Quoted.escaped(id)): \(result) (\(Quoted.escaped(reply.host)), process \(reply.pid))")
   }
 }
 
@@ -126,7 +141,9 @@ extension Cancel {
         """,
       optionGroups: { [optionGroup] },
       validate: { (settings) throws(UsageError) in
-        if settings.control.taskIDPrefix == nil, let id = settings.operands.popLast() {
+        // Without --id, the last operand is the id, and an operand before it is the queue.
+        if settings.control.taskIDPrefix == nil, let id = settings.operands.last {
+          settings.operands.removeLast()
           settings.control.taskIDPrefix = try OptionValue.parseShortString(id)
         }
         guard settings.operands.count < 2 else { throw UsageError("cancel takes one task") }
@@ -144,8 +161,7 @@ extension Cancel {
         .value(
           "id", valueName: "id", complete: .runningTaskIDs, common: true,
           summary: "The task's message id, or its beginning"
-        ) {
-          (settings, value) throws(UsageError) in
+        ) { (settings, value) throws(UsageError) in
           settings.control.taskIDPrefix = try OptionValue.parseShortString(value)
         },
         .value(

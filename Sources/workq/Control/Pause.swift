@@ -2,8 +2,11 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// `workq pause`: lets no worker start a task until a command has ended.
+/// `workq pause`: keeps the workers of some queues from starting tasks until a command has ended.
 struct Pause {
+  /// The numbers that have exactly eight hexadecimal digits.
+  private static let instanceIDRange: ClosedRange<UInt32> = 0x1000_0000...UInt32.max
+
   let settings: Settings
   private var output: OutputSettings { settings.output }
   private var console: Console { output.console }
@@ -15,20 +18,20 @@ struct Pause {
     if let program = command.first { try Work.checkExecutable(program) }
     let brokers = try settings.connection.resolveBrokers(console: console)
     var options = PauseController.Options()
-    // Containers can have the same host name and process number.
-    let mark = String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16)
-    (options.queues, options.pauserID) = (queues, "\(ConnectionSettings.hostAndPID) \(mark)")
+    options.queues = queues
+    // The id has a random part, because processes in containers can have the same host name and process id.
+    let instanceID = String(UInt32.random(in: Self.instanceIDRange), radix: 16)
+    options.pauserID = "\(ConnectionSettings.hostAndPID) \(instanceID)"
     options.command = command.map(\.octets)
     options.environment = Environment.all
-    (options.ignoresUnresponsiveConsumers, options.timeout) = (
-      settings.control.ignoresUnresponsiveConsumers, settings.control.pauseTimeout
-    )
+    options.ignoresUnresponsiveConsumers = settings.control.ignoresUnresponsiveConsumers
+    options.timeout = settings.control.pauseTimeout
     try settings.withBrokerLocationInErrors(brokers) {
-      var pause = PauseController(
+      var controller = PauseController(
         options, on: brokers,
         connectionOptions: settings.connection.connectionOptions(for: "pause", console: console),
         report: report)
-      let reason = try pause.run(signals: pause.catchSignals())
+      let reason = try controller.run(signals: controller.catchSignals())
       ProgressLine.remove()
       switch reason {
       case .commandExited(let status):
@@ -39,12 +42,11 @@ struct Pause {
       case .stopped(let signal):
         announce("the workers resume", jsonEvent: "resumed")
         Signals.die(by: signal)
-      case .timedOut(let running):
-        let tasks = "\(NumberFormat.taskCount(running)) still \(running == 1 ? "runs" : "run")"
+      case .timedOut(let runningCount):
+        let tasks = "\(NumberFormat.taskCount(runningCount)) still \(runningCount == 1 ? "runs" : "run")"
+        let verb = queues.count == 1 ? "is" : "are"
         throw Failure(
-          .temporaryFailure,
-          message:
-            "\(brokers.locations): \(names) \(queues.count == 1 ? "is" : "are") not paused in time: \(tasks)")
+          .temporaryFailure, message: "\(brokers.locations): \(names) \(verb) not paused in time: \(tasks)")
       case .unresponsiveConsumers(let count, let queue):
         let consumers = count == 1 ? "1 consumer does" : "\(count) consumers do"
         throw Failure(
@@ -58,28 +60,30 @@ struct Pause {
 
   private func report(_ event: PauseController.Event) {
     switch event {
-    case .waitingForTasks(let running, let workers):
-      let text =
-        "waiting for \(NumberFormat.taskCount(running)) of \(workers == 1 ? "1 worker" : "\(workers) workers")"
+    case .waitingForTasks(let runningCount, let workerCount):
+      let workers = workerCount == 1 ? "1 worker" : "\(workerCount) workers"
+      let text = "waiting for \(NumberFormat.taskCount(runningCount)) of \(workers)"
       if output.showsProgress { ProgressLine.draw(text) }
       if output.isJSON {
-        console.print([.event: "waiting", .tasks: running, .workers: workers, .time: WallClock.iso8601])
+        console.print([
+          .event: "waiting", .tasks: runningCount, .workers: workerCount, .time: WallClock.iso8601,
+        ])
       }
-    case .paused(let workers):
+    case .paused(let workerCount):
       ProgressLine.remove()
-      let what =
+      let nextStep =
         settings.control.pauseCommand.isEmpty ? "press Ctrl-C to end the pause" : "starting the command"
-      guard workers > 0 else {
-        return announce("no workers are running; \(what)", jsonEvent: "paused", workerCount: 0)
-      }
-      announce(
-        "\(workers == 1 ? "1 worker is" : "\(workers) workers are") paused, and no task runs; \(what)",
-        jsonEvent: "paused", workerCount: workers)
-    case .connectionLost(let error, let retry):
+      let state =
+        switch workerCount {
+        case 0: "no workers are running"
+        case 1: "1 worker is paused, and no task runs"
+        default: "\(workerCount) workers are paused, and no task runs"
+        }
+      announce("\(state); \(nextStep)", jsonEvent: "paused", workerCount: workerCount)
+    case .connectionLost(let error, let retryDelay):
       console.warning(
-        "connection lost: \(error.detail); connecting again in \(retry.formatted); without contact, the workers "
-          + "resume after 15 s"
-      )
+        "connection lost: \(error.detail); connecting again in \(retryDelay.formatted); without contact, "
+          + "the workers resume after 15 s")
     case .cannotPauseNewWorkers(let error):
       console.warning(
         "cannot pause workers that start from now on: \(error.detail) (permit to configure, write and read "
@@ -90,9 +94,10 @@ struct Pause {
     }
   }
 
-  private func announce(_ text: String, jsonEvent event: String, workerCount workers: Int? = nil) {
+  /// Reports that the pause has begun or ended, as a message or as a JSON event.
+  private func announce(_ text: String, jsonEvent event: String, workerCount: Int? = nil) {
     if output.isJSON {
-      console.print([.event: event, .workers: workers, .time: WallClock.iso8601])
+      console.print([.event: event, .workers: workerCount, .time: WallClock.iso8601])
     } else {
       console.info(text)
     }
@@ -102,8 +107,7 @@ struct Pause {
 extension Pause {
   static var subcommand: Subcommand {
     Subcommand(
-      name: "pause", summary: "Pause workers while a command runs",
-      operands: .queuesAndCommand,
+      name: "pause", summary: "Pause workers while a command runs", operands: .queuesAndCommand,
       examples: """
         $ workq pause pictures -- ./upgrade-the-database
         $ workq pause pictures mail -- ./upgrade-the-database
