@@ -35,7 +35,8 @@ import Testing
 
   /// The broker refuses it by closing the channel that the answers come on.
   @Test func `calls after one that is too large for the broker are answered`() throws {
-    let (broker, queue) = (try DisposableBroker.get(), freshQueue())
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue()
     let service = try worker(queue, ["--reply", "-j", "4"], script: "sleep 0.5; wc -c").at(broker).start()
     try waitUntil("it consumes") { try exists(queue, at: broker) && consumers(of: queue, at: broker) == 1 }
     let sizes = [1, DisposableBroker.largestMessage, DisposableBroker.largestMessage + 1, 100_000, 2]
@@ -65,7 +66,8 @@ import Testing
   }
 
   @Test func `a worker without the right to publish exits with 77, and its task stays`() throws {
-    let (queue, user) = (freshQueue(), "silent-\(UUID().uuidString.prefix(8))")
+    let queue = freshQueue()
+    let user = "silent-\(UUID().uuidString.prefix(8))"
     try Broker.shared.addUser(user, password: "secret", write: "^$")
     defer { try? Broker.shared.deleteUser(user) }
     try publish(["x"], to: queue)

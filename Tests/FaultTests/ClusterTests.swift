@@ -15,7 +15,8 @@ import Testing
   @Test(.oldestAndNewest) func `publish --retry-for succeeds when the quorum queue has a leader again`()
     throws
   {
-    let (cluster, queue) = (try Cluster.get(), freshQueue())
+    let cluster = try Cluster.get()
+    let queue = freshQueue()
     let nodes = cluster.nodes
     try expect(Program.workq("declare", "--type", "quorum", queue).at(nodes[0]).run().status, equals: 0)
     try waitUntil("node 1 leads") { try nodes[0].leader(ofQueue: queue) == "workq\(nodes[0].port)@localhost" }
@@ -34,7 +35,8 @@ import Testing
 
   @Test(.oldestAndNewest)
   func `the workers complete every confirmed task when cluster nodes are stopped and killed`() throws {
-    let (cluster, queue) = (try Cluster.get(), freshQueue())
+    let cluster = try Cluster.get()
+    let queue = freshQueue()
     let nodes = cluster.nodes
     try expect(Program.workq("declare", "--type", "quorum", queue).at(nodes[0]).run().status, equals: 0)
     let workers = try (0..<3).map { number in
@@ -101,8 +103,10 @@ import Testing
   /// node is gone.
   @Test(.oldestAndNewest)
   func `exits with 75 while a classic queue's node is down, and publishes after its restart`() throws {
-    let (cluster, queue) = (try Cluster.get(), freshQueue())
-    let (home, other) = (cluster.nodes[0], cluster.nodes[1])
+    let cluster = try Cluster.get()
+    let queue = freshQueue()
+    let home = cluster.nodes[0]
+    let other = cluster.nodes[1]
     let spool = FileManager.default.temporaryDirectory.appending(path: "workq-home-\(UUID().uuidString)").path
     defer { try? FileManager.default.removeItem(atPath: spool) }
     try expect(Program.workq("declare", queue).at(home).run().status, equals: 0)
@@ -181,10 +185,13 @@ import Testing
   func `no retry is lost, and other workers go on, when a queue's node or its retry queue's leader is down`()
     throws
   {
-    let (cluster, classic, quorum) = (try Cluster.get(), freshQueue("classic"), freshQueue("quorum"))
+    let cluster = try Cluster.get()
+    let classic = freshQueue("classic")
+    let quorum = freshQueue("quorum")
     let nodes = cluster.nodes
     for node in nodes { try node.retryDeadLettersOften() }
-    let (alive, dead) = (freshQueue("alive"), freshQueue("dead"))
+    let alive = freshQueue("alive")
+    let dead = freshQueue("dead")
     try Program.workq("declare", alive).at(nodes[1]).succeed()
     try Program.workq("declare", dead).at(nodes[2]).succeed()
     let options = ["--also", dead, "--on-failure", "park", "-u", "\(nodes[1].url),\(nodes[2].url)"]

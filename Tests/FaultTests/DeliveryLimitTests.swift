@@ -25,7 +25,8 @@ import Testing
     let queue = try quorumQueue(["killer", "innocent 1", "innocent 2", "innocent 3"])
     let script = "read t; [ \"$t\" = killer ] && kill -9 $PPID && sleep 1; echo \"$t\""
     let options = ["--max-attempts", "0", "--prefetch", "5", "--drain"]
-    var (kills, done): (Int, [String]) = (0, [])
+    var kills = 0
+    var done: [String] = []
     var last: Program.Result
     repeat {
       last = try worker(queue, options, script: script).run()
@@ -50,10 +51,13 @@ import Testing
     let others = (1...20).map { "\($0)" }
     try publish(["killer"] + others, to: queue)
     let script = "read t; [ \"$t\" = killer ] && kill -9 $PPID && sleep 1; echo \"$t\""
-    var (kills, done, status) = (0, Set<String>(), Int32(137))
+    var kills = 0
+    var done = Set<String>()
+    var status: Int32 = 137
     while status == 137, kills < 30 {
       let result = try worker(queue, ["-j", "8", "--drain"], script: script).run()
-      (kills, status) = (kills + 1, result.status)
+      kills += 1
+      status = result.status
       done.formUnion(result.outputLines)
     }
     try expect(drain("\(queue).failed").map(\.text), equals: ["killer"])
@@ -200,7 +204,8 @@ import Testing
   }
 
   @Test(.everyVersion) func `looks warn of a task that is too large for a copy`() throws {
-    let (broker, queue) = (try DisposableBroker.get(), freshQueue())
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue()
     func limit(_ bytes: Int) throws {
       // Up to 3.13 a setting, and then a constant.
       try broker.evaluate(

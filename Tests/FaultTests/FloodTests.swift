@@ -60,7 +60,8 @@ struct FloodTests {
     let tasks = Int(Flood.seconds * 4)  // twice as many as can time out
     try publish((0..<max(16, tasks)).map { "\($0)" }, to: queue)
     let size = mode == "grouped" ? " | head -c 50000000" : ""
-    let (out, error) = (Flood.endless("yes \(mode) output\(size)"), Flood.endless("yes \(mode) error\(size)"))
+    let out = Flood.endless("yes \(mode) output\(size)")
+    let error = Flood.endless("yes \(mode) error\(size)")
     let script =
       "read t; if [ $((t % 4)) = 0 ]; then exec sleep 600; fi; \(out) & \(error) >&2 & exec sleep 600"
     let options = ["-j", "4", "--output", mode, "--timeout", "2s", "--on-failure", "park"]

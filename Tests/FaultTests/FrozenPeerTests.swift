@@ -53,7 +53,11 @@ import Testing
     private let broker: Broker
 
     private init(_ command: Command, _ wire: Wire, _ queue: String, _ broker: Broker, point: String) throws {
-      (self.command, self.wire, self.queue, self.broker, self.point) = (command, wire, queue, broker, point)
+      self.command = command
+      self.wire = wire
+      self.queue = queue
+      self.broker = broker
+      self.point = point
       proxy = try FaultProxy(toPort: wire == .plain ? broker.port : URL(string: TLSBroker.url())?.port ?? 0)
     }
 

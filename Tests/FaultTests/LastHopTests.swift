@@ -49,7 +49,8 @@ import Testing
   func `retried tasks are delivered later when the work queue is full and rejects`(type: String) throws {
     try declare("--type", type, "--max-length", "4", "--overflow", "reject-publish")
     let retries = try createRetryQueue()
-    let (failing, filling) = (["f1", "f2", "f3", "f4"], ["x1", "x2", "x3"])
+    let failing = ["f1", "f2", "f3", "f4"]
+    let filling = ["x1", "x2", "x3"]
     try publish(filling, to: queue, at: broker)
     try publish(failing, to: retries, at: broker)
     try waitUntilDue(retries)

@@ -11,7 +11,9 @@ import Testing
 
   /// `PeekTests` sends each of the signals to a look, which goes through a queue in the same way; `MoveTests` kills moves.
   @Test func `one signal stops the move without a lost or duplicate task`() throws {
-    let (source, target, count) = (freshQueue(), freshQueue(), 2000)
+    let source = freshQueue()
+    let target = freshQueue()
+    let count = 2000
     try expect(Program.workq("declare", source, target).run().status, equals: 0)
     try fill(source, count)
     let proxy = try FaultProxy(to: .shared)
@@ -29,7 +31,8 @@ import Testing
     try waitUntil("all tasks are in the source or the target") {
       try waiting(in: source) + waiting(in: target) >= count
     }
-    let (left, moved) = try (drain(source).map(\.text), drain(target).map(\.text))
+    let left = try drain(source).map(\.text)
+    let moved = try drain(target).map(\.text)
     #expect(left.count + moved.count == count, "none is there twice")
     #expect(Set(left).union(moved).count == count)
     #expect(!left.isEmpty)
@@ -40,7 +43,8 @@ import Testing
   /// Up to RabbitMQ 4.2, the move receives no task before the alarm ends.
   @Test(.everyVersion) func `reports a memory alarm and loses no task when signals stop the move`() throws {
     let broker = try DisposableBroker.get()
-    let (source, target) = (freshQueue(), freshQueue())
+    let source = freshQueue()
+    let target = freshQueue()
     try expect(Program.workq("declare", source, target).at(broker).run().status, equals: 0)
     try fill(source, 100, at: broker)
     try broker.raise(.memory)

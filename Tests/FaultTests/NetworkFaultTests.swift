@@ -98,7 +98,8 @@ import Testing
   @Test(.long) func `move exits with 69 or 75 when the connection fails, and a second move moves the rest`()
     throws
   {
-    let (target, count) = (freshQueue("fault-target"), 3000)
+    let target = freshQueue("fault-target")
+    let count = 3000
     try #require(try Program.workq("declare", target).run().status == 0)
     try publish((0..<count).map { "\($0) \(String(repeating: "x", count: 500))" }, to: queue)
     var random = SeededRandom(seed: 8)

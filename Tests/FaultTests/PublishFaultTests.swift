@@ -96,7 +96,8 @@ import Testing
 
   @Test(.long) func `publish exits with 3 and saves records that a lost connection has not confirmed`() throws
   {
-    let (count, failed) = (10_000, FileManager.default.temporaryDirectory.appending(path: queue).path)
+    let count = 10_000
+    let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
     defer { try? FileManager.default.removeItem(atPath: failed) }
     // All take some seconds.
     proxy.set(.limited(500_000))

@@ -10,7 +10,9 @@ import Testing
     throws
   {
     let broker = try DisposableBroker.get()
-    let (queue, busy, full) = (freshQueue(), freshQueue(), freshQueue("full"))
+    let queue = freshQueue()
+    let busy = freshQueue()
+    let full = freshQueue("full")
     let limit = ["--max-length", "3", "--overflow", "reject-publish", "--dead-letter"]
     try Program.workq(["declare", full] + limit).at(broker).succeed()
     try publish(["1.", "2.", "3."], to: full, at: broker)
@@ -88,7 +90,8 @@ import Testing
   }
 
   @Test func `status --watch reports a lost connection and reconnects to the broker`() throws {
-    let (proxy, queue) = (try FaultProxy(to: .shared), try emptyQueue())
+    let proxy = try FaultProxy(to: .shared)
+    let queue = try emptyQueue()
     defer { proxy.stop() }
     let terminal = try Tmux(columns: 200, rows: 12, at: Broker.shared.with(url: proxy.url(of: .shared)))
     try terminal.type("$WORKQ status \(queue) --watch 300ms")

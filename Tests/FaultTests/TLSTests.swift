@@ -325,7 +325,8 @@ import Testing
     let pipe = try NamedPipe()
     var publish = try TLSBroker.workq(["publish", "-v", "-l", "-q", queue], url: url)
     let commandLine = ([publish.path] + publish.arguments).map { "'\($0)'" }.joined(separator: " ")
-    (publish.path, publish.arguments) = ("/bin/sh", ["-c", "exec \(commandLine) <'\(pipe.path)'"])
+    publish.path = "/bin/sh"
+    publish.arguments = ["-c", "exec \(commandLine) <'\(pipe.path)'"]
     let publishing = try publish.start()
     try pipe.write("first\n")
     let script = "cat; sleep 5; echo"
@@ -335,7 +336,8 @@ import Testing
     try worker.waitForOutput("second\n")
     try pipe.close()
     worker.signal(SIGTERM)
-    let (worked, published) = (try worker.end(), try publishing.end())
+    let worked = try worker.end()
+    let published = try publishing.end()
     #expect(worked.status == 0, "\(worked.error)\(published.error)")
     #expect(published.status == 0, "\(worked.error)\(published.error)")
     for said in [worked.error, published.error] {

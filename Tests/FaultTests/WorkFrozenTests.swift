@@ -229,7 +229,8 @@ import Testing
   }
 
   @Test func `the last results arrive when the broker goes on after a while`() throws {
-    let (broker, queue) = (try DisposableBroker.get(), freshQueue())
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue()
     try publish(["a"], to: queue, at: broker)
     let options = ["--drain", "--max-time", "4s", "--heartbeat", "0"]
     let worker = try worker(queue, options, script: "cat; echo; sleep 1").at(broker).start()
@@ -247,7 +248,8 @@ import Testing
   {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let (queue, gate) = (freshQueue(), try NamedPipe())
+    let queue = freshQueue()
+    let gate = try NamedPipe()
     try publish(["a"], to: queue)
     let worker = try worker(queue, ["--retry-for", "1s"], script: "cat; echo; read y <'\(gate.path)'")
       .at(Broker.shared.with(url: proxy.url(of: .shared))).start()

@@ -59,7 +59,8 @@ import Testing
 
   @Test(arguments: ["resident", "batch"])
   func `no task is lost when commands, connections and workers are killed at random`(mode: String) throws {
-    let (queue, records) = (freshQueue("modes"), try Records())
+    let queue = freshQueue("modes")
+    let records = try Records()
     let ids = (1...Self.count).map(Self.task)
     try publish(ids, to: queue)
     var random = SeededRandom(seed: mode == "batch" ? 42 : 41)
@@ -116,7 +117,8 @@ import Testing
 
   /// A process that is killed before it reads a task from its pipe has not attempted the task.
   @Test func `a task that a killed process has not read from its pipe does not count as attempted`() throws {
-    let (queue, records) = (freshQueue("modes"), try Records())
+    let queue = freshQueue("modes")
+    let records = try Records()
     try publish((1...200).map(Self.task), to: queue)
     // The process kills itself after each task, before it reads the next one.
     let script = "read -r x; echo $x >> '\(records.done)'; echo 0 >&3; kill -KILL $$"

@@ -116,7 +116,8 @@ import Testing
 
   @Test(arguments: ["classic", "quorum"])
   func `tasks that always fail are parked, all others are done, and none is both`(type: String) throws {
-    let (queue, records) = (freshQueue(), try Records())
+    let queue = freshQueue()
+    let records = try Records()
     let ids = (1...Self.count).map { "id-\($0)" }
     // Every tenth task always fails; the other even ones fail at their first attempt.
     let script = """

@@ -96,7 +96,8 @@ import Testing
   }
 
   @Test func `exits with 75 when the queue is full, and names the queue of a record`() throws {
-    let (queue, full) = (freshQueue(), freshQueue("full"))
+    let queue = freshQueue()
+    let full = freshQueue("full")
     try Peer.declare(full, #"{"x-max-length": 0, "x-overflow": "reject-publish"}"#)
     try expect(call(full, "x").status, equals: 75)
     let late = try call(full, "--timeout", "2s", "--retry-for", "1m", "x")
@@ -124,7 +125,8 @@ import Testing
   /// For the second one there is space only after the first has ended.
   @Test(.enabled(if: SmallDisk.isPossible, "only root may mount a small disk"))
   func `gives no answer that a full disk has cut`() throws {
-    let (queue, next) = (freshQueue(), freshQueue())
+    let queue = freshQueue()
+    let next = freshQueue()
     try publish(["1", "2"], to: queue)
     let disk = try SmallDisk()
     let meeting = FileManager.default.temporaryDirectory.appending(path: queue).path
@@ -183,7 +185,8 @@ import Testing
   }
 
   @Test func `resident commands and batches answer on descriptor 3`() throws {
-    let (resident, batch) = (freshQueue(), freshQueue())
+    let resident = freshQueue()
+    let batch = freshQueue()
     let echo = #"""
       while read -r x; do
         [ "$x" != bad ] && echo '{"status":0,"reply":"<'"$x"'>"}' >&3 || echo '{"status":65,"reason":"not good"}' >&3
@@ -201,7 +204,8 @@ import Testing
   }
 
   @Test func `--then makes the output a task of the next queue, whose worker can answer`() throws {
-    let (first, second) = (freshQueue(), freshQueue())
+    let first = freshQueue()
+    let second = freshQueue()
     let services = try [
       service(second, [], "printf '%s,%s' \"$(cat)\" \"$WORKQ_HEADER_SIZE\""),
       worker(first, ["--then", second], script: "printf '%s!' \"$(cat)\"").start(),
@@ -212,7 +216,8 @@ import Testing
   }
 
   @Test func `the last worker of a chain retries a call no longer than its caller waits`() throws {
-    let (first, second) = (freshQueue(), freshQueue())
+    let first = freshQueue()
+    let second = freshQueue()
     let services = try [
       service(second, ["--retry-delay", "1m"], "exit 3"),
       worker(first, ["--then", second], script: "cat").start(),
@@ -243,7 +248,8 @@ import Testing
   }
 
   @Test func `a full next queue slows its worker down`() throws {
-    let (queue, full) = (freshQueue(), freshQueue("full"))
+    let queue = freshQueue()
+    let full = freshQueue("full")
     try Peer.declare(full, #"{"x-max-length": 0, "x-overflow": "reject-publish"}"#)
     try publish((1...20).map(String.init), to: queue)
     let worker = try worker(
@@ -275,7 +281,8 @@ import Testing
   }
 
   @Test func `--then creates a missing queue, and sends nothing after a failure`() throws {
-    let (first, second) = (freshQueue(), freshQueue())
+    let first = freshQueue()
+    let second = freshQueue()
     try publish(["good", "bad"], to: first)
     let options = ["--then", second, "--drain", "--on-failure", "park"]
     let result = try worker(first, options, script: "read x; echo made of $x; [ $x = good ]").run()
@@ -285,7 +292,9 @@ import Testing
   }
 
   @Test func `gives an answer and makes the next task of the same output`() throws {
-    let (queue, results, next) = (freshQueue(), freshQueue(), freshQueue())
+    let queue = freshQueue()
+    let results = freshQueue()
+    let next = freshQueue()
     try expect(Program.workq("declare", results).run().status, equals: 0)
     try expect(Program.workq("publish", "-q", queue, "--reply-to", results, "x").run().status, equals: 0)
     let result = try worker(queue, ["--reply", "--then", next, "--drain"], script: "printf 'made of '; cat")
@@ -349,7 +358,8 @@ import Testing
   }
 
   @Test func `answers are kept in a queue that the task names, and a missing one is reported`() throws {
-    let (queue, results) = (freshQueue(), freshQueue())
+    let queue = freshQueue()
+    let results = freshQueue()
     try expect(Program.workq("declare", results).run().status, equals: 0)
     for target in [results, "\(results)-missing"] {
       let publish = try Program.workq("publish", "-q", queue, "--reply-to", target, "--message-id", "m1", "x")
@@ -402,7 +412,8 @@ import Testing
   }
 
   @Test func `the programs of RabbitMQ's sixth tutorial work at both ends`() throws {
-    let (ours, theirs) = (freshQueue(), freshQueue())
+    let ours = freshQueue()
+    let theirs = freshQueue()
     let service = try service(ours, [], "echo \"$(($(cat) + 1))\"")
     let client = try Peer.python("rpc_client", ours, "41").run()
     #expect(client.output == " [.] Got 42\n\n", "\(client.error)\(service.error)")

@@ -4,9 +4,13 @@ import Testing
 
 /// `ps`, `cancel` and `pause` reach all that they are meant for, also those that start or connect again meanwhile.
 @Suite(.live) struct ControlReachTests {
-  private let (queue, other): (String, String)
+  private let queue: String
+  private let other: String
 
-  init() throws { (queue, other) = (try emptyQueue("reach"), try emptyQueue("other")) }
+  init() throws {
+    queue = try emptyQueue("reach")
+    other = try emptyQueue("other")
+  }
 
   private func waitForAnswer(_ queue: String) throws {
     try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker") }
@@ -15,7 +19,8 @@ import Testing
   @Test(.everyVersion) func `workers that start during a pause, for one task or a drain, wait for its end`()
     throws
   {
-    let (gate, third) = (try NamedPipe(), try emptyQueue("third"))
+    let gate = try NamedPipe()
+    let third = try emptyQueue("third")
     let command = ["--", "sh", "-c", "echo begins; read y <'\(gate.path)'"]
     let pause = try Program.workq(["pause", queue, other, third] + command).start()
     try pause.waitForOutput("begins")
@@ -64,7 +69,8 @@ import Testing
 
   /// Both are there while the requests are on their way; nobody may ask for the state of the queues.
   @Test func `cancel refuses the beginning of ids in several queues, and stops nothing`() throws {
-    let (start, rest) = (String(UUID().uuidString.prefix(7)), "-0000-4a3f-8cd0-f93884e511c0")
+    let start = String(UUID().uuidString.prefix(7))
+    let rest = "-0000-4a3f-8cd0-f93884e511c0"
     let user = "visitor-\(start)"
     for (queue, letter) in [(queue, "a"), (other, "b")] {
       try Program.workq("publish", "-q", queue, "--message-id", "\(start)\(letter)\(rest)", "x").succeed()

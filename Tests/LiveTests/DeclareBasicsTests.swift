@@ -28,7 +28,8 @@ import Testing
   }
 
   @Test func `declare --check creates nothing and exits with 78 when a queue is missing`() throws {
-    let (here, missing) = (freshQueue(), freshQueue())
+    let here = freshQueue()
+    let missing = freshQueue()
     try expect(Program.workq("declare", here).run().status, equals: 0)
     for _ in 0..<2 {
       let check = try Program.workq("declare", "--check", here, missing).run()
@@ -39,7 +40,8 @@ import Testing
   }
 
   @Test func `declare --json prints one object per queue`() throws {
-    let (first, second) = (freshQueue(), freshQueue())
+    let first = freshQueue()
+    let second = freshQueue()
     try expect(Program.workq("declare", first).run().status, equals: 0)
     let declare = try Program.workq("declare", "--json", first, second).run()
     let objects = try declare.outputLines.map { line in

@@ -10,7 +10,8 @@ import WorkQueue
   }
 
   @Test func `each question about a queue gets its own answer, and a refusal disturbs no task`() throws {
-    let (one, two) = (freshQueue(), freshQueue())
+    let one = freshQueue()
+    let two = freshQueue()
     try publish(["a"], to: one)
     try publish(["b", "c"], to: two)
     let connection = try Connection.open(to: Address(url: Broker.shared.url), options: Connection.Options())
@@ -18,7 +19,8 @@ import WorkQueue
     let questions = [QueueRequest.declarePassive(two), .declarePassive("\(one).missing")]
     for question in questions { try connection.send(question) }
     try expect(connection.status(ofQueue: "\(two).missing")?.readyCount, equals: nil)
-    var (answers, task) = ([String](), Delivery?.none)
+    var answers: [String] = []
+    var task: Delivery?
     while answers.count < questions.count || task == nil {
       switch try connection.nextEvent(within: .seconds(30)) {
       case .queueResponse(let question, .success(let status)):
@@ -184,7 +186,9 @@ import WorkQueue
   }
 
   @Test func `commands exit with 77 and lose no task when the user lacks permissions (403)`() throws {
-    let (queue, other, user) = (freshQueue(), freshQueue(), "user\(UUID().uuidString.prefix(8))")
+    let queue = freshQueue()
+    let other = freshQueue()
+    let user = "user\(UUID().uuidString.prefix(8))"
     try expect(declare(queue, other).status, equals: 0)
     try expect(Program.workq("publish", "-q", queue, "one").run().status, equals: 0)
     try Broker.shared.addUser(user, password: "secret", configure: "^$", write: "^$", read: "^$")
@@ -236,7 +240,8 @@ import WorkQueue
   }
 
   @Test func `--bind binds the queue to an exchange, and exits with 78 when that does not exist`() throws {
-    let (queue, key) = (freshQueue(), UUID().uuidString)
+    let queue = freshQueue()
+    let key = UUID().uuidString
     try expect(declare("--bind", "amq.direct:\(key)", "--bind", "amq.fanout:", queue).status, equals: 0)
     let publish = Peer.amqp("publish", "-e", "amq.direct", "-r", key, "-b", "routed")
     try expect(publish.run().status, equals: 0)

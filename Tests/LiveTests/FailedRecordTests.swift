@@ -122,7 +122,8 @@ import Testing
   }
 
   @Test func `after a lost connection, only unconfirmed records are written to the file`() throws {
-    let (proxy, pipe) = (try FaultProxy(to: .shared), try NamedPipe())
+    let proxy = try FaultProxy(to: .shared)
+    let pipe = try NamedPipe()
     defer { proxy.stop() }
     let script = "exec \"$0\" publish -l --print-id -q \"$1\" --failed-to \"$2\" <\"$3\""
     let running = try shell(

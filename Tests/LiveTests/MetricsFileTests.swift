@@ -50,7 +50,8 @@ import Testing
   @Test func `writes metrics through a link, and starts no task when it cannot write them`() throws {
     let directory = try ScratchDirectory()
     let file = "\(directory.path)/file"
-    let (link, device) = ("\(file)-link", "\(file)-device")
+    let link = "\(file)-link"
+    let device = "\(file)-device"
     try Data().write(to: URL(fileURLWithPath: file))
     try FileManager.default.createSymbolicLink(atPath: link, withDestinationPath: file)
     try #require(mkfifo(device, 0o600) == 0)

@@ -6,7 +6,8 @@ import Testing
   private func queues(_ tasks: Int, _ sourceOptions: String..., target: [String] = []) throws -> (
     String, String
   ) {
-    let (source, goal) = (freshQueue(), freshQueue())
+    let source = freshQueue()
+    let goal = freshQueue()
     try expect(Program.workq(["declare", source] + sourceOptions).run().status, equals: 0)
     try expect(Program.workq(["declare", goal] + target).run().status, equals: 0)
     try fill(source, tasks)
@@ -25,7 +26,8 @@ import Testing
 
   @Test func `a name of 1.0 stands for both of its queues, but not for a move between them`() throws {
     let queue = try emptyQueue()
-    let (old, new) = ("\(queue).retry.10000", "\(queue).retry.10000ms")
+    let old = "\(queue).retry.10000"
+    let new = "\(queue).retry.10000ms"
     try publish(["task"], to: new)
     let same = try Program.workq("move", old, new).run()
     #expect(same.status == 64, "\(same.error)")
@@ -129,7 +131,8 @@ import Testing
   /// The old name of a retry queue stands for both of them only where tasks are taken.
   @Test func `moves tasks to a queue with the name of a former retry queue, and only there`() throws {
     let base = freshQueue()
-    let (old, new) = ("\(base).retry.10000", "\(base).retry.10000ms")
+    let old = "\(base).retry.10000"
+    let new = "\(base).retry.10000ms"
     _ = try Program.workq("declare", base, old, new).succeed()
     try publish(["1"], to: base)
     try publish(["2"], to: new)
@@ -140,7 +143,8 @@ import Testing
   }
 
   @Test func `exits with 78 when the source or the target does not exist`() throws {
-    let (source, missing) = try (queues(1).0, freshQueue())
+    let source = try queues(1).0
+    let missing = freshQueue()
     for queues in [[source, missing], [missing, source]] {
       let move = try Program.workq(["move"] + queues).run()
       #expect(move.status == 78)

@@ -84,7 +84,8 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
   }
 
   @Test func `publish --jsonl says that records name their queue when --queue names another one`() throws {
-    let (old, new) = (try emptyQueue(), freshQueue())
+    let old = try emptyQueue()
+    let new = freshQueue()
     let record = Array(#"{"body":"x","queue":"\#(old)"}"#.utf8)
     let result = try Program.workq("publish", "--jsonl", "-q", new).run(input: record + [10] + record)
     #expect(
@@ -109,7 +110,8 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
 
   /// A task that was returned once is replaced, so that no delivery limit is reached, however low a policy sets it.
   @Test(.everyVersion) func `looks at a quorum queue let the broker count one delivery at most`() throws {
-    let (queue, version) = (try queue("one", type: "quorum"), try Broker.shared.version)
+    let queue = try queue("one", type: "quorum")
+    let version = try Broker.shared.version
     let counts = try (0..<5).map { _ in
       let result = try Program.workq("peek", queue).run()
       #expect(result.error == "")

@@ -67,6 +67,7 @@ private struct ManualPolicy {
     let page = try String(contentsOfFile: "\(TestEnvironment.repository)/man/workq-queues.7", encoding: .utf8)
       .replacing("\\e", with: "\\")
     let found = try #require(page.firstMatch(of: /set_policy workq \\\n *'([^']*)' \\\n *'([^']*)'/))
-    (pattern, definition) = (String(found.1), String(found.2))
+    pattern = String(found.1)
+    definition = String(found.2)
   }
 }

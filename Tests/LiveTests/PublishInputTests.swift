@@ -60,7 +60,8 @@ import Testing
   func `publish refuses a list in UTF-16 without a mark or in UTF-32, and sends none of it`(
     encoding: String.Encoding, name: String, option: String
   ) throws {
-    let (queue, line) = (freshQueue(), #"{"body":"a"}"# + "\n")
+    let queue = freshQueue()
+    let line = #"{"body":"a"}"# + "\n"
     let input = Array(try #require((line + line).data(using: encoding)))
     let publish = try Program.workq("publish", "-q", queue, option).run(input: input)
     #expect(publish.status == 65)
@@ -80,7 +81,8 @@ import Testing
     ),
   ])
   func `publish --jsonl sends nothing of JSON that spans lines`(input: String, reason: String) throws {
-    let (queue, failed) = (freshQueue(), try TemporaryFile(""))
+    let queue = freshQueue()
+    let failed = try TemporaryFile("")
     let publish = try Program.workq("publish", "-q", queue, "--jsonl", "--failed-to", failed.path)
       .run(input: Array(input.utf8))
     #expect(publish.status == 65)
@@ -100,7 +102,8 @@ import Testing
   }
 
   @Test func `publish without words refuses a stdin that another program has read a part of`() throws {
-    let (queue, list) = (freshQueue(), try TemporaryFile("one\n\nthree\n"))
+    let queue = freshQueue()
+    let list = try TemporaryFile("one\n\nthree\n")
     let loop = #"while read -r task; do "$0" publish -q "$1" $task; echo $?; done <"$2""#
     let result = try shell(loop, queue, list.path).run()
     #expect(result.outputLines == ["0", "64", "0"], "\(result.error)")
@@ -113,7 +116,9 @@ import Testing
   }
 
   @Test func `publish reads tasks and records from files, and from stdin for '-'`() throws {
-    let (one, two, empty) = (try TemporaryFile("1\n2"), try TemporaryFile("3\n"), try TemporaryFile(""))
+    let one = try TemporaryFile("1\n2")
+    let two = try TemporaryFile("3\n")
+    let empty = try TemporaryFile("")
     let cases: [([String], [String])] = [
       (["-f", one.path], ["1\n2"]), (["--file", one.path, "--file", two.path], ["1\n2", "3\n"]),
       (["-f", two.path, "-f", empty.path, "-f", "-"], ["3\n", "", "in"]),
@@ -171,7 +176,8 @@ import Testing
   // MARK: Unreadable input and unwritable output
 
   @Test func `publish exits with 66 and sends nothing when an input file is missing or a directory`() throws {
-    let (queue, file) = (freshQueue(), try TemporaryFile("x\n"))
+    let queue = freshQueue()
+    let file = try TemporaryFile("x\n")
     for (path, reason) in [("/nowhere/x", "No such file or directory"), ("/tmp", "Is a directory")] {
       for options in [[], ["-l"]] {
         let files = ["-f", file.path, "-f", path]
@@ -212,7 +218,8 @@ import Testing
   func `every record is published, spooled or in the file of --failed-to when stdout cannot be written`(
     output: String, spools: Bool
   ) throws {
-    let (queue, failed) = (freshQueue(), try TemporaryFile(""))
+    let queue = freshQueue()
+    let failed = try TemporaryFile("")
     let spool = FileManager.default.temporaryDirectory.appending(path: "workq-spool-\(UUID().uuidString)")
       .path
     defer { try? FileManager.default.removeItem(atPath: spool) }

@@ -50,7 +50,8 @@ import Testing
   }
 
   @Test func `publish refuses overlong or invalid properties and names before it connects`() throws {
-    let (fits, long) = (String(repeating: "x", count: 255), String(repeating: "x", count: 256))
+    let fits = String(repeating: "x", count: 255)
+    let long = String(repeating: "x", count: 256)
     try expect(offline(["--content-type", fits, "x"]).run().status, equals: 69)
     let refused = try offline(["--content-type", long, "x"]).run()
     #expect(refused.status == 64, "\(refused.error)")
@@ -78,7 +79,8 @@ import Testing
   }
 
   @Test func `publish --json prints one line for each record, including an invalid one`() throws {
-    let (queue, full) = (freshQueue(), freshQueue("full"))
+    let queue = freshQueue()
+    let full = freshQueue("full")
     try Peer.declare(full, #"{"x-max-length": 0, "x-overflow": "reject-publish"}"#)
     let input = """
       {"body": "good", "message_id": "m1"}

@@ -74,7 +74,8 @@ import Testing
   }
 
   @Test func `publish reports every task as failed when the user may not declare queues`() throws {
-    let (broker, queue) = (Broker.shared, freshQueue())
+    let broker = Broker.shared
+    let queue = freshQueue()
     try broker.addUser(queue, password: "geheim", configure: "^$")
     let url = broker.url.replacing("guest:guest", with: "\(queue):geheim")
     let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
@@ -197,7 +198,9 @@ import Testing
 
   /// The broker answers a request by closing the channel while publisher confirms are pending.
   @Test func `publish reports rejected records when a later record closes the channel`() throws {
-    let (queue, full, quorum) = (freshQueue(), freshQueue("full"), freshQueue("quorum"))
+    let queue = freshQueue()
+    let full = freshQueue("full")
+    let quorum = freshQueue("quorum")
     try Peer.declare(full, #"{"x-max-length": 0, "x-overflow": "reject-publish"}"#)
     try Peer.declare(quorum, #"{"x-queue-type": "quorum"}"#)
     let pipe = try NamedPipe()

@@ -31,7 +31,8 @@ import Testing
   private func lines(_ numbers: ClosedRange<Int>) -> String { numbers.map { "\($0)\n" }.joined() }
 
   @Test func `a second signal ends a publish whose output nobody reads`() throws {
-    let (queue, pipe) = (freshQueue(), try NamedPipe())
+    let queue = freshQueue()
+    let pipe = try NamedPipe()
     let script = "exec \"$0\" publish -l --print-id -q \"$1\" >'\(pipe.path)'"
     let publish = try shell(script, queue).start(input: Array(lines(1...10_000).utf8))
     try waitUntil("the pipe is full") { pipe.unread > 60_000 }

@@ -27,7 +27,8 @@ import Testing
   }
 
   @Test func `a full queue behind an exchange gives the others no task twice`() throws {
-    let (full, other) = (freshQueue("full"), freshQueue("other"))
+    let full = freshQueue("full")
+    let other = freshQueue("other")
     let key = UUID().uuidString
     let limit = ["--max-length", "1", "--overflow", "reject-publish"]
     try Program.workq(["declare", full, "--bind", "amq.direct:\(key)"] + limit).succeed()
@@ -149,11 +150,13 @@ import Testing
     let lines = try String(contentsOf: trace, encoding: .utf8).split(separator: "\n")
     // From the protocol header on, a receive that follows a send is a round trip.
     let start = try #require(lines.firstIndex { $0.contains("\"AMQP") })
-    var (waits, hasSent) = (0, false)
+    var waits = 0
+    var hasSent = false
     for line in lines[start...] {
       if line.hasPrefix("send") { hasSent = true }
       if line.hasPrefix("recv") && !line.contains(" = -1 ") && hasSent {
-        (waits, hasSent) = (waits + 1, false)
+        waits += 1
+        hasSent = false
       }
     }
     #expect(waits == 2, "\(lines[start...].joined(separator: "\n"))")

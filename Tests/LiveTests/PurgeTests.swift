@@ -24,7 +24,8 @@ import Testing
   }
 
   @Test func `purge empties several queues, but none when one of them is missing`() throws {
-    let (first, second) = (try queue(2), try queue(1))
+    let first = try queue(2)
+    let second = try queue(1)
     let missing = freshQueue()
     let refused = try Program.workq("purge", "--force", first, missing).run()
     #expect(refused.status == 78)
@@ -59,7 +60,8 @@ import Testing
   @Test func `purge --delete --if-unused keeps the queue of a worker that stops and still runs a task`()
     throws
   {
-    let (queue, gate) = (try queue(1), try NamedPipe())
+    let queue = try queue(1)
+    let gate = try NamedPipe()
     // One that could hold more tasks ends its consumer before.
     let worker = try worker(queue, ["--prefetch", "2"], script: "head -c 1 '\(gate.path)'").start()
     try waitUntil("it answers") {
@@ -177,7 +179,9 @@ import Testing
   }
 
   @Test func `purge --delete --all deletes a failed queue that several queues share`() throws {
-    let (first, second, failed) = (try queue(0), try queue(0), try queue(1))
+    let first = try queue(0)
+    let second = try queue(0)
+    let failed = try queue(1)
     let options = ["--force", "--delete", "--all", "--failed-queue"]
     let result = try Program.workq(["purge", first, second] + options + [failed]).run()
     #expect(result.status == 0, "\(result.error)")

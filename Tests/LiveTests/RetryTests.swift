@@ -95,7 +95,8 @@ import Testing
   }
 
   @Test func `retry --through takes each task when it is its turn`() throws {
-    let (queue, gate) = (try parked(3), try TemporaryFile(""))
+    let queue = try parked(3)
+    let gate = try TemporaryFile("")
     let script = "while [ -e '\(gate.path)' ]; do sleep 0.05; done; cat"
     let retry = try Program.workq("retry", queue, "--through", script).start()
     try waitUntil("the command has a task") { try waiting(in: "\(queue).failed") == 2 }
@@ -108,7 +109,8 @@ import Testing
   /// Those that are not selected are returned at the end, from few consumers.
   @Test(.everyVersion) func `retry --through keeps the order of the tasks that are not selected`() throws {
     let queue = try parked(100)
-    let (chosen, others) = ((0..<50).map { 2 * $0 }, (0..<50).map { 2 * $0 + 1 })
+    let chosen = (0..<50).map { 2 * $0 }
+    let others = (0..<50).map { 2 * $0 + 1 }
     let ids = chosen.flatMap { ["--id", "id-\($0)"] }
     let retry = try Program.workq(["retry", queue, "--through", "cat"] + ids).run()
     #expect(retry.output == "\(queue).failed -> \(queue): 50 moved, 50 left\n", "\(retry.error)")
@@ -125,7 +127,8 @@ import Testing
   }
 
   @Test func `a command of retry --through that ignores TERM is killed`() throws {
-    let (queue, file) = (try parked(1), try TemporaryFile(""))
+    let queue = try parked(1)
+    let file = try TemporaryFile("")
     let script = "trap '' TERM; rm '\(file.path)'; while :; do sleep 0.1; done"
     let retry = try Program.workq("retry", queue, "--through", script).start()
     try waitUntil("the command runs") { !FileManager.default.fileExists(atPath: file.path) }

@@ -24,9 +24,8 @@ import Testing
   // MARK: Sources of the URL and password
 
   @Test func `publish reads the URL or password from a file, but not if other users have access`() throws {
-    let (urlFile, password) = (
-      try TemporaryFile("\(url)\n# more\n"), try TemporaryFile("\u{feff}hunter2\r\n")
-    )
+    let urlFile = try TemporaryFile("\(url)\n# more\n")
+    let password = try TemporaryFile("\u{feff}hunter2\r\n")
     let bare = url.replacing("keeper:hunter2@", with: "")
     let ways = [
       ["--url-file", urlFile.path], ["-u", bare, "--username", "keeper", "--password-file", password.path],

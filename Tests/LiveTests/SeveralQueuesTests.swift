@@ -4,10 +4,12 @@ import Testing
 
 /// `workq work --also`: a worker with several queues.
 @Suite(.live) struct SeveralQueuesTests {
-  private let (urgent, bulk): (String, String)
+  private let urgent: String
+  private let bulk: String
 
   init() throws {
-    (urgent, bulk) = (freshQueue("urgent"), freshQueue("bulk"))
+    urgent = freshQueue("urgent")
+    bulk = freshQueue("bulk")
     try Program.workq("declare", urgent, bulk).succeed()
   }
 
@@ -85,7 +87,8 @@ import Testing
 
   /// The first refusal ends the channel, and the broker redelivers the running task; there must be no second one.
   @Test(.everyVersion) func `a drain goes on while another program has exclusive use of a queue`() throws {
-    let (gate, runs) = (try NamedPipe(), try TemporaryFile(""))
+    let gate = try NamedPipe()
+    let runs = try TemporaryFile("")
     let other = try Peer.exclusiveConsumer(of: bulk)
     try publish(["u"], to: urgent)
     let script = "read x; echo $x >>'\(runs.path)'; [ $x != u ] || read y <'\(gate.path)'"

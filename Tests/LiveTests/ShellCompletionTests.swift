@@ -30,7 +30,8 @@ import Testing
     private let terminal: Tmux
 
     init(_ shell: Shell) throws {
-      let (prefix, home) = ("\(root.path)/usr", root.appending(path: "home"))
+      let prefix = "\(root.path)/usr"
+      let home = root.appending(path: "home")
       try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
       try Data().write(to: home.appending(path: "tasks.txt"))
       try FileManager.default.copyItem(atPath: "/bin/true", toPath: "\(home.path)/worker")

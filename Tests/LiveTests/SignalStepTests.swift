@@ -24,7 +24,8 @@ import Testing
     publish.signal(SIGTERM)
     _ = try publish.end()
     let lines = try String(contentsOfFile: try #require(trace).path, encoding: .utf8).split(separator: "\n")
-    var (counts, calls): ([String: Int], [(String, Int)]) = ([:], [])
+    var counts: [String: Int] = [:]
+    var calls: [(String, Int)] = []
     for line in lines.prefix(while: { !$0.hasPrefix("---") }) {
       let name = String(line.prefix { $0 != "(" })
       counts[name, default: 0] += 1

@@ -17,7 +17,8 @@ import Testing
   @Test(.everyVersion) func `work refuses a queue that is a stream by the default of its virtual host`()
     throws
   {
-    let (broker, host) = (Broker.shared, freshQueue("host"))
+    let broker = Broker.shared
+    let host = freshQueue("host")
     try broker.addVirtualHost(host, defaultQueueType: "stream")
     let there = broker.with(url: broker.url.replacing("%2f", with: host))
     try #require(Program.workq("declare", queue).at(there).run().status == 0)
@@ -32,7 +33,8 @@ import Testing
     let script = """
       import os, sys, pika
       connection = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"]))
-      (client, server) = (connection.channel(), connection.channel())
+      client = connection.channel()
+      server = connection.channel()
       client.basic_consume("amq.rabbitmq.reply-to", lambda c, m, p, body: print(body.decode(), flush=True), True)
       server.queue_declare(sys.argv[1])
       server.basic_consume(sys.argv[1], lambda c, m, p, body: print(p.reply_to, flush=True), True)

@@ -64,7 +64,8 @@ extension SpooledPublishTests {
   }
 
   @Test func `publish connects again after a lost connection, and the spool stays empty`() throws {
-    let (proxy, pipe) = (try FaultProxy(to: .shared), try NamedPipe())
+    let proxy = try FaultProxy(to: .shared)
+    let pipe = try NamedPipe()
     defer { proxy.stop() }
     let running = try publishLines(from: pipe, through: proxy)
     try pipe.write("1\n")
@@ -78,7 +79,8 @@ extension SpooledPublishTests {
   }
 
   @Test func `publish tries the broker again at the end of a long input`() throws {
-    let (proxy, pipe) = (try FaultProxy(to: .shared), try NamedPipe())
+    let proxy = try FaultProxy(to: .shared)
+    let pipe = try NamedPipe()
     defer { proxy.stop() }
     proxy.refuse(true)
     let running = try publishLines(from: pipe, through: proxy)

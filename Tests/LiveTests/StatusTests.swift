@@ -114,7 +114,8 @@ import Testing
   }
 
   @Test func `status counts the tasks of another failed queue, and says when it is missing`() throws {
-    let (queue, failed) = (freshQueue(), freshQueue())
+    let queue = freshQueue()
+    let failed = freshQueue()
     try declare(queue)
     let missing = try Program.workq("status", queue, "--max-failed", "0", "--failed-queue", failed).run()
     #expect(missing.status == 0)
@@ -160,7 +161,8 @@ import Testing
   }
 
   @Test func `status exits with 78 for a missing queue and still shows the others`() throws {
-    let (queue, missing) = (freshQueue(), freshQueue())
+    let queue = freshQueue()
+    let missing = freshQueue()
     try declare(queue)
     let result = try Program.workq("status", missing, queue).run()
     #expect(result.status == 78)

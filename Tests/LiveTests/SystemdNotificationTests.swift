@@ -66,7 +66,8 @@ import Testing
   @Test func `a worker that stops by itself does not tell systemd so while a task runs, but that it lives`()
     throws
   {
-    let (directory, gate) = (try ScratchDirectory(), try NamedPipe())
+    let directory = try ScratchDirectory()
+    let gate = try NamedPipe()
     let socket = try ServiceSocket(at: "\(directory.path)/notify")
     try publish(["long"], to: queue)
     var program = worker(queue, ["-v", "--count", "1"], script: "read x <'\(gate.path)'")

@@ -13,7 +13,8 @@ import Testing
     -> Program.Result
   {
     var program = Program.workq(["publish", "-q", queue] + arguments)
-    (program.environment["TRACEPARENT"], program.environment["TRACESTATE"]) = (parent, state)
+    program.environment["TRACEPARENT"] = parent
+    program.environment["TRACESTATE"] = state
     let result = try program.run(input: input.map { Array($0.utf8) })
     #expect(result.status == 0, "\(result.error)")
     return result

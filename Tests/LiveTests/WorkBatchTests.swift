@@ -48,7 +48,8 @@ import Testing
   }
 
   @Test func `the output of a batch is one task of the next queue`() throws {
-    let (queue, next) = (freshQueue(), freshQueue("next"))
+    let queue = freshQueue()
+    let next = freshQueue("next")
     try publish(["1", "2", "3"], to: queue)
     let options = ["--drain", "--batch", "3", "--then", next]
     let result = try worker(queue, options, script: "tr 1-3 a-c").run()
@@ -103,7 +104,8 @@ import Testing
   {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let (gate, runs) = (try NamedPipe(), try TemporaryFile(""))
+    let gate = try NamedPipe()
+    let runs = try TemporaryFile("")
     func done() throws -> String { try String(contentsOfFile: runs.path, encoding: .utf8) }
     try publish(["a", "b", "c", "d"], to: queue)
     let options = ["--batch", "2", "--batch-wait", "1h", "--prefetch", "4", "--heartbeat", "10s"]
@@ -232,7 +234,8 @@ import Testing
   }
 
   @Test func `a signal requeues the incomplete batch and lets the running batch finish`() throws {
-    let (gate, options) = ("/tmp/\(queue)-gate", ["--batch", "3", "--batch-wait", "1h", "--prefetch", "20"])
+    let gate = "/tmp/\(queue)-gate"
+    let options = ["--batch", "3", "--batch-wait", "1h", "--prefetch", "20"]
     defer { try? FileManager.default.removeItem(atPath: gate) }
     let script = "echo run; until [ -e '\(gate)' ]; do sleep 0.05; done"
     let running = try worker(queue, options, script: script).start()

@@ -113,7 +113,8 @@ import Testing
     func object(_ line: String) throws -> [String: Any] {
       try #require(try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any])
     }
-    var (task, seen) = (try object(result.outputLines.first ?? ""), try object(peek))
+    var task = try object(result.outputLines.first ?? "")
+    var seen = try object(peek)
     seen["delivery"] = nil
     for (key, value) in ["task": 1, "attempt": 1] as [String: Int] {
       #expect(task.removeValue(forKey: key) as? Int == value)
@@ -161,7 +162,8 @@ import Testing
   }
 
   @Test func `results count although the connection of their tasks was lost`() throws {
-    let (queue, gate) = (freshQueue(), gate())
+    let queue = freshQueue()
+    let gate = gate()
     defer { try? FileManager.default.removeItem(atPath: gate) }
     try publish(["a", "b"], to: queue)
     let proxy = try FaultProxy(to: .shared)
@@ -249,7 +251,8 @@ import Testing
 
   @Test
   func `processes that exit together before their first result count as one failure`() throws {
-    let (queue, gate) = (freshQueue(), gate())
+    let queue = freshQueue()
+    let gate = gate()
     defer { try? FileManager.default.removeItem(atPath: gate) }
     try publish((1...12).map { "\($0)" }, to: queue)
     let script = "[ -e '\(gate)' ] || { sleep 0.3; : > '\(gate)'; exit 1; }; " + loop("echo 0 >&3")
@@ -309,7 +312,8 @@ import Testing
   // MARK: Shutdown
 
   @Test func `a signal lets the command deliver its results, read the end of stdin and finish`() throws {
-    let (queue, gate) = (freshQueue(), gate())
+    let queue = freshQueue()
+    let gate = gate()
     defer { try? FileManager.default.removeItem(atPath: gate) }
     try publish((1...9).map { "\($0)" }, to: queue)
     let script =

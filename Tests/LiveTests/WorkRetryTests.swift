@@ -55,7 +55,8 @@ import Testing
     #expect(headers["x-workq-stderr"] as? String == "attempt 3\n")
     #expect(headers["x-workq-queue"] as? String == queue)
     #expect(headers["x-workq-host"] is String)
-    let (first, last) = (headers["x-workq-first-failure"] as? Int, headers["x-workq-last-failure"] as? Int)
+    let first = headers["x-workq-first-failure"] as? Int
+    let last = headers["x-workq-last-failure"] as? Int
     #expect(try #require(first) <= #require(last))
     let retries = [300, 600].map { retryQueue(of: queue, after: .milliseconds($0)) }
     for empty in [queue] + retries { try expectWaiting(in: empty, equals: 0) }
@@ -66,7 +67,8 @@ import Testing
       "--shell", "--retry-delay", "1h", "--on-failure", "drop", "--on-exit", "42=ack", "--on-exit",
       "43=requeue", "--count",
     ]
-    let (fine, bad) = (freshQueue(), freshQueue())
+    let fine = freshQueue()
+    let bad = freshQueue()
     // The worker ends with the last task, which would run again.
     try publish(["exit 0", "exit 42", "exit 75", "exit 111", "exit 43"], to: fine)
     let returned = try Program.workq(["work", "-q", fine] + options + ["5"]).run()
@@ -128,7 +130,8 @@ import Testing
   }
 
   @Test func `goes on without the right to create its retry queue`() throws {
-    let (queue, user) = (freshQueue(), "user-\(UUID().uuidString.prefix(8))")
+    let queue = freshQueue()
+    let user = "user-\(UUID().uuidString.prefix(8))"
     try publish(["bad", "good"], to: queue)
     try Broker.shared.addUser(user, password: "secret", configure: "^\(queue)$")
     defer { try? Broker.shared.deleteUser(user) }

@@ -159,7 +159,8 @@ import Testing
 
   @Test(arguments: [SIGINT, SIGHUP])
   func `the first signal lets the running tasks of three jobs finish`(signal: Int32) throws {
-    let (queue, gate) = (freshQueue(), try NamedPipe())
+    let queue = freshQueue()
+    let gate = try NamedPipe()
     try publish(["1", "2", "3", "4", "5"], to: queue)
     let script = "read x; read y <'\(gate.path)'; echo $x"
     let worker = try worker(queue, ["-v", "-j", "3"], script: script).start()
@@ -193,7 +194,8 @@ import Testing
   }
 
   @Test func `a task that is done before a second signal has its event`() throws {
-    let (queue, ready) = (freshQueue(), "/tmp/\(UUID().uuidString)")
+    let queue = freshQueue()
+    let ready = "/tmp/\(UUID().uuidString)"
     defer { try? FileManager.default.removeItem(atPath: ready) }
     try publish(["a", "b"], to: queue)
     let script = "echo '#1 0' >&3; : >'\(ready)'; exec sleep 600"
@@ -242,7 +244,8 @@ import Testing
   @Test func `a worker without acknowledgements ends when its connection is lost while it stops`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let (queue, gate) = (freshQueue(), try NamedPipe())
+    let queue = freshQueue()
+    let gate = try NamedPipe()
     try publish(["a", "b", "c"], to: queue)
     let worker = try worker(queue, ["-v", "--no-ack", "--no-reconnect"], script: "read x <'\(gate.path)'")
       .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
@@ -316,7 +319,8 @@ import Testing
 
   /// timeout(1) sends its signal to the worker and then to the process group; systemd can send HUP after TERM.
   @Test func `lets the running task finish when a second signal follows the first at once`() throws {
-    let (queue, gate) = (freshQueue(), try NamedPipe())
+    let queue = freshQueue()
+    let gate = try NamedPipe()
     try publish(["task"], to: queue)
     let worker = try worker(queue, script: "echo begun; read line <'\(gate.path)'; echo $line").start()
     try worker.waitForOutput("begun")

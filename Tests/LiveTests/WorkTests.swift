@@ -159,7 +159,8 @@ import Testing
   /// A classic queue numbers its tasks from 0: the new one has a task of the same number.
   @Test(.everyVersion) func `the end of a deleted queue's task takes no task of the new queue`() throws {
     let queue = freshQueue()
-    let (old, others) = (try NamedPipe(), try NamedPipe())
+    let old = try NamedPipe()
+    let others = try NamedPipe()
     try publish("old", to: queue)
     let script =
       "read x; echo $x; if [ $x = old ]; then read y <'\(old.path)'; else read y <'\(others.path)'; fi"
@@ -178,7 +179,8 @@ import Testing
   }
 
   @Test func `reports running tasks as done or dropped when their queue is deleted`() throws {
-    let (queue, gate) = (freshQueue(), "/tmp/workq-test-\(freshQueue())")
+    let queue = freshQueue()
+    let gate = "/tmp/workq-test-\(freshQueue())"
     defer { try? FileManager.default.removeItem(atPath: gate) }
     try publish("good", "bad", to: queue)
     let script = "until [ -e '\(gate)' ]; do sleep 0.05; done; [ $1 = good ]"

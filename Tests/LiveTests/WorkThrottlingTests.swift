@@ -38,7 +38,8 @@ import Testing
 
   @Test func `parks no task during an outage, tries one task at a time, and resumes afterwards`() throws {
     let directory = try ScratchDirectory()
-    let (gate, log) = ("\(directory.path)/up", "\(directory.path)/log")
+    let gate = "\(directory.path)/up"
+    let log = "\(directory.path)/log"
     let tasks = (1...24).map { "\($0)" }
     try publish(tasks, to: queue)
     let options = [

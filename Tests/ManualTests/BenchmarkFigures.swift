@@ -67,7 +67,8 @@ struct BenchmarkFigures: Decodable {
     let programs = try ["RabbitMQ", "rabbitmq-c", "amqp-tools", "pika"].map { name in
       "\(name) \(try #require(versions[name]).prefix { $0 != "-" })"
     }
-    let (met, missed) = (rows.count { $0.verdict == "met" }, rows.count { $0.verdict == "missed" })
+    let met = rows.count { $0.verdict == "met" }
+    let missed = rows.count { $0.verdict == "missed" }
     return [
       "Medians of \(rounds) rounds on \(date.prefix(10)), on \(processors) with \(machine.kernel),",
       "\(programs.joined(separator: ", ")). Of \(met + missed) targets, \(met) are met and \(missed) missed.",

@@ -84,7 +84,8 @@ import Testing
   }
 
   private static func fits(_ pattern: String, _ line: String) -> Bool {
-    let (pattern, line) = (timeless(pattern), timeless(line))
+    let pattern = timeless(pattern)
+    let line = timeless(line)
     let pieces = pattern.split(separator: "...", omittingEmptySubsequences: false)
     guard let first = pieces.first, let last = pieces.last, pieces.count > 1 else { return pattern == line }
     guard line.hasPrefix(first), line.dropFirst(first.count).hasSuffix(last) else { return false }

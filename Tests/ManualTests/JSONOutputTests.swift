@@ -32,7 +32,8 @@ import Testing
     func on(_ queue: String) -> Line {
       func named(_ arguments: [String]) -> [String] { arguments.map { $0.replacing("QUEUE", with: queue) } }
       var line = self
-      (line.arguments, line.before) = (named(arguments), before.map(named))
+      line.arguments = named(arguments)
+      line.before = before.map(named)
       return line
     }
   }

@@ -7,7 +7,8 @@ enum Mdoc {
   }
 
   private static func paragraph(_ text: String) -> [String] {
-    var (lines, line) = ([String](), "")
+    var lines: [String] = []
+    var line = ""
     func flush() {
       if line.first == "." || line.first == "'" { line = #"\&"# + line }
       if !line.isEmpty { lines.append(line) }
@@ -29,7 +30,9 @@ enum Mdoc {
 
   /// The words of a text, separated by blanks outside of backticks.
   private static func words(_ text: String) -> [String] {
-    var (words, word, isLiteral) = ([String](), "", false)
+    var words: [String] = []
+    var word = ""
+    var isLiteral = false
     for character in text {
       if character == "`" { isLiteral.toggle() }
       if character == " " && !isLiteral {

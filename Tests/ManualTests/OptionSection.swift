@@ -9,7 +9,8 @@ struct OptionSection {
 
   /// A subcommand's own options, and those of another one on the same page; workq(1) describes the common ones.
   init(_ subcommand: Subcommand, and other: Subcommand? = nil) {
-    var (groups, names) = (subcommand.optionGroups(), Set(subcommand.options.map(\.longName)))
+    var groups = subcommand.optionGroups()
+    var names = Set(subcommand.options.map(\.longName))
     for group in other?.optionGroups() ?? [] where !names.isSuperset(of: group.options.map(\.longName)) {
       let own = group.options.filter { !names.contains($0.longName) }
       groups.append(OptionGroup(title: group.title, introduction: group.introduction, options: own))

@@ -5,7 +5,10 @@ public struct RabbitMQVersion: Comparable, Sendable, CustomStringConvertible {
   public let major: Int
   public let minor: Int
 
-  public init(_ major: Int, _ minor: Int) { (self.major, self.minor) = (major, minor) }
+  public init(_ major: Int, _ minor: Int) {
+    self.major = major
+    self.minor = minor
+  }
 
   /// Parses a version such as "4.3.6"; nil if it is malformed.
   init?(_ text: String) {

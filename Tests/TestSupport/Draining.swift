@@ -24,7 +24,8 @@ public func shell(_ script: String, _ queue: String, _ more: String..., at broke
   -> Program
 {
   var program = Program.workq([]).at(broker)
-  (program.path, program.arguments) = ("/bin/sh", ["-c", script, TestEnvironment.binary, queue] + more)
+  program.path = "/bin/sh"
+  program.arguments = ["-c", script, TestEnvironment.binary, queue] + more
   return program
 }
 

@@ -177,7 +177,7 @@ public final class FaultProxy: @unchecked Sendable {
     while true {
       let client = Glibc.accept(listener, nil, nil)
       let (ends, refuses) = lock.withLock { (isOver, self.refuses) }
-      if ends || client < 0 && errno != EINTR && errno != ECONNABORTED {
+      if ends || (client < 0 && errno != EINTR && errno != ECONNABORTED) {
         if client >= 0 { close(client) }
         close(listener)
         return
@@ -277,7 +277,10 @@ public final class FaultProxy: @unchecked Sendable {
     private var rest = 0
     private var skipped: Int
 
-    init(unit: Unit, skipping skipped: Int = 0) { (self.unit, self.skipped) = (unit, skipped) }
+    init(unit: Unit, skipping skipped: Int = 0) {
+      self.unit = unit
+      self.skipped = skipped
+    }
 
     /// - Returns: the offset in the bytes where the unit of this number ends; 0 when it has passed before,
     ///   nil when it ends later.
@@ -287,7 +290,8 @@ public final class FaultProxy: @unchecked Sendable {
         if count == limit { return place - bytes.startIndex }
         if skipped > 0 {
           let length = min(skipped, bytes.endIndex - place)
-          (place, skipped) = (place + length, skipped - length)
+          place += length
+          skipped -= length
         } else if rest == 0 {
           header.append(bytes[place])
           place += 1
@@ -299,7 +303,8 @@ public final class FaultProxy: @unchecked Sendable {
         } else {
           // In one step: unoptimised, a look at each byte takes longer than everything else that the proxy does.
           let length = min(rest, bytes.endIndex - place)
-          (place, rest) = (place + length, rest - length)
+          place += length
+          rest -= length
           if rest == 0 { count += 1 }
         }
       }
@@ -374,7 +379,8 @@ public final class FaultProxy: @unchecked Sendable {
   private static func call(
     _ port: Int, _ function: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int32
   ) throws -> Int {
-    var (address, size) = (sockaddr_in(), socklen_t(MemoryLayout<sockaddr_in>.size))
+    var address = sockaddr_in()
+    var size = socklen_t(MemoryLayout<sockaddr_in>.size)
     address.sin_family = sa_family_t(AF_INET)
     address.sin_port = UInt16(port).bigEndian
     address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian

@@ -32,9 +32,8 @@ extension SeededRandom {
   ) -> [UInt8] {
     var bytes = bytes
     for _ in 0..<places where !bytes.isEmpty {
-      let (place, other) = (
-        Int.random(in: bytes.indices, using: &self), others.randomElement(using: &self) ?? 0
-      )
+      let place = Int.random(in: bytes.indices, using: &self)
+      let other = others.randomElement(using: &self) ?? 0
       switch Int.random(in: 0..<4, using: &self) {
       case 0: bytes[place] = other
       case 1: bytes.remove(at: place)

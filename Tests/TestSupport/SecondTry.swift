@@ -12,7 +12,10 @@ final class SecondTry: Sendable {
   /// Touched only with the lock held.
   nonisolated(unsafe) private var issues: [String] = []
 
-  init(_ test: Test, _ testCase: Test.Case?) { (self.test, self.testCase) = (test, testCase) }
+  init(_ test: Test, _ testCase: Test.Case?) {
+    self.test = test
+    self.testCase = testCase
+  }
 
   var hasFailed: Bool { lock.withLock { !issues.isEmpty } }
 

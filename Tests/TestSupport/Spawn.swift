@@ -22,7 +22,8 @@ struct Spawn: ~Copyable {
 
   deinit {
     for descriptor in ours { close(descriptor) }
-    var (actions, attributes) = (actions, attributes)
+    var actions = actions
+    var attributes = attributes
     posix_spawn_file_actions_destroy(&actions)
     posix_spawnattr_destroy(&attributes)
   }

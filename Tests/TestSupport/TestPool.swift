@@ -12,7 +12,10 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
   /// In seconds.
   private let limit: Double
 
-  fileprivate init(_ turn: Turns.Kind, limit: Double) { (self.turn, self.limit) = (turn, limit) }
+  fileprivate init(_ turn: Turns.Kind, limit: Double) {
+    self.turn = turn
+    self.limit = limit
+  }
 
   /// Skips what needs a broker when there is none.
   public func prepare(for test: Test) async throws {
@@ -144,9 +147,9 @@ private final class Watch: @unchecked Sendable {
 
   init(_ test: Test, limit: Double) {
     let place = test.sourceLocation
-    (name, suite, self.limit) = (
-      test.displayName ?? test.name, "\(place.moduleName)/\(place.fileName.dropLast(".swift".count))", limit
-    )
+    name = test.displayName ?? test.name
+    suite = "\(place.moduleName)/\(place.fileName.dropLast(".swift".count))"
+    self.limit = limit
     DispatchQueue.global().asyncAfter(deadline: start + limit) { [self] in
       guard lock.withLock({ isRunning }) else { return }
       let line = "the test '\(name)' has not ended within \(Int(limit)) s: the run is ended\n"
