@@ -4,23 +4,27 @@ import Foundation
 public enum TestEnvironment {
   /// Whether the tests run with a private broker.
   static var hasBroker: Bool { ProcessInfo.processInfo.environment["WORKQ_TEST_BROKER"] != nil }
-  /// The version of RabbitMQ, if all tests run on another one, too, and only those that depend on it run here.
+  /// The RabbitMQ version of a run that repeats only the version-dependent tests; nil in the main run.
   static let repetition = ProcessInfo.processInfo.environment["WORKQ_TEST_REPETITION"]
   public static let isRepetition = repetition != nil
-  /// Whether everything runs, and not only what a change can break most easily.
+  /// Whether the tests run all their cases (`ALL=1`), and not only the cases that a change is most likely to break.
   public static let runsAll = ProcessInfo.processInfo.environment["ALL"] != nil
-  /// The program to be tested.
+  /// The path of the `workq` binary under test.
   public static var binary: String { value("WORKQ_BINARY") }
-  /// The directory of the tests' own build.
+  /// The directory that contains the test executable.
   public static let build = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
     .deletingLastPathComponent().path
-  /// Whether a sanitizer watches the programs: it replaces system calls, as the simulation does.
+  /// Whether the programs were built with a sanitizer.
+  ///
+  /// A sanitizer intercepts system calls, and so conflicts with the simulation, which does the same.
   public static let isSanitized = build.contains("/address/") || build.contains("/thread/")
-  /// The directory of the repository.
+  /// The root directory of the repository.
   public static let repository = URL(filePath: #filePath).deletingLastPathComponent()
     .deletingLastPathComponent().deletingLastPathComponent().path
 
-  /// The count in WORKQ_TEST_`name`, or else `usual`; `make soak` sets larger counts.
+  /// Returns the number in the environment variable `WORKQ_TEST_<name>`, or `usual` if there is none.
+  ///
+  /// `make soak` sets larger numbers.
   public static func count(_ name: String, _ usual: Int) -> Int {
     ProcessInfo.processInfo.environment["WORKQ_TEST_\(name)"].flatMap { Int($0) } ?? usual
   }
@@ -42,9 +46,9 @@ public struct Broker: Sendable {
   public static let shared = Broker(
     directory: TestEnvironment.value("WORKQ_TEST_BROKER"), url: TestEnvironment.value("AMQP_URL"))
 
-  /// Starts a broker for one test, which may stop it; otherwise it is stopped at the end of the test run.
+  /// Starts a new broker, which runs until a test stops it or the test run ends.
   ///
-  /// `prepare` may write configuration files into its directory.
+  /// `prepare` is called first, and may write configuration files into the broker's directory.
   public static func start(_ prepare: (_ directory: String) throws -> Void = { _ in }) throws -> Broker {
     let directory = "\(TestEnvironment.value("WORKQ_TEST_BROKERS"))/\(UUID().uuidString.prefix(8))"
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -59,7 +63,7 @@ public struct Broker: Sendable {
   /// Kills the server, as a power failure would.
   public func kill() throws { try Self.script(["kill", directory]) }
 
-  /// Suspends the server's process (SIGSTOP): its connections stay open, and it answers nothing.
+  /// Suspends the server with SIGSTOP, so that its connections stay open but it responds to nothing.
   public func freeze() throws { try signal(SIGSTOP) }
 
   /// Resumes a frozen server.
@@ -80,7 +84,7 @@ public struct Broker: Sendable {
   /// Starts the server again, with the same data and port.
   public func restart() throws { try Self.script(["start", directory]) }
 
-  /// The same broker with another URL.
+  /// Returns this broker with another URL, for example of a proxy, another user or another virtual host.
   public func with(url: String) -> Broker { Broker(directory: directory, url: url) }
 
   /// The port in the URL.
@@ -95,11 +99,12 @@ public struct Broker: Sendable {
     }
   }
 
-  /// Evaluates an Erlang expression in the broker in about 50 ms and returns the value in Erlang syntax.
+  /// Evaluates an Erlang expression in the broker and returns the value in Erlang syntax.
   ///
-  /// rabbitmqctl starts an Erlang VM for each call, which keeps two processors busy for 1.5 s.
+  /// This takes about 50 ms. rabbitmqctl is not used, because it starts an Erlang VM for each call, which keeps two
+  /// processors busy for 1.5 s.
   ///
-  /// - Throws: when the expression fails, with Erlang's reason.
+  /// - Throws: An error with Erlang's reason if the expression fails.
   @discardableResult
   public func evaluate(_ expression: String) throws -> String {
     try Self.script(["evaluate", directory, expression]).trimmingCharacters(in: .newlines)
@@ -111,14 +116,14 @@ public struct Broker: Sendable {
   }
 }
 
-/// A new queue, which no command needs to create.
+/// Declares a queue with a unique name, so that no later command has to create it, and returns the name.
 public func emptyQueue(_ purpose: String = #function) throws -> String {
   let name = freshQueue(purpose)
   _ = try Program.workq("declare", name).succeed()
   return name
 }
 
-/// A unique queue name.
+/// Returns a unique queue name, without declaring the queue.
 public func freshQueue(_ purpose: String = #function) -> String {
   let letters = purpose.prefix { $0 != "(" }.map { $0.isLetter && $0.isASCII ? $0 : "-" }
   return "test-\(String(letters).prefix(40))-\(UUID().uuidString.prefix(8))"

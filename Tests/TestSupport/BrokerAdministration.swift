@@ -1,6 +1,6 @@
 import Foundation
 
-/// A RabbitMQ version: major and minor, on which tests depend.
+/// The major and minor version of RabbitMQ, for tests whose expectations depend on the version.
 public struct RabbitMQVersion: Comparable, Sendable, CustomStringConvertible {
   public let major: Int
   public let minor: Int
@@ -24,14 +24,14 @@ public struct RabbitMQVersion: Comparable, Sendable, CustomStringConvertible {
   }
 }
 
-/// Administration of the broker, by the Erlang functions that rabbitmqctl calls.
+/// Administration of the broker through the Erlang functions that rabbitmqctl calls.
 extension Broker {
   /// A resource alarm, which makes the broker block publishers.
   public enum Alarm: Sendable {
     case memory, disk
   }
 
-  /// Raises an alarm, until `clear(_:)`.
+  /// Raises an alarm, which lasts until `clear(_:)`.
   public func raise(_ alarm: Alarm) throws {
     switch alarm {
     case .memory: try evaluate("vm_memory_monitor:set_vm_memory_high_watermark(0.000001)")
@@ -46,17 +46,16 @@ extension Broker {
     }
   }
 
-  /// Changes a setting of the running broker, which does not read all settings again.
+  /// Changes a setting of the running broker to `value`, which is an Erlang term.
   ///
-  /// `value` is an Erlang term. RabbitMQ 4.x reads the maximum message size only at startup.
+  /// Some settings are not read again. For example, RabbitMQ 4.x reads the maximum message size only at startup.
   public func set(_ setting: String, _ value: String) throws {
     try evaluate("ok = application:set_env(rabbit, \(setting), \(value))")
   }
 
-  /// Adds a user with permissions, which are regular expressions, in the default virtual host.
+  /// Calls `body` with this broker as a temporary user who has the given permissions.
   ///
-  /// Replaces a user of that name from an earlier run of the same test.
-  /// The broker for a new user with these rights, who is deleted afterwards.
+  /// The permissions are regular expressions, and apply to the default virtual host.
   public func forUser<Result>(
     configure: String = ".*", write: String = ".*", read: String = ".*", _ body: (Broker) throws -> Result
   ) throws -> Result {
@@ -66,7 +65,7 @@ extension Broker {
     return try body(with(url: url.replacing("guest:guest@", with: "\(user):secret@")))
   }
 
-  /// Closes the connections that consume a queue through this node.
+  /// Closes the connections of a queue's consumers on this node.
   public func closeConsumers(of queue: String) throws {
     try evaluate(
       """
@@ -76,6 +75,9 @@ extension Broker {
       """)
   }
 
+  /// Adds a user with permissions, which are regular expressions, in the default virtual host.
+  ///
+  /// An existing user of that name, for example from an earlier run of the same test, is replaced.
   public func addUser(
     _ name: String, password: String, configure: String = ".*", write: String = ".*", read: String = ".*"
   ) throws {
@@ -106,7 +108,9 @@ extension Broker {
       "ok = rabbit_auth_backend_internal:set_user_limits(\(binary(user)), \(limit), <<\"tests\">>)")
   }
 
-  /// The lines of the broker's log that have this text; the log of a whole suite is large.
+  /// Returns the lines of the broker's log that contain `text`.
+  ///
+  /// The search uses grep(1), because the log of a whole test run is large.
   public func logLines(with text: String) throws -> [String] {
     try Program("/bin/grep", ["-rhF", "--include=*.log", "-e", text, "\(directory)/log"]).run().outputLines
   }
@@ -124,7 +128,7 @@ extension Broker {
 
   /// Stops a virtual host until `startVirtualHost(_:)`.
   public func stopVirtualHost(_ name: String) throws {
-    // From RabbitMQ 4.0 on the broker starts stopped virtual hosts again, every 30 s.
+    // Since RabbitMQ 4.0, the broker would otherwise restart a stopped virtual host within 30 s.
     try evaluate("application:set_env(rabbit, vhost_process_reconciliation_enabled, false)")
     try evaluate("rabbit_vhost_sup_sup:delete_on_all_nodes(\(binary(name)))")
   }
@@ -154,14 +158,16 @@ extension Broker {
     try evaluate("ok = rabbit_auth_backend_internal:delete_user(\(binary(name)), <<\"tests\">>)")
   }
 
-  /// The names of all queues of the default virtual host.
+  /// Returns the names of all queues in the default virtual host.
   public func queues() throws -> Set<String> {
     let names = try evaluate(
       #"[Name || {resource, _, _, Name} <- rabbit_amqqueue:list_names(<<"/">>)]"#)
     return Set(names.matches(of: /<<"([^"]*)">>/).map { String($0.1) })
   }
 
-  /// The types of all queues of a virtual host, by name, from the broker's metadata; no queue is queried.
+  /// Returns the types of all queues in a virtual host, by queue name.
+  ///
+  /// The types come from the broker's metadata, so no queue has to respond.
   public func queueTypes(in vhost: String = "/") throws -> [String: String] {
     let found = try evaluate(
       "[{element(4, amqqueue:get_name(Q)), amqqueue:get_type(Q)} || Q <- rabbit_amqqueue:list(\(binary(vhost)))]"
@@ -174,20 +180,20 @@ extension Broker {
     try set("dead_letter_worker_publisher_confirm_timeout", "3000")
   }
 
-  /// The arguments of a queue in Erlang syntax: `{"x-expires",3604000}`, `{"x-queue-type",<<"classic">>}`.
+  /// Returns the arguments of a queue in Erlang syntax: `{"x-expires",3604000}`, `{"x-queue-type",<<"classic">>}`.
   ///
-  /// Their types are omitted, because RabbitMQ 4.x stores all integers as the largest integer type.
+  /// The field types are omitted, because RabbitMQ 4.x stores all integers as the largest integer type.
   public func arguments(ofQueue name: String) throws -> String {
     try evaluate(
       "[{binary_to_list(Name), Value} || {Name, _, Value} <- amqqueue:get_arguments(\(queue(name)))]")
   }
 
-  /// The name of the node with the leader of a quorum queue.
+  /// Returns the name of the node that has the leader of a quorum queue.
   public func leader(ofQueue name: String) throws -> String {
     try evaluate("element(2, amqqueue:get_pid(\(queue(name))))")
   }
 
-  /// Makes a classic queue silent until `resume(classicQueue:)`.
+  /// Suspends the Erlang process of a classic queue, which then responds to nothing until `resume(classicQueue:)`.
   public func suspend(classicQueue name: String) throws {
     try evaluate("sys:suspend(amqqueue:get_pid(\(queue(name))))")
   }
@@ -196,22 +202,24 @@ extension Broker {
     try evaluate("sys:resume(amqqueue:get_pid(\(queue(name))))")
   }
 
-  /// Makes the broker write the definitions of queues to disk.
+  /// Makes the broker write its queue definitions to disk now.
   ///
-  /// Mnesia writes them within two seconds, and Ra (for quorum queues) within three. A broker that is killed
-  /// earlier loses a new queue and its contents. A broker with Khepri has no Mnesia.
+  /// Otherwise, Mnesia writes them within two seconds, and Ra (for quorum queues) within three, and a broker that is
+  /// killed earlier loses a new queue with its contents. The call to Mnesia may fail, because a broker with Khepri has
+  /// no Mnesia.
   public func writeDefinitions() throws {
     try evaluate("catch mnesia:sync_log(), [dets:sync(Table) || Table <- dets:all()]")
   }
 
+  /// Returns an Erlang expression for the record of a queue in the default virtual host.
   private func queue(_ name: String) -> String {
     "element(2, {ok, _} = rabbit_amqqueue:lookup(rabbit_misc:r(<<\"/\">>, queue, \(binary(name)))))"
   }
 }
 
-/// A string as an Erlang binary literal.
+/// Returns a string as an Erlang binary literal.
 ///
-/// erl_call passes only ASCII unmodified.
+/// The string must be ASCII, because erl_call modifies other characters.
 private func binary(_ text: String) -> String {
   precondition(text.allSatisfy(\.isASCII), "no ASCII: \(text)")
   return "<<\"\(text.replacing("\\", with: "\\\\").replacing("\"", with: "\\\""))\">>"

@@ -1,14 +1,14 @@
 import Foundation
 
-/// Three private RabbitMQs that know one another; each may be stopped, frozen, killed and started again.
+/// A private RabbitMQ cluster of three nodes, each of which a test may stop, freeze, kill and restart.
 public struct Cluster: Sendable {
   public let nodes: [Broker]
 
   private static let shared = Result { try start() }
 
-  /// The cluster that the tests of `ClusterTests` use one after the other, whose nodes all run.
+  /// Returns the shared cluster, after restarting or thawing the nodes that an earlier test left down.
   ///
-  /// What is left of it is ended with the test run.
+  /// The tests of `ClusterTests` use the cluster one at a time. It is stopped when the test run ends.
   public static func get() throws -> Cluster {
     let cluster = try shared.get()
     for node in cluster.nodes { try node.recover() }
@@ -23,7 +23,7 @@ public struct Cluster: Sendable {
     return Cluster(nodes: nodes)
   }
 
-  /// The nodes' URLs as `--url` wants them, the one of this number (from 0) first.
+  /// Returns the nodes' URLs as a value for `--url`, beginning with the node at index `first`.
   public func urls(from first: Int) -> String {
     (nodes[first...] + nodes[..<first]).map(\.url).joined(separator: ",")
   }

@@ -1,14 +1,16 @@
 import Foundation
 
-/// Brokers for tests that stop, kill or starve theirs, or change its settings.
+/// A pool of brokers for tests that stop or kill a broker, raise its alarms or change its settings.
 ///
-/// A test has one for itself until it ends, and undoes what it has set; a broker that it leaves stopped is started again
-/// for the next test.
+/// A test has exclusive use of its broker until the test ends, and must undo its changes to the settings. A broker that
+/// a test leaves stopped is restarted for the next test.
 public enum DisposableBroker {
-  /// The size of the largest message that they take, in bytes; 4.x reads it when it starts, and only then.
+  /// The maximum message size of these brokers, in bytes.
+  ///
+  /// It is the same for all tests, because RabbitMQ 4.x reads this setting only at startup.
   public static let largestMessage = 1_000_000
 
-  /// The present test's broker, which runs.
+  /// Returns the current test's broker, after restarting or thawing it if necessary.
   public static func get() throws -> Broker {
     guard let lease = Lease.current else {
       throw Program.Failed(message: "no test of a pool asks for a broker")
@@ -18,10 +20,10 @@ public enum DisposableBroker {
     return broker
   }
 
-  /// Starts a broker with these settings.
+  /// Starts a new broker for the pool.
   fileprivate static func start() throws -> Broker {
     try Broker.start { directory in
-      // It tries every 3 s, and not every 180 s, to dead-letter a task again.
+      // The broker retries dead-lettering a task every 3 s instead of every 180 s.
       let settings =
         "{max_message_size, \(largestMessage)}, {dead_letter_worker_publisher_confirm_timeout, 3000}"
       try "[{rabbit, [\(settings)]}].".write(
@@ -29,17 +31,19 @@ public enum DisposableBroker {
     }
   }
 
-  /// What one test has borrowed.
+  /// One test's claim on a broker, which is taken from the pool when the test first needs it.
   final class Lease: @unchecked Sendable {
     @TaskLocal static var current: Lease?
 
-    /// A broker takes five seconds of a processor to start, so the tests share a few, and some wait for one.
+    /// Limits the number of brokers, so that a test may have to wait for a free broker.
+    ///
+    /// The tests share a few brokers, because starting a broker takes five seconds of processor time.
     private static let places = DispatchSemaphore(value: 3)
     private static let lock = NSLock()
-    /// The brokers that no test has now; guarded by the lock.
+    /// The brokers that no test is using; guarded by `lock`.
     nonisolated(unsafe) private static var free: [Broker] = []
 
-    /// Touched by one test only.
+    /// The test's broker, which needs no lock because only that test accesses it.
     private var borrowed: Broker?
 
     fileprivate func broker() throws -> Broker {
@@ -55,7 +59,7 @@ public enum DisposableBroker {
       }
     }
 
-    /// Gives the broker to the next test.
+    /// Puts the broker back into the pool.
     func end() {
       guard let borrowed else { return }
       Self.lock.withLock { Self.free.append(borrowed) }
@@ -65,10 +69,10 @@ public enum DisposableBroker {
 }
 
 extension Broker {
-  /// Whether its server's process is there.
+  /// Whether the server's process exists.
   private var isRunning: Bool { server.map { Glibc.kill($0, 0) == 0 } ?? false }
 
-  /// Starts it again where a test has left it stopped, and thaws it where a test has left it frozen.
+  /// Restarts the broker if a test left it stopped, or thaws it if a test left it frozen.
   func recover() throws {
     if isRunning { return try thaw() }
     try stop()

@@ -1,16 +1,16 @@
 import Foundation
 
-/// A task that another client, pika, consumed.
+/// A task as the independent client pika consumed it.
 public struct Drained {
   public let bytes: [UInt8]
-  /// By their names in pika: "content_type", "headers", and so on.
+  /// The message properties, under pika's names: "content_type", "headers", and so on.
   public let properties: [String: Any]
 
   public var text: String { String(decoding: bytes, as: UTF8.self) }
   public var id: String? { properties["message_id"] as? String }
 }
 
-/// Removes all waiting tasks from a queue, and returns them in order.
+/// Removes all ready tasks from a queue, and returns them in order.
 public func drain(_ queue: String, at broker: Broker = .shared) throws -> [Drained] {
   let tasks = try Peer.ask("drain", ["queue": queue], at: broker) as? [[String: Any]] ?? []
   return tasks.map { task in
@@ -19,7 +19,9 @@ public func drain(_ queue: String, at broker: Broker = .shared) throws -> [Drain
   }
 }
 
-/// A shell script, for redirections; `$0` is the binary and `$1` the queue.
+/// Returns a program that runs a shell script, for tests that need redirections or pipes.
+///
+/// In the script, `$0` is the `workq` binary, `$1` is the queue, and `more` begins at `$2`.
 public func shell(_ script: String, _ queue: String, _ more: String..., at broker: Broker = .shared)
   -> Program
 {
@@ -37,7 +39,7 @@ public final class NamedPipe {
   public init() throws {
     path = FileManager.default.temporaryDirectory.appending(path: "workq-pipe-\(UUID().uuidString)").path
     guard mkfifo(path, 0o600) == 0 else { throw POSIXError(.EIO) }
-    // Opened for reading and writing, because open would wait for a reader otherwise.
+    // The pipe is opened for reading and writing, because open(2) would otherwise wait for a reader.
     file = FileHandle(fileDescriptor: open(path, O_RDWR | O_CLOEXEC), closeOnDealloc: true)
   }
 
@@ -45,7 +47,7 @@ public final class NamedPipe {
     try? FileManager.default.removeItem(atPath: path)
   }
 
-  /// The number of unread bytes.
+  /// The number of bytes in the pipe that have not been read; -1 if ioctl(2) fails.
   public var unread: Int {
     var count: Int32 = 0
     return ioctl(file.fileDescriptor, UInt(FIONREAD), &count) == 0 ? Int(count) : -1

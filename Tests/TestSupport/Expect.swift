@@ -1,7 +1,9 @@
 import Foundation
 import Testing
 
-/// Expects the value of a call that may throw; a failure of `#expect(try …)` would not show the value.
+/// Expects a call that may throw to return a value.
+///
+/// Unlike `#expect(try …)`, this shows the actual value when the expectation fails.
 public func expect<Value: Equatable>(
   _ value: @autoclosure () throws -> Value, equals expected: Value,
   _ comment: @autoclosure () -> Comment? = nil,
@@ -11,7 +13,7 @@ public func expect<Value: Equatable>(
   #expect(actual == expected, comment(), sourceLocation: sourceLocation)
 }
 
-/// A busy loop would use many hundredths of each second.
+/// Waits until a program uses at most 10 ms of processor time in one second, which a busy loop never does.
 public func expectIdle(_ program: RunningProgram) throws {
   try waitUntil("the program is idle", within: 60) {
     let before = try processorTime(of: program.pid)
@@ -20,7 +22,7 @@ public func expectIdle(_ program: RunningProgram) throws {
   }
 }
 
-/// The processor time of a process in hundredths of a second: proc_pid_stat(5), fields 14 and 15.
+/// Returns the processor time of a process in hundredths of a second, from fields 14 and 15 of proc_pid_stat(5).
 private func processorTime(of pid: Int32) throws -> Int {
   let text = try String(contentsOfFile: "/proc/\(pid)/stat", encoding: .utf8)
   let fields = try #require(text.split(separator: ")").last).split(separator: " ")

@@ -1,14 +1,15 @@
 import Foundation
 
-/// A TCP proxy between a program and its broker that injects faults, built on plain sockets and threads.
+/// A TCP proxy that injects faults between a program and its broker.
 ///
-/// It listens on its own port and forwards to the broker. Every connection has two threads, one for each
-/// direction.
+/// The proxy listens on its own port, and uses blocking sockets with two threads for each connection, one for each
+/// direction. A chunk is the data of one recv(2). Connections are numbered from 1, in the order in which they were
+/// accepted.
 public final class FaultProxy: @unchecked Sendable {
-  /// What happens to bytes in transit from now on.
+  /// The state of the simulated network, which applies to all connections.
   public enum Condition: Equatable, Sendable {
     case normal
-    /// Each piece is delayed by this number of seconds.
+    /// Each chunk is delayed by this number of seconds.
     case slow(Double)
     /// At most this number of bytes per second is forwarded in each direction.
     case limited(Int)
@@ -16,30 +17,30 @@ public final class FaultProxy: @unchecked Sendable {
     case trickling
     /// Nothing is forwarded, and no connection is closed, as with an unplugged cable.
     case frozen
-    /// Replies of the broker are discarded; data to the broker is forwarded.
+    /// Data from the broker is discarded, while data to the broker is forwarded.
     case losingReplies
 
-    /// The number of bytes that are forwarded together.
+    /// Returns the maximum size of a chunk, given the size of the buffer.
     fileprivate func largestPiece(of most: Int) -> Int {
       guard case .limited(let rate) = self else { return most }
       return min(most, max(1, rate / 10))
     }
   }
 
-  /// A connection of the program, and the proxy's own to the broker.
+  /// A connection from the program, paired with the proxy's connection to the broker.
   private struct Link {
     let client: Int32
     let broker: Int32
-    /// Whether it is open or has bytes to forward.
+    /// Whether the connection is open or still has bytes to forward.
     var isLive = true
-    /// Whether the close of one side is not forwarded to the other.
+    /// Whether one side stays open when the other side closes.
     var isHalfOpen = false
     var isFrozen = false
-    /// Units of the broker's replies that have passed.
+    /// Counts the frames or TLS records that were forwarded from the broker.
     var answers: UnitCounter?
-    /// Frames from the program that have passed; the first eight bytes are the protocol header.
+    /// Counts the frames that were forwarded from the program, after the eight bytes of the protocol header.
     var requests = UnitCounter(unit: .frame, skipping: 8)
-    /// The times of the last data from the program (false) and from the broker (true).
+    /// When data last arrived from the program (key `false`) and from the broker (key `true`).
     var arrivals: [Bool: DispatchTime] = [:]
   }
 
@@ -47,22 +48,22 @@ public final class FaultProxy: @unchecked Sendable {
   private let brokerPort: Int
   private let listener: Int32
   private let lock = NSLock()
-  /// Signalled when the proxy stops.
+  /// Wakes the threads of frozen connections when the proxy stops.
   private let ending = NSCondition()
-  // The lock protects all of these.
+  // `lock` guards all the following properties.
   private var condition = Condition.normal
   private var refuses = false
   private var isOver = false
-  /// The byte that is still to be corrupted.
+  /// The pending corruption that `spoil(inAnswer:after:bits:)` requested.
   private var damage: (isInAnswer: Bool, bytesToGo: Int, bits: UInt8)?
   private var replacement: (bytes: [UInt8], others: [UInt8])?
-  /// All connections; tests number them from 1.
+  /// All connections so far; connection N is at index N - 1.
   private var links: [Link] = []
-  /// Connections whose replies are discarded.
+  /// The numbers of the connections on which data from the broker is discarded.
   private var muted: Set<Int> = []
-  /// The point at which a connection freezes.
+  /// Which connection freezes, and after how many frames or TLS records from the broker.
   private var freezePoint: (number: Int, unit: Unit, units: Int)?
-  /// The longest times in seconds without data from the program (false) and from the broker (true).
+  /// The longest times in seconds without data from the program (key `false`) and from the broker (key `true`).
   private var silences: [Bool: Double] = [:]
 
   public convenience init(to broker: Broker) throws { try self.init(toPort: broker.port) }
@@ -76,36 +77,39 @@ public final class FaultProxy: @unchecked Sendable {
     Thread.detachNewThread { [self] in accept() }
   }
 
-  /// The broker's URL through the proxy.
+  /// Returns the URL that reaches the broker through the proxy.
   public func url(of broker: Broker) -> String { broker.url.replacing(":\(brokerPort)/", with: ":\(port)/") }
 
   public func set(_ condition: Condition) { lock.withLock { self.condition = condition } }
 
-  /// Closes new connections at once from now on, or no longer.
+  /// Sets whether the proxy closes new connections as soon as it has accepted them.
   public func refuse(_ refuses: Bool) { lock.withLock { self.refuses = refuses } }
 
-  /// Inverts some bits of the byte at offset `bytes` after those that have passed in its direction.
+  /// Inverts `bits` in one byte, after forwarding `bytes` more bytes unchanged in the same direction.
+  ///
+  /// `inAnswer` selects the data from the broker instead of the data from the program.
   public func spoil(inAnswer: Bool, after bytes: Int, bits: UInt8) {
     lock.withLock { damage = (inAnswer, bytes, bits) }
   }
 
-  /// Replaces bytes in the broker's replies from now on by as many others, if they arrive in one piece.
+  /// Replaces a byte sequence in all further data from the broker with another sequence of the same length.
+  ///
+  /// A sequence that spans two chunks is not replaced.
   public func replaceInAnswers(_ bytes: [UInt8], by others: [UInt8]) {
     precondition(bytes.count == others.count)
     lock.withLock { replacement = (bytes, others) }
   }
 
-  /// Discards the broker's replies on this connection from now on; connections are numbered from 1.
+  /// Discards all further data from the broker on the connection with this number.
   public func mute(_ number: Int) { lock.withLock { _ = muted.insert(number) } }
 
-  /// The unit in which replies are counted: AMQP frames or TLS records.
+  /// The unit in which data from the broker is counted: AMQP frames or TLS records.
   public enum Unit: Sendable {
     case frame
     case record
   }
 
-  /// Freezes a connection in both directions after this number of units of the broker's replies; connections
-  /// are numbered from 1.
+  /// Freezes the connection with this number in both directions, once it has forwarded `units` units from the broker.
   public func freeze(_ number: Int, after units: Int, _ unit: Unit) {
     lock.withLock { freezePoint = (number, unit, units) }
   }
@@ -113,16 +117,18 @@ public final class FaultProxy: @unchecked Sendable {
   /// Whether a connection has frozen.
   public var hasFrozen: Bool { lock.withLock { links.contains(where: \.isFrozen) } }
 
-  /// Units of the broker's replies that have passed on each connection, starting with the first.
+  /// The number of frames or TLS records that each connection has forwarded from the broker.
   public var unitsPassed: [Int] { lock.withLock { links.map { $0.answers?.count ?? 0 } } }
 
-  /// Frames from the program that have passed on all connections, which must not use TLS.
+  /// The number of frames that all connections have forwarded from the program; meaningless with TLS.
   public var framesSent: Int { lock.withLock { links.reduce(0) { $0 + $1.requests.count } } }
 
   /// The longest time in seconds without data from the program on any connection.
   public var longestSilenceOfProgram: Double { lock.withLock { silences[false] ?? 0 } }
 
-  /// The same for the broker; a peer that sends nothing for two heartbeats counts as dead.
+  /// The longest time in seconds without data from the broker on any connection.
+  ///
+  /// A peer that sends nothing for two heartbeat intervals counts as dead.
   public var longestSilenceOfBroker: Double { lock.withLock { silences[true] ?? 0 } }
 
   private func noteArrival(_ number: Int, isBroker: Bool) {
@@ -140,7 +146,9 @@ public final class FaultProxy: @unchecked Sendable {
   /// The number of connections accepted so far.
   public var connections: Int { lock.withLock { links.count } }
 
-  /// Closes all present connections, or the one of this number, on both sides; new ones are not affected.
+  /// Closes both sides of all current connections, or only of the connection with this number.
+  ///
+  /// Later connections are not affected.
   public func cut(only number: Int? = nil) {
     lock.withLock {
       for (index, link) in links.enumerated() where link.isLive && (number ?? index + 1) == index + 1 {
@@ -150,7 +158,7 @@ public final class FaultProxy: @unchecked Sendable {
     }
   }
 
-  /// Closes the program's side of all present connections; the broker's side stays open.
+  /// Closes the program's side of all current connections, and leaves the broker's side open.
   public func halfOpen() {
     lock.withLock {
       for index in links.indices where links[index].isLive {
@@ -211,7 +219,7 @@ public final class FaultProxy: @unchecked Sendable {
     }
   }
 
-  /// Forwards bytes until one side closes.
+  /// Forwards one direction of a connection until either side closes; `isAnswer` means from the broker.
   private func carry(_ from: Int32, _ to: Int32, _ isAnswer: Bool, of number: Int) {
     var buffer = [UInt8](repeating: 0, count: 65_536)
     while true {
@@ -233,7 +241,7 @@ public final class FaultProxy: @unchecked Sendable {
     }
   }
 
-  /// Sends all bytes; false when the other side is gone.
+  /// Sends all the bytes, and returns false if the socket's peer has closed the connection.
   private func forward(_ bytes: ArraySlice<UInt8>, to socket: Int32) -> Bool {
     let most = lock.withLock { condition == .trickling } ? 1 : bytes.count
     var rest = bytes
@@ -248,9 +256,9 @@ public final class FaultProxy: @unchecked Sendable {
     return true
   }
 
-  /// Counts the units of a piece of the replies.
+  /// Counts the units in a chunk from the broker, and marks the connection as frozen when it reaches the freeze point.
   ///
-  /// - Returns: how many of its bytes may pass before the connection freezes; nil means all.
+  /// - Returns: The number of bytes to forward before the connection freezes, or nil to forward the whole chunk.
   private func allowance(of bytes: ArraySlice<UInt8>, on number: Int) -> Int? {
     lock.withLock {
       let limit = freezePoint?.number == number ? freezePoint?.units : nil
@@ -269,7 +277,7 @@ public final class FaultProxy: @unchecked Sendable {
     ending.unlock()
   }
 
-  /// Finds the ends of frames or records in a stream.
+  /// Counts the AMQP frames or TLS records in a byte stream.
   private struct UnitCounter {
     let unit: Unit
     private(set) var count = 0
@@ -282,8 +290,10 @@ public final class FaultProxy: @unchecked Sendable {
       self.skipped = skipped
     }
 
-    /// - Returns: the offset in the bytes where the unit of this number ends; 0 when it has passed before,
-    ///   nil when it ends later.
+    /// Counts the units in the next chunk of the stream, and stops when the count reaches `limit`.
+    ///
+    /// - Returns: The offset in `bytes` at which the count reached `limit`, which is 0 if it did so in an earlier
+    ///   chunk, or nil if no byte of this chunk lies beyond the limit.
     mutating func pass(_ bytes: ArraySlice<UInt8>, upTo limit: Int?) -> Int? {
       var place = bytes.startIndex
       while place < bytes.endIndex {
@@ -301,7 +311,8 @@ public final class FaultProxy: @unchecked Sendable {
           header = []
           if rest == 0 { count += 1 }
         } else {
-          // In one step: unoptimised, a look at each byte takes longer than everything else that the proxy does.
+          // Skip the payload in one step. In a debug build, visiting each byte would take longer than everything else
+          // that the proxy does.
           let length = min(rest, bytes.endIndex - place)
           place += length
           rest -= length
@@ -312,9 +323,9 @@ public final class FaultProxy: @unchecked Sendable {
     }
   }
 
-  /// Applies the current fault to a piece.
+  /// Applies the current condition to a chunk of `count` bytes, and blocks while the condition delays or freezes it.
   ///
-  /// - Returns: whether to forward the piece; a frozen piece waits here until the fault is lifted.
+  /// - Returns: Whether to forward the chunk.
   private func passes(_ count: Int, _ isAnswer: Bool) -> Bool {
     while true {
       let (condition, isOver) = lock.withLock { (self.condition, self.isOver) }
@@ -340,7 +351,7 @@ public final class FaultProxy: @unchecked Sendable {
     }
   }
 
-  /// Corrupts the byte that is to be corrupted, if it is in this piece.
+  /// Applies the pending corruption if its byte is in this chunk.
   private func damage(_ buffer: inout [UInt8], _ count: Int, _ isAnswer: Bool) {
     lock.withLock {
       guard let present = damage, present.isInAnswer == isAnswer else { return }
@@ -374,7 +385,7 @@ public final class FaultProxy: @unchecked Sendable {
     return socket
   }
 
-  /// Calls a function with the address of a port on this machine, and returns the port that it leaves there.
+  /// Calls a socket function with the loopback address of `port`, and returns the port in that address afterwards.
   @discardableResult
   private static func call(
     _ port: Int, _ function: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int32

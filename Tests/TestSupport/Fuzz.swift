@@ -1,23 +1,23 @@
 import Foundation
 
-/// The cases of tests with generated input.
+/// Decides how many cases a test with generated input runs.
 public enum Fuzz {
-  /// The usual number of cases, multiplied by WORKQ_FUZZ if that is set.
+  /// Returns the usual number of cases, multiplied by WORKQ_FUZZ if that variable is set.
   public static func count(_ usual: Int) -> Int {
     usual * max(1, ProcessInfo.processInfo.environment["WORKQ_FUZZ"].flatMap { Int($0) } ?? 1)
   }
 
-  /// The numbers of the cases; the sequence ends early when the maximum number of issues is reached.
+  /// Returns the case numbers, as a sequence that ends early once the test has recorded the maximum number of issues.
   public static func cases(_ usual: Int) -> some Sequence<Int> {
     (0..<count(usual)).lazy.prefix { _ in !IssueCount.isReached }
   }
 }
 
 extension SeededRandom {
-  /// Made once: without optimisation, this takes longer than most parsers.
+  /// All byte values, stored because building this array in a debug build takes longer than running most parsers.
   public static let allBytes = Array(UInt8.min...UInt8.max)
 
-  /// Malformed input for a parser: some of `pieces`, with bytes changed, removed or inserted at random.
+  /// Returns malformed input for a parser: up to `limit` random `pieces`, in which some bytes may be damaged.
   public mutating func nonsense(_ pieces: [String], upTo limit: Int = 12) -> [UInt8] {
     var bytes: [UInt8] = []
     for _ in 0..<Int.random(in: 0...limit, using: &self) {
@@ -26,7 +26,9 @@ extension SeededRandom {
     return damaged(bytes, in: [0, 0, 1, 3].randomElement(using: &self) ?? 0)
   }
 
-  /// The bytes after some were changed, removed, inserted or cut off; new ones are among `others`.
+  /// Returns the bytes after `places` random edits, each of which changes, removes or inserts a byte, or truncates.
+  ///
+  /// New bytes are chosen from `others`.
   public mutating func damaged(
     _ bytes: [UInt8], in places: Int, by others: [UInt8] = allBytes
   ) -> [UInt8] {

@@ -4,6 +4,7 @@ import Testing
 
 /// Clients other than workq: Python scripts that use pika, and Debian's amqp-tools.
 public enum Peer {
+  /// Returns a program that runs one of the Python scripts in Tests/LiveTests/Tutorial.
   public static func python(_ script: String, _ arguments: String...) -> Program {
     let path = "\(TestEnvironment.repository)/Tests/LiveTests/Tutorial/\(script).py"
     var program = Program("/usr/bin/python3", [path] + arguments)
@@ -11,11 +12,12 @@ public enum Peer {
     return program
   }
 
-  /// One of Debian's amqp-tools.
+  /// Returns a program that runs one of Debian's amqp-tools.
   public static func amqp(_ tool: String, _ arguments: String..., at broker: Broker = .shared) -> Program {
     Program("/usr/bin/amqp-\(tool)", ["--url", broker.url] + arguments)
   }
 
+  /// Declares a queue with pika; `arguments` is a JSON object.
   public static func declare(
     _ queue: String, _ arguments: String, durable: Bool = true, at broker: Broker = .shared
   ) throws {
@@ -27,7 +29,7 @@ public enum Peer {
     _ = try ask("fill", ["queues": queues, "tasks": tasks], at: broker)
   }
 
-  /// Deletes a queue and returns its number of waiting tasks.
+  /// Deletes a queue and returns the number of ready tasks that it had.
   @discardableResult
   public static func delete(_ queue: String, at broker: Broker = .shared) throws -> Int? {
     try ask("delete", ["queue": queue], at: broker) as? Int
@@ -38,14 +40,14 @@ public enum Peer {
     _ = try ask("move", ["source": source, "target": target], at: broker)
   }
 
-  /// Takes tasks of a queue, keeps them for this time, and disconnects.
+  /// Gets `count` tasks without acking them and disconnects after `seconds`, so that the broker requeues them.
   public static func borrow(
     _ count: Int, from queue: String, for seconds: Double, at broker: Broker = .shared
   ) throws {
     _ = try ask("borrow", ["queue": queue, "count": count, "seconds": seconds], at: broker)
   }
 
-  /// The Python program `peer`, which uses pika; it ends with the test run.
+  /// The Python program `peer`, which performs actions with pika until the test run ends, and the path of its socket.
   nonisolated(unsafe) private static let server = Result {
     let path = "\(TestEnvironment.value("WORKQ_TEST_BROKERS"))/peer"
     let server = try Program("\(TestEnvironment.repository)/Tests/TestSupport/peer", [path]).start()
@@ -53,7 +55,7 @@ public enum Peer {
     return (server, path)
   }
 
-  /// Has pika do one thing, on a connection of its own.
+  /// Has the `peer` program perform one action on a new connection, and returns the result.
   static func ask(_ action: String, _ arguments: [String: Any], at broker: Broker) throws -> Any? {
     let request = arguments.merging(["action": action, "url": broker.url]) { $1 }
     let socket = try connect(to: server.get().1)
@@ -80,7 +82,7 @@ public enum Peer {
     return file
   }
 
-  /// A client that declares an exclusive queue and keeps it until the client exits, for up to 60 s.
+  /// Starts a client that declares an exclusive queue and keeps it until the client exits, after at most 60 s.
   public static func holder(ofExclusive queue: String) throws -> RunningProgram {
     let script = """
       import os, sys, time, pika
@@ -92,7 +94,7 @@ public enum Peer {
     return try Program("/usr/bin/python3", ["-c", script, queue]).start()
   }
 
-  /// A client that is the only one that may consume a queue, until it is killed.
+  /// Starts a client that is the exclusive consumer of a queue until the client is killed.
   public static func exclusiveConsumer(of queue: String, at broker: Broker = .shared) throws -> RunningProgram
   {
     let script = """
@@ -108,9 +110,9 @@ public enum Peer {
   }
 }
 
-/// The number of waiting tasks in a queue.
+/// Returns the ready count of a queue.
 ///
-/// - Throws: also when the queue does not exist.
+/// - Throws: An error if the queue does not exist or the passive declare fails.
 public func waiting(in queue: String, at broker: Broker = .shared) throws -> Int {
   guard let status = try QueueProbe.status(of: queue, at: broker) else {
     throw Program.Failed(message: "there is no queue '\(queue)'")
@@ -118,10 +120,10 @@ public func waiting(in queue: String, at broker: Broker = .shared) throws -> Int
   return Int(status.readyCount)
 }
 
-/// Expects this number of waiting tasks in a queue, and waits up to 20 s for it.
+/// Expects a queue to have this ready count within 20 s.
 ///
-/// The broker may answer before it has counted the tasks that were requeued earlier, even by a program that
-/// has exited.
+/// The count is polled, because the broker may respond to a passive declare before it has counted tasks that were
+/// requeued earlier, even by a program that has already exited.
 public func expectWaiting(
   in queue: String, at broker: Broker = .shared, equals expected: Int,
   _ comment: @autoclosure () -> Comment? = nil,
@@ -131,7 +133,7 @@ public func expectWaiting(
   try expect(waiting(in: queue, at: broker), equals: expected, comment(), sourceLocation: sourceLocation)
 }
 
-/// The number of consumers of a queue; 0 when the queue does not exist.
+/// Returns the consumer count of a queue, or 0 if the queue does not exist.
 public func consumers(of queue: String, at broker: Broker = .shared) throws -> Int {
   try Int(QueueProbe.status(of: queue, at: broker)?.consumerCount ?? 0)
 }
@@ -141,12 +143,12 @@ public func exists(_ queue: String, at broker: Broker = .shared) throws -> Bool 
   try QueueProbe.status(of: queue, at: broker) != nil
 }
 
-/// Sends passive `queue.declare` requests from this process.
+/// Sends passive `queue.declare` requests from the test process, over connections that stay open.
 ///
-/// Tests poll conditions many times a second. Starting a program for each poll would load the machine.
+/// Tests poll conditions many times a second, so starting a program for each poll would overload the machine.
 private enum QueueProbe {
   private static let lock = NSLock()
-  /// Connections by broker URL; guarded by the lock.
+  /// The open connections by broker URL; guarded by `lock`.
   nonisolated(unsafe) private static var connections: [String: Open] = [:]
 
   private final class Open {
@@ -168,7 +170,7 @@ private enum QueueProbe {
         do {
           return try open.status(of: queue)
         } catch {
-          // The broker has been stopped since the last request.
+          // The broker may have been stopped since the last request, so try again on a new connection.
           connections[broker.url] = nil
         }
       }
@@ -205,13 +207,13 @@ public func publish(_ tasks: [String], to queue: String, at broker: Broker = .sh
   try Program.workq("publish", "--lines", "-q", queue).at(broker).succeed(input: input)
 }
 
-/// A worker that runs a shell script for each task.
+/// Returns a program that runs `workq work` with a shell script as its command.
 public func worker(_ queue: String, _ options: [String] = [], script: String) -> Program {
   Program.workq(["work", "-q", queue] + options + ["--", "sh", "-c", script])
 }
 
 extension RunningProgram {
-  /// Waits until a `--verbose` worker has started the task of this number.
+  /// Waits until a `--verbose` worker reports that it has started the task with this number.
   public func waitForStart(of task: Int) throws {
     try waitUntil("task \(task) starts (so far: \(output)\(error))", within: 120) { hasStarted(task) }
   }

@@ -13,9 +13,9 @@ public struct Program {
     self.arguments = arguments
   }
 
-  /// The program to be tested.
+  /// Returns a program that runs the `workq` binary under test.
   ///
-  /// AMQP_URL names its broker. The developer's other settings are removed from the environment.
+  /// AMQP_URL selects the broker. The developer's other settings are removed from the environment.
   public static func workq(_ arguments: String...) -> Program {
     workq(arguments)
   }
@@ -28,16 +28,17 @@ public struct Program {
     return program
   }
 
+  /// Returns this program with AMQP_URL set to the broker's URL.
   public func at(_ broker: Broker) -> Program {
     var program = self
     program.environment["AMQP_URL"] = broker.url
     return program
   }
 
-  /// The same program in its own terminal (script(1)), which echoes its input.
+  /// Returns this program wrapped in script(1), which gives it a terminal that echoes its input.
   public func inTerminal() -> Program {
     let quoted = ([path] + arguments).map { "'" + $0.replacing("'", with: #"'\''"#) + "'" }
-    // Without a size, it would be a log's.
+    // The terminal needs a size, because workq treats a terminal without a size as a log.
     var program = Program(
       "/usr/bin/script",
       ["-qefc", "stty rows 24 cols 80; exec " + quoted.joined(separator: " "), "/dev/null"])
@@ -48,13 +49,13 @@ public struct Program {
 
   /// Runs the program until it exits, or kills it and throws after `limit` seconds.
   ///
-  /// `input` is its stdin; nil means /dev/null.
+  /// `input` becomes the program's stdin; nil means /dev/null.
   public func run(input: [UInt8]? = nil, limit: Double = 180) throws -> Result {
     let running = try start(input: input)
     return try running.end(within: limit)
   }
 
-  /// The same for a program that must exit with 0: throws what it has printed otherwise.
+  /// Runs the program, and throws an error that contains its stdout and stderr unless it exits with 0.
   @discardableResult
   public func succeed(input: [UInt8]? = nil) throws -> Result {
     let result = try run(input: input)
@@ -64,14 +65,14 @@ public struct Program {
     return result
   }
 
-  /// Why a helper of the tests cannot do its work.
+  /// The error that test support code throws when it cannot do its work.
   public struct Failed: Error, CustomStringConvertible {
     let message: String
     public var description: String { message }
     public init(message: String) { self.message = message }
   }
 
-  /// Starts the program; its output goes to files, so the program never waits for a reader.
+  /// Starts the program with its stdout and stderr redirected to files, so that it never blocks on a reader.
   public func start(input: [UInt8]? = nil) throws -> RunningProgram {
     try RunningProgram(self, input: input)
   }
@@ -89,8 +90,9 @@ public struct Program {
 
 /// Waits for a condition, polling often at first and 20 times a second later.
 ///
-/// The limit, in seconds, is generous, because a busy machine is slow.
-/// - Throws: `TimedOut`, with the description of the condition, when the limit is reached.
+/// The default limit, in seconds, is generous because a busy machine is slow.
+///
+/// - Throws: `TimedOut`, with `what` as the description of the condition, when the limit is reached.
 public func waitUntil(
   _ what: @autoclosure () -> String, within limit: Double = 120, _ condition: () throws -> Bool
 ) throws {
@@ -103,6 +105,7 @@ public func waitUntil(
   }
 }
 
+/// The error that `waitUntil` throws when its condition does not become true in time.
 public struct TimedOut: Error, CustomStringConvertible {
   let what: String
   let seconds: Double

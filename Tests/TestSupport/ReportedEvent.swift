@@ -1,31 +1,31 @@
-/// What a program reports on stderr while it runs.
+/// An event that `workq` reports on stderr while it runs.
 ///
-/// Tests wait for these by name. The wording of the messages is only here, and in the tests of the messages themselves.
+/// Tests wait for events by name, so that the wording of a message appears only here and in the tests of that message.
 public enum ReportedEvent: Sendable {
-  /// With `--verbose`, a command has connected to the broker.
+  /// A subcommand has connected to the broker (reported with `--verbose`).
   case connected
-  /// A worker with a command consumes its queues.
+  /// A worker that has a command has begun to consume its queues.
   case consuming
-  /// A worker consumes this queue again, which was deleted or has moved.
+  /// A worker consumes this queue again, after the queue was deleted or has moved.
   case consumingAgain(String)
-  /// With `--verbose`, the first task has started.
+  /// The first task has started (reported with `--verbose`).
   case started
-  /// With `--verbose`, the task "[1] a" is done.
+  /// The task with this label, such as "[1] a", is done (reported with `--verbose`).
   case done(String)
   case connectionLost
   case reconnected
-  /// What the broker refuses for now, or a lost connection, is tried again.
+  /// The program will retry after a temporary refusal by the broker or a lost connection.
   case retrying
-  /// The broker blocks publishers by its "memory" or "disk" alarm.
+  /// The broker blocks publishers because of its "memory" or "disk" alarm.
   case publishersBlocked(alarm: String)
   /// A worker starts no tasks because of `workq pause`.
   case paused
   case pauseOver
-  /// `workq pause` has paused its only worker.
+  /// `workq pause` reports that it has paused exactly one worker.
   case workerPaused
-  /// The command takes no more tasks.
+  /// The subcommand is stopping, and takes no more tasks.
   case stopping
-  /// A worker takes no more tasks, and this number of them still run.
+  /// A worker is stopping, and still has this number of running tasks.
   case finishing(Int)
 
   var message: String {

@@ -2,15 +2,15 @@ import Foundation
 
 /// A running program, which is killed when this object is deallocated.
 ///
-/// posix_spawn(3) starts it, because Foundation's `Process` passes on the signal mask of the calling thread.
-/// A child of a Dispatch thread would not receive SIGINT, SIGTERM and SIGHUP.
+/// The program is started with posix_spawn(3), because Foundation's `Process` passes on the signal mask of the calling
+/// thread, so that a child of a Dispatch thread would not receive SIGINT, SIGTERM or SIGHUP.
 public final class RunningProgram {
   public let pid: Int32
   private let directory: URL
   private let description: String
   private let keyboard: FileHandle?
   private var hasSignal = false
-  /// The status from waitpid(2); while it is nil, the pid still belongs to this program.
+  /// The status from waitpid(2); while it is nil, the child has not been reaped, so its pid cannot have been reused.
   private var ending: Int32?
 
   init(_ program: Program, input: [UInt8]?) throws {
@@ -51,7 +51,9 @@ public final class RunningProgram {
   public var output: String { String(decoding: bytes("output"), as: UTF8.self) }
   public var error: String { String(decoding: bytes("error"), as: UTF8.self) }
 
-  /// Sends a signal; a further one is sent so much later that workq does not take it for a repetition.
+  /// Sends a signal to the program.
+  ///
+  /// Every signal after the first is delayed by 150 ms, because workq ignores a stop signal within 100 ms of the last.
   public func signal(_ number: Int32) {
     if hasSignal { usleep(150_000) }
     hasSignal = true
@@ -63,7 +65,7 @@ public final class RunningProgram {
     try keyboard?.write(contentsOf: Data(text.utf8))
   }
 
-  /// Waits until stdout has at least `count` occurrences of a text.
+  /// Waits until stdout contains at least `count` occurrences of `text`.
   public func waitForOutput(_ text: String, count: Int = 1, within limit: Double = 120) throws {
     try waitUntil("\(description) prints '\(text)' (so far: \(output)\(error))", within: limit) {
       output.ranges(of: text).count >= count
@@ -75,7 +77,9 @@ public final class RunningProgram {
     try waitForError(event.message, within: limit)
   }
 
-  /// Waits for the wording of a message, which is for tests of that message; others wait for an event.
+  /// Waits until stderr contains `text`.
+  ///
+  /// This is meant for tests of a message's wording. Other tests use `wait(for:within:)`.
   public func waitForError(_ text: String, within limit: Double = 120) throws {
     try waitUntil("\(description) says '\(text)' (so far: \(output)\(error))", within: limit) {
       error.contains(text)
@@ -95,7 +99,7 @@ public final class RunningProgram {
     return Program.Result(status: status, outputBytes: bytes("output"), error: error)
   }
 
-  /// Its state, processor time and present system call, to find out why it does not end.
+  /// The process's state, processor time and current system call from /proc, to diagnose why it does not exit.
   private var kernelState: String {
     ["stat", "syscall"].map { (try? String(contentsOfFile: "/proc/\(pid)/\($0)", encoding: .utf8)) ?? "" }
       .joined()

@@ -1,15 +1,18 @@
 import Foundation
 import Testing
 
-/// A live test that fails beside others runs once more, alone; what it said both times is kept.
+/// The issues of one run of a live test.
+///
+/// A live test that fails while other tests are running is run once more, alone. The issues of both runs are written to
+/// a report.
 final class SecondTry: Sendable {
-  /// Where that is written, which `Tests/run` names; nil when a test may not fail at all.
+  /// The directory for the reports, which `Tests/run` sets; nil if a failed test must not be run again.
   static let directory = ProcessInfo.processInfo.environment["WORKQ_TEST_RETRIES"]
 
   private let test: Test
   private let testCase: Test.Case?
   private let lock = NSLock()
-  /// Touched only with the lock held.
+  /// The descriptions of the failures; guarded by `lock`.
   nonisolated(unsafe) private var issues: [String] = []
 
   init(_ test: Test, _ testCase: Test.Case?) {
@@ -19,7 +22,7 @@ final class SecondTry: Sendable {
 
   var hasFailed: Bool { lock.withLock { !issues.isEmpty } }
 
-  /// Notes the issues of a try; only those of the final one count.
+  /// Runs the test and collects its issues, which fail the test only if `isFinal` is true.
   func note(isFinal: Bool, _ run: @Sendable () async throws -> Void) async throws {
     let handler = IssueHandlingTrait.compactMapIssues { [self] issue in
       if issue.isFailure { add("\(issue.sourceLocation.map { "\($0): " } ?? "")\(issue)") }
@@ -33,6 +36,7 @@ final class SecondTry: Sendable {
     }
   }
 
+  /// Writes a report with the issues of the first run and of this second run.
   func write(after first: SecondTry, to directory: String) {
     let name = test.displayName ?? test.name
     let result = hasFailed ? "failed again, alone:" : "passed alone"

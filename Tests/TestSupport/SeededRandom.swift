@@ -1,4 +1,4 @@
-/// A random number generator with a fixed seed: the same numbers in every run (SplitMix64).
+/// A seeded random number generator (SplitMix64), which produces the same numbers in every run.
 public struct SeededRandom: RandomNumberGenerator {
   private var state: UInt64
 

@@ -1,6 +1,6 @@
 import Foundation
 
-/// A file system of 256 kB in memory (tmpfs), unmounted in `deinit`.
+/// A tmpfs file system of 256 kB, which is unmounted in `deinit`.
 public final class SmallDisk {
   /// Whether this process may mount such a file system.
   public static let isPossible: Bool = {

@@ -1,8 +1,10 @@
 import CSystem
 import Foundation
 
-/// The arguments of posix_spawn(3): the child's descriptors, and attributes by which the child starts with no
-/// signal blocked or ignored, and no descriptor of another test, regardless of this process's threads.
+/// The file actions and attributes for one call of posix_spawn(3).
+///
+/// The child starts with no signal blocked or ignored, whichever thread spawns it, and inherits no descriptor of
+/// another test.
 struct Spawn: ~Copyable {
   private var actions = posix_spawn_file_actions_t()
   private var attributes = posix_spawnattr_t()
@@ -40,6 +42,7 @@ struct Spawn: ~Copyable {
     lastDescriptor = max(lastDescriptor, descriptor)
   }
 
+  /// Spawns the program and returns its pid.
   mutating func run(_ program: Program) throws -> Int32 {
     let arguments = ([program.path] + program.arguments).map { strdup($0) }
     let variables = program.environment.map { strdup("\($0.key)=\($0.value)") }
@@ -51,6 +54,7 @@ struct Spawn: ~Copyable {
     return pid
   }
 
+  /// Throws an error that names `call` unless `code`, which is an errno value, is 0.
   static func check(_ code: Int32, _ call: String) throws {
     guard code == 0 else { throw Program.Failed(message: "\(call): \(String(cString: strerror(code)))") }
   }

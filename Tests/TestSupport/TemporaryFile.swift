@@ -11,10 +11,10 @@ public final class TemporaryFile {
     guard chmod(url.path, 0o600) == 0 else { throw POSIXError(.EIO) }
   }
 
-  /// An executable file.
+  /// Creates an executable file.
   ///
-  /// A separate process writes the file. If this process had it open for writing, a child that another thread
-  /// has just forked could still hold the descriptor, and the file could not be executed (ETXTBSY).
+  /// A separate process writes the file. If this process had it open for writing, a child that another thread has just
+  /// forked could still hold the descriptor, and executing the file would fail with ETXTBSY.
   public init(executable text: String) throws {
     url = Self.freshURL
     try Program("/bin/sh", ["-c", #"cat >"$0" && chmod 700 "$0""#, url.path]).succeed(input: Array(text.utf8))

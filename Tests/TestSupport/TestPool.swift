@@ -1,15 +1,15 @@
 import Foundation
 import Testing
 
-/// Where a suite's tests run: beside which others, and for how long at most.
+/// A trait that decides which other tests may run at the same time as a test, and how long the test may take.
 ///
-/// Tests compute, or block while they wait for programs. On Swift's shared threads, of which there is one per core, two of
-/// them would hold up all others; so they have threads of their own.
+/// Tests run on dedicated threads, because they compute, or block while they wait for programs. Swift's cooperative
+/// pool has only one thread per core, so a few such tests would hold up all others.
 public struct TestPool: SuiteTrait, TestTrait, TestScoping {
-  /// Each test case gets a scope of its own.
+  /// Makes the trait apply to each test of a suite, so that each test case gets its own scope.
   public let isRecursive = true
   private let turn: Turns.Kind
-  /// In seconds.
+  /// The time limit of a test case, in seconds.
   private let limit: Double
 
   fileprivate init(_ turn: Turns.Kind, limit: Double) {
@@ -17,7 +17,7 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
     self.limit = limit
   }
 
-  /// Skips what needs a broker when there is none.
+  /// Skips a test that needs a broker if there is none, or if this run is for a RabbitMQ version that the test omits.
   public func prepare(for test: Test) async throws {
     let isLive = turn == .live || ["LiveTests", "FaultTests"].contains(test.sourceLocation.moduleName)
     guard isLive && turn != .units else { return }
@@ -34,7 +34,7 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
   public func provideScope(
     for test: Test, testCase: Test.Case?, performing function: @Sendable () async throws -> Void
   ) async throws {
-    // A test's own pool counts, not that of its suite.
+    // A pool on the test itself overrides the pool of its suite.
     let pools = test.traits.compactMap { $0 as? TestPool }
     guard pools.last?.turn == turn else { return try await function() }
     let urgency = test.traits.compactMap { ($0 as? LongTest)?.urgency }.max() ?? 0
@@ -64,19 +64,19 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
 }
 
 extension Trait where Self == TestPool {
-  /// For suites that start no program.
+  /// The pool for suites that start no program.
   public static var units: Self { TestPool(.units, limit: 300) }
-  /// For suites that start programs: three tests per core run beside each other.
+  /// The pool for suites that start programs, in which three tests per core run at the same time.
   public static var live: Self { TestPool(.live, limit: 1800) }
-  /// For tests that would fail beside others: one at a time, after the others.
+  /// The pool for tests that would fail while others are running; they run one at a time, after all other tests.
   ///
-  /// These are tests that need a real second within some seconds, and those without a broker that lock files or
-  /// start programs: between its fork and the end of its exec, a program has every file of ours open, and with it
-  /// the lock.
+  /// It is for tests that must get processor time within seconds, and for tests without a broker that lock files or
+  /// start programs. Between its fork and the end of its exec, a child has all files of the test process open, and so
+  /// holds their locks.
   public static var alone: Self { TestPool(.alone, limit: 900) }
 }
 
-/// Marks tests that would still run when all others have ended, if they did not start early.
+/// Marks tests that start early, because they would otherwise still be running when all other tests have ended.
 public struct LongTest: SuiteTrait, TestTrait {
   public let isRecursive = true
   let urgency: Int
@@ -85,30 +85,32 @@ public struct LongTest: SuiteTrait, TestTrait {
 /// Marks tests whose result may depend on the version of RabbitMQ.
 public struct VersionDependence: SuiteTrait, TestTrait {
   public let isRecursive = true
-  /// Those on which it runs besides the one on which all tests run.
+  /// The RabbitMQ versions on which the test is repeated, in addition to the version on which all tests run.
   let versions: [String]
 }
 
 extension Trait where Self == LongTest {
-  /// For tests that wait for half a minute or more: they start before all others.
+  /// Marks tests that wait for half a minute or more, so that they start before ordinary tests.
   public static var long: Self { LongTest(urgency: 1) }
-  /// For suites whose tests run one after the other: they take the time of all, so they start before the long ones.
+  /// Marks serialized suites, which take as long as all their tests together, so that they start before `.long` tests.
   public static var longInAll: Self { LongTest(urgency: 2) }
 }
 
 extension Trait where Self == VersionDependence {
-  /// For tests whose result may depend on the version of RabbitMQ: `make test-all` runs them on three versions.
+  /// Marks tests that `make test-all` runs on three versions of RabbitMQ, because their result may depend on it.
   public static var everyVersion: Self { VersionDependence(versions: ["4.0", "4.3"]) }
-  /// For tests that restart brokers or clusters, which takes long: 4.0 keeps what it knows as 3.10 does, 4.3 does not.
+  /// Marks version-dependent tests that skip RabbitMQ 4.0, because they restart brokers or clusters, which is slow.
+  ///
+  /// RabbitMQ 4.0 stores its metadata as 3.10 does, whereas 4.3 does not.
   public static var oldestAndNewest: Self { VersionDependence(versions: ["4.3"]) }
 }
 
-/// How many issues the present test case has; the first ten are reported.
+/// Counts the issues of the current test case, and suppresses all but the first ten.
 public final class IssueCount: Sendable {
   @TaskLocal static var current: IssueCount?
-  /// A fault in a model of thousands of cases is the same one each time.
+  /// The maximum number of reported issues, because one bug usually fails thousands of generated cases in the same way.
   public static let most = 10
-  /// Whether the present test case has failed often enough.
+  /// Whether the current test case has reached the maximum number of issues.
   public static var isReached: Bool { (current?.count.value ?? 0) >= most }
 
   fileprivate static let limit = IssueHandlingTrait.filterIssues { _ in (current?.count.add() ?? 0) <= most }
@@ -127,9 +129,9 @@ public final class IssueCount: Sendable {
   }
 }
 
-/// Ends the whole run when a test case does not end, and notes how long each took.
+/// A watchdog that ends the whole test run if a test case exceeds its time limit, and that logs each case's duration.
 private final class Watch: @unchecked Sendable {
-  /// Where the times go, a line for each case: when it started, its seconds, suite and name, with tabs between them.
+  /// The log, with a line of tab-separated values for each test case: start time, duration in seconds, suite and name.
   private static let times = ProcessInfo.processInfo.environment["WORKQ_TEST_TIMES"].map {
     FileHandle(fileDescriptor: open($0, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644))
   }
@@ -137,7 +139,7 @@ private final class Watch: @unchecked Sendable {
   private let suite: String
   private let limit: Double
   private let lock = NSLock()
-  /// Touched only with the lock held.
+  /// Whether the test case is still running; guarded by `lock`.
   private var isRunning = true
   private let start = DispatchTime.now()
   private let time = Date()
@@ -168,12 +170,12 @@ private final class Watch: @unchecked Sendable {
   }
 }
 
-/// A few threads that do nothing but run tests; idle ones cost nothing.
+/// A task executor whose threads only run tests, and block while they are idle.
 private final class ThreadPool: TaskExecutor {
   static let shared = ThreadPool(width: Turns.widths.values.reduce(0, +))
 
   private let condition = NSCondition()
-  /// Touched only with the condition's lock held.
+  /// The jobs that wait for a thread; guarded by the lock of `condition`.
   nonisolated(unsafe) private var jobs: [UnownedJob] = []
 
   init(width: Int) {

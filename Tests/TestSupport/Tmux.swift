@@ -1,9 +1,9 @@
 import Foundation
 
-/// A terminal whose screen can be read: tmux(1) with a private server, killed in `deinit`.
+/// A terminal whose screen a test can read, provided by a private tmux(1) server that is killed in `deinit`.
 public final class Tmux {
   private let directory: URL
-  /// Whether Ctrl-C was pressed.
+  /// Whether Ctrl-C has been pressed before.
   private var isStopping = false
 
   /// Starts `sh`, with the broker's URL and the path of the program under test ($WORKQ) in the environment.
@@ -31,8 +31,9 @@ public final class Tmux {
     if !text.isEmpty { try run(["send-keys", "-l", text]) }
   }
 
-  /// Presses a key, by its tmux name ("C-c"); a further Ctrl-C comes so much later that workq does not take it for a
-  /// repetition.
+  /// Presses a key, given by its tmux name, such as "C-c".
+  ///
+  /// Every Ctrl-C after the first is delayed by 150 ms, because workq ignores a stop signal within 100 ms of the last.
   public func press(_ key: String) throws {
     if key == "C-c" {
       if isStopping { usleep(150_000) }
@@ -48,7 +49,7 @@ public final class Tmux {
   /// Closes the window, as a user does.
   public func close() throws { try run(["kill-window"]) }
 
-  /// The visible lines.
+  /// Returns the visible lines.
   public func screen() throws -> String { try run(["capture-pane", "-p"]) }
 
   /// Waits until the text on the screen satisfies a condition.
@@ -60,7 +61,9 @@ public final class Tmux {
     }
   }
 
-  /// Waits until the shell asks for a command: what is typed earlier is not shown again after a program's own screen.
+  /// Waits until the shell shows its prompt.
+  ///
+  /// Text that is typed earlier, while a program shows its own screen, is not shown again afterwards.
   public func waitForPrompt() throws {
     try waitFor("the prompt") { $0.split(separator: "\n").last == "ready$" }
   }

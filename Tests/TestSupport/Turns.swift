@@ -1,27 +1,29 @@
 import Foundation
 
-/// Decides which tests run beside each other.
+/// The scheduler that decides which tests run at the same time.
 final class Turns: @unchecked Sendable {
   enum Kind { case units, live, alone }
 
   static let shared = Turns()
-  /// How many tests of a kind run at a time: those of `.units` never wait, those of `.live` mostly do.
+  /// The maximum number of concurrent tests of each kind.
+  ///
+  /// `.units` tests never block, so one runs per processor. `.live` tests mostly block, so more of them can run.
   static let widths: [Kind: Int] = {
     let processors = ProcessInfo.processInfo.activeProcessorCount
     return [.units: processors, .live: TestEnvironment.count("PLACES", 3 * processors), .alone: 1]
   }()
 
   private let lock = NSLock()
-  // All of these are touched only with the lock held.
-  /// By urgency: there are thousands, so none is looked for.
+  // `lock` guards all the following properties.
+  /// The tests that wait for their turn, with one list for each urgency, so that thousands of tests need no search.
   private var waiting: [Kind: [[CheckedContinuation<Void, Never>]]] = [:]
   private var running: [Kind: Int] = [:]
-  /// Changes with every test that comes or ends.
+  /// A counter that changes whenever a test arrives or ends.
   private var age = 0
-  /// Whether the tests of `.alone` have begun.
+  /// Whether the `.alone` tests have begun to run.
   private var isLate = false
 
-  /// Returns when a test of this kind may run; the most urgent ones, of 0 to 2, go first.
+  /// Waits until a test of this kind may run; `urgency` is 0 to 2, and higher values go first.
   func take(_ kind: Kind, urgency: Int) async {
     await withCheckedContinuation { continuation in
       lock.withLock {
@@ -31,6 +33,7 @@ final class Turns: @unchecked Sendable {
     }
   }
 
+  /// Ends a test's turn, and starts the next tests.
   func end(_ kind: Kind) {
     lock.withLock {
       running[kind, default: 0] -= 1
@@ -44,13 +47,15 @@ final class Turns: @unchecked Sendable {
     while start(.units) || start(.live) {}
     guard running.values.allSatisfy({ $0 == 0 }) else { return }
     if isLate && start(.alone) { return }
-    // The first tests of `.alone` may come before the first of the others.
+    // Start the first `.alone` test only after half a second in which no test has arrived or ended, because it may have
+    // arrived before the first test of the other kinds.
     let age = age
     DispatchQueue.global().asyncAfter(deadline: .now() + 0.5) { [self] in
       lock.withLock { if age == self.age { isLate = start(.alone) } }
     }
   }
 
+  /// Starts the most urgent waiting test of this kind if there is room, and returns whether it started a test.
   private func start(_ kind: Kind) -> Bool {
     guard running[kind, default: 0] < Self.widths[kind] ?? 1,
       let urgency = waiting[kind]?.lastIndex(where: { !$0.isEmpty }),
