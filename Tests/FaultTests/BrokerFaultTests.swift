@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A broker that is killed, or raises a memory or disk alarm, while workers run.
+/// Tests workers while the broker is killed, or raises a memory or disk alarm.
 ///
-/// `OwnBrokerPublishTests` does the same with `publish`.
+/// `OwnBrokerPublishTests` tests `publish` under the same faults.
 @Suite(.live) final class BrokerFaultTests {
   private let broker: Broker
   private let queue = freshQueue("dying")
@@ -44,19 +44,19 @@ import Testing
         && waiting(in: retry, at: broker) == 0
     }
     for worker in workers { worker.signal(SIGTERM) }
-    // One that has not connected again yet does not know whether its last results count.
+    // A worker that has not reconnected yet exits with 75, because it cannot know whether its last acks arrived.
     for worker in workers { #expect([0, 75].contains(try worker.end().status), "\(worker.error)") }
     #expect(Set(try done()) == Set(0..<count))
     print("\(try done().count - count) of \(count) tasks were done twice, with \(kills) kills of the broker")
   }
 
-  /// Successful tasks are acknowledged during the alarm; failed tasks wait, because the broker accepts no copies.
+  /// Successful tasks are acked during the alarm, but failed tasks wait, because the broker blocks their republishing.
   @Test(.everyVersion, arguments: [Broker.Alarm.memory, .disk])
   func `an alarm delays the parking of failed tasks but not other tasks`(alarm: Broker.Alarm) throws {
     let script = "read n; [ $n = bad ] && exit 65; exit 0"
     let worker = try worker(queue, ["-v", "-j", "4", "--prefetch", "10"], script: script).at(broker).start()
     try worker.wait(for: .consuming)
-    // The first copy opens the publishing connection, which the broker can then block.
+    // Parking the first task opens the publishing connection, which the broker can then block.
     try publish(["bad"], to: queue, at: broker)
     try waitUntil("the first task is parked") {
       try Program.workq("declare", "--check", "\(queue).failed").at(broker).run().status == 0

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Calls while workers die and connections are lost.
+/// Tests `workq call` while workers die and connections are lost.
 @Suite(.live) struct CallFaultTests {
   @Test func `each of many calls gets its own answer while workers are killed and connections are cut`()
     throws
@@ -33,7 +33,7 @@ import Testing
     #expect(result.outputLines == (1...300).map { "answer to \($0)" })
   }
 
-  /// The broker refuses it by closing the channel that the answers come on.
+  /// The broker refuses the oversized call by closing the channel on which the replies arrive.
   @Test func `calls after one that is too large for the broker are answered`() throws {
     let broker = try DisposableBroker.get()
     let queue = freshQueue()

@@ -2,16 +2,16 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Queues on a three-node cluster of which nodes are stopped and killed.
+/// Tests queues on a three-node cluster whose nodes are stopped and killed.
 @Suite(.live, .serialized, .longInAll) struct ClusterTests {
-  /// The faults matter on every version of RabbitMQ, the number of tasks on one.
+  /// The number of tasks, which is smaller when the test is repeated on other versions, where only the faults matter.
   private static let count = TestEnvironment.count(
     "CLUSTER_TASKS", TestEnvironment.isRepetition ? 4000 : 10_000)
 
-  /// RabbitMQ 3.10 rejects every task on a channel whose first task found the queue without a leader.
+  /// RabbitMQ 3.10 nacks every task on a channel whose first task found the queue without a leader.
   ///
-  /// This test is the first, when the cluster is fresh: in one whose nodes had been restarted, 3.10 elected no leader in
-  /// one of six runs.
+  /// This test comes first so that the cluster is fresh. In a cluster whose nodes had been restarted, 3.10 elected no
+  /// leader in one of six runs.
   @Test(.oldestAndNewest) func `publish --retry-for succeeds when the quorum queue has a leader again`()
     throws
   {
@@ -29,7 +29,7 @@ import Testing
     try nodes[2].thaw()
     let result = try publisher.end(within: 240)
     #expect(result.status == 0, "\(result.error)")
-    // RabbitMQ 4.3 delays the task instead of rejecting it, so it may arrive twice.
+    // RabbitMQ 4.3 delays the task instead of nacking it, so the task may arrive twice.
     try waitUntil("the task arrives") { try waiting(in: queue, at: nodes[1]) >= 1 }
   }
 
@@ -73,7 +73,8 @@ import Testing
     try send()
     try waitUntilConfirmed(5)
     try send()
-    try nodes[1].kill()  // one of three nodes is left: without a majority nothing is confirmed
+    // Only one of three nodes remains, and without a majority the broker confirms nothing.
+    try nodes[1].kill()
     try nodes[1].restart()
     try waitUntilConfirmed(7)
     try send()
@@ -85,7 +86,7 @@ import Testing
     #expect(result.error.contains("will be sent again"), "\(result.error)")
     let ids = Set(result.outputLines)
     #expect(ids.count == Self.count)
-    // Reading what the workers have said takes long, so it begins when they have the last tasks.
+    // Parsing the workers' output is slow, so it begins only when the workers have received the last tasks.
     try waitUntil("no task is waiting") { try waiting(in: queue, at: nodes[2]) == 0 }
     try waitUntil("all tasks are done") { try Set(workers.flatMap(done)).count >= Self.count }
     for worker in workers { worker.signal(SIGTERM) }
@@ -99,8 +100,8 @@ import Testing
     print("\(all.count - Self.count) of \(Self.count) tasks were done twice")
   }
 
-  /// The broker nacks the task or returns it, which depends on its version and on whether it has noticed yet that the
-  /// node is gone.
+  /// The broker either nacks the task or sends `basic.return`, depending on its version and on whether it has noticed
+  /// yet that the node is down.
   @Test(.oldestAndNewest)
   func `exits with 75 while a classic queue's node is down, and publishes after its restart`() throws {
     let cluster = try Cluster.get()
@@ -140,7 +141,7 @@ import Testing
 
   private func confirmed(by publisher: RunningProgram) -> Int { publisher.output.utf8.count / 37 }
 
-  /// The ids of the tasks that a worker has completed, including stale ones, which the broker redelivers.
+  /// Returns the ids of the tasks that a worker has completed, including orphaned tasks, which the broker redelivers.
   private func done(by worker: RunningProgram) throws -> [String] {
     try worker.output.split(separator: "\n").compactMap { line in
       guard line.contains(#""event":"done"#) || line.contains(#""event":"stale"#) else { return nil }
@@ -169,9 +170,9 @@ import Testing
     try expect(worker.end().status, equals: 0)
   }
 
-  /// A worker beside a queue on a dead node uses its other queue, and stops at once.
+  /// Expects a worker that has one queue on a dead node to run the tasks of its other queue, and to stop at once.
   ///
-  /// In RabbitMQ 4.3, a look at a queue of the dead node has no answer for half a minute.
+  /// In RabbitMQ 4.3, a passive declare of a queue on the dead node gets no response for half a minute.
   private func expectWork(of worker: RunningProgram, on queue: String, at node: Broker) throws {
     try publish(["a", "b"], to: queue, at: node)
     try worker.waitForOutput("a\nb\n")
@@ -197,7 +198,8 @@ import Testing
     let options = ["--also", dead, "--on-failure", "park", "-u", "\(nodes[1].url),\(nodes[2].url)"]
     let other = try worker(alive, options, script: "read x; echo $x; [ $x != bad ]").start()
     try waitUntil("it consumes both queues") { try consumers(of: dead, at: nodes[1]) == 1 }
-    // It connects again to the node that is killed: so it has found that queue last, and there.
+    // Make the worker reconnect for this queue to the node that will be killed, so that this node is the broker that
+    // the worker has used last. The worker must not depend on that node to park a task of its other queue.
     try nodes[1].closeConsumers(of: dead)
     try other.waitForError("connected again")
     // The work queue is on the node that is killed. Its retry queue's leader is on another node.

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// The image of the Containerfile: the tests assemble its root file system and run its program in it.
+/// Tests the Containerfile's image by assembling its root file system and running its program there.
 @Suite(.live) struct ContainerTests {
   private static var canRun: Bool {
     let mayUnshare = try? Program(
@@ -55,9 +55,9 @@ import Testing
 
     func remove() { try? FileManager.default.removeItem(at: root) }
 
-    /// The entry point with arguments, run as the image's user with /proc mounted, as container engines do.
+    /// Returns a program that runs the entry point as a container engine does: as the image's user, with /proc mounted.
     ///
-    /// With `isFirst` it is PID 1 of a namespace.
+    /// With `isFirst`, the entry point is PID 1 of a namespace.
     func program(_ arguments: [String], isFirst: Bool = false) -> Program {
       let chroot = ["/usr/sbin/chroot", "--userspec=\(user)", root.path] + entryPoint + arguments
       let unshare =
@@ -121,7 +121,8 @@ import Testing
     try container.waitForOutput("Received")
     try signal(container, SIGTERM)
     try container.waitForError("press Ctrl-C again to stop now")
-    usleep(150_000)  // an earlier one would be a repetition of the first
+    // workq would ignore an earlier second signal as a duplicate of the first.
+    usleep(150_000)
     try signal(container, SIGTERM)
     try expect(container.end().status, equals: 128 + SIGTERM)
     try expectWaiting(in: queue, equals: 1)

@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// The delivery limit of quorum queues loses no task, and tasks that never ran are not parked.
+/// Tests that the delivery limit of quorum queues loses no task, and that tasks that never ran are not parked.
 ///
-/// From RabbitMQ 4.0 on, a quorum queue drops or dead-letters a task at 20 returns by default.
+/// Since RabbitMQ 4.0, a quorum queue by default drops or dead-letters a task that has been requeued 20 times.
 @Suite(.live) struct DeliveryLimitTests {
   private func quorumQueue(
     _ tasks: [String], limit: Int? = nil, _ name: String = #function
@@ -35,7 +35,8 @@ import Testing
     } while last.status == 137 && kills < 40
     #expect(last.status == 1)
     #expect(last.error.contains("its workers died: 5 unfinished starts"))
-    // Starts are recorded after ten returns, and five are allowed. A killed worker may lose an ack.
+    // Workers record a task's starts after ten redeliveries, and allow five unfinished starts. The number of kills
+    // varies, because a killed worker may lose an ack.
     #expect((15...20).contains(kills))
     #expect(Set(done) == ["innocent 1", "innocent 2", "innocent 3"])
     let parked = try drain("\(queue).failed")
@@ -117,7 +118,8 @@ import Testing
     defer { proxy.stop() }
     let gate = try TemporaryFile("")
     let script = "read t; while [ -e '\(gate.path)' ]; do sleep 0.1; done; echo $t"
-    // Unlimited: all five, and the duplicates of those being replaced when the connection was cut.
+    // With an unlimited prefetch, the worker holds all five tasks, and the duplicates of any task that it was replacing
+    // with a copy when the connection was cut.
     let worker = try worker(queue, ["-v", "--prefetch", "0"], script: script)
       .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
     try worker.waitForStart(of: 1)
@@ -178,7 +180,7 @@ import Testing
       #expect(move.output == "\(queue) -> \(other): 0 moved, 20 left\n")
       notes += look.error + move.error
     }
-    // Only these versions count a peek as a return.
+    // Only versions before 4.3 count a peek towards the delivery limit, so only there are tasks replaced with copies.
     let isReplaced = try Broker.shared.version < RabbitMQVersion(4, 3)
     #expect(notes.contains("with copies at the end of '\(queue)'") == isReplaced)
     let rest = try worker(queue, ["--drain"], script: "cat; echo").run()
@@ -186,7 +188,7 @@ import Testing
     #expect(rest.status == 0)
   }
 
-  /// A look without copies would count each time, and RabbitMQ 4.0 drops a task after 20.
+  /// The alarm blocks copies, and without copies each peek would count towards RabbitMQ 4.0's delivery limit of 20.
   @Test(.everyVersion) func `looks lose no task during a memory alarm`() throws {
     let broker = try DisposableBroker.get()
     for type in ["classic", "quorum"] {
@@ -207,7 +209,7 @@ import Testing
     let broker = try DisposableBroker.get()
     let queue = freshQueue()
     func limit(_ bytes: Int) throws {
-      // Up to 3.13 a setting, and then a constant.
+      // Up to RabbitMQ 3.13 the limit is an application setting, and in later versions a persistent term.
       try broker.evaluate(
         "application:set_env(rabbit, max_message_size, \(bytes)), persistent_term:put(max_message_size, \(bytes))"
       )
@@ -220,7 +222,7 @@ import Testing
     let looks = try (1...7).map { _ in try Program.workq("peek", queue).at(broker).run() }
     #expect(looks.map(\.status) == Array(repeating: 0, count: 7))
     let counts = try broker.version < RabbitMQVersion(4, 3)
-    // The first look finds no return.
+    // The first peek does not warn, because the task has not been redelivered yet.
     let warnings = looks.map { $0.error.contains("a delivery limit may drop them") }
     #expect(warnings == [false] + Array(repeating: counts, count: 6), "\(looks[6].error)")
     try expect(drain(queue, at: broker).map(\.bytes.count), equals: [body.count])
@@ -236,7 +238,7 @@ import Testing
       let look = try Program.workq("peek", "-c", "1", delays).run()
       #expect(!look.error.contains("a copy"), "\(look.error)")
     }
-    // What would wait again is a copy, which is behind the other task.
+    // A copy would start its delay again, and would be behind the other task.
     try expect(drain(delays).map(\.text), equals: ["looked at", "other"])
   }
 

@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A program during a flood, and measurements of its timing.
+/// A `workq` process under a flood, with measurements of its timing.
 ///
-/// Its connections pass through a proxy, which measures how long each side is silent. The output of commands
+/// The program's connections pass through a proxy, which measures how long each side is silent. The output of commands
 /// is counted and discarded. The worker's events for successful tasks are discarded, too.
 final class Flood {
   let program: RunningProgram
@@ -13,25 +13,25 @@ final class Flood {
   /// The number of connections that the program needs.
   private let connections: Int
 
-  /// The duration of a flood in seconds; 0 means none.
+  /// The duration of a flood in seconds; 0 disables the flood tests.
   static let seconds = Double(TestEnvironment.count("FLOOD_SECONDS", 0))
 
   /// Starts `workq` with `arguments` and a heartbeat of 1 s.
   ///
   /// - Parameters:
-  ///   - arguments: of `workq`, the subcommand first.
-  ///   - connections: the number that it needs.
-  ///   - generator: a redirection of its stdin.
-  /// - Throws: when it cannot be started.
+  ///   - arguments: The arguments of `workq`, beginning with the subcommand.
+  ///   - connections: The number of connections that the program needs.
+  ///   - generator: A shell redirection of the program's stdin.
+  /// - Throws: An error if the program cannot be started.
   init(_ arguments: [String], connections: Int, input generator: String = "</dev/null") throws {
     self.connections = connections
     proxy = try FaultProxy(to: .shared)
     directory = FileManager.default.temporaryDirectory.appending(path: "workq-flood-\(UUID().uuidString)")
     try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
     let broker = Broker.shared.with(url: proxy.url(of: .shared))
-    // Directly after the subcommand, because everything after "--" is the command.
+    // The option goes directly after the subcommand, because everything after "--" is the command.
     let workq = Program.workq([arguments[0], "--heartbeat", "1s"] + arguments.dropFirst()).at(broker)
-    // The test knows one PID only, which must be that of workq.
+    // The shell execs workq, because the test knows only the shell's pid and sends its signals there.
     let script = """
       exec "$0" "$@" \(generator) > >(exec wc -c >'\(directory.path)/bytes') \
         2> >(exec grep -aoE --line-buffered '\(Self.wanted)' >'\(directory.path)/events')
@@ -47,9 +47,9 @@ final class Flood {
     try? FileManager.default.removeItem(at: directory)
   }
 
-  /// A command that writes endlessly at low priority, so that the broker gets processor time.
+  /// Returns a command line that runs an endless writer at low priority, so that the broker gets processor time.
   ///
-  /// Without it the broker is silent for two heartbeat intervals, and the program closes the connection.
+  /// At normal priority, the broker is silent for two heartbeat intervals, and the program closes the connection.
   static func endless(_ command: String) -> String { "nice -n 19 \(command)" }
 
   private static let wanted =
@@ -102,7 +102,7 @@ final class Flood {
 
   /// The connection failures that the program reported.
   ///
-  /// Empty when the broker was silent for two heartbeat intervals: the machine was too busy then.
+  /// The list is empty if the broker was silent for two heartbeat intervals, because the machine was then too busy.
   var lostConnections: [Substring] {
     guard proxy.longestSilenceOfBroker < 2 else { return [] }
     let bad = ["disconnected", "unreachable", "publishing_failed", "connection lost"]

@@ -2,21 +2,25 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Timeouts, heartbeats and signals are on time during a flood.
+/// Tests that timeouts, heartbeats and signals are on time during a flood.
 ///
-/// WORKQ_TEST_FLOOD_SECONDS sets the duration of each flood. Without it the tests are skipped: they use all
+/// WORKQ_TEST_FLOOD_SECONDS sets the duration of each flood. Without it the tests are skipped, because they use all
 /// processors, and their time limits need an otherwise idle machine.
 @Suite(.alone, .enabled(if: Flood.seconds > 0, "WORKQ_TEST_FLOOD_SECONDS is not set"))
 struct FloodTests {
   private let queue = freshQueue("flood")
 
-  /// SIGTERM ends the process group, and the worker checks its timers in each iteration of its loop.
+  /// The accepted run time, in seconds, of a task that times out after 2 s.
   ///
-  /// The time beyond 2 s is the wait for a processor on a busy machine.
+  /// SIGTERM ends the process group, and the worker checks its timers in each iteration of its loop. The time beyond 2
+  /// s allows for the wait for a processor on a busy machine.
   private static let timeout = 2.0...6.0
-  /// The worker reads all deliveries before cancel-ok: with --prefetch 0, all that the socket buffers hold.
+  /// The time limit, in seconds, for reporting the first signal.
+  ///
+  /// The worker reads all deliveries before `basic.cancel-ok`, which with `--prefetch 0` is all that the socket buffers
+  /// hold.
   private static let firstSignal = 10.0
-  /// The numbers of SIGTERMs; a long flood sends one only, and prints its measurements.
+  /// The numbers of SIGTERMs to test; a long flood is stopped with a single signal, and prints its measurements.
   private static let signals = Flood.seconds > 10 ? [1] : [1, 2]
   /// The time limit after a second signal: 1 s for commands, 0.4 s for the broker, and a margin.
   private static let secondSignal = 2.0
@@ -57,7 +61,8 @@ struct FloodTests {
   /// Grouped output is limited, because files hold it until the task ends.
   @Test(arguments: ["tagged", "passthrough", "grouped"], signals)
   func `a flood of output delays no timeout, heartbeat or signal`(mode: String, signals: Int) throws {
-    let tasks = Int(Flood.seconds * 4)  // twice as many as can time out
+    // These are twice as many tasks as can time out during the flood.
+    let tasks = Int(Flood.seconds * 4)
     try publish((0..<max(16, tasks)).map { "\($0)" }, to: queue)
     let size = mode == "grouped" ? " | head -c 50000000" : ""
     let out = Flood.endless("yes \(mode) output\(size)")
@@ -105,7 +110,7 @@ struct FloodTests {
     let memory = try #require(flood.peakMemory)
     #expect(memory < 100_000)
     expectConnections(of: flood)
-    // With --prefetch 0 it returns many tasks.
+    // With `--prefetch 0`, the worker has many tasks to requeue.
     try expectEnd(of: flood, signals: 1, within: 10, "deliveries, \(options.joined(separator: " "))") {
       "\(flood.count("done") ?? 0) tasks, \(memory) kB"
     }

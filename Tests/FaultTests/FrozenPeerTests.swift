@@ -2,16 +2,16 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A broker that stops responding after each of its replies in turn, plain and over TLS.
+/// Tests a broker that stops responding after each of its frames in turn, with and without TLS.
 ///
-/// Each point is tested with each command of the list below. Over TLS, with signals and with a second host, there are fewer
-/// commands, or all with ALL=1.
+/// Each freeze point is tested with each command in `commands`. The tests with TLS, signals and a second host use fewer
+/// commands, unless `ALL=1` is set.
 @Suite(.live) struct FrozenPeerTests {
   /// A subcommand and its arguments; Q and R stand for the queues' names.
   struct Command: CustomTestStringConvertible, Sendable {
     let arguments: [String]
     var input: String?
-    /// How many tasks it publishes.
+    /// The number of tasks that the command publishes.
     var published: Int { arguments[0] == "publish" ? input?.split(separator: "\n").count ?? 1 : 0 }
     var testDescription: String { arguments.joined(separator: " ") }
   }
@@ -33,20 +33,20 @@ import Testing
     Command(arguments: ["work", "-q", "Q", "--drain", "--", "sh", "-c", "exit 1"]),
   ]
 
-  /// One for each loop that waits for a broker: bulk publish, a question, a walk through a queue, a worker.
+  /// One command for each loop that waits for a broker: a bulk publish, a queue request, browsing a queue, a worker.
   static let loops = TestEnvironment.runsAll ? commands : [0, 4, 7, 9].map { commands[$0] }
-  /// A loop does not know whether there is TLS below it, so there are only a publisher and a worker.
+  /// The TLS cases, which are only a publisher and a worker, because the loops do not depend on the transport.
   static let secure = (TestEnvironment.runsAll ? loops : [loops[0], loops[3]]).map { ($0, Wire.tls) }
   static let cases = commands.map { ($0, Wire.plain) } + secure
   static let stops = loops.map { ($0, Wire.plain) } + secure
-  /// A command that looks for the next host does not know why it has lost the first.
+  /// The fail-over cases, which usually omit TLS, because fail-over does not depend on why the first host was lost.
   static let failovers = loops.map { ($0, Wire.plain) } + (TestEnvironment.runsAll ? secure : [])
 
   /// One run of a command, with its own proxy and its own queues: Q has three tasks, and R exists if it is named.
   private final class Run {
     let proxy: FaultProxy
     let queue: String
-    /// What has frozen, and after what.
+    /// A description of which connection froze, and after how many frames or TLS records.
     let point: String
     private let command: Command
     private let wire: Wire
@@ -70,7 +70,7 @@ import Testing
       return try zip(queues, points).map { try Run(command, wire, $0, broker, point: $1) }
     }
 
-    /// How many tasks are in Q, in R, or wait for a retry.
+    /// Returns the number of tasks in Q, in R, or waiting for a retry.
     func tasks() throws -> Int {
       try [queue, "\(queue)-2", retryQueue(of: queue, after: .seconds(10))].reduce(0) { sum, name in
         try exists(name, at: broker) ? sum + waiting(in: name, at: broker) : sum
@@ -107,7 +107,7 @@ import Testing
     _ command: Command, _ wire: Wire, _ options: [String], failsOver: Bool = false
   ) throws -> [(run: Run, program: RunningProgram)] {
     let points = try count(command, wire).enumerated().flatMap { index, units in
-      // The answers to the same question about many queues are alike.
+      // Skip the middle of a long exchange, which consists of similar responses to the same request for many queues.
       (0..<units).filter { units < 60 || $0 < 16 || units - $0 <= 4 }.map {
         (connection: index + 1, unit: $0, name: "connection \(index + 1) after \($0) of \(units)")
       }
@@ -134,7 +134,7 @@ import Testing
           result.error.split(separator: "\n").last?.hasPrefix("workq: ") == true,
           "\(run.point): \(result.error)")
       }
-      // What the program had not acknowledged returns when its connection ends.
+      // The broker requeues the program's unacked tasks when the connection ends.
       run.proxy.cut()
       guard command.arguments[0] != "purge" else { continue }
       let isDelayed = command.arguments.contains("--delay")
@@ -167,7 +167,7 @@ import Testing
   func `fails over to the next host when the first stops responding`(command: Command, wire: Wire) throws {
     // A purge or a move is not repeated automatically once it has removed or moved tasks.
     let stopsHalfway = ["purge", "move"].contains(command.arguments[0])
-    // A worker does not know whether a silent broker has processed its last results.
+    // A worker cannot know whether a silent broker has processed its last acks.
     let mayBeUnsettled = command.arguments[0] == "work"
     var succeeded = 0
     for (run, program) in try startAtEachPoint(command, wire, ["--heartbeat", "5s"], failsOver: true) {
@@ -176,7 +176,7 @@ import Testing
       let codes: Set<Int32> = stopsHalfway ? [0, 69] : mayBeUnsettled ? [0, 75] : [0]
       #expect(codes.contains(result.status), "\(run.point): \(result.status) \(result.error)")
     }
-    // At least at each point of the login and the passive declare.
+    // Fail-over must succeed at least at each freeze point of the login and the passive declare.
     #expect(succeeded >= 5)
   }
 

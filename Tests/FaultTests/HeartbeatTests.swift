@@ -2,11 +2,11 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Heartbeats that keep a connection while nobody reads what the program prints.
+/// Tests that heartbeats keep a connection open while nobody reads the program's output.
 ///
-/// `TLSWorkTests` has idle input and long tasks, the simulation checks all of its programs.
+/// `TLSWorkTests` covers idle input and long tasks, and the simulation checks the heartbeats of all its programs.
 @Suite(.live, .long) struct HeartbeatTests {
-  /// Long enough for a program that waits for a busy processor.
+  /// The heartbeat interval, which is long enough for a program that has to wait for a busy processor.
   private static let heartbeat = "5s"
   /// The broker closes a connection that is silent for two or three heartbeats.
   private static let silence = Duration.seconds(16)

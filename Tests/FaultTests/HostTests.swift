@@ -5,7 +5,7 @@ import Testing
 private let canMount =
   (try? Program("/usr/bin/unshare", ["--mount", "mount", "-t", "tmpfs", "none", "/mnt"]).run())?.status == 0
 
-/// What differs between machines: addresses of a host, places of CA certificates, forbidden system calls.
+/// Tests what differs between machines: a host's addresses, the paths of CA certificates, and forbidden system calls.
 @Suite(.live, .enabled(if: canMount, "namespaces are not permitted here"))
 struct HostTests {
   private let queue = freshQueue("host")
@@ -22,7 +22,7 @@ struct HostTests {
   }
 
   @Test func `publish tries the next address when the first does not answer`() throws {
-    // A socket whose queue of connections is full ignores further ones.
+    // A listening socket whose backlog is full ignores further connection attempts.
     let script = #"""
       exec python3 -c '
       import os, socket, sys
@@ -86,7 +86,7 @@ struct HostTests {
     #expect(result.output.contains("TCP_KEEPIDLE, [60]"), "\(result.output)")
   }
 
-  /// Container engines that are older than a system call answer it with EPERM instead of ENOSYS.
+  /// A container engine that is older than a system call makes the call fail with EPERM instead of ENOSYS.
   @Test func `publish and the spool work where newer system calls are forbidden`() throws {
     let script = #"""
       new=clone3,faccessat2,close_range,openat2,statx,epoll_pwait2,renameat2

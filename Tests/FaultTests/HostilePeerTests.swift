@@ -2,12 +2,11 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Brokers that violate the protocol, one for each case.
+/// Tests commands against brokers that violate the protocol, with one broker for each case.
 ///
-/// At any step, they send a frame that is truncated, too long, out of order or malformed.
-///
-/// Every command exits by itself with a documented exit code and sanitized messages. `declare` and `purge` are left out: like
-/// `status`, they ask a question, and wait for its answer.
+/// At some step, the broker sends a frame that is truncated, too long, out of order or malformed. Every command must
+/// exit by itself with a documented exit code and sanitized messages. `declare` and `purge` are left out, because, like
+/// `status`, they only send a request and wait for its response.
 @Suite(.live) struct HostilePeerTests {
   struct Command: CustomTestStringConvertible {
     let arguments: [String]
@@ -56,7 +55,7 @@ import Testing
     try peer.waitForOutput("\n", count: count)
     let ports = Array(peer.output.split(separator: "\n").enumerated())
     var seen: [Int32: Int] = [:]
-    // Twelve at a time: programs and brokers mostly wait for each other.
+    // Twelve cases run at a time, because programs and brokers mostly wait for each other.
     for start in stride(from: 0, to: count, by: 12) {
       let running = try ports[start..<min(count, start + 12)].map { number, port in
         let arguments = [command.arguments[0], "--connect-timeout", "5s"] + command.arguments.dropFirst()

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Malicious tasks: everything in them is treated as data.
+/// Tests that every part of a malicious task is treated as data.
 @Suite(.live) struct HostileTaskTests {
   private let queue = freshQueue("hostile")
 
@@ -120,7 +120,7 @@ import Testing
     let move = try Program.workq("move", "-v", queue, moved).run()
     #expect(move.status == 0, "\(move.error)")
     try expect(headers("get", moved), equals: sent)
-    // A classic queue, because a quorum queue adds a header of its own and sorts the headers.
+    // The failed queue is classic, because a quorum queue adds a header of its own and sorts the headers.
     try Peer.declare("\(queue).failed", "{}")
     _ = try headers("put", queue)
     let park = try Program.workq("work", "-q", queue, "--drain", "--", "sh", "-c", "cat; exit 65").run()

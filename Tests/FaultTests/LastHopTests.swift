@@ -18,9 +18,9 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
   }
 
-  /// Has a worker create its retry queue, by a task that fails and is back when this returns.
+  /// Makes a worker create its retry queue by failing a task, and waits until that task is back in the work queue.
   ///
-  /// Tasks that are published to that queue wait for a second, too, but from a moment that the test chooses.
+  /// The test can then publish to the retry queue directly, and so choose when a task's delay of one second begins.
   private func createRetryQueue() throws -> String {
     try publish(["first"], to: queue, at: broker)
     let options = ["--count", "1", "--retry-delay", "1s"]
@@ -87,7 +87,7 @@ import Testing
     for name in names { #expect(types[name] == "quorum", "\(types)") }
   }
 
-  /// This is why each week has its own delay queue: clients cannot renew the queue's expiry.
+  /// Clients cannot renew a quorum queue's expiry, which is why each week has its own delay queue.
   @Test(.everyVersion)
   func `a quorum queue expires with its tasks although clients declare it and publish to it`() throws {
     let arguments = #"{"x-queue-type": "quorum", "x-expires": 1000, "x-message-ttl": 3600000}"#
@@ -97,7 +97,7 @@ import Testing
       try Peer.declare(name, arguments, at: broker)
       let publish = try Program.workq("publish", "--no-declare", "-q", name, "task").at(broker).run()
       if publish.status == 0 { confirmed += 1 }
-      // Either the queue is missing now, or it was, and the last declare has created an empty one.
+      // After it has expired, the queue is either missing, or was created again, empty, by the last declare.
       let look = try Program.workq("declare", "--check", "--json", name).at(broker).run()
       return confirmed > 0 && (look.status == 78 || !look.output.contains(#""waiting":\#(confirmed)}"#))
     }

@@ -6,21 +6,22 @@ import Testing
 @Suite(.live) struct LimitTests {
   private let queue = freshQueue("limit")
 
-  /// Each further descriptor allows a further step; the step that fails is reported, with an exit code.
+  /// Each additional descriptor lets the program get one step further, and it must report the step that fails.
   ///
-  /// With no free descriptor Swift's own start-up traps: it reads the location of the arguments from /proc.
+  /// The limits begin at 4, because without a free descriptor Swift's own start-up traps when it reads the location of
+  /// the arguments from /proc.
   @Test(.long, arguments: [4, 5, 6, 7, 8, 9, 10, 64])
   func `exits with 75 and loses no task when file descriptors run out`(limit: Int) throws {
     let line = try TemporaryFile("x\n")
     var commands = ["publish -q \"$1\" x", "publish -q \"$1\" -l -f '\(line.path)'", "move \"$1\" \"$1-2\""]
-    // The worker tries for a minute.
+    // The worker is tested with only two limits, because it keeps trying for a minute.
     if [8, 64].contains(limit) { commands.append("work -q \"$1\" --drain -j 8 -- true") }
     for command in commands {
       try #require(try Program.workq("declare", queue, "\(queue)-2").run().status == 0)
       try publish((0..<8).map { "\($0)" }, to: queue)
       let tasks = try waiting(in: queue) + waiting(in: "\(queue)-2")
       let result = try shell("ulimit -n \(limit); exec \"$0\" \(command)", queue).run()
-      // Without the worker's lines about tasks that it completed before it reached the limit.
+      // Ignore the worker's lines about tasks that it completed before it reached the limit.
       let lines = result.error.split(separator: "\n").filter {
         $0.contains("cannot") || !$0.contains("task")
       }
@@ -50,7 +51,7 @@ import Testing
     }
   }
 
-  /// The limit does not apply to root, so the worker runs as a user without other processes.
+  /// The process limit does not apply to root, so the worker runs as a user without other processes.
   @Test(.enabled(if: geteuid() == 0, "only root may become a user without other processes"))
   func `the worker keeps a task while it cannot start a process, and runs it later`() throws {
     try publish(["a", "b"], to: queue)

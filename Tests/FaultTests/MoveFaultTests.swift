@@ -2,14 +2,16 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A move that a signal interrupts; `NetworkFaultTests` has lost connections.
+/// Tests a move that a signal interrupts; `NetworkFaultTests` covers lost connections.
 @Suite(.live) struct MoveFaultTests {
   private func fill(_ queue: String, _ count: Int, at broker: Broker = .shared) throws {
     try publish((0..<count).map(String.init), to: queue, at: broker)
     try waitUntil("the tasks are waiting") { try waiting(in: queue, at: broker) == count }
   }
 
-  /// `PeekTests` sends each of the signals to a look, which goes through a queue in the same way; `MoveTests` kills moves.
+  /// One signal is enough here, because `PeekTests` sends each signal to `peek`, which browses a queue in the same way.
+  ///
+  /// `MoveTests` covers moves that are killed.
   @Test func `one signal stops the move without a lost or duplicate task`() throws {
     let source = freshQueue()
     let target = freshQueue()
@@ -18,7 +20,7 @@ import Testing
     try fill(source, count)
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    // All tasks take some seconds.
+    // At this rate, moving all tasks takes several seconds.
     proxy.set(.limited(60_000))
     let move = try Program.workq("move", source, target).at(Broker.shared.with(url: proxy.url(of: .shared)))
       .start()

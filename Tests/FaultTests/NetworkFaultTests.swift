@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Every kind of network fault, in an order from a fixed seed, during `publish` and `move`.
+/// Tests `publish` and `move` under every kind of network fault, in an order that comes from a fixed seed.
 ///
-/// The simulation has them while workers run.
+/// The simulation injects these faults while workers run.
 @Suite(.live) struct NetworkFaultTests {
   private enum Fault: CaseIterable {
     case cut, halfOpen, refusal, freeze, lostReplies, delay, trickle

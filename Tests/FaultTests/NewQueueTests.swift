@@ -67,7 +67,8 @@ import Testing
   @Test(.everyVersion, arguments: Creator.allCases)
   func `every creator of a queue flushes its definition`(creator: Creator) throws {
     if let source = creator.source(for: queue) { try publish(["1", "2"], to: source) }
-    // The broker logs the name of each quorum queue, and only this user's flush queues are named after the work queue.
+    // The flush is visible because the broker logs the name of each quorum queue. Only a user with these restricted
+    // permissions gets flush queues that are named after the work queue.
     try Broker.shared.forUser(configure: "^\(queue)") { try create(by: creator, queue, at: $0) }
     try expectWaiting(in: creator.newQueue(for: queue), equals: 2)
     let workQueue = creator == .then ? creator.newQueue(for: queue) : queue

@@ -67,7 +67,7 @@ import Testing
 
   // MARK: Alarms
 
-  /// A blocked connection holds what it was sent, and the broker reads that when the alarm is over.
+  /// Data that was sent on a blocked connection is not lost, because the broker reads it when the alarm ends.
   @Test func `publish sends each task once although an alarm outlasts --confirm-timeout`() throws {
     try broker.raise(.memory)
     defer { try? broker.clear(.memory) }
@@ -145,7 +145,7 @@ import Testing
     let unconfirmed = try publish(
       "--no-confirm", "--confirm-timeout", "2s", "-l",
       input: Array(String(repeating: "x\n", count: 200_000).utf8))
-    // What the broker has read before it blocked the connection counts as published.
+    // Tasks that the broker read before it blocked the connection count as published.
     let count = try #require(unconfirmed.error.firstMatch(of: /(\d+) published,/))
     let published = try #require(Int(count.1))
     #expect(unconfirmed.status == (published == 0 ? 75 : 3), "\(unconfirmed.error)")
@@ -167,14 +167,16 @@ import Testing
 
   // MARK: Kills
 
-  /// What the broker keeps depends on its version, what becomes of the rest does not.
+  /// Only the case with retries is repeated on other versions of RabbitMQ.
+  ///
+  /// Which tasks the broker keeps depends on its version, but what `publish` does with the other tasks does not.
   @Test(.long, .oldestAndNewest, arguments: TestEnvironment.isRepetition ? [true] : [true, false])
   func `no confirmed line is lost when the broker is killed`(retries: Bool) throws {
     let count = 8000
     let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
     defer { try? FileManager.default.removeItem(atPath: failed) }
     try broker.writeDefinitions()
-    // The last line follows when the broker is dead, however fast it was.
+    // The last line is written only after the kill, so that even a fast broker cannot confirm all lines before it.
     let last = try NamedPipe()
     defer { withExtendedLifetime(last) {} }
     let script = """

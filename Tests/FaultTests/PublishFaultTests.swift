@@ -99,7 +99,7 @@ import Testing
     let count = 10_000
     let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
     defer { try? FileManager.default.removeItem(atPath: failed) }
-    // All take some seconds.
+    // At this rate, publishing all records takes several seconds.
     proxy.set(.limited(500_000))
     let publish = try Program.workq("publish", "-l", "--print-id", "--failed-to", failed, "-q", queue)
       .at(viaProxy).start(input: lines(count))
@@ -127,7 +127,8 @@ import Testing
       exec "$0" publish -l --print-id --heartbeat 0 --confirm-timeout 3s -q "$1"
       """
     let publish = try shell(script, queue, pipe.path, "\(size)", at: viaProxy).start()
-    try publish.waitForOutput("\n")  // the first task is confirmed, not only in the queue
+    // Wait until the first task is confirmed, and not merely in the queue.
+    try publish.waitForOutput("\n")
     proxy.set(.frozen)
     try pipe.write("go\n")
     let result = try publish.end()
@@ -158,7 +159,7 @@ import Testing
     proxy.stop()
   }
 
-  /// publish pipelines its login, declare waits for each answer.
+  /// The two commands log in differently: `publish` pipelines its login, whereas `declare` waits for each response.
   @Test func `publish and declare report a failed connection or login with the same message`() throws {
     let url = Broker.shared.url
     let cases: [(String, Int32)] = [

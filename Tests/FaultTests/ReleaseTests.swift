@@ -19,7 +19,7 @@ import Testing
     #expect(hasICU.status == 1, "ICU's data is in it")
   }
 
-  /// It is 14.5 MB; FoundationEssentials would add 5 MB.
+  /// The binary has 14.5 MB, and FoundationEssentials would add 5 MB.
   @Test(.disabled(if: ProcessInfo.processInfo.environment["LINK"] == "dynamic"))
   func `the static binary is smaller than 17 MB`() throws {
     let attributes = try FileManager.default.attributesOfItem(atPath: TestEnvironment.binary)
@@ -68,7 +68,8 @@ import Testing
       try #require(packed.status == 0, "\(packed.error)")
       archives.append(try Data(contentsOf: URL(filePath: packed.outputLines[0])))
     }
-    let areEqual = archives[0] == archives[1]  // #expect would look at each byte
+    // The comparison is outside `#expect`, which would inspect each byte.
+    let areEqual = archives[0] == archives[1]
     #expect(areEqual)
     let arguments = ["-xzC", root.path, "--strip-components=1"]
     let unpacked = try Program("/usr/bin/tar", arguments).run(input: Array(archives[0]))

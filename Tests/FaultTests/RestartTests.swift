@@ -4,7 +4,8 @@ import Testing
 
 /// A broker that is restarted, blocks publishers or closes channels while a command runs.
 @Suite(.live) struct RestartTests {
-  /// When it starts, the broker counts the task of a killed worker, too, and drops the oldest of a full classic queue.
+  /// At startup, the broker counts a killed worker's unacked task towards the length limit, and so drops the oldest
+  /// task of a full classic queue.
   @Test(.long, .oldestAndNewest)
   func `workers reconnect after a broker restart, and persistent tasks survive, also those of a full queue`()
     throws
@@ -34,7 +35,7 @@ import Testing
     try worker.wait(for: .retrying)
     try broker.restart()
     try worker.wait(for: .reconnected)
-    // An outage of days would fill the log.
+    // The message must not be repeated, because an outage of days would otherwise fill the log.
     #expect(worker.error.ranges(of: "Connection refused; trying again in").count <= 1, "\(worker.error)")
     try expectWaiting(in: queue, at: broker, equals: 1)
     try expect(Peer.amqp("get", "-q", queue, at: broker).run().output, equals: "persistent")
@@ -47,7 +48,7 @@ import Testing
     }
   }
 
-  /// In RabbitMQ 4.3, classic queues have no such timeout.
+  /// In RabbitMQ 4.3, classic queues have no consumer timeout.
   @Test(.long, .everyVersion, .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 3)))
   func `explains consumer_timeout and warns when the next task approaches it`() throws {
     let broker = try DisposableBroker.get()
@@ -111,7 +112,7 @@ import Testing
     try terminal.waitFor("the exit code") { $0.contains("\ncode 0\n") }
   }
 
-  /// A broker with an alarm takes one message over each connection.
+  /// During an alarm, the broker accepts only one message on each connection.
   @Test func `pause holds the workers of two queues during an alarm`() throws {
     let broker = try DisposableBroker.get()
     let queues = [freshQueue(), freshQueue()]

@@ -5,7 +5,7 @@ import TestSupport
 final class Certificates: Sendable {
   static let shared = Result { try Certificates() }
 
-  // Removed together with the brokers' directories when the test run ends.
+  // The directory is removed together with the brokers' directories when the test run ends.
   private let directory = URL(filePath: Broker.shared.directory).deletingLastPathComponent()
     .appending(path: "certificates")
 

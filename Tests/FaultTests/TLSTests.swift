@@ -7,9 +7,9 @@ import Testing
 @Suite(.live) final class TLSTrustTests {
   private let certificates: Certificates
   private let queue = freshQueue("trust")
-  /// All that a successful publish says: its connection has no warnings.
+  /// The only message that a successful publish prints, since its connection causes no warnings.
   private var created: String { "declared the missing queue '\(queue)'" }
-  /// Terminated when this object is deallocated.
+  /// The TLS servers of this test, which are terminated when this object is deallocated.
   private var peers: [RunningProgram] = []
 
   init() throws {
@@ -29,11 +29,11 @@ import Testing
     return (result.status, String(result.error.dropFirst("workq: ".count).dropLast()))
   }
 
-  /// A TLS server that prints the requested server name (SNI) and closes the connection after the handshake.
+  /// Starts a TLS server that prints the requested server name (SNI) and closes the connection after the handshake.
   ///
-  /// `settings` configure its Python context `c`.
+  /// `settings` is Python code that configures the server's SSL context `c`.
   ///
-  /// - Returns: its port.
+  /// - Returns: The server's port.
   private func peer(_ name: String, _ settings: String = "") throws -> String {
     let script = """
       import socket, ssl, sys

@@ -29,7 +29,7 @@ import Testing
     return Broker.shared.with(url: url)
   }
 
-  /// The same, as this test's user.
+  /// The shared broker, in this test's virtual host and as this test's user.
   private var asUser: Broker {
     inVhost.with(url: inVhost.url.replacing("guest:guest", with: "\(user):secret"))
   }
@@ -84,7 +84,7 @@ import Testing
     try checkWays(on: inVhost, queue: queue, status: 69, reason) {
       try Broker.shared.limit(virtualHost: vhost, "max-connections", to: -1)
     }
-    // Only the broker's texts of these differ.
+    // The following refusals differ only in the broker's text, so they are not put through `checkWays` again.
     try Broker.shared.limit(user: user, "max-connections", to: 0)
     try expectRefusal(on: asUser, queue: queue, status: 69, "user connection limit (0) is reached")
     try Broker.shared.stopVirtualHost(vhost)

@@ -8,7 +8,7 @@ import Testing
 
   // MARK: Tasks that can be neither retried nor parked
 
-  // A worker without bounds tries again, because somebody may help it.
+  // A worker without run limits keeps trying, because an operator may fix the cause.
 
   @Test func `a drain exits with 78 and requeues the task when its retry queue has other arguments`() throws {
     let other = retryQueue(of: queue, after: .seconds(10))

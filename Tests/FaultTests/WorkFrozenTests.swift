@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A worker keeps serving its tasks while the broker does not answer on one of its connections.
+/// Tests that a worker keeps serving its tasks while the broker does not respond on one of its connections.
 @Suite(.live) struct WorkFrozenTests {
   /// Number of frames from the broker that pass before the connection freezes.
   enum Point: Int, CaseIterable, CustomTestStringConvertible {
@@ -35,16 +35,17 @@ import Testing
     return queue
   }
 
-  /// Waits until the worker says this, and expects that it still waits for the broker's answer.
+  /// Waits until the worker prints `text` on stderr, and expects that its request to the broker had not timed out
+  /// before.
   ///
-  /// On an open connection, it gives up a request after 30 s.
+  /// On an open connection, a request times out after 30 s.
   private func expectMeanwhile(_ text: String, _ worker: RunningProgram) throws {
     try worker.waitForError(text)
     let before = worker.error.split(separator: text).first ?? ""
     #expect(!before.contains("no answer in time"), "\(worker.error)")
   }
 
-  /// Expects SIGTERM to stop the worker although the broker does not answer.
+  /// Expects SIGTERM to stop the worker although the broker does not respond.
   private func expectStop(_ worker: RunningProgram) throws {
     worker.signal(SIGTERM)
     try expectMeanwhile("stopping", worker)
@@ -106,8 +107,10 @@ import Testing
     var testDescription: String { "\(self)" }
   }
 
-  /// Number of frames from the broker until the worker consumes: for the login, the question whether the queue is paused,
-  /// `queue.declare`, `basic.qos` and `basic.consume`, and for `channel.open` before the last two.
+  /// The number of frames from the broker until the worker consumes.
+  ///
+  /// They are the responses to the login, to the check whether the queue is paused, to `queue.declare`, `basic.qos` and
+  /// `basic.consume`, and to the `channel.open` before the last two.
   private static let framesUntilConsuming = 9
   /// Number of frames of a delivery with a short body.
   private static let framesOfTask = 3
@@ -128,7 +131,7 @@ import Testing
     let queue = try quorumQueue()
     try publish(["slow"], to: queue)
     var frames = Self.framesUntilConsuming + Self.framesOfTask
-    // The broker's `basic.cancel`, after which the worker consumes again.
+    // Let the broker's `basic.cancel` pass, after which the worker consumes again.
     if request == .consumeAgain { frames += 1 }
     proxy.freeze(1, after: frames, .frame)
     let bounds = request == .cancel ? ["--count", "1"] : []
@@ -157,7 +160,7 @@ import Testing
     try expectImmediateStop(worker)
   }
 
-  /// Expects the worker to exit on a second SIGTERM: its longest wait for an answer takes 30 s.
+  /// Expects the worker to exit on a second SIGTERM, although it would wait up to 30 s for a response.
   ///
   /// The signal is repeated, because two pending signals may merge into one.
   private func expectImmediateStop(_ worker: RunningProgram) throws {
@@ -185,11 +188,11 @@ import Testing
     #expect(result.error.contains("and may redeliver their tasks"), "\(result.error)")
   }
 
-  /// How a worker learns that the connection is lost on which it has sent its last ack.
+  /// How a worker learns that it has lost the connection on which it sent its last ack.
   enum Silence: CaseIterable {
     case unansweredPassiveDeclare
     case missedHeartbeats
-    /// A bounded run that sends no request after its ack loses the connection.
+    /// A worker with a run limit, which sends no request after its ack, loses the connection.
     case resetAfterAck
     /// The connection is cut before the task ends, and the task has no id by which its redelivery could be recognised.
     case resetDuringAnonymousTask
@@ -304,7 +307,7 @@ import Testing
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
     let queue = try queueWithRetryQueue()
-    // The third one is that of the list of queues.
+    // The reconnect is the fourth connection, because the third is for the queue registry.
     proxy.freeze(4, after: 0, .frame)
     // A task whose retry is not published occupies one of two prefetch slots. The last task is delivered when
     // the task before it is acknowledged.
@@ -314,7 +317,7 @@ import Testing
     ).at(Broker.shared.with(url: proxy.url(of: .shared))).start()
     try worker.wait(for: .consuming)
     try publish(["fail"], to: queue)
-    // Then its original is acknowledged, and occupies no prefetch slot.
+    // Once the retry is scheduled, the original task is acked and no longer occupies a prefetch slot.
     try worker.waitForState("1 scheduled for retry")
     proxy.cut(only: 2)
     try publish(["fail"], to: queue)

@@ -100,14 +100,14 @@ import Testing
     try waitUntil("every task is done", within: 300) {
       records.size(records.done) >= Self.count * 8 && Set(records.lines(records.done)).count >= Self.count
     }
-    // A signal that comes before a program handles it ends the program.
+    // Wait for the workers to start, because a signal would kill a worker that has not installed its handlers yet.
     try waitUntil("all workers consume", within: 300) { try consumers(of: queue, at: .shared) == 3 }
     for worker in workers + [last] { worker.signal(SIGTERM) }
     for worker in workers + [last] {
       let result = try worker.end()
       #expect(result.status == 0, "\(result.error)")
     }
-    // Tasks whose workers died after them may still wait to be done again.
+    // A task whose worker died between running it and acking it may still be in the queue.
     try expect(worker(queue, options + common + ["--drain"], script: script).run().status, equals: 0)
     let done = records.lines(records.done)
     #expect(Set(done.map(String.init)) == Set(ids))

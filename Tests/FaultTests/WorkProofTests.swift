@@ -99,11 +99,11 @@ import Testing
     return (broker, faults)
   }
 
-  /// Expects that a worker has stopped with all its results confirmed, unless the signal came while it was cut off.
+  /// Expects that a worker has stopped with all its acks confirmed, unless the signal came while it was disconnected.
   private func expectStopped(_ result: Program.Result) {
     let connections = result.error.matches(of: /connection lost|connected again/).map { String($0.0) }
     #expect(
-      result.status == 0 || result.status == 75 && connections.last == "connection lost", "\(result.error)")
+      result.status == 0 || (result.status == 75 && connections.last == "connection lost"), "\(result.error)")
   }
 
   private static let faults = ["kill", "kill", "stop", "stop", "cut", "cut", "freeze", "look"]
