@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// What people type on their first day does what they mean, or says what it did.
+/// Tests that a beginner's typical command lines either do what was meant or explain what they did.
 @Suite(.live) struct BeginnerMistakeTests {
   private let queue = freshQueue("habit")
 
@@ -10,7 +10,7 @@ import Testing
     try Program.workq(["publish", "-q", queue] + arguments).run(input: input.map { Array($0.utf8) })
   }
 
-  /// What a command prints at a terminal, without colours.
+  /// Returns what a command prints at a terminal, without colours.
   private func seen(_ arguments: [String]) throws -> String {
     try Program.workq(arguments).inTerminal().run().output.replacing(/\u{1b}\[[0-9;]*[mJ]/, with: "")
   }
@@ -34,7 +34,7 @@ import Testing
   @Test(arguments: [
     ("tar -czf x", "unknown option '-c' (if this is part of the task, put -- before the task)"),
     ("'- milk'", "unknown option '- ' (if this is part of the task, put -- before the task)"),
-    // No request to print help or the version.
+    // Here, -h and -V must not be taken as requests for the help or the version.
     ("df -h", "put -- before the task"), ("sort -V", "put -- before the task"),
     ("-hello", "put -- before the task"),
     ("-f *.eml", "(put -f before each file: -f b.eml)"),

@@ -43,14 +43,14 @@ import Testing
     #expect(worker.isRunning)
   }
 
-  /// Such a queue neither delays nor counts retries.
+  /// A classic queue neither delays nor counts retries.
   @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
   func `the worker retries by copies when a classic queue takes the place of the quorum queue`() throws {
     let queue = try queue()
     let worker = try worker(queue, ["--retry-by", "broker"], script: "echo run; exit 1").start()
     try worker.wait(for: .consuming)
     try Peer.delete(queue)
-    // On another connection, or on the same.
+    // The text matches whether the worker reconnects or consumes again on the same connection.
     try worker.waitForError(" again")
     try publish(["task"], to: queue)
     try worker.waitForError("; retry in 10 s")

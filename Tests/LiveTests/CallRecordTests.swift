@@ -2,11 +2,11 @@ import Foundation
 import TestSupport
 import Testing
 
-/// `workq call` with many records, and without an answer.
+/// Tests `workq call` with many records, and with calls that get no reply.
 @Suite(.live) struct CallRecordTests {
   private let queue = freshQueue("records")
 
-  /// A worker that answers calls by this script; it runs until the test ends.
+  /// Starts a worker that replies to calls with this script, and runs until the test ends.
   private func service(_ script: String, _ options: String...) throws -> RunningProgram {
     let worker = try worker(queue, ["--reply"] + options, script: script).start()
     try waitUntil("the service consumes (\(worker.error))") {
@@ -66,7 +66,7 @@ import Testing
     _ = service
   }
 
-  /// The broker refuses a task by closing the channel that the answers come on.
+  /// The broker refuses a task by closing the channel on which the replies arrive.
   @Test func `a call to a missing exchange costs no other its answer`() throws {
     let service = try service("sleep 0.5; cat", "-j", "4")
     let records = [#"{"body":"1"}"#, #"{"body":"2","exchange":"\#(queue)"}"#, #"{"body":"3"}"#]

@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// `workq call`, and the workers that answer it.
+/// Tests `workq call`, and the workers that reply to it.
 @Suite(.live) struct CallTests {
-  /// A worker that answers calls to the queue by this script; it runs until the test ends.
+  /// Starts a worker that replies to calls on the queue with this script, and runs until the test ends.
   private func service(_ queue: String, _ options: [String] = [], _ script: String) throws -> RunningProgram {
     let worker = try worker(queue, ["--reply"] + options, script: script).start()
     try waitUntil("the service consumes (\(worker.error))") {
@@ -13,7 +13,7 @@ import Testing
     return worker
   }
 
-  /// A failed task is parked after its answer was sent.
+  /// Waits for parked tasks, because a worker parks a failed task only after it has sent the reply.
   private func waitForParked(_ count: Int, of queue: String) throws {
     try waitUntil("\(count) tasks are parked") {
       try exists("\(queue).failed") && waiting(in: "\(queue).failed") == count
@@ -49,7 +49,7 @@ import Testing
       #expect(result.status == status, "\(task): \(result.error)")
       #expect(result.output == "partly\n")
       #expect(result.error.contains("the task failed: ") == (status != 0), "\(result.error)")
-      // As `failed` does, it says why.
+      // Like `workq failed`, the caller prints the reason for the failure.
       guard status == 3 else { continue }
       #expect(result.error.hasSuffix("the task failed: exit status 3: no such user\n"), "\(result.error)")
     }
@@ -122,7 +122,7 @@ import Testing
     #expect(result.output == "same\n", "\(result.error)\(service.error)")
   }
 
-  /// For the second one there is space only after the first has ended.
+  /// The disk has space for the second task's output only after the first task has ended.
   @Test(.enabled(if: SmallDisk.isPossible, "only root may mount a small disk"))
   func `gives no answer that a full disk has cut`() throws {
     let queue = freshQueue()
@@ -167,7 +167,7 @@ import Testing
     let soon = try call(queue, input: "soon\n")
     #expect(soon.output == "2\n", "\(soon.error)")
     #expect(soon.status == 0)
-    // At the second attempt, less than 16 s are left.
+    // At the second attempt, the caller has less than 16 s left, which is too little for the requested retry delay.
     let never = try call(queue, "--timeout", "16300ms", input: "never\n")
     #expect(never.status == 9, "\(never.error)")
     #expect(never.output == "2\n", "\(service.error)")
@@ -234,7 +234,7 @@ import Testing
       queue, ["--on-failure", "requeue", "--max-attempts", "1000"], "echo run >&2; exit 3")
     let result = try call(queue, "--timeout", "1s", "x")
     #expect(result.status == 75, "\(result.error)")
-    // Its last run ends before or after the caller.
+    // The task is parked or dropped, depending on whether its last run ends before or after the caller exits.
     try waitUntil("it is not run any more (\(service.error))") {
       service.error.contains("; dropped") || service.error.contains("; parked in")
     }
@@ -257,7 +257,7 @@ import Testing
     )
     .start()
     try worker.wait(for: .retrying)
-    // Others take the places of tasks that cannot be parked, after a second.
+    // In contrast, tasks that cannot be parked give up their prefetch slots after a second, so other tasks run.
     let parking = freshQueue()
     try publish((1...20).map(String.init), to: parking)
     let options = ["--failed-queue", full, "--on-failure", "park", "--prefetch", "2", "-j", "2"]
@@ -322,7 +322,8 @@ import Testing
     try publish(["a", "b"], to: queue)
     let options = ["--reply", "--count", "2", "--prefetch", "3", "-j", "2"]
     let result = try worker(queue, options, script: "cat; echo").run()
-    // The answer may come before the second task: then the call is dropped, and that task is left.
+    // The worker may learn that the caller is gone before the second task starts. It then drops the call, and the
+    // second task stays in the queue.
     let isDropped = result.error.contains("nobody waits for the reply any more")
     #expect(result.status == (isDropped ? 1 : 0), "\(result.error)")
     #expect(result.outputLines.sorted() == (isDropped ? ["a"] : ["a", "b"]))
@@ -341,7 +342,7 @@ import Testing
     try expectWaiting(in: queue, equals: 0)
   }
 
-  /// As programs answer that follow JMS.
+  /// Programs that follow the JMS convention reply with the request's message id as the correlation id.
   @Test func `an answer may name the call by its message id`() throws {
     let queue = try emptyQueue()
     let caller = try Program.workq("call", "-q", queue, "--message-id", "mine", "x").start()
@@ -393,7 +394,7 @@ import Testing
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
     let broker = Broker.shared.with(url: proxy.url(of: .shared))
-    // The service answers when this file is not empty.
+    // The service replies once this file is not empty.
     let gate = try TemporaryFile("")
     let script = "until [ -s '\(gate.path)' ]; do sleep 0.1; done; cat"
     let service = try service(queue, ["-v", "-j", "2"], script)

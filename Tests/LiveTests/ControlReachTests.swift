@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// `ps`, `cancel` and `pause` reach all that they are meant for, also those that start or connect again meanwhile.
+/// Tests that `ps`, `cancel` and `pause` reach all their workers, including workers that start or reconnect meanwhile.
 @Suite(.live) struct ControlReachTests {
   private let queue: String
   private let other: String
@@ -67,7 +67,7 @@ import Testing
     #expect(worker.isRunning)
   }
 
-  /// Both are there while the requests are on their way; nobody may ask for the state of the queues.
+  /// Both tasks are running while `cancel` sends its requests, and its user has no permission to declare the queues.
   @Test func `cancel refuses the beginning of ids in several queues, and stops nothing`() throws {
     let start = String(UUID().uuidString.prefix(7))
     let rest = "-0000-4a3f-8cd0-f93884e511c0"

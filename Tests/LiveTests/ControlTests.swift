@@ -2,10 +2,10 @@ import Foundation
 import TestSupport
 import Testing
 
-/// `workq ps`, `workq cancel` and `workq pause`: what they do to workers, whatever runs there.
+/// Tests the effect of `workq ps`, `workq cancel` and `workq pause` on workers, whatever the workers run.
 @Suite(.live) struct ControlTests {
   private let queue: String
-  /// Commands that read it run until the test ends.
+  /// A pipe on which commands block, so that they run until the test writes to it or ends.
   private let gate: NamedPipe
 
   init() throws {
@@ -139,7 +139,7 @@ import Testing
     #expect(
       several.error.contains("2 tasks have ids that begin with '7c': \(ids.joined(separator: ", "))"),
       "\(several.error)")
-    // Its neighbour is no random id.
+    // A prefix selects only a random id, so "7d" matches nothing, and "7d1" does not match "7d12".
     for (id, status) in [("8", 1), ("7d", 1), ("7c1", 0), ("7d1", 0)] as [(String, Int32)] {
       try expect(Program.workq("cancel", queue, id).run().status, equals: status)
     }
@@ -147,7 +147,7 @@ import Testing
     #expect(worker.isRunning)
   }
 
-  /// The command ends at about the same moment: the task is either done or parked.
+  /// The command exits at about the time of the cancel, so the task is either done or parked.
   @Test func `cancel neither loses nor doubles a task that is just ending`() throws {
     let count = TestEnvironment.count("CANCELS", 6)
     let runs = try TemporaryFile("")
@@ -265,7 +265,7 @@ import Testing
     let pause = try Program.workq("pause", queue, "--", "echo", "begins")
       .at(Broker.shared.with(url: proxy.url(of: Broker.shared))).start()
     try worker.wait(for: .paused)
-    // The time after which a worker counts as gone, and that for answers.
+    // Outlast the 5 s after which a silent worker counts as gone, and the 8 s that a consumer has for its first reply.
     let start = Date()
     try waitUntil("some time is over") { Date().timeIntervalSince(start) > 9 }
     proxy.set(.frozen)
@@ -283,7 +283,7 @@ import Testing
     _ = try running(["a"])
     let pause = try Program.workq("pause", queue, "--", "echo", "ran").start()
     try worker.wait(for: .paused)
-    // The time after which consumers that do not answer are others.
+    // Outlast the 8 s after which a consumer that has not replied counts as another program.
     let start = Date()
     try waitUntil("some time is over") { Date().timeIntervalSince(start) > 9 }
     let other = try TestSupport.worker(queue, [], script: "cat").start()
@@ -359,7 +359,7 @@ import Testing
     try worker.waitForOutput("a")
     let result = try Program.workq("ps", queue).run()
     #expect(result.error.contains("1 consumer does not answer"), "\(result.error)")
-    // When a later one listens, this one would, too.
+    // Once a worker that started later replies to `ps`, the first worker would have declared its control queue, too.
     let other = try emptyQueue("heard")
     let heard = try TestSupport.worker(other, script: "cat").start()
     try waitUntil("a later worker answers") {

@@ -85,7 +85,7 @@ import WorkQueue
     #expect(refused.error.contains("its --auto-delete is 'true' ("))
   }
 
-  /// With the long name, the broker's text about a difference ends before the values.
+  /// With the long queue name, the broker truncates its error text before the values that differ.
   @Test(.everyVersion, arguments: [("", "'5'"), (String(repeating: "-long", count: 25), "different")])
   func `declare names a property that differs, and how the queue can be used`(end: String, value: String)
     throws
@@ -124,7 +124,7 @@ import WorkQueue
   func `declare names a difference with the value that its option would have`(
     existing: [String], requested: [String], difference: String
   ) throws {
-    // The broker truncates its reply after 255 bytes, so a long name would cut off the value.
+    // The broker truncates its error text after 255 bytes, so a long name would cut off the value.
     let queue = freshQueue("differs")
     try Program.workq(["declare", queue] + existing).succeed()
     let result = try Program.workq(["declare", queue] + requested).run()

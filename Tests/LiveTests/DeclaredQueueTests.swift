@@ -2,13 +2,14 @@ import Foundation
 import TestSupport
 import Testing
 
-/// The retry, delay and failed queues, by the broker's features and the user's permissions.
+/// Tests how retry, delay and failed queues are declared, depending on the broker's features and the user's
+/// permissions.
 @Suite(.live) struct DeclaredQueueTests {
   private let queue = freshQueue("waiting")
 
   // MARK: The failed queue
 
-  /// RabbitMQ 4 drops a task of another quorum queue when it was returned 20 times.
+  /// In an ordinary quorum queue, RabbitMQ 4 drops a task that has been requeued 20 times.
   @Test(.everyVersion) func `peeking at the failed queue 22 times loses no task and keeps the order`() throws
   {
     try publish(["1", "2", "3"], to: queue)
@@ -110,7 +111,7 @@ import Testing
 
   // MARK: Status
 
-  /// The broker logs each look at a missing queue, and monitoring looks every minute.
+  /// The broker logs each passive declare of a missing queue, and monitoring runs `status` every minute.
   @Test func `status with a limit adds no lines about missing queues to the broker's log`() throws {
     try Peer.declare(queue, "{}")
     try expect(Program.workq("status", "--max-waiting", "1", queue).run().status, equals: 0)
@@ -124,7 +125,7 @@ import Testing
     try expect(errors("\(queue).retry"), equals: 0)
   }
 
-  /// The broker warns of each client that leaves without waiting for the end of its connection.
+  /// The broker logs a warning for each client that exits without waiting for its connection to close.
   @Test func `ordinary commands leave no warning in the broker's log`() throws {
     let host = "log-\(queue)"
     try Broker.shared.addVirtualHost(host)

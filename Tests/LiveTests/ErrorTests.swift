@@ -88,7 +88,7 @@ import Testing
   @Test func `exits with 69 when the host name cannot be resolved`() throws {
     let (status, message) = try publish(to: "amqp://no-such-host.invalid")
     #expect(status == 69)
-    // The resolver's reason is another one without a network.
+    // The resolver's reason is not checked, because it is different on a machine without a network.
     let start = "no-such-host.invalid:5672/: cannot look up 'no-such-host.invalid': "
     #expect(message.hasPrefix(start))
     #expect(message.hasSuffix(" (check the host in --url or WORKQ_URL)"))
@@ -145,7 +145,7 @@ import Testing
       ["publish", "--json", "x"], ["work", "--fake"], ["declare"], ["declare", "--check"],
       ["purge", "--force"],
     ]
-    // Each command, and each kind of failing URL.
+    // The pairs cover each command and each kind of failing URL once.
     for ((place, status), command) in zip(places, commands) {
       var program = Program.workq(command + ["--verbose", "-q", freshQueue()])
       program.environment["AMQP_URL"] = "amqp://guest:hunter2@\(place)"

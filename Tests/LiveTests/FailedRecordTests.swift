@@ -78,7 +78,7 @@ import Testing
   }
 
   @Test func `records of the file come back through a pipe whole`() throws {
-    // More than a pipe and the buffer of cat hold.
+    // The records are larger than a pipe and the buffer of cat(1) together.
     let records = (1...300).map { "\($0) \(String(repeating: "x", count: 1000))\n" }.joined()
     try records.write(toFile: file, atomically: false, encoding: .utf8)
     let script = "cat \"$2\" | \"$0\" publish -l -q \"$1\" --failed-to \"$2\""
@@ -97,7 +97,7 @@ import Testing
       #expect(contents == nil)
     }
     try "old\n".write(toFile: file, atomically: false, encoding: .utf8)
-    // The last one starts, and reads no record.
+    // In the added case, publish starts but reads no record.
     for (options, status) in wrong + [(["-f", "/"], 66)] {
       try expect(publish(options).status, equals: status)
       #expect(contents == "old\n", "\(options)")
@@ -115,7 +115,7 @@ import Testing
     #expect(contents == "old\n")
     let terminal = try Program.workq("publish", "--unless-waiting", "1", "-q", queue, "x").inTerminal().run()
     #expect(terminal.output.contains("skipped: '\(queue)' already has 1 task waiting"), "\(terminal.output)")
-    // A refused connection is no reason to wait.
+    // When the connection is refused, publish must not wait for the connect timeout.
     let refused = ["--unless-waiting", "1", "--connect-timeout", "10m", "-u", "amqp://127.0.0.1:1"]
     try expect(publish(refused).status, equals: 69)
     #expect(contents == "new\n")
@@ -137,7 +137,7 @@ import Testing
     try waitUntil("the second task is confirmed (\(running.error))") {
       running.output.count { $0 == "\n" } == 2
     }
-    // Now there is no new connection.
+    // This time, publish cannot reconnect.
     proxy.refuse(true)
     proxy.cut()
     try running.waitForError("writing the rest of the input to '\(file)'")

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// The options that print something and do nothing; `HelpTests` has the texts.
+/// Tests the options that only print a text; `HelpTests` checks the texts themselves.
 @Suite(.live) struct HelpOptionTests {
   @Test(arguments: [(["publish", "--help"], "workq-publish"), ([], "workq-h")])
   func `prints the help`(arguments: [String], name: String) throws {

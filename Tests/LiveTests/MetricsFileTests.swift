@@ -23,7 +23,7 @@ import Testing
     let options = ["-v", "--metrics", file, "--worker-name", "a \"b\"", "--on-failure", "park"]
     let running = try worker(queue, options, script: "read -r t; [ $t = good ]").start()
     try running.wait(for: .done("[3] good"))
-    // Its attempts are used up, so that it is parked without a run.
+    // This task has used up its attempts, so it is parked without a run.
     try expect(
       Program.workq("publish", "-q", queue, "-H", "x-workq-attempts:=9", "old").run().status, equals: 0)
     try running.waitForError("[4] old:")

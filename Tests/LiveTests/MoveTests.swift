@@ -128,7 +128,7 @@ import Testing
     try expect(bodies(target).last, equals: "7")
   }
 
-  /// The old name of a retry queue stands for both of them only where tasks are taken.
+  /// The old name of a retry queue stands for both the old and the new queue only as the source of a move.
   @Test func `moves tasks to a queue with the name of a former retry queue, and only there`() throws {
     let base = freshQueue()
     let old = "\(base).retry.10000"
@@ -153,7 +153,7 @@ import Testing
     try expectWaiting(in: source, equals: 1)
   }
 
-  /// These are more tasks than the first consumers get.
+  /// The source has more tasks than the first consumers of `move` prefetch.
   @Test func `stops when the target is full, and counts the rest, which stays in the source`() throws {
     let (source, target) = try queues(3000, target: ["--max-length", "5", "--overflow", "reject-publish"])
     let move = try Program.workq("move", "--json", source, target).run()
@@ -180,7 +180,7 @@ import Testing
 
   @Test(.everyVersion) func `returns tasks beyond the limit to the queue in order`() throws {
     let (source, target) = try queues(300, "--type", "quorum")
-    // Cancelling a consumer while a task was in flight to it put the task out of order once in 60 moves.
+    // The move is repeated, because cancelling a consumer with a task in flight reorders only about one move in 60.
     for _ in 1...10 {
       try expect(Program.workq("move", "-c", "20", source, target).run().status, equals: 0)
     }
@@ -188,7 +188,7 @@ import Testing
     try expect(bodies(target), equals: (0..<200).map(String.init))
   }
 
-  /// A quorum queue puts returned tasks behind others that were returned before.
+  /// A quorum queue puts requeued tasks behind the tasks that were requeued earlier.
   @Test(.everyVersion) func `keeps the order of a queue that was looked at`() throws {
     let (source, target) = try queues(1100, "--type", "quorum")
     try expect(bodies(source).count, equals: 1100)
@@ -196,7 +196,7 @@ import Testing
     try expect(bodies(source), equals: (60..<1100).map(String.init))
   }
 
-  /// Those that are passed over were looked at before, so that copies replace them up to RabbitMQ 4.2.
+  /// The tasks that do not match have been peeked at, so up to RabbitMQ 4.2 the move replaces them with copies.
   @Test(.everyVersion) func `doubles no task when the target refuses one of those that match`() throws {
     let source = freshQueue()
     let full = freshQueue("full")
@@ -222,8 +222,8 @@ import Testing
         ])
       _ = try move.run()
     }
-    // The number of waiting tasks is not exact: a task that was returned often is in the source twice when
-    // the process was killed between the confirm of its copy and the ack.
+    // The ready count is not exact. An often redelivered task is in the source twice if the process was killed between
+    // the confirm of its copy and the ack of the original.
     try waitUntil("all matching tasks are moved") {
       let move = try Program.workq("move", "--match", "kind=a", source, target).run()
       return try move.output.contains(": 0 moved, ") && Set(bodies(source)).count == 800

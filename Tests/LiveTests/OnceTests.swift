@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// `publish --once-per`: many machines ask, and one publishes.
+/// Tests `publish --once-per`, with which only one of many machines publishes a task.
 @Suite(.live) struct OnceTests {
   private let queue = freshQueue("once")
 
@@ -10,7 +10,7 @@ import Testing
     Program.workq(["publish", "--once-per", "1h", "-q", queue] + options).at(broker)
   }
 
-  /// The queue that has the mark, which a skipped publish names.
+  /// Returns the name of the queue that holds the deduplication token, from the message of a skipped publish.
   private func mark(_ result: Program.Result) throws -> String {
     let name = try #require(result.error.firstMatch(of: /workq purge ([^ ]+)\)/), "\(result.error)")
     return String(name.1)
@@ -26,7 +26,7 @@ import Testing
     try expectWaiting(in: queue, equals: 1)
   }
 
-  /// It is killed when the broker has acted on its next request, and the answer is lost.
+  /// Each publisher is killed after the broker has acted on one of its requests, but before the response arrives.
   @Test func `a publisher that is killed after any step leaves one task or two, never none`() throws {
     func start(_ queue: String, frozenAfter frames: Int?) throws -> (proxy: FaultProxy, RunningProgram) {
       let proxy = try FaultProxy(to: .shared)

@@ -35,7 +35,7 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
     try expect(drain(queue).map(\.text), equals: tasks)
   }
 
-  /// RabbitMQ 4 drops a task after 20 failed deliveries, and each task counts that a dead process had.
+  /// RabbitMQ 4 drops a task after 20 failed deliveries, and counts one for each task that a killed process held.
   @Test(.everyVersion) func `a signal stops a look when its tasks are requeued`() throws {
     let queue = try self.queue(type: "quorum")
     let tasks = (0..<10_000).map(String.init)
@@ -108,7 +108,7 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
     #expect(both[0].replacing(#""redelivered":true"#, with: #""redelivered":false"#) == both[1])
   }
 
-  /// A task that was returned once is replaced, so that no delivery limit is reached, however low a policy sets it.
+  /// A task that was requeued once is replaced with a copy, so that it reaches no delivery limit, however low.
   @Test(.everyVersion) func `looks at a quorum queue let the broker count one delivery at most`() throws {
     let queue = try queue("one", type: "quorum")
     let version = try Broker.shared.version
@@ -120,7 +120,7 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
     #expect(counts == (version < RabbitMQVersion(4, 3) ? [nil, 1, nil, 1, nil] : [nil, nil, nil, nil, nil]))
   }
 
-  /// Of a long queue, a look takes about as many tasks as it shows.
+  /// `peek` takes only about as many tasks from a long queue as it shows.
   @Test(.everyVersion) func `looks at the first tasks of a long queue leave the others as they are`() throws {
     let queue = try self.queue(type: "quorum")
     try publish((1...1100).map(String.init), to: queue)
@@ -135,7 +135,8 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
     try expect(Set(drain(queue).map(\.text)).count, equals: 1100)
   }
 
-  /// Returned tasks cannot be replaced by copies, so that looks would lose them where these count.
+  /// This user cannot replace requeued tasks with copies, so peeks would lose tasks on versions that count each
+  /// requeue.
   @Test(.everyVersion, arguments: ["classic", "quorum"])
   func `looks of a user who may only read lose no task`(type: String) throws {
     let queue = freshQueue()

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Policies of the broker, which AMQP does not show.
+/// Tests the effects of broker policies, which a client cannot see through AMQP.
 @Suite(.live) struct PolicyTests {
   private let host = "policy-\(freshQueue("host"))"
 
@@ -16,7 +16,7 @@ import Testing
     }
   }
 
-  /// Up to RabbitMQ 4.2 a look counts as a return.
+  /// Up to RabbitMQ 4.2, a peek counts towards the delivery limit.
   @Test(.everyVersion) func `looks lose no task at a delivery limit of 1`() throws {
     try Broker.shared.addVirtualHost(host)
     defer { try? Broker.shared.deleteVirtualHost(host) }

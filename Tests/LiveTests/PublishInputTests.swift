@@ -40,7 +40,7 @@ import Testing
     }
   }
 
-  /// As editors and PowerShell on Windows save it.
+  /// Editors and PowerShell on Windows save text in this form.
   @Test(arguments: [(String.Encoding.utf16LittleEndian, "--lines"), (.utf16BigEndian, "--jsonl")])
   func `publish reads a list in UTF-16 that begins with its byte order mark`(
     encoding: String.Encoding, option: String

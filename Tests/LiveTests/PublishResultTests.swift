@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// The publish result of each task; `OutboxTests` has all replies of a broker in any order.
+/// Tests the publish result of each task; `OutboxTests` covers all responses of a broker in any order.
 @Suite(.live) struct PublishResultTests {
   private func jsonl(_ lines: [String], _ options: String...) throws -> Program.Result {
     try Program.workq(["publish", "--jsonl"] + options).run(
@@ -196,7 +196,7 @@ import Testing
     try expect(Broker.shared.queues().filter { $0.hasPrefix("\(queue).delay.0") }, equals: [])
   }
 
-  /// The broker answers a request by closing the channel while publisher confirms are pending.
+  /// The broker responds to a request by closing the channel while publisher confirms are pending.
   @Test func `publish reports rejected records when a later record closes the channel`() throws {
     let queue = freshQueue()
     let full = freshQueue("full")

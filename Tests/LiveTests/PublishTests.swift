@@ -139,7 +139,7 @@ import Testing
     #expect(tasks.map { $0.properties["delivery_mode"] as? Int } == [2, 1])
   }
 
-  /// The protocol header, the login and the task are pipelined, and then the end of the connection is waited for.
+  /// The first round trip pipelines the protocol header, the login and the task, and the second closes the connection.
   @Test func `publish sends a task with one round trip to the broker, and ends with another`() throws {
     let queue = try emptyQueue()
     let trace = FileManager.default.temporaryDirectory.appending(path: "trace-\(UUID().uuidString)")

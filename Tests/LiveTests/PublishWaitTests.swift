@@ -47,7 +47,7 @@ import Testing
     let publish = try publish(2)
     _ = try work(["--count", "1"], "false").end()
     try Program.workq("retry", queue).succeed()
-    // It is behind the second task, which ends last because it needs two attempts.
+    // The retried task is behind the second task, which nevertheless ends last because it needs two attempts.
     let options = ["--max-attempts", "2", "--retry-delay", "100ms", "--count", "3"]
     _ = try work(options, "! grep 2 || [ $WORKQ_ATTEMPT = 2 ]").end()
     let result = try publish.end()

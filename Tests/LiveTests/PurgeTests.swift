@@ -56,13 +56,13 @@ import Testing
     try expect(Program.workq("purge", "--force", "--delete", "--if-unused", queue).run().status, equals: 0)
   }
 
-  /// It is no consumer any more, so that the broker would delete the queue, and the task with it.
+  /// A stopping worker is no longer a consumer, so the broker would delete the queue, and the running task with it.
   @Test func `purge --delete --if-unused keeps the queue of a worker that stops and still runs a task`()
     throws
   {
     let queue = try queue(1)
     let gate = try NamedPipe()
-    // One that could hold more tasks ends its consumer before.
+    // With a free prefetch slot, a stopping worker cancels its consumer before its running task ends.
     let worker = try worker(queue, ["--prefetch", "2"], script: "head -c 1 '\(gate.path)'").start()
     try waitUntil("it answers") {
       try Program.workq("ps", queue).run().error.contains("1 worker on 1 host, 1 task runs")
@@ -150,7 +150,7 @@ import Testing
     #expect(again.status == 0)
     let nothing = try Program.workq(["purge", "--force", "--delete", queue] + delays).run()
     #expect(nothing.error == "")
-    // What is left of a queue that was deleted before.
+    // Create a failed queue that has outlived its deleted work queue.
     try expect(Program.workq("publish", "-q", "\(queue).failed", "parked").run().status, equals: 0)
     let rest = try Program.workq("purge", "--force", "--delete", "--all", queue).run()
     #expect(rest.output == "\(queue).failed: 1 removed, deleted\n", "\(rest.error)")
@@ -209,7 +209,7 @@ import Testing
     try expect(purge.run().outputLines.dropFirst(), equals: ["\(queue).retry.\(end) removed, deleted"])
   }
 
-  /// The option names that of earlier workers.
+  /// `--retry-delay` names the retry queue of earlier workers, and must not hide the retry queue that is in use.
   @Test func `purge --delete --all finds the retry queue of a worker whatever options name`() throws {
     let queue = try queue(1)
     _ = try worker(queue, ["--drain", "--retry-delay", "7s"], script: "exit 1").run()

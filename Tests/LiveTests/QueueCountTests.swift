@@ -1,7 +1,7 @@
 import TestSupport
 import Testing
 
-/// Queues whose tasks the broker does not count, or not for this user.
+/// Tests queues for which the broker reports no counts, either at all or to this user.
 @Suite(.live) struct QueueCountTests {
   /// A quorum queue with a task and without a leader: the broker reports no tasks and no consumers.
   private func queueWithoutLeader() throws -> String {

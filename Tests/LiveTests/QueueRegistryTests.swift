@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// What failed is found without the name of a queue.
+/// Tests that the queue registry lets commands find failed tasks without the name of a queue.
 @Suite(.live) struct QueueRegistryTests {
-  /// A virtual host of its own, with three queues whose tasks failed in different ways while nobody looked.
+  /// A private virtual host with three queues whose tasks have failed in different ways, as after an unattended night.
   private final class Night {
     let host = freshQueue("host")
     let broker: Broker
@@ -81,7 +81,7 @@ import Testing
     #expect(script.error.contains("there is no queue 'task_queue'"), "\(script.error)")
   }
 
-  /// The usual names: the failed queue, and the retry queue of the first delay and that of 1.0.
+  /// The three are the failed queue, the retry queue for the first default delay, and the retry queue of workq 1.0.
   @Test func `a look lets the broker log three missing queues`() throws {
     let night = try Night()
     func errors(_ part: String) throws -> Int {
@@ -123,7 +123,7 @@ import Testing
     #expect(!"\(nothing.output)\(nothing.error)".contains("fetch"), "\(nothing.error)")
   }
 
-  /// Workers of an earlier version have left such marks.
+  /// Workers of earlier versions registered their queues with a `LegacyRegistryQueue`, which this test creates.
   @Test(.everyVersion) func `the first worker adds the queues that marks report`() throws {
     let host = freshQueue("host")
     try Broker.shared.addVirtualHost(host)
@@ -144,7 +144,7 @@ import Testing
     #expect(look.error.contains("1 task parked in 'bad', 1 task waiting for a retry"), "\(look.error)")
   }
 
-  /// The documented permissions of earlier versions.
+  /// The user has the permissions that earlier versions documented, which do not cover the queue registry.
   @Test(.everyVersion) func `a worker that may not use the list works as before`() throws {
     let queue = freshQueue("unlisted")
     let name = queue

@@ -106,7 +106,7 @@ import Testing
     try expect(bodies(queue), equals: ["0", "1", "2"])
   }
 
-  /// Those that are not selected are returned at the end, from few consumers.
+  /// The tasks that are not selected are held by a few consumers, and requeued at the end.
   @Test(.everyVersion) func `retry --through keeps the order of the tasks that are not selected`() throws {
     let queue = try parked(100)
     let chosen = (0..<50).map { 2 * $0 }

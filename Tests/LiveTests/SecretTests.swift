@@ -119,7 +119,7 @@ import Testing
   private struct Rotation {
     let user = "rotated-\(UUID().uuidString.prefix(8))"
     let file: TemporaryFile
-    /// The file's text before and after the password.
+    /// The text of the file before and after the password.
     private let parts: (String, String)
 
     init(_ parts: (String, String) = ("", "")) throws {
@@ -302,7 +302,8 @@ import Testing
       "hunter2@no-such-host.invalid", "hunter2@127.0.0.1:x", "hun%zzter2@h", "hunter2?x@h", "hunter2 @h",
       "hunter2#@h", "hunter2@127.0.0.1:1,amqp://v:hunter2@127.0.0.1:2",
     ]
-    // All commands read the URL in the same way, and each reports what the broker refuses.
+    // All commands parse the URL in the same way, so only `publish` gets every URL. Each command reports a refusal by
+    // the broker itself, so each gets the first URL.
     var runs = places.map { (command: ["publish", "x"], url: "amqp://wrong:\($0)") }
     for command in [["work"], ["status"], ["peek"], ["move", "a", "b"], ["declare"]] {
       runs.append((command, "amqp://wrong:\(places[0])"))

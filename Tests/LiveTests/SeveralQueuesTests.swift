@@ -49,7 +49,8 @@ import Testing
     #expect(busy.isRunning)
   }
 
-  /// Its consumer has left it, because the only place is taken; clients that publish do not count.
+  /// The worker cancels its consumer of the expiring queue while its only slot is taken, and publishers do not keep a
+  /// queue from expiring.
   @Test(.everyVersion)
   func `a classic queue that expires stays while a longer task of another one runs`() throws {
     let kept = freshQueue("kept")
@@ -67,7 +68,7 @@ import Testing
     try expect(worker.end().status, equals: 0)
   }
 
-  /// RabbitMQ 4.3 refuses what the worker requests from a classic queue, and ends the channel of the running task.
+  /// RabbitMQ 4.3 refuses the worker's first `basic.consume` on a classic queue, and closes the running task's channel.
   @Test(.everyVersion, arguments: ["classic", "quorum"])
   func `a place is used while a long task runs, though its queue had no consumer yet`(type: String) throws {
     let gate = try NamedPipe()
@@ -85,7 +86,7 @@ import Testing
     #expect(result.outputLines == ["1", "2", "3", "long"], "\(result.error)")
   }
 
-  /// The first refusal ends the channel, and the broker redelivers the running task; there must be no second one.
+  /// The first refused consumer closes the channel, so the broker redelivers the running task; this must not recur.
   @Test(.everyVersion) func `a drain goes on while another program has exclusive use of a queue`() throws {
     let gate = try NamedPipe()
     let runs = try TemporaryFile("")
@@ -178,7 +179,7 @@ import Testing
     let running = try worker(script: "read x; echo $x; [ $x != long ] || read y <'\(gate.path)'").start()
     try publish(["long"], to: urgent)
     try running.waitForOutput("long\n")
-    // It is not consumed now: the worker finds out when it looks for the next task.
+    // The worker is not consuming this queue now, and notices the deletion when it needs the next task.
     try Peer.delete(bulk)
     try gate.write("\n")
     try running.waitForError("declared the missing queue '\(bulk)'")
@@ -208,7 +209,7 @@ import Testing
     try expect(running.end().status, equals: 0)
   }
 
-  /// The broker closes the channel of all tasks when it refuses a consumer.
+  /// When the broker refuses a consumer, it closes the channel that all tasks were delivered on.
   @Test(.everyVersion)
   func `a queue that must not be read any more stops no other, and costs no running task`() throws {
     let user = "rights-\(UUID().uuidString.prefix(8))"
@@ -222,7 +223,8 @@ import Testing
     let running = try worker("-j", "2", script: script).at(Broker.shared.with(url: url)).start()
     try running.wait(for: .consuming)
     try Broker.shared.setPermissions(of: user, read: "^(?!\(bulk)$)")
-    proxy.cut()  // for a while, a channel remembers its rights
+    // Force a new channel, because a channel caches its permissions for a while.
+    proxy.cut()
     try running.waitForError("cannot consume from queue '\(bulk)'")
     let tasks = (1...10).map { "u\($0)" }
     try publish(tasks, to: urgent)
@@ -280,7 +282,7 @@ import Testing
     try publish(["held"], to: bulk)
     try publish(["goes on"], to: urgent)
     try running.waitForOutput("goes on\n")
-    // For a moment, the worker has it, to see whether the queue needs that.
+    // The ready count is polled, because the worker may hold the task for a moment.
     try waitUntil("it stays there") { try waiting(in: bulk) == 1 }
     pause.signal(SIGINT)
     try running.waitForOutput("held\n")
@@ -288,7 +290,7 @@ import Testing
 
   private static func limitsByConsumer() throws -> Bool { try Broker.shared.version >= RabbitMQVersion(4, 3) }
 
-  /// Its consumer has ended long before.
+  /// The worker cancels the consumer that received the task long before the task ends.
   @Test(.everyVersion, .enabled(if: try limitsByConsumer(), "RabbitMQ 4.3 came with timeouts of consumers"))
   func `a task may take longer than its queue's consumer timeout`() throws {
     let queue = freshQueue()

@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A signal at every step of a publish: strace(1) sends it at the beginning of a system call.
+/// Tests a signal at every step of a publish, which strace(1) injects at the beginning of a system call.
 ///
-/// All signals that stop it have the same handler; `PublishStopTests` sends each of them.
+/// SIGTERM is enough, because all stop signals have the same handler; `PublishStopTests` sends each of them.
 @Suite(.live) struct SignalStepTests {
   private let queue = freshQueue("signal")
   private let trace = try? TemporaryFile("")
@@ -16,7 +16,9 @@ import Testing
     return try shell(script, queue, try #require(trace).path, option, pipe.path).start()
   }
 
-  /// Each call from the moment when signals are caught: its name, and how many of that name there were before.
+  /// Returns the system calls that a publish makes once it handles signals.
+  ///
+  /// `number` counts the calls with the same name since the start of the process, as strace's `when=` does.
   private func calls() throws -> [(name: String, number: Int)] {
     let pipe = try NamedPipe()
     let publish = try publish(pipe)
@@ -38,15 +40,15 @@ import Testing
     try expect(Program.workq("declare", queue).run().status, equals: 0)
     let calls = try calls()
     try #require(calls.count > 20)
-    // In a row of equal calls, the first stands for all.
+    // Of consecutive calls with the same name, only the first is tested.
     for (index, call) in calls.enumerated() where index == 0 || calls[index - 1].name != call.name {
       let pipe = try NamedPipe()
       let publish = try publish(pipe, "--inject=\(call.name):signal=\(SIGTERM):when=\(call.number)")
-      // This time there may be fewer calls.
+      // This run may make fewer system calls than the recorded run, so the signal may never be injected.
       try waitUntil("publish ends or waits for more, with a signal at \(call)", within: 60) {
         !publish.isRunning || publish.output.split(separator: "\n").count == 3
       }
-      // The one that was sent must not be lost.
+      // Send a signal only if strace injected none, because a second signal would hide the loss of the first.
       let wasSent = try String(contentsOfFile: #require(trace).path, encoding: .utf8).contains("--- SIG")
       if !wasSent { publish.signal(SIGTERM) }
       try expect(publish.end().status, equals: 128 + SIGTERM, "\(call): \(publish.error)")

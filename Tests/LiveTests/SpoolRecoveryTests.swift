@@ -2,13 +2,13 @@ import Foundation
 import TestSupport
 import Testing
 
-/// What `publish --spool` does with the tasks in the spool when the broker is there again.
+/// Tests what `publish --spool` does with spooled tasks when the broker is reachable again.
 extension SpooledPublishTests {
   @Test
   func `publish --flush-spool sets refused tasks aside, sends the others and names them until they are gone`()
     throws
   {
-    // All are in one file.
+    // All these records go into one spool file.
     let records = ["nope", "", "nope", "never"].map {
       #"{"exchange":"\#($0)","routing_key":"\#(queue)","body":"x"}"#
     }.joined(separator: "\n")
@@ -103,7 +103,7 @@ extension SpooledPublishTests {
     ).start()
   }
 
-  /// Each of a script's publishes has left a file.
+  /// Each publish of a script leaves its own spool file.
   @Test func `publish sends many files in their order`() throws {
     let files = FileManager.default
     try expect(publish(["0"], isAway: true).run().status, equals: 0)

@@ -61,7 +61,7 @@ import Testing
     #expect(result.error.contains(" published; the others stay in '\(directory)'"), "\(result.error)")
   }
 
-  /// As at a shutdown, or by timeout(1) in a cron job.
+  /// Such a signal comes from a system shutdown, or from timeout(1) in a cron job.
   @Test(arguments: [true, false])
   func `stores a single task when a signal stops the publish that waits for the broker`(isWord: Bool) throws {
     let options = ["--retry-for", "1m", "-v"] + (isWord ? ["task"] : [])
@@ -229,7 +229,7 @@ import Testing
       let result = try flush.at(broker).run()
       #expect(result.status == 75, "\(result.error)")
       #expect(result.error.contains("'\(forbidden)': ACCESS_REFUSED"), "\(result.error)")
-      // Each publish reports it.
+      // Each later publish reports the refusal again.
       for _ in 1...2 {
         let more = try Program.workq("publish", "--spool=\(directory)", "-q", forbidden, "x").at(broker).run()
         #expect(more.status == 0)
@@ -316,7 +316,7 @@ import Testing
   @Test func `publish loses no accepted task when it is killed at a random moment`() throws {
     var random = SeededRandom(seed: 9)
     var accepted: Set<String> = []
-    // The usual duration of a run, so that some processes are killed and some are not.
+    // Measure the usual duration of a run, so that some processes are killed and some are not.
     let begin = Date.now
     for run in 0..<6 where try publish(["first \(run)"], isAway: run % 2 == 0).run().status == 0 {
       accepted.insert("first \(run)")

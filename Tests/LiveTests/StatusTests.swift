@@ -68,7 +68,7 @@ import Testing
     try expect(check.run().status, equals: 75)
   }
 
-  /// From RabbitMQ 4.2.6 on, a look needs a permission.
+  /// Since RabbitMQ 4.2.6, a passive declare needs a permission.
   @Test(.everyVersion)
   func `does not call a queue missing that the user may not see, though it belongs to another`() throws {
     let queue = freshQueue("q")

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// What a worker tells systemd and its journal.
+/// Tests the notifications that a worker sends to systemd, and its messages to the journal.
 @Suite(.live) struct SystemdNotificationTests {
   private let queue = freshQueue("systemd")
 
@@ -62,7 +62,7 @@ import Testing
     #expect(socket.told.contains("STOPPING=1"))
   }
 
-  /// After that, systemd would kill it.
+  /// After `STOPPING=1`, systemd would kill the worker.
   @Test func `a worker that stops by itself does not tell systemd so while a task runs, but that it lives`()
     throws
   {

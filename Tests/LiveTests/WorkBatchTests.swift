@@ -6,7 +6,8 @@ import Testing
 @Suite(.live) struct WorkBatchTests {
   private let queue = freshQueue("batch")
 
-  /// A worker that ends after `count` tasks: with `--drain`, a slow broker makes batches smaller.
+  /// Returns a worker that exits after `count` tasks; `--drain` is not used, because a slow broker would shrink
+  /// batches.
   private func batch(of count: Int, _ options: [String] = [], script: String) -> Program {
     let always = ["--batch", "500", "--batch-wait", "1h", "--count", "\(count)", "--on-failure", "park"]
     return worker(queue, always + options, script: script)
@@ -146,7 +147,7 @@ import Testing
     try waitUntil("the others wait in the queue") { try waiting(in: queue) == 197 }
     running.signal(SIGTERM)
     try expect(running.end().status, equals: 0)
-    // Of 200 tasks, of 100, 50, 25, 13, 7, 4 and 2, of two single ones, of 2, and of a single one.
+    // The twelve runs have 200, 100, 50, 25, 13, 7, 4, 2, 1, 1, 2 and 1 tasks.
     let count = try String(contentsOfFile: runs.path, encoding: .utf8).split(separator: "\n").count
     #expect(count == 12)
   }
@@ -258,7 +259,9 @@ import Testing
     #expect(timed.error.contains("3 done"), "\(timed.error)")
   }
 
-  /// Ten times: RabbitMQ 4.3 refuses the first consumer of a classic queue, and may deliver to the next at once.
+  /// On other versions this test runs ten times to provoke a race.
+  ///
+  /// RabbitMQ 4.3 refuses the first consumer of a classic queue, and may deliver to the next consumer at once.
   @Test(.everyVersion, arguments: 1...(TestEnvironment.isRepetition ? 10 : 1))
   func `--count limits the started tasks, and its last batch does not wait for --batch-wait`(turn: Int) throws
   {
@@ -331,7 +334,7 @@ import Testing
     }
   }
 
-  /// In the second run, too.
+  /// The numbers must also match in the second batch.
   @Test func `the number of a task in a batch is that of its result`() throws {
     try publish(["a", "b", "c", "bad"], to: queue)
     let script =

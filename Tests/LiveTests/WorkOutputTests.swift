@@ -38,7 +38,7 @@ import Testing
     try expect(keptError(), equals: Self.turnsInOrder)
   }
 
-  /// A shell opens it again: a file would lose what is in it.
+  /// The shell opens /dev/stderr again for a redirection, which would truncate it if it were a regular file.
   @Test(arguments: ["passthrough", "tagged", "grouped"])
   func `keeps what was written before a command opens /dev/stderr`(mode: String) throws {
     try publish(["a"], to: queue)

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// What worked once is tried again: a worker outlives refusals, updates of its command, and single bad tasks.
+/// Tests that a worker survives refusals by the broker, updates of its command, and single bad tasks.
 @Suite(.live) struct WorkRecoveryTests {
   private let queue = freshQueue("recovery")
 
@@ -49,9 +49,10 @@ import Testing
     try publish(Array(repeating: String(repeating: "x", count: 4 << 20), count: count), to: queue)
   }
 
-  /// The memory holds 16 of these tasks beside the running one.
+  /// The worker's memory limit allows 16 of these tasks in addition to the running task.
   ///
-  /// If the broker has sent more, the end of the connection is behind them, and may show only at the next heartbeat.
+  /// If the broker has sent more, the end of the stream is behind unread tasks, so the worker may notice the lost
+  /// connection only at the next heartbeat.
   @Test(arguments: [17, 20])
   func `a worker with its memory full of tasks notices a lost connection while commands run`(tasks: Int)
     throws
@@ -81,7 +82,7 @@ import Testing
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
     try publishLarge(10)
-    // They would arrive within six minutes.
+    // At this rate, the tasks take minutes to arrive.
     proxy.set(.limited(30_000))
     let running = try worker(queue, ["--prefetch", "10"], script: "cat >/dev/null")
       .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
@@ -211,7 +212,7 @@ import Testing
     #expect(failed.output.contains("no disk"), "\(failed.output)")
   }
 
-  /// `DeliveryLimitTests` has such a task in a quorum queue.
+  /// `DeliveryLimitTests` tests such a task in a quorum queue.
   @Test(.everyVersion) func `a task that kills its worker each time is parked, and the others run`() throws {
     try Peer.declare(queue, #"{"x-queue-type": "classic"}"#)
     try publish(["deadly", "a"], to: queue)
@@ -228,7 +229,7 @@ import Testing
     #expect(failed.output.contains("its workers died"), "\(failed.output)")
   }
 
-  /// Where a classic queue counts nothing, each worker records the tasks that come back from a dead one.
+  /// A classic queue has no delivery count, so each worker records the starts of tasks that a dead worker held.
   @Test func `a task that kills its workers is parked while several of them work on a classic queue`() throws
   {
     try publish(["deadly"] + (1...12).map(String.init), to: queue)
@@ -251,7 +252,8 @@ import Testing
     try expect(Program.workq("peek", "\(queue).failed", "--raw").run().output, equals: "deadly")
   }
 
-  /// As in a container, no file could record a dead worker: each returned task may have killed one.
+  /// Without a home directory, as in a container, no crash marker can be written, so any redelivered task may be
+  /// poison.
   @Test func `tasks that somebody has looked at run as one batch without a home directory`() throws {
     try publish((1...40).map(String.init), to: queue)
     try expect(Program.workq("peek", "-c", "40", queue).run().status, equals: 0)
@@ -274,14 +276,15 @@ import Testing
     try expectIdle(running)
     for _ in 1...2 {
       running.signal(SIGTERM)
-      usleep(200_000)  // a signal within 100 ms is a repetition
+      // workq ignores a stop signal within 100 ms of the last.
+      usleep(200_000)
     }
     _ = try running.end()
   }
 
   // MARK: Processes that the worker cannot stop
 
-  /// A command as "sudo" starts it: the worker's user may not signal it.
+  /// Returns a worker whose command runs as root, as with sudo, so that the worker's user may not signal it.
   private func asRoot(_ command: String, _ options: String) -> Program {
     shell(
       #"""

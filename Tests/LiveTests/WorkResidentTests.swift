@@ -361,7 +361,7 @@ import Testing
     let result = try work.at(Broker.shared.with(url: proxy.url(of: .shared))).run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.contains("300 done"), "\(result.error)")
-    // The frames for login, consume and cancel, and an acknowledgement for each hundred tasks.
+    // The frames are for login, consume and cancel, and one ack for every hundred tasks.
     #expect(proxy.framesSent < 30)
     try expectWaiting(in: queue, equals: 0)
   }
@@ -381,7 +381,7 @@ import Testing
     let script = "trap 'echo asked' TERM; " + loop("echo 0 >&3")
     for _ in 1...3 {
       try publish(["1", "2", "3", "4", "5"], to: queue)
-      // Each has a process of its own.
+      // With `--max-tasks 1`, each task has its own process.
       let result = try resident(queue, ["--kill-after", "3s", "--max-tasks", "1"], script: script).run()
       #expect(result.status == 0)
       #expect(result.output == "")

@@ -39,7 +39,7 @@ import Testing
     #expect(
       result.error.contains("[3] busy: attempt 1 of 5 failed: slow down (exit status 75), after "),
       "\(result.error)")
-    // Rounded up to the next delay of the retry schedule.
+    // The requested delay is rounded up to the next delay of the retry schedule.
     #expect(result.error.contains("; retry in 40 s"), "\(result.error)")
     try expectWaiting(in: retryQueue(of: queue, after: .seconds(40)), equals: 1)
   }

@@ -69,7 +69,7 @@ import Testing
     ]
     let fine = freshQueue()
     let bad = freshQueue()
-    // The worker ends with the last task, which would run again.
+    // The requeued task comes last, so that `--count` stops the worker before that task runs again.
     try publish(["exit 0", "exit 42", "exit 75", "exit 111", "exit 43"], to: fine)
     let returned = try Program.workq(["work", "-q", fine] + options + ["5"]).run()
     #expect(returned.status == 0)
@@ -101,7 +101,7 @@ import Testing
     let worker = try worker(queue, ["--on-failure", "park"], script: script).start()
     try worker.waitForError("cannot retry or park 1 task")
     try worker.wait(for: .retrying)
-    // Others take the places of those that wait.
+    // The tasks that cannot be parked give up their prefetch slots, so the good task runs.
     try worker.waitForOutput("good\n")
     #expect(worker.error.ranges(of: "cannot retry").count == 1)
     worker.signal(SIGTERM)

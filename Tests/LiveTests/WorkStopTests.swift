@@ -15,7 +15,8 @@ import Testing
       count += 1
       try publish(["\(count)"], to: queue)
       try worker.waitForOutput("Received '\(count)'")
-      usleep(500_000)  // often enough for 5 s
+      // Tasks arrive often enough for the idle timeout of 5 s not to expire.
+      usleep(500_000)
     }
     #expect(worker.isRunning)
     try expect(worker.end().status, equals: 0)
@@ -35,7 +36,7 @@ import Testing
     #expect(result.error == "")
   }
 
-  /// As Ctrl-C does, which reaches all processes of the worker's group.
+  /// Ctrl-C sends such a signal, which reaches all processes in the worker's process group.
   @Test func `a signal to the worker's group stops no command that is just starting`() throws {
     let queue = freshQueue()
     try publish((1...500).map(String.init), to: queue)
@@ -82,9 +83,9 @@ import Testing
     #expect(result.outputLines == (1...12).map { "\($0)" })
   }
 
-  /// The broker defers operations on a quorum queue while 32 are pending.
+  /// The broker defers operations on a quorum queue while 32 of them are pending.
   ///
-  /// Several workers at a time, in several rounds, make that likely.
+  /// The test makes that likely by running several workers at a time, in several rounds.
   @Test(.long, .everyVersion)
   func `no task of a quorum queue is lost or repeated when a worker exits at --count`()
     throws
@@ -174,7 +175,7 @@ import Testing
     try expectWaiting(in: queue, equals: 2)
   }
 
-  /// It does not wait for --kill-after.
+  /// After the second signal, the worker does not wait for `--kill-after`.
   @Test(arguments: [SIGINT, SIGTERM])
   func `a second signal ends the worker, and running tasks that ignore SIGTERM are requeued`(signal: Int32)
     throws

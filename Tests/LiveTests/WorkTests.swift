@@ -97,9 +97,9 @@ import Testing
     #expect(second == ["2", "4"])
   }
 
-  /// Publishes five tasks to two workers, and waits until all are delivered and this number is done.
+  /// Publishes five tasks to two workers, and waits until all are delivered and `finished` tasks are done.
   ///
-  /// - Returns: what the worker has started whose first task does not end, then what the other one has.
+  /// - Returns: The tasks started by the worker whose first task never ends, and the tasks started by the other worker.
   private func dispatch(
     _ queue: String, prefetch: String, finished: Int
   ) throws -> ([String], [String]) {
@@ -143,7 +143,7 @@ import Testing
     victim.signal(SIGKILL)
     _ = try victim.end()
     try waitUntil("the others are there again") { try waiting(in: queue) == 2 }
-    // It runs long enough for a busy machine to send the signal.
+    // This task runs long enough for the test to send the signal in time on a busy machine.
     let long = "four" + String(repeating: ".", count: 30)
     try publish(long, "five", to: queue)
     let worker = try Program.workq("work", "-q", queue, "--no-ack", "--dot", "100ms", "--prefetch", "9")
@@ -156,7 +156,7 @@ import Testing
     try expectWaiting(in: queue, equals: 1)
   }
 
-  /// A classic queue numbers its tasks from 0: the new one has a task of the same number.
+  /// A classic queue numbers its tasks from 0, so the new queue has a task with the same number as the old task.
   @Test(.everyVersion) func `the end of a deleted queue's task takes no task of the new queue`() throws {
     let queue = freshQueue()
     let old = try NamedPipe()
@@ -171,7 +171,7 @@ import Testing
     try publish("new", "next", to: queue)
     try worker.waitForOutput("new\n")
     try old.write("\n")
-    // The worker starts it when the old one has ended, and tells the broker of that end in the same turn.
+    // The worker starts "next" when the old task has ended, and settles the old task in the same turn.
     try worker.waitForOutput("next\n")
     worker.signal(SIGKILL)
     _ = try worker.end()
