@@ -31,7 +31,7 @@ struct BenchmarkFigures: Decodable {
 
   private var processors: String { "\(machine.processors) cores (\(machine.processor))" }
 
-  /// What stands before each figure, and the start of its row.
+  /// For each quoted figure, the text that precedes it and the beginning of the name of its row.
   private static let quoted = [
     ("A worker that starts the command for each task runs ", "work -- cat / "),
     (
@@ -41,7 +41,7 @@ struct BenchmarkFigures: Decodable {
     ("or in Python ", "  … in Python / "),
   ]
 
-  /// Those of the last whole run.
+  /// Returns the figures of the last complete benchmark run.
   static func last() throws -> BenchmarkFigures {
     let path = "\(TestEnvironment.repository)/Tests/Benchmarks/results/results.json"
     let decoder = JSONDecoder()
@@ -62,7 +62,7 @@ struct BenchmarkFigures: Decodable {
     return text
   }
 
-  /// All rows as a table in Markdown, after their circumstances.
+  /// Returns all rows as a Markdown table, preceded by the conditions of the measurement.
   func table() throws -> [String] {
     let programs = try ["RabbitMQ", "rabbitmq-c", "amqp-tools", "pika"].map { name in
       "\(name) \(try #require(versions[name]).prefix { $0 != "-" })"
@@ -91,20 +91,20 @@ struct BenchmarkFigures: Decodable {
     ]
   }
 
-  /// With the digits that `make bench` prints.
+  /// Formats a number with the digits that `make bench` prints.
   private static func number(_ value: Double) -> String {
     if value >= 100 { return grouped(Int(value.rounded())) }
     return String(format: value >= 10 ? "%.1f" : "%.3f", value)
   }
 
-  /// Two digits that count: 94189 is "94,000".
+  /// Formats a number with two significant digits, so that 94189 becomes "94,000".
   private static func rounded(_ value: Double) -> String {
     var unit = 1
     while value / Double(unit) >= 100 { unit *= 10 }
     return grouped(Int((value / Double(unit)).rounded()) * unit)
   }
 
-  /// A comma before the last three digits.
+  /// Formats a number with a comma before its last three digits.
   private static func grouped(_ number: Int) -> String {
     number < 1000 ? "\(number)" : "\(number / 1000),\("\(1000 + number % 1000)".dropFirst())"
   }

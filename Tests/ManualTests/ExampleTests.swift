@@ -8,13 +8,13 @@ import Testing
   func `an example succeeds and prints the output that it shows`(example: Example) throws {
     let host = try VirtualHost.take()
     let (result, outputs) = try example.run(at: host.url)
-    // What a failed example has started may still run there.
+    // The virtual host of a failed example is not reused, because the example's programs may still be running.
     if result.status == 0 { try host.giveBack() }
     #expect(result.status == 0, "\(result.error)\(outputs.flatMap(\.stderr).joined(separator: "\n"))")
     for (step, output) in zip(example.steps, outputs) where !step.shown.isEmpty {
       let (printed, messages) = Self.split(step.shown)
       let (errors, said) = Self.split(output.stderr)
-      // What other programs print to stderr can be shown, too, without blank lines, or be left out.
+      // An example may either show the stderr of other programs, without blank lines, or leave it out.
       let all = errors.filter { !$0.isEmpty } + output.stdout
       let isSame = Self.agree(printed, output.stdout) || Self.agree(printed, all)
       #expect(isSame, "'\(step.command)' shows \(printed), printed \(output)")
@@ -23,7 +23,7 @@ import Testing
     }
   }
 
-  /// Only those that name the same queue can be in each other's way.
+  /// Only examples that name the same queue are run, because the others cannot interfere with each other.
   @Test(.long)
   func `the examples of README and docs succeed one after the other on the same broker`() throws {
     let queues = Example.inMarkdown.map(\.queues)

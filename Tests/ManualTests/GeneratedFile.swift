@@ -4,16 +4,16 @@ import Testing
 
 @testable import workq
 
-/// A file that is written from the sources, as a whole or in part.
+/// A file that is generated from the sources, as a whole or in part.
 struct GeneratedFile: Sendable {
-  /// Its path in the repository.
+  /// The file's path in the repository.
   let path: String
-  /// The lines that it should have, from those that it has.
+  /// Computes the lines that the file should have from its current lines.
   let updated: @Sendable ([String]) throws -> [String]
 
   static let all = ManualPage.all.map { page($0.name) } + [figures, benchmarks]
 
-  /// A man page has the program's version, and what the tables say.
+  /// Returns a man page, whose generated parts are the program's version and the texts from the option tables.
   private static func page(_ name: String) -> GeneratedFile {
     GeneratedFile(path: "man/\(name)") { lines in
       let updated =
@@ -32,7 +32,7 @@ struct GeneratedFile: Sendable {
     return try #require(section.inserted(into: lines), "workq-queues.7 has no marks for its options")
   }
 
-  /// workq-json(7) explains the keys as their definitions do.
+  /// Updates the descriptions of the JSON keys in workq-json(7) from the doc comments of their definitions.
   private static func keys(in lines: [String]) throws -> [String] {
     let source = "\(TestEnvironment.repository)/Sources/workq/JSON/JSONKey.swift"
     let text = try String(contentsOfFile: source, encoding: .utf8)
@@ -44,12 +44,12 @@ struct GeneratedFile: Sendable {
     return lines[..<start] + explanations.flatMap { [".It Va \($0.0)", $0.1] } + lines[end...]
   }
 
-  /// README.md has the figures of the last whole run of `make bench`.
+  /// README.md, which quotes figures from the last complete run of `make bench`.
   private static let figures = GeneratedFile(path: "README.md") { lines in
     try BenchmarkFigures.last().inserted(into: lines.joined(separator: "\n")).components(separatedBy: "\n")
   }
 
-  /// The page on benchmarks has all rows of that run.
+  /// The benchmarks page, which lists all rows of the last complete run of `make bench`.
   private static let benchmarks = GeneratedFile(path: "Tests/Benchmarks/README.md") { lines in
     let start = try #require(lines.firstIndex { $0.hasPrefix("<!-- results:") })
     let end = try #require(lines.firstIndex(of: "<!-- results end -->"))

@@ -4,7 +4,7 @@ import Testing
 
 /// Compares generated files with their sources; RECORD=1 updates them.
 @Suite(.units) struct GeneratedFileTests {
-  /// One test, because several would write a page while others read it.
+  /// All files are checked in one test, because parallel tests could write a page while others read it.
   @Test func `generated files have what their sources say`() throws {
     for generated in GeneratedFile.all {
       let file = URL(filePath: "\(TestEnvironment.repository)/\(generated.path)")

@@ -2,21 +2,21 @@ import Testing
 
 @testable import workq
 
-/// What a man page has from the tables: its summary, the first paragraph of its description, and its options.
+/// The parts of a man page that come from the option tables: its summary, its first paragraph, and its options.
 struct GeneratedPage: Sendable {
   /// The page's name without its section.
   let name: String
-  /// What it describes; empty for the program.
+  /// The subcommands that the page describes; empty for workq(1).
   let subcommands: [String]
 
-  /// `retry` is `move` with the names filled in, and has no page of its own.
+  /// All generated pages; `retry` shares the page of `move`, because it is `move` with the queue names filled in.
   static let all =
     [GeneratedPage(name: "workq", subcommands: [])]
     + Subcommand.names.filter { $0 != "retry" }.map {
       GeneratedPage(name: "workq-\($0)", subcommands: $0 == "move" ? ["move", "retry"] : [$0])
     }
 
-  /// The page's lines as the tables have them.
+  /// Returns the page's lines with the generated parts updated.
   func lines(from page: [String]) throws -> [String] {
     let tables = subcommands.compactMap(Subcommand.named)
     let summaries = tables.isEmpty ? [Help.programSummary] : tables.map(\.summary)
@@ -38,6 +38,6 @@ struct GeneratedPage: Sendable {
 }
 
 extension String {
-  /// A sentence as the end of another one.
+  /// This sentence with a lowercase first letter, so that it can continue another sentence.
   fileprivate var continued: String { prefix(1).lowercased() + dropFirst() }
 }

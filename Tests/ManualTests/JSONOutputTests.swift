@@ -38,7 +38,7 @@ import Testing
     }
   }
 
-  /// The JSON objects of stdout; workq-json(7), or the list of old names, must have all of their keys.
+  /// Parses the JSON objects on stdout, and expects workq-json(7) or the list of old names to have all their keys.
   private func objects(_ output: String, _ subcommand: String) throws -> [[String: Any]] {
     let old = LegacyJSONNames.keys.filter { $0.source.rawValue == subcommand }.map(\.legacyName)
     let documented = try ManualPage.jsonNames(subcommand).union(old)
@@ -90,7 +90,7 @@ import Testing
     try run(line.on(freshQueue("json")))
   }
 
-  /// One place prints the failures of all subcommands; some print other objects before.
+  /// A few subcommands are enough, because one function prints all failures; some print other objects first.
   @Test(arguments: ["publish --lines", "work -- true", "status --watch", "peek"])
   func `prints the failure as a JSON object when the broker is unreachable`(commandLine: String) throws {
     try run(Line(69, commandLine).on(freshQueue("json")), at: "amqp://127.0.0.1:1")

@@ -47,7 +47,7 @@ enum Mdoc {
 
   /// The line for a word that has a macro, with the punctuation around it; nil for other words.
   private static func macro(_ word: String) -> String? {
-    // Most words have none of these, and a regular expression takes long without optimisation.
+    // Most words contain none of these characters, and regular expressions are slow in a debug build.
     guard word.contains(where: { "`-<(_".contains($0) }) else { return nil }
     let opening = word.prefix { $0 == "(" }
     var core = word.dropFirst(opening.count)

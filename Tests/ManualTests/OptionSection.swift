@@ -7,7 +7,9 @@ struct OptionSection {
 
   let lines: [String]
 
-  /// A subcommand's own options, and those of another one on the same page; workq(1) describes the common ones.
+  /// Creates the section for a subcommand's own options, and for the options of `other` if it shares the page.
+  ///
+  /// The common options are left out, because workq(1) describes them.
   init(_ subcommand: Subcommand, and other: Subcommand? = nil) {
     var groups = subcommand.optionGroups()
     var names = Set(subcommand.options.map(\.longName))
@@ -32,7 +34,7 @@ struct OptionSection {
     lines = (Invocation.commonOptionGroups + [.program]).flatMap(Self.group)
   }
 
-  /// Only this group, without its title.
+  /// Creates a section with only this group, without the group's title.
   init(_ group: OptionGroup) {
     lines = Self.list(group.options)
   }
@@ -44,7 +46,7 @@ struct OptionSection {
     return page[...start] + lines + page[end...]
   }
 
-  /// The page that describes a group for several subcommands; nil if each page does it itself.
+  /// Returns the page that describes a group for several subcommands, or nil if each page describes the group itself.
   private static func page(describing group: OptionGroup, of subcommand: Subcommand) -> String? {
     if group.title == QueueFamilySettings.optionGroupTitle { return "workq-queues 7" }
     let isShared =

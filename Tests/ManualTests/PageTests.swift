@@ -45,7 +45,7 @@ import Testing
     var usual = [
       "NAME", "SYNOPSIS", "DESCRIPTION", "OPTIONS", "ENVIRONMENT", "EXIT STATUS", "EXAMPLES", "SEE ALSO",
     ]
-    // Only where there are any besides those of workq(1).
+    // A page has this section only if it has variables in addition to those in workq(1).
     if !page.sections.contains("ENVIRONMENT") { usual.removeAll { $0 == "ENVIRONMENT" } }
     #expect(page.sections.filter(usual.contains) == usual)
     guard let files = page.sections.firstIndex(of: "FILES") else { return }

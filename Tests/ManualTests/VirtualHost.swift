@@ -1,12 +1,12 @@
 import Foundation
 import TestSupport
 
-/// A virtual host on the private broker that an example has for itself.
+/// A virtual host on the private broker, of which one example has exclusive use.
 ///
-/// Each of them costs the broker much, so there are only a few, which the examples use one after the other.
+/// Virtual hosts are expensive for the broker, so the examples reuse a few of them.
 struct VirtualHost: Sendable {
   private static let lock = NSLock()
-  /// Those without queues that no example uses; guarded by the lock.
+  /// The empty virtual hosts that no example is using; guarded by `lock`.
   nonisolated(unsafe) private static var free: [VirtualHost] = []
 
   private let name: String
@@ -24,7 +24,9 @@ struct VirtualHost: Sendable {
     return VirtualHost(name: name)
   }
 
-  /// Deletes all queues, and leaves the virtual host to the next example; nothing of this one may still run.
+  /// Deletes all queues and makes the virtual host available to the next example.
+  ///
+  /// No program of the current example may still be running.
   func giveBack() throws {
     let left = try Broker.shared.evaluate(
       """
@@ -33,7 +35,7 @@ struct VirtualHost: Sendable {
        Queue <- rabbit_amqqueue:list(<<"\(name)">>)],
       length(rabbit_amqqueue:list(<<"\(name)">>))
       """)
-    // The broker may still be deleting one that belonged to a connection.
+    // The host is reused only if it is empty; the broker may still be deleting a queue that belonged to a connection.
     if left == "0" { Self.lock.withLock { Self.free.append(self) } }
   }
 }
