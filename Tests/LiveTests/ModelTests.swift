@@ -26,7 +26,7 @@ struct ModelTests {
     let simulate = Program("\(TestEnvironment.build)/simulate", ["outcome", "\(version)", path])
     let model = try simulate.succeed().output
     let real = try StoryPlayer(story, at: broker).play()
-    let errors = real.programs.map { "\($0.name): \($0.errors)" }.joined()
+    let errors = real.programs.map { "\($0.name): \($0.errorOutput)" }.joined()
     #expect(
       real.description + "\n" == model, "first RabbitMQ \(version), where the programs said:\n\(errors)")
   }

@@ -92,8 +92,8 @@ final class StoryPlayer {
     case .tasks(let tasks, let queue): try publish(lines(of: tasks), to: queue, at: broker)
     case .signal(let number, let name): running(name)?.signal(number)
     case .kill(let name, withinCalls: 0): running(name)?.signal(SIGKILL)
-    case .cut(let name, noticedAfter: .zero): proxies[name]?.cut()
-    case .cut(let name, let time):
+    case .cutConnections(let name, noticedAfter: .zero): proxies[name]?.cut()
+    case .cutConnections(let name, let time):
       guard let proxy = proxies[name] else { return }
       let connections = 1...max(1, proxy.connections)
       proxy.halfOpen()
@@ -101,15 +101,15 @@ final class StoryPlayer {
     case .alarm(let time):
       try server.raise(.memory)
       at(event.time.seconds + time.seconds) { [server] in try server.clear(.memory) }
-    case .delete(let queue): try Peer.delete(queue, at: broker)
-    case .take(let count, let queue, let time):
+    case .deleteQueue(let queue): try Peer.delete(queue, at: broker)
+    case .borrow(let count, let queue, let time):
       try Peer.borrow(count, from: queue, for: time.seconds, at: broker)
     default: throw Program.Failed(message: "only the model can do this: \(event.description)")
     }
   }
 
   private func lines(of tasks: Story.Tasks) -> [String] {
-    (tasks.first...tasks.last).map { "\($0) \(tasks.habits.description)" }
+    (tasks.first...tasks.last).map { "\($0) \(tasks.behaviour.description)" }
   }
 
   private func running(_ name: String) -> RunningProgram? {

@@ -7,8 +7,8 @@ struct Conditions: Equatable {
   /// How long a packet takes.
   var latency: ClosedRange<Time> = .seconds(0.000_05)...(.seconds(0.001))
   /// How often one takes up to `spike`.
-  var spikes = 0.0
-  var spike = Time.seconds(0.1)
+  var spikeProbability = 0.0
+  var maxSpikeLatency = Time.seconds(0.1)
   /// How long a queue needs to store a message.
   var confirmTime: ClosedRange<Time> = .seconds(0.000_1)...(.seconds(0.01))
   /// Whether new queues without a type are quorum queues.
@@ -23,12 +23,12 @@ final class Broker {
   let seed: UInt64
   let version: (Int, Int)
   private(set) var queues: [String: BrokerQueue] = [:]
-  private(set) var links: [BrokerLink] = []
+  private(set) var connections: [BrokerConnection] = []
   /// Until when deleted quorum queues still seem to exist.
-  private var remains: [String: Time] = [:]
-  private var chance: Chance
+  private var deletionEndTimes: [String: Time] = [:]
+  private var random: SeededRandom
   private var bindings: [(key: String, queue: String)] = []
-  private var connections = 0
+  private var connectionCount = 0
   /// Until when it refuses connections.
   private var downUntil = Time.zero
   var isRunning: Bool { world.now >= downUntil }
@@ -38,49 +38,51 @@ final class Broker {
   /// The setting `max_message_size`, which limits the body of a publish, in bytes; `nil` if the story has not lowered it.
   var maxMessageSize: Int?
   /// Whether the network can take longer than a client waits.
-  var isSlow: Bool { conditions.spikes > 0 && conditions.spike > .seconds(1) }
+  var isSlow: Bool { conditions.spikeProbability > 0 && conditions.maxSpikeLatency > .seconds(1) }
   /// Called before a client's settlement takes effect.
-  var settled: ((Unacknowledged, DeliveryEnd) -> Void)?
+  var onSettle: ((UnackedDelivery, Disposition) -> Void)?
   /// Called when a task was unacknowledged for too long.
-  var timedOut: (Unacknowledged) -> Void = { _ in }
+  var onConsumerTimeout: (UnackedDelivery) -> Void = { _ in }
 
   init(_ conditions: Conditions, seed: UInt64, _ world: World, _ ledger: Ledger) {
     (self.conditions, self.seed, self.world, self.ledger) = (conditions, seed, world, ledger)
-    chance = Chance(seed, 4, 0)
+    random = SeededRandom(seed, 4, 0)
     let parts = conditions.version.split(separator: ".").compactMap { Int($0) }
     version = (parts[0], parts[1])
-    checkTimeouts()
+    scheduleConsumerTimeoutCheck()
   }
 
   var queuesInOrder: [BrokerQueue] { queues.values.sorted { $0.name < $1.name } }
-  var openLinks: [BrokerLink] { links.filter { $0.isOpen && $0.isAlive } }
+  var openConnections: [BrokerConnection] { connections.filter { $0.isOpenAtClient && $0.isOpenAtBroker } }
 
   // MARK: Connections
 
   func connect(_ program: Program, _ request: request) {
-    connections += 1
-    let link = BrokerLink(connections, of: program, request, self)
-    links.append(link)
-    link.accept(world.now < downUntil ? ECONNREFUSED : 0)
+    connectionCount += 1
+    let connection = BrokerConnection(connectionCount, of: program, request, self)
+    connections.append(connection)
+    connection.accept(world.now < downUntil ? ECONNREFUSED : 0)
   }
 
   /// Takes what a program has written.
   func readAll() {
-    for link in links { link.read() }
-    for link in links where !link.isOpen && !link.isAlive { link.forget() }
-    links.removeAll { !$0.isOpen && !$0.isAlive }
+    for connection in connections { connection.read() }
+    for connection in connections where !connection.isOpenAtClient && !connection.isOpenAtBroker {
+      connection.releaseChannels()
+    }
+    connections.removeAll { !$0.isOpenAtClient && !$0.isOpenAtBroker }
   }
 
   // MARK: Queues
 
-  func missing(_ name: String) -> String { "NOT_FOUND - no queue '\(name)' in vhost '/'" }
-  func unavailable(_ name: String) -> String {
+  func notFoundText(_ name: String) -> String { "NOT_FOUND - no queue '\(name)' in vhost '/'" }
+  func unavailableText(_ name: String) -> String {
     "NOT_FOUND - home node 'rabbit@one' of durable queue '\(name)' in vhost '/' is down or inaccessible"
   }
 
   /// Closes a channel that uses the exclusive queue of another connection.
   func refuse(_ channel: BrokerChannel, lockedQueue name: String, _ cause: Method) -> Bool {
-    guard let owner = queues[name]?.owner, owner !== channel.link else { return false }
+    guard let owner = queues[name]?.owner, owner !== channel.connection else { return false }
     channel.close(
       405,
       "RESOURCE_LOCKED - cannot obtain exclusive access to locked queue '\(name)' in vhost '/'. It could be originally "
@@ -91,15 +93,15 @@ final class Broker {
 
   func declare(_ reader: inout WireReader, on channel: BrokerChannel) {
     reader.skip(2)
-    let (name, bits) = (reader.short(), reader.number(UInt8.self))
+    let (name, bits) = (reader.shortString(), reader.number(UInt8.self))
     let (isPassive, isExclusive, isSilent) = (bits & 1 != 0, bits & 4 != 0, bits & 16 != 0)
     var arguments = reader.table()
     if name.hasPrefix("amq.rabbitmq.reply-to.") {
       guard self.channel(forReplies: name)?.receivesReplies == true else {
-        return channel.close(404, missing(name), .declare)
+        return channel.close(404, notFoundText(name), .declare)
       }
       return channel.send(.declareOk) { writer in
-        writer.short(name)
+        writer.shortString(name)
         writer.number(UInt32(0))
         writer.number(UInt32(1))
       }
@@ -109,30 +111,30 @@ final class Broker {
       arguments["x-queue-type"] = conditions.defaultsToQuorum && !isExclusive ? "quorum" : "classic"
     }
     if let queue = queues[name] {
-      guard queue.hasLeader else { return channel.close(404, unavailable(name), .declare) }
+      guard queue.hasLeader else { return channel.close(404, unavailableText(name), .declare) }
       if !isPassive, queue.arguments != arguments {
-        return channel.close(406, difference(of: queue, arguments), .declare)
+        return channel.close(406, inequivalenceText(of: queue, arguments), .declare)
       }
     } else if !isBeingDeleted(name) {
-      guard !isPassive else { return channel.close(404, missing(name), .declare) }
+      guard !isPassive else { return channel.close(404, notFoundText(name), .declare) }
       // Clients ask so for a property of an existing queue.
       guard arguments["x-expires"] != "0", arguments["x-queue-type"] != "?" else {
         return channel.close(
           406, "PRECONDITION_FAILED - invalid arg for queue '\(name)' in vhost '/'", .declare)
       }
-      create(name, arguments, owner: isExclusive ? channel.link : nil)
+      create(name, arguments, owner: isExclusive ? channel.connection : nil)
     }
-    if !isPassive { queues[name]?.used() }
+    if !isPassive { queues[name]?.recordUse() }
     guard !isSilent else { return }
     let queue = queues[name]
     channel.send(.declareOk) { writer in
-      writer.short(name)
+      writer.shortString(name)
       writer.number(UInt32(queue?.ready.count ?? 0))
       writer.number(UInt32(queue?.consumers.count ?? 0))
     }
   }
 
-  private func difference(of queue: BrokerQueue, _ arguments: [String: String]) -> String {
+  private func inequivalenceText(of queue: BrokerQueue, _ arguments: [String: String]) -> String {
     let keys = Set(queue.arguments.keys).union(arguments.keys).sorted()
     let key = keys.first { queue.arguments[$0] != arguments[$0] } ?? ""
     func text(_ value: String?) -> String {
@@ -142,7 +144,7 @@ final class Broker {
       + "\(text(arguments[key])) but current is \(text(queue.arguments[key]))"
   }
 
-  func create(_ name: String, _ arguments: [String: String], owner: BrokerLink? = nil) {
+  func create(_ name: String, _ arguments: [String: String], owner: BrokerConnection? = nil) {
     world.log("queue \(name) is created: \(arguments["x-queue-type"] ?? "classic")")
     queues[name] = BrokerQueue(name, arguments, owner: owner, self)
   }
@@ -152,7 +154,7 @@ final class Broker {
     world.log("queue \(queue.name) is deleted")
     queues[queue.name] = nil
     if queue.isQuorum, version >= (4, 0) {
-      remains[queue.name] = world.now + chance.time(.seconds(0.002)...(.seconds(0.025)))
+      deletionEndTimes[queue.name] = world.now + random.nextTime(in: .seconds(0.002)...(.seconds(0.025)))
     }
     bindings.removeAll { $0.queue == queue.name }
     queue.delete()
@@ -161,7 +163,7 @@ final class Broker {
   /// Whether a quorum queue has just been deleted: from 4.0 on, its consumers hear of that first, and for some
   /// milliseconds it can be declared without effect.
   func isBeingDeleted(_ name: String) -> Bool {
-    queues[name] == nil && remains[name].map { $0 > world.now } ?? false
+    queues[name] == nil && deletionEndTimes[name].map { $0 > world.now } ?? false
   }
 
   func bind(_ queue: String, to key: String) {
@@ -174,7 +176,7 @@ final class Broker {
   func channel(forReplies name: String) -> BrokerChannel? {
     let parts = name.split(separator: ".").suffix(2).compactMap { Int($0) }
     guard parts.count == 2 else { return nil }
-    return links.first { $0.number == parts[0] }?.channels[UInt16(parts[1])]
+    return connections.first { $0.number == parts[0] }?.channels[UInt16(parts[1])]
   }
 
   // MARK: Faults
@@ -183,21 +185,21 @@ final class Broker {
   func restart(after time: Time) {
     downUntil = world.now + time
     lastStart = downUntil
-    for link in links where link.isAlive {
-      link.forgetHeld()
-      if link.number % 2 == 0 {
-        link.close(320, "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'")
+    for connection in connections where connection.isOpenAtBroker {
+      connection.discardBlockedFrames()
+      if connection.number % 2 == 0 {
+        connection.close(320, "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'")
       } else {
-        link.cut(noticedAfter: .zero)
+        connection.cut(noticedAfter: .zero)
       }
     }
-    for queue in queuesInOrder { queue.forgetTransient() }
+    for queue in queuesInOrder { queue.dropTransientMessages() }
   }
 
   func setAlarm(_ isOn: Bool) {
     world.log(isOn ? "the broker has an alarm" : "the alarm is over")
     hasAlarm = isOn
-    if !isOn { for link in links where link.isAlive { link.unblock() } }
+    if !isOn { for connection in connections where connection.isOpenAtBroker { connection.unblock() } }
   }
 
   /// All is well from now on.
@@ -206,35 +208,35 @@ final class Broker {
     maxMessageSize = nil
     if hasAlarm { setAlarm(false) }
     for queue in queuesInOrder where !queue.hasLeader {
-      queue.outageEnd = world.now
+      queue.leaderlessUntil = world.now
       queue.deliver()
     }
-    for queue in queuesInOrder { (queue.breakEnd, queue.silenceEnd) = (.zero, .zero) }
+    for queue in queuesInOrder { (queue.brokenUntil, queue.unresponsiveUntil) = (.zero, .zero) }
   }
 
   func stopQueue(_ queue: BrokerQueue, for time: Time) {
-    queue.outageEnd = world.now + time
+    queue.leaderlessUntil = world.now + time
     world.log("queue \(queue.name) has no leader")
-    world.at(queue.outageEnd) { queue.deliver() }
+    world.schedule(at: queue.leaderlessUntil) { queue.deliver() }
   }
 
   /// Before 4.3, a channel ends when a message is unacknowledged for half an hour.
-  private func checkTimeouts() {
+  private func scheduleConsumerTimeoutCheck() {
     guard version < (4, 3) else { return }
-    world.after(.seconds(60)) { [self] in
-      for link in links where link.isAlive {
-        for channel in link.openChannels {
-          guard let oldest = channel.unacknowledged.first, world.now - oldest.since > .seconds(1800) else {
+    world.schedule(after: .seconds(60)) { [self] in
+      for connection in connections where connection.isOpenAtBroker {
+        for channel in connection.openChannels {
+          guard let oldest = channel.unacked.first, world.now - oldest.since > .seconds(1800) else {
             continue
           }
-          timedOut(oldest)
+          onConsumerTimeout(oldest)
           channel.close(
             406,
             "PRECONDITION_FAILED - delivery acknowledgement on channel \(channel.number) timed out. Timeout value used: "
               + "1800000 ms. This timeout value can be configured, see consumers doc guide to learn more")
         }
       }
-      checkTimeouts()
+      scheduleConsumerTimeoutCheck()
     }
   }
 }

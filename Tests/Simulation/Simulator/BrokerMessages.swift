@@ -8,14 +8,14 @@ final class QueuedMessage {
   /// Its place in the queue, and the queue's own number for it, from 0 in each queue.
   var (place, number) = (0, 0)
   /// What `x-delivery-count` and `x-acquired-count` say.
-  var (returns, acquired) = (0, 0)
+  var (deliveryCount, acquiredCount) = (0, 0)
   var isRedelivered = false
-  var due = Time.never
+  var expiryTime = Time.never
   /// When it came to its queue, or returned there, and who had it before.
-  var arrival = Time.zero
-  weak var holder: Program?
+  var readyTime = Time.zero
+  weak var lastHolder: Program?
   /// How it was dead-lettered.
-  var death: Death?
+  var death: DeadLetterRecord?
 
   init(
     _ body: [UInt8], _ properties: Properties, exchange: String = "", routingKey: String, _ task: TaskRecord?
@@ -31,7 +31,7 @@ final class QueuedMessage {
 }
 
 /// Where a message has expired first.
-struct Death {
+struct DeadLetterRecord {
   let queue: String
   let exchange: String
   let routingKey: String
@@ -48,64 +48,65 @@ struct Death {
     var table = WireWriter()
     table.field("count", "l") { $0.number(Int64(1)) }
     for (name, text) in [("reason", "expired"), ("queue", queue), ("exchange", exchange)] {
-      table.field(name, "S") { $0.long(text.utf8) }
+      table.field(name, "S") { $0.longString(text.utf8) }
     }
     table.field("time", "T") { $0.number(Self.start + time.nanoseconds / 1_000_000_000) }
     table.field("routing-keys", "A") { writer in
       var keys = WireWriter()
       keys.number(UInt8(ascii: "S"))
-      keys.long(routingKey.utf8)
-      writer.long(keys.bytes)
+      keys.longString(routingKey.utf8)
+      writer.longString(keys.bytes)
     }
     var (entry, list) = (WireWriter(), WireWriter())
     entry.number(UInt8(ascii: "F"))
-    entry.long(table.bytes)
-    list.long(entry.bytes)
+    entry.longString(table.bytes)
+    list.longString(entry.bytes)
     return list.bytes
   }
 }
 
 /// A consumer of a queue.
-final class Subscription {
+final class BrokerConsumer {
   let tag: String
   let channel: BrokerChannel
   let queue: BrokerQueue
-  let acknowledges: Bool
+  let requiresAcks: Bool
   /// Maximum unacknowledged messages; 0 means no limit.
   let prefetch: Int
   /// Others get messages only while those with a higher one have no room.
   let priority: Int
-  var unacknowledged = 0
+  var unacked = 0
   /// How many messages of a stream it has got.
-  var read = 0
+  var streamOffset = 0
 
   init(
-    _ tag: String, _ channel: BrokerChannel, _ queue: BrokerQueue, acknowledges: Bool, prefetch: Int,
+    _ tag: String, _ channel: BrokerChannel, _ queue: BrokerQueue, requiresAcks: Bool, prefetch: Int,
     priority: Int
   ) {
     (self.tag, self.channel, self.queue) = (tag, channel, queue)
-    (self.acknowledges, self.prefetch, self.priority) = (acknowledges, prefetch, priority)
+    (self.requiresAcks, self.prefetch, self.priority) = (requiresAcks, prefetch, priority)
   }
 
-  var hasRoom: Bool { !acknowledges || prefetch == 0 || unacknowledged < prefetch }
+  var hasRoom: Bool { !requiresAcks || prefetch == 0 || unacked < prefetch }
 }
 
 /// A message that a channel has, and that is not settled.
-final class Unacknowledged {
+final class UnackedDelivery {
   let message: QueuedMessage
   let queue: BrokerQueue
-  let consumer: Subscription?
+  let consumer: BrokerConsumer?
   let since: Time
   let tag: UInt64
 
-  init(_ message: QueuedMessage, _ queue: BrokerQueue, _ consumer: Subscription?, tag: UInt64, since: Time) {
+  init(_ message: QueuedMessage, _ queue: BrokerQueue, _ consumer: BrokerConsumer?, tag: UInt64, since: Time)
+  {
     (self.message, self.queue, self.consumer, self.tag, self.since) = (message, queue, consumer, tag, since)
   }
 
   /// Whether the broker has refused a copy of this task from the worker that has the delivery.
   var isUnpublishable: Bool {
     guard let publisher = message.task?.refusedPublisher else { return false }
-    return publisher === consumer?.channel.link.program
+    return publisher === consumer?.channel.connection.program
   }
 }
 
@@ -116,8 +117,11 @@ extension DefaultStringInterpolation {
 }
 
 /// How a delivery has ended.
-enum DeliveryEnd: String {
-  case acknowledged, dropped, returned, rejected
+enum Disposition: String {
+  case acked = "acknowledged"
+  case dropped
+  case nackRequeue = "returned"
+  case rejectRequeue = "rejected"
   // Without the client.
   case moved, expired, deleted
   case lostByBroker = "lost by the broker"

@@ -16,70 +16,73 @@ final class Checks {
 
   init(_ player: Player) {
     self.player = player
-    player.broker.settled = { [unowned self] in settled($0, $1) }
-    player.broker.timedOut = { [unowned self] in timedOut($0) }
-    player.began = { [unowned self] in watchTime(ofCaller: $0) }
-    player.ended = { [unowned self] in ended($0) }
-    player.commands.started = { [unowned self] in commandStarted(by: $0) }
-    player.commands.asked = { [unowned self] in commandStopped(by: $0, after: $1) }
-    player.commands.worked = { [unowned self] in commandWorked(for: $0, $1) }
+    player.broker.onSettle = { [unowned self] in checkSettlement($0, $1) }
+    player.broker.onConsumerTimeout = { [unowned self] in checkConsumerTimeout($0) }
+    player.onStart = { [unowned self] in watchTime(ofCaller: $0) }
+    player.onExit = { [unowned self] in checkExit($0) }
+    player.commands.onStart = { [unowned self] in checkCommandStart(by: $0) }
+    player.commands.onStopSignal = { [unowned self] in checkCommandStop(by: $0, after: $1) }
+    player.commands.onWorkDone = { [unowned self] in checkRunTime(for: $0, $1) }
   }
 
   // MARK: While it goes on
 
   /// A task that is done must not return to its queue.
-  private func settled(_ delivery: Unacknowledged, _ end: DeliveryEnd) {
-    if end == .acknowledged {
-      if let program = delivery.consumer?.channel.link.program, program.arguments.contains("--no-ack"),
-        let task = delivery.message.task, task.runs.last?.program === program || program.holdsTasks
+  private func checkSettlement(_ delivery: UnackedDelivery, _ end: Disposition) {
+    if end == .acked {
+      if let program = delivery.consumer?.channel.connection.program, program.arguments.contains("--no-ack"),
+        let task = delivery.message.task, task.runs.last?.program === program || program.isBatchOrResident
       {
-        task.owner = program
+        task.noAckWorker = program
       }
-      fakeEnded(delivery)
-      acknowledged(delivery)
+      recordSimulatedRun(delivery)
+      checkAck(delivery)
     } else if end == .dropped {
       checkDropped(delivery)
     }
-    guard end == .returned || end == .rejected, let task = delivery.message.task else { return }
+    guard end == .nackRequeue || end == .rejectRequeue, let task = delivery.message.task else { return }
     // With another run, the one that has succeeded may be that of a copy.
-    let runs = task.runs.filter { $0.began > delivery.since }
-    guard let last = runs.last, !last.wasAsked, task.copies == 1, runs.allSatisfy({ $0.end == .succeeded })
+    let runs = task.runs.filter { $0.startTime > delivery.since }
+    guard let last = runs.last, !last.wasSignalled, task.copyCount == 1,
+      runs.allSatisfy({ $0.result == .succeeded })
     else { return }
-    let wasInterrupted = delivery.queue.interrupted.map { $0 >= delivery.since } ?? false
+    let wasInterrupted = delivery.queue.lastCancelTime.map { $0 >= delivery.since } ?? false
     // One whose answer waits is not done.
-    guard !wasInterrupted, !last.program.givesAnswers else { return task.mayRunAgain(since: world.now) }
-    world.violated("task \(task.id) is done, and returns to its queue")
+    guard !wasInterrupted, !last.program.publishesOutput else {
+      return task.allowRerun(forFaultAt: world.now)
+    }
+    world.reportViolation("task \(task.id) is done, and returns to its queue")
   }
 
   /// The broker takes back all tasks of a channel, because this one was there for too long.
-  private func timedOut(_ delivery: Unacknowledged) {
+  private func checkConsumerTimeout(_ delivery: UnackedDelivery) {
     player.hasFaults = true
-    guard let task = delivery.message.task, let program = delivery.consumer?.channel.link.program,
-      !program.holdsTasks, task.habits.time.upperBound <= .seconds(600)
+    guard let task = delivery.message.task, let program = delivery.consumer?.channel.connection.program,
+      !program.isBatchOrResident, task.behaviour.time.upperBound <= .seconds(600)
     else { return }
-    world.violated("\(program.name) has held task \(task.id) for too long")
+    world.reportViolation("\(program.name) has held task \(task.id) for too long")
   }
 
   /// Looks each minute whether tasks wait although workers could run them.
-  func watch() {
-    world.after(.seconds(60)) { [self] in
-      guard !player.isQuiet else { return }
-      let workers = player.programs.filter { $0.isWorker && !$0.program.hasEnded && $0.signals == 0 }
+  func scheduleIdleCheck() {
+    world.schedule(after: .seconds(60)) { [self] in
+      guard !player.isCleaningUp else { return }
+      let workers = player.programs.filter { $0.isWorker && !$0.program.hasEnded && $0.signalCount == 0 }
       let arguments = workers.flatMap(\.program.arguments)
       let mayWait =
         arguments.contains { ["--pause-after", "--rate", "--count"].contains($0) } || player.broker.hasAlarm
         || player.programs.contains { $0.program.arguments.first == "pause" && !$0.program.hasEnded }
       let queues = player.broker.queuesInOrder.filter { queue in
-        queue.hasLeader && workers.contains { $0.program.takesTasks(of: queue) }
+        queue.hasLeader && workers.contains { $0.program.consumes(queue) }
       }
       // A worker holds an unpublishable task on purpose. `timedOut(_:)` checks that it does not hold the task for too long.
       let waiting = queues.reduce(0) { count, queue in
-        count + queue.ready.count + queue.unacknowledged.values.count { !$0.isUnpublishable }
+        count + queue.ready.count + queue.unacked.values.count { !$0.isUnpublishable }
       }
-      let isIdle = !workers.isEmpty && waiting > 0 && player.commands.runningTasks == 0 && !mayWait
+      let isIdle = !workers.isEmpty && waiting > 0 && player.commands.runningTaskCount == 0 && !mayWait
       idleMinutes = isIdle ? idleMinutes + 1 : 0
-      if idleMinutes == 20 { world.violated("\(waiting) tasks wait, and none runs for 20 minutes") }
-      watch()
+      if idleMinutes == 20 { world.reportViolation("\(waiting) tasks wait, and none runs for 20 minutes") }
+      scheduleIdleCheck()
     }
   }
 
@@ -91,7 +94,7 @@ final class Checks {
       case "work": checkWorker(run)
       case "publish": checkPublisher(run)
       case "call": checkCaller(run)
-      case "move", "retry", "peek", "failed": checkTool(run)
+      case "move", "retry", "peek", "failed": checkBrowser(run)
       default: break
       }
     }
@@ -103,36 +106,38 @@ final class Checks {
   }
 
   private func check(_ task: TaskRecord) {
-    if task.wasAccepted, task.successes == 0, task.copies == 0, task.excuse == nil, !mayBeLost(task) {
-      world.violated("task \(task.id) is lost")
+    if task.wasAccepted, task.successCount == 0, task.copyCount == 0, task.lossReason == nil, !mayBeLost(task)
+    {
+      world.reportViolation("task \(task.id) is lost")
     }
-    let deaths = player.programs.count { $0.program.status & 0x7f == SIGKILL }
-    let most = max(1, task.publications) + task.hits + (player.hasFaults ? deaths : 0)
-    if task.sureSuccesses > most {
-      world.violated(
-        "task \(task.id) was done \(task.sureSuccesses) times, and \(most - 1) repetitions are explained")
+    let deaths = player.programs.count { $0.program.waitStatus & 0x7f == SIGKILL }
+    let most = max(1, task.oncePerPublishCount) + task.allowedReruns + (player.hasFaults ? deaths : 0)
+    if task.certainSuccessCount > most {
+      world.reportViolation(
+        "task \(task.id) was done \(task.certainSuccessCount) times, and \(most - 1) repetitions are explained"
+      )
     }
     guard !player.story.events.contains(where: { $0.action.isFault }), !player.broker.isSlow else { return }
     // Up to 17 before it is parked, and some more if RabbitMQ 3.10 has changed the order of the tasks.
-    if task.habits.kills, task.runs.count > 40 {
-      world.violated("task \(task.id) has killed \(task.runs.count) workers")
+    if task.behaviour.killsWorker, task.runs.count > 40 {
+      world.reportViolation("task \(task.id) has killed \(task.runs.count) workers")
     }
   }
 
   /// A worker with `--no-ack` loses what runs when it dies or gives up.
   private func mayBeLost(_ task: TaskRecord) -> Bool {
-    guard let owner = task.owner else { return false }
+    guard let owner = task.noAckWorker else { return false }
     // While no copy can be published, the tasks of a worker that stops are lost.
     let mayBlock = player.story.events.contains { event in
       switch event.action {
-      case .silence, .restart, .alarm, .stop: true
+      case .silence, .restart, .alarm, .stopQueue: true
       default: false
       }
     }
-    if mayBlock || player.broker.isSlow || owner.status & 0x7f != 0 { return true }
+    if mayBlock || player.broker.isSlow || owner.waitStatus & 0x7f != 0 { return true }
     // A resident command may have it, and not have begun it.
     guard let run = task.runs.last, run.program === owner else { return owner.arguments.contains("--grace") }
-    return run.end == nil || run.end == .interrupted || run.wasAsked
+    return run.result == nil || run.result == .interrupted || run.wasSignalled
   }
 
   private func number(before word: String, in text: Substring) -> Int {
@@ -140,12 +145,14 @@ final class Checks {
     return zip(words, words.dropFirst()).first { $1 == word }.flatMap { Int($0.0) } ?? 0
   }
 
-  private func checkWorker(_ run: Player.Run) {
+  private func checkWorker(_ run: Player.ProgramRun) {
     let program = run.program
-    let errors = String(decoding: program.errors, as: UTF8.self)
-    let signal = program.status & 0x7f
+    let errors = String(decoding: program.errorOutput, as: UTF8.self)
+    let signal = program.waitStatus & 0x7f
     guard signal == 0 else {
-      if signal != SIGKILL, run.signals < 2 { world.violated("\(program.name) has died of signal \(signal)") }
+      if signal != SIGKILL, run.signalCount < 2 {
+        world.reportViolation("\(program.name) has died of signal \(signal)")
+      }
       return
     }
     let summary = errors.split(separator: "\n").last { $0.contains("stopped after") }
@@ -155,29 +162,30 @@ final class Checks {
       if player.hasFaults || program.arguments.contains("--max-time") {
         run.isBounded || program.has("--max-failures") ? [0, 1, 69, 75] : [0, 69, 75]
       } else {
-        run.isBounded && parked + figure("dropped") > 0 || hasGivenUp(program) ? [1] : [0]
+        run.isBounded && parked + figure("dropped") > 0 || hasReachedMaxFailures(program) ? [1] : [0]
       }
     // Its queue must have been declared.
     if player.hasFaults, program.has("--retry-by") { allowed.insert(78) }
-    if summary != nil || player.hasFaults || program.exitCode > 1, !program.givesUp,
+    if summary != nil || player.hasFaults || program.exitCode > 1, !program.hasExitedForOutage,
       !allowed.contains(program.exitCode)
     {
-      world.violated(
+      world.reportViolation(
         "\(program.name) ends with \(program.exitCode): \(errors.split(separator: "\n").last ?? "")")
     }
     guard summary != nil else { return }
-    let all = player.ledger.inOrder.reduce(0) { $0 + $1.parkings }
+    let all = player.ledger.inOrder.reduce(0) { $0 + $1.parkCount }
     if !player.hasFaults, parked > all {
-      world.violated("\(program.name) says that \(parked) tasks are parked, and \(all) are")
+      world.reportViolation("\(program.name) says that \(parked) tasks are parked, and \(all) are")
     }
     let runs = player.ledger.inOrder.flatMap(\.runs).filter { $0.program === program }
-    let most = runs.count { $0.end == .succeeded || $0.end == .interrupted }
-    let least = runs.count { $0.end == .succeeded && !$0.wasAsked }
+    let most = runs.count { $0.result == .succeeded || $0.result == .interrupted }
+    let least = runs.count { $0.result == .succeeded && !$0.wasSignalled }
     if done > most || !player.hasFaults && done < least {
-      world.violated("\(program.name) says that \(done) tasks are done, and \(least) are")
+      world.reportViolation("\(program.name) says that \(done) tasks are done, and \(least) are")
     }
-    if !player.hasFaults, parked != program.parked {
-      world.violated("\(program.name) says that \(parked) tasks are parked, and \(program.parked) are")
+    if !player.hasFaults, parked != program.parkedCount {
+      world.reportViolation(
+        "\(program.name) says that \(parked) tasks are parked, and \(program.parkedCount) are")
     }
   }
 }

@@ -1,7 +1,7 @@
 /// How a story has ended, as far as it must be the same with RabbitMQ: no times, and nothing that is left to chance.
 struct Outcome {
   /// The programs, in the order of their starts.
-  var programs: [(name: String, exitCode: Int32, errors: String)] = []
+  var programs: [(name: String, exitCode: Int32, errorOutput: String)] = []
   /// How the runs of each task ended, in order.
   var runs: [Int: [String]] = [:]
   /// What waits in the queues.
@@ -23,7 +23,7 @@ struct Outcome {
   var description: String {
     let programs = programs.map { program in
       "\(program.name): exit code \(program.exitCode)"
-        + (Self.figures(in: program.errors).map { ", \($0)" } ?? "")
+        + (Self.figures(in: program.errorOutput).map { ", \($0)" } ?? "")
     }
     let tasks = runs.sorted { $0.key < $1.key }.map { "task \($0.key): \($0.value.joined(separator: ", "))" }
     let queues = queues.sorted { $0.key < $1.key }.map { name, messages in
@@ -44,17 +44,17 @@ extension Outcome {
     // The broker still returns what they had.
     player.world.run(until: player.world.now + .seconds(1))
     programs = player.programs.map {
-      ($0.program.name, $0.program.exitCode, String(decoding: $0.program.errors, as: UTF8.self))
+      ($0.program.name, $0.program.exitCode, String(decoding: $0.program.errorOutput, as: UTF8.self))
     }
     for task in player.ledger.inOrder where !task.runs.isEmpty {
-      runs[task.id] = task.runs.map { $0.end.map { "\($0)" } ?? "interrupted" }
+      runs[task.id] = task.runs.map { $0.result.map { "\($0)" } ?? "interrupted" }
     }
     for queue in player.broker.queuesInOrder where !queue.isStream {
       queues[queue.name] = queue.ready.map { message in
-        message.acquired += 1
-        defer { message.acquired -= 1 }
+        message.acquiredCount += 1
+        defer { message.acquiredCount -= 1 }
         return Message(
-          task: "\(message)", isRedelivered: message.isRedelivered, counts: queue.counts(of: message))
+          task: "\(message)", isRedelivered: message.isRedelivered, counts: queue.countHeaders(of: message))
       }
     }
   }

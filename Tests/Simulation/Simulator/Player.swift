@@ -4,55 +4,56 @@ import Glibc
 /// Plays a story: the programs run, the faults happen, and in the end another worker does what is left.
 final class Player {
   /// How long programs may take after the last event; then they get SIGTERM, or are stuck.
-  private static let (evening, night) = (Time.seconds(4 * 3600), Time.seconds(40 * 86_400))
+  private static let (maxTimeBeforeStop, maxTimeToExit) = (Time.seconds(4 * 3600), Time.seconds(40 * 86_400))
 
   let story: Story
   let world: World
   let ledger: Ledger
   let broker: Broker
-  let commands: Commands
+  let commands: SimulatedCommands
   private let directory: String
   /// All programs that ran, in the order of their starts.
-  private(set) var programs: [Run] = []
+  private(set) var programs: [ProgramRun] = []
   /// Number of services that start again soon.
-  private var restarts = 0
+  private var pendingRestartCount = 0
   /// Whether faults are over.
-  private(set) var isQuiet = false
+  private(set) var isCleaningUp = false
   /// Whether something has happened that excuses repeated tasks and failed programs.
   var hasFaults: Bool
   /// Called when the story's programs have ended.
   var beforeCleanUp: (Player) -> Void = { _ in }
   /// Called when a program has started, and when it has ended.
-  var began: (Run) -> Void = { _ in }
-  var ended: (Run) -> Void = { _ in }
+  var onStart: (ProgramRun) -> Void = { _ in }
+  var onExit: (ProgramRun) -> Void = { _ in }
 
   /// A program, and what the story says of it.
-  final class Run {
+  final class ProgramRun {
     let program: Program
     let action: Story.Action
-    var signals = 0
+    var signalCount = 0
     /// When it got the first one.
-    var firstSignal = Time.never
+    var firstSignalTime = Time.never
     /// What its queue had when it started, if it looks at one or moves its tasks.
     var source: SourceQueue?
     init(_ program: Program, _ action: Story.Action) { (self.program, self.action) = (program, action) }
 
     var isWorker: Bool { program.arguments.first == "work" }
     /// Whether its exit code depends on its tasks, and whether it ends although there are none.
-    var isBounded: Bool { program.has("--count") || endsAlone }
-    var endsAlone: Bool { !isWorker || program.has("--drain", "--idle-timeout", "--max-time") }
+    var isBounded: Bool { program.has("--count") || exitsByItself }
+    var exitsByItself: Bool { !isWorker || program.has("--drain", "--idle-timeout", "--max-time") }
   }
 
   /// `directory` is for files that programs leave.
-  init(_ story: Story, on machine: OpaquePointer, in directory: String, tell: ((String) -> Void)? = nil) {
+  init(_ story: Story, on machine: OpaquePointer, in directory: String, printLine: ((String) -> Void)? = nil)
+  {
     (self.story, self.directory) = (story, directory)
     world = World(machine)
-    world.tell = tell
+    world.printLine = printLine
     ledger = Ledger(world)
     broker = Broker(story.conditions, seed: story.seed, world, ledger)
-    commands = Commands(world, ledger, seed: story.seed)
+    commands = SimulatedCommands(world, ledger, seed: story.seed)
     hasFaults = story.events.contains { $0.action.isFault } || broker.isSlow
-    world.afterTurn = { [unowned self] in see($0) }
+    world.afterTurn = { [unowned self] in serveRequests($0) }
   }
 
   // MARK: Playing
@@ -60,30 +61,32 @@ final class Player {
   func play() {
     machine_clear_directory(directory)
     let checks = Checks(self)
-    for event in story.events { world.at(event.time) { [self] in happen(event.action) } }
+    for event in story.events { world.schedule(at: event.time) { [self] in perform(event.action) } }
     let end = story.events.reduce(.zero) { max($0, $1.time) }
-    checks.watch()
-    world.run(until: end + Self.evening) { [self] in world.now > end && hasEnded }
-    for run in programs where !run.program.hasEnded && !run.endsAlone { signal(run, SIGTERM) }
-    waitForEnds()
+    checks.scheduleIdleCheck()
+    world.run(until: end + Self.maxTimeBeforeStop) { [self] in world.now > end && hasEnded }
+    for run in programs where !run.program.hasEnded && !run.exitsByItself { signal(run, SIGTERM) }
+    waitForExits()
     beforeCleanUp(self)
     cleanUp()
     // A lost connection explains repeated tasks only once the broker has noticed the loss, which may be after the last exit.
-    world.run(until: world.now + Self.evening) { [self] in !broker.links.contains(where: \.isAlive) }
+    world.run(until: world.now + Self.maxTimeBeforeStop) { [self] in
+      !broker.connections.contains(where: \.isOpenAtBroker)
+    }
     checks.finish()
   }
 
   /// Whether no program runs, or starts again soon.
-  private var hasEnded: Bool { world.programs.isEmpty && restarts == 0 }
+  private var hasEnded: Bool { world.programs.isEmpty && pendingRestartCount == 0 }
 
-  private func waitForEnds() {
-    world.run(until: world.now + Self.night) { [self] in hasEnded }
+  private func waitForExits() {
+    world.run(until: world.now + Self.maxTimeToExit) { [self] in hasEnded }
     for program in world.programs {
       // Tasks that always fail are tried until somebody repairs what they need.
       let isPatient =
         !program.arguments.contains("--drain") || program.arguments.contains("--wait-for-retries")
       if !program.arguments.contains("--pause-after") || !isPatient {
-        world.violated("\(program.name) does not end")
+        world.reportViolation("\(program.name) does not end")
       }
       program.kill()
     }
@@ -91,35 +94,36 @@ final class Player {
 
   /// Lets another publisher and another worker do the rest, without faults.
   private func cleanUp() {
-    isQuiet = true
+    isCleaningUp = true
     broker.recover()
     if programs.contains(where: { $0.program.has("--spool") }) {
-      happen(.run("flush", isService: false, arguments: ["publish", "--flush-spool"], input: nil))
-      waitForEnds()
-      if let flush = programs.last?.program, flush.status != 0 {
-        world.violated("what is stored cannot be sent: \(String(decoding: flush.errors, as: UTF8.self))")
+      perform(.run("flush", isService: false, arguments: ["publish", "--flush-spool"], input: nil))
+      waitForExits()
+      if let flush = programs.last?.program, flush.waitStatus != 0 {
+        world.reportViolation(
+          "what is stored cannot be sent: \(String(decoding: flush.errorOutput, as: UTF8.self))")
       }
     }
     let names = workQueues
     guard let first = names.first, programs.contains(where: \.isWorker) else { return }
-    for turn in 1...20 where isLeft {
+    for turn in 1...20 where hasRemainingTasks {
       world.log("what is left is done now")
       let others = names.dropFirst().flatMap { ["--also", $0] }
       let arguments =
         ["work", "-q", first] + others + [
           "-j", "5", "--drain", "--wait-for-retries", "--quiet", "--", "true",
         ]
-      happen(.run("cleaner\(turn)", isService: true, arguments: arguments, input: nil))
-      waitForEnds()
+      perform(.run("cleaner\(turn)", isService: true, arguments: arguments, input: nil))
+      waitForExits()
       // A retry that another worker has scheduled, or an answer that came late.
-      if isLeft { world.run(until: world.now + .seconds(3600)) }
+      if hasRemainingTasks { world.run(until: world.now + .seconds(3600)) }
     }
-    if isLeft { world.violated("tasks are left") }
+    if hasRemainingTasks { world.reportViolation("tasks are left") }
   }
 
-  private var isLeft: Bool {
+  private var hasRemainingTasks: Bool {
     broker.queuesInOrder.contains {
-      !$0.name.hasSuffix(".failed") && $0.name != "next" && $0.owner == nil && !$0.isDone
+      !$0.name.hasSuffix(".failed") && $0.name != "next" && $0.owner == nil && !$0.isDrained
     }
   }
 
@@ -139,7 +143,7 @@ final class Player {
   }
 
   /// Passes on what a program has asked for and written.
-  private func see(_ program: Program) {
+  private func serveRequests(_ program: Program) {
     var request = request()
     while program_next_request(program.pointer, &request) {
       switch request.kind {
@@ -157,7 +161,7 @@ final class Player {
   private func start(_ name: String, _ action: Story.Action) {
     guard case .run(_, let isService, var arguments, let input) = action else { return }
     let tasks = input.map { tasks in
-      (tasks.first...tasks.last).map { "\($0) \(tasks.habits.description)\n" }.joined()
+      (tasks.first...tasks.last).map { "\($0) \(tasks.behaviour.description)\n" }.joined()
     }
     // Files are real, and only this directory is emptied.
     arguments = arguments.filter { !$0.isEmpty }.map { $0.hasPrefix("/") ? directory + $0 : $0 }
@@ -169,65 +173,65 @@ final class Player {
     guard
       let program = Program(
         name, arguments, environment: environment, input: Array((tasks ?? "").utf8), seed: seed, in: world)
-    else { return world.violated("no program can be started") }
-    program.meetsSilence = story.events.contains { if case .silence = $0.action { true } else { false } }
-    let run = Run(program, action)
+    else { return world.reportViolation("no program can be started") }
+    program.mayMeetSilence = story.events.contains { if case .silence = $0.action { true } else { false } }
+    let run = ProgramRun(program, action)
     run.source = SourceQueue(of: program, in: broker)
     programs.append(run)
-    began(run)
+    onStart(run)
     ledger.requeuesFailures = ledger.requeuesFailures || arguments.contains("requeue")
-    program.ended = { [self] in
+    program.onExit = { [self] in
       broker.readAll()
-      commands.forget(program)
-      ended(run)
-      guard program.status & 0x7f == SIGKILL else { return }
+      commands.abandonCommands(of: program)
+      onExit(run)
+      guard program.waitStatus & 0x7f == SIGKILL else { return }
       hasFaults = true
       // Nobody has asked it to stop.
-      guard isService, run.signals == 0 else { return }
+      guard isService, run.signalCount == 0 else { return }
       // As systemd does.
-      let deaths = programs.count { $0.program.name == name && $0.program.status & 0x7f == SIGKILL }
-      guard deaths < 100 else { return world.violated("\(name) has died \(deaths) times") }
-      restarts += 1
-      world.after(.seconds(1)) { [self] in
-        restarts -= 1
+      let deaths = programs.count { $0.program.name == name && $0.program.waitStatus & 0x7f == SIGKILL }
+      guard deaths < 100 else { return world.reportViolation("\(name) has died \(deaths) times") }
+      pendingRestartCount += 1
+      world.schedule(after: .seconds(1)) { [self] in
+        pendingRestartCount -= 1
         start(name, action)
       }
     }
   }
 
-  private func running(_ name: String) -> Run? {
+  private func running(_ name: String) -> ProgramRun? {
     programs.last { $0.program.name == name && !$0.program.hasEnded }
   }
 
-  private func signal(_ run: Run, _ number: Int32) {
-    run.signals += 1
-    run.firstSignal = min(run.firstSignal, world.now)
+  private func signal(_ run: ProgramRun, _ number: Int32) {
+    run.signalCount += 1
+    run.firstSignalTime = min(run.firstSignalTime, world.now)
     // The second one ends its tasks, which run again.
-    if run.signals > 1 { hasFaults = true }
+    if run.signalCount > 1 { hasFaults = true }
     run.program.signal(number)
   }
 
-  private func happen(_ action: Story.Action) {
+  private func perform(_ action: Story.Action) {
     if case .queue(let name, let type) = action {
       if broker.queues[name] == nil { broker.create(name, ["x-queue-type": type]) }
       return
     }
-    if !isQuiet { world.log("* \(action.description)") }
+    if !isCleaningUp { world.log("* \(action.description)") }
     switch action {
     case .queue: break
     case .run(let name, _, _, _): start(name, action)
     case .tasks(let tasks, let name):
       guard let queue = broker.queues[name] else { return }
       for id in tasks.first...tasks.last {
-        let body = Array("\(id) \(tasks.habits.description)".utf8)
+        let body = Array("\(id) \(tasks.behaviour.description)".utf8)
         let properties = Properties(messageID: "id-\(id)")
-        queue.add(QueuedMessage(body, properties, routingKey: name, ledger.task(of: body)))
+        queue.add(QueuedMessage(body, properties, routingKey: name, ledger.registerTask(withBody: body)))
       }
     case .areDone(let tasks, let maxSuccesses):
       for id in tasks {
-        let (successes, copies) = (ledger.tasks[id]?.successes ?? 0, ledger.tasks[id]?.copies ?? 0)
-        guard !(1...maxSuccesses).contains(successes) || copies > 0 else { continue }
-        world.violated("task \(id) was done \(successes) times, and \(copies) queues have it")
+        let (successCount, copies) = (ledger.tasks[id]?.successCount ?? 0, ledger.tasks[id]?.copyCount ?? 0)
+        guard !(1...maxSuccesses).contains(successCount) || copies > 0 else { continue }
+        world.reportViolation("task \(id) was done \(successCount) times, and \(copies) queues have it")
       }
     case .holdsUnpublishable(let id, let name, let runCount):
       checkHold(ofTask: id, by: name, expectedRunCount: runCount)
@@ -235,33 +239,35 @@ final class Player {
     case .kill(let name, withinCalls: 0): running(name)?.program.kill()
     case .kill(let name, let calls):
       if let run = running(name) { program_die_after(run.program.pointer, UInt64(calls)) }
-    case .cut(let name, let time): for link in links(of: name) { link.cut(noticedAfter: time) }
+    case .cutConnections(let name, let time):
+      for connection in connections(of: name) { connection.cut(noticedAfter: time) }
     case .silence(let name, let time):
-      for link in links(of: name) {
-        link.isSilent = true
-        world.after(time) { link.end("was silent") }
+      for connection in connections(of: name) {
+        connection.isSilent = true
+        world.schedule(after: time) { connection.end("was silent") }
       }
     case .restart(let time): broker.restart(after: time)
     case .alarm(let time):
       guard !broker.hasAlarm else { return }
       broker.setAlarm(true)
-      world.after(time) { [broker] in if broker.hasAlarm { broker.setAlarm(false) } }
+      world.schedule(after: time) { [broker] in if broker.hasAlarm { broker.setAlarm(false) } }
     case .limitMessageSize(let bytes, let duration):
       broker.maxMessageSize = bytes
-      world.after(duration) { [broker] in broker.maxMessageSize = nil }
-    case .delete(let name): if let queue = broker.queues[name] { broker.delete(queue) }
-    case .move(let name): broker.queues[name]?.endConsumers()
-    case .stop(let name, let time): if let queue = broker.queues[name] { broker.stopQueue(queue, for: time) }
-    case .mute(let name, let time): broker.queues[name]?.silenceEnd = world.now + time
-    case .breakDown(let name, let time): broker.queues[name]?.breakEnd = world.now + time
-    case .forget(let name): broker.queues[name]?.forgetConsumers()
+      world.schedule(after: duration) { [broker] in broker.maxMessageSize = nil }
+    case .deleteQueue(let name): if let queue = broker.queues[name] { broker.delete(queue) }
+    case .moveQueue(let name): broker.queues[name]?.cancelConsumers()
+    case .stopQueue(let name, let time):
+      if let queue = broker.queues[name] { broker.stopQueue(queue, for: time) }
+    case .muteQueue(let name, let time): broker.queues[name]?.unresponsiveUntil = world.now + time
+    case .breakQueue(let name, let time): broker.queues[name]?.brokenUntil = world.now + time
+    case .forgetConsumers(let name): broker.queues[name]?.forgetConsumers()
     case .closeChannel(let name):
-      let channels = links(of: name).flatMap(\.openChannels).filter { !$0.unacknowledged.isEmpty }
+      let channels = connections(of: name).flatMap(\.openChannels).filter { !$0.unacked.isEmpty }
       channels.first?.close(
         406,
         "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 1800000 ms. "
           + "This timeout value can be configured")
-    case .take(let count, let name, let time): broker.queues[name]?.borrow(count, for: time)
+    case .borrow(let count, let name, let time): broker.queues[name]?.borrow(count, for: time)
     case .refuseCommands(let count, let name):
       if let run = running(name) { program_refuse_commands(run.program.pointer, Int32(count)) }
     }
@@ -269,18 +275,20 @@ final class Player {
 
   /// Checks that a worker holds a task whose copy the broker has refused, and that the worker has reported this.
   private func checkHold(ofTask id: Int, by name: String, expectedRunCount: Int) {
-    let deliveries = links(of: name).flatMap(\.openChannels).flatMap(\.unacknowledged)
+    let deliveries = connections(of: name).flatMap(\.openChannels).flatMap(\.unacked)
     guard let program = running(name)?.program,
       let delivery = deliveries.first(where: { $0.message.task?.id == id }), delivery.isUnpublishable
-    else { return world.violated("\(name) does not hold task \(id) as unpublishable") }
-    if !String(decoding: program.errors, as: UTF8.self).contains("cannot retry or park task") {
-      world.violated("\(name) holds task \(id), and has not reported why")
+    else { return world.reportViolation("\(name) does not hold task \(id) as unpublishable") }
+    if !String(decoding: program.errorOutput, as: UTF8.self).contains("cannot retry or park task") {
+      world.reportViolation("\(name) holds task \(id), and has not reported why")
     }
     let runCount = ledger.tasks[id]?.runs.count ?? 0
     if runCount != expectedRunCount {
-      world.violated("task \(id) has run \(runCount) times instead of \(expectedRunCount)")
+      world.reportViolation("task \(id) has run \(runCount) times instead of \(expectedRunCount)")
     }
   }
 
-  private func links(of name: String) -> [BrokerLink] { broker.openLinks.filter { $0.program.name == name } }
+  private func connections(of name: String) -> [BrokerConnection] {
+    broker.openConnections.filter { $0.program.name == name }
+  }
 }

@@ -28,26 +28,26 @@ struct Story: Equatable {
     case kill(String, withinCalls: Int)
 
     // Of the network and the broker.
-    case cut(String, noticedAfter: Time)
+    case cutConnections(String, noticedAfter: Time)
     case silence(String, Time)
     case restart(Time)
     case alarm(Time)
     /// Lowers the broker's `max_message_size` for a while. Larger messages that are already in a queue are still delivered.
     case limitMessageSize(bytes: Int, duration: Time)
-    case delete(String)
+    case deleteQueue(String)
     /// Its leader moves, and the consumers end.
-    case move(String)
+    case moveQueue(String)
     /// It has no leader.
-    case stop(String, Time)
+    case stopQueue(String, Time)
     /// Its node is dead, and nobody answers for it.
-    case mute(String, Time)
+    case muteQueue(String, Time)
     /// Its process is gone, and who consumes it loses the connection.
-    case breakDown(String, Time)
+    case breakQueue(String, Time)
     /// It has lost its consumers, and they hear nothing of that.
-    case forget(String)
+    case forgetConsumers(String)
     case closeChannel(String)
     /// Another client has tasks of the queue for a while.
-    case take(Int, queue: String, Time)
+    case borrow(Int, queue: String, Time)
     /// The next commands of a program cannot be started.
     case refuseCommands(Int, program: String)
 
@@ -62,7 +62,7 @@ struct Story: Equatable {
 
   struct Tasks: Equatable {
     var (first, last): (Int, Int)
-    var habits: Habits
+    var behaviour: TaskBehaviour
   }
 }
 
@@ -110,8 +110,9 @@ extension Time {
 extension Conditions {
   func description(seed: UInt64) -> String {
     func range(_ times: ClosedRange<Time>) -> String { "\(times.lowerBound.text)-\(times.upperBound.text)" }
-    let spikes = spikes > 0 ? ", \((spikes * 100).short)% up to \(spike.text)" : ""
-    return "RabbitMQ \(version), latency \(range(latency))\(spikes), confirms \(range(confirmTime))"
+    let spikeProbability =
+      spikeProbability > 0 ? ", \((spikeProbability * 100).compactText)% up to \(maxSpikeLatency.text)" : ""
+    return "RabbitMQ \(version), latency \(range(latency))\(spikeProbability), confirms \(range(confirmTime))"
       + "\(defaultsToQuorum ? ", quorum by default" : ""), seed \(seed)"
   }
 
@@ -125,7 +126,7 @@ extension Conditions {
       conditions.latency = low...high
     }
     if let share = match.6.flatMap({ Double($0) }), let most = match.7.flatMap({ Time($0) }) {
-      (conditions.spikes, conditions.spike) = (share / 100, most)
+      (conditions.spikeProbability, conditions.maxSpikeLatency) = (share / 100, most)
     }
     if let low = match.9.flatMap({ Time($0) }), let high = match.10.flatMap({ Time($0) }) {
       conditions.confirmTime = low...high
@@ -157,8 +158,9 @@ extension Story.Action {
     case .queue(let name, let type): "queue \(name) \(type)"
     case .run(let name, let isService, let arguments, let input):
       "\(isService ? "service" : "run") \(name): workq \(arguments.joined(separator: " "))"
-        + (input.map { " < tasks \($0.description): \($0.habits.description)" } ?? "")
-    case .tasks(let tasks, let queue): "tasks \(tasks.description) for \(queue): \(tasks.habits.description)"
+        + (input.map { " < tasks \($0.description): \($0.behaviour.description)" } ?? "")
+    case .tasks(let tasks, let queue):
+      "tasks \(tasks.description) for \(queue): \(tasks.behaviour.description)"
     case .areDone(let tasks, let maxSuccesses):
       "tasks \(tasks.lowerBound)-\(tasks.upperBound) are done "
         + (maxSuccesses == 1 ? "once" : "at most \(maxSuccesses) times")
@@ -167,19 +169,19 @@ extension Story.Action {
     case .signal(let number, let program):
       "signal \(Self.signals.first { $0.1 == number }?.0 ?? "\(number)") to \(program)"
     case .kill(let program, let calls): "kill \(program) within \(calls) calls"
-    case .cut(let program, let time): "cut \(program), noticed after \(time.text)"
+    case .cutConnections(let program, let time): "cut \(program), noticed after \(time.text)"
     case .silence(let program, let time): "silence \(program) for \(time.text)"
     case .restart(let time): "restart for \(time.text)"
     case .alarm(let time): "alarm for \(time.text)"
     case .limitMessageSize(let bytes, let duration): "limit messages to \(bytes) bytes for \(duration.text)"
-    case .delete(let queue): "delete \(queue)"
-    case .move(let queue): "move \(queue)"
-    case .stop(let queue, let time): "stop \(queue) for \(time.text)"
-    case .mute(let queue, let time): "mute \(queue) for \(time.text)"
-    case .breakDown(let queue, let time): "break \(queue) for \(time.text)"
-    case .forget(let queue): "forget the consumers of \(queue)"
+    case .deleteQueue(let queue): "delete \(queue)"
+    case .moveQueue(let queue): "move \(queue)"
+    case .stopQueue(let queue, let time): "stop \(queue) for \(time.text)"
+    case .muteQueue(let queue, let time): "mute \(queue) for \(time.text)"
+    case .breakQueue(let queue, let time): "break \(queue) for \(time.text)"
+    case .forgetConsumers(let queue): "forget the consumers of \(queue)"
     case .closeChannel(let program): "close a channel of \(program)"
-    case .take(let count, let queue, let time): "take \(count) from \(queue) for \(time.text)"
+    case .borrow(let count, let queue, let time): "take \(count) from \(queue) for \(time.text)"
     case .refuseCommands(let count, let program): "refuse \(count) commands of \(program)"
     }
   }
@@ -187,9 +189,11 @@ extension Story.Action {
   private static let signals: [(String, Int32)] = [("HUP", 1), ("INT", 2), ("USR1", 10), ("TERM", 15)]
 
   init?(_ text: String) {
-    func tasks(_ first: Substring, _ last: Substring, _ habits: Substring) -> Story.Tasks? {
-      guard let first = Int(first), let last = Int(last), let habits = Habits(habits) else { return nil }
-      return Story.Tasks(first: first, last: last, habits: habits)
+    func tasks(_ first: Substring, _ last: Substring, _ behaviour: Substring) -> Story.Tasks? {
+      guard let first = Int(first), let last = Int(last), let behaviour = TaskBehaviour(behaviour) else {
+        return nil
+      }
+      return Story.Tasks(first: first, last: last, behaviour: behaviour)
     }
     if let match = text.wholeMatch(of: #/queue (\S+) (\S+)/#) {
       self = .queue(String(match.1), type: String(match.2))
@@ -197,8 +201,8 @@ extension Story.Action {
       of: #/(service|run) (\S+): workq (.*?)( < tasks (\d+)-(\d+): (.*))?/#)
     {
       var input: Story.Tasks?
-      if let first = match.5, let last = match.6, let habits = match.7 {
-        input = tasks(first, last, habits)
+      if let first = match.5, let last = match.6, let behaviour = match.7 {
+        input = tasks(first, last, behaviour)
         guard input != nil else { return nil }
       }
       self = .run(
@@ -222,28 +226,28 @@ extension Story.Action {
     } else if let match = text.wholeMatch(of: #/kill (\S+)( within (\d+) calls)?/#) {
       self = .kill(String(match.1), withinCalls: match.3.flatMap { Int($0) } ?? 0)
     } else if let match = text.wholeMatch(of: #/cut (\S+), noticed after (\S+)/#), let time = Time(match.2) {
-      self = .cut(String(match.1), noticedAfter: time)
+      self = .cutConnections(String(match.1), noticedAfter: time)
     } else if let match = text.wholeMatch(of: #/close a channel of (\S+)/#) {
       self = .closeChannel(String(match.1))
     } else if let match = text.wholeMatch(of: #/(delete|move) (\S+)/#) {
-      self = match.1 == "delete" ? .delete(String(match.2)) : .move(String(match.2))
+      self = match.1 == "delete" ? .deleteQueue(String(match.2)) : .moveQueue(String(match.2))
     } else if let match = text.wholeMatch(of: #/take (\d+) from (\S+) for (\S+)/#), let count = Int(match.1),
       let time = Time(match.3)
     {
-      self = .take(count, queue: String(match.2), time)
+      self = .borrow(count, queue: String(match.2), time)
     } else if let match = text.wholeMatch(of: #/refuse (\d+) commands of (\S+)/#), let count = Int(match.1) {
       self = .refuseCommands(count, program: String(match.2))
     } else if let match = text.wholeMatch(of: #/forget the consumers of (\S+)/#) {
-      self = .forget(String(match.1))
+      self = .forgetConsumers(String(match.1))
     } else if let match = text.wholeMatch(of: #/(silence|stop|break|mute) (\S+) for (\S+)/#),
       let time = Time(match.3)
     {
       let name = String(match.2)
       self =
         switch match.1 {
-        case "stop": .stop(name, time)
-        case "break": .breakDown(name, time)
-        case "mute": .mute(name, time)
+        case "stop": .stopQueue(name, time)
+        case "break": .breakQueue(name, time)
+        case "mute": .muteQueue(name, time)
         default: .silence(name, time)
         }
     } else if let match = text.wholeMatch(of: #/(restart|alarm) for (\S+)/#), let time = Time(match.2) {

@@ -20,14 +20,14 @@ struct WireReader {
     return bytes[index..<index + count]
   }
   mutating func skip(_ count: Int) { index += count }
-  mutating func short() -> String { String(decoding: take(Int(number(UInt8.self))), as: UTF8.self) }
-  mutating func long() -> ArraySlice<UInt8> { take(Int(number(UInt32.self))) }
+  mutating func shortString() -> String { String(decoding: take(Int(number(UInt8.self))), as: UTF8.self) }
+  mutating func longString() -> ArraySlice<UInt8> { take(Int(number(UInt32.self))) }
 
   /// A table whose values are texts: enough to compare them.
   mutating func table() -> [String: String] {
-    var (fields, table) = (WireReader(long()), [String: String]())
+    var (fields, table) = (WireReader(longString()), [String: String]())
     while !fields.isAtEnd {
-      let name = fields.short()
+      let name = fields.shortString()
       table[name] = fields.value()
     }
     return table
@@ -41,10 +41,10 @@ struct WireReader {
     case "s", "u": return "\(number(Int16.self))"
     case "I", "i": return "\(number(Int32.self))"
     case "l", "L", "T": return "\(number(Int64.self))"
-    case "S", "x": return String(decoding: long(), as: UTF8.self)
+    case "S", "x": return String(decoding: longString(), as: UTF8.self)
     case "F": return table().sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: ",")
     case "A":
-      var (list, values) = (WireReader(long()), [String]())
+      var (list, values) = (WireReader(longString()), [String]())
       while !list.isAtEnd { values.append(list.value()) }
       return values.joined(separator: " ")
     case "f": return "\(number(UInt32.self))"
@@ -66,19 +66,19 @@ struct WireWriter {
       bytes.append(UInt8(truncatingIfNeeded: value >> shift))
     }
   }
-  mutating func short(_ text: String) {
+  mutating func shortString(_ text: String) {
     let text = text.utf8.prefix(255)
     bytes.append(UInt8(text.count))
     bytes += text
   }
-  mutating func long(_ text: some Collection<UInt8>) {
+  mutating func longString(_ text: some Collection<UInt8>) {
     number(UInt32(text.count))
     bytes += text
   }
   mutating func add(_ more: some Sequence<UInt8>) { bytes += more }
   /// A field of a table.
   mutating func field(_ name: String, _ type: UnicodeScalar, _ value: (inout WireWriter) -> Void) {
-    short(name)
+    shortString(name)
     number(UInt8(ascii: type))
     value(&self)
   }
@@ -98,10 +98,10 @@ struct WireWriter {
 
 /// A method of AMQP, by its class and its number in it.
 struct Method: Equatable {
-  let group: UInt16
-  let number: UInt16
+  let classID: UInt16
+  let methodID: UInt16
 
-  init(_ group: UInt16, _ number: UInt16) { (self.group, self.number) = (group, number) }
+  init(_ classID: UInt16, _ methodID: UInt16) { (self.classID, self.methodID) = (classID, methodID) }
   static func ~= (pattern: Method, value: Method) -> Bool { pattern == value }
 
   // The connection.
@@ -118,7 +118,7 @@ struct Method: Equatable {
   static let prefetch = Method(60, 10), prefetchOk = Method(60, 11), consume = Method(60, 20),
     consumeOk = Method(60, 21)
   static let cancel = Method(60, 30), cancelOk = Method(60, 31), publish = Method(60, 40),
-    returned = Method(60, 50)
+    basicReturn = Method(60, 50)
   static let deliver = Method(60, 60), get = Method(60, 70), getOk = Method(60, 71), getEmpty = Method(60, 72)
   static let ack = Method(60, 80), reject = Method(60, 90), nack = Method(60, 120)
   static let confirms = Method(85, 10), confirmsOk = Method(85, 11)
@@ -139,7 +139,7 @@ struct Properties {
 
   /// Those of a persistent message with this id.
   init(messageID: String) {
-    fields = [(Self.deliveryMode, [2]), (Self.messageID, Self.short(messageID))]
+    fields = [(Self.deliveryMode, [2]), (Self.messageID, Self.shortString(messageID))]
   }
 
   init(_ payload: ArraySlice<UInt8>) {
@@ -149,25 +149,25 @@ struct Properties {
     for bit in (2...15).reversed() as ReversedCollection<ClosedRange<UInt16>> where flags & 1 << bit != 0 {
       let start = reader.index
       switch bit {
-      case Self.headers: _ = reader.long()
+      case Self.headers: _ = reader.longString()
       case Self.deliveryMode: isTransient = reader.number(UInt8.self) != 2
       case 11: reader.skip(1)
-      case 10: correlationID = reader.short()
-      case Self.replyTo: replyTo = reader.short()
-      case 8: expiration = Int64(reader.short()).map { Time(nanoseconds: $0 * 1_000_000) }
+      case 10: correlationID = reader.shortString()
+      case Self.replyTo: replyTo = reader.shortString()
+      case 8: expiration = Int64(reader.shortString()).map { Time(nanoseconds: $0 * 1_000_000) }
       case 6: reader.skip(8)
-      default: _ = reader.short()
+      default: _ = reader.shortString()
       }
       fields.append((bit, Array(payload[start..<reader.index])))
     }
   }
 
-  private static func short(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + text.utf8 }
+  private static func shortString(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + text.utf8 }
 
   mutating func setReplyTo(_ name: String) {
     replyTo = name
     for index in fields.indices where fields[index].bit == Self.replyTo {
-      fields[index].bytes = Self.short(name)
+      fields[index].bytes = Self.shortString(name)
     }
   }
 
@@ -179,7 +179,7 @@ struct Properties {
   }
 
   /// Further routing keys.
-  var copies: [String] { table["CC"]?.split(separator: " ").map(String.init) ?? [] }
+  var ccKeys: [String] { table["CC"]?.split(separator: " ").map(String.init) ?? [] }
 
   /// Writes them with further headers.
   func write(to writer: inout WireWriter, adding more: [(name: String, value: HeaderValue)]) {
@@ -187,7 +187,7 @@ struct Properties {
     for (name, value) in more {
       switch value {
       case .count(let count): added.field(name, "l") { $0.number(Int64(count)) }
-      case .text(let text): added.field(name, "S") { $0.long(text.utf8) }
+      case .text(let text): added.field(name, "S") { $0.longString(text.utf8) }
       case .bytes(let type, let bytes): added.field(name, type) { $0.add(bytes) }
       }
     }
@@ -199,7 +199,7 @@ struct Properties {
       }
       for index in fields.indices where fields[index].bit == Self.headers {
         var table = WireWriter()
-        table.long(fields[index].bytes.dropFirst(4) + added.bytes)
+        table.longString(fields[index].bytes.dropFirst(4) + added.bytes)
         fields[index].bytes = table.bytes
       }
     }

@@ -2,7 +2,7 @@ import CSimulation
 import Glibc
 
 /// Random numbers from a seed.
-struct Chance: RandomNumberGenerator {
+struct SeededRandom: RandomNumberGenerator {
   private var state: UInt64
 
   init(_ seed: UInt64) { state = seed }
@@ -21,17 +21,17 @@ struct Chance: RandomNumberGenerator {
     return z ^ z >> 31
   }
 
-  mutating func below(_ count: Int) -> Int { Int(next() % UInt64(count)) }
-  mutating func share() -> Double { Double(next() >> 11) / Double(1 << 53) }
-  mutating func happens(_ probability: Double) -> Bool { probability > 0 && share() < probability }
-  mutating func pick<Value>(_ values: [Value]) -> Value { values[below(values.count)] }
+  mutating func nextInt(below count: Int) -> Int { Int(next() % UInt64(count)) }
+  mutating func nextFraction() -> Double { Double(next() >> 11) / Double(1 << 53) }
+  mutating func roll(_ probability: Double) -> Bool { probability > 0 && nextFraction() < probability }
+  mutating func pick<Value>(_ values: [Value]) -> Value { values[nextInt(below: values.count)] }
   /// A time in a range; each order of magnitude is as likely as another.
-  mutating func time(_ range: ClosedRange<Time>) -> Time {
+  mutating func nextTime(in range: ClosedRange<Time>) -> Time {
     guard range.lowerBound < range.upperBound else { return range.lowerBound }
     let (low, high) = (
       log(Double(max(1, range.lowerBound.nanoseconds))), log(Double(range.upperBound.nanoseconds))
     )
-    return Time(nanoseconds: Int64(exp(low + share() * (high - low))))
+    return Time(nanoseconds: Int64(exp(low + nextFraction() * (high - low))))
   }
 }
 
@@ -60,9 +60,9 @@ final class World {
   }
 
   /// The moment 0 of a story: the clock of a machine is never 0.
-  private static let start: Int64 = 1000 * 1_000_000_000
+  private static let machineTimeAtStart: Int64 = 1000 * 1_000_000_000
   /// More turns of a program within a second are a busy loop.
-  private static let mostTurns = 20_000
+  private static let maxTurnsPerSecond = 20_000
 
   let machine: OpaquePointer
   private var events: [Event] = []
@@ -73,32 +73,32 @@ final class World {
   /// Number of times that a program has waited.
   private(set) var waits = 0
   /// What is reported while the story is told.
-  var tell: ((String) -> Void)?
+  var printLine: ((String) -> Void)?
   private(set) var violations: [String] = []
 
   init(_ machine: OpaquePointer) {
     self.machine = machine
     machine_reset(machine)
-    machine_set_now(machine, Self.start)
+    machine_set_now(machine, Self.machineTimeAtStart)
   }
 
-  var now: Time { Time(nanoseconds: machine_now(machine) - Self.start) }
+  var now: Time { Time(nanoseconds: machine_now(machine) - Self.machineTimeAtStart) }
 
   func log(_ text: @autoclosure () -> String) {
-    guard let tell else { return }
+    guard let printLine else { return }
     let time = String(Int64(now.seconds * 1e6) % 1_000_000 + 1_000_000).dropFirst()
-    tell("\(Int64(now.seconds)).\(time)  \(text())")
+    printLine("\(Int64(now.seconds)).\(time)  \(text())")
   }
 
   /// Notes that something is wrong.
-  func violated(_ text: String) {
+  func reportViolation(_ text: String) {
     log("WRONG: \(text)")
     violations.append(text)
   }
 
   // MARK: Events
 
-  func at(_ time: Time, _ action: @escaping () -> Void) {
+  func schedule(at time: Time, _ action: @escaping () -> Void) {
     order += 1
     events.append(Event(time: time, order: order, action: action))
     var index = events.count - 1
@@ -108,7 +108,7 @@ final class World {
     }
   }
 
-  func after(_ time: Time, _ action: @escaping () -> Void) { at(now + time, action) }
+  func schedule(after time: Time, _ action: @escaping () -> Void) { schedule(at: now + time, action) }
 
   private func isBefore(_ one: Int, _ other: Int) -> Bool {
     (events[one].time, events[one].order) < (events[other].time, events[other].order)
@@ -138,40 +138,43 @@ final class World {
     while true {
       programs.removeAll(where: \.hasEnded)
       if isOver() { return }
-      if let program = programs.first(where: \.canGoOn) {
-        turn(of: program)
+      if let program = programs.first(where: \.isRunnable) {
+        giveTurn(to: program)
         continue
       }
       let next = min(events.first?.time ?? .never, programs.reduce(.never) { min($0, $1.deadline) })
       guard next <= end else {
-        if end != .never { set(max(now, end)) }
+        if end != .never { setClock(max(now, end)) }
         return
       }
-      set(max(now, next))
+      setClock(max(now, next))
       if let first = events.first, first.time <= now { popFirst().action() }
     }
   }
 
-  private func set(_ time: Time) { machine_set_now(machine, time.nanoseconds + Self.start) }
+  private func setClock(_ time: Time) { machine_set_now(machine, time.nanoseconds + Self.machineTimeAtStart) }
 
-  private func turn(of program: Program) {
+  private func giveTurn(to program: Program) {
     waits += 1
     let others = programs.reduce(events.first?.time ?? .never) { $1 === program ? $0 : min($0, $1.deadline) }
-    machine_set_next(machine, others == .never ? .max : others.nanoseconds + Self.start)
-    if now - program.countedSince > .seconds(1) { (program.countedSince, program.turns) = (now, 0) }
-    program.turns += 1
-    let goesOn = program.run()
+    machine_set_next(machine, others == .never ? .max : others.nanoseconds + Self.machineTimeAtStart)
+    if now - program.turnCountStart > .seconds(1) {
+      (program.turnCountStart, program.recentTurnCount) = (now, 0)
+    }
+    program.recentTurnCount += 1
+    let goesOn = program.runTurn()
     afterTurn(program)
     if !goesOn {
-      program.end()
-    } else if program.turns > Self.mostTurns {
-      violated("\(program.name) is busy: it has waited \(program.turns) times within a second")
+      program.handleExit()
+    } else if program.recentTurnCount > Self.maxTurnsPerSecond {
+      reportViolation(
+        "\(program.name) is busy: it has waited \(program.recentTurnCount) times within a second")
       program.kill()
     }
   }
 
   /// Converts a deadline of the machine's clock.
   static func time(ofMachine nanoseconds: Int64) -> Time {
-    nanoseconds == .max ? .never : Time(nanoseconds: nanoseconds - start)
+    nanoseconds == .max ? .never : Time(nanoseconds: nanoseconds - machineTimeAtStart)
   }
 }

@@ -20,23 +20,25 @@ enum Simulation {
   /// - Returns: whether all was well.
   static func run() throws(StoryError) -> Bool {
     let numbers = words.dropFirst().compactMap { UInt64($0) }
-    if words.count == 1, let seconds = Double(words[0]) { return try Processors.play(ownPath, for: seconds) }
+    if words.count == 1, let seconds = Double(words[0]) {
+      return try ParallelSearch.play(ownPath, for: seconds)
+    }
     let beside = String(ownPath[..<(ownPath.lastIndex(of: "/") ?? ownPath.startIndex)])
-    let search = try Search(program: "\(beside)/workq", library: "\(beside)/libSimulatedCalls.so")
-    defer { search.end() }
+    let runner = try StoryRunner(program: "\(beside)/workq", library: "\(beside)/libSimulatedCalls.so")
+    defer { runner.shutDown() }
     switch (words.first, numbers.count) {
     case ("for", 2):  // one processor's part
-      return search.play(numbers[1]..., until: machine_real_time() + Double(numbers[0]))
-    case ("seeds", 2): return search.play(numbers[0]..., until: .infinity, last: numbers[1], shortens: false)
-    case ("seed", 1): return tell(RandomStory.story(numbers[0]), search)
-    case ("shorten", 1): return search.play(numbers[0]..., until: .infinity, last: numbers[0])
-    case ("tell", _) where words.count == 2: return tell(try story(in: words[1]), search)
+      return runner.play(numbers[1]..., until: machine_real_time() + Double(numbers[0]))
+    case ("seeds", 2): return runner.play(numbers[0]..., until: .infinity, last: numbers[1], shortens: false)
+    case ("seed", 1): return trace(RandomStory.story(numbers[0]), runner)
+    case ("shorten", 1): return runner.play(numbers[0]..., until: .infinity, last: numbers[0])
+    case ("tell", _) where words.count == 2: return trace(try story(in: words[1]), runner)
     case ("stories", _):
       var isWell = true
       for path in words.dropFirst() {
         var story = try story(in: path)
         for _ in 0..<4 {
-          let violations = search.play(story).world.violations
+          let violations = runner.play(story).world.violations
           for violation in violations { print("\(path), seed \(story.seed): \(violation)") }
           isWell = isWell && violations.isEmpty
           story.seed += 1
@@ -46,7 +48,7 @@ enum Simulation {
     case ("outcome", _) where words.count == 3:
       var story = try story(in: words[2])
       story.conditions.version = words[1]
-      _ = search.play(story, beforeCleanUp: { print(Outcome($0).description) })
+      _ = runner.play(story, beforeCleanUp: { print(Outcome($0).description) })
       return true
     default: throw StoryError("see the beginning of Tests/Simulation/Simulator/main.swift")
     }
@@ -57,9 +59,9 @@ enum Simulation {
     return try Story(text: text)
   }
 
-  private static func tell(_ story: Story, _ search: Search) -> Bool {
+  private static func trace(_ story: Story, _ runner: StoryRunner) -> Bool {
     print(story.description, "\n")
-    let violations = search.play(story, tell: { print($0) }).world.violations
+    let violations = runner.play(story, printLine: { print($0) }).world.violations
     print(violations.isEmpty ? "\nAll is well." : "\nWrong:\n\(violations.joined(separator: "\n"))")
     return violations.isEmpty
   }

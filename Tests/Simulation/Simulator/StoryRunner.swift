@@ -2,7 +2,7 @@ import CSimulation
 import Glibc
 
 /// Plays stories, and looks for the shortest one that shows the same fault.
-struct Search {
+struct StoryRunner {
   private let machine: OpaquePointer
   /// Where the programs leave files.
   private let directory: String
@@ -31,7 +31,7 @@ struct Search {
     guard violations.isEmpty else { throw StoryError("nothing works: \(violations[0])") }
   }
 
-  func end() {
+  func shutDown() {
     machine_clear_directory(directory)
     rmdir(directory)
     machine_destroy(machine)
@@ -70,9 +70,9 @@ struct Search {
   }
 
   func play(
-    _ story: Story, tell: ((String) -> Void)? = nil, beforeCleanUp: @escaping (Player) -> Void = { _ in }
+    _ story: Story, printLine: ((String) -> Void)? = nil, beforeCleanUp: @escaping (Player) -> Void = { _ in }
   ) -> Player {
-    let player = Player(story, on: machine, in: directory, tell: tell)
+    let player = Player(story, on: machine, in: directory, printLine: printLine)
     player.beforeCleanUp = beforeCleanUp
     player.play()
     return player
@@ -99,9 +99,9 @@ struct Search {
         if isSame(other) { (story, isShorter) = (other, true) }
       }
       for index in story.events.indices {
-        for simpler in story.events[index].action.simpler {
+        for simplifications in story.events[index].action.simplifications {
           var other = story
-          other.events[index].action = simpler
+          other.events[index].action = simplifications
           if isSame(other) { (story, isShorter) = (other, true) }
         }
       }
@@ -112,7 +112,7 @@ struct Search {
 
 extension Story.Action {
   /// The same with fewer options or tasks.
-  fileprivate var simpler: [Story.Action] {
+  fileprivate var simplifications: [Story.Action] {
     switch self {
     case .run(let name, let isService, let arguments, let input):
       let end = arguments.firstIndex(of: "--") ?? arguments.count

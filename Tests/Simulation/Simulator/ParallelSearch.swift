@@ -2,7 +2,7 @@ import CSimulation
 import Glibc
 
 /// Random stories on all processors: a process for each.
-enum Processors {
+enum ParallelSearch {
   /// - Returns: whether all was well.
   static func play(_ path: String, for seconds: Double) throws(StoryError) -> Bool {
     var parts: [(pid: pid_t, output: UnsafeMutablePointer<FILE>)] = []
@@ -20,7 +20,7 @@ enum Processors {
       var size = 0
       while getline(&line, &size, output) > 0, let line {
         let text = String(cString: line)
-        if let counts = Search.counts(in: text) {
+        if let counts = StoryRunner.counts(in: text) {
           (stories, wrong) = (stories + counts.stories, wrong + counts.wrong)
         } else {
           print(text, terminator: "")

@@ -2,7 +2,7 @@ import CSimulation
 import Glibc
 
 /// A client's connection to the model: bytes that arrive late and in pieces, frames, heartbeats, and its end.
-final class BrokerLink: CustomStringConvertible {
+final class BrokerConnection: CustomStringConvertible {
   let number: Int
   let program: Program
   unowned let broker: Broker
@@ -10,71 +10,74 @@ final class BrokerLink: CustomStringConvertible {
   private let descriptor: Int32
   /// What the client writes, and what it reads.
   private let (input, output): (Int32, Int32)
-  private var chance: Chance
+  private var random: SeededRandom
 
   /// Whether the connection is open for the client, and for the broker.
-  private(set) var (isOpen, isAlive) = (true, true)
+  private(set) var (isOpenAtClient, isOpenAtBroker) = (true, true)
   /// Whether nothing gets through any more, and nobody knows.
-  var isSilent = false { didSet { deafSince = isSilent ? world.now : nil } }
+  var isSilent = false { didSet { unreachableSince = isSilent ? world.now : nil } }
   /// Since when the client gets nothing.
-  private var deafSince: Time?
+  private var unreachableSince: Time?
   /// What was sent before has surely arrived.
-  var heardUntil: Time {
-    let delay = broker.conditions.spikes > 0 ? broker.conditions.spike : .zero
-    return (deafSince ?? world.now) - delay - broker.conditions.latency.upperBound
+  var deliveredUntil: Time {
+    let delay = broker.conditions.spikeProbability > 0 ? broker.conditions.maxSpikeLatency : .zero
+    return (unreachableSince ?? world.now) - delay - broker.conditions.latency.upperBound
   }
   private var name = ""
   private(set) var channels: [UInt16: BrokerChannel] = [:]
   /// In the order of their numbers.
-  var openChannels: [BrokerChannel] { channels.values.filter { !$0.isOver }.sorted { $0.number < $1.number } }
+  var openChannels: [BrokerChannel] {
+    channels.values.filter { !$0.isClosed }.sorted { $0.number < $1.number }
+  }
 
   private var received: [UInt8] = []
   private var lastArrival = Time.zero
   /// Frames that wait for the end of an alarm, which stops a connection that publishes.
-  private var held: [ArraySlice<UInt8>] = []
+  private var blockedFrames: [ArraySlice<UInt8>] = []
   private(set) var isBlocked = false
   private var blockedSince = Time.zero
   /// Whether the next message was sent just before the client heard of the alarm, and may have been given up since.
   private var hasLateMessage = false
   /// Why it ended while it was blocked: the broker notices that after the alarm.
-  private var unnoticedEnd: String?
+  private var pendingEndReason: String?
 
   /// What is on the way to the client.
   private var packets: [(arrival: Time, bytes: [UInt8])] = []
   private var lastSend = Time(nanoseconds: -1)
-  private var lastHeard: Time
+  private var lastReceiveTime: Time
   private var heartbeat = Time.zero
 
   init(_ number: Int, of program: Program, _ request: request, _ broker: Broker) {
     (self.number, self.program, self.broker, descriptor) = (number, program, broker, request.descriptor)
     (input, output) = (request.streams.0, request.streams.1)
-    chance = Chance(broker.seed, 1, number)
-    lastHeard = broker.world.now
+    random = SeededRandom(broker.seed, 1, number)
+    lastReceiveTime = broker.world.now
   }
 
   var description: String { "\(program.name)#\(number)" }
 
   private func latency() -> Time {
     let conditions = broker.conditions
-    return chance.happens(conditions.spikes)
-      ? chance.time(.seconds(0.001)...conditions.spike) : chance.time(conditions.latency)
+    return random.roll(conditions.spikeProbability)
+      ? random.nextTime(in: .seconds(0.001)...conditions.maxSpikeLatency)
+      : random.nextTime(in: conditions.latency)
   }
 
   // MARK: To the broker
 
   /// Answers the request to connect.
   func accept(_ error: Int32 = 0) {
-    world.after(latency()) { [self] in
-      guard isOpen else { return }
+    world.schedule(after: latency()) { [self] in
+      guard isOpenAtClient else { return }
       program_connected(program.pointer, descriptor, error)
       if error != 0 { closeSocket() }
-      (isAlive, lastHeard) = (error == 0, world.now)
+      (isOpenAtBroker, lastReceiveTime) = (error == 0, world.now)
     }
   }
 
   /// Takes what the client has written; it arrives later.
   func read() {
-    guard isOpen else { return }
+    guard isOpenAtClient else { return }
     let size = stream_size(world.machine, input)
     if size > 0 {
       let bytes = [UInt8](unsafeUninitializedCapacity: size) {
@@ -82,33 +85,33 @@ final class BrokerLink: CustomStringConvertible {
       }
       guard !isSilent else { return }
       lastArrival = max(lastArrival, world.now + latency())
-      world.at(lastArrival) { [self] in receive(bytes) }
+      world.schedule(at: lastArrival) { [self] in receive(bytes) }
     }
     guard !stream_has_writer(world.machine, input) else { return }
     closeSocket()
     // What it has sent before is read first.
-    world.at(max(lastArrival, world.now + latency()) + .seconds(0.000_1)) { [self] in
+    world.schedule(at: max(lastArrival, world.now + latency()) + .seconds(0.000_1)) { [self] in
       end("was closed by the client")
     }
   }
 
   private func receive(_ bytes: [UInt8]) {
-    guard isAlive else { return }
-    lastHeard = world.now
+    guard isOpenAtBroker else { return }
+    lastReceiveTime = world.now
     received += bytes
     var index = 0
     while received.count >= index + 8 {
       if received[index] == UInt8(ascii: "A") {
         index += 8
-        greet()
+        sendStart()
         continue
       }
       let size = Int(UInt32(bigEndianBytes: received[index + 3..<index + 7]))
       guard received.count >= index + size + 8 else { break }
-      if received[index + size + 7] != 0xce { world.violated("\(self) sends a malformed frame") }
+      if received[index + size + 7] != 0xce { world.reportViolation("\(self) sends a malformed frame") }
       let frame = received[index..<index + size + 7]
       index += size + 8
-      if isBlocked { held.append(frame) } else { handle(frame) }
+      if isBlocked { blockedFrames.append(frame) } else { handle(frame) }
     }
     received.removeFirst(index)
   }
@@ -124,10 +127,10 @@ final class BrokerLink: CustomStringConvertible {
     if type == 1 {
       let method = Method(reader.number(), reader.number())
       if method == .channelOpen {
-        if let old = channels[number], !old.isOver { world.violated("\(old) is opened twice") }
+        if let old = channels[number], !old.isClosed { world.reportViolation("\(old) is opened twice") }
         channels[number] = BrokerChannel(number, self)
       }
-      if method == .channelCloseOk { channels[number]?.heardOfEnd() }
+      if method == .channelCloseOk { channels[number]?.handleCloseOk() }
     }
     // What was sent before the client knew of a channel's end is ignored.
     channels[number]?.receive(type, payload)
@@ -135,7 +138,7 @@ final class BrokerLink: CustomStringConvertible {
     if type == 2, broker.hasAlarm {
       (isBlocked, blockedSince) = (true, world.now)
       world.log("\(self) is blocked")
-      send(.blocked, on: 0) { $0.short("low on memory") }
+      send(.blocked, on: 0) { $0.shortString("low on memory") }
     }
   }
 
@@ -144,17 +147,17 @@ final class BrokerLink: CustomStringConvertible {
     isBlocked = false
     hasLateMessage = world.now - blockedSince >= .seconds(5)
     send(.unblocked, on: 0) { _ in }
-    let frames = held
-    held = []
-    guard let unnoticedEnd else {
-      for frame in frames { if isBlocked { held.append(frame) } else { handle(frame) } }
+    let frames = blockedFrames
+    blockedFrames = []
+    guard let pendingEndReason else {
+      for frame in frames { if isBlocked { blockedFrames.append(frame) } else { handle(frame) } }
       return
     }
     // It still publishes what it has received; its end may be faster than all but the first message.
     let first = (frames.firstIndex { $0.first == 3 } ?? -1) + 1
-    for frame in frames.prefix(first + chance.below(frames.count - first + 1)) { handle(frame) }
+    for frame in frames.prefix(first + random.nextInt(below: frames.count - first + 1)) { handle(frame) }
     let time = channels.values.reduce(world.now) { max($0, $1.busyUntil) }
-    world.at(time + .seconds(0.000_001)) { [self] in end(unnoticedEnd) }
+    world.schedule(at: time + .seconds(0.000_001)) { [self] in end(pendingEndReason) }
   }
 
   /// - Returns: whether the message that is published now is such a late one.
@@ -164,20 +167,20 @@ final class BrokerLink: CustomStringConvertible {
   }
 
   /// The broker stops, and loses what it has not published.
-  func forgetHeld() { (isBlocked, held) = (false, []) }
+  func discardBlockedFrames() { (isBlocked, blockedFrames) = (false, []) }
 
-  private func greet() {
+  private func sendStart() {
     send(.start, on: 0) { writer in
       var properties = WireWriter()
       for (name, text) in [("product", "RabbitMQ"), ("version", broker.conditions.version)] {
-        properties.short(name)
+        properties.shortString(name)
         properties.number(UInt8(ascii: "S"))
-        properties.long(text.utf8)
+        properties.longString(text.utf8)
       }
       writer.number(UInt16(9))
-      writer.long(properties.bytes)
-      writer.long("PLAIN".utf8)
-      writer.long("en_US".utf8)
+      writer.longString(properties.bytes)
+      writer.longString("PLAIN".utf8)
+      writer.longString("en_US".utf8)
     }
   }
 
@@ -196,36 +199,36 @@ final class BrokerLink: CustomStringConvertible {
       heartbeat = .seconds(Double(reader.number(UInt16.self)))
     case .open:
       world.log("\(self) is open: \(name)")
-      send(.openOk, on: 0) { $0.short("") }
-      beat()
+      send(.openOk, on: 0) { $0.shortString("") }
+      scheduleHeartbeat()
     case .close:
       // The channels first do what they were sent.
-      world.at(channels.values.reduce(world.now) { max($0, $1.busyUntil) }) { [self] in
-        checkReturns()
+      world.schedule(at: channels.values.reduce(world.now) { max($0, $1.busyUntil) }) { [self] in
+        checkUnsettledDeliveries()
         send(.closeOk, on: 0) { _ in }
         end("is closed")
       }
     case .closeOk: closeSocket()
-    case let method: world.violated("\(self) sends connection method \(method)")
+    case let method: world.reportViolation("\(self) sends connection method \(method)")
     }
   }
 
   /// A client that closes its connection has settled its tasks, but for those that were on the way to it.
-  private func checkReturns() {
-    let tasks = openChannels.flatMap(\.unacknowledged).filter { $0.queue.holds($0) }
+  private func checkUnsettledDeliveries() {
+    let tasks = openChannels.flatMap(\.unacked).filter { $0.queue.holds($0) }
     guard !broker.isSlow, let oldest = tasks.first, world.now - oldest.since > .seconds(1) else { return }
-    world.violated("\(self) is closed, and has not settled \(tasks.count) tasks")
+    world.reportViolation("\(self) is closed, and has not settled \(tasks.count) tasks")
   }
 
-  private func beat() {
+  private func scheduleHeartbeat() {
     guard heartbeat > .zero else { return }
-    world.after(Time(nanoseconds: heartbeat.nanoseconds / 2)) { [self] in
-      guard isAlive, isOpen else { return }
+    world.schedule(after: Time(nanoseconds: heartbeat.nanoseconds / 2)) { [self] in
+      guard isOpenAtBroker, isOpenAtClient else { return }
       send { $0.frame(8, 0) { _ in } }
-      if world.now - lastHeard > heartbeat + heartbeat + .seconds(1), !isSilent, !broker.isSlow {
-        world.violated("\(self) sends no heartbeat for \((world.now - lastHeard).seconds) s")
+      if world.now - lastReceiveTime > heartbeat + heartbeat + .seconds(1), !isSilent, !broker.isSlow {
+        world.reportViolation("\(self) sends no heartbeat for \((world.now - lastReceiveTime).seconds) s")
       }
-      beat()
+      scheduleHeartbeat()
     }
   }
 
@@ -241,7 +244,7 @@ final class BrokerLink: CustomStringConvertible {
   }
 
   func send(_ write: (inout WireWriter) -> Void) {
-    guard isOpen, !isSilent else { return }
+    guard isOpenAtClient, !isSilent else { return }
     var writer = WireWriter()
     write(&writer)
     // What is sent at the same moment arrives together.
@@ -252,13 +255,13 @@ final class BrokerLink: CustomStringConvertible {
     lastSend = world.now
     let arrival = max(packets.last?.arrival ?? .zero, world.now + latency())
     packets.append((arrival, writer.bytes))
-    if packets.count == 1 { world.at(arrival) { [self] in arrive() } }
+    if packets.count == 1 { world.schedule(at: arrival) { [self] in deliverNextPacket() } }
   }
 
-  private func arrive() {
-    guard isOpen, !isSilent, var (_, bytes) = packets.first else { return }
+  private func deliverNextPacket() {
+    guard isOpenAtClient, !isSilent, var (_, bytes) = packets.first else { return }
     // Some arrive in two parts; and the client's socket may be full.
-    let part = chance.happens(0.02) ? 1 + chance.below(bytes.count) : bytes.count
+    let part = random.roll(0.02) ? 1 + random.nextInt(below: bytes.count) : bytes.count
     let written = bytes.withUnsafeBytes { stream_write(world.machine, output, $0.baseAddress, part) }
     bytes.removeFirst(written)
     if bytes.isEmpty {
@@ -267,51 +270,53 @@ final class BrokerLink: CustomStringConvertible {
     } else {
       packets[0] = (world.now + .seconds(0.000_1), bytes)
     }
-    if let next = packets.first { world.at(max(next.arrival, world.now)) { [self] in arrive() } }
-    if packets.isEmpty, !isAlive { closeSocket() }
+    if let next = packets.first {
+      world.schedule(at: max(next.arrival, world.now)) { [self] in deliverNextPacket() }
+    }
+    if packets.isEmpty, !isOpenAtBroker { closeSocket() }
   }
 
   // MARK: Its end
 
   private func closeSocket() {
-    guard isOpen else { return }
-    isOpen = false
+    guard isOpenAtClient else { return }
+    isOpenAtClient = false
     stream_close_reader(world.machine, input)
     stream_close_writer(world.machine, output)
   }
 
   /// Ends it for the client now, in the middle of what is on the way; the broker notices that later.
   func cut(noticedAfter time: Time) {
-    guard isOpen else { return }
+    guard isOpenAtClient else { return }
     world.log("\(self) is cut")
-    deafSince = deafSince ?? world.now
+    unreachableSince = unreachableSince ?? world.now
     closeSocket()
-    world.after(time) { [self] in end("was cut") }
+    world.schedule(after: time) { [self] in end("was cut") }
   }
 
   /// Closes it with a reason; what the client sends from now on is ignored.
   func close(_ code: UInt16, _ text: String) {
-    guard isAlive, isOpen else { return }
+    guard isOpenAtBroker, isOpenAtClient else { return }
     send(.close, on: 0) { writer in
       writer.number(code)
-      writer.short(text)
+      writer.shortString(text)
       writer.number(UInt32(0))
     }
     end("is closed: \(text)")
   }
 
   /// Both sides have ended it: what refers to it is let go.
-  func forget() { channels = [:] }
+  func releaseChannels() { channels = [:] }
 
   /// The broker has noticed its end, and takes back what it had.
   func end(_ reason: String) {
-    guard isAlive else { return }
+    guard isOpenAtBroker else { return }
     guard !isBlocked else {
-      unnoticedEnd = reason
+      pendingEndReason = reason
       return
     }
     world.log("\(self) \(reason)")
-    isAlive = false
+    isOpenAtBroker = false
     for channel in openChannels { channel.end() }
     for queue in broker.queuesInOrder where queue.owner === self { broker.delete(queue) }
     // After the last packet.
@@ -321,8 +326,8 @@ final class BrokerLink: CustomStringConvertible {
 
 extension WireWriter {
   mutating func method(_ method: Method) {
-    number(method.group)
-    number(method.number)
+    number(method.classID)
+    number(method.methodID)
   }
 }
 
