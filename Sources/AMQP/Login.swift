@@ -126,8 +126,7 @@ struct Login: ~Copyable {
     let password = Array(address.password.utf8)
     let response: [UInt8] = address.mechanism == .plain ? [0] + user + [0] + password : user
     var start = unsafe amqp_connection_start_ok_t(
-      client_properties: pool.table(clientProperties),
-      mechanism: pool.bytes(address.mechanism.rawValue),
+      client_properties: pool.table(clientProperties), mechanism: pool.bytes(address.mechanism.rawValue),
       response: pool.bytes(response), locale: pool.bytes("en_US"))
     try unsafe writer.appendMethod(
       AMQP_CONNECTION_START_OK_METHOD, on: 0, fields: &start, operation: "log in")

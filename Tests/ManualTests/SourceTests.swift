@@ -21,7 +21,7 @@ import Testing
     var names: Set<String> = ["SSL_CERT_FILE", "SSL_CERT_DIR", "PATH"]
     for text in try Self.sources("workq").values {
       for use in text.matches(of: #/Environment(?:\[|\.path\()"([A-Z_]+)"/#) { names.insert(String(use.1)) }
-      guard let list = text.firstMatch(of: #/ variables = \[([^\]]*)\]/#) else { continue }
+      guard let list = text.firstMatch(of: #/ urlVariables = \[([^\]]*)\]/#) else { continue }
       for name in list.1.matches(of: /[A-Z_]+/) { names.insert(String(name.0)) }
     }
     #expect(names.contains("WORKQ_URL"))

@@ -6,14 +6,15 @@ import Testing
 @testable import AMQP
 @testable import WorkQueue
 
-/// A queue's connection at a broker that answers when the test says so.
+/// Tests a consumer against a broker that responds when the test says so.
 @Suite(.units) final class ConsumerTests {
-  /// Counts what it asks for, and keeps its questions until they are answered.
+  /// Counts the requests of the client, and can hold back the response to a `queue.declare`.
   private final class Script: @unchecked Sendable {
     private let lock = NSLock()
     private var client: FakeBroker.Client?
-    /// The channels of the last consumer and of the last question.
-    private var (tasks, questions) = (UInt16(1), UInt16(2))
+    /// The channels of the last `basic.consume` and of the last `queue.declare`.
+    private var tasks = UInt16(1)
+    private var questions = UInt16(2)
     private var asked = 0
     private(set) var isAnswering = true
     private var consumers = 0
@@ -50,7 +51,7 @@ import Testing
 
     func hold() { lock.withLock { isAnswering = false } }
 
-    /// Answers the question that was held, and all others from now on.
+    /// Responds to the request that was held back, and to all later ones.
     func answer() {
       lock.withLock {
         isAnswering = true
@@ -58,7 +59,7 @@ import Testing
       }
     }
 
-    /// Refuses the question that was held: the queue has no leader.
+    /// Refuses the request that was held back, as for a queue whose node is down.
     func refuse() {
       lock.withLock {
         isAnswering = true
@@ -129,7 +130,7 @@ import Testing
     return events
   }
 
-  @Test func `asks for the queue's state once until the answer`() throws {
+  @Test func `sends one passive declare until the response`() throws {
     try turn { consumer, _ in consumer.isSubscribed }
     script.hold()
     let before = script.counts.questions
@@ -141,7 +142,7 @@ import Testing
     #expect(script.counts.questions == before + 1)
   }
 
-  @Test func `asks for the queue's state again when the broker could not tell it`() throws {
+  @Test func `repeats a passive declare that has failed`() throws {
     try turn { consumer, _ in consumer.isSubscribed }
     script.hold()
     let before = script.counts.questions
@@ -187,7 +188,7 @@ import Testing
     try turn { [script] _, _ in script.acks == [1] }
   }
 
-  /// A clean-up may delete it each night.
+  /// A clean-up job may delete the control queue each night.
   @Test func `receives requests again however often the queue for them was deleted`() throws {
     let broker = try FakeBroker { client in
       while let frame = client.read() {

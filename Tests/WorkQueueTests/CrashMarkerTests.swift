@@ -22,7 +22,7 @@ import Testing
       stopped.remove()
     }
     do {
-      // Its file is closed, and stays.
+      // As in a crash, the marker is closed and not removed.
       var dead = CrashMarker(in: directory)
       answers.append(dead.placeAndCheckForCrash())
     }
@@ -53,7 +53,7 @@ import Testing
     #expect(answers == [true, true, false])
   }
 
-  @Test func `removes the trace of a death in the distant future`() throws {
+  @Test func `removes the marker of a crash in the distant future`() throws {
     let directory = "\(scratch.path)/q"
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     try Data().write(to: URL(filePath: "\(directory)/dead-\(UInt64.max)"))

@@ -13,7 +13,7 @@ import Testing
   }
 
   /// RabbitMQ 4.3 leaves the count of another queue in the headers of a task that it has dead-lettered.
-  @Test func `a first delivery has no returns, whatever its headers say`() {
+  @Test func `a first delivery has no delivery count, whatever its headers say`() {
     let history = DeliveryHistory(headers: ["x-delivery-count": .int64(19)])
     #expect(history.deliveryCount == 0)
     #expect(!history.mayBePoison)
@@ -25,7 +25,7 @@ import Testing
       (nil, nil, false), (0, nil, false), (9, nil, false), (10, nil, true), (nil, 1, false), (0, 1, false),
       (1, 1, true), (12, 0, true),
     ] as [(Int64?, Int64?, Bool)])
-  func `a task is suspicious after 10 returns, or after any return with a recorded start`(
+  func `a task is suspicious after 10 requeues, or after any requeue with a recorded start`(
     returns: Int64?, starts: Int64?, isSuspicious: Bool
   ) {
     #expect(history(returns: returns, starts: starts).mayBePoison == isSuspicious)
@@ -34,7 +34,7 @@ import Testing
   @Test(
     arguments: [(1, 4, false), (1, 5, true), (nil, 5, false), (0, 7, false), (19, nil, false)]
       as [(Int64?, Int64?, Bool)])
-  func `a task counts as killing its workers when it was returned with 5 recorded starts`(
+  func `a task counts as killing its workers when it was requeued with 5 recorded starts`(
     returns: Int64?, starts: Int64?, hasKilled: Bool
   ) {
     #expect(history(returns: returns, starts: starts).isPoison == hasKilled)
@@ -43,7 +43,7 @@ import Testing
   @Test(
     arguments: [(9, nil, false), (10, nil, true), (nil, 1, true), (nil, nil, false)]
       as [(Int64?, Int64?, Bool)])
-  func `a task must not be returned after 10 returns or with a recorded start`(
+  func `a task must not be requeued after 10 requeues or with a recorded start`(
     returns: Int64?, starts: Int64?, mustNotReturn: Bool
   ) {
     #expect(history(returns: returns, starts: starts).mustNotBeRequeued == mustNotReturn)
@@ -67,7 +67,7 @@ import Testing
       ("3.13", 15, nil, true), ("3.13", 0, 4, false), ("3.13", 0, 5, true), ("3.13", 1, nil, true),
       ("4.0", 0, nil, false), ("4.2", 1, nil, true), ("4.3", 19, 3, true), ("4.3", 9, 4, false),
     ] as [(String, Int64, Int64?, Bool)])
-  func `replaces an inspected task when another counted return is unsafe`(
+  func `replaces an inspected task when another counted requeue is unsafe`(
     version: String, returns: Int64, starts: Int64?, isReplaced: Bool
   ) {
     let version = BrokerVersion(serverVersion: "RabbitMQ \(version).1")

@@ -6,7 +6,8 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct LoopTimerTests {
-  @Test func `who asks for a moment is woken then, and the rules apply again after a change`() {
+  @Test func `asking about a deadline schedules a wake-up, and one that has just passed needs another pass`()
+  {
     let clock = LoopTimer()
     clock.beginTurn()
     let moments = [Instant.after(.seconds(9)), .after(.seconds(5)), .never]
@@ -22,7 +23,7 @@ import Testing
     #expect(!clock.finishPass())
   }
 
-  @Test func `who repeats something is woken for the next time, too`() {
+  @Test func `a repeating deadline schedules its next wake-up`() {
     let clock = LoopTimer()
     var moment = clock.turnTime
     clock.beginTurn()

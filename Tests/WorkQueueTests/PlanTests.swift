@@ -57,7 +57,7 @@ import Testing
     )
   }
 
-  /// The broker refuses the connection for copies: that says nothing of the caller.
+  /// A refused connection does not show that the caller has gone.
   @Test func `a retried call is run when nobody can ask whether its caller still waits`() throws {
     let broker = try FakeBroker { _ in }
     broker.stop()
@@ -78,10 +78,12 @@ import Testing
 
   /// Two tasks of a batch that has ended, whose output is to be published.
   private func endBatch(_ worker: WorkerFixture, ids: [String?]) -> [HeldTask] {
-    let (queue, shared) = (worker.queues[0], BatchOutput(taskCount: 2))
+    let queue = worker.queues[0]
+    let shared = BatchOutput(taskCount: 2)
     return ids.enumerated().map { index, id in
       var message = Message(body: [])
-      (message.properties.messageID, message.properties.timestamp) = (id, 1)
+      message.properties.messageID = id
+      message.properties.timestamp = 1
       let job = HeldTask(Delivery(message, number: index + 1), from: queue, at: .now)
       worker.tasks.add(job)
       worker.tasks.move(job, to: .running)
@@ -97,27 +99,27 @@ import Testing
     broker.stop()
     let worker = WorkerFixture(at: broker.address) { $0.outputRouting.nextQueue = "next" }
     let settler = worker.settler
-    let jobs = endBatch(worker, ids: ["1", "2"])
-    jobs[0].currentPublish?.sentAt = .now
+    let tasks = endBatch(worker, ids: ["1", "2"])
+    tasks[0].currentPublish?.sentAt = .now
     worker.tasks.orphanTasks(of: worker.queues[0])
-    #expect(jobs.map(\.state) == [.publishing, .publishing])
+    #expect(tasks.map(\.state) == [.publishing, .publishing])
     try waitUntil("the broker has refused the connection") {
       settler.advancePublishes()
-      return jobs[0].state == .awaitingRedelivery
+      return tasks[0].state == .awaitingRedelivery
     }
-    #expect(jobs[1].state == .awaitingRedelivery)
+    #expect(tasks[1].state == .awaitingRedelivery)
   }
 
   @Test func `a task of a batch waits for its delivery when the one that publishes their output cannot`() {
     let worker = WorkerFixture { $0.outputRouting.nextQueue = "next" }
-    let jobs = endBatch(worker, ids: [nil, "2"])
-    jobs[0].currentPublish?.sentAt = .now
+    let tasks = endBatch(worker, ids: [nil, "2"])
+    tasks[0].currentPublish?.sentAt = .now
     worker.tasks.orphanTasks(of: worker.queues[0])
-    #expect(jobs.map(\.state) == [.settled, .awaitingRedelivery])
+    #expect(tasks.map(\.state) == [.settled, .awaitingRedelivery])
   }
 
   /// Another worker may have the task by then, and publish its own.
-  @Test func `an output that its queue declines is not sent again when the connection of its task is lost`()
+  @Test func `an output that its queue nacks is not sent again when the connection of its task is lost`()
     throws
   {
     let isLost = DispatchSemaphore(value: 0)
@@ -174,15 +176,21 @@ import Testing
     let planner: Planner
     var suspects: PoisonDetector
     var copies: [(message: Message, returns: Int)] = [(Message(body: [1]), 0)]
-    var (runs, deaths, done, parked, faults) = (0, 0, 0, 0, 0)
+    var runs = 0
+    var deaths = 0
+    var done = 0
+    var parked = 0
+    var faults = 0
     var plans: [Plan] = []
-    /// Of a hundred messages, how many are not confirmed; and of as many runs, how many are cut off.
+    /// The percentage of publishes that are not confirmed; smaller shares of the runs crash or are interrupted.
     var trouble: Int
 
     init(seed: UInt64) {
       var random = SeededRandom(seed: seed)
       func pick<Value>(_ values: [Value]) -> Value { values[Int.random(in: values.indices, using: &random)] }
-      (habit, isQuorum, trouble) = (pick(Habit.allCases), pick([true, false]), pick([0, 20]))
+      habit = pick(Habit.allCases)
+      isQuorum = pick([true, false])
+      trouble = pick([0, 20])
       var policy = RetryPolicy()
       policy.maxAttempts = pick([1, 5, 0])
       policy.failureAction = pick([.retry, .requeue, .park])
@@ -229,7 +237,7 @@ import Testing
         case .publish(let destination, let then, let refused, let late):
           job.plan = plan
           let isConfirmed = !isHit(trouble)
-          // It may arrive all the same.
+          // An unconfirmed copy may arrive nevertheless.
           if isConfirmed || Bool.random(using: &random) {
             let copy = TaskPublish(for: job, to: destination, options: options, at: .now).message
             if destination == .failedQueue { parked += 1 } else { copies.append((copy, 0)) }

@@ -5,7 +5,7 @@ import Testing
 
 @testable import WorkQueue
 
-/// Tasks that may kill their workers, in a worker that can leave no traces: every returned task is suspicious there.
+/// Tests a worker without a directory for crash markers, where every redelivered task is suspicious.
 @Suite(.units) struct PoisonDetectorTests {
   private static let unmarked = DeliveryHistory(headers: nil, isRedelivered: true)
   private let queue = TaskQueue("q")
@@ -19,7 +19,7 @@ import Testing
     return PoisonDetector(options: options, timer: LoopTimer())
   }
 
-  @Test func `records the starts of as many returned tasks as a worker runs at a time`() {
+  @Test func `records the starts of as many redelivered tasks as a worker runs at a time`() {
     var suspects = suspects(jobs: 3)
     var starts: [Int] = []
     for running in 0..<3 where suspects.screen(unmarked, runningCount: 0) == .mayBePoison {
@@ -31,7 +31,7 @@ import Testing
     #expect(!isFourth, "the others pass")
   }
 
-  @Test func `counts one task in a second that comes back with its record`() {
+  @Test func `counts one redelivered task with a recorded start in each second`() {
     var suspects = suspects(jobs: 3)
     let starts = [
       suspects.recordStart(of: Self.marked, runningCount: 0),

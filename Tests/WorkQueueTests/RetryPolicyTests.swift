@@ -15,7 +15,7 @@ import Testing
       (.invalidTask("NUL"), .park), (.attemptsExceeded(attemptCount: 5), .park),
       (.unrunnable("typo", isTemporary: false), .release),
     ] as [(RunResult, Decision)])
-  func `maps each outcome to its settlement`(outcome: RunResult, settlement: Decision) {
+  func `maps each result to its decision`(outcome: RunResult, settlement: Decision) {
     #expect(policy.decision(for: outcome, attempt: 1) == settlement)
   }
 
@@ -34,7 +34,7 @@ import Testing
     #expect(policy.decision(for: .exited(65), attempt: 1) == .park)
   }
 
-  @Test func `the task that is tried during a pause is parked or dropped only by its own exit status`() {
+  @Test func `the probe of a pause is parked or dropped only by its own exit status`() {
     var policy = policy
     for action in [RetryPolicy.Action.park, .drop] {
       policy.failureAction = action
@@ -87,7 +87,8 @@ import Testing
     var policy = policy
     policy.initialDelay = .zero
     #expect(policy.delay(afterAttempt: 9) == .zero)
-    (policy.initialDelay, policy.maxDelay) = (.seconds(86_400 * 40), .seconds(86_400 * 4000))
+    policy.initialDelay = .seconds(86_400 * 40)
+    policy.maxDelay = .seconds(86_400 * 4000)
     #expect(policy.delay(afterAttempt: 9) == DelayQueue.maxDelay)
   }
 

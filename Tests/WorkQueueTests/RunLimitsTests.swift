@@ -18,7 +18,7 @@ import Testing
     #expect(bounds.limitedPrefetch(7) == 7)
   }
 
-  @Test func `a run is bounded when any bound is set`() {
+  @Test func `a run is bounded when any limit is set`() {
     #expect(!RunLimits().isBounded)
     let changes: [(inout RunLimits) -> Void] = [
       { $0.maxTaskCount = 1 }, { $0.drains = true }, { $0.idleTimeout = .seconds(1) },

@@ -8,7 +8,7 @@ import Testing
   @Test(arguments: [
     ("", 0), ("no dots", 0), ("First message.", 1), ("Fifth message.....", 5), (".a.b.", 3),
   ])
-  func `a fake run takes the given time for each dot`(body: String, dots: Int) {
+  func `a simulated run takes the given time for each dot`(body: String, dots: Int) {
     #expect(SimulatedRunner.duration(of: Array(body.utf8), timePerDot: .seconds(1)) == .seconds(dots))
     #expect(
       SimulatedRunner.duration(of: Array(body.utf8), timePerDot: .milliseconds(300))

@@ -7,8 +7,13 @@ import Testing
 @Suite(.units) struct TaskCountsTests {
   @Test func `counts all tasks as ended except those that were requeued without a failure`() {
     var counts = TaskCounts()
-    (counts[.done], counts[.retried], counts[.requeued], counts[.parked]) = (1, 2, 4, 8)
-    (counts[.dropped], counts[.orphaned], counts[.released]) = (16, 32, 64)
+    counts[.done] = 1
+    counts[.retried] = 2
+    counts[.requeued] = 4
+    counts[.parked] = 8
+    counts[.dropped] = 16
+    counts[.orphaned] = 32
+    counts[.released] = 64
     #expect(counts.finishedCount == 63)
   }
 

@@ -46,8 +46,12 @@ import Testing
 
   @Test func `the copy of a failed task keeps its body and properties, and adds failure headers`() {
     let original = delivery(headers: ["mine": .text("kept")]) { properties in
-      (properties.messageID, properties.priority, properties.deliveryMode) = ("id", 3, .transient)
-      (properties.contentType, properties.timestamp, properties.replyTo) = ("text/plain", 5, "back")
+      properties.messageID = "id"
+      properties.priority = 3
+      properties.deliveryMode = .transient
+      properties.contentType = "text/plain"
+      properties.timestamp = 5
+      properties.replyTo = "back"
     }
     let copy = copy(original, attempts: 2)
     #expect(copy.body == [1, 0, 2])
@@ -67,7 +71,11 @@ import Testing
       "x-last-death-queue", "x-delivery-count", "x-acquired-count", "CC", "BCC",
     ]
     let headers = FieldTable(entries: names.map { .init(name: $0, value: .int64(1)) })
-    let copy = copy(delivery(headers: headers) { ($0.userID, $0.expiration) = ("someone", "1000") })
+    let copy = copy(
+      delivery(headers: headers) {
+        $0.userID = "someone"
+        $0.expiration = "1000"
+      })
     for name in names { #expect(copy.properties.headers?[name] == nil) }
     #expect(copy.properties.userID == nil)
     #expect(copy.properties.expiration == nil)
@@ -79,8 +87,11 @@ import Testing
       TaskHeaders.starts: .int64(1),
     ]
     let original = delivery(headers: headers, exchange: "images", routingKey: "cat") { properties in
-      (properties.messageID, properties.priority, properties.timestamp) = ("id", 3, 5)
-      (properties.userID, properties.expiration) = ("someone", "1000")
+      properties.messageID = "id"
+      properties.priority = 3
+      properties.timestamp = 5
+      properties.userID = "someone"
+      properties.expiration = "1000"
     }
     let copy = original.replacement(in: "q", starts: 2)
     var expected = original.message.properties

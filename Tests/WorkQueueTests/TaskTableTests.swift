@@ -9,8 +9,8 @@ import Testing
   private let queue = TaskQueue("q")
   private let held = TaskTable(timer: LoopTimer())
 
-  private func takeNews() -> (
-    returns: [(tag: Delivery.Tag, end: Delivery.Disposition)], acks: [AckBuffer.Acknowledgement]
+  private func takePendingAcks() -> (
+    rejections: [AckBuffer.Rejection], acks: [AckBuffer.Acknowledgement]
   ) {
     queue.pendingAcks.takeAll(oldestUnsettledTag: held.oldestUnacked(of: queue)?.delivery.tag.number)
   }
@@ -74,10 +74,10 @@ import Testing
     #expect(reachable(from: .settled) == [.settled])
   }
 
-  // MARK: News for the broker
+  // MARK: Acks and nacks
 
   private func acks() -> [String] {
-    takeNews().acks.map { "\($0.tag.number)\($0.multiple ? " and all before" : "")" }.sorted()
+    takePendingAcks().acks.map { "\($0.tag.number)\($0.multiple ? " and all before" : "")" }.sorted()
   }
 
   @Test func `finished tasks are acknowledged together, except those after an unfinished one`() {
@@ -89,23 +89,25 @@ import Testing
     #expect(acks() == [])
   }
 
-  @Test func `a task that returns to its queue does not prevent an acknowledgement of several`() {
+  @Test func `a requeued task does not prevent an acknowledgement of several`() {
     let jobs = add(3)
     held.settle(jobs[1], as: .rejectRequeue)
     held.settle(jobs[0], as: .ack)
     held.settle(jobs[2], as: .ack)
-    let (returns, acks) = takeNews()
-    #expect(returns.map(\.tag.number) == [2])
+    let (rejections, acks) = takePendingAcks()
+    #expect(rejections.map(\.tag.number) == [2])
     #expect(acks.map(\.tag) == [jobs[2].delivery.tag])
     #expect(acks.map(\.multiple) == [true])
   }
 
   /// A broker that delivers, ends sessions, and knows which deliveries are unacknowledged; and a worker at random.
   @Test(arguments: 0..<UInt64(Fuzz.count(20)))
-  func `every task is in one state, and each end is reported to the broker once`(seed: UInt64) {
+  func `every task is in one state, and is settled at the broker once`(seed: UInt64) {
     var random = SeededRandom(seed: seed)
-    var (session, delivered) = (1, 0)
-    var (states, ends) = ([(job: HeldTask, state: TaskState)](), [Delivery.Tag: Delivery.Disposition]())
+    var session = 1
+    var delivered = 0
+    var states = [(job: HeldTask, state: TaskState)]()
+    var ends = [Delivery.Tag: Delivery.Disposition]()
     /// What the broker would redeliver, if this session ended.
     var unsettled: Set<Delivery.Tag> = []
     for step in 1...400 {
@@ -143,11 +145,13 @@ import Testing
         }
       case 12 where Int.random(in: 0..<8, using: &random) == 0:
         held.orphanTasks(of: queue)
-        (session, delivered, unsettled) = (session + 1, 0, [])
+        session = session + 1
+        delivered = 0
+        unsettled = []
         for index in states.indices where states[index].state != .running { states[index].state = .settled }
       default:
-        let (returns, acks) = takeNews()
-        for (tag, end) in returns {
+        let (rejections, acks) = takePendingAcks()
+        for (tag, end) in rejections {
           #expect(ends[tag] == end)
           #expect(unsettled.remove(tag) != nil)
         }
@@ -158,7 +162,7 @@ import Testing
           unsettled.subtract(covered)
         }
         let open = states.filter { $0.state != .settled && $0.job.delivery.tag.session == session }
-        #expect(unsettled == Set(open.map(\.job.delivery.tag)), "an end was not told")
+        #expect(unsettled == Set(open.map(\.job.delivery.tag)), "a task was not settled")
       }
       guard step % 10 == 0 else { continue }
       var counts: [TaskState: Int] = [:]
@@ -178,12 +182,14 @@ import Testing
     var random = SeededRandom(seed: 7)
     let jobs = add(count)
     var isAcknowledged = [Bool](repeating: false, count: count + 1)
-    var (isEnded, reached, wrong) = (isAcknowledged, 0, 0)
+    var isEnded = isAcknowledged
+    var reached = 0
+    var wrong = 0
     for (index, number) in (1...count).shuffled(using: &random).enumerated() {
       held.settle(jobs[number - 1], as: .ack)
       isEnded[number] = true
       guard index % 100 == 99 else { continue }
-      for ack in takeNews().acks {
+      for ack in takePendingAcks().acks {
         let last = Int(ack.tag.number)
         if isAcknowledged[last] || !isEnded[last] { wrong += 1 }
         isAcknowledged[last] = true

@@ -8,13 +8,19 @@ import Testing
 @Suite(.units) struct ThrottleTests {
   /// What a worker reports of a pause; without failures, its end.
   private struct Pause: Equatable {
-    var (failures, delay) = (0, Duration.zero)
+    var failures = 0
+    var delay = Duration.zero
 
-    init(failures: Int = 0, delay: Duration = .zero) { (self.failures, self.delay) = (failures, delay) }
+    init(failures: Int = 0, delay: Duration = .zero) {
+      self.failures = failures
+      self.delay = delay
+    }
 
     init?(_ event: WorkerEvent?) {
       switch event {
-      case .pausedAfterFailures(let failures, let delay, _): (self.failures, self.delay) = (failures, delay)
+      case .pausedAfterFailures(let failures, let delay, _):
+        self.failures = failures
+        self.delay = delay
       case .resumedAfterFailures: break
       default: return nil
       }
@@ -25,7 +31,8 @@ import Testing
 
   private func throttle(_ rate: Throttle.Rate? = nil, pauseAfter: Int? = nil) -> Throttle {
     var policy = RetryPolicy()
-    (policy.initialDelay, policy.maxDelay) = (.seconds(100), .seconds(300))
+    policy.initialDelay = .seconds(100)
+    policy.maxDelay = .seconds(300)
     return Throttle(rate: rate, pauseAfter: pauseAfter, policy: policy, timer: clock)
   }
 

@@ -7,7 +7,7 @@ struct AckBuffer {
   /// The arguments of a `basic.ack`, which with `multiple` covers all deliveries up to `tag`.
   typealias Acknowledgement = (tag: Delivery.Tag, multiple: Bool)
   /// The arguments of a `basic.nack` or a `basic.reject`.
-  typealias Rejection = (tag: Delivery.Tag, end: Delivery.Disposition)
+  typealias Rejection = (tag: Delivery.Tag, disposition: Delivery.Disposition)
 
   private var ackTags: [Delivery.Tag] = []
   private var rejections: [Rejection] = []
@@ -40,7 +40,7 @@ struct AckBuffer {
   /// One `basic.ack` covers all deliveries before `oldestUnsettledTag`, and later deliveries are acked singly. The
   /// caller must send the nacks and rejects first, because otherwise that `basic.ack` would cover their deliveries,
   /// too.
-  mutating func takeAll(oldestUnsettledTag: UInt64?) -> (returns: [Rejection], acks: [Acknowledgement]) {
+  mutating func takeAll(oldestUnsettledTag: UInt64?) -> (rejections: [Rejection], acks: [Acknowledgement]) {
     let limit = oldestUnsettledTag ?? .max
     var acks: [Acknowledgement] = []
     for tag in ackTags where tag.number > limit { acks.append((tag, multiple: false)) }

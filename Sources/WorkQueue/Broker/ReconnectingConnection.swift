@@ -250,7 +250,7 @@ package struct ReconnectingConnection: ~Copyable {
   }
 
   /// Passes a response to the running setup, and sends the setup's next request if it has one.
-  mutating func handleQueueResponse(_ response: Result<Queue.Status, AMQPError>) {
+  mutating func handleQueueResponse(_ response: QueueResponse) {
     let error: AMQPError? = if case .failure(let error) = response { error } else { nil }
     let queue = knownQueues.handleResponse(error: error)
     if let queue, queue.isNew { guardNewQueue(queue.name) }

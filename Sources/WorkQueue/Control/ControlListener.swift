@@ -60,7 +60,7 @@ struct ControlListener {
   func isAwaitingResponse(to request: QueueRequest) -> Bool { pendingRequests.first == request }
 
   /// Handles the response to the first pending request, and continues with the next step.
-  mutating func handleResponse(_ response: Result<Queue.Status, AMQPError>, on connection: Connection?) {
+  mutating func handleResponse(_ response: QueueResponse, on connection: Connection?) {
     guard let connection else { return }
     if case .failure(let error) = response {
       // After a timeout the request stays pending, because the broker may still respond by closing the connection.

@@ -39,8 +39,7 @@ struct PauseTracker {
 
   init(workQueue: String) { self.workQueue = workQueue }
 
-  /// Whether no process has paused the queue.
-  var isEmpty: Bool { leases.isEmpty }
+  var isPaused: Bool { !leases.isEmpty }
   /// Whether the marker queue was checked on this connection, which must happen before the worker consumes.
   var hasCheckedMarker: Bool { markerCheck == .completed }
 
@@ -57,7 +56,7 @@ struct PauseTracker {
   mutating func recordResume(by processID: String) -> WorkerEvent? { recordResume(by: Pauser(id: processID)) }
 
   private mutating func recordPause(by pauser: Pauser) -> WorkerEvent? {
-    let event: WorkerEvent? = isEmpty ? .pausedByRequest(queue: workQueue, pauser: pauser.id) : nil
+    let event: WorkerEvent? = isPaused ? nil : .pausedByRequest(queue: workQueue, pauser: pauser.id)
     if pauser != .unknown { hasLostPauser = false }
     // The process is taken to be the unknown pauser, if there is one, and takes over its lease.
     let unknownLease = leases.removeValue(forKey: .unknown)
@@ -73,7 +72,7 @@ struct PauseTracker {
   }
 
   private mutating func recordResume(by pauser: Pauser) -> WorkerEvent? {
-    guard !isEmpty else { return nil }
+    guard isPaused else { return nil }
     if leases[.unknown] != nil, leases[pauser] == nil {
       // The unknown pauser may be another process, so its lease only expires, which makes the worker check the marker
       // queue again (story `end-of-one-pause`).
@@ -82,7 +81,7 @@ struct PauseTracker {
       leases[pauser] = nil
       leases[.unknown] = nil
     }
-    guard isEmpty else { return nil }
+    guard !isPaused else { return nil }
     return clearPauses(isPauserLost: hasLostPauser)
   }
 
@@ -129,7 +128,7 @@ struct PauseTracker {
   ///
   /// - Returns: The event to report, if a pause has begun or ended.
   mutating func handleResponse(
-    to request: QueueRequest, response: Result<Queue.Status, AMQPError>, on connection: Connection?
+    to request: QueueRequest, response: QueueResponse, on connection: Connection?
   ) throws(AMQPError) -> WorkerEvent? {
     let isPaused: Bool
     switch (request, response) {

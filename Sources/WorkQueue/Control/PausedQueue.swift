@@ -144,7 +144,7 @@ struct PausedQueue {
   ///
   /// - Returns: The error, if the broker has refused the request for good.
   private mutating func handleMarkerResponse(
-    to request: QueueRequest, response: Result<Queue.Status, AMQPError>, on connection: Connection?
+    to request: QueueRequest, response: QueueResponse, on connection: Connection?
   ) throws(AMQPError) -> AMQPError? {
     switch response {
     case .success where request == markerBindRequest:

@@ -127,8 +127,7 @@ package struct QueueWorkers: Sendable {
     return nil
   }
 
-  private mutating func updateConsumerCount(from response: Result<Queue.Status, AMQPError>) throws(AMQPError)
-  {
+  private mutating func updateConsumerCount(from response: QueueResponse) throws(AMQPError) {
     switch response {
     case .success(let status):
       consumerCount = Int(status.consumerCount)

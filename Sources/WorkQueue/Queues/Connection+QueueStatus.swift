@@ -15,7 +15,7 @@ extension Connection {
   /// - Returns: The status, or nil if the queue does not exist.
   /// - Throws: `unavailable` or `locked` if the tasks cannot be counted at present; `connection` is still usable then.
   package static func verifiedStatus(
-    ofQueue name: String, response: Result<Queue.Status, AMQPError>? = nil, on connection: inout Connection
+    ofQueue name: String, response: QueueResponse? = nil, on connection: inout Connection
   ) throws(AMQPError) -> Queue.Status? {
     let status: Queue.Status?
     do throws(AMQPError) {

@@ -6,7 +6,7 @@ internal import SystemSupport
 /// The broker logs an error for each passive declare of a missing queue. So a reader that is used repeatedly declares
 /// only the queues that existed last time, and searches for new queues once in each `discoveryInterval`.
 package struct QueueStatusReader {
-  private typealias ResponsesByQueue = [String: Result<Queue.Status, AMQPError>]
+  private typealias ResponsesByQueue = [String: QueueResponse]
 
   private static let discoveryInterval: Duration = .seconds(10)
 
@@ -93,7 +93,7 @@ package struct QueueStatusReader {
   }
 
   /// Returns whether a response says that the queue does not exist, or that the user has no permission for it.
-  private func isMissing(_ response: Result<Queue.Status, AMQPError>?) -> Bool {
+  private func isMissing(_ response: QueueResponse?) -> Bool {
     if case .failure(let error) = response {
       [.notFound, .accessRefused].contains(error.kind)
     } else {
@@ -102,7 +102,7 @@ package struct QueueStatusReader {
   }
 
   private func read(
-    _ member: QueueFamily.Member, response: Result<Queue.Status, AMQPError>?, on connection: inout Connection
+    _ member: QueueFamily.Member, response: QueueResponse?, on connection: inout Connection
   ) throws(AMQPError) -> QueueReading {
     do throws(AMQPError) {
       let status = try Connection.verifiedStatus(ofQueue: member.name, response: response, on: &connection)

@@ -141,8 +141,7 @@ package final class Command {
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
       let child = ChildProcess(pid: pid, output: output, resultChannel: resultChannel, stdinPipe: stdinPipe)
-      let lastSignal = Signals.takeLastSignal()
-      if lastSignal != 0 { child.signalDuringSpawn = lastSignal }
+      child.signalDuringSpawn = Signals.takeLastSignal()
 
       if options.detectsUnreadStdin, case .file(let bytes) = input, !bytes.isEmpty {
         let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)

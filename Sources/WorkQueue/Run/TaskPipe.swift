@@ -32,11 +32,8 @@ final class TaskPipe {
   var hasUnsent: Bool { writeOffset < buffer.count }
 
   /// Whether another task may be appended, which it may not while the buffer is full or only partly written.
-  ///
-  /// - Important: This calls `flushIfFull()` first, and so may write to the pipe.
   var hasSpace: Bool {
-    flushIfFull()
-    return isOpen && !hasNoReader && writeOffset == 0 && buffer.count < Self.bufferTargetSize
+    isOpen && !hasNoReader && writeOffset == 0 && buffer.count < Self.bufferTargetSize
   }
 
   /// The number of bytes that the command has read.

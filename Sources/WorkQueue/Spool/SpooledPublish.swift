@@ -184,8 +184,7 @@ package struct SpooledPublish: ~Copyable {
   }
 
   private mutating func replayIfDue(
-    for source: inout some SpoolableSource & ~Copyable,
-    using publisher: inout some SpoolPublisher & ~Copyable
+    for source: inout some SpoolableSource & ~Copyable, using publisher: inout some SpoolPublisher & ~Copyable
   ) {
     // The other process may have ended its replay before our last tasks were in the spool.
     let mayLeaveTasksBehind = source.hasStoppedReading && isBehindAnotherProcess

@@ -129,8 +129,11 @@ package struct Signals: ~Copyable {
     return number == noSignal ? nil : number
   }
 
-  /// Returns the last signal other than SIGCHLD that has arrived since the previous call, or 0 if none has arrived.
-  static func takeLastSignal() -> Int32 { lastSignal.exchange(noSignal, ordering: .relaxed) }
+  /// Returns the last signal other than SIGCHLD that has arrived since the previous call, if any.
+  static func takeLastSignal() -> Int32? {
+    let signal = lastSignal.exchange(noSignal, ordering: .relaxed)
+    return signal == noSignal ? nil : signal
+  }
 
   /// Sets the number of further stop signals after which requests to the broker are interrupted.
   package static func interruptRequests(afterSignalCount count: Int) {

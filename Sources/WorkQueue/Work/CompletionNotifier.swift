@@ -30,11 +30,11 @@ final class CompletionNotifier {
     options.retryTimeout = Self.retryTimeout
     outbox = Outbox(options) { _ in }
     // The limit is for a queue: an unreachable broker is retried for ever.
-    outbox.connector.retryTimeout = nil
+    outbox.setReconnectTimeout(nil)
     nextQueue = environment.options.outputRouting.nextQueue
   }
 
-  var connection: Connection? { outbox.connector.connection }
+  var connection: Connection? { outbox.connection }
   /// Whether any completion is still buffered or unconfirmed.
   ///
   /// Status replies include this, so that a waiting publisher does not conclude that its tasks are lost.

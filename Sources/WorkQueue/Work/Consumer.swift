@@ -315,7 +315,7 @@ final class Consumer: MonitoredConsumer {
 
   /// Passes the response to a queue method to the part that has sent the request.
   private func handle(
-    _ response: Result<Queue.Status, AMQPError>, to request: QueueRequest
+    _ response: QueueResponse, to request: QueueRequest
   ) throws(AMQPError) -> Event? {
     switch request {
     // This may also be an equal passive declare for the queue's status, whose response says the same.
@@ -343,7 +343,7 @@ final class Consumer: MonitoredConsumer {
     try subscribeIfFound()
   }
 
-  private func handleSetupResponse(_ response: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
+  private func handleSetupResponse(_ response: QueueResponse) throws(AMQPError) -> Event? {
     queue.recordReadyCount(from: response).map(environment.report)
     var event: Event?
     if case .failure(let error) = response, error.kind == .notFound {
@@ -416,7 +416,7 @@ final class Consumer: MonitoredConsumer {
     return isHeldBack && tasks.oldestUnacked(of: queue) == nil
   }
 
-  private func handleStatusResponse(_ response: Result<Queue.Status, AMQPError>) throws(AMQPError) -> Event? {
+  private func handleStatusResponse(_ response: QueueResponse) throws(AMQPError) -> Event? {
     connectionManager.recordStatus(try? response.get())
     queue.recordReadyCount(from: response).map(environment.report)
     switch response {

@@ -198,7 +198,7 @@ final class CopyPublisher {
 
   /// Schedules a reconnect after an error of the connection, and ends the publishes that are not sent again.
   func handleDisconnect(_ error: AMQPError, emit: (Event) -> Void) {
-    let wasOpen = outbox.connector.isOpen
+    let wasOpen = outbox.isOpen
     let delay = outbox.handleDisconnect(error)
     let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.isOrphaned }
     for publish in orphanedPublishes { emit(.orphaned(publish)) }

@@ -73,7 +73,7 @@ final class ProcessPool {
   func readResultLines(
     of process: TaskProcess, maxReads: Int, accept: (ResultLine) -> Bool
   ) -> InvalidLine? {
-    let isReaped = process.reapTime != .never
+    let isReaped = process.hasBeenReaped
     // The last line about a single task needs no newline.
     let acceptsUnterminatedLine = isReaped && runsOneTaskPerProcess
     let reason = process.child.resultChannel.readLines(

@@ -83,8 +83,10 @@ final class ResidentRunner: CommandRunner {
   /// Returns an idle process, or else starts a new one, or else returns the process with the fewest tasks.
   private func findOrStartProcess(at now: Instant) -> TaskProcess? {
     var leastBusy: TaskProcess?
-    for process in pool.supervisor.running
-    where process.unfinishedCount < leastBusy?.unfinishedCount ?? .max && acceptsTask(process) {
+    for process in pool.supervisor.running where isWithinLimits(process) {
+      guard process.unfinishedCount < leastBusy?.unfinishedCount ?? .max else { continue }
+      process.child.stdinPipe?.flushIfFull()
+      guard process.child.stdinPipe?.hasSpace == true else { continue }
       if process.unfinishedCount == 0 { return process }
       leastBusy = process
     }
@@ -92,10 +94,10 @@ final class ResidentRunner: CommandRunner {
     return startProcess() ?? leastBusy
   }
 
-  private func acceptsTask(_ process: TaskProcess) -> Bool {
+  /// Returns whether a process may get another task, if its pipe has space.
+  private func isWithinLimits(_ process: TaskProcess) -> Bool {
     process.acceptsMoreTasks && process.unfinishedCount < limits.window
       && process.resultCount + process.unfinishedCount < limits.maxTasksPerProcess
-      && process.child.stdinPipe?.hasSpace == true
   }
 
   /// Starts a process; if that fails, all unassigned tasks end with the reason.

@@ -109,7 +109,7 @@ final class TaskProcess: CommandRun {
 
   // MARK: The stdin of a resident command
 
-  var acceptsMoreTasks: Bool { !isStdinClosed && !isTerminating && reapTime == .never }
+  var acceptsMoreTasks: Bool { !isStdinClosed && !isTerminating && !hasBeenReaped }
 
   /// Buffers a task for the process's stdin; the task can be blamed for an exit once the process has read its first
   /// byte.
@@ -133,7 +133,7 @@ final class TaskProcess: CommandRun {
   /// task.
   override func closeStdinIfSafe() {
     guard let pipe = child.stdinPipe else { return }
-    if !pipe.hasUnsent || reapTime != .never { pipe.close() }
+    if !pipe.hasUnsent || hasBeenReaped { pipe.close() }
   }
 
   /// Removes and returns the tasks of which the process has not read a byte; call this once the process has stopped

@@ -3,7 +3,17 @@ package import AMQP
 /// A snapshot of a worker, for its status line, its metrics and its last message.
 package struct WorkerState {
   /// One of the worker's queues, which has its counts of finished tasks, and the numbers of its unfinished tasks.
-  package typealias QueueState = (results: TaskQueue, running: Int, prefetched: Int)
+  package struct QueueState {
+    package let taskQueue: TaskQueue
+    package let runningCount: Int
+    package let prefetchedCount: Int
+
+    package init(taskQueue: TaskQueue, runningCount: Int = 0, prefetchedCount: Int = 0) {
+      self.taskQueue = taskQueue
+      self.runningCount = runningCount
+      self.prefetchedCount = prefetchedCount
+    }
+  }
 
   /// The broker of the first connected queue; nil if no queue is connected.
   package let brokerAddress: Address?

@@ -128,8 +128,7 @@ extension Call {
           }),
         .value(
           "jobs", short: "j", valueName: "n", common: true, default: "1",
-          summary: "Number of calls at a time",
-          details: "At most 10000.",
+          summary: "Number of calls at a time", details: "At most 10000.",
           apply: OptionValue.integer(in: 1...10_000) { $0.call.concurrency = $1 }),
         .value(
           "retry-for", valueName: "duration", common: true,

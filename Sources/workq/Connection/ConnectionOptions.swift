@@ -54,8 +54,7 @@ extension OptionGroup {
           apply: OptionValue.path { $0.connection.certificateFile = $1 }),
         .value(
           "key", valueName: "file", complete: .file, summary: "Private key of the client certificate (PEM)",
-          details: "The key must not be encrypted.",
-          apply: OptionValue.path { $0.connection.keyFile = $1 }),
+          details: "The key must not be encrypted.", apply: OptionValue.path { $0.connection.keyFile = $1 }),
         .flag(
           "insecure", short: "k", summary: "Do not verify the broker's certificate",
           details: "Without this option, workq checks its CA, its dates, and its host name or IP address."

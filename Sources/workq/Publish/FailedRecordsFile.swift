@@ -62,9 +62,8 @@ struct FailedRecordsFile: ~Copyable {
   mutating func write(_ record: [UInt8]) {
     guard errorNumber == nil else { return }
     let recordOffset = lseek(descriptor, 0, SEEK_CUR)
-    let code = StandardStreams.write(record + delimiter, to: descriptor)
-    guard code != 0 else { return }
-    errorNumber = code
+    errorNumber = StandardStreams.writeAll(record + delimiter, to: descriptor)
+    guard errorNumber != nil else { return }
     // Remove what was written of the record, because that part would later be published as a different task.
     _ = ftruncate(descriptor, recordOffset)
   }

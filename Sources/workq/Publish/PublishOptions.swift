@@ -98,8 +98,7 @@ extension Publish {
   /// The options that set a message's properties, most of which `call` shares.
   static var propertyOptions: OptionGroup {
     OptionGroup(
-      title: "Properties",
-      introduction: "workq also gives each task a timestamp: the time of publishing.",
+      title: "Properties", introduction: "workq also gives each task a timestamp: the time of publishing.",
       options: [
         .flag("persistent", summary: "Store the task on the broker's disk (the default)") {
           $0.publish.properties.deliveryMode = .persistent
@@ -192,8 +191,7 @@ extension Publish {
         },
         .value(
           "routing-key", short: "r", valueName: "key", summary: "Routing key",
-          details: "The default is an empty key.",
-          needs: ["exchange"]
+          details: "The default is an empty key.", needs: ["exchange"]
         ) { (settings, value) throws(UsageError) in
           settings.publish.routingKey = try rejectingControlCharacters(OptionValue.parseShortString(value))
         },
@@ -208,8 +206,7 @@ extension Publish {
         ) { $0.publish.usesConfirms = false },
         .value(
           "confirm-timeout", valueName: "duration", default: "30s",
-          summary: "Maximum time to wait for a confirm",
-          details: "If it takes longer, the exit code is 75.",
+          summary: "Maximum time to wait for a confirm", details: "If it takes longer, the exit code is 75.",
           apply: OptionValue.duration { $0.publish.confirmTimeout = $1 }),
         .value(
           "retry-for", valueName: "duration", common: true,

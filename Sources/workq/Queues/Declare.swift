@@ -250,13 +250,11 @@ extension Declare {
         },
         .flag(
           "transient", summary: "Do not survive a restart of the broker",
-          details: "RabbitMQ 4.3 may refuse such queues (78).",
-          excludes: ["durable": ""]
+          details: "RabbitMQ 4.3 may refuse such queues (78).", excludes: ["durable": ""]
         ) { $0.declare.queue.isTransient = true },
         .value(
           "type", valueName: "type", complete: .values(QueueSettings.types), common: true,
-          summary: "Type: classic, quorum or stream",
-          details: "`workq work` refuses streams (78).",
+          summary: "Type: classic, quorum or stream", details: "`workq work` refuses streams (78).",
           apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
         .value(
           "max-length", valueName: "n", common: true, summary: "Maximum number of waiting tasks",

@@ -45,8 +45,7 @@ extension QueueFamilySettings {
   static func optionGroup(with options: [Option]) -> OptionGroup {
     OptionGroup(
       title: optionGroupTitle,
-      introduction: "Repeat the settings of the queue's workers; see workq-queues(7).",
-      options: options)
+      introduction: "Repeat the settings of the queue's workers; see workq-queues(7).", options: options)
   }
 
   static var retryOptions: [Option] {
@@ -65,8 +64,7 @@ extension QueueFamilySettings {
   static var failedQueueOption: Option {
     .value(
       "failed-queue", valueName: "name", common: true, summary: "Queue with the parked tasks",
-      details: "The default is `QUEUE.failed`.",
-      apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
+      details: "The default is `QUEUE.failed`.", apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
   }
 
   private static var delayOption: Option {

@@ -99,8 +99,7 @@ extension Peek {
         TaskLineFormatter.listOption,
         .flag(
           "raw", common: true, summary: "Write the first body to stdout, byte for byte",
-          details: "If no task waits, the exit code is 75.",
-          excludes: ["json": "", "list": ""]
+          details: "If no task waits, the exit code is 75.", excludes: ["json": "", "list": ""]
         ) { $0.peek.isRaw = true },
       ])
   }

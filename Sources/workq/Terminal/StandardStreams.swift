@@ -102,9 +102,6 @@ enum StandardStreams {
     return nil
   }
 
-  /// Calls `writeAll(_:to:)`, and returns its errno, or 0 if no write has failed.
-  static func write(_ bytes: [UInt8], to descriptor: Int32) -> Int32 { writeAll(bytes, to: descriptor) ?? 0 }
-
   /// The number of bytes that are still to be read from stdin, or nil if stdin is not a regular file.
   static var remainingStdinSize: Int? {
     var status = stat()

@@ -20,8 +20,7 @@ extension Settings {
   static func watchOption(atLeast minInterval: Duration) -> Option {
     .optionalValue(
       "watch", valueName: "duration", acceptsNextWord: { $0.first?.isNumber == true }, common: true,
-      default: "2s",
-      summary: "Repeat after this time, until Ctrl-C",
+      default: "2s", summary: "Repeat after this time, until Ctrl-C",
       details:
         "At least \(minInterval.milliseconds)ms. The next word is read as <duration> if it begins with a digit.",
       apply: { (settings, value) throws(UsageError) in

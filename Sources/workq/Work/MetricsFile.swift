@@ -52,7 +52,7 @@ final class MetricsFile: WorkerObserver {
       throw Self.writeFailure(
         path: resolvedPath, reason: "another worker writes to it (use a different file for each worker)")
     }
-    try write(queues.map { (TaskQueue($0), running: 0, prefetched: 0) }, isConnected: false)
+    try write(queues.map { WorkerState.QueueState(taskQueue: TaskQueue($0)) }, isConnected: false)
   }
 
   /// Creates the file if it is missing, and returns its path with all symbolic links resolved.
@@ -108,9 +108,9 @@ final class MetricsFile: WorkerObserver {
     guard descriptor >= 0 else { throw Self.writeFailure(path: temporaryPath, errorNumber: errno) }
     copyPermissions(to: descriptor)
     let bytes = Array(text(for: queues, isConnected: isConnected).utf8)
-    let errorNumber = StandardStreams.write(bytes, to: descriptor)
+    let errorNumber = StandardStreams.writeAll(bytes, to: descriptor)
     close(descriptor)
-    guard errorNumber == 0 else { throw Self.writeFailure(path: temporaryPath, errorNumber: errorNumber) }
+    if let errorNumber { throw Self.writeFailure(path: temporaryPath, errorNumber: errorNumber) }
     guard unsafe rename(temporaryPath.cString, path.cString) == 0 else {
       throw Self.writeFailure(path: path, errorNumber: errno)
     }
@@ -145,7 +145,7 @@ final class MetricsFile: WorkerObserver {
     ) {
       lines += ["# HELP workq_\(name) \(help)", "# TYPE workq_\(name) \(type.rawValue)"]
       for queue in queues {
-        lines += samples(queue).map { line(for: $0, metric: name, queue: queue.results.name) }
+        lines += samples(queue).map { line(for: $0, metric: name, queue: queue.taskQueue.name) }
       }
     }
     func addValue(_ name: String, type: MetricType, help: String, value: (WorkerState.QueueState) -> Int) {
@@ -155,23 +155,24 @@ final class MetricsFile: WorkerObserver {
     addSamples("tasks_total", type: .counter, help: "Tasks by outcome.") { queue in
       TaskCounts.Counter.allCases.filter(\.isMetricOutcome).map { counter in
         Sample(
-          labels: [Label(name: "outcome", value: counter.rawValue)], value: "\(queue.results.counts[counter])"
+          labels: [Label(name: "outcome", value: counter.rawValue)],
+          value: "\(queue.taskQueue.counts[counter])"
         )
       }
     }
     addValue("attempts_total", type: .counter, help: "Attempts started.") {
-      $0.results.attemptCounts.startedCount
+      $0.taskQueue.attemptCounts.startedCount
     }
     addValue("redelivered_total", type: .counter, help: "Attempts of tasks that were redelivered.") {
-      $0.results.attemptCounts.redeliveredCount
+      $0.taskQueue.attemptCounts.redeliveredCount
     }
     addValue("reconnects_total", type: .counter, help: "Reconnections to a broker.") { _ in reconnectCount }
     addSamples("run_seconds", type: .histogram, help: "Run times of tasks.") {
-      Self.histogramSamples(of: $0.results.attemptCounts)
+      Self.histogramSamples(of: $0.taskQueue.attemptCounts)
     }
-    addValue("running_tasks", type: .gauge, help: "Tasks that are running.") { $0.running }
+    addValue("running_tasks", type: .gauge, help: "Tasks that are running.") { $0.runningCount }
     addValue("prefetched_tasks", type: .gauge, help: "Tasks that were received but not started.") {
-      $0.prefetched
+      $0.prefetchedCount
     }
     addValue("connected", type: .gauge, help: "Whether the worker is connected to a broker.") { _ in
       isConnected ? 1 : 0

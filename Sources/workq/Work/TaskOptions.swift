@@ -19,8 +19,7 @@ extension Work {
             """, apply: OptionValue.queue { $0.work.additionalQueues.append($1) }),
         .value(
           "jobs", short: "j", valueName: "n", common: true, default: "1",
-          summary: "Number of tasks to run in parallel",
-          details: "At most 10000.",
+          summary: "Number of tasks to run in parallel", details: "At most 10000.",
           apply: OptionValue.integer(in: 1...10_000) { $0.work.worker.concurrency = $1 }),
         .value(
           "prefetch", aliases: ["prefetch-count"], valueName: "n",
@@ -93,8 +92,7 @@ extension Work {
         .value(
           "batch-wait", valueName: "duration", summary: "Run an incomplete batch after this time",
           details: "The default is 1s, and the longest time 15m: the broker waits for half an hour at most.",
-          needs: ["batch"],
-          apply: OptionValue.duration { $0.work.batchTimeout = min($1, maxBatchTimeout) }),
+          needs: ["batch"], apply: OptionValue.duration { $0.work.batchTimeout = min($1, maxBatchTimeout) }),
         .value(
           "batch-format", valueName: "format", complete: .values(["lines", "null", "jsonl"]),
           summary: "Format of a batch: lines, null or jsonl",

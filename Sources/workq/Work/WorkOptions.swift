@@ -79,8 +79,7 @@ extension Work {
       options: [
         .value(
           "max-attempts", valueName: "n", common: true, default: "5",
-          summary: "Park a task after this many failed attempts",
-          details: "0 means no limit.",
+          summary: "Park a task after this many failed attempts", details: "0 means no limit.",
           apply: OptionValue.integer(in: 0...Int.max) { $0.work.worker.retryPolicy.maxAttempts = $1 }),
         .value(
           "retry-delay", valueName: "duration", common: true, default: "10s",
@@ -116,8 +115,7 @@ extension Work {
         },
         .value(
           "on-failure", valueName: "action", complete: .values(["retry", "requeue", "park", "drop"]),
-          default: "retry",
-          summary: "What to do after any other failure: retry, requeue, park or drop",
+          default: "retry", summary: "What to do after any other failure: retry, requeue, park or drop",
           apply: OptionValue.choice([
             ("retry", .retry), ("requeue", .requeue), ("park", .park), ("drop", .drop),
           ]) { $0.work.worker.retryPolicy.failureAction = $1 }),

@@ -6,7 +6,7 @@ import Testing
 @testable import WorkQueue
 
 /// Tests to which orphaned task a redelivery is reattached.
-@Suite(.units) struct LostTasksTests {
+@Suite(.units) struct OrphanedTaskTests {
   private let queue = TaskQueue("q")
   private let timer = LoopTimer()
   private let tasks: TaskTable
