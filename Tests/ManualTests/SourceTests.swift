@@ -67,6 +67,18 @@ import Testing
     }
   }
 
+  @Test func `the tests and stories that comments cite as evidence exist`() throws {
+    let tests = try #require(FileManager.default.enumerator(atPath: "\(TestEnvironment.repository)/Tests"))
+    let files = Set(tests.compactMap { ($0 as? String)?.split(separator: "/").last.map(String.init) })
+    var cited: Set<String> = []
+    for text in try Self.sources("").values {
+      cited.formUnion(text.matches(of: #/`(\w+Tests)`/#).map { "\($0.1).swift" })
+      cited.formUnion(text.matches(of: #/[a-z-]+\.story/#).map { String($0.0) })
+    }
+    #expect(cited.count > 20)
+    #expect(cited.subtracting(files) == [])
+  }
+
   @Test func `how a command runs knows nothing of the worker`() throws {
     let types = try Self.sources("WorkQueue/Work").values.flatMap { text in
       text.matches(of: #/(?m)^(?:(?:package|final|indirect) )*(?:class|struct|enum|protocol) (\w+)/#).map {

@@ -24,7 +24,7 @@ package final class AttemptResult {
 
   /// Creates a result that is not decided yet.
   ///
-  /// A result line from descriptor 3 replaces the exit status in `outcome`, and its reply replaces the output.
+  /// A result line from descriptor 3 replaces the exit status in `runResult`, and its reply replaces the output.
   init(
     of task: HeldTask, runResult: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
     stderr: [UInt8] = [], output: [UInt8] = [], batchOutput: BatchOutput? = nil

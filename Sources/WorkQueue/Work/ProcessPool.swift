@@ -128,7 +128,7 @@ final class ProcessPool {
     let hasSucceeded = isSuccess(resultLine.map { .exited($0.exitStatus) } ?? process.result)
     let resultsWait = !hasSucceeded || process.child.output.isBuffered
     if !resultsWait { supervisor.finishOutput(of: process) }
-    // The user hears about a failed command anyway, and its task does not count as done.
+    // A failed command is reported anyway, and its task does not count as done.
     let task = process.oldestTask ?? process.keptResults.first?.task
     let command = ExitedCommand(
       unsettledProcess: resultsWait ? process : nil,

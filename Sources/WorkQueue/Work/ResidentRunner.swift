@@ -156,7 +156,7 @@ final class ResidentRunner: CommandRunner {
 
   func readResultLines(of process: TaskProcess, maxReads: Int) {
     let invalidLine = pool.readResultLines(of: process, maxReads: maxReads) { accept($0, from: process) }
-    // No task fails because of this line, so the user would not hear about it otherwise.
+    // No task fails because of this line, so the user would not learn of it otherwise.
     if let invalidLine, invalidLine.blamedTask == nil, !hasReportedStrayLine {
       hasReportedStrayLine = true
       environment.report(.strayResultLine(invalidLine.reason))
