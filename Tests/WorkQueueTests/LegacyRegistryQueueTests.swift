@@ -18,7 +18,7 @@ import Testing
 
   @Test(arguments: [
     "mail", "mail.worker.1a2b3c4d", "mail.worker.0000000271", "mail.worker.00000036ee80000002710",
-    "mail.worker.0zzzzzzzzzz0000036ee8",
+    "mail.worker.0zzzzzzzzzz0000036ee8", "mail.worker.00000000000-000000001",
   ])
   func `rejects the names of other queues`(name: String) { #expect(LegacyRegistryQueue(name: name) == nil) }
 }

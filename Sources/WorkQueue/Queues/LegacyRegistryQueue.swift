@@ -31,7 +31,8 @@ struct LegacyRegistryQueue {
     }
     guard let initialDelay = takeHexNumber(digitCount: Self.digitsPerDelay) else { return nil }
     guard let maxDelay = takeHexNumber(digitCount: Self.digitsPerDelay) else { return nil }
-    guard (0...maxDelay).contains(initialDelay) else { return nil }
+    // Any publisher can supply the name in an `x-death` header, and the numbers may have a minus sign.
+    guard initialDelay >= 0, initialDelay <= maxDelay else { return nil }
     var policy = RetryPolicy()
     policy.initialDelay = .milliseconds(initialDelay)
     policy.maxDelay = .milliseconds(maxDelay)
