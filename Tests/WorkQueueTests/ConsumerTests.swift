@@ -188,6 +188,16 @@ import Testing
     try turn { [script] _, _ in script.acks == [1] }
   }
 
+  @Test func `cancels at once in a shutdown when only an unpublishable task is left`() throws {
+    try turn { consumer, _ in consumer.isSubscribed }
+    script.deliver(1)
+    try turn { _, events in !events.isEmpty }
+    worker.tasks.move(try #require(worker.tasks.nextToStart()), to: .unpublishable)
+    worker.shutdown.begin(.signal(15))
+    try consumer.reconcile(demand: .nothing, lastConfirmTime: .past)
+    #expect(!consumer.isSubscribed)
+  }
+
   /// A clean-up job may delete the control queue each night.
   @Test func `receives requests again however often the queue for them was deleted`() throws {
     let broker = try FakeBroker { client in

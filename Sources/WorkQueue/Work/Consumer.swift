@@ -213,6 +213,8 @@ final class Consumer: MonitoredConsumer {
   /// buffered, because the broker cannot deliver anything. See single-active-consumer.story.
   private var postponesCancel: Bool {
     guard shutdown.isUnderway, queue.pendingAcks.isEmpty, subscription.prefetch > 0 else { return false }
+    // Unpublishable tasks stay unacked until the exit, so there is no ack to wait for.
+    guard !tasks.isIdle else { return false }
     return tasks.all { $0.ackState == .unacked && $0.queue === queue }.count >= subscription.prefetch
   }
 
