@@ -3,7 +3,7 @@ internal import SystemSupport
 
 /// A failure in the communication with a broker, described by its kind, the operation and a detail.
 package struct AMQPError: Error, Equatable, Sendable {
-  /// The category of an error, which alone decides how the error is handled.
+  /// The category of an error, which decides whether a later attempt may succeed; `reason` tells special cases apart.
   package enum Kind: Equatable, Sendable {
     /// The broker's URL is malformed.
     case badAddress

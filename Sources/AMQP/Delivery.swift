@@ -39,7 +39,7 @@ extension Delivery {
   package enum Disposition: Sendable {
     /// The task is acked (`basic.ack`).
     case ack
-    /// The task is requeued without a failure (`basic.nack`).
+    /// The task is requeued without reporting a failure to the broker (`basic.nack`).
     ///
     /// From RabbitMQ 4.3 on, this does not count towards the queue's delivery limit.
     case nackRequeue

@@ -21,6 +21,7 @@ package enum Event: Equatable, Sendable {
 
   // MARK: To consumers
 
+  /// A `basic.deliver` on the task channel: a task, or another consumed message such as a direct reply to a publisher.
   case delivered(Delivery)
   /// The response to a `basic.get`, which is nil if the queue has no ready task.
   case getResponse(Delivery?)

@@ -17,7 +17,8 @@ package indirect enum FieldValue: Equatable, Sendable {
   case decimal(scale: UInt8, value: UInt32)
   /// A long string that is UTF-8.
   case text(String)
-  /// A long string that is not UTF-8.
+  /// A long string as raw bytes; decoding gives this case only for invalid UTF-8, but a sender may use it for any
+  /// bytes.
   case octets([UInt8])
   /// A byte array, which AMQP distinguishes from a long string.
   case bytes([UInt8])

@@ -120,9 +120,11 @@ import Testing
     let user = "rotated-\(UUID().uuidString.prefix(8))"
     let file: TemporaryFile
     /// The text of the file before and after the password.
-    private let parts: (String, String)
+    typealias Parts = (before: String, after: String)
 
-    init(_ parts: (String, String) = ("", "")) throws {
+    private let parts: Parts
+
+    init(_ parts: Parts = ("", "")) throws {
       self.parts = parts
       file = try TemporaryFile("")
       try #require(chmod(file.path, 0o600) == 0)
@@ -135,7 +137,7 @@ import Testing
     }
 
     func write(_ password: String) throws {
-      let text = "\(parts.0.replacing("USER", with: user))\(password)\(parts.1)\n"
+      let text = "\(parts.before.replacing("USER", with: user))\(password)\(parts.after)\n"
       try text.write(toFile: file.path, atomically: false, encoding: .utf8)
     }
 

@@ -6,9 +6,11 @@ internal import SystemSupport
 /// `publish`, `move` and the worker use an outbox. Its owner adds messages, calls `flush()` to send them, and collects
 /// their results with `nextResult()`.
 ///
-/// 1. The outbox never blocks. After an error, its owner calls `handleDisconnect(_:)`.
-/// 2. Every message is mandatory and confirmed. Missing queues are created. An existing queue is used whatever its
-///    properties are, and needs no `queue.declare`. A new queue gets no message before it is on disk (`NewQueueGuard`).
+/// 1. Sending and collecting results never block; only connecting by `openConnection()` and closing do. After an error,
+///    its owner calls `handleDisconnect(_:)`.
+/// 2. Every message is mandatory, and confirmed if `usesConfirms` is set. Missing queues are handled as
+///    `missingQueuePolicy` says. An existing queue is used whatever its properties are, and needs no `queue.declare`. A
+///    new queue gets no message before it is on disk (`NewQueueGuard`).
 /// 3. After a lost connection, all unconfirmed messages are sent again in the order in which they were added. If the
 ///    broker closes the channel because of one of several messages, these are sent again singly to find that message.
 /// 4. An error of one queue becomes the result of the message for that queue. The owner gives that message up or

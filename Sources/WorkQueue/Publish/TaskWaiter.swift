@@ -45,7 +45,7 @@ package final class TaskWaiter {
   package private(set) var lostCount: Int = 0
   private var connector: ReconnectingConnection
   /// The work queues of the tasks, each with the queues to which its tasks were published, such as delay queues.
-  private var delayQueuesByWorkQueue: [String: Set<String>] = [:]
+  private var publishedQueuesByWorkQueue: [String: Set<String>] = [:]
   /// Whether tasks were published to a named exchange, so that unknown queues may have them.
   private var usesExchange: Bool = false
 
@@ -70,14 +70,14 @@ package final class TaskWaiter {
 
   /// Whether the tasks may have passed through other work queues than `workQueue`.
   package var involvesOtherQueues: Bool {
-    usesExchange || delayQueuesByWorkQueue.keys.contains { $0 != workQueue }
+    usesExchange || publishedQueuesByWorkQueue.keys.contains { $0 != workQueue }
   }
 
   /// Adds a task that has been published.
   package func add(_ task: PublishTask) {
     tasks.add(task.number)
     if task.envelope.exchange.isEmpty {
-      delayQueuesByWorkQueue[task.queue, default: []].insert(task.routingKey)
+      publishedQueuesByWorkQueue[task.queue, default: []].insert(task.routingKey)
     } else {
       usesExchange = true
     }
@@ -151,7 +151,7 @@ package final class TaskWaiter {
     guard completion.status != .forwarded else {
       // The task continues in the queue that the reason names, so the loss checks must include that queue.
       let nextQueue = completion.reason
-      if delayQueuesByWorkQueue[nextQueue] == nil { delayQueuesByWorkQueue[nextQueue] = [] }
+      if publishedQueuesByWorkQueue[nextQueue] == nil { publishedQueuesByWorkQueue[nextQueue] = [] }
       return
     }
     let isNew = tasks.record(completion)
@@ -195,7 +195,7 @@ package final class TaskWaiter {
     var connection = try Connection.open(to: address, options: connector.options)
     defer { connection.close() }
     var areAllIdle = !usesExchange
-    for queue in delayQueuesByWorkQueue.keys where connection.blockedReason == nil {
+    for queue in publishedQueuesByWorkQueue.keys where connection.blockedReason == nil {
       let isIdle = try checkQueueIsIdle(queue, on: &connection, report: report)
       if !isIdle { areAllIdle = false }
     }
@@ -219,7 +219,7 @@ package final class TaskWaiter {
     guard connection.blockedReason == nil else { return false }
     reportNonReportingConsumers(among: workers, of: queue, report: report)
 
-    let publishedQueues = QueueFamily(workQueue: queue, relatedNames: delayQueuesByWorkQueue[queue] ?? [])
+    let publishedQueues = QueueFamily(workQueue: queue, relatedNames: publishedQueuesByWorkQueue[queue] ?? [])
     let hasWaitingTasks = try checkForReadyTasks(in: publishedQueues, on: &connection)
     if hasWaitingTasks {
       if workers.consumerCount == 0, !queuesReportedWithoutWorker.contains(queue) {

@@ -2,7 +2,8 @@ package import AMQP
 
 /// The operations of `Publisher` that the spool uses, so that a test can do without a broker.
 package protocol SpoolPublisher: ~Copyable {
-  /// Throws if the broker is unreachable, or blocks publishers because of an alarm.
+  /// Publishes an unroutable message and waits; throws if the broker is unreachable, does not respond, or has a
+  /// resource alarm.
   mutating func checkForResourceAlarm() throws(AMQPError)
   /// Returns the sum of the ready counts of the queues.
   mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int

@@ -9,6 +9,7 @@ final class BatchRunner: CommandRunner {
   let pool: ProcessPool
   private let format: TaskFormat
   private let environment: WorkerEnvironment
+  /// Takes the results of tasks, which the scheduler then settles.
   private let log: AttemptLog
   private var unassigned: UnassignedTasks
   /// The number of batches so far, by which the command can tell its runs apart.

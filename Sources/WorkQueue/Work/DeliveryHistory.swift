@@ -37,6 +37,8 @@ package struct DeliveryHistory: Equatable, Sendable {
     deliveryCount = isRedelivered ? headers?.count(forHeader: "x-delivery-count") ?? 0 : 0
     recordedStarts = headers?.count(forHeader: TaskHeaders.starts) ?? 0
     wasDeliveredBefore = isRedelivered || headers?[TaskHeaders.starts] != nil
+    // A quorum queue of RabbitMQ 4.3 counts a nack only in `x-acquired-count`, so either header rules out a classic
+    // queue.
     isUncountedRedelivery =
       isRedelivered && recordedStarts == 0 && headers?["x-delivery-count"] == nil
       && headers?["x-acquired-count"] == nil

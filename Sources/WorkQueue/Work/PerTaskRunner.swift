@@ -4,6 +4,7 @@ internal import SystemSupport
 final class PerTaskRunner: CommandRunner {
   let pool: ProcessPool
   private let outputRouting: OutputRouting
+  /// Takes the results of tasks, which the scheduler then settles.
   private let log: AttemptLog
 
   init(pool: ProcessPool, outputRouting: OutputRouting, log: AttemptLog) {

@@ -3,7 +3,8 @@ internal import SystemSupport
 
 /// Decides what becomes of a task, and which steps bring that about.
 ///
-/// The planner changes nothing and reads no clock. How a task ends is described by one type for each stage:
+/// The planner changes nothing and reads no clock: its callers pass the time, which is monotonic and so cannot be
+/// compared with the timestamp in a header. How a task ends is described by one type for each stage:
 ///
 /// 1. `RunResult` is what happened to the attempt, such as an exit status.
 /// 2. `RetryPolicy.Action` is what the user has configured for that, such as `--on-exit 3=park`.

@@ -22,6 +22,7 @@ final class ResidentRunner: CommandRunner {
   private let limits: Limits
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
+  /// Takes the results of tasks, which the scheduler then settles.
   private let log: AttemptLog
   private var unassigned: UnassignedTasks
   private var restartBackoff: RestartBackoff = RestartBackoff()

@@ -5,6 +5,7 @@ internal import SystemSupport
 final class SimulatedRunner: TaskRunner {
   private let concurrency: Int
   private let timePerDot: Duration
+  /// Takes the results of tasks, which the scheduler then settles.
   private let log: AttemptLog
   /// The running tasks, in the order of their starts.
   private var running: [(task: HeldTask, deadline: Instant)] = []

@@ -3,7 +3,8 @@ package import AMQP
 /// The headers that carry a task's history from one attempt to the next, and into the failed queue.
 ///
 /// `workq retry` and `--then` remove the headers with `prefix`, except as `isFailureHeader(_:)` and
-/// `HeldTask.forwardsWaiterHeader` say. A new header that must survive them needs an exception in both places.
+/// `forwardsHeader(named:)` in OutputRouting.swift say. A new header that must survive them needs an exception in both
+/// places.
 package enum TaskHeaders {
   static let prefix: String = "x-workq-"
 

@@ -22,6 +22,7 @@ final class TaskScheduler {
   private let gates: Gates
   private let sourceBroker: SourceBroker
   private let settler: Settler
+  /// The results that the runner has recorded, and that are not settled yet.
   private let log: AttemptLog
   private let runner: any TaskRunner
   /// The same object as `runner`, unless the work is simulated.

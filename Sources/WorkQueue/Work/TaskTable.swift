@@ -12,8 +12,10 @@ final class TaskTable {
   /// While the prefetched tasks take this many bytes, the worker stops reading from the broker, whatever the prefetch
   /// is.
   ///
-  /// The broker closes a connection that has not been read for half a minute.
+  /// If that lasts for half a minute, the broker closes the connection and redelivers the tasks, which is the price of
+  /// bounded memory.
   private static let maxPrefetchedBytes: Int = 64 << 20
+  /// While the running tasks take this many bytes, resident commands get no more tasks.
   private static let maxRunningBytes: Int = 16 << 20
   /// `assertConsistency()` skips larger tables, because it would make each turn of a debug build linear in their size.
   private static let maxCheckedTasks: Int = 256

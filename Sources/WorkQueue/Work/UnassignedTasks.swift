@@ -1,6 +1,7 @@
 /// The tasks that a batch runner or a resident runner has accepted, and that no process has.
 struct UnassignedTasks {
   var batches: BatchQueue
+  /// Takes the results of tasks, which the scheduler then settles.
   private let log: AttemptLog
   /// Whether the worker stops, so that tasks that come back from a process are requeued instead of started again.
   private var isReleasing: Bool = false
@@ -10,7 +11,8 @@ struct UnassignedTasks {
     self.log = log
   }
 
-  /// Takes back tasks that a process has not finished, to start them before all others; a batch is split in halves.
+  /// Takes back tasks that a process has not finished, to start them before all others; they restart in batches of at
+  /// most half their number.
   ///
   /// Cancelled tasks end instead. So do orphaned tasks, because the broker redelivers them anyway.
   mutating func putBack(_ tasks: [HeldTask]) {

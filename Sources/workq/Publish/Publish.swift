@@ -143,7 +143,7 @@ struct Publish {
         try publisher.publish(&source)
         return
       } catch {
-        // The unconfirmed records are in the file of --failed-to by now. Reconnect for the rest of the input, which
+        // With --failed-to, the unconfirmed records are in that file by now. Reconnect for the rest of the input, which
         // would otherwise go to that file, too.
         guard let failedRecordsPath = publishSettings.input.failedRecordsPath, !source.hasStoppedReading,
           source.mayReconnectAtOnce(after: error)

@@ -237,7 +237,8 @@ struct WorkSettings: Equatable {
     } else {
       if let batchSize { command.mode = .batch(batchFormat, size: batchSize, wait: batchTimeout) }
       command.outputMode = outputMode ?? (isParallel ? .grouped : .passthrough)
-      // With `--json`, the output that would be grouped goes into the event for the task's result.
+      // With `--json`, the output goes into the event for the task's result, unless `--output` asks for passthrough or
+      // tagged.
       if isJSON, outputMode == nil || outputMode == .grouped { command.outputMode = .captured }
     }
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
