@@ -4,11 +4,13 @@ import Testing
 
 @testable import struct simulate.Story
 
-/// The simulation's model of RabbitMQ is true: its stories end as they do with the real one.
+/// Checks the simulation's model of RabbitMQ, by comparing the outcomes of stories with those on a real broker.
 @Suite(.live, .disabled(if: TestEnvironment.isSanitized, "a sanitizer replaces system calls, too"))
 struct ModelTests {
   private static let directory = "\(TestEnvironment.repository)/Tests/Simulation/Compared"
-  /// What these need has not changed since 3.10: no task returns to a quorum queue, and nobody calls.
+  /// The stories that need not be repeated with each version of RabbitMQ.
+  ///
+  /// They requeue no task to a quorum queue and make no call, so they use nothing that has changed since 3.10.
   private static let sameOnAll = ["batch", "once", "publisher", "retry"].map { "\($0).story" }
   static let stories =
     (try? FileManager.default.contentsOfDirectory(atPath: directory).filter {

@@ -8,28 +8,42 @@ import TestSupport
 ///
 /// The times between events are never shorter than in the story, but can be longer on a busy machine.
 final class StoryPlayer {
-  private typealias Run = (name: String, action: Story.Action, program: RunningProgram)
+  /// One start of a program.
+  private struct Run {
+    let name: String
+    let action: Story.Action
+    let program: RunningProgram
+  }
+
+  /// An action, and its time in seconds since the start of the story.
+  private struct Step {
+    let time: Double
+    let action: () throws -> Void
+  }
 
   private let story: Story
   private let server: Broker
-  /// The story has a virtual host of its own.
+  /// The virtual host that only this story uses.
   private let vhost: String
+  /// The server with the URL of that virtual host.
   private let broker: Broker
-  /// What its programs use.
+  /// The proxies through which the programs connect, by the programs' names.
   private let proxies: [String: FaultProxy]
-  /// Has a directory for each run of a task.
+  /// The directory in which the command creates a subdirectory for each run of a task.
   private let directory = FileManager.default.temporaryDirectory.appending(
     path: "workq-story-\(UUID().uuidString)")
   private let command: TemporaryFile
   private var runs: [Run] = []
-  /// Whether the programs that have just started do their work.
+  /// The conditions that hold once the workers that have just started are consuming.
   private var readiness: [() throws -> Bool] = []
-  /// What is to be done, and when, in seconds of the story.
-  private var steps: [(time: Double, action: () throws -> Void)] = []
+  /// The remaining steps in the order of their times.
+  private var steps: [Step] = []
 
   init(_ story: Story, at server: Broker) throws {
     let vhost = "story-\(UUID().uuidString.prefix(8))"
-    (self.story, self.server, self.vhost) = (story, server, vhost)
+    self.story = story
+    self.server = server
+    self.vhost = vhost
     broker = server.with(url: server.url.replacing(#/:(\d+)/.*$/#) { ":\($0.1)/\(vhost)" })
     command = try TemporaryFile(executable: Self.command)
     var proxies: [String: FaultProxy] = [:]
@@ -51,7 +65,7 @@ final class StoryPlayer {
   }
 
   func play() throws -> Outcome {
-    for event in story.events { at(event.time.seconds) { [unowned self] in try happen(event) } }
+    for event in story.events { schedule(at: event.time.seconds) { [unowned self] in try perform(event) } }
     var time = 0.0
     while let step = steps.first {
       steps.removeFirst()
@@ -63,17 +77,21 @@ final class StoryPlayer {
       }
       try step.action()
     }
-    try waitUntil("all programs end: \(runs.map { $0.program.error })") { try !restartServices() }
+    try waitUntil("all programs end: \(runs.map { $0.program.error })") {
+      try restartServices()
+      return !runs.contains { $0.program.isRunning }
+    }
     try waitUntil("the broker has noticed that", within: 30) {
       try server.evaluate("length(rabbit_connection_tracking:list(<<\"\(vhost)\">>))") == "0"
     }
-    return try outcome()
+    return try collectOutcome()
   }
 
-  private func at(_ time: Double, _ action: @escaping () throws -> Void) {
-    steps.insert((time, action), at: steps.firstIndex { $0.time > time } ?? steps.count)
+  private func schedule(at time: Double, _ action: @escaping () throws -> Void) {
+    steps.insert(Step(time: time, action: action), at: steps.firstIndex { $0.time > time } ?? steps.count)
   }
 
+  /// Lets real time pass, and restarts killed services meanwhile.
   private func wait(_ seconds: Double) throws {
     let end = DispatchTime.now() + seconds
     while DispatchTime.now() < end {
@@ -84,11 +102,11 @@ final class StoryPlayer {
 
   // MARK: Events
 
-  private func happen(_ event: Story.Event) throws {
+  private func perform(_ event: Story.Event) throws {
     switch event.action {
     case .queue(let name, let type):
       try Peer.declare(name, #"{"x-queue-type": "\#(type)"}"#, at: broker)
-    case .run(let name, _, _, _): try start(name, event.action)
+    case .run(let name, _, _, _): try start(name, action: event.action)
     case .tasks(let tasks, let queue): try publish(lines(of: tasks), to: queue, at: broker)
     case .signal(let number, let name): running(name)?.signal(number)
     case .kill(let name, withinCalls: 0): running(name)?.signal(SIGKILL)
@@ -97,10 +115,12 @@ final class StoryPlayer {
       guard let proxy = proxies[name] else { return }
       let connections = 1...max(1, proxy.connections)
       proxy.halfOpen()
-      at(event.time.seconds + time.seconds) { for number in connections { proxy.cut(only: number) } }
+      schedule(at: event.time.seconds + time.seconds) {
+        for number in connections { proxy.cut(only: number) }
+      }
     case .alarm(let time):
       try server.raise(.memory)
-      at(event.time.seconds + time.seconds) { [server] in try server.clear(.memory) }
+      schedule(at: event.time.seconds + time.seconds) { [server] in try server.clear(.memory) }
     case .deleteQueue(let queue): try Peer.delete(queue, at: broker)
     case .borrow(let count, let queue, let time):
       try Peer.borrow(count, from: queue, for: time.seconds, at: broker)
@@ -109,14 +129,15 @@ final class StoryPlayer {
   }
 
   private func lines(of tasks: Story.Tasks) -> [String] {
-    (tasks.first...tasks.last).map { "\($0) \(tasks.behaviour.description)" }
+    tasks.ids.map { tasks.body(of: $0) }
   }
 
   private func running(_ name: String) -> RunningProgram? {
     runs.last { $0.name == name && $0.program.isRunning }?.program
   }
 
-  private func start(_ name: String, _ action: Story.Action) throws {
+  /// Performs a `run` action; a worker gets the script `command` instead of the story's command.
+  private func start(_ name: String, action: Story.Action) throws {
     guard case .run(_, _, var arguments, let input) = action, let proxy = proxies[name] else { return }
     if let end = arguments.firstIndex(of: "--"), arguments.first == "work" {
       arguments.replaceSubrange((end + 1)..., with: [command.path, directory.path])
@@ -125,8 +146,8 @@ final class StoryPlayer {
     let text = input.map { lines(of: $0).map { "\($0)\n" }.joined() }
     let program = try Program.workq(arguments).at(broker.with(url: proxy.url(of: broker))).start(
       input: text.map { Array($0.utf8) })
-    runs.append((name, action, program))
-    // With several queues it does not consume, but ask.
+    runs.append(Run(name: name, action: action, program: program))
+    // A worker with several queues need not have a consumer on its first queue.
     guard let queue, arguments.first == "work", !arguments.contains("--also") else { return }
     let workers = runs.count { run in
       if case .run(_, _, let others, _) = run.action {
@@ -138,7 +159,7 @@ final class StoryPlayer {
     readiness.append { [unowned self] in try consumers(of: queue) >= workers || !program.isRunning }
   }
 
-  /// The number of a queue's consumers.
+  /// Returns the number of a queue's consumers.
   private func consumers(of queue: String) throws -> Int {
     let name = "rabbit_misc:r(<<\"\(vhost)\">>, queue, <<\"\(queue)\">>)"
     let all = "rabbit_amqqueue:consumers_all(<<\"\(vhost)\">>)"
@@ -146,35 +167,33 @@ final class StoryPlayer {
       server.evaluate("length([C || C <- \(all), proplists:get_value(queue_name, C) =:= \(name)])")) ?? 0
   }
 
-  /// Starts services again a second after they were killed, as systemd does.
-  ///
-  /// - Returns: whether any program runs.
-  @discardableResult
-  private func restartServices() throws -> Bool {
-    for (name, action, program) in runs where !program.isRunning {
-      guard case .run(_, isService: true, _, _) = action, running(name) == nil,
-        runs.last(where: { $0.name == name })?.program === program,
-        try program.end().status == 128 + SIGKILL
+  /// Restarts the services that were killed, after a second, as systemd would.
+  private func restartServices() throws {
+    for run in runs where !run.program.isRunning {
+      guard case .run(_, isService: true, _, _) = run.action, running(run.name) == nil,
+        runs.last(where: { $0.name == run.name })?.program === run.program
       else { continue }
+      let result = try run.program.end()
+      guard result.status == 128 + SIGKILL else { continue }
       usleep(1_000_000)
-      try start(name, action)
+      try start(run.name, action: run.action)
     }
-    return runs.contains { $0.program.isRunning }
   }
 
-  // MARK: The end
+  // MARK: The outcome
 
-  private func outcome() throws -> Outcome {
+  /// Reads the results of the programs and of the tasks' runs, and takes all remaining messages from the queues.
+  private func collectOutcome() throws -> Outcome {
     var outcome = Outcome()
     outcome.programs = try runs.map { run in
       let result = try run.program.end()
-      return (run.name, result.status, result.error)
+      return Outcome.ProgramResult(name: run.name, exitCode: result.status, errorOutput: result.error)
     }
-    // "12.3" is the third run of task 12.
+    // The directory "12.3" belongs to the third run of task 12.
     let names = try FileManager.default.contentsOfDirectory(atPath: directory.path)
     for run in names.sorted(by: { ($0.count, $0) < ($1.count, $1) }) {
-      let end = try? String(contentsOf: directory.appending(path: "\(run)/end"), encoding: .utf8)
-      outcome.runs[Int(run.prefix { $0 != "." }) ?? -1, default: []].append(end ?? "interrupted")
+      let result = try? String(contentsOf: directory.appending(path: "\(run)/end"), encoding: .utf8)
+      outcome.runs[Int(run.prefix { $0 != "." }) ?? -1, default: []].append(result ?? "interrupted")
     }
     for (queue, type) in try server.queueTypes(in: vhost) where type != "stream" {
       outcome.queues[queue] = []
@@ -191,7 +210,9 @@ final class StoryPlayer {
     return outcome
   }
 
-  /// Does what the bodies of its tasks say, as `Commands` does in the model; its argument is the directory for the ends.
+  /// A script that does what the bodies of its tasks say, as `SimulatedCommands` does in the model.
+  ///
+  /// Its argument is the directory in which it records the result of each run.
   private static let command = """
     #!/bin/sh
     cd "$1" || exit 78
@@ -213,7 +234,7 @@ final class StoryPlayer {
     done
     wait
     read -r _ _ _ parent _ </proc/$$/stat
-    [ "$parent" = "$worker" ] || exit # nobody hears of it
+    [ "$parent" = "$worker" ] || exit # The worker is dead, so the result does not count.
     for run in $runs; do
       end=${run#*=} status=0
       printf %s "$end" >"${run%=*}/end"
@@ -230,6 +251,6 @@ final class StoryPlayer {
 }
 
 extension Story {
-  /// Whether it needs a broker of its own.
+  /// Whether the story raises an alarm, which would block other tests on a shared broker.
   var hasAlarm: Bool { events.contains { if case .alarm = $0.action { true } else { false } } }
 }

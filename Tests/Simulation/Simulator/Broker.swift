@@ -1,140 +1,159 @@
 import CSimulation
 import Glibc
 
-/// How the model and its network behave in a story.
-struct Conditions: Equatable {
-  var version = "3.10.8"
-  /// How long a packet takes.
-  var latency: ClosedRange<Time> = .seconds(0.000_05)...(.seconds(0.001))
-  /// How often one takes up to `spike`.
-  var spikeProbability = 0.0
-  var maxSpikeLatency = Time.seconds(0.1)
-  /// How long a queue needs to store a message.
-  var confirmTime: ClosedRange<Time> = .seconds(0.000_1)...(.seconds(0.01))
-  /// Whether new queues without a type are quorum queues.
-  var defaultsToQuorum = false
-}
-
-/// A model of RabbitMQ from 3.10 to 4.3, as far as `workq` sees it.
+/// A model of RabbitMQ 3.10 to 4.3, limited to what `workq` can observe.
+///
+/// `ModelTests` compares the model with real brokers, by the stories in Tests/Simulation/Compared.
 final class Broker {
+  /// The major and minor version of RabbitMQ.
+  struct Version: Comparable {
+    let major: Int
+    let minor: Int
+
+    init(_ major: Int, _ minor: Int) {
+      self.major = major
+      self.minor = minor
+    }
+
+    static func < (lhs: Version, rhs: Version) -> Bool { (lhs.major, lhs.minor) < (rhs.major, rhs.minor) }
+  }
+
+  /// A binding; the model does not distinguish between exchanges, except for the default exchange.
+  private struct Binding: Equatable {
+    let key: String
+    let queue: String
+  }
+
+  /// The name of the pseudo-queue of direct reply-to.
+  static let directReplyTo = "amq.rabbitmq.reply-to"
+  /// The start of the address that the broker gives a consumer of `directReplyTo`.
+  static let replyAddressPrefix = "\(directReplyTo)."
+  private static let consumerTimeout = Time.seconds(1800)
+  private static let consumerTimeoutCheckInterval = Time.seconds(60)
+
   let world: World
   let ledger: Ledger
   let conditions: Conditions
   let seed: UInt64
-  let version: (Int, Int)
+  let version: Version
   private(set) var queues: [String: BrokerQueue] = [:]
   private(set) var connections: [BrokerConnection] = []
-  /// Until when deleted quorum queues still seem to exist.
+  /// The times until which deleted quorum queues still seem to exist, by their names.
   private var deletionEndTimes: [String: Time] = [:]
   private var random: SeededRandom
-  private var bindings: [(key: String, queue: String)] = []
+  private var bindings: [Binding] = []
   private var connectionCount = 0
-  /// Until when it refuses connections.
+  /// The time until which the broker refuses connections.
   private var downUntil = Time.zero
-  var isRunning: Bool { world.now >= downUntil }
-  /// When it has started, or will.
+  /// When the broker last started, or when it will start if it is down.
   private(set) var lastStart = Time.zero
   private(set) var hasAlarm = false
-  /// The setting `max_message_size`, which limits the body of a publish, in bytes; `nil` if the story has not lowered it.
+  /// The setting `max_message_size`, which limits the bytes of a published body; nil if the story has not lowered it.
   var maxMessageSize: Int?
-  /// Whether the network can take longer than a client waits.
-  var isSlow: Bool { conditions.spikeProbability > 0 && conditions.maxSpikeLatency > .seconds(1) }
-  /// Called before a client's settlement takes effect.
+  /// Called before a client's ack, nack or reject takes effect.
   var onSettle: ((UnackedDelivery, Disposition) -> Void)?
-  /// Called when a task was unacknowledged for too long.
+  /// Called with the oldest delivery of a channel before the consumer timeout closes that channel.
   var onConsumerTimeout: (UnackedDelivery) -> Void = { _ in }
 
-  init(_ conditions: Conditions, seed: UInt64, _ world: World, _ ledger: Ledger) {
-    (self.conditions, self.seed, self.world, self.ledger) = (conditions, seed, world, ledger)
-    random = SeededRandom(seed, 4, 0)
+  init(_ conditions: Conditions, seed: UInt64, world: World, ledger: Ledger) {
+    self.conditions = conditions
+    self.seed = seed
+    self.world = world
+    self.ledger = ledger
+    random = SeededRandom(seed, for: .broker)
     let parts = conditions.version.split(separator: ".").compactMap { Int($0) }
-    version = (parts[0], parts[1])
+    version = Version(parts[0], parts[1])
     scheduleConsumerTimeoutCheck()
   }
 
+  var isRunning: Bool { world.now >= downUntil }
+  /// Whether a packet can take longer than a client waits for it.
+  var isSlow: Bool { conditions.spikeProbability > 0 && conditions.maxSpikeLatency > .seconds(1) }
+  /// The queues in the order of their names, which unlike that of the dictionary is the same in each process.
   var queuesInOrder: [BrokerQueue] { queues.values.sorted { $0.name < $1.name } }
   var openConnections: [BrokerConnection] { connections.filter { $0.isOpenAtClient && $0.isOpenAtBroker } }
 
   // MARK: Connections
 
-  func connect(_ program: Program, _ request: request) {
+  /// Handles a program's call of `connect(2)`.
+  func connect(_ program: Program, request: request) {
     connectionCount += 1
-    let connection = BrokerConnection(connectionCount, of: program, request, self)
+    let connection = BrokerConnection(number: connectionCount, of: program, request: request, broker: self)
     connections.append(connection)
-    connection.accept(world.now < downUntil ? ECONNREFUSED : 0)
+    connection.completeConnect(errorNumber: isRunning ? 0 : ECONNREFUSED)
   }
 
-  /// Takes what a program has written.
+  /// Reads what the programs have written to their sockets, and removes the connections that both sides have closed.
   func readAll() {
     for connection in connections { connection.read() }
-    for connection in connections where !connection.isOpenAtClient && !connection.isOpenAtBroker {
-      connection.releaseChannels()
-    }
-    connections.removeAll { !$0.isOpenAtClient && !$0.isOpenAtBroker }
+    for connection in connections where connection.isFullyClosed { connection.releaseChannels() }
+    connections.removeAll(where: \.isFullyClosed)
   }
 
   // MARK: Queues
 
-  func notFoundText(_ name: String) -> String { "NOT_FOUND - no queue '\(name)' in vhost '/'" }
-  func unavailableText(_ name: String) -> String {
-    "NOT_FOUND - home node 'rabbit@one' of durable queue '\(name)' in vhost '/' is down or inaccessible"
-  }
-
-  /// Closes a channel that uses the exclusive queue of another connection.
-  func refuse(_ channel: BrokerChannel, lockedQueue name: String, _ cause: Method) -> Bool {
-    guard let owner = queues[name]?.owner, owner !== channel.connection else { return false }
-    channel.close(
-      405,
-      "RESOURCE_LOCKED - cannot obtain exclusive access to locked queue '\(name)' in vhost '/'. It could be originally "
-        + "declared on another connection or the exclusive property value does not match that of the original declaration.",
-      cause)
-    return true
-  }
-
+  /// Handles `queue.declare`.
   func declare(_ reader: inout WireReader, on channel: BrokerChannel) {
-    reader.skip(2)
-    let (name, bits) = (reader.shortString(), reader.number(UInt8.self))
-    let (isPassive, isExclusive, isSilent) = (bits & 1 != 0, bits & 4 != 0, bits & 16 != 0)
+    reader.skipReserved()
+    let name = reader.shortString()
+    let flags = reader.flags()
+    let isPassive = flags[0]
+    let isExclusive = flags[2]
+    let isNoWait = flags[4]
     var arguments = reader.table()
-    if name.hasPrefix("amq.rabbitmq.reply-to.") {
-      guard self.channel(forReplies: name)?.receivesReplies == true else {
-        return channel.close(404, notFoundText(name), .declare)
+    if name.hasPrefix(Self.replyAddressPrefix) {
+      if self.channel(forReplies: name)?.receivesReplies == true {
+        sendDeclareOk(for: name, readyCount: 0, consumerCount: 1, on: channel)
+      } else {
+        channel.close(.notFound(queue: name), cause: .declare)
       }
-      return channel.send(.declareOk) { writer in
-        writer.shortString(name)
-        writer.number(UInt32(0))
-        writer.number(UInt32(1))
-      }
+      return
     }
-    guard !refuse(channel, lockedQueue: name, .declare) else { return }
     if !isPassive, arguments["x-queue-type"] == nil {
       arguments["x-queue-type"] = conditions.defaultsToQuorum && !isExclusive ? "quorum" : "classic"
     }
-    if let queue = queues[name] {
-      guard queue.hasLeader else { return channel.close(404, unavailableText(name), .declare) }
-      if !isPassive, queue.arguments != arguments {
-        return channel.close(406, inequivalenceText(of: queue, arguments), .declare)
-      }
-    } else if !isBeingDeleted(name) {
-      guard !isPassive else { return channel.close(404, notFoundText(name), .declare) }
-      // Clients ask so for a property of an existing queue.
-      guard arguments["x-expires"] != "0", arguments["x-queue-type"] != "?" else {
-        return channel.close(
-          406, "PRECONDITION_FAILED - invalid arg for queue '\(name)' in vhost '/'", .declare)
-      }
-      create(name, arguments, owner: isExclusive ? channel.connection : nil)
+    if let error = declareError(for: name, arguments: arguments, isPassive: isPassive, on: channel) {
+      channel.close(error, cause: .declare)
+      return
+    }
+    if queues[name] == nil, !isBeingDeleted(name) {
+      create(name, arguments: arguments, owner: isExclusive ? channel.connection : nil)
     }
     if !isPassive { queues[name]?.recordUse() }
-    guard !isSilent else { return }
+    guard !isNoWait else { return }
     let queue = queues[name]
+    sendDeclareOk(
+      for: name, readyCount: queue?.ready.count ?? 0, consumerCount: queue?.consumers.count ?? 0, on: channel)
+  }
+
+  /// Returns the error with which `queue.declare` fails, or nil if it succeeds.
+  private func declareError(
+    for name: String, arguments: [String: String], isPassive: Bool, on channel: BrokerChannel
+  ) -> BrokerError? {
+    if let queue = queues[name] {
+      if let error = queue.accessError(for: channel.connection) { return error }
+      guard !isPassive, queue.arguments != arguments else { return nil }
+      return BrokerError(.preconditionFailed, inequivalenceText(of: queue, arguments: arguments))
+    }
+    guard !isBeingDeleted(name) else { return nil }
+    guard !isPassive else { return .notFound(queue: name) }
+    // These values are invalid. A client may send them to find out a property of an existing queue.
+    guard arguments["x-expires"] == "0" || arguments["x-queue-type"] == "?" else { return nil }
+    return BrokerError(
+      .preconditionFailed, "PRECONDITION_FAILED - invalid arg for queue '\(name)' in vhost '/'")
+  }
+
+  private func sendDeclareOk(for name: String, readyCount: Int, consumerCount: Int, on channel: BrokerChannel)
+  {
     channel.send(.declareOk) { writer in
       writer.shortString(name)
-      writer.number(UInt32(queue?.ready.count ?? 0))
-      writer.number(UInt32(queue?.consumers.count ?? 0))
+      writer.number(UInt32(readyCount))
+      writer.number(UInt32(consumerCount))
     }
   }
 
-  private func inequivalenceText(of queue: BrokerQueue, _ arguments: [String: String]) -> String {
+  /// Returns the text of the error for a declaration whose arguments differ from those of the existing queue.
+  private func inequivalenceText(of queue: BrokerQueue, arguments: [String: String]) -> String {
     let keys = Set(queue.arguments.keys).union(arguments.keys).sorted()
     let key = keys.first { queue.arguments[$0] != arguments[$0] } ?? ""
     func text(_ value: String?) -> String {
@@ -144,35 +163,41 @@ final class Broker {
       + "\(text(arguments[key])) but current is \(text(queue.arguments[key]))"
   }
 
-  func create(_ name: String, _ arguments: [String: String], owner: BrokerConnection? = nil) {
+  func create(_ name: String, arguments: [String: String], owner: BrokerConnection? = nil) {
     world.log("queue \(name) is created: \(arguments["x-queue-type"] ?? "classic")")
-    queues[name] = BrokerQueue(name, arguments, owner: owner, self)
+    queues[name] = BrokerQueue(name, arguments: arguments, owner: owner, broker: self)
   }
 
   func delete(_ queue: BrokerQueue) {
     guard !queue.isDeleted else { return }
     world.log("queue \(queue.name) is deleted")
     queues[queue.name] = nil
-    if queue.isQuorum, version >= (4, 0) {
+    if queue.isQuorum, version >= Version(4, 0) {
       deletionEndTimes[queue.name] = world.now + random.nextTime(in: .seconds(0.002)...(.seconds(0.025)))
     }
     bindings.removeAll { $0.queue == queue.name }
     queue.delete()
   }
 
-  /// Whether a quorum queue has just been deleted: from 4.0 on, its consumers hear of that first, and for some
-  /// milliseconds it can be declared without effect.
+  /// Returns whether a quorum queue is in the last milliseconds of its deletion.
+  ///
+  /// From RabbitMQ 4.0 on, the broker first cancels the consumers. For a moment after that, a declaration of the
+  /// queue succeeds without creating it.
   func isBeingDeleted(_ name: String) -> Bool {
-    queues[name] == nil && deletionEndTimes[name].map { $0 > world.now } ?? false
+    guard queues[name] == nil, let endTime = deletionEndTimes[name] else { return false }
+    return endTime > world.now
   }
 
   func bind(_ queue: String, to key: String) {
-    if !bindings.contains(where: { $0 == (key, queue) }) { bindings.append((key, queue)) }
+    let binding = Binding(key: key, queue: queue)
+    if !bindings.contains(binding) { bindings.append(binding) }
   }
+
   func queues(boundTo key: String) -> [BrokerQueue] {
     bindings.filter { $0.key == key }.compactMap { queues[$0.queue] }
   }
 
+  /// Returns the channel of a direct reply-to address, which ends with the numbers of its connection and its channel.
   func channel(forReplies name: String) -> BrokerChannel? {
     let parts = name.split(separator: ".").suffix(2).compactMap { Int($0) }
     guard parts.count == 2 else { return nil }
@@ -181,14 +206,16 @@ final class Broker {
 
   // MARK: Faults
 
-  /// It is stopped, and starts again after this time.
-  func restart(after time: Time) {
-    downUntil = world.now + time
+  /// Stops the broker now, and starts it again after `downtime`.
+  ///
+  /// Half of the connections get `connection.close`, and the others are cut without it.
+  func restart(after downtime: Time) {
+    downUntil = world.now + downtime
     lastStart = downUntil
     for connection in connections where connection.isOpenAtBroker {
       connection.discardBlockedFrames()
       if connection.number % 2 == 0 {
-        connection.close(320, "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'")
+        connection.close(.shutdown)
       } else {
         connection.cut(noticedAfter: .zero)
       }
@@ -202,7 +229,7 @@ final class Broker {
     if !isOn { for connection in connections where connection.isOpenAtBroker { connection.unblock() } }
   }
 
-  /// All is well from now on.
+  /// Ends all faults of the broker and its queues.
   func recover() {
     downUntil = .zero
     maxMessageSize = nil
@@ -211,32 +238,37 @@ final class Broker {
       queue.leaderlessUntil = world.now
       queue.deliver()
     }
-    for queue in queuesInOrder { (queue.brokenUntil, queue.unresponsiveUntil) = (.zero, .zero) }
+    for queue in queuesInOrder {
+      queue.brokenUntil = .zero
+      queue.unresponsiveUntil = .zero
+    }
   }
 
-  func stopQueue(_ queue: BrokerQueue, for time: Time) {
-    queue.leaderlessUntil = world.now + time
+  /// Leaves a queue without a leader for `duration`.
+  func stopQueue(_ queue: BrokerQueue, for duration: Time) {
+    queue.leaderlessUntil = world.now + duration
     world.log("queue \(queue.name) has no leader")
     world.schedule(at: queue.leaderlessUntil) { queue.deliver() }
   }
 
-  /// Before 4.3, a channel ends when a message is unacknowledged for half an hour.
+  /// Periodically closes the channels whose oldest delivery has been unacked for too long, as RabbitMQ does before 4.3.
   private func scheduleConsumerTimeoutCheck() {
-    guard version < (4, 3) else { return }
-    world.schedule(after: .seconds(60)) { [self] in
+    guard version < Version(4, 3) else { return }
+    world.schedule(after: Self.consumerTimeoutCheckInterval) { [self] in
       for connection in connections where connection.isOpenAtBroker {
-        for channel in connection.openChannels {
-          guard let oldest = channel.unacked.first, world.now - oldest.since > .seconds(1800) else {
-            continue
-          }
-          onConsumerTimeout(oldest)
-          channel.close(
-            406,
-            "PRECONDITION_FAILED - delivery acknowledgement on channel \(channel.number) timed out. Timeout value used: "
-              + "1800000 ms. This timeout value can be configured, see consumers doc guide to learn more")
-        }
+        for channel in connection.openChannels { enforceConsumerTimeout(on: channel) }
       }
       scheduleConsumerTimeoutCheck()
     }
+  }
+
+  private func enforceConsumerTimeout(on channel: BrokerChannel) {
+    guard let oldest = channel.unacked.first else { return }
+    guard world.now - oldest.deliveryTime > Self.consumerTimeout else { return }
+    onConsumerTimeout(oldest)
+    let text =
+      "PRECONDITION_FAILED - delivery acknowledgement on channel \(channel.number) timed out. Timeout value used: "
+      + "1800000 ms. This timeout value can be configured, see consumers doc guide to learn more"
+    channel.close(BrokerError(.preconditionFailed, text))
   }
 }

@@ -1,456 +1,275 @@
-/// A channel of the model: a process of its own, which handles its frames in order and later than others theirs.
+/// A channel of the model.
+///
+/// Like RabbitMQ's channel process, a channel handles its frames in order, but after a random delay, so the frames of
+/// different channels can overtake each other. Consuming and publishing are in extensions.
 final class BrokerChannel: CustomStringConvertible {
+  enum State {
+    case open
+    /// The broker has sent `channel.close`, and waits for `channel.close-ok`.
+    case closing
+    /// The channel's number is free again.
+    case closed
+  }
+
+  private struct ReceivedFrame {
+    let type: UInt8
+    let payload: ArraySlice<UInt8>
+  }
+
+  /// How long a channel takes to get to a frame of the client or of a queue.
+  private static let processingDelay: ClosedRange<Time> = .seconds(0.000_001)...(.seconds(0.000_3))
+  /// How long the queues take to notice that a channel is closed.
+  private static let releaseDelay: ClosedRange<Time> = .seconds(0.000_01)...(.seconds(0.01))
+
   let number: UInt16
   let connection: BrokerConnection
-  private var broker: Broker { connection.broker }
-  private var world: World { broker.world }
-  private var random: SeededRandom
-  /// Whether the broker has closed it and waits for the answer; and whether its number is free again.
-  private(set) var (isClosing, isClosed) = (false, false)
-
-  private var inbox: [(type: UInt8, payload: ArraySlice<UInt8>)] = []
-  /// When it has handled what was sent to it.
+  var random: SeededRandom
+  private(set) var state = State.open
+  private var inbox: [ReceivedFrame] = []
+  /// When the channel will have handled the frames that it has received.
   private(set) var busyUntil = Time.zero
-  /// What queues have sent to the client.
-  private var (forwardedFrames, isFlushScheduled) = (WireWriter(), false)
-  private var prefetch = 0
+  /// The frames that queues have passed to the channel, and that the channel has not sent yet.
+  private var forwardedFrames = WireWriter()
+  private var isFlushScheduled = false
+
+  /// The prefetch count of the last `basic.qos`, which applies to consumers that start later.
+  private(set) var prefetch = 0
   var consumers: [BrokerConsumer] = []
+  /// The delivery tag of the latest delivery.
   var lastTag: UInt64 = 0
-  /// In the order of their tags.
+  /// The unacked deliveries in the order of their tags.
   var unacked: [UnackedDelivery] = []
-  /// The consumer of answers that come without a queue.
-  private var replyConsumer: String?
-  private var replyName: String { "amq.rabbitmq.reply-to.\(connection.number).\(number)" }
-  var receivesReplies: Bool { replyConsumer != nil && connection.isOpenAtBroker && !isClosed }
-  /// The tasks that it has published for an answer, and when that was sent.
-  private var calls: [String: (task: TaskRecord, answered: Time?)] = [:]
+  /// The tag of the channel's consumer of direct reply-to.
+  var replyConsumerTag: String?
+  /// The calls that the client has published, by their correlation ids.
+  var calls: [String: Call] = [:]
 
-  // Messages that the client publishes.
-  private var confirms = PublisherConfirms()
-  /// The broker's `max_message_size` at the time when this channel was opened, because RabbitMQ reads the setting only then.
-  private let maxMessageSize: Int?
-  private var publish: (exchange: String, key: String, isMandatory: Bool)?
-  private var (properties, body, size) = (Properties([0, 0]), [UInt8](), 0)
+  var confirms = PublisherConfirms()
+  /// The broker's `max_message_size` when the channel was opened, because RabbitMQ reads the setting only then.
+  let maxMessageSize: Int?
+  var incoming = IncomingMessage()
 
-  init(_ number: UInt16, _ connection: BrokerConnection) {
-    (self.number, self.connection) = (number, connection)
-    random = SeededRandom(connection.broker.seed, 2, connection.number << 16 | Int(number))
+  init(number: UInt16, of connection: BrokerConnection) {
+    self.number = number
+    self.connection = connection
+    random = SeededRandom(
+      connection.broker.seed, for: .channel, number: connection.number << 16 | Int(number))
     maxMessageSize = connection.broker.maxMessageSize
   }
 
+  var broker: Broker { connection.broker }
+  var world: World { broker.world }
   var description: String { "\(connection)/\(number)" }
+
+  /// Whether a direct reply to this channel would be delivered.
+  var receivesReplies: Bool { replyConsumerTag != nil && connection.isOpenAtBroker && state != .closed }
+
+  // MARK: Sending
 
   func send(_ method: Method, _ arguments: (inout WireWriter) -> Void = { _ in }) {
     connection.send(method, on: number, arguments)
   }
 
-  /// Passes on what a queue sends to the client, after what the channel does now: its answer to a passive declaration may
-  /// overtake deliveries.
+  /// Sends frames that come from a queue, after a short delay.
+  ///
+  /// The channel's own responses are not delayed, so the response to a passive declare can overtake a delivery.
   func forward(_ write: (inout WireWriter) -> Void) {
     write(&forwardedFrames)
     guard !isFlushScheduled else { return }
     isFlushScheduled = true
-    world.schedule(after: random.nextTime(in: .seconds(0.000_001)...(.seconds(0.000_3)))) { [self] in
-      if !isClosed, !isClosing { connection.send { [forwardedFrames] in $0.add(forwardedFrames.bytes) } }
-      (forwardedFrames, isFlushScheduled) = (WireWriter(), false)
+    world.schedule(after: random.nextTime(in: Self.processingDelay)) { [self] in
+      if state == .open { connection.send { [forwardedFrames] in $0.add(forwardedFrames.bytes) } }
+      forwardedFrames = WireWriter()
+      isFlushScheduled = false
     }
   }
 
   func forward(_ method: Method, _ arguments: (inout WireWriter) -> Void) {
-    forward { writer in
-      writer.frame(1, number) { writer in
-        writer.method(method)
-        arguments(&writer)
-      }
-    }
+    forward { $0.methodFrame(method, on: number, arguments) }
   }
 
-  // MARK: Frames
+  // MARK: Receiving
 
-  func receive(_ type: UInt8, _ payload: ArraySlice<UInt8>) {
-    inbox.append((type, payload))
+  func receive(frameOfType type: UInt8, payload: ArraySlice<UInt8>) {
+    inbox.append(ReceivedFrame(type: type, payload: payload))
     guard inbox.count == 1 else { return }
-    busyUntil = world.now + random.nextTime(in: .seconds(0.000_001)...(.seconds(0.000_3)))
+    busyUntil = world.now + random.nextTime(in: Self.processingDelay)
     world.schedule(at: busyUntil) { [self] in processInbox() }
   }
 
-  /// The client knows that the broker has closed it: the number can be used again, whatever the channel's process does.
-  func handleCloseOk() { if isClosing { isClosed = true } }
+  /// Frees the channel's number as soon as `channel.close-ok` arrives, even if the channel is still busy.
+  func handleCloseOk() {
+    if state == .closing { state = .closed }
+  }
 
-  /// Handles what has arrived, up to a request for a queue that does not answer.
+  /// Handles the received frames, up to a request to an unresponsive queue.
   private func processInbox() {
-    while let (type, payload) = inbox.first, connection.isOpenAtBroker, !isClosed {
-      let end = type == 1 ? unresponsiveUntil(of: payload) : .zero
-      guard end <= world.now else {
-        busyUntil = end
-        return world.schedule(at: end) { [self] in processInbox() }
+    while let frame = inbox.first, connection.isOpenAtBroker, state != .closed {
+      let resumeTime = earliestResponseTime(for: frame)
+      guard resumeTime <= world.now else {
+        busyUntil = resumeTime
+        world.schedule(at: resumeTime) { [self] in processInbox() }
+        return
       }
       inbox.removeFirst()
-      handle(type, payload)
+      if state == .closing { handleWhileClosing(frame) } else { handle(frame) }
     }
     inbox = []
   }
 
-  /// Until when the queue of a request is silent.
-  private func unresponsiveUntil(of payload: ArraySlice<UInt8>) -> Time {
-    var reader = WireReader(payload)
-    let method = Method(reader.number(), reader.number())
+  /// Returns the time until which a request waits for an unresponsive queue, or zero if the frame needs no queue.
+  private func earliestResponseTime(for frame: ReceivedFrame) -> Time {
+    guard frame.type == FrameType.method else { return .zero }
+    var reader = WireReader(frame.payload)
+    let method = reader.method()
     guard method == .declare || method == .consume || method == .get else { return .zero }
-    reader.skip(2)
+    reader.skipReserved()
     return broker.queues[reader.shortString()]?.unresponsiveUntil ?? .zero
   }
 
-  private func handle(_ type: UInt8, _ payload: ArraySlice<UInt8>) {
-    var reader = WireReader(payload)
-    guard !isClosing else {
-      guard type == 1 else { return }
-      let method = Method(reader.number(), reader.number())
-      if method == .channelClose { send(.channelCloseOk) }
-      if method == .channelClose || method == .channelCloseOk { isClosed = true }
-      return
-    }
-    switch type {
-    case 2:
-      reader.skip(4)
-      size = Int(reader.number(UInt64.self))
-      (properties, body) = (Properties(payload[reader.index...]), [])
-      if size == 0 { routeMessage() }
-    case 3:
-      body += payload
-      if body.count == size { routeMessage() }
-    default: handle(Method(reader.number(), reader.number()), &reader)
+  /// Ignores all frames except `channel.close` and `channel.close-ok`.
+  private func handleWhileClosing(_ frame: ReceivedFrame) {
+    guard frame.type == FrameType.method else { return }
+    var reader = WireReader(frame.payload)
+    let method = reader.method()
+    if method == .channelClose { send(.channelCloseOk) }
+    if method == .channelClose || method == .channelCloseOk { state = .closed }
+  }
+
+  private func handle(_ frame: ReceivedFrame) {
+    switch frame.type {
+    case FrameType.contentHeader: handleContentHeader(frame.payload)
+    case FrameType.contentBody: handleContentBody(frame.payload)
+    default: handleMethod(frame.payload)
     }
   }
 
-  private func handle(_ method: Method, _ reader: inout WireReader) {
+  private func handleMethod(_ payload: ArraySlice<UInt8>) {
+    var reader = WireReader(payload)
+    let method = reader.method()
     switch method {
     case .channelOpen: send(.channelOpenOk) { $0.longString([]) }
     case .channelClose:
       end()
       send(.channelCloseOk)
     case .channelCloseOk: break
-    case .confirms:
-      confirms.isOn = true
-      if reader.number(UInt8.self) == 0 { send(.confirmsOk) }
+    case .confirmSelect:
+      confirms.isEnabled = true
+      let isNoWait = reader.flags()[0]
+      if !isNoWait { send(.confirmSelectOk) }
     case .declare: broker.declare(&reader, on: self)
     case .bind:
-      reader.skip(2)
-      let (queue, _, key) = (reader.shortString(), reader.shortString(), reader.shortString())
-      broker.bind(queue, to: key)
+      reader.skipReserved()
+      let queue = reader.shortString()
+      _ = reader.shortString()  // The model ignores the exchange.
+      broker.bind(queue, to: reader.shortString())
       send(.bindOk)
-    case .purge, .delete:
-      reader.skip(2)
-      let name = reader.shortString()
-      let isOnlyIfEmpty = method == .delete && reader.number(UInt8.self) & 2 != 0
-      guard !broker.refuse(self, lockedQueue: name, method) else { return }
-      guard let queue = broker.queues[name] else {
-        if method == .purge { return close(404, broker.notFoundText(name), method) }
-        return send(Method(50, method.methodID + 1)) { $0.number(UInt32(0)) }
-      }
-      if isOnlyIfEmpty, !queue.ready.isEmpty {
-        return close(406, "queue '\(name)' in vhost '/' not empty", method)
-      }
-      let count = method == .purge ? queue.purge() : queue.ready.count
-      if method == .delete { broker.delete(queue) }
-      send(Method(50, method.methodID + 1)) { $0.number(UInt32(count)) }
-    case .prefetch:
-      reader.skip(4)
+    case .purge: handlePurge(&reader)
+    case .delete: handleDelete(&reader)
+    case .qos:
+      reader.skip(4)  // The model ignores `prefetch-size`.
       prefetch = Int(reader.number(UInt16.self))
-      send(.prefetchOk)
-    case .consume: consume(&reader)
-    case .cancel: cancel(reader.shortString())
-    case .publish:
-      reader.skip(2)
-      publish = (reader.shortString(), reader.shortString(), reader.number(UInt8.self) & 1 != 0)
-    case .get: get(&reader)
-    case .ack: settle(reader.number(), isMultiple: reader.number(UInt8.self) != 0, by: .acked)
+      send(.qosOk)
+    case .consume: handleConsume(&reader)
+    case .cancel: handleCancel(consumerTag: reader.shortString())
+    case .publish: handlePublish(&reader)
+    case .get: handleGet(&reader)
+    case .ack:
+      let tag = reader.number(UInt64.self)
+      settle(tag, isMultiple: reader.flags()[0], as: .acked)
     case .reject:
-      settle(
-        reader.number(), isMultiple: false, by: reader.number(UInt8.self) != 0 ? .rejectRequeue : .dropped)
+      let tag = reader.number(UInt64.self)
+      let requeues = reader.flags()[0]
+      settle(tag, isMultiple: false, as: requeues ? .rejectRequeue : .dropped)
     case .nack:
-      let (tag, bits) = (reader.number(UInt64.self), reader.number(UInt8.self))
-      settle(tag, isMultiple: bits & 1 != 0, by: bits & 2 != 0 ? .nackRequeue : .dropped)
+      let tag = reader.number(UInt64.self)
+      let flags = reader.flags()
+      let requeues = flags[1]
+      settle(tag, isMultiple: flags[0], as: requeues ? .nackRequeue : .dropped)
     default: world.reportViolation("\(self) sends the unknown method \(method.classID).\(method.methodID)")
     }
   }
 
-  // MARK: Consuming
-
-  private func consume(_ reader: inout WireReader) {
-    reader.skip(2)
-    let (name, tag, bits) = (reader.shortString(), reader.shortString(), reader.number(UInt8.self))
-    let arguments = reader.table()
-    if name == "amq.rabbitmq.reply-to" {
-      replyConsumer = tag
-      return send(.consumeOk) { $0.shortString(tag) }
-    }
-    guard !broker.isBeingDeleted(name) else {
-      let reason = " - failed consuming from quorum queue '\(name)' in vhost '/': {shutdown,delete}"
-      return connection.close(541, "INTERNAL_ERROR\(broker.version < (4, 3) ? "" : reason)")
-    }
-    guard let queue = broker.queues[name] else { return close(404, broker.notFoundText(name), .consume) }
-    guard !broker.refuse(self, lockedQueue: name, .consume) else { return }
-    guard queue.hasLeader else { return close(404, broker.unavailableText(name), .consume) }
-    guard queue.brokenUntil <= world.now else { return connection.close(541, "INTERNAL_ERROR") }
-    let unknown = queue.isQuorum ? ["x-stream-offset"] : ["x-consumer-timeout", "x-stream-offset"]
-    if !queue.isStream, broker.version >= (4, 3),
-      let argument = unknown.first(where: { arguments[$0] != nil })
-    {
-      return close(
-        406,
-        "PRECONDITION_FAILED - invalid arg '\(argument)' for queue '\(name)' in vhost '/' of queue type "
-          + (queue.isQuorum ? "rabbit_quorum_queue" : "rabbit_classic_queue"), .consume)
-    }
-    guard !consumers.contains(where: { $0.tag == tag }) else {
-      return connection.close(530, "NOT_ALLOWED - attempt to reuse consumer tag '\(tag)'")
-    }
-    let consumer = BrokerConsumer(
-      tag, self, queue, requiresAcks: bits & 2 == 0, prefetch: prefetch,
-      priority: arguments["x-priority"].flatMap { Int($0) } ?? 0)
-    consumers.append(consumer)
-    world.log("\(self) consumes \(name) as \(tag), prefetch \(prefetch)")
-    forward(.consumeOk) { $0.shortString(tag) }
-    queue.consume(consumer)
-  }
-
-  private func cancel(_ tag: String) {
-    let queue = consumers.first { $0.tag == tag }?.queue
-    let end = { [self] in
-      guard !isClosed, !isClosing else { return }
-      for consumer in consumers where consumer.tag == tag { consumer.queue.remove(consumer) }
-      consumers.removeAll { $0.tag == tag }
-      world.log("\(self) cancels its consumer \(tag)")
-      forward(.cancelOk) { $0.shortString(tag) }
-      // Another one may become the single active consumer.
-      queue?.deliver()
-    }
-    // A quorum queue first does what it was told before.
-    let time = queue.map { $0.isQuorum ? $0.reserveStoreTime(.zero) : .zero } ?? .zero
-    if time > .zero { world.schedule(after: time, end) } else { end() }
-  }
-
-  private func get(_ reader: inout WireReader) {
-    reader.skip(2)
+  private func handlePurge(_ reader: inout WireReader) {
+    reader.skipReserved()
     let name = reader.shortString()
-    guard let queue = broker.queues[name] else { return close(404, broker.notFoundText(name), .get) }
-    guard !broker.refuse(self, lockedQueue: name, .get) else { return }
-    guard queue.hasLeader else { return close(404, broker.unavailableText(name), .get) }
-    guard let (message, tag) = queue.get(for: self) else { return send(.getEmpty) { $0.shortString("") } }
-    connection.send { writer in
-      writer.frame(1, number) { writer in
-        writer.method(.getOk)
-        writer.number(tag)
-        writer.number(UInt8(message.isRedelivered ? 1 : 0))
-        writer.shortString(message.exchange)
-        writer.shortString(message.routingKey)
-        writer.number(UInt32(queue.ready.count))
-      }
-      queue.write(message, to: &writer, number)
+    guard let queue = broker.queues[name] else {
+      close(.notFound(queue: name), cause: .purge)
+      return
+    }
+    if queue.isLocked(against: connection) {
+      close(.locked(queue: name), cause: .purge)
+    } else {
+      let count = queue.purge()
+      send(.purgeOk) { $0.number(UInt32(count)) }
     }
   }
 
-  private func settle(_ tag: UInt64, isMultiple: Bool, by end: Disposition) {
-    let settled = unacked.filter { isMultiple ? $0.tag <= tag || tag == 0 : $0.tag == tag }
-    guard !settled.isEmpty || isMultiple && tag == 0 else {
-      world.reportViolation("\(self) settles the unknown delivery tag \(tag)")
-      return close(406, "PRECONDITION_FAILED - unknown delivery tag \(tag)", .ack)
+  private func handleDelete(_ reader: inout WireReader) {
+    reader.skipReserved()
+    let name = reader.shortString()
+    let isOnlyIfEmpty = reader.flags()[1]
+    guard let queue = broker.queues[name] else {
+      send(.deleteOk) { $0.number(UInt32(0)) }
+      return
     }
-    unacked.removeAll { isMultiple ? $0.tag <= tag || tag == 0 : $0.tag == tag }
-    var returned: [UnackedDelivery] = []
-    for old in settled {
-      var delivery = old
-      if let other = broker.queues[old.queue.name]?.delivery(sameAs: old), other.consumer?.channel === self {
-        if other !== old {
-          world.log("a settlement is taken for that of task \(other.message)")
-          other.message.task?.allowRerun(forFaultAt: world.now)
-          other.message.task?.wasSettledByMistake = true
-        }
-        delivery = other
-      }
-      guard delivery.queue.holds(delivery) else { continue }
-      broker.onSettle?(delivery, end)
-      if end == .nackRequeue || end == .rejectRequeue {
-        returned.append(delivery)
-        continue
-      }
-      delivery.consumer?.unacked -= 1
-      delivery.queue.remove(delivery)
-      world.log("task \(delivery.message) is \(end.rawValue)")
-      // For a moment the client does not know that its queue was deleted.
-      let isExcused =
-        delivery.message !== old.message
-        && (broker.isSlow || world.now - (old.queue.lastCancelTime ?? .zero) < .seconds(1))
-      delivery.message.task?.recordRemoval(isExcused ? .deleted : end)
-      delivery.queue.deliver()
-    }
-    guard !returned.isEmpty else { return }
-    // A quorum queue has to store that first. Acknowledgements that a classic queue gets at the same time overtake them.
-    let (queue, time) = (returned[0].queue, random.nextTime(in: broker.conditions.confirmTime))
-    world.schedule(after: queue.isQuorum ? queue.reserveStoreTime(time) : .seconds(0.000_001)) {
-      let held = returned.filter { $0.queue.holds($0) }
-      for delivery in held {
-        delivery.consumer?.unacked -= 1
-        delivery.queue.requeue(delivery, by: end)
-      }
-      for delivery in held { delivery.queue.deliver() }
+    if queue.isLocked(against: connection) {
+      close(.locked(queue: name), cause: .delete)
+    } else if isOnlyIfEmpty, !queue.ready.isEmpty {
+      close(BrokerError(.preconditionFailed, "queue '\(name)' in vhost '/' not empty"), cause: .delete)
+    } else {
+      let count = queue.ready.count
+      broker.delete(queue)
+      send(.deleteOk) { $0.number(UInt32(count)) }
     }
   }
 
-  // MARK: Publishing
+  // MARK: Closing
 
-  /// Routes a message that is complete.
-  private func routeMessage() {
-    guard let (exchange, key, isMandatory) = publish.take() else {
-      return world.reportViolation("\(self) sends a content without a method")
-    }
-    let task = exchange.isEmpty ? broker.ledger.registerTask(withBody: body) : nil
-    // The client knows that a refused message has not arrived, so it must not be recorded as an unconfirmed publish, which
-    // would excuse another run of its task.
-    if let maxMessageSize, body.count > maxMessageSize {
-      task?.refusedPublisher = connection.program
-      let reason = "message size \(body.count) is larger than configured max size \(maxMessageSize)"
-      return close(406, "PRECONDITION_FAILED - \(reason)", .publish)
-    }
-    if properties.replyTo == "amq.rabbitmq.reply-to" {
-      properties.setReplyTo(replyName)
-      if let task {
-        calls[properties.correlationID] = (task, nil)
-        (task.isCall, task.isRepeatedCall) = (true, task.isCall)
-      }
-    }
-    let message = QueuedMessage(body, properties, exchange: exchange, routingKey: key, task)
-    let tag = confirms.recordPublish(task)
-    if key.hasPrefix("amq.rabbitmq.reply-to."), broker.channel(forReplies: key)?.reply(message) == true {
-      return confirm(tag, after: .zero)
-    }
-    let targets =
-      exchange.isEmpty
-      ? [broker.queues[key]].compactMap(\.self)
-      : ([key] + properties.ccKeys).flatMap { broker.queues(boundTo: $0) }
-    guard exchange != "" || !broker.isBeingDeleted(key) else {
-      return broker.version < (4, 3)
-        ? connection.close(541, "INTERNAL_ERROR") : confirm(tag, isAck: false, after: .zero)
-    }
-    guard let queue = targets.first else {
-      world.log("task \(message) is unroutable: \(key)")
-      if isMandatory { sendReturn(message) }
-      return confirm(tag, after: .zero)
-    }
-    let time = queue.reserveStoreTime(random.nextTime(in: broker.conditions.confirmTime))
-    guard queue.hasLeader else {
-      // A quorum queue declines it, or says nothing until it has a leader.
-      if random.roll(0.5) { return confirm(tag, isAck: false, after: time) }
-      return world.schedule(at: queue.leaderlessUntil) { [self] in
-        guard !queue.isDeleted else { return }
-        if connection.program.has("--once-per") { task?.oncePerPublishCount += 1 }
-        queue.add(message)
-        confirm(tag, after: time)
-      }
-    }
-    world.log("\(self) publishes task \(message) to \(key)")
-    if connection.takeLateMessage() || !connection.isOpenAtClient { task?.recordLateArrival() }
-    connection.program.publishedCounts[key, default: 0] += 1
-    if connection.program.has("--once-per") { task?.oncePerPublishCount += 1 }
-    for queue in targets { queue.add(queue === targets[0] ? message : message.copy) }
-    confirm(tag, after: time)
-  }
-
-  private func sendReturn(_ message: QueuedMessage) {
-    connection.send { writer in
-      writer.frame(1, number) { writer in
-        writer.method(.basicReturn)
-        writer.number(UInt16(312))
-        writer.shortString("NO_ROUTE")
-        writer.shortString(message.exchange)
-        writer.shortString(message.routingKey)
-      }
-      BrokerQueue("", [:], owner: nil, broker).write(message, to: &writer, number)
-    }
-  }
-
-  /// Delivers an answer that needs no queue.
-  ///
-  /// - Returns: false when nobody waits for it.
-  private func reply(_ message: QueuedMessage) -> Bool {
-    guard let replyConsumer, receivesReplies else { return false }
-    calls[message.properties.correlationID]?.answered = world.now
-    lastTag += 1
-    connection.send { writer in
-      writer.frame(1, number) { writer in
-        writer.method(.deliver)
-        writer.shortString(replyConsumer)
-        writer.number(lastTag)
-        writer.number(UInt8(0))
-        writer.shortString(message.exchange)
-        writer.shortString(message.routingKey)
-      }
-      BrokerQueue("", [:], owner: nil, broker).write(message, to: &writer, number)
-    }
-    return true
-  }
-
-  private func confirm(_ tag: UInt64, isAck: Bool = true, after time: Time) {
-    guard confirms.isOn else { return }
-    world.schedule(after: time) { [self] in
-      guard !isClosed, !isClosing, connection.isOpenAtBroker, confirms.add(tag, isAck: isAck, world.now)
-      else {
-        return
-      }
-      world.schedule(after: PublisherConfirms.delay) { [self] in
-        guard !isClosed, !isClosing, connection.isOpenAtBroker else { return }
-        for (method, tag, isMultiple) in confirms.take() {
-          send(method) { writer in
-            writer.number(tag)
-            writer.number(UInt8(isMultiple ? 1 : 0))
-          }
-        }
-      }
-    }
-  }
-
-  // MARK: Its end
-
-  /// Closes it because of an error.
-  func close(_ code: UInt16, _ text: String, _ cause: Method = Method(0, 0)) {
-    guard !isClosed, !isClosing else { return }
-    world.log("\(self) is closed: \(text)")
-    isClosing = true
+  /// Sends `channel.close` with an error, which the client's method `cause` has caused.
+  func close(_ error: BrokerError, cause: Method = .noCause) {
+    guard state == .open else { return }
+    world.log("\(self) is closed: \(error.text)")
+    state = .closing
     send(.channelClose) { writer in
-      writer.number(code)
-      writer.shortString(text)
+      writer.number(error.code.rawValue)
+      writer.shortString(error.text)
       writer.method(cause)
     }
     releaseDeliveries()
   }
 
+  /// Closes the channel without an error, because the client has closed it or its connection has ended.
   func end() {
-    guard !isClosed else { return }
-    isClosed = true
+    guard state != .closed else { return }
+    state = .closed
     releaseDeliveries()
   }
 
-  /// Returns the messages that it had to their queues.
+  /// Removes the channel's consumers, requeues its unacked deliveries, and records which tasks may run again.
   private func releaseDeliveries() {
     for consumer in consumers { consumer.queue.remove(consumer) }
+    consumers = []
     let deliveries = unacked
-    (unacked, consumers) = ([], [])
-    let (moment, isWorker) = (world.now, connection.program.arguments.first == "work")
+    unacked = []
+    let closeTime = world.now
+    let isWorker = connection.program.isWorker
     for task in confirms.tasksInDoubt(since: connection.deliveredUntil) {
-      task.allowRerun(forFaultAt: moment)
+      task.allowRerun(forFaultAt: closeTime)
     }
-    // Their caller may send them again.
-    for (task, answered) in calls.values where answered.map({ $0 >= connection.deliveredUntil }) != false {
-      task.allowRerun(forFaultAt: moment)
+    // A caller may publish a call again if its reply has not certainly arrived.
+    for call in calls.values where call.replyTime >= connection.deliveredUntil {
+      call.task.allowRerun(forFaultAt: closeTime)
     }
     calls = [:]
-    world.schedule(after: random.nextTime(in: .seconds(0.000_01)...(.seconds(0.01)))) {
+    world.schedule(after: random.nextTime(in: Self.releaseDelay)) {
       var queues: [BrokerQueue] = []
       for delivery in deliveries where delivery.queue.holds(delivery) {
-        // Others than workers run none: there must be a copy.
+        // Only a worker runs tasks, so another program causes a second run only if it has published a copy.
         if let task = delivery.message.task, isWorker || task.copyCount > 1 || task.successCount > 0 {
-          task.allowRerun(forFaultAt: moment)
+          task.allowRerun(forFaultAt: closeTime)
         }
-        delivery.queue.requeue(delivery, by: nil)
+        delivery.queue.requeue(delivery, cause: .channelClosed)
         if !queues.contains(where: { $0 === delivery.queue }) { queues.append(delivery.queue) }
       }
       for queue in queues { queue.deliver() }

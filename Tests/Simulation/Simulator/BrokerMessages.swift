@@ -1,128 +1,181 @@
-/// A message in a queue of the model; each queue has its own copy.
+/// A message in a queue of the model; a message that is routed to several queues has one object in each.
 final class QueuedMessage {
   let body: [UInt8]
   let properties: Properties
-  let (exchange, routingKey): (String, String)
-  /// The task that it stands for; nil for other messages.
+  let exchange: String
+  let routingKey: String
+  /// The task of which this message is a copy; nil for other messages, such as replies.
   let task: TaskRecord?
-  /// Its place in the queue, and the queue's own number for it, from 0 in each queue.
-  var (place, number) = (0, 0)
-  /// What `x-delivery-count` and `x-acquired-count` say.
-  var (deliveryCount, acquiredCount) = (0, 0)
+  /// The position at which the message was enqueued, counted from 0 in each queue.
+  var sequenceNumber = 0
+  /// The number of failed deliveries, which a quorum queue reports in `x-delivery-count`.
+  var deliveryCount = 0
+  /// The number of deliveries, from which a quorum queue derives `x-acquired-count`.
+  var acquiredCount = 0
   var isRedelivered = false
   var expiryTime = Time.never
-  /// When it came to its queue, or returned there, and who had it before.
+  /// When the message was enqueued or last requeued.
   var readyTime = Time.zero
+  /// The program whose consumer had the message before it was last requeued.
   weak var lastHolder: Program?
-  /// How it was dead-lettered.
+  /// The record of the first time that the message was dead-lettered.
   var death: DeadLetterRecord?
 
-  init(
-    _ body: [UInt8], _ properties: Properties, exchange: String = "", routingKey: String, _ task: TaskRecord?
-  ) {
-    (self.body, self.properties, self.exchange, self.routingKey, self.task) = (
-      body, properties, exchange, routingKey, task
-    )
+  init(body: [UInt8], properties: Properties, exchange: String = "", routingKey: String, task: TaskRecord?) {
+    self.body = body
+    self.properties = properties
+    self.exchange = exchange
+    self.routingKey = routingKey
+    self.task = task
   }
 
-  var copy: QueuedMessage {
-    QueuedMessage(body, properties, exchange: exchange, routingKey: routingKey, task)
+  /// Returns a message with the same content, for another queue.
+  func makeCopy() -> QueuedMessage {
+    QueuedMessage(body: body, properties: properties, exchange: exchange, routingKey: routingKey, task: task)
+  }
+
+  /// Writes the `basic.deliver` frame that precedes the message's content.
+  func writeDeliver(to writer: inout WireWriter, on channel: UInt16, consumerTag: String, tag: UInt64) {
+    writer.methodFrame(.deliver, on: channel) { writer in
+      writer.shortString(consumerTag)
+      writer.number(tag)
+      writer.number(UInt8(isRedelivered ? 1 : 0))
+      writer.shortString(exchange)
+      writer.shortString(routingKey)
+    }
+  }
+
+  /// Writes the content header and the body, and adds the queue's `counts` and the dead-letter record as headers.
+  func writeContent(
+    to writer: inout WireWriter, on channel: UInt16, counts: [(name: String, count: Int)] = []
+  ) {
+    var headers = counts.map { ($0.name, HeaderValue.count($0.count)) }
+    if let death {
+      headers.append(("x-first-death-queue", .text(death.queue)))
+      headers.append(("x-death", .encoded(type: "A", death.encoded)))
+    }
+    writer.frame(FrameType.contentHeader, on: channel) { writer in
+      writer.number(Method.basicClassID)
+      writer.number(UInt16(0))  // The weight is unused.
+      writer.number(UInt64(body.count))
+      properties.write(to: &writer, adding: headers)
+    }
+    if !body.isEmpty { writer.frame(FrameType.contentBody, on: channel) { $0.add(body) } }
   }
 }
 
-/// Where a message has expired first.
+extension DefaultStringInterpolation {
+  /// Writes a message as the id of its task, or as "-" if it is not a task.
+  mutating func appendInterpolation(_ message: QueuedMessage) {
+    appendInterpolation(message.task.map { "\($0.id)" } ?? "-")
+  }
+}
+
+/// Where and when a message expired and was dead-lettered.
 struct DeadLetterRecord {
+  /// The wall clock of the programs at the start of a story, in seconds since 1970.
+  private static let wallClockAtStart: Int64 = 1_790_001_000
+
   let queue: String
   let exchange: String
   let routingKey: String
-  private let time: Time
-  /// What the wall clocks of programs show at the beginning, in seconds since 1970.
-  private static let start: Int64 = 1_790_001_000
+  let time: Time
 
-  init(queue: String, exchange: String, routingKey: String, _ time: Time) {
-    (self.queue, self.exchange, self.routingKey, self.time) = (queue, exchange, routingKey, time)
-  }
-
-  /// The value of `x-death`: an array with one table.
-  var list: [UInt8] {
+  /// The value of the `x-death` header, which is an array with one table.
+  var encoded: [UInt8] {
     var table = WireWriter()
     table.field("count", "l") { $0.number(Int64(1)) }
     for (name, text) in [("reason", "expired"), ("queue", queue), ("exchange", exchange)] {
       table.field(name, "S") { $0.longString(text.utf8) }
     }
-    table.field("time", "T") { $0.number(Self.start + time.nanoseconds / 1_000_000_000) }
+    table.field("time", "T") { $0.number(Self.wallClockAtStart + time.nanoseconds / 1_000_000_000) }
     table.field("routing-keys", "A") { writer in
       var keys = WireWriter()
       keys.number(UInt8(ascii: "S"))
       keys.longString(routingKey.utf8)
       writer.longString(keys.bytes)
     }
-    var (entry, list) = (WireWriter(), WireWriter())
+    var entry = WireWriter()
     entry.number(UInt8(ascii: "F"))
     entry.longString(table.bytes)
-    list.longString(entry.bytes)
-    return list.bytes
+    var array = WireWriter()
+    array.longString(entry.bytes)
+    return array.bytes
   }
 }
 
-/// A consumer of a queue.
+/// A consumer of a queue, as the broker sees it.
 final class BrokerConsumer {
   let tag: String
   let channel: BrokerChannel
   let queue: BrokerQueue
   let requiresAcks: Bool
-  /// Maximum unacknowledged messages; 0 means no limit.
+  /// The prefetch count of `basic.qos`, in which 0 means no limit.
   let prefetch: Int
-  /// Others get messages only while those with a higher one have no room.
+  /// The value of `x-priority`; a consumer gets messages only while all with a higher priority have no room.
   let priority: Int
-  var unacked = 0
-  /// How many messages of a stream it has got.
+  var unackedCount = 0
+  /// The number of messages that a stream has delivered to this consumer.
   var streamOffset = 0
 
   init(
-    _ tag: String, _ channel: BrokerChannel, _ queue: BrokerQueue, requiresAcks: Bool, prefetch: Int,
-    priority: Int
+    tag: String, channel: BrokerChannel, queue: BrokerQueue, requiresAcks: Bool, prefetch: Int, priority: Int
   ) {
-    (self.tag, self.channel, self.queue) = (tag, channel, queue)
-    (self.requiresAcks, self.prefetch, self.priority) = (requiresAcks, prefetch, priority)
+    self.tag = tag
+    self.channel = channel
+    self.queue = queue
+    self.requiresAcks = requiresAcks
+    self.prefetch = prefetch
+    self.priority = priority
   }
 
-  var hasRoom: Bool { !requiresAcks || prefetch == 0 || unacked < prefetch }
+  /// Whether the prefetch count allows another delivery.
+  var hasRoom: Bool { !requiresAcks || prefetch == 0 || unackedCount < prefetch }
 }
 
-/// A message that a channel has, and that is not settled.
+/// A delivery that the client has not settled yet.
 final class UnackedDelivery {
   let message: QueuedMessage
   let queue: BrokerQueue
+  /// The consumer; nil after `basic.get`, for a stream, and for a message that a story's other client has taken.
   let consumer: BrokerConsumer?
-  let since: Time
   let tag: UInt64
+  let deliveryTime: Time
 
-  init(_ message: QueuedMessage, _ queue: BrokerQueue, _ consumer: BrokerConsumer?, tag: UInt64, since: Time)
-  {
-    (self.message, self.queue, self.consumer, self.tag, self.since) = (message, queue, consumer, tag, since)
+  /// Creates a delivery that happens now.
+  init(_ message: QueuedMessage, from queue: BrokerQueue, to consumer: BrokerConsumer?, tag: UInt64) {
+    self.message = message
+    self.queue = queue
+    self.consumer = consumer
+    self.tag = tag
+    deliveryTime = queue.broker.world.now
   }
+
+  /// The program whose consumer has the delivery.
+  var program: Program? { consumer?.channel.connection.program }
 
   /// Whether the broker has refused a copy of this task from the worker that has the delivery.
   var isUnpublishable: Bool {
     guard let publisher = message.task?.refusedPublisher else { return false }
-    return publisher === consumer?.channel.connection.program
+    return publisher === program
   }
 }
 
-extension DefaultStringInterpolation {
-  mutating func appendInterpolation(_ message: QueuedMessage) {
-    appendInterpolation(message.task.map { "\($0.id)" } ?? "-")
-  }
-}
-
-/// How a delivery has ended.
+/// How a client settled a delivery, or why the broker removed a message; the raw values appear in the output.
 enum Disposition: String {
   case acked = "acknowledged"
+  /// The client sent `basic.nack` or `basic.reject` without requeue.
   case dropped
   case nackRequeue = "returned"
   case rejectRequeue = "rejected"
-  // Without the client.
-  case moved, expired, deleted
+  /// The broker dead-lettered the message to another queue.
+  case moved
+  /// The message expired in a queue that does not dead-letter.
+  case expired
+  /// The queue was deleted or purged, or a restart dropped the transient message.
+  case deleted
+  /// The message exceeded the delivery limit, or a classic queue could not dead-letter it.
   case lostByBroker = "lost by the broker"
+
+  var requeues: Bool { self == .nackRequeue || self == .rejectRequeue }
 }

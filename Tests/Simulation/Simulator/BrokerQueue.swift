@@ -1,78 +1,112 @@
-/// A queue of the model: what waits, in order, and what its consumers have.
+/// A classic queue, quorum queue or stream of the model, with its ready messages, deliveries and consumers.
 final class BrokerQueue {
+  /// Why a delivery goes back to its queue.
+  enum RequeueCause {
+    case nack
+    case reject
+    /// The channel that had the delivery was closed.
+    case channelClosed
+  }
+
+  /// The delivery limit of a quorum queue that was declared without one, from RabbitMQ 4.0 on.
+  private static let defaultDeliveryLimit = 20
+  /// How long a quorum queue waits before it tries again to dead-letter a message.
+  private static let deadLetterRetryInterval = Time.seconds(10)
+
   let name: String
   let arguments: [String: String]
+  /// The connection that declared the queue as exclusive.
   let owner: BrokerConnection?
   unowned let broker: Broker
+  /// The ready messages in the order in which they will be delivered.
   private(set) var ready: [QueuedMessage] = []
-  /// How many of them, the first ones, a quorum queue has taken back.
+  /// The number of messages at the front of `ready` that a quorum queue has requeued.
   private var requeuedCount = 0
-  /// Those that have failed, and wait for their retry.
+  /// The rejected messages that wait for a delayed retry by the broker.
   private var delayed: [QueuedMessage] = []
-  /// By the queue's number of the message.
+  /// The unacked deliveries by the sequence numbers of their messages.
   private(set) var unacked: [Int: UnackedDelivery] = [:]
   private(set) var consumers: [BrokerConsumer] = []
   private var addedCount = 0
-  /// Number of messages that have come, and of those that somebody was sent.
+  /// The number of enqueues and deliveries so far, from which `SourceQueue` tells whether others used the queue.
   private(set) var useCount = 0
-  /// Until when it has no leader.
   var leaderlessUntil = Time.zero
-  /// Until when it answers nobody.
+  /// The time until which `queue.declare`, `basic.consume` and `basic.get` get no response for this queue.
   var unresponsiveUntil = Time.zero
-  /// Until when its consumers lose their connections.
+  /// The time until which `basic.consume` on this queue makes the broker close the connection.
   var brokenUntil = Time.zero
   private(set) var isDeleted = false
-  /// When the broker has last ended its consumers.
+  /// When the broker last cancelled the queue's consumers.
   private(set) var lastCancelTime: Time?
+  private var lastDeclareTime = Time.zero
+  /// When the queue will have stored all that it has been sent so far.
+  private var storedTime = Time.zero
 
-  init(_ name: String, _ arguments: [String: String], owner: BrokerConnection?, _ broker: Broker) {
-    (self.name, self.arguments, self.owner, self.broker) = (name, arguments, owner, broker)
-  }
-
-  /// When it was last declared; it expires if that is too long ago and nobody consumes it.
-  private var lastUse = Time.zero
-
-  func recordUse() {
-    lastUse = broker.world.now
-    deleteIfUnused()
-  }
-
-  private func deleteIfUnused() {
-    guard let time = arguments["x-expires"].flatMap({ Int64($0) }), !isDeleted else { return }
-    let end = max(lastUse, broker.lastStart) + Time(nanoseconds: time * 1_000_000)
-    if end <= broker.world.now, consumers.isEmpty, broker.isRunning { return broker.delete(self) }
-    broker.world.schedule(at: max(end, broker.world.now + .seconds(1))) { [weak self] in
-      self?.deleteIfUnused()
-    }
+  init(_ name: String, arguments: [String: String], owner: BrokerConnection?, broker: Broker) {
+    self.name = name
+    self.arguments = arguments
+    self.owner = owner
+    self.broker = broker
   }
 
   var isQuorum: Bool { arguments["x-queue-type"] == "quorum" }
-  /// Whether each consumer gets all messages, and none goes.
+  /// Whether the queue is a stream, which delivers every message to every consumer and removes no message.
   var isStream: Bool { arguments["x-queue-type"] == "stream" }
   var hasLeader: Bool { leaderlessUntil <= broker.world.now }
-  private var timeToLive: Time? {
-    arguments["x-message-ttl"].flatMap { Int64($0) }.map { Time(nanoseconds: $0 * 1_000_000) }
+
+  /// Returns the duration in an argument that counts milliseconds.
+  private func duration(of argument: String) -> Time? {
+    arguments[argument].flatMap { Int64($0) }.map(Time.milliseconds)
   }
 
-  private var lastConfirm = Time.zero
-  /// How long it needs to store a message: it confirms them in their order.
-  func reserveStoreTime(_ time: Time) -> Time {
-    lastConfirm = max(lastConfirm, broker.world.now + time)
-    return lastConfirm - broker.world.now
-  }
-
-  /// How often a delivery may fail; nil means no limit.
+  /// How often a message's delivery may fail before the queue drops it; nil if there is no limit.
+  ///
+  /// The story `delivery-limit` compares the limits with RabbitMQ.
   private var deliveryLimit: Int? {
     guard isQuorum else { return nil }
+    let isBeforeVersion4 = broker.version < Broker.Version(4, 0)
     guard let limit = arguments["x-delivery-limit"].flatMap({ Int($0) }) else {
-      return broker.version < (4, 0) ? nil : 20
+      return isBeforeVersion4 ? nil : Self.defaultDeliveryLimit
     }
-    // Before 4.0, -1 is a limit, too.
-    return limit < 0 && broker.version >= (4, 0) ? nil : limit
+    // Before RabbitMQ 4.0, -1 is a limit like any other number.
+    return limit < 0 && !isBeforeVersion4 ? nil : limit
   }
 
-  /// Whether it has no tasks, and nobody has any of it.
+  /// Whether the queue has no ready task, and no delayed or unacked message.
   var isDrained: Bool { !ready.contains { $0.task != nil } && delayed.isEmpty && unacked.isEmpty }
+
+  /// Returns whether the queue is exclusive to another connection.
+  func isLocked(against connection: BrokerConnection) -> Bool { owner != nil && owner !== connection }
+
+  /// Returns the error with which a connection's declare, consume or get fails, or nil if the queue is accessible.
+  func accessError(for connection: BrokerConnection) -> BrokerError? {
+    if isLocked(against: connection) { return .locked(queue: name) }
+    return hasLeader ? nil : .unavailable(queue: name)
+  }
+
+  /// Records a declaration that is not passive, which postpones the queue's expiry.
+  func recordUse() {
+    lastDeclareTime = broker.world.now
+    deleteIfUnused()
+  }
+
+  /// Deletes a queue without consumers once its `x-expires` has passed, and otherwise schedules the next check.
+  private func deleteIfUnused() {
+    guard let timeToLive = duration(of: "x-expires"), !isDeleted else { return }
+    let expiryTime = max(lastDeclareTime, broker.lastStart) + timeToLive
+    if expiryTime <= broker.world.now, consumers.isEmpty, broker.isRunning {
+      broker.delete(self)
+      return
+    }
+    let nextCheck = max(expiryTime, broker.world.now + .seconds(1))
+    broker.world.schedule(at: nextCheck) { [weak self] in self?.deleteIfUnused() }
+  }
+
+  /// Adds a write that takes `duration`, and returns the delay until it is stored; writes finish in their order.
+  func reserveStoreTime(_ duration: Time) -> Time {
+    storedTime = max(storedTime, broker.world.now + duration)
+    return storedTime - broker.world.now
+  }
 
   @discardableResult
   private func takeFirst() -> QueuedMessage {
@@ -80,21 +114,24 @@ final class BrokerQueue {
     return ready.removeFirst()
   }
 
-  // MARK: What comes
+  // MARK: Enqueuing and expiry
 
   func add(_ message: QueuedMessage) {
-    (message.number, message.place, message.readyTime) = (addedCount, addedCount, broker.world.now)
-    (addedCount, useCount) = (addedCount + 1, useCount + 1)
+    message.sequenceNumber = addedCount
+    message.readyTime = broker.world.now
+    addedCount += 1
+    useCount += 1
     message.task?.recordArrival(in: name)
-    if let time = [timeToLive, message.properties.expiration].compactMap({ $0 }).min() {
-      message.expiryTime = broker.world.now + time
-      broker.world.schedule(after: time) { [self] in expire() }
+    let limits = [duration(of: "x-message-ttl"), message.properties.expiration]
+    if let timeToLive = limits.compactMap({ $0 }).min() {
+      message.expiryTime = broker.world.now + timeToLive
+      broker.world.schedule(after: timeToLive) { [self] in expire() }
     }
     ready.append(message)
     deliver()
   }
 
-  /// Removes what has waited for too long; a waiting queue returns it to the work queue.
+  /// Removes the expired messages at the front of the queue; a delay queue dead-letters them to its work queue.
   private func expire() {
     guard !isDeleted else { return }
     while let first = ready.first, first.expiryTime <= broker.world.now {
@@ -106,37 +143,41 @@ final class BrokerQueue {
       let exchange = arguments["x-dead-letter-exchange"] ?? ""
       guard exchange.isEmpty else {
         takeFirst()
-        for target in broker.queues(boundTo: key) { target.add(deadLettered(first, to: exchange, key)) }
+        for target in broker.queues(boundTo: key) {
+          target.add(deadLetteredCopy(of: first, exchange: exchange, routingKey: key))
+        }
         continue
       }
-      let target = broker.queues[key]
-      guard let target, target.hasLeader else {
-        // A quorum queue dead-letters at least once: it keeps the message.
+      guard let target = broker.queues[key], target.hasLeader else {
+        // A quorum queue dead-letters at least once, so it keeps the message until the target can accept it.
         guard isQuorum else {
           takeFirst()
           first.task?.recordRemoval(.lostByBroker)
           continue
         }
-        return broker.world.schedule(after: .seconds(10)) { [self] in expire() }
+        broker.world.schedule(after: Self.deadLetterRetryInterval) { [self] in expire() }
+        return
       }
       takeFirst()
       broker.world.log("task \(first) returns from \(name)")
-      target.add(deadLettered(first, to: exchange, key))
+      target.add(deadLetteredCopy(of: first, exchange: exchange, routingKey: key))
       first.task?.recordRemoval(.moved)
     }
   }
 
-  private func deadLettered(_ message: QueuedMessage, to exchange: String, _ key: String) -> QueuedMessage {
+  private func deadLetteredCopy(of message: QueuedMessage, exchange: String, routingKey: String)
+    -> QueuedMessage
+  {
     let copy = QueuedMessage(
-      message.body, message.properties, exchange: exchange, routingKey: key, message.task)
-    copy.death =
-      message.death
-      ?? DeadLetterRecord(
-        queue: name, exchange: message.exchange, routingKey: message.routingKey, broker.world.now)
+      body: message.body, properties: message.properties, exchange: exchange, routingKey: routingKey,
+      task: message.task)
+    let record = DeadLetterRecord(
+      queue: name, exchange: message.exchange, routingKey: message.routingKey, time: broker.world.now)
+    copy.death = message.death ?? record
     return copy
   }
 
-  // MARK: What goes
+  // MARK: Delivering
 
   func consume(_ consumer: BrokerConsumer) {
     consumers.append(consumer)
@@ -145,32 +186,39 @@ final class BrokerQueue {
 
   func remove(_ consumer: BrokerConsumer) { consumers.removeAll { $0 === consumer } }
 
-  /// Whether it delivers only to its oldest consumer; the next one follows as soon as that ends, whatever it still has.
+  /// Whether the queue has a single active consumer, which is its oldest consumer.
+  ///
+  /// The next consumer becomes active as soon as the active consumer is cancelled, even if that still has deliveries.
   var hasSingleConsumer: Bool { arguments["x-single-active-consumer"] == "true" }
 
-  /// The first one with room, of those with the highest priority.
-  private var nextConsumer: Int? {
+  /// The index of the first consumer that has the highest priority among the consumers with room.
+  private var nextConsumerIndex: Int? {
     if hasSingleConsumer { return consumers.first?.hasRoom == true ? 0 : nil }
-    var best: Int?
-    for (index, consumer) in consumers.enumerated()
-    where consumer.hasRoom && consumer.priority > best.map({ consumers[$0].priority }) ?? .min {
-      best = index
+    var bestIndex: Int?
+    var bestPriority = Int.min
+    for (index, consumer) in consumers.enumerated() where consumer.hasRoom && consumer.priority > bestPriority
+    {
+      bestIndex = index
+      bestPriority = consumer.priority
     }
-    return best
+    return bestIndex
   }
 
+  /// Delivers ready messages as long as a consumer has room.
   func deliver() {
-    if isStream { return deliverStream() }
-    while !ready.isEmpty, hasLeader, let index = nextConsumer {
-      // In turn.
+    if isStream {
+      deliverStream()
+      return
+    }
+    while !ready.isEmpty, hasLeader, let index = nextConsumerIndex {
       let consumer = consumers[index]
+      // Moving the consumer to the end makes the deliveries round-robin.
       if !hasSingleConsumer { consumers.append(consumers.remove(at: index)) }
       let message = takeFirst()
-      let tag = assign(message, to: consumer.channel, consumer)
-      broker.world.log(
-        "task \(message) goes from \(name) to \(consumer.channel)\(message.isRedelivered ? ", redelivered" : "")"
-      )
-      send(message, tag, to: consumer)
+      let tag = assign(message, to: consumer.channel, consumer: consumer)
+      let note = message.isRedelivered ? ", redelivered" : ""
+      broker.world.log("task \(message) goes from \(name) to \(consumer.channel)\(note)")
+      send(message, tag: tag, to: consumer)
     }
   }
 
@@ -179,131 +227,128 @@ final class BrokerQueue {
       for message in ready.dropFirst(consumer.streamOffset) {
         let channel = consumer.channel
         channel.lastTag += 1
-        // It is not one of the unacknowledged ones: its settlement changes nothing.
-        channel.unacked.append(
-          UnackedDelivery(message, self, nil, tag: channel.lastTag, since: broker.world.now))
-        send(message, channel.lastTag, to: consumer)
+        // Only the channel records the delivery, because its ack changes nothing in a stream.
+        channel.unacked.append(UnackedDelivery(message, from: self, to: nil, tag: channel.lastTag))
+        send(message, tag: channel.lastTag, to: consumer)
       }
       consumer.streamOffset = ready.count
     }
   }
 
-  private func send(_ message: QueuedMessage, _ tag: UInt64, to consumer: BrokerConsumer) {
-    let number = consumer.channel.number
-    consumer.channel.forward { writer in
-      writer.frame(1, number) { writer in
-        writer.method(.deliver)
-        writer.shortString(consumer.tag)
-        writer.number(tag)
-        writer.number(UInt8(message.isRedelivered ? 1 : 0))
-        writer.shortString(message.exchange)
-        writer.shortString(message.routingKey)
-      }
-      write(message, to: &writer, number)
+  private func send(_ message: QueuedMessage, tag: UInt64, to consumer: BrokerConsumer) {
+    let channel = consumer.channel
+    channel.forward { writer in
+      message.writeDeliver(to: &writer, on: channel.number, consumerTag: consumer.tag, tag: tag)
+      message.writeContent(to: &writer, on: channel.number, counts: countHeaders(of: message))
     }
   }
 
-  /// Takes the first message for a channel that asks for it.
+  /// Takes the first ready message for `basic.get`.
   func get(for channel: BrokerChannel) -> (QueuedMessage, tag: UInt64)? {
     guard !ready.isEmpty else { return nil }
     let message = takeFirst()
-    return (message, assign(message, to: channel, nil))
+    let tag = assign(message, to: channel, consumer: nil)
+    return (message, tag)
   }
 
-  private func assign(_ message: QueuedMessage, to channel: BrokerChannel, _ consumer: BrokerConsumer?)
+  /// Records that a message is delivered on a channel, and returns its delivery tag.
+  private func assign(_ message: QueuedMessage, to channel: BrokerChannel, consumer: BrokerConsumer?)
     -> UInt64
   {
     channel.lastTag += 1
     message.acquiredCount += 1
     useCount += 1
     channel.connection.program.deliveredCounts[name, default: 0] += 1
-    guard consumer?.requiresAcks != false else {
+    if let consumer, !consumer.requiresAcks {
       message.task?.recordRemoval(.acked)
       return channel.lastTag
     }
-    let delivery = UnackedDelivery(message, self, consumer, tag: channel.lastTag, since: broker.world.now)
-    unacked[message.number] = delivery
-    consumer?.unacked += 1
+    let delivery = UnackedDelivery(message, from: self, to: consumer, tag: channel.lastTag)
+    unacked[message.sequenceNumber] = delivery
+    consumer?.unackedCount += 1
     channel.unacked.append(delivery)
     return channel.lastTag
   }
 
-  /// What this version of RabbitMQ counts, and shows to the consumer that has just got the message.
+  /// Returns the counting headers that this version of RabbitMQ adds to a message that has just been assigned.
   func countHeaders(of message: QueuedMessage) -> [(name: String, count: Int)] {
+    countHeaders(of: message, earlierDeliveries: message.acquiredCount - 1)
+  }
+
+  /// Returns the counting headers that the next delivery of a ready message would have.
+  func countHeaders(ofReady message: QueuedMessage) -> [(name: String, count: Int)] {
+    countHeaders(of: message, earlierDeliveries: message.acquiredCount)
+  }
+
+  private func countHeaders(of message: QueuedMessage, earlierDeliveries: Int) -> [(name: String, count: Int)]
+  {
     guard isQuorum else { return [] }
-    var counts: [(String, Int)] = []
-    if message.deliveryCount > 0 || broker.version < (3, 13) {
+    var counts: [(name: String, count: Int)] = []
+    if message.deliveryCount > 0 || broker.version < Broker.Version(3, 13) {
       counts.append(("x-delivery-count", message.deliveryCount))
     }
-    if broker.version >= (4, 3), message.acquiredCount > 1 {
-      counts.append(("x-acquired-count", message.acquiredCount - 1))
+    if broker.version >= Broker.Version(4, 3), earlierDeliveries > 0 {
+      counts.append(("x-acquired-count", earlierDeliveries))
     }
     return counts
   }
 
-  /// Writes a message with the headers that this version of RabbitMQ adds.
-  func write(_ message: QueuedMessage, to writer: inout WireWriter, _ channel: UInt16) {
-    var headers = countHeaders(of: message).map { ($0.name, HeaderValue.count($0.count)) }
-    if let death = message.death {
-      headers += [("x-first-death-queue", .text(death.queue)), ("x-death", .bytes("A", death.list))]
-    }
-    writer.frame(2, channel) { writer in
-      writer.number(UInt32(60 << 16))
-      writer.number(UInt64(message.body.count))
-      message.properties.write(to: &writer, adding: headers)
-    }
-    if !message.body.isEmpty { writer.frame(3, channel) { $0.add(message.body) } }
-  }
+  // MARK: Settling
 
-  // MARK: Settlements
-
-  /// The present delivery with the same number, which a classic queue takes for the one that a client settles: an old
-  /// message of a deleted queue, or an earlier delivery.
-  func delivery(sameAs old: UnackedDelivery) -> UnackedDelivery? {
-    isQuorum ? nil : unacked[old.message.number]
-  }
-
-  func holds(_ delivery: UnackedDelivery) -> Bool { unacked[delivery.message.number] === delivery }
-
-  func remove(_ delivery: UnackedDelivery) { unacked[delivery.message.number] = nil }
-
-  /// Puts a message back, which the client has returned, or which it had when its channel ended.
+  /// Returns the current delivery to which a classic queue applies an ack, nack or reject of `settled`.
   ///
-  /// A classic queue knows its old place. A quorum queue delivers it before all that it has not taken back; but up to 4.2, and
-  /// without a delivery limit, what the client returns becomes its last message.
-  func requeue(_ delivery: UnackedDelivery, by end: Disposition?) {
+  /// A classic queue identifies a message only by its sequence number. The result therefore differs from `settled`
+  /// if that is an earlier delivery of the message, or a delivery from a deleted queue with the same name. The story
+  /// `deleted-queue` compares this with RabbitMQ.
+  func delivery(sameAs settled: UnackedDelivery) -> UnackedDelivery? {
+    isQuorum ? nil : unacked[settled.message.sequenceNumber]
+  }
+
+  /// Returns whether the queue still waits for a delivery to be settled.
+  func holds(_ delivery: UnackedDelivery) -> Bool { unacked[delivery.message.sequenceNumber] === delivery }
+
+  func remove(_ delivery: UnackedDelivery) { unacked[delivery.message.sequenceNumber] = nil }
+
+  /// Makes the message of a delivery ready again, unless the delivery limit drops it or a retry delays it.
+  ///
+  /// A classic queue puts the message at its original position. A quorum queue puts it behind the other requeued
+  /// messages, and before all that were not requeued. Up to RabbitMQ 4.2, however, a quorum queue without a delivery
+  /// limit puts a nacked or rejected message at its end.
+  func requeue(_ delivery: UnackedDelivery, cause: RequeueCause) {
     let message = delivery.message
-    unacked[message.number] = nil
+    remove(delivery)
     guard !isDeleted else { return }
     message.isRedelivered = true
-    (message.readyTime, message.lastHolder) = (
-      broker.world.now, delivery.consumer?.channel.connection.program
-    )
-    if end != .nackRequeue || broker.version < (4, 3) { message.deliveryCount += 1 }
+    message.readyTime = broker.world.now
+    message.lastHolder = delivery.program
+    // From RabbitMQ 4.3 on, a nack does not count as a failed delivery.
+    if cause != .nack || broker.version < Broker.Version(4, 3) { message.deliveryCount += 1 }
     broker.world.log("task \(message) returns to \(name)")
     if let deliveryLimit, message.deliveryCount > deliveryLimit {
       broker.world.log("task \(message) has reached the delivery limit of \(name)")
       message.task?.recordRemoval(.lostByBroker)
-    } else if end == .rejectRequeue, let delay = retryDelay(of: message) {
+    } else if cause == .reject, let delay = retryDelay(of: message) {
       delayed.append(message)
       broker.world.schedule(after: delay) { [self] in endDelay(of: message) }
     } else if !isQuorum {
-      ready.insert(message, at: ready.firstIndex { $0.place > message.place } ?? ready.count)
-    } else if end != nil, deliveryLimit == nil, broker.version < (4, 3) {
+      let index = ready.firstIndex { $0.sequenceNumber > message.sequenceNumber } ?? ready.count
+      ready.insert(message, at: index)
+    } else if cause != .channelClosed, deliveryLimit == nil, broker.version < Broker.Version(4, 3) {
       ready.append(message)
     } else {
       ready.insert(message, at: requeuedCount)
       requeuedCount += 1
     }
-    // It may have been away when its time was over.
+    // The message may have reached its expiry time while it was unacked.
     if message.expiryTime <= broker.world.now { expire() }
   }
 
-  /// A quorum queue of 4.3 can delay the next attempt, by the same step more each time.
+  /// Returns how long a quorum queue of RabbitMQ 4.3 delays a rejected message; the delay grows linearly.
   private func retryDelay(of message: QueuedMessage) -> Time? {
-    func time(_ name: String) -> Int64? { arguments[name].flatMap { Int64($0) }.map { $0 * 1_000_000 } }
-    guard isQuorum, broker.version >= (4, 3), let first = time("x-delayed-retry-min") else { return nil }
-    return Time(nanoseconds: min(first * Int64(message.deliveryCount), time("x-delayed-retry-max") ?? .max))
+    guard isQuorum, broker.version >= Broker.Version(4, 3) else { return nil }
+    guard let step = duration(of: "x-delayed-retry-min") else { return nil }
+    let delay = Time(nanoseconds: step.nanoseconds * Int64(message.deliveryCount))
+    return min(delay, duration(of: "x-delayed-retry-max") ?? .never)
   }
 
   private func endDelay(of message: QueuedMessage) {
@@ -316,41 +361,40 @@ final class BrokerQueue {
 
   // MARK: Faults
 
-  /// Another client takes messages, and returns them later.
-  func borrow(_ count: Int, for time: Time) {
+  /// Lets another client hold the first `count` ready messages, and disconnect after `duration` without settling them.
+  func borrow(_ count: Int, for duration: Time) {
     useCount += 1
-    let taken = ready.prefix(count).map { message in
-      message.acquiredCount += 1
-      let delivery = UnackedDelivery(message, self, nil, tag: 0, since: broker.world.now)
-      unacked[message.number] = delivery
-      return delivery
+    let taken = ready.prefix(count).map { UnackedDelivery($0, from: self, to: nil, tag: 0) }
+    for delivery in taken {
+      delivery.message.acquiredCount += 1
+      unacked[delivery.message.sequenceNumber] = delivery
     }
     ready.removeFirst(taken.count)
     requeuedCount = max(0, requeuedCount - taken.count)
-    broker.world.schedule(after: time) { [self] in
-      for delivery in taken where holds(delivery) { requeue(delivery, by: nil) }
+    broker.world.schedule(after: duration) { [self] in
+      for delivery in taken where holds(delivery) { requeue(delivery, cause: .channelClosed) }
       deliver()
     }
   }
 
-  /// The broker ends the consumers, which keep their messages.
+  /// Sends `basic.cancel` to all consumers, whose deliveries stay unacked.
   func cancelConsumers() {
     lastCancelTime = broker.world.now
     for consumer in consumers {
       consumer.channel.consumers.removeAll { $0 === consumer }
       consumer.channel.forward(.cancel) { writer in
         writer.shortString(consumer.tag)
-        writer.number(UInt8(1))
+        writer.number(UInt8(1))  // This is the flag `no-wait`.
       }
     }
     consumers = []
     for delivery in unacked.values { delivery.message.task?.allowRerun(forFaultAt: broker.world.now) }
   }
 
-  /// It has no consumers any more, which hear nothing of that.
+  /// Removes all consumers without sending them `basic.cancel`.
   func forgetConsumers() { consumers = [] }
 
-  /// The broker restarts: a classic queue has lost what it did not have to store.
+  /// Drops the messages that a classic queue loses in a restart of the broker, because they are not persistent.
   func dropTransientMessages() {
     guard !isQuorum else { return }
     for message in ready + unacked.values.map(\.message) where message.properties.isTransient {
@@ -363,13 +407,19 @@ final class BrokerQueue {
   func delete() {
     isDeleted = true
     for message in ready + delayed + unacked.values.map(\.message) { message.task?.recordRemoval(.deleted) }
-    (ready, delayed, requeuedCount, unacked) = ([], [], 0, [:])
+    ready = []
+    delayed = []
+    requeuedCount = 0
+    unacked = [:]
     cancelConsumers()
   }
 
+  /// Removes the ready messages, and returns their number.
   func purge() -> Int {
-    defer { (ready, requeuedCount) = ([], 0) }
+    let count = ready.count
     for message in ready { message.task?.recordRemoval(.deleted) }
-    return ready.count
+    ready = []
+    requeuedCount = 0
+    return count
   }
 }

@@ -1,73 +1,81 @@
-/// The queue that `peek` and `failed` look at, and from which `move` and `retry` take tasks, as it was when they started.
+/// A snapshot of the queue that `peek` or `failed` browses, or from which `move` or `retry` takes tasks.
 struct SourceQueue {
   let name: String
-  /// Where the tasks go; nil for a look.
+  /// The queue to which the tasks are moved; nil if the program only browses.
   let target: String?
-  /// Whether one of the queues was missing.
+  /// Whether the source or the target did not exist.
   let isMissing: Bool
-  /// The waiting tasks in their order.
+  /// The ids of the ready tasks, in their order.
   let tasks: [Int]
-  /// How often the queue had been used.
-  fileprivate let useCount: Int
+  private let useCount: Int
 
-  /// nil for other programs.
+  /// Takes the snapshot for a program that starts; returns nil if its subcommand has no source queue.
   init?(of program: Program, in broker: Broker) {
     let words = program.arguments
     guard words.count > 1 else { return nil }
     switch words[0] {
-    case "peek": (name, target) = (words[1], nil)
-    case "failed": (name, target) = ("\(words[1]).failed", nil)
-    case "retry": (name, target) = ("\(words[1]).failed", words[1])
-    case "move": (name, target) = (words[1], words[2])
+    case "peek":
+      name = words[1]
+      target = nil
+    case "failed":
+      name = "\(words[1]).failed"
+      target = nil
+    case "retry":
+      name = "\(words[1]).failed"
+      target = words[1]
+    case "move":
+      name = words[1]
+      target = words[2]
     default: return nil
     }
     isMissing = [name, target ?? name].contains { broker.queues[$0] == nil }
     let queue = broker.queues[name]
-    (tasks, useCount) = (queue?.ready.compactMap(\.task?.id) ?? [], queue?.useCount ?? 0)
+    tasks = queue?.ready.compactMap(\.task?.id) ?? []
+    useCount = queue?.useCount ?? 0
   }
 
-  /// Whether nobody else has used the queue since then.
-  func isUntouched(_ queue: BrokerQueue, but program: Program) -> Bool {
-    queue.useCount - useCount == program.deliveredCounts[name, default: 0]
-      + program.publishedCounts[name, default: 0]
+  /// Returns whether all enqueues and deliveries since the snapshot were those of `program`.
+  func isUsedOnly(by program: Program, queue: BrokerQueue) -> Bool {
+    let ownUseCount = program.deliveredCounts[name, default: 0] + program.publishedCounts[name, default: 0]
+    return queue.useCount - useCount == ownUseCount
   }
 }
 
-/// What the programs promise that look at tasks, or move them.
+/// The rules for `peek`, `failed`, `move` and `retry`.
 extension Checks {
+  /// Checks the exit code, and the number of moved tasks that the program has reported.
   func checkBrowser(_ run: Player.ProgramRun) {
     let program = run.program
-    guard let source = run.source, program.waitStatus & 0x7f == 0 else { return }
-    let mayMiss =
-      source.isMissing
-      || player.story.events.contains { if case .deleteQueue = $0.action { true } else { false } }
-    var allowed: Set<Int32> = player.hasFaults ? [0, 69, 75] : [0]
-    if player.hasFaults, source.target != nil { allowed.insert(3) }
-    if mayMiss { allowed.insert(78) }
-    if run.signalCount == 0, !allowed.contains(program.exitCode) {
-      let errors = String(decoding: program.errorOutput, as: UTF8.self)
-      world.reportViolation(
-        "\(program.name) ends with \(program.exitCode): \(errors.split(separator: "\n").last ?? "")")
+    guard let source = run.source, program.fatalSignal == nil else { return }
+    let deletesQueue = player.story.events.contains {
+      if case .deleteQueue = $0.action { true } else { false }
     }
+    var allowed: Set<Int32> = player.hasFaults ? ExitCode.allowedWithFaults : [ExitCode.ok]
+    if player.hasFaults, source.target != nil { allowed.insert(ExitCode.partiallyPublished) }
+    if source.isMissing || deletesQueue { allowed.insert(ExitCode.configuration) }
+    if run.signalCount == 0 { checkExitCode(of: program, allowed: allowed, quotesLastError: true) }
     guard let target = source.target else { return }
-    let moved = String(decoding: program.output, as: UTF8.self).matches(of: #/: (\d+) moved/#)
+    let reported = String(decoding: program.output, as: UTF8.self).matches(of: #/: (\d+) moved/#)
       .reduce(0) { $0 + (Int($1.1) ?? 0) }
     let published = program.publishedCounts[target, default: 0]
-    if moved > published || program.exitCode == 0 && !player.hasFaults && moved < published {
-      world.reportViolation("\(program.name) says that \(moved) tasks are moved, and \(published) are")
+    let mustBeExact = program.hasSucceeded && !player.hasFaults
+    if reported > published || (mustBeExact && reported < published) {
+      world.reportViolation("\(program.name) says that \(reported) tasks are moved, and \(published) are")
     }
   }
 
-  /// What has waited in a queue is there when the program ends, in the same order, but for the tasks that it has moved.
+  /// Checks that the source queue still has its tasks in their order, except for the tasks that the program moved.
   func checkSource(_ run: Player.ProgramRun) {
-    guard let source = run.source, let queue = player.broker.queues[source.name], !player.hasFaults,
-      run.program.waitStatus == 0 || source.target == nil && run.signalCount == 1,
-      source.isUntouched(queue, but: run.program)
+    guard let source = run.source, let queue = player.broker.queues[source.name], !player.hasFaults
     else { return }
+    let wasStoppedWhileBrowsing = source.target == nil && run.signalCount == 1
+    guard run.program.hasSucceeded || wasStoppedWhileBrowsing else { return }
+    guard source.isUsedOnly(by: run.program, queue: queue) else { return }
     let tasks = queue.ready.compactMap(\.task?.id)
-    let (count, chosen) = (run.program.number(of: "-c") ?? .max, run.program.value(of: "--id"))
-    let isTaken = source.tasks.map { chosen == nil || chosen == "id-\($0)" }
-    let taken = source.target == nil ? [] : source.tasks.indices.filter { isTaken[$0] }.prefix(count)
+    let maxCount = source.target == nil ? 0 : (run.program.number(of: "-c") ?? .max)
+    let selectedID = run.program.value(of: "--id")
+    let isSelected = source.tasks.map { selectedID == nil || selectedID == "id-\($0)" }
+    let taken = source.tasks.indices.filter { isSelected[$0] }.prefix(maxCount)
     let expected = source.tasks.indices.filter { !taken.contains($0) }.map { source.tasks[$0] }
     if tasks != expected {
       world.reportViolation(

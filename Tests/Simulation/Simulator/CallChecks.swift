@@ -1,67 +1,69 @@
-import Glibc
-
-/// What `workq call` promises, and the workers that answer.
+/// The rules for `workq call`, and for the workers that reply to it.
 extension Checks {
-  /// Each line that a caller prints is the answer to its own task, and empty if there is none.
+  private static let defaultCallTimeout = Time.seconds(30)
+  private static let defaultRetryDelay = Time.seconds(10)
+
+  /// Checks that each line that a caller prints is the reply to the task on that line of its input, or is empty.
   func checkCaller(_ run: Player.ProgramRun) {
-    guard case .run(_, _, _, let input?) = run.action else { return }
+    guard let input = run.input else { return }
     let program = run.program
-    var lines = program.output.split(separator: 0x0a, omittingEmptySubsequences: false)
+    var lines = program.output.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
       .map { String(decoding: $0, as: UTF8.self) }
-    lines.removeLast()  // what follows the last newline: nothing, or a part of a line
+    // The text after the last newline is either empty or an incomplete line.
+    lines.removeLast()
     for (offset, line) in lines.enumerated() where !line.isEmpty && line != "answer \(input.first + offset)" {
       world.reportViolation("\(program.name) prints '\(line)' for task \(input.first + offset)")
     }
-    let (count, answered) = (input.last - input.first + 1, lines.count { !$0.isEmpty })
-    if program.waitStatus == 0, answered < count {
-      world.reportViolation("\(program.name) ends with 0, and has \(answered) of \(count) answers")
+    let replyCount = lines.count { !$0.isEmpty }
+    if program.hasSucceeded, replyCount < input.count {
+      world.reportViolation("\(program.name) ends with 0, and has \(replyCount) of \(input.count) answers")
     }
-    guard program.waitStatus & 0x7f == 0 else {
-      if program.waitStatus & 0x7f != SIGKILL, run.signalCount == 0 {
-        world.reportViolation("\(program.name) has died of signal \(program.waitStatus & 0x7f)")
+    if let signal = program.fatalSignal {
+      if !program.wasKilled, run.signalCount == 0 {
+        world.reportViolation("\(program.name) has died of signal \(signal)")
       }
       return
     }
-    let allowed: Set<Int32> =
-      player.hasFaults || run.signalCount > 0 ? [0, 1, 69, 75] : answered == count ? [0] : [1]
-    if !allowed.contains(program.exitCode) {
-      world.reportViolation("\(program.name) ends with \(program.exitCode)")
+    if player.hasFaults || run.signalCount > 0 {
+      checkExitCode(of: program, allowed: ExitCode.allowedWithFaults.union([ExitCode.tasksFailed]))
+      return
     }
-    guard !player.hasFaults, run.signalCount == 0 else { return }
+    checkExitCode(of: program, allowed: [replyCount == input.count ? ExitCode.ok : ExitCode.tasksFailed])
     for (offset, line) in lines.enumerated() where line.isEmpty {
-      checkFailure(of: input.first + offset, program)
+      checkMissingReply(toTask: input.first + offset, of: program)
     }
   }
 
-  /// A call fails if its task does for the last time, or takes too long.
-  private func checkFailure(of id: Int, _ caller: Program) {
+  /// Checks that a call without a reply has either used up its attempts or run out of time.
+  private func checkMissingReply(toTask id: Int, of caller: Program) {
     guard let task = player.ledger.tasks[id], let last = task.runs.last else { return }
-    // The caller's clock starts when it sends the task.
-    let end = task.acceptTime + timeout(of: caller) - .seconds(2)
-    if task.runs.contains(where: { $0.result == .succeeded && $0.endTime < end }) {
+    // The caller's timeout starts when it publishes the task, which is before a queue accepts the task.
+    let deadline = task.acceptTime + timeout(of: caller) - .seconds(2)
+    if task.runs.contains(where: { $0.result == .succeeded && $0.endTime < deadline }) {
       world.reportViolation("\(caller.name) gets no answer to task \(id), which was done in time")
     }
-    let attempts = last.program.number(of: "--max-attempts") ?? 5
-    guard last.result == .failed || last.result == .crashed, !last.program.has("park"),
-      task.behaviour.retryInSeconds == 0,
+    let attempts = last.program.maxAttempts
+    guard last.isRetryableFailure, !last.program.has("park"), task.behaviour.retryInSeconds == 0,
       task.runs.count < attempts
     else { return }
-    let first = last.program.time(of: "--retry-delay") ?? .seconds(10)
-    let delay = Time(nanoseconds: first.nanoseconds << (task.runs.count - 1))
-    // It may wait behind others.
-    if last.endTime + delay < end, task.goneTime < end {
+    let firstDelay = last.program.time(of: "--retry-delay") ?? Self.defaultRetryDelay
+    let delay = Time(nanoseconds: firstDelay.nanoseconds << (task.runs.count - 1))
+    // A retry that was still in a queue at the deadline may have waited behind other tasks.
+    if last.endTime + delay < deadline, task.goneTime < deadline {
       world.reportViolation(
         "\(caller.name) hears that task \(id) has failed after \(task.runs.count) of \(attempts) attempts")
     }
   }
 
-  private func timeout(of caller: Program) -> Time { caller.time(of: "--timeout") ?? .seconds(30) }
+  private func timeout(of caller: Program) -> Time { caller.time(of: "--timeout") ?? Self.defaultCallTimeout }
 
-  /// As many calls as `-j` says wait together, none for longer than `--timeout`.
-  func watchTime(ofCaller run: Player.ProgramRun) {
-    guard run.program.arguments.first == "call", case .run(_, _, _, let input?) = run.action else { return }
-    let turns = (input.last - input.first) / (run.program.number(of: "-j") ?? 1) + 2
-    let time = Time(nanoseconds: timeout(of: run.program).nanoseconds * Int64(turns)) + .seconds(10)
+  /// Reports and kills a caller that runs for longer than its calls can take; does nothing for other programs.
+  ///
+  /// As many calls as `-j` says wait at the same time, each for at most `--timeout`.
+  func scheduleTimeLimit(forCaller run: Player.ProgramRun) {
+    guard run.program.subcommand == "call", let input = run.input else { return }
+    let rounds = (input.count - 1) / run.program.concurrency + 2
+    let time = Time(nanoseconds: timeout(of: run.program).nanoseconds * Int64(rounds)) + .seconds(10)
     world.schedule(after: time) { [world] in
       guard !run.program.hasEnded else { return }
       world.reportViolation("\(run.program.name) waits for more than \(time.text) s")
@@ -69,11 +71,11 @@ extension Checks {
     }
   }
 
-  /// A call is dropped only when nobody waits for the answer any more.
+  /// Checks that a worker drops a call only if its caller is gone, unless the worker was told to drop failed tasks.
   func checkDropped(_ delivery: UnackedDelivery) {
     let caller = player.broker.channel(forReplies: delivery.message.properties.replyTo)
     guard let task = delivery.message.task, task.isCall, caller?.receivesReplies == true,
-      let program = delivery.consumer?.channel.connection.program, !program.has("drop")
+      let program = delivery.program, !program.has("drop")
     else { return }
     world.reportViolation("\(program.name) drops task \(task.id), and its caller waits")
   }

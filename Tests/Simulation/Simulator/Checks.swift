@@ -1,96 +1,129 @@
-import Glibc
-
-/// What must hold in each story.
+/// The rules that must hold in every story.
 ///
-/// 1. No task that a queue or `publish` has accepted vanishes.
-/// 2. None runs more often than the faults explain.
-/// 3. Nothing waits for ever, and nothing is busy without need.
-/// 4. Each program ends with its documented exit code.
-/// 5. The last line of a worker has the right figures.
-/// 6. A worker does what its options say: see OptionChecks.swift.
-/// 7. Who calls gets the right answers, who looks at tasks changes nothing, and so on: see the other files.
+/// 1. No task vanishes after a queue or `publish` has accepted it.
+/// 2. No task runs more often than the faults explain.
+/// 3. No program waits forever, and no program is busy without need.
+/// 4. Each program exits with its documented exit code.
+/// 5. The summary in a worker's last line has the right figures.
+///
+/// The extensions in the other files whose names end with `Checks` have the rules for a worker's options, for
+/// publishers, for callers, and for the subcommands that browse or move tasks.
 final class Checks {
+  /// Tasks that are available while no task runs are reported after this many minutes.
+  private static let maxIdleMinutes = 20
+  /// A worker must avoid the consumer timeout for a task whose runs take at most this long.
+  private static let maxShortRunTime = Time.seconds(600)
+  /// The number of workers that a poison message may kill in a story without other faults.
+  ///
+  /// A poison message runs up to 17 times before it is parked, and some more times if RabbitMQ 3.10 has changed the
+  /// order of the tasks.
+  private static let maxPoisonRuns = 40
+
   let player: Player
   var world: World { player.world }
   private var idleMinutes = 0
 
   init(_ player: Player) {
     self.player = player
-    player.broker.onSettle = { [unowned self] in checkSettlement($0, $1) }
+    player.broker.onSettle = { [unowned self] in checkSettlement(of: $0, as: $1) }
     player.broker.onConsumerTimeout = { [unowned self] in checkConsumerTimeout($0) }
-    player.onStart = { [unowned self] in watchTime(ofCaller: $0) }
+    player.onStart = { [unowned self] in scheduleTimeLimit(forCaller: $0) }
     player.onExit = { [unowned self] in checkExit($0) }
     player.commands.onStart = { [unowned self] in checkCommandStart(by: $0) }
     player.commands.onStopSignal = { [unowned self] in checkCommandStop(by: $0, after: $1) }
-    player.commands.onWorkDone = { [unowned self] in checkRunTime(for: $0, $1) }
+    player.commands.onWorkDone = { [unowned self] in checkRunTime($1, in: $0) }
   }
 
-  // MARK: While it goes on
+  /// Reports a program whose exit code is not in `allowed`.
+  func checkExitCode(of program: Program, allowed: Set<Int32>, quotesLastError: Bool = false) {
+    guard !allowed.contains(program.exitCode) else { return }
+    let quote = quotesLastError ? ": \(program.errorLines.last ?? "")" : ""
+    world.reportViolation("\(program.name) ends with \(program.exitCode)\(quote)")
+  }
 
-  /// A task that is done must not return to its queue.
-  private func checkSettlement(_ delivery: UnackedDelivery, _ end: Disposition) {
-    if end == .acked {
-      if let program = delivery.consumer?.channel.connection.program, program.arguments.contains("--no-ack"),
-        let task = delivery.message.task, task.runs.last?.program === program || program.isBatchOrResident
-      {
-        task.noAckWorker = program
-      }
+  // MARK: While the story plays
+
+  private func checkSettlement(of delivery: UnackedDelivery, as disposition: Disposition) {
+    if disposition == .acked {
+      recordAckAtStart(delivery)
       recordSimulatedRun(delivery)
       checkAck(delivery)
-    } else if end == .dropped {
+    } else if disposition == .dropped {
       checkDropped(delivery)
+    } else if disposition.requeues {
+      checkRequeue(delivery)
     }
-    guard end == .nackRequeue || end == .rejectRequeue, let task = delivery.message.task else { return }
-    // With another run, the one that has succeeded may be that of a copy.
-    let runs = task.runs.filter { $0.startTime > delivery.since }
+  }
+
+  /// Records that a worker with `--no-ack` has acked a task that it starts.
+  private func recordAckAtStart(_ delivery: UnackedDelivery) {
+    guard let program = delivery.program, program.has("--no-ack"), let task = delivery.message.task else {
+      return
+    }
+    if task.runs.last?.program === program || program.isBatchOrResident { task.noAckWorker = program }
+  }
+
+  /// Checks that a worker does not requeue a task that is done.
+  private func checkRequeue(_ delivery: UnackedDelivery) {
+    guard let task = delivery.message.task else { return }
+    // If another run did not succeed, the successful run may have been that of another copy.
+    let runs = task.runs.filter { $0.startTime > delivery.deliveryTime }
     guard let last = runs.last, !last.wasSignalled, task.copyCount == 1,
       runs.allSatisfy({ $0.result == .succeeded })
     else { return }
-    let wasInterrupted = delivery.queue.lastCancelTime.map { $0 >= delivery.since } ?? false
-    // One whose answer waits is not done.
-    guard !wasInterrupted, !last.program.publishesOutput else {
-      return task.allowRerun(forFaultAt: world.now)
+    let wasCancelled = delivery.queue.lastCancelTime.map { $0 >= delivery.deliveryTime } ?? false
+    // A task is not done as long as its output may be waiting to be published.
+    if wasCancelled || last.program.publishesOutput {
+      task.allowRerun(forFaultAt: world.now)
+    } else {
+      world.reportViolation("task \(task.id) is done, and returns to its queue")
     }
-    world.reportViolation("task \(task.id) is done, and returns to its queue")
   }
 
-  /// The broker takes back all tasks of a channel, because this one was there for too long.
+  /// Counts a consumer timeout as a fault, and reports it if the worker could have settled the delivery in time.
   private func checkConsumerTimeout(_ delivery: UnackedDelivery) {
     player.hasFaults = true
-    guard let task = delivery.message.task, let program = delivery.consumer?.channel.connection.program,
-      !program.isBatchOrResident, task.behaviour.time.upperBound <= .seconds(600)
+    guard let task = delivery.message.task, let program = delivery.program, !program.isBatchOrResident,
+      task.behaviour.time.upperBound <= Self.maxShortRunTime
     else { return }
     world.reportViolation("\(program.name) has held task \(task.id) for too long")
   }
 
-  /// Looks each minute whether tasks wait although workers could run them.
+  /// Checks every minute whether tasks are waiting although workers could run them.
   func scheduleIdleCheck() {
     world.schedule(after: .seconds(60)) { [self] in
       guard !player.isCleaningUp else { return }
-      let workers = player.programs.filter { $0.isWorker && !$0.program.hasEnded && $0.signalCount == 0 }
-      let arguments = workers.flatMap(\.program.arguments)
-      let mayWait =
-        arguments.contains { ["--pause-after", "--rate", "--count"].contains($0) } || player.broker.hasAlarm
-        || player.programs.contains { $0.program.arguments.first == "pause" && !$0.program.hasEnded }
-      let queues = player.broker.queuesInOrder.filter { queue in
-        queue.hasLeader && workers.contains { $0.program.consumes(queue) }
-      }
-      // A worker holds an unpublishable task on purpose. `timedOut(_:)` checks that it does not hold the task for too long.
-      let waiting = queues.reduce(0) { count, queue in
-        count + queue.ready.count + queue.unacked.values.count { !$0.isUnpublishable }
-      }
-      let isIdle = !workers.isEmpty && waiting > 0 && player.commands.runningTaskCount == 0 && !mayWait
-      idleMinutes = isIdle ? idleMinutes + 1 : 0
-      if idleMinutes == 20 { world.reportViolation("\(waiting) tasks wait, and none runs for 20 minutes") }
+      checkIdleness()
       scheduleIdleCheck()
     }
   }
 
-  // MARK: At the end
+  private func checkIdleness() {
+    let workers = player.programs.filter { $0.isWorker && !$0.program.hasEnded && $0.signalCount == 0 }
+    let isThrottled = workers.contains { $0.program.has("--pause-after", "--rate", "--count") }
+    let isPaused = player.programs.contains { $0.program.subcommand == "pause" && !$0.program.hasEnded }
+    let mayWait = isThrottled || isPaused || player.broker.hasAlarm
+    let queues = player.broker.queuesInOrder.filter { queue in
+      queue.hasLeader && workers.contains { $0.program.consumes(queue) }
+    }
+    // A worker holds an unpublishable task on purpose. `checkConsumerTimeout(_:)` checks that it does not hold the
+    // task for too long.
+    let pendingCount = queues.reduce(0) { count, queue in
+      count + queue.ready.count + queue.unacked.values.count { !$0.isUnpublishable }
+    }
+    let isIdle = !workers.isEmpty && pendingCount > 0 && player.commands.runningTaskCount == 0 && !mayWait
+    idleMinutes = isIdle ? idleMinutes + 1 : 0
+    if idleMinutes == Self.maxIdleMinutes {
+      world.reportViolation("\(pendingCount) tasks wait, and none runs for \(Self.maxIdleMinutes) minutes")
+    }
+  }
 
+  // MARK: After the story
+
+  /// Checks all programs and all tasks.
   func finish() {
     for run in player.programs {
-      switch run.program.arguments.first {
+      switch run.program.subcommand {
       case "work": checkWorker(run)
       case "publish": checkPublisher(run)
       case "call": checkCaller(run)
@@ -99,89 +132,111 @@ final class Checks {
       }
     }
     for task in player.ledger.inOrder {
-      check(task)
+      checkRuns(of: task)
       checkAttempts(of: task)
-      checkPublications(of: task)
+      checkOncePerPublishes(of: task)
     }
   }
 
-  private func check(_ task: TaskRecord) {
-    if task.wasAccepted, task.successCount == 0, task.copyCount == 0, task.lossReason == nil, !mayBeLost(task)
-    {
+  /// Checks that a task was neither lost nor run too often.
+  private func checkRuns(of task: TaskRecord) {
+    let hasVanished = task.wasAccepted && task.successCount == 0 && task.copyCount == 0
+    if hasVanished, task.lossReason == nil, !mayBeLost(task) {
       world.reportViolation("task \(task.id) is lost")
     }
-    let deaths = player.programs.count { $0.program.waitStatus & 0x7f == SIGKILL }
-    let most = max(1, task.oncePerPublishCount) + task.allowedReruns + (player.hasFaults ? deaths : 0)
-    if task.certainSuccessCount > most {
+    let deathCount = player.hasFaults ? player.programs.count(where: \.program.wasKilled) : 0
+    let maxSuccesses = max(1, task.oncePerPublishCount) + task.allowedReruns + deathCount
+    let successes = task.certainSuccessCount
+    if successes > maxSuccesses {
       world.reportViolation(
-        "task \(task.id) was done \(task.certainSuccessCount) times, and \(most - 1) repetitions are explained"
-      )
+        "task \(task.id) was done \(successes) times, and \(maxSuccesses - 1) repetitions are explained")
     }
-    guard !player.story.events.contains(where: { $0.action.isFault }), !player.broker.isSlow else { return }
-    // Up to 17 before it is parked, and some more if RabbitMQ 3.10 has changed the order of the tasks.
-    if task.behaviour.killsWorker, task.runs.count > 40 {
+    guard !player.story.hasFaultEvents, !player.broker.isSlow else { return }
+    if task.behaviour.killsWorker, task.runs.count > Self.maxPoisonRuns {
       world.reportViolation("task \(task.id) has killed \(task.runs.count) workers")
     }
   }
 
-  /// A worker with `--no-ack` loses what runs when it dies or gives up.
+  /// Returns whether `--no-ack` explains the loss of a task, because its worker died or stopped the task.
   private func mayBeLost(_ task: TaskRecord) -> Bool {
-    guard let owner = task.noAckWorker else { return false }
-    // While no copy can be published, the tasks of a worker that stops are lost.
-    let mayBlock = player.story.events.contains { event in
+    guard let worker = task.noAckWorker else { return false }
+    // A worker that stops while it cannot republish its tasks loses them.
+    let mayBlockPublishes = player.story.events.contains { event in
       switch event.action {
       case .silence, .restart, .alarm, .stopQueue: true
       default: false
       }
     }
-    if mayBlock || player.broker.isSlow || owner.waitStatus & 0x7f != 0 { return true }
-    // A resident command may have it, and not have begun it.
-    guard let run = task.runs.last, run.program === owner else { return owner.arguments.contains("--grace") }
+    if mayBlockPublishes || player.broker.isSlow || worker.fatalSignal != nil { return true }
+    // A resident command may have been sent the task without having started it.
+    guard let run = task.runs.last, run.program === worker else { return worker.has("--grace") }
     return run.result == nil || run.result == .interrupted || run.wasSignalled
   }
 
-  private func number(before word: String, in text: Substring) -> Int {
-    let words = text.split { " ,;".contains($0) }
-    return zip(words, words.dropFirst()).first { $1 == word }.flatMap { Int($0.0) } ?? 0
+  // MARK: Workers
+
+  /// The figures in a worker's last line, such as "stopped after 5s: 4 done, 2 parked".
+  private struct Summary {
+    let doneCount: Int
+    let parkedCount: Int
+    let droppedCount: Int
+
+    /// Parses a worker's summary; returns nil if the worker has printed none.
+    init?(of worker: Program) {
+      guard let line = worker.errorLines.last(where: { $0.contains("stopped after") }) else { return nil }
+      let words = line.split { " ,;".contains($0) }
+      func number(before word: String) -> Int {
+        zip(words, words.dropFirst()).first { $1 == word }.flatMap { Int($0.0) } ?? 0
+      }
+      doneCount = number(before: "done")
+      parkedCount = number(before: "parked")
+      droppedCount = number(before: "dropped")
+    }
   }
 
   private func checkWorker(_ run: Player.ProgramRun) {
     let program = run.program
-    let errors = String(decoding: program.errorOutput, as: UTF8.self)
-    let signal = program.waitStatus & 0x7f
-    guard signal == 0 else {
-      if signal != SIGKILL, run.signalCount < 2 {
+    if let signal = program.fatalSignal {
+      if !program.wasKilled, run.signalCount < 2 {
         world.reportViolation("\(program.name) has died of signal \(signal)")
       }
       return
     }
-    let summary = errors.split(separator: "\n").last { $0.contains("stopped after") }
-    func figure(_ word: String) -> Int { summary.map { number(before: word, in: $0) } ?? 0 }
-    let (done, parked) = (figure("done"), figure("parked"))
-    var allowed: Set<Int32> =
-      if player.hasFaults || program.arguments.contains("--max-time") {
-        run.isBounded || program.has("--max-failures") ? [0, 1, 69, 75] : [0, 69, 75]
-      } else {
-        run.isBounded && parked + figure("dropped") > 0 || hasReachedMaxFailures(program) ? [1] : [0]
-      }
-    // Its queue must have been declared.
-    if player.hasFaults, program.has("--retry-by") { allowed.insert(78) }
-    if summary != nil || player.hasFaults || program.exitCode > 1, !program.hasExitedForOutage,
-      !allowed.contains(program.exitCode)
-    {
-      world.reportViolation(
-        "\(program.name) ends with \(program.exitCode): \(errors.split(separator: "\n").last ?? "")")
+    let summary = Summary(of: program)
+    let isExitCodeChecked = summary != nil || player.hasFaults || program.exitCode > ExitCode.tasksFailed
+    if isExitCodeChecked, !program.hasExitedForOutage {
+      checkExitCode(of: program, allowed: allowedExitCodes(of: run, summary: summary), quotesLastError: true)
     }
-    guard summary != nil else { return }
-    let all = player.ledger.inOrder.reduce(0) { $0 + $1.parkCount }
-    if !player.hasFaults, parked > all {
-      world.reportViolation("\(program.name) says that \(parked) tasks are parked, and \(all) are")
+    if let summary { checkSummary(summary, of: program) }
+  }
+
+  private func allowedExitCodes(of run: Player.ProgramRun, summary: Summary?) -> Set<Int32> {
+    let program = run.program
+    guard player.hasFaults || program.has("--max-time") else {
+      let hasFailedTasks = summary.map { $0.parkedCount + $0.droppedCount > 0 } ?? false
+      let mustFail = (run.isBounded && hasFailedTasks) || hasReachedMaxFailures(program)
+      return [mustFail ? ExitCode.tasksFailed : ExitCode.ok]
     }
-    let runs = player.ledger.inOrder.flatMap(\.runs).filter { $0.program === program }
-    let most = runs.count { $0.result == .succeeded || $0.result == .interrupted }
-    let least = runs.count { $0.result == .succeeded && !$0.wasSignalled }
-    if done > most || !player.hasFaults && done < least {
-      world.reportViolation("\(program.name) says that \(done) tasks are done, and \(least) are")
+    var allowed = ExitCode.allowedWithFaults
+    if run.isBounded || program.has("--max-failures") { allowed.insert(ExitCode.tasksFailed) }
+    // `--retry-by broker` needs a queue that `declare` has created, which a fault may have prevented.
+    if player.hasFaults, program.has("--retry-by") { allowed.insert(ExitCode.configuration) }
+    return allowed
+  }
+
+  /// Compares a worker's summary with the ledger; with faults, only an upper bound of the done tasks is known.
+  private func checkSummary(_ summary: Summary, of program: Program) {
+    let parked = summary.parkedCount
+    let done = summary.doneCount
+    let parkedByAll = player.ledger.inOrder.reduce(0) { $0 + $1.parkCount }
+    if !player.hasFaults, parked > parkedByAll {
+      world.reportViolation("\(program.name) says that \(parked) tasks are parked, and \(parkedByAll) are")
+    }
+    let runs = player.ledger.runs(of: program)
+    let maxDone = runs.count { $0.result == .succeeded || $0.result == .interrupted }
+    let minDone = runs.count { $0.isCertainSuccess }
+    if done > maxDone || (!player.hasFaults && done < minDone) {
+      world.reportViolation("\(program.name) says that \(done) tasks are done, and \(minDone) are")
     }
     if !player.hasFaults, parked != program.parkedCount {
       world.reportViolation(

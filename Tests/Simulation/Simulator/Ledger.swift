@@ -1,180 +1,32 @@
-import Glibc
-
-/// What the commands of a task do, as its body says: `17 0.1-2 fails=10%`.
-struct TaskBehaviour: Equatable {
-  /// How long a run takes.
-  var time: ClosedRange<Time> = .seconds(0.1)...(.seconds(0.1))
-  /// The first runs that fail; the share of runs that fail, that park the task, and that die of a signal.
-  var initialFailureCount = 0
-  var (failureProbability, parkProbability, crashProbability) = (0.0, 0.0, 0.0)
-  /// The share of runs that ignore SIGTERM.
-  var ignoreTermProbability = 0.0
-  /// For how long a failed run asks to be left alone, in seconds.
-  var retryInSeconds = 0
-  /// Whether each run kills its worker.
-  var killsWorker = false
-
-  private static var shares: [(String, WritableKeyPath<TaskBehaviour, Double>)] {
-    [
-      ("fails", \.failureProbability), ("parks", \.parkProbability), ("crashes", \.crashProbability),
-      ("stubborn", \.ignoreTermProbability),
-    ]
-  }
-
-  init() {}
-
-  /// nil if there is a word that it does not know.
-  init?(_ text: some StringProtocol) {
-    for word in text.split(separator: " ") {
-      let (name, value) = (word.prefix { $0 != "=" }, word.drop { $0 != "=" }.dropFirst())
-      if word == "kills" {
-        killsWorker = true
-      } else if name == "busy", let seconds = Int(value) {
-        retryInSeconds = seconds
-      } else if name == "fails", let count = Int(value) {
-        initialFailureCount = count
-      } else if value.last == "%", let share = Double(value.dropLast()),
-        let path = Self.shares.first(where: { $0.0 == name })?.1
-      {
-        self[keyPath: path] = share / 100
-      } else {
-        let times = word.split(separator: "-").compactMap { Double($0) }
-        guard let low = times.first, let high = times.last, low <= high, times.count <= 2 else { return nil }
-        time = .seconds(low)...(.seconds(high))
-      }
-    }
-  }
-
-  var description: String {
-    let (low, high) = (time.lowerBound.text, time.upperBound.text)
-    var words = [low == high ? low : "\(low)-\(high)"]
-    if initialFailureCount > 0 { words.append("fails=\(initialFailureCount)") }
-    for (name, path) in Self.shares where self[keyPath: path] > 0 {
-      words.append("\(name)=\((self[keyPath: path] * 100).compactText)%")
-    }
-    if retryInSeconds > 0 { words.append("busy=\(retryInSeconds)") }
-    if killsWorker { words.append("kills") }
-    return words.joined(separator: " ")
-  }
-}
-
-extension Double {
-  /// Without a point where it needs none.
-  var compactText: String { self == rounded() && abs(self) < 1e15 ? "\(Int(self))" : "\(self)" }
-}
-
-/// One start of a task's command.
-final class TaskRun {
-  let program: Program
-  let startTime: Time
-  fileprivate(set) var result: RunResult?
-  fileprivate(set) var endTime = Time.never
-  /// Whether its worker had asked it to end: then a success need not count.
-  fileprivate(set) var wasSignalled = false
-
-  init(in program: Program, at time: Time) { (self.program, startTime) = (program, time) }
-}
-
-/// All that has happened to one task.
-final class TaskRecord {
-  let id: Int
-  private unowned let ledger: Ledger
-  let behaviour: TaskBehaviour
-  fileprivate(set) var runs: [TaskRun] = []
-  /// How many copies of it the broker has.
-  private(set) var copyCount = 0
-  /// Whether a queue has ever had it.
-  private(set) var wasAccepted = false
-  /// How often it came to a queue of failed tasks.
-  private(set) var parkCount = 0
-  var isParked: Bool { parkCount > 0 }
-  /// When the first queue had it.
-  private(set) var acceptTime = Time.never
-  /// Whether somebody waits for an answer: then it is not retried for longer.
-  var isCall = false
-  /// Whether its caller has sent it again, after a lost connection.
-  var isRepeatedCall = false
-  /// When the last of its copies was gone.
-  private(set) var goneTime = Time.never
-  /// How often publishers with `--once-per` have sent it.
-  var oncePerPublishCount = 0
-  /// Why it may be gone without a success.
-  private(set) var lossReason: Disposition?
-  /// The worker that has acknowledged it when it started: nobody else gets it.
-  var noAckWorker: Program?
-  /// The last program whose publish of this task the broker has refused as too large.
-  var refusedPublisher: Program?
-  /// Whether the queue has taken a settlement for its own.
-  var wasSettledByMistake = false
-  /// How often a fault has hit it: each time it may run once more.
-  private(set) var allowedReruns = 0
-  private var lastFaultTime = Time(nanoseconds: -1)
-
-  init(_ id: Int, _ behaviour: TaskBehaviour, _ ledger: Ledger) {
-    (self.id, self.behaviour, self.ledger) = (id, behaviour, ledger)
-  }
-
-  /// Those that may count, and those that must.
-  var successCount: Int { runs.count { $0.result == .succeeded } }
-  var certainSuccessCount: Int { runs.count { $0.result == .succeeded && !$0.wasSignalled } }
-
-  func recordArrival(in queue: String) {
-    (copyCount, wasAccepted, acceptTime) = (copyCount + 1, true, min(acceptTime, ledger.world.now))
-    if queue.hasSuffix(".failed") { parkCount += 1 }
-  }
-
-  func recordRemoval(_ end: Disposition) {
-    copyCount -= 1
-    goneTime = copyCount == 0 ? ledger.world.now : .never
-    if end == .deleted || end == .dropped || end == .expired { lossReason = end }
-    guard copyCount == 0, successCount == 0, lossReason == nil, end != .moved, noAckWorker == nil else {
-      return
-    }
-    ledger.world.reportViolation("task \(id) is lost: \(end.rawValue), and not done")
-    lossReason = end
-  }
-
-  /// A copy of it has arrived that its client may have given up: the client counts on the original.
-  func recordLateArrival() { allowedReruns += 1 }
-
-  /// A fault has hit it: its connection, channel or consumer has ended, or its publisher does not know whether it arrived.
-  ///
-  /// `moment` is that of the fault, which concerns all copies of a task together, and explains one more run. With
-  /// `--on-failure requeue`, a task that fails at once has several while the broker confirms slowly, and each may run.
-  func allowRerun(forFaultAt moment: Time) {
-    guard moment - lastFaultTime > .seconds(0.000_5) else { return }
-    (allowedReruns, lastFaultTime) = (
-      allowedReruns + (ledger.requeuesFailures ? max(1, copyCount) : 1), moment
-    )
-  }
-}
-
-/// The tasks of a story.
+/// The record of all tasks of a story and of their runs, with which `Checks` compares what the programs did.
 final class Ledger {
+  /// Only this many bytes of a body are searched for the id and the behaviour of its task.
+  private static let maxParsedBytes = 200
+
   let world: World
+  /// The tasks by their ids.
   private(set) var tasks: [Int: TaskRecord] = [:]
-  /// Whether a worker publishes a task that has failed to its queue at once.
+  /// Whether a worker has `--on-failure requeue`, and so republishes a failed task to its queue at once.
   var requeuesFailures = false
-  /// How often an answer to each task was published.
-  private(set) var answers: [Int: Int] = [:]
 
   init(_ world: World) { self.world = world }
 
+  /// The tasks in the order of their ids.
   var inOrder: [TaskRecord] { tasks.values.sorted { $0.id < $1.id } }
 
-  /// The task whose body this is: it begins with the task's number.
+  /// Returns the runs of all tasks in one worker.
+  func runs(of program: Program) -> [TaskRun] { inOrder.flatMap(\.runs).filter { $0.program === program } }
+
+  /// Returns the task whose id is at the start of `body`, and adds the task to the ledger if it is new.
+  ///
+  /// A body that does not start with a number, such as a reply, is not a task.
   func registerTask(withBody body: [UInt8]) -> TaskRecord? {
-    let text = String(decoding: body.prefix(200), as: UTF8.self)
-    if text.hasPrefix("answer "), let number = Int(text.dropFirst(7).prefix(while: \.isNumber)) {
-      answers[number, default: 0] += 1
-      return nil
-    }
-    guard let number = Int(text.prefix(while: \.isNumber)) else { return nil }
-    if let task = tasks[number] { return task }
-    let behaviour =
-      TaskBehaviour(text.drop(while: \.isNumber).prefix { $0 != "\"" && $0 != "\n" }) ?? TaskBehaviour()
-    let task = TaskRecord(number, behaviour, self)
-    tasks[number] = task
+    let text = String(decoding: body.prefix(Self.maxParsedBytes), as: UTF8.self)
+    guard let id = Int(text.prefix(while: \.isNumber)) else { return nil }
+    if let task = tasks[id] { return task }
+    let words = text.drop(while: \.isNumber).prefix { $0 != "\"" && $0 != "\n" }
+    let task = TaskRecord(id: id, behaviour: TaskBehaviour(words) ?? TaskBehaviour(), ledger: self)
+    tasks[id] = task
     return task
   }
 
@@ -184,10 +36,119 @@ final class Ledger {
     return run
   }
 
-  func endRun(_ run: TaskRun, _ end: RunResult, wasSignalled: Bool = false) {
-    if run.result == nil { (run.result, run.wasSignalled, run.endTime) = (end, wasSignalled, world.now) }
+  /// Records the result of a run, unless the run already has a result.
+  func endRun(_ run: TaskRun, as result: RunResult, wasSignalled: Bool = false) {
+    guard run.result == nil else { return }
+    run.result = result
+    run.wasSignalled = wasSignalled
+    run.endTime = world.now
   }
 }
 
-/// How a run has ended.
+/// How a run has ended; the names of the cases appear in the trace and in an `Outcome`.
 enum RunResult { case succeeded, failed, parked, crashed, interrupted }
+
+/// One run of a task in a command.
+final class TaskRun {
+  /// The worker that started the command.
+  let program: Program
+  let startTime: Time
+  /// The result, or nil while the task is running.
+  fileprivate(set) var result: RunResult?
+  fileprivate(set) var endTime = Time.never
+  /// Whether the worker had sent the command a signal to stop, after which the worker may disregard a success.
+  fileprivate(set) var wasSignalled = false
+
+  init(in program: Program, at time: Time) {
+    self.program = program
+    startTime = time
+  }
+
+  /// Whether the run succeeded, and its worker must count that success.
+  var isCertainSuccess: Bool { result == .succeeded && !wasSignalled }
+  /// Whether the run failed in a way that is retried by default.
+  var isRetryableFailure: Bool { result == .failed || result == .crashed }
+}
+
+/// The history of one task, over all its copies and runs.
+final class TaskRecord {
+  /// Faults that are at most this far apart count as one fault.
+  private static let sameFaultWindow = Time.seconds(0.000_5)
+
+  let id: Int
+  private unowned let ledger: Ledger
+  let behaviour: TaskBehaviour
+  fileprivate(set) var runs: [TaskRun] = []
+  /// The number of messages of this task in all queues, ready or unacked.
+  private(set) var copyCount = 0
+  /// Whether the task has ever been in a queue.
+  private(set) var wasAccepted = false
+  /// How often the task has arrived in a failed queue.
+  private(set) var parkCount = 0
+  /// When the task first arrived in a queue.
+  private(set) var acceptTime = Time.never
+  /// Whether a caller waits for a reply, in which case the task is not retried for longer than the caller waits.
+  var isCall = false
+  /// Whether the caller has published the task again, after a lost connection.
+  var isRepeatedCall = false
+  /// When the last copy of the task left the broker.
+  private(set) var goneTime = Time.never
+  /// How often publishers with `--once-per` have published the task.
+  var oncePerPublishCount = 0
+  /// Why the task may be gone without a successful run.
+  private(set) var lossReason: Disposition?
+  /// The worker with `--no-ack` that acked the task when it started it, so that no other worker gets the task.
+  var noAckWorker: Program?
+  /// The last program whose publish of this task the broker has refused as too large.
+  var refusedPublisher: Program?
+  /// Whether a classic queue has applied the ack, nack or reject of an older delivery to a delivery of this task.
+  var wasSettledByMistake = false
+  /// The number of additional successful runs that faults explain.
+  private(set) var allowedReruns = 0
+  private var lastFaultTime = Time(nanoseconds: -1)
+
+  init(id: Int, behaviour: TaskBehaviour, ledger: Ledger) {
+    self.id = id
+    self.behaviour = behaviour
+    self.ledger = ledger
+  }
+
+  var isParked: Bool { parkCount > 0 }
+  /// The number of successful runs that a worker may count.
+  var successCount: Int { runs.count { $0.result == .succeeded } }
+  /// The number of successful runs that a worker must count.
+  var certainSuccessCount: Int { runs.count { $0.isCertainSuccess } }
+
+  func recordArrival(in queue: String) {
+    copyCount += 1
+    wasAccepted = true
+    acceptTime = min(acceptTime, ledger.world.now)
+    if queue.hasSuffix(".failed") { parkCount += 1 }
+  }
+
+  /// Records that a copy has left its queue, and reports a violation if the task is lost with that copy.
+  func recordRemoval(_ disposition: Disposition) {
+    copyCount -= 1
+    goneTime = copyCount == 0 ? ledger.world.now : .never
+    if disposition == .deleted || disposition == .dropped || disposition == .expired {
+      lossReason = disposition
+    }
+    let isExplained = lossReason != nil || disposition == .moved || noAckWorker != nil
+    guard copyCount == 0, successCount == 0, !isExplained else { return }
+    ledger.world.reportViolation("task \(id) is lost: \(disposition.rawValue), and not done")
+    lossReason = disposition
+  }
+
+  /// Allows one more run, because a copy has arrived after its publisher may have fallen back to the original.
+  func recordLateArrival() { allowedReruns += 1 }
+
+  /// Allows one more run, because the task's connection, channel or consumer has ended, or a confirm was lost.
+  ///
+  /// A fault counts once, however many copies of the task it hits. The exception is `--on-failure requeue`, with
+  /// which a task that fails at once has several copies while the broker confirms slowly, and each copy may run.
+  func allowRerun(forFaultAt time: Time) {
+    guard time - lastFaultTime > Self.sameFaultWindow else { return }
+    allowedReruns += ledger.requeuesFailures ? max(1, copyCount) : 1
+    lastFaultTime = time
+  }
+}

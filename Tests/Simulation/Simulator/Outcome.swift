@@ -1,17 +1,24 @@
-/// How a story has ended, as far as it must be the same with RabbitMQ: no times, and nothing that is left to chance.
+/// The results of a story that must be equal with the model and with RabbitMQ, and so contain nothing timed or random.
 struct Outcome {
   /// The programs, in the order of their starts.
-  var programs: [(name: String, exitCode: Int32, errorOutput: String)] = []
-  /// How the runs of each task ended, in order.
+  var programs: [ProgramResult] = []
+  /// The results of each task's runs in their order, by the task's id.
   var runs: [Int: [String]] = [:]
-  /// What waits in the queues.
+  /// The ready messages of each queue, by the queue's name.
   var queues: [String: [Message]] = [:]
 
-  /// A waiting message, as its next consumer would see it.
+  struct ProgramResult {
+    var name: String
+    var exitCode: Int32
+    var errorOutput: String
+  }
+
+  /// A ready message, as its next consumer would see it.
   struct Message {
+    /// The id of the task, or "-" for another message.
     var task: String
     var isRedelivered: Bool
-    /// Headers of the broker's.
+    /// The headers in which the broker counts deliveries.
     var counts: [(name: String, count: Int)]
 
     var description: String {
@@ -32,30 +39,28 @@ struct Outcome {
     return (programs + tasks + queues).joined(separator: "\n")
   }
 
-  /// The figures of a worker's summary without its time and rate: "4 done, 2 parked".
-  private static func figures(in errors: String) -> Substring? {
-    errors.matches(of: #/workq: stopped after [^:]*: ([^;\n]*);/#).last?.1
+  /// Returns the figures of a worker's summary without its time and rate, such as "4 done, 2 parked".
+  private static func figures(in errorOutput: String) -> Substring? {
+    errorOutput.matches(of: #/workq: stopped after [^:]*: ([^;\n]*);/#).last?.1
   }
 }
 
 extension Outcome {
-  /// Takes it from a story whose programs have ended.
-  init(_ player: Player) {
-    // The broker still returns what they had.
+  /// Lets the broker requeue the deliveries of a story's programs, which must have ended, and returns the outcome.
+  static func collect(from player: Player) -> Outcome {
     player.world.run(until: player.world.now + .seconds(1))
-    programs = player.programs.map {
-      ($0.program.name, $0.program.exitCode, String(decoding: $0.program.errorOutput, as: UTF8.self))
+    var outcome = Outcome()
+    outcome.programs = player.programs.map(\.program).map {
+      ProgramResult(name: $0.name, exitCode: $0.exitCode, errorOutput: $0.errorText)
     }
     for task in player.ledger.inOrder where !task.runs.isEmpty {
-      runs[task.id] = task.runs.map { $0.result.map { "\($0)" } ?? "interrupted" }
+      outcome.runs[task.id] = task.runs.map { "\($0.result ?? .interrupted)" }
     }
     for queue in player.broker.queuesInOrder where !queue.isStream {
-      queues[queue.name] = queue.ready.map { message in
-        message.acquiredCount += 1
-        defer { message.acquiredCount -= 1 }
-        return Message(
-          task: "\(message)", isRedelivered: message.isRedelivered, counts: queue.countHeaders(of: message))
+      outcome.queues[queue.name] = queue.ready.map {
+        Message(task: "\($0)", isRedelivered: $0.isRedelivered, counts: queue.countHeaders(ofReady: $0))
       }
     }
+    return outcome
   }
 }

@@ -1,10 +1,15 @@
 import CSimulation
 import Glibc
 
-/// Plays a story: the programs run, the faults happen, and in the end another worker does what is left.
+/// Plays one story: it starts the programs, injects the faults, has the remaining tasks done, and runs the checks.
 final class Player {
-  /// How long programs may take after the last event; then they get SIGTERM, or are stuck.
-  private static let (maxTimeBeforeStop, maxTimeToExit) = (Time.seconds(4 * 3600), Time.seconds(40 * 86_400))
+  /// How long after the last event the workers that do not exit by themselves get SIGTERM.
+  private static let maxTimeBeforeStop = Time.seconds(4 * 3600)
+  /// How long a program may then take to exit before it is reported as stuck.
+  private static let maxTimeToExit = Time.seconds(40 * 86_400)
+  /// A service that is killed this often is reported, and is not restarted.
+  private static let maxServiceDeaths = 100
+  private static let maxCleanUpWorkers = 20
 
   let story: Story
   let world: World
@@ -14,46 +19,51 @@ final class Player {
   private let directory: String
   /// All programs that ran, in the order of their starts.
   private(set) var programs: [ProgramRun] = []
-  /// Number of services that start again soon.
+  /// The number of killed services that are about to be restarted.
   private var pendingRestartCount = 0
-  /// Whether faults are over.
+  /// Whether the story is over, and only the remaining tasks are being done.
   private(set) var isCleaningUp = false
   /// Whether something has happened that excuses repeated tasks and failed programs.
   var hasFaults: Bool
-  /// Called when the story's programs have ended.
+  /// Called when the story's own programs have ended.
   var beforeCleanUp: (Player) -> Void = { _ in }
-  /// Called when a program has started, and when it has ended.
   var onStart: (ProgramRun) -> Void = { _ in }
   var onExit: (ProgramRun) -> Void = { _ in }
 
-  /// A program, and what the story says of it.
+  /// A program, together with what the story has done to it.
   final class ProgramRun {
     let program: Program
-    let action: Story.Action
+    /// The tasks on the program's stdin.
+    let input: Story.Tasks?
     var signalCount = 0
-    /// When it got the first one.
     var firstSignalTime = Time.never
-    /// What its queue had when it started, if it looks at one or moves its tasks.
+    /// The state of the queue that the program browses or moves tasks from, at the program's start.
     var source: SourceQueue?
-    init(_ program: Program, _ action: Story.Action) { (self.program, self.action) = (program, action) }
 
-    var isWorker: Bool { program.arguments.first == "work" }
-    /// Whether its exit code depends on its tasks, and whether it ends although there are none.
+    init(_ program: Program, input: Story.Tasks?) {
+      self.program = program
+      self.input = input
+    }
+
+    var isWorker: Bool { program.isWorker }
+    /// Whether the program has a limit, so that its exit code depends on the results of its tasks.
     var isBounded: Bool { program.has("--count") || exitsByItself }
+    /// Whether the program exits without a signal even if no more tasks arrive.
     var exitsByItself: Bool { !isWorker || program.has("--drain", "--idle-timeout", "--max-time") }
   }
 
-  /// `directory` is for files that programs leave.
+  /// Creates a player whose programs keep their files in `directory`, and whose trace goes to `printLine`.
   init(_ story: Story, on machine: OpaquePointer, in directory: String, printLine: ((String) -> Void)? = nil)
   {
-    (self.story, self.directory) = (story, directory)
+    self.story = story
+    self.directory = directory
     world = World(machine)
     world.printLine = printLine
     ledger = Ledger(world)
-    broker = Broker(story.conditions, seed: story.seed, world, ledger)
-    commands = SimulatedCommands(world, ledger, seed: story.seed)
-    hasFaults = story.events.contains { $0.action.isFault } || broker.isSlow
-    world.afterTurn = { [unowned self] in serveRequests($0) }
+    broker = Broker(story.conditions, seed: story.seed, world: world, ledger: ledger)
+    commands = SimulatedCommands(world: world, ledger: ledger, seed: story.seed)
+    hasFaults = story.hasFaultEvents || broker.isSlow
+    world.afterTurn = { [unowned self] in serveRequests(of: $0) }
   }
 
   // MARK: Playing
@@ -62,73 +72,73 @@ final class Player {
     machine_clear_directory(directory)
     let checks = Checks(self)
     for event in story.events { world.schedule(at: event.time) { [self] in perform(event.action) } }
-    let end = story.events.reduce(.zero) { max($0, $1.time) }
+    let lastEventTime = story.events.reduce(Time.zero) { max($0, $1.time) }
     checks.scheduleIdleCheck()
-    world.run(until: end + Self.maxTimeBeforeStop) { [self] in world.now > end && hasEnded }
-    for run in programs where !run.program.hasEnded && !run.exitsByItself { signal(run, SIGTERM) }
+    world.run(until: lastEventTime + Self.maxTimeBeforeStop) { [self] in
+      world.now > lastEventTime && haveProgramsEnded
+    }
+    for run in programs where !run.program.hasEnded && !run.exitsByItself { send(SIGTERM, to: run) }
     waitForExits()
     beforeCleanUp(self)
     cleanUp()
-    // A lost connection explains repeated tasks only once the broker has noticed the loss, which may be after the last exit.
+    // A lost connection explains repeated tasks only once the broker has noticed the loss, which may be after the last
+    // program has exited. The story `cut-caller` shows this.
     world.run(until: world.now + Self.maxTimeBeforeStop) { [self] in
       !broker.connections.contains(where: \.isOpenAtBroker)
     }
     checks.finish()
   }
 
-  /// Whether no program runs, or starts again soon.
-  private var hasEnded: Bool { world.programs.isEmpty && pendingRestartCount == 0 }
+  /// Whether no program is running or about to be restarted.
+  private var haveProgramsEnded: Bool { world.programs.isEmpty && pendingRestartCount == 0 }
 
+  /// Runs the world until all programs have ended, and reports and kills the programs that do not end.
   private func waitForExits() {
-    world.run(until: world.now + Self.maxTimeToExit) { [self] in hasEnded }
+    world.run(until: world.now + Self.maxTimeToExit) { [self] in haveProgramsEnded }
     for program in world.programs {
-      // Tasks that always fail are tried until somebody repairs what they need.
-      let isPatient =
-        !program.arguments.contains("--drain") || program.arguments.contains("--wait-for-retries")
-      if !program.arguments.contains("--pause-after") || !isPatient {
-        world.reportViolation("\(program.name) does not end")
-      }
+      // With `--pause-after`, a worker keeps trying tasks that always fail until somebody repairs what they need.
+      let waitsForRetries = !program.has("--drain") || program.has("--wait-for-retries")
+      let mayRunForever = program.has("--pause-after") && waitsForRetries
+      if !mayRunForever { world.reportViolation("\(program.name) does not end") }
       program.kill()
     }
   }
 
-  /// Lets another publisher and another worker do the rest, without faults.
+  /// Ends all faults, and lets new programs flush the spool and do the remaining tasks.
   private func cleanUp() {
     isCleaningUp = true
     broker.recover()
     if programs.contains(where: { $0.program.has("--spool") }) {
       perform(.run("flush", isService: false, arguments: ["publish", "--flush-spool"], input: nil))
       waitForExits()
-      if let flush = programs.last?.program, flush.waitStatus != 0 {
-        world.reportViolation(
-          "what is stored cannot be sent: \(String(decoding: flush.errorOutput, as: UTF8.self))")
+      if let flush = programs.last?.program, !flush.hasSucceeded {
+        world.reportViolation("what is stored cannot be sent: \(flush.errorText)")
       }
     }
     let names = workQueues
     guard let first = names.first, programs.contains(where: \.isWorker) else { return }
-    for turn in 1...20 where hasRemainingTasks {
+    var arguments = ["work", "-q", first]
+    for name in names.dropFirst() { arguments += ["--also", name] }
+    arguments += ["-j", "5", "--drain", "--wait-for-retries", "--quiet", "--", "true"]
+    for number in 1...Self.maxCleanUpWorkers where hasRemainingTasks {
       world.log("what is left is done now")
-      let others = names.dropFirst().flatMap { ["--also", $0] }
-      let arguments =
-        ["work", "-q", first] + others + [
-          "-j", "5", "--drain", "--wait-for-retries", "--quiet", "--", "true",
-        ]
-      perform(.run("cleaner\(turn)", isService: true, arguments: arguments, input: nil))
+      perform(.run("cleaner\(number)", isService: true, arguments: arguments, input: nil))
       waitForExits()
-      // A retry that another worker has scheduled, or an answer that came late.
+      // What remains may be a retry that another worker has scheduled, or a reply that came late.
       if hasRemainingTasks { world.run(until: world.now + .seconds(3600)) }
     }
     if hasRemainingTasks { world.reportViolation("tasks are left") }
   }
 
+  /// Whether a task is left in any queue other than a failed queue, the queue of `--then` and an exclusive queue.
   private var hasRemainingTasks: Bool {
     broker.queuesInOrder.contains {
-      !$0.name.hasSuffix(".failed") && $0.name != "next" && $0.owner == nil && !$0.isDrained
+      !$0.name.hasSuffix(".failed") && $0.name != Program.outputQueue && $0.owner == nil && !$0.isDrained
     }
   }
 
-  /// Those that the story names.
-  var workQueues: [String] {
+  /// The names of the work queues that the story's events mention.
+  private var workQueues: [String] {
     var names: [String] = []
     for event in story.events {
       let name: String? =
@@ -137,17 +147,17 @@ final class Player {
         case .run(_, _, let arguments, _): arguments.firstIndex(of: "-q").map { arguments[$0 + 1] }
         default: nil
         }
-      if let name, !names.contains(name), name != "next" { names.append(name) }
+      if let name, !names.contains(name), name != Program.outputQueue { names.append(name) }
     }
     return names
   }
 
-  /// Passes on what a program has asked for and written.
-  private func serveRequests(_ program: Program) {
+  /// Passes a program's requests, and the bytes that it has written, to the models of the broker and the commands.
+  private func serveRequests(of program: Program) {
     var request = request()
     while program_next_request(program.pointer, &request) {
       switch request.kind {
-      case REQUEST_CONNECT: broker.connect(program, request)
+      case REQUEST_CONNECT: broker.connect(program, request: request)
       case REQUEST_START: commands.start(request, for: program)
       default: commands.signal(request)
       }
@@ -158,84 +168,82 @@ final class Player {
 
   // MARK: Events
 
-  private func start(_ name: String, _ action: Story.Action) {
-    guard case .run(_, let isService, var arguments, let input) = action else { return }
-    let tasks = input.map { tasks in
-      (tasks.first...tasks.last).map { "\($0) \(tasks.behaviour.description)\n" }.joined()
-    }
-    // Files are real, and only this directory is emptied.
-    arguments = arguments.filter { !$0.isEmpty }.map { $0.hasPrefix("/") ? directory + $0 : $0 }
+  /// Performs a `run` action.
+  private func start(_ action: Story.Action) {
+    guard case .run(let name, let isService, let storyArguments, let input) = action else { return }
+    let inputText = input.map { tasks in tasks.ids.map { "\(tasks.body(of: $0))\n" }.joined() } ?? ""
+    // Files are real, so absolute paths are moved into the directory that is emptied for each story.
+    let arguments = storyArguments.filter { !$0.isEmpty }.map { $0.hasPrefix("/") ? directory + $0 : $0 }
     let environment = [
       "WORKQ_URL": "amqp://guest:guest@127.0.0.1", "HOME": directory, "TMPDIR": directory,
       "PATH": "/usr/bin:/bin",
     ]
     let seed = story.seed &* 1000 &+ UInt64(programs.count)
-    guard
-      let program = Program(
-        name, arguments, environment: environment, input: Array((tasks ?? "").utf8), seed: seed, in: world)
-    else { return world.reportViolation("no program can be started") }
+    let program = Program(
+      name: name, arguments: arguments, environment: environment, input: Array(inputText.utf8), seed: seed,
+      in: world)
+    guard let program else {
+      world.reportViolation("no program can be started")
+      return
+    }
     program.mayMeetSilence = story.events.contains { if case .silence = $0.action { true } else { false } }
-    let run = ProgramRun(program, action)
+    let run = ProgramRun(program, input: input)
     run.source = SourceQueue(of: program, in: broker)
     programs.append(run)
     onStart(run)
-    ledger.requeuesFailures = ledger.requeuesFailures || arguments.contains("requeue")
+    if arguments.contains("requeue") { ledger.requeuesFailures = true }
     program.onExit = { [self] in
       broker.readAll()
       commands.abandonCommands(of: program)
       onExit(run)
-      guard program.waitStatus & 0x7f == SIGKILL else { return }
+      guard program.wasKilled else { return }
       hasFaults = true
-      // Nobody has asked it to stop.
-      guard isService, run.signalCount == 0 else { return }
-      // As systemd does.
-      let deaths = programs.count { $0.program.name == name && $0.program.waitStatus & 0x7f == SIGKILL }
-      guard deaths < 100 else { return world.reportViolation("\(name) has died \(deaths) times") }
-      pendingRestartCount += 1
-      world.schedule(after: .seconds(1)) { [self] in
-        pendingRestartCount -= 1
-        start(name, action)
-      }
+      if isService, run.signalCount == 0 { scheduleRestart(of: name, with: action) }
     }
   }
 
+  /// Restarts a service that was killed without having been asked to stop, after a second, as systemd would.
+  private func scheduleRestart(of name: String, with action: Story.Action) {
+    let deathCount = programs.count { $0.program.name == name && $0.program.wasKilled }
+    guard deathCount < Self.maxServiceDeaths else {
+      world.reportViolation("\(name) has died \(deathCount) times")
+      return
+    }
+    pendingRestartCount += 1
+    world.schedule(after: .seconds(1)) { [self] in
+      pendingRestartCount -= 1
+      start(action)
+    }
+  }
+
+  /// Returns the latest running program with this name.
   private func running(_ name: String) -> ProgramRun? {
     programs.last { $0.program.name == name && !$0.program.hasEnded }
   }
 
-  private func signal(_ run: ProgramRun, _ number: Int32) {
+  private func send(_ signal: Int32, to run: ProgramRun) {
     run.signalCount += 1
     run.firstSignalTime = min(run.firstSignalTime, world.now)
-    // The second one ends its tasks, which run again.
+    // A second signal makes a worker stop its running tasks, which then run again.
     if run.signalCount > 1 { hasFaults = true }
-    run.program.signal(number)
+    run.program.signal(signal)
   }
 
   private func perform(_ action: Story.Action) {
     if case .queue(let name, let type) = action {
-      if broker.queues[name] == nil { broker.create(name, ["x-queue-type": type]) }
+      if broker.queues[name] == nil { broker.create(name, arguments: ["x-queue-type": type]) }
       return
     }
     if !isCleaningUp { world.log("* \(action.description)") }
     switch action {
     case .queue: break
-    case .run(let name, _, _, _): start(name, action)
-    case .tasks(let tasks, let name):
-      guard let queue = broker.queues[name] else { return }
-      for id in tasks.first...tasks.last {
-        let body = Array("\(id) \(tasks.behaviour.description)".utf8)
-        let properties = Properties(messageID: "id-\(id)")
-        queue.add(QueuedMessage(body, properties, routingKey: name, ledger.registerTask(withBody: body)))
-      }
-    case .areDone(let tasks, let maxSuccesses):
-      for id in tasks {
-        let (successCount, copies) = (ledger.tasks[id]?.successCount ?? 0, ledger.tasks[id]?.copyCount ?? 0)
-        guard !(1...maxSuccesses).contains(successCount) || copies > 0 else { continue }
-        world.reportViolation("task \(id) was done \(successCount) times, and \(copies) queues have it")
-      }
+    case .run: start(action)
+    case .tasks(let tasks, let name): publish(tasks, to: name)
+    case .areDone(let ids, let maxSuccesses):
+      for id in ids { checkDone(task: id, maxSuccesses: maxSuccesses) }
     case .holdsUnpublishable(let id, let name, let runCount):
       checkHold(ofTask: id, by: name, expectedRunCount: runCount)
-    case .signal(let number, let name): if let run = running(name) { signal(run, number) }
+    case .signal(let number, let name): if let run = running(name) { send(number, to: run) }
     case .kill(let name, withinCalls: 0): running(name)?.program.kill()
     case .kill(let name, let calls):
       if let run = running(name) { program_die_after(run.program.pointer, UInt64(calls)) }
@@ -244,7 +252,7 @@ final class Player {
     case .silence(let name, let time):
       for connection in connections(of: name) {
         connection.isSilent = true
-        world.schedule(after: time) { connection.end("was silent") }
+        world.schedule(after: time) { connection.end(reason: "was silent") }
       }
     case .restart(let time): broker.restart(after: time)
     case .alarm(let time):
@@ -263,13 +271,32 @@ final class Player {
     case .forgetConsumers(let name): broker.queues[name]?.forgetConsumers()
     case .closeChannel(let name):
       let channels = connections(of: name).flatMap(\.openChannels).filter { !$0.unacked.isEmpty }
-      channels.first?.close(
-        406,
+      let text =
         "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 1800000 ms. "
-          + "This timeout value can be configured")
+        + "This timeout value can be configured"
+      channels.first?.close(BrokerError(.preconditionFailed, text))
     case .borrow(let count, let name, let time): broker.queues[name]?.borrow(count, for: time)
     case .refuseCommands(let count, let name):
       if let run = running(name) { program_refuse_commands(run.program.pointer, Int32(count)) }
+    }
+  }
+
+  /// Enqueues tasks as another client would publish them, with an id but without a timestamp.
+  private func publish(_ tasks: Story.Tasks, to name: String) {
+    guard let queue = broker.queues[name] else { return }
+    for id in tasks.ids {
+      let body = Array(tasks.body(of: id).utf8)
+      let task = ledger.registerTask(withBody: body)
+      let properties = Properties(messageID: "id-\(id)")
+      queue.add(QueuedMessage(body: body, properties: properties, routingKey: name, task: task))
+    }
+  }
+
+  private func checkDone(task id: Int, maxSuccesses: Int) {
+    let successCount = ledger.tasks[id]?.successCount ?? 0
+    let copyCount = ledger.tasks[id]?.copyCount ?? 0
+    if !(1...maxSuccesses).contains(successCount) || copyCount > 0 {
+      world.reportViolation("task \(id) was done \(successCount) times, and \(copyCount) queues have it")
     }
   }
 
@@ -278,8 +305,11 @@ final class Player {
     let deliveries = connections(of: name).flatMap(\.openChannels).flatMap(\.unacked)
     guard let program = running(name)?.program,
       let delivery = deliveries.first(where: { $0.message.task?.id == id }), delivery.isUnpublishable
-    else { return world.reportViolation("\(name) does not hold task \(id) as unpublishable") }
-    if !String(decoding: program.errorOutput, as: UTF8.self).contains("cannot retry or park task") {
+    else {
+      world.reportViolation("\(name) does not hold task \(id) as unpublishable")
+      return
+    }
+    if !program.errorText.contains("cannot retry or park task") {
       world.reportViolation("\(name) holds task \(id), and has not reported why")
     }
     let runCount = ledger.tasks[id]?.runs.count ?? 0

@@ -1,101 +1,131 @@
 import CSimulation
 import Glibc
 
-/// One run of `workq`: the real program, in a process of its own whose system calls are simulated.
+/// One run of the real `workq`, in a process of its own whose system calls are simulated.
 final class Program {
+  enum TurnResult {
+    case waiting
+    /// The process has ended; the caller must serve its last requests, and then call `handleExit()`.
+    case ended
+  }
+
+  /// The name of the program in the story.
   let name: String
   let arguments: [String]
+  /// The program's `struct program` in `CSimulation`.
   let pointer: OpaquePointer
   private let world: World
   let startTime: Time
+  private var hasHadTurn = false
   private(set) var hasEnded = false
-  /// Its status of wait(2), when it has ended.
+  /// The status from `waitpid(2)` once the program has ended, and 0 until then.
   private(set) var waitStatus: Int32 = 0
-  /// What it has printed.
-  private(set) var output = [UInt8]()
-  private(set) var errorOutput = [UInt8]()
-  private let (outputStream, errorStream, inputStream): (Int32, Int32, Int32)
-  /// What its stdin still gets; nil when that is closed.
+  /// What the program has written to stdout.
+  private(set) var output: [UInt8] = []
+  /// What the program has written to stderr.
+  private(set) var errorOutput: [UInt8] = []
+  private let inputStream: Int32
+  private let outputStream: Int32
+  private let errorStream: Int32
+  /// The bytes that are still to be written to stdin; nil once stdin is closed.
   private var input: ArraySlice<UInt8>?
-  /// Number of messages that it has published to each queue, and of those that it has got from there.
-  var (publishedCounts, deliveredCounts): ([String: Int], [String: Int]) = ([:], [:])
-  var parkedCount: Int { publishedCounts.reduce(0) { $0 + ($1.key.hasSuffix(".failed") ? $1.value : 0) } }
-  /// Whether its broker may say nothing.
+  /// The number of messages that the program has published, by routing key.
+  var publishedCounts: [String: Int] = [:]
+  /// The number of messages that were delivered to the program, by queue.
+  var deliveredCounts: [String: Int] = [:]
+  /// Whether the story has a `silence` event.
   var mayMeetSilence = false
-  /// How often it has waited, and since when that is counted.
-  var (recentTurnCount, turnCountStart) = (0, Time.zero)
-  /// Called when it has ended.
+  /// The number of turns since `turnCountStart`, with which `World` detects a busy loop.
+  var recentTurnCount = 0
+  var turnCountStart = Time.zero
   var onExit: () -> Void = {}
 
-  /// Starts it; `input` is what its stdin has.
+  /// Starts the program with `input` on its stdin; returns nil if the machine cannot start another program.
   init?(
-    _ name: String, _ arguments: [String], environment: [String: String], input: [UInt8] = [], seed: UInt64,
+    name: String, arguments: [String], environment: [String: String], input: [UInt8] = [], seed: UInt64,
     in world: World
   ) {
-    (self.name, self.arguments, self.world, self.input) = (name, arguments, world, input[...])
+    self.name = name
+    self.arguments = arguments
+    self.world = world
+    self.input = input[...]
     let words = ["workq"] + arguments + environment.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
     let text = words.flatMap { Array($0.utf8) + [0] }.map { CChar(bitPattern: $0) }
     guard let pointer = machine_start(world.machine, text, text.count, Int32(arguments.count + 1), seed)
     else { return nil }
     self.pointer = pointer
     startTime = world.now
-    inputStream = program_stream(pointer, 0, false)
-    outputStream = program_stream(pointer, 1, true)
-    errorStream = program_stream(pointer, 2, true)
+    inputStream = program_stream(pointer, STDIN_FILENO, false)
+    outputStream = program_stream(pointer, STDOUT_FILENO, true)
+    errorStream = program_stream(pointer, STDERR_FILENO, true)
     world.log("\(name): workq \(arguments.joined(separator: " "))")
     world.add(self)
   }
 
-  /// The number after an option, without its unit.
-  func number(of option: String) -> Int? {
-    value(of: option).flatMap { Int($0.prefix(while: \.isNumber)) }
-  }
+  // MARK: Results
 
-  func value(of option: String) -> String? {
-    guard let index = arguments.firstIndex(of: option), index + 1 < arguments.count else { return nil }
-    return arguments[index + 1]
-  }
+  /// The signal that ended the program; nil if the program has exited or is still running.
+  var fatalSignal: Int32? { WaitStatus.signal(in: waitStatus) }
+  var wasKilled: Bool { fatalSignal == SIGKILL }
+  /// Whether a program that has ended has exited with 0.
+  var hasSucceeded: Bool { waitStatus == 0 }
 
-  /// The exit code as a shell reports it.
-  var exitCode: Int32 { waitStatus & 0x7f == 0 ? waitStatus >> 8 & 0xff : 128 + waitStatus & 0x7f }
+  /// The exit code as a shell reports it, which is 128 plus the number of a fatal signal.
+  var exitCode: Int32 { fatalSignal.map { 128 + $0 } ?? WaitStatus.exitCode(in: waitStatus) }
 
-  private var isNew = true
-  var isRunnable: Bool { !hasEnded && (isNew || program_is_ready(pointer) || deadline <= world.now) }
+  var errorText: String { String(decoding: errorOutput, as: UTF8.self) }
+  var errorLines: [Substring] { errorText.split(separator: "\n") }
+
+  /// The number of messages that the program has published to failed queues.
+  var parkedCount: Int { publishedCounts.filter { $0.key.hasSuffix(".failed") }.values.reduce(0, +) }
+
+  // MARK: Turns
+
+  var isRunnable: Bool { !hasEnded && (!hasHadTurn || program_is_ready(pointer) || deadline <= world.now) }
+  /// When the program wakes up even if nothing happens.
   var deadline: Time { hasEnded ? .never : World.time(ofMachine: program_deadline(pointer)) }
 
-  /// Lets it act until it waits.
-  ///
-  /// - Returns: false when it has ended: `end()` comes when its last requests are handled.
-  func runTurn() -> Bool {
-    isNew = false
+  /// Lets the program run until it waits or ends.
+  func runTurn() -> TurnResult {
+    hasHadTurn = true
     writeInput()
     let state = program_run(pointer)
     readOutput()
-    checkDeadline(program_late_until(pointer))
+    checkForMissedDeadline()
     switch state {
-    case PROGRAM_WAITS: return true
-    case PROGRAM_HAS_ENDED: return false
+    case PROGRAM_WAITS: return .waiting
+    case PROGRAM_HAS_ENDED: return .ended
     default:
       world.reportViolation("\(name) computes without end")
       program_signal(pointer, SIGKILL)
-      return false
+      return .ended
     }
   }
 
-  /// It has acted when it was woken by chance, and would have waited until then otherwise; 0 if not.
-  private func checkDeadline(_ nanoseconds: Int64) {
-    let end = World.time(ofMachine: nanoseconds)
-    // A silent broker is noticed at intervals of ten seconds, and "pause" asks three times a second.
-    let slack = Time.seconds(mayMeetSilence ? 11 : arguments.first == "pause" ? 0.5 : 0)
-    guard nanoseconds != 0, end > world.now + slack else { return }
+  /// How much earlier than its deadline the program may act after a spurious wake-up.
+  private var deadlineSlack: Time {
+    // A program checks for a silent broker at intervals of ten seconds.
+    if mayMeetSilence { return .seconds(11) }
+    // `workq pause` sends a request three times a second.
+    return subcommand == "pause" ? .seconds(0.5) : .zero
+  }
+
+  /// Reports a program that has acted after a spurious wake-up, because it should have set a deadline for that action.
+  private func checkForMissedDeadline() {
+    let machineDeadline = program_late_until(pointer)
+    guard machineDeadline != 0 else { return }
+    let end = World.time(ofMachine: machineDeadline)
+    guard end > world.now + deadlineSlack else { return }
     world.reportViolation(
       "\(name) did what was due only because it was woken by chance, and otherwise at \(end.text) s")
   }
 
   private func writeInput() {
-    guard let rest = input else { return }
-    let count = rest.withUnsafeBytes { stream_write(world.machine, inputStream, $0.baseAddress, $0.count) }
-    input = rest.dropFirst(count)
+    guard let unwritten = input else { return }
+    let count = unwritten.withUnsafeBytes {
+      stream_write(world.machine, inputStream, $0.baseAddress, $0.count)
+    }
+    input = unwritten.dropFirst(count)
     if input?.isEmpty == true { closeInput() }
   }
 
@@ -107,11 +137,8 @@ final class Program {
 
   private func readOutput() {
     for stream in [outputStream, errorStream] {
-      let size = stream_size(world.machine, stream)
-      guard size > 0 else { continue }
-      let bytes = [UInt8](unsafeUninitializedCapacity: size) {
-        $1 = stream_read(world.machine, stream, $0.baseAddress, size)
-      }
+      let bytes = world.readAvailableBytes(from: stream)
+      guard !bytes.isEmpty else { continue }
       if stream == outputStream { output += bytes } else { errorOutput += bytes }
       if world.printLine != nil {
         for line in String(decoding: bytes, as: UTF8.self).split(separator: "\n") {
@@ -121,14 +148,17 @@ final class Program {
     }
   }
 
+  // MARK: Ending
+
+  /// Records the status of a process that has ended, and releases its resources.
   func handleExit() {
     readOutput()
-    (hasEnded, waitStatus) = (true, program_status(pointer))
+    hasEnded = true
+    waitStatus = program_status(pointer)
     for stream in [outputStream, errorStream] { stream_close_reader(world.machine, stream) }
     closeInput()
-    world.log(
-      "\(name) has ended: \(waitStatus & 0x7f == 0 ? "exit code \(exitCode)" : "signal \(waitStatus & 0x7f)")"
-    )
+    let cause = fatalSignal.map { "signal \($0)" } ?? "exit code \(exitCode)"
+    world.log("\(name) has ended: \(cause)")
     checkForCrash()
     onExit()
     program_release(pointer)
@@ -138,17 +168,19 @@ final class Program {
   ///
   /// No fault of a story excuses a crash.
   private func checkForCrash() {
-    let signal = waitStatus & 0x7f
+    guard let signal = fatalSignal else { return }
     guard [SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV].contains(signal) else { return }
-    let lines = String(decoding: errorOutput, as: UTF8.self).split(separator: "\n")
-    let message = lines.last { $0.contains(#/Assertion failed|Precondition failed|Fatal error/#) }
+    let message = errorLines.last { $0.contains(#/Assertion failed|Precondition failed|Fatal error/#) }
     world.reportViolation("\(name) has crashed: \(message ?? "signal \(signal)")")
   }
 
-  /// Sends it a signal.
+  /// Sends the program a signal, which it gets in its next turn; SIGKILL takes effect at once.
   func signal(_ number: Int32) {
     guard !hasEnded else { return }
-    guard number != SIGKILL else { return kill() }
+    guard number != SIGKILL else {
+      kill()
+      return
+    }
     world.log("\(name) gets signal \(number)")
     program_signal(pointer, number)
   }

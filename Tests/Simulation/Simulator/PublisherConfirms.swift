@@ -1,44 +1,57 @@
-/// The messages that a channel has published, until they are confirmed.
+/// The publisher confirms of one channel, from each publish until its `basic.ack` or `basic.nack` is sent.
 struct PublisherConfirms {
-  /// Confirms are sent together after this time.
-  static let delay = Time.seconds(0.000_1)
-  var isOn = false
-  private var last: UInt64 = 0
-  /// The tasks of unconfirmed messages, by their tags.
-  private var tasks: [UInt64: TaskRecord?] = [:]
-  /// When each confirm was sent.
-  private var sent: [(task: TaskRecord, time: Time)] = []
-  /// What is to be confirmed together.
-  private var ready: [(tag: UInt64, isAck: Bool)] = []
+  /// One `basic.ack` or `basic.nack`.
+  struct Confirm {
+    let tag: UInt64
+    let isAck: Bool
+    var isMultiple = false
+  }
 
-  /// The tasks of which the client may not know whether they have arrived; it has heard what was sent before `time`.
+  private struct ConfirmedTask {
+    let task: TaskRecord
+    let sendTime: Time
+  }
+
+  /// How long the channel collects confirms before it sends them together.
+  static let batchDelay = Time.seconds(0.000_1)
+
+  /// Whether the client has sent `confirm.select`.
+  var isEnabled = false
+  private var lastTag: UInt64 = 0
+  /// The unconfirmed messages by their tags, each with its task if it is a task.
+  private var unconfirmed: [UInt64: TaskRecord?] = [:]
+  private var confirmedTasks: [ConfirmedTask] = []
+  /// The confirms that will be sent together.
+  private(set) var batch: [Confirm] = []
+
+  /// Returns the tasks whose confirms the client may not have, given that it received all that was sent before `time`.
   func tasksInDoubt(since time: Time) -> [TaskRecord] {
-    tasks.values.compactMap(\.self) + sent.filter { $0.time >= time }.map(\.task)
+    unconfirmed.values.compactMap(\.self) + confirmedTasks.filter { $0.sendTime >= time }.map(\.task)
   }
 
-  /// - Returns: the message's tag.
+  /// Records a publish, and returns the tag with which it will be confirmed.
   mutating func recordPublish(_ task: TaskRecord?) -> UInt64 {
-    last += 1
-    if isOn { tasks[last] = .some(task) }
-    return last
+    lastTag += 1
+    if isEnabled { unconfirmed[lastTag] = .some(task) }
+    return lastTag
   }
 
-  /// - Returns: whether it is the first of those that are sent together.
-  mutating func add(_ tag: UInt64, isAck: Bool, _ now: Time) -> Bool {
-    if let task = tasks.removeValue(forKey: tag) ?? nil { sent.append((task, now + Self.delay)) }
-    ready.append((tag, isAck))
-    return ready.count == 1
-  }
-
-  /// What to send: one confirm may stand for all before it.
-  mutating func take() -> [(method: Method, tag: UInt64, isMultiple: Bool)] {
-    defer { ready = [] }
-    let open = tasks.keys.min() ?? last + 1
-    var (rest, confirms) = (ready, [(method: Method, tag: UInt64, isMultiple: Bool)]())
-    if rest.count > 1, rest.allSatisfy(\.isAck), let last = rest.map(\.tag).filter({ $0 < open }).max() {
-      confirms.append((.ack, last, true))
-      rest.removeAll { $0.tag <= last }
+  mutating func addToBatch(_ confirm: Confirm, at now: Time) {
+    if let task = unconfirmed.removeValue(forKey: confirm.tag) ?? nil {
+      confirmedTasks.append(ConfirmedTask(task: task, sendTime: now + Self.batchDelay))
     }
-    return confirms + rest.map { ($0.isAck ? .ack : .nack, $0.tag, false) }
+    batch.append(confirm)
+  }
+
+  /// Removes and returns the confirms to send, in which one ack with `multiple` may stand for all earlier tags.
+  mutating func takeBatch() -> [Confirm] {
+    let confirms = batch
+    batch = []
+    let firstUnconfirmedTag = unconfirmed.keys.min() ?? lastTag + 1
+    guard confirms.count > 1, confirms.allSatisfy(\.isAck),
+      let coveringTag = confirms.map(\.tag).filter({ $0 < firstUnconfirmedTag }).max()
+    else { return confirms }
+    let laterConfirms = confirms.filter { $0.tag > coveringTag }
+    return [Confirm(tag: coveringTag, isAck: true, isMultiple: true)] + laterConfirms
   }
 }

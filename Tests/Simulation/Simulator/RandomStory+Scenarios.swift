@@ -1,8 +1,11 @@
-/// Random stories of the programs that are seldom used beside workers: callers, publishers with a spool, and so on.
+import Glibc
+
+/// The random stories of less common uses, such as calls, `move` and publishers with a spool.
 extension RandomStory {
   mutating func addScenario() {
-    // Behind all tasks of these stories.
-    (hasStartupFaults, nextTaskID) = (random.roll(0.5), 1000)
+    hasStartupFaults = random.roll(0.5)
+    // No scenario has as many tasks.
+    nextTaskID = 1000
     switch random.nextInt(below: 10) {
     case 0...2: addCallers()
     case 3, 4: addBrowsers()
@@ -13,29 +16,30 @@ extension RandomStory {
     }
   }
 
-  /// Whether it runs until the faults are over.
-  private mutating func addStopSignal(of worker: String = "worker") {
-    add(random.roll(0.3) ? nextEventTime() : length + nextDuration(1, 1000), .signal(15, program: worker))
+  /// Sends the worker SIGTERM, either among the faults or after them.
+  private mutating func addStopSignal() {
+    let time = random.roll(0.3) ? nextEventTime() : length + nextDuration(1, 1000)
+    add(time, .signal(SIGTERM, program: "worker"))
   }
 
   private mutating func addQueue(_ name: String = "q") {
     if random.roll(0.9) { add(.zero, .queue(name, type: random.pick(["quorum", "classic"]))) }
   }
 
-  /// A program that may need a moment only, in which its faults must happen.
+  /// Adds a program that may run only briefly, and therefore gets its own faults right after its start.
   private mutating func addProgram(
-    _ name: String, at start: Time, _ arguments: [String], _ input: Story.Tasks? = nil
+    _ name: String, at start: Time, arguments: [String], input: Story.Tasks? = nil
   ) {
     add(start, .run(name, isService: false, arguments: arguments, input: input))
     guard hasStartupFaults else { return }
     if random.roll(0.2) { add(start, .kill(name, withinCalls: 1 + random.nextInt(below: 60))) }
     if random.roll(0.1) {
-      add(
-        start + nextTimeToPublish(), .cutConnections(name, noticedAfter: random.pick([.zero, .seconds(1)])))
+      let time = start + nextTimeToPublish()
+      add(time, .cutConnections(name, noticedAfter: random.pick([.zero, .seconds(1)])))
     }
   }
 
-  /// After a time in which a program has connected, and has perhaps published a part of its tasks.
+  /// Draws a time after which a new program has connected, and has perhaps published some of its tasks.
   private mutating func nextTimeToPublish() -> Time {
     let latency = story.conditions.latency.upperBound
     return random.nextTime(in: latency...Time(nanoseconds: 6 * latency.nanoseconds))
@@ -43,6 +47,7 @@ extension RandomStory {
 
   // MARK: Calls
 
+  /// Adds callers, and a worker that replies to them.
   private mutating func addCallers() {
     addQueue()
     var service = ["work", "-q", "q", "--reply", "-j", "\(random.pick([1, 5, 20]))"]
@@ -65,17 +70,19 @@ extension RandomStory {
       behaviour.time = .seconds(0.001)...(.seconds(random.pick([0.1, 1, 10])))
       let last = first + random.pick([1, 10, 10, 50]) - 1
       let start = nextEventTime()
-      addProgram(
-        "caller\(number)", at: start, arguments, .init(first: first, last: last, behaviour: behaviour))
+      let tasks = Story.Tasks(first: first, last: last, behaviour: behaviour)
+      addProgram("caller\(number)", at: start, arguments: arguments, input: tasks)
       first = last + 1
-      if random.roll(0.1) { add(start + nextDuration(0.01, 10), .signal(15, program: "caller\(number)")) }
+      if random.roll(0.1) {
+        add(start + nextDuration(0.01, 10), .signal(SIGTERM, program: "caller\(number)"))
+      }
     }
     addStopSignal()
   }
 
   // MARK: Parked tasks
 
-  /// Somebody looks at tasks and moves them while workers run.
+  /// Adds runs of `peek`, `failed`, `move` and `retry` beside a worker.
   private mutating func addBrowsers() {
     queues = ["q", "r"]
     for queue in queues { addQueue(queue) }
@@ -87,55 +94,59 @@ extension RandomStory {
       behaviour.failureProbability = 0.5
       behaviour.time = .seconds(0.001)...(.seconds(random.pick([0.01, 1, 60])))
       let size = random.pick([3, 10, 30])
-      add(
-        nextEventTime(),
-        .tasks(
-          .init(first: 30 * part, last: 30 * part + size - 1, behaviour: behaviour),
-          queue: random.pick(queues)))
+      let tasks = Story.Tasks(first: 30 * part, last: 30 * part + size - 1, behaviour: behaviour)
+      let time = nextEventTime()
+      add(time, .tasks(tasks, queue: random.pick(queues)))
     }
     for number in 0..<random.pick([1, 3, 6]) {
+      let messageID = "id-\(random.nextInt(below: 30))"
       var arguments = random.pick([
         ["retry", "q"], ["retry", "q"], ["retry", "q", "--now"], ["move", "q.failed", "r"],
-        ["move", "q", "r"],
-        ["move", "r", "q"], ["retry", "q", "--id", "id-\(random.nextInt(below: 30))"], ["failed", "q"],
+        ["move", "q", "r"], ["move", "r", "q"], ["retry", "q", "--id", messageID], ["failed", "q"],
         ["peek", "q.failed"], ["peek", "r"], ["peek", "q"],
       ])
-      if arguments[0] != "failed", random.roll(0.4) { arguments += ["-c", "\(random.pick([1, 3]))"] }
+      if arguments[0] != "failed" {
+        if random.roll(0.4) { arguments += ["-c", "\(random.pick([1, 3]))"] }
+      }
       let start = random.roll(0.7) ? nextEventTime() : length + nextDuration(0.1, 100)
-      addProgram("tool\(number)", at: start, arguments)
-      if random.roll(0.1) { add(start + nextDuration(0.001, 1), .signal(15, program: "tool\(number)")) }
+      addProgram("tool\(number)", at: start, arguments: arguments)
+      if random.roll(0.1) { add(start + nextDuration(0.001, 1), .signal(SIGTERM, program: "tool\(number)")) }
     }
     addStopSignal()
   }
 
   // MARK: Publishers
 
-  /// Machines with the same crontab.
+  /// Adds machines with the same crontab, each of which publishes the same task with `--once-per`.
   private mutating func addOncePerPublishers() {
     addQueue()
-    let (start, patience) = (nextEventTime(), random.pick([[], ["--retry-for", "1h"]]))
-    let count = random.pick([2, 3, 8])
-    let first = random.pick([Time.zero, .seconds(0.01)])
-    // Perhaps again after half a day.
-    for day in 0..<random.pick([1, 1, 2]) {
-      for number in 0..<count {
-        addProgram(
-          "machine\(number)",
-          at: start + .seconds(Double(day) * 43_200)
-            + (number == 0 ? .zero : first + random.pick([.zero, nextDuration(0.001, 1)])),
-          ["publish", "-q", "q", "--once-per", "12h"] + patience,
-          .init(first: 0, last: 0, behaviour: TaskBehaviour()))
+    let start = nextEventTime()
+    let retryOptions: [String] = random.pick([[], ["--retry-for", "1h"]])
+    let arguments = ["publish", "-q", "q", "--once-per", "12h"] + retryOptions
+    let task = Story.Tasks(first: 0, last: 0, behaviour: TaskBehaviour())
+    let machineCount = random.pick([2, 3, 8])
+    let headStart = random.pick([Time.zero, .seconds(0.01)])
+    // In some stories, all machines publish again in the next period of 12 hours.
+    for period in 0..<random.pick([1, 1, 2]) {
+      for number in 0..<machineCount {
+        var time = start + .seconds(Double(period) * 12 * 3600)
+        if number > 0 {
+          let delays = [Time.zero, nextDuration(0.001, 1)]
+          time = time + headStart + random.pick(delays)
+        }
+        addProgram("machine\(number)", at: time, arguments: arguments, input: task)
       }
     }
-    // The first one may die before the task is there, or its mark.
+    // The first machine may die before it has published the task or the deduplication token.
     if hasStartupFaults { add(start, .kill("machine0", withinCalls: 1 + random.nextInt(below: 30))) }
-    if random.roll(0.5) {
-      addProgram(
-        "worker", at: start + nextDuration(0.001, 100), ["work", "-q", "q", "--drain", "--", "true"])
-    }
+    if random.roll(0.5) { addDrainingWorker(at: start + nextDuration(0.001, 100)) }
   }
 
-  /// Publishers wait for the ends of their tasks.
+  private mutating func addDrainingWorker(at start: Time) {
+    addProgram("worker", at: start, arguments: ["work", "-q", "q", "--drain", "--", "true"])
+  }
+
+  /// Adds workers, and publishers that wait for the completion of their tasks.
   private mutating func addWaitingPublishers() {
     addQueue()
     var worker = ["work", "-q", "q", "-j", "\(random.pick([1, 5]))", "--retry-delay", "1s"]
@@ -151,15 +162,18 @@ extension RandomStory {
       let last = first + random.pick([1, 10, 50]) - 1
       let start = nextEventTime()
       addProgram(
-        "waiter\(number)", at: start, ["publish", "--lines", "--wait=3h", "-q", "q"],
-        .init(first: first, last: last, behaviour: behaviour))
-      if random.roll(0.1) { add(start + nextDuration(0.01, 10), .signal(15, program: "waiter\(number)")) }
+        "waiter\(number)", at: start, arguments: ["publish", "--lines", "--wait=3h", "-q", "q"],
+        input: .init(first: first, last: last, behaviour: behaviour))
+      if random.roll(0.1) {
+        add(start + nextDuration(0.01, 10), .signal(SIGTERM, program: "waiter\(number)"))
+      }
       first = last + 1
     }
-    // A waiter needs a worker until then.
-    add(length + .seconds(11_000), .signal(15, program: "worker0"))
+    // A publisher may need a worker for all of its three hours.
+    add(length + .seconds(11_000), .signal(SIGTERM, program: "worker0"))
   }
 
+  /// Adds publishers with a spool, usually a restart of the broker, and programs that flush the spool.
   private mutating func addSpool() {
     addQueue()
     var first = 0
@@ -167,30 +181,29 @@ extension RandomStory {
       let last = first + random.pick([1, 1, 10, 100]) - 1
       let tasks = Story.Tasks(first: first, last: last, behaviour: TaskBehaviour())
       let start = random.roll(0.5) ? nextEventTime() : burstTimes[0] + nextDuration(0.001, 1)
-      addProgram("publisher\(number)", at: start, ["publish", "--lines", "-q", "q", "--spool"], tasks)
+      let arguments = ["publish", "--lines", "-q", "q", "--spool"]
+      addProgram("publisher\(number)", at: start, arguments: arguments, input: tasks)
       first = last + 1
     }
     let outage = nextDuration(1, 100)
     if random.roll(0.8) { add(burstTimes[0], .restart(outage)) }
     for number in 0..<random.pick([1, 1, 2]) {
       let start = random.roll(0.3) ? nextEventTime() : burstTimes[0] + outage + nextDuration(0.001, 1)
-      addProgram("flush\(number)", at: start, ["publish", "--flush-spool"])
-      // In the middle of the tasks.
+      addProgram("flush\(number)", at: start, arguments: ["publish", "--flush-spool"])
+      // This cut is timed to hit the flush while it publishes.
       if hasStartupFaults {
         add(start + nextTimeToPublish(), .cutConnections("flush\(number)", noticedAfter: .zero))
       }
     }
-    if random.roll(0.5) {
-      addProgram("worker", at: nextEventTime(), ["work", "-q", "q", "--drain", "--", "true"])
-    }
+    if random.roll(0.5) { addDrainingWorker(at: nextEventTime()) }
   }
 
   // MARK: Workers
 
-  /// The queue itself delays the next attempts.
+  /// Adds a worker with `--retry-by broker`, whose queue delays the retries itself.
   private mutating func addRetriesByBroker() {
     story.conditions.version = "4.3.6"
-    addProgram("declare", at: .zero, ["declare", "q", "--type", "quorum", "--retry-delay", "2s"])
+    addProgram("declare", at: .zero, arguments: ["declare", "q", "--type", "quorum", "--retry-delay", "2s"])
     var worker = ["work", "-q", "q", "--retry-by", "broker", "--max-attempts", "\(random.pick([1, 3, 5]))"]
     if random.roll(0.5) { worker += ["-j", "5"] }
     if random.roll(0.3) { worker.append("--drain") }
@@ -204,12 +217,16 @@ extension RandomStory {
     addStopSignal()
   }
 
+  /// Adds a worker that leaves retries to the broker, simulates its work, or has one limit.
   private mutating func addSpecialWorker() {
-    if random.roll(0.3) { return addRetriesByBroker() }
+    if random.roll(0.3) {
+      addRetriesByBroker()
+      return
+    }
     addQueue()
     var worker = ["work", "-q", "q"]
-    let jobs = random.pick([1, 2, 10])
-    if jobs > 1 { worker += ["-j", "\(jobs)"] }
+    let concurrency = random.pick([1, 2, 10])
+    if concurrency > 1 { worker += ["-j", "\(concurrency)"] }
     let simulatesWork = random.roll(0.4)
     if simulatesWork {
       if random.roll(0.5) { worker.append("--fake") }
@@ -226,11 +243,10 @@ extension RandomStory {
     behaviour.time = .seconds(0.01)...(.seconds(random.pick([0.1, 10, 60])))
     let start = nextEventTime()
     add(start, .tasks(.init(first: 0, last: random.pick([3, 10, 30]), behaviour: behaviour), queue: "q"))
-    // A drain would end before.
-    let begins = worker.contains("--drain") ? start + .seconds(0.1) : .zero
-    add(
-      begins,
-      .run("worker", isService: true, arguments: worker + (simulatesWork ? [] : ["--", "true"]), input: nil))
+    // A worker with `--drain` would exit if it started before the tasks are there.
+    let workerStart = worker.contains("--drain") ? start + .seconds(0.1) : .zero
+    if !simulatesWork { worker += ["--", "true"] }
+    add(workerStart, .run("worker", isService: true, arguments: worker, input: nil))
     addStopSignal()
   }
 }

@@ -1,40 +1,61 @@
-/// Stories that nobody has thought of: a worker or a publisher with random options, and random faults, often several within a
-/// moment.
+import Glibc
+
+/// Generates the story of a seed, with random options and random faults, several of which often coincide.
 ///
-/// One in three has other programs: see OtherStories.swift.
+/// Two stories in three have a worker or a publisher. RandomStory+Scenarios.swift generates the others.
+///
+/// - Important: All choices come from one generator. Adding, removing or reordering a draw changes the stories of
+///   the seeds.
 struct RandomStory {
+  /// How a worker passes tasks to its command.
+  private enum CommandMode { case onePerTask, batch, resident }
+
+  /// The kinds of faults from which a story chooses.
+  private enum FaultKind {
+    case cutConnections, silence, restart, alarm, deleteQueue, moveQueue, stopQueue, closeChannel, borrow
+    case forgetConsumers, breakQueue, muteQueue, killOrRefuseCommands
+
+    /// Each entry is drawn separately, so cut connections are twice as likely as each other kind.
+    static let candidates: [FaultKind] = [
+      .cutConnections, .cutConnections, .silence, .restart, .alarm, .deleteQueue, .moveQueue, .stopQueue,
+      .closeChannel, .borrow, .forgetConsumers, .breakQueue, .muteQueue, .killOrRefuseCommands,
+    ]
+  }
+
   var random: SeededRandom
   var story = Story()
-  /// How long tasks arrive and faults happen.
+  /// The length of the period in which tasks arrive and faults happen.
   let length: Time
-  /// When several things happen together.
+  /// The times shortly after which half of the events happen, so that they coincide.
   let burstTimes: [Time]
+  /// The queues that get tasks and faults.
   var queues = ["q"]
-  /// Whether programs are hit when they have just started.
+  /// Whether short-lived programs are killed or cut right after they start.
   var hasStartupFaults = false
-  private var count = 0
+  /// A task id that is above all ids in the story.
   var nextTaskID = 0
 
   private init(_ seed: UInt64) {
     var random = SeededRandom(seed)
     let length = Time.seconds(random.pick([1, 60, 60, 3600]))
-    burstTimes = (0..<3).map { _ in
-      Time.seconds((length.seconds * random.nextFraction() * 1000).rounded() / 1000)
-    }
-    (self.random, self.length, story.seed) = (random, length, seed)
+    burstTimes = (0..<3).map { _ in Self.roundedToMilliseconds(length.seconds * random.nextFraction()) }
+    self.random = random
+    self.length = length
+    story.seed = seed
   }
 
   static func story(_ seed: UInt64) -> Story {
     var generator = RandomStory(seed)
     generator.setConditions()
-    if seed % 3 == 0 {
+    let isScenario = seed % 3 == 0
+    if isScenario {
       generator.addScenario()
     } else if generator.random.roll(0.2) {
       generator.addPublisher()
     } else {
       generator.addWorker()
     }
-    generator.addFaults(ofAll: seed % 3 == 0)
+    generator.addFaults(hittingAllPrograms: isScenario)
     generator.story.events = generator.story.events.enumerated()
       .sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }.map(\.element)
     return generator.story
@@ -43,16 +64,24 @@ struct RandomStory {
   mutating func add(_ time: Time, _ action: Story.Action) {
     story.events.append(.init(time: time, action: action))
   }
-  mutating func nextEventTime() -> Time {
-    let time = random.roll(0.5) ? random.pick(burstTimes).seconds : length.seconds * random.nextFraction()
-    return .seconds(
-      ((time + random.nextTime(in: .seconds(0.001)...(.seconds(1))).seconds) * 1000).rounded() / 1000)
+
+  private static func roundedToMilliseconds(_ seconds: Double) -> Time {
+    .seconds((seconds * 1000).rounded() / 1000)
   }
-  /// With two digits at most that are not zero.
+
+  /// Draws the time of an event, which is either near a burst or anywhere in the story.
+  mutating func nextEventTime() -> Time {
+    let isInBurst = random.roll(0.5)
+    let base = isInBurst ? random.pick(burstTimes).seconds : length.seconds * random.nextFraction()
+    let offset = random.nextTime(in: .seconds(0.001)...(.seconds(1))).seconds
+    return Self.roundedToMilliseconds(base + offset)
+  }
+
+  /// Draws a duration between two numbers of seconds, and rounds it to a few digits to keep the story readable.
   mutating func nextDuration(_ low: Double, _ high: Double) -> Time {
-    let time = random.nextTime(in: .seconds(low)...(.seconds(high))).seconds
-    let unit = time < 0.1 ? 1000.0 : time < 10 ? 10 : 1
-    return .seconds(max(low, (time * unit).rounded() / unit))
+    let seconds = random.nextTime(in: .seconds(low)...(.seconds(high))).seconds
+    let stepsPerSecond: Double = if seconds < 0.1 { 1000 } else if seconds < 10 { 10 } else { 1 }
+    return .seconds(max(low, (seconds * stepsPerSecond).rounded() / stepsPerSecond))
   }
 
   private mutating func setConditions() {
@@ -62,9 +91,8 @@ struct RandomStory {
     let latency = random.pick(latencies)
     story.conditions.latency = .seconds(latency.0)...(.seconds(latency.1))
     if random.roll(0.2) {
-      (story.conditions.spikeProbability, story.conditions.maxSpikeLatency) = (
-        0.01, .seconds(random.pick([0.1, 2, 20]))
-      )
+      story.conditions.spikeProbability = 0.01
+      story.conditions.maxSpikeLatency = .seconds(random.pick([0.1, 2, 20]))
     }
     if random.roll(0.3) { story.conditions.confirmTime = .seconds(0.001)...(.seconds(1)) }
   }
@@ -74,7 +102,7 @@ struct RandomStory {
   mutating func makeBehaviour() -> TaskBehaviour {
     var behaviour = TaskBehaviour()
     let times: [(Double, Double)] = [(0.001, 0.01), (0.001, 1), (0.1, 60), (1, 600)]
-    // Few take longer than a broker waits for their acknowledgements.
+    // A few tasks take longer than the broker's consumer timeout.
     let time = random.roll(0.05) ? (600, 3000) : random.pick(times)
     behaviour.time = .seconds(time.0)...(.seconds(time.1))
     behaviour.failureProbability = random.pick([0, 0.1, 0.5])
@@ -91,62 +119,60 @@ struct RandomStory {
     nextTaskID = total + 1
     var first = 0
     while first < total {
-      let part = min(total - first, random.pick([1, 5, 100]))
+      let count = min(total - first, random.pick([1, 5, 100]))
       var behaviour = makeBehaviour()
       if total == 100 { behaviour.time = .seconds(0.001)...(.seconds(0.1)) }
-      add(
-        nextEventTime(),
-        .tasks(.init(first: first, last: first + part - 1, behaviour: behaviour), queue: random.pick(queues)))
-      first += part
+      let tasks = Story.Tasks(first: first, last: first + count - 1, behaviour: behaviour)
+      let time = nextEventTime()
+      add(time, .tasks(tasks, queue: random.pick(queues)))
+      first += count
     }
-    guard total > 0, random.roll(0.05) else { return }
-    var deadly = TaskBehaviour()
-    deadly.killsWorker = true
-    add(nextEventTime(), .tasks(.init(first: total, last: total, behaviour: deadly), queue: queues[0]))
+    guard total > 0 else { return }
+    guard random.roll(0.05) else { return }
+    var poison = TaskBehaviour()
+    poison.killsWorker = true
+    add(nextEventTime(), .tasks(.init(first: total, last: total, behaviour: poison), queue: queues[0]))
   }
 
   private mutating func addWorker() {
     if random.roll(0.3) { queues.append("r") }
-    for queue in queues where random.roll(0.8) {
-      add(.zero, .queue(queue, type: random.pick(["quorum", "classic"])))
+    for queue in queues {
+      if random.roll(0.8) { add(.zero, .queue(queue, type: random.pick(["quorum", "classic"]))) }
     }
     let options = makeWorkerOptions()
-    // A drain ends at once if no task waits for it.
-    add(
-      options.contains("--drain") ? nextEventTime() : .zero,
-      .run(
-        "worker", isService: true,
-        arguments: ["work"] + queues.enumerated().flatMap { [$0.offset == 0 ? "-q" : "--also", $0.element] }
-          + options + ["--", "true"], input: nil))
+    let queueOptions = queues.enumerated().flatMap { [$0.offset == 0 ? "-q" : "--also", $0.element] }
+    let arguments = ["work"] + queueOptions + options + ["--", "true"]
+    // A worker with `--drain` starts later, because it exits at once if no task is ready.
+    let startTime = options.contains("--drain") ? nextEventTime() : .zero
+    add(startTime, .run("worker", isService: true, arguments: arguments, input: nil))
     addTasks()
-    // In the middle of the faults, or when all is well again.
-    let end = random.roll(0.4) ? nextEventTime() : length + nextDuration(1, 1000)
-    add(end, .signal(15, program: "worker"))
-    if random.roll(0.2) { add(end + nextDuration(0.001, 100), .signal(15, program: "worker")) }
+    // The worker is stopped either among the faults or after them.
+    let stopTime = random.roll(0.4) ? nextEventTime() : length + nextDuration(1, 1000)
+    add(stopTime, .signal(SIGTERM, program: "worker"))
+    if random.roll(0.2) { add(stopTime + nextDuration(0.001, 100), .signal(SIGTERM, program: "worker")) }
     if random.roll(0.2) {
       add(
-        end + nextDuration(0.01, 10),
+        stopTime + nextDuration(0.01, 10),
         .run("next", isService: true, arguments: ["work", "-q", "q", "--drain", "--", "true"], input: nil))
     }
-    for _ in 0..<random.pick([0, 0, 0, 1, 2]) {
-      let name = "pause\(count)"
-      count += 1
+    addControlRequests()
+  }
+
+  /// Adds runs of `pause`, `cancel` and `ps`.
+  private mutating func addControlRequests() {
+    for number in 0..<random.pick([0, 0, 0, 1, 2]) {
+      let name = "pause\(number)"
       let start = nextEventTime()
       if random.roll(0.3) { add(start + nextDuration(0.1, 20), .kill(name, withinCalls: 0)) }
-      add(
-        start,
-        .run(
-          name, isService: false,
-          arguments: ["pause", random.pick(queues), "--", "sleep", "\(random.pick([1, 20, 60]))"], input: nil
-        ))
+      let queue = random.pick(queues)
+      let seconds = random.pick([1, 20, 60])
+      let arguments = ["pause", queue, "--", "sleep", "\(seconds)"]
+      add(start, .run(name, isService: false, arguments: arguments, input: nil))
     }
     if random.roll(0.1) {
-      add(
-        nextEventTime(),
-        .run(
-          "cancel", isService: false, arguments: ["cancel", "q", "--id", "id-\(random.nextInt(below: 10))"],
-          input: nil
-        ))
+      let start = nextEventTime()
+      let arguments = ["cancel", "q", "--id", "id-\(random.nextInt(below: 10))"]
+      add(start, .run("cancel", isService: false, arguments: arguments, input: nil))
     }
     if random.roll(0.1) {
       add(nextEventTime(), .run("ps", isService: false, arguments: ["ps", "q"], input: nil))
@@ -156,18 +182,21 @@ struct RandomStory {
   private mutating func makeWorkerOptions() -> [String] {
     var options: [String] = []
     func add(_ words: String...) { options += words }
-    let jobs = random.pick([1, 1, 2, 5, 20])
-    if jobs > 1 { add("-j", "\(jobs)") }
-    let mode = random.nextInt(below: 4)
-    if mode == 2 {
+    let concurrency = random.pick([1, 1, 2, 5, 20])
+    if concurrency > 1 { add("-j", "\(concurrency)") }
+    let mode: CommandMode = random.pick([.onePerTask, .onePerTask, .batch, .resident])
+    switch mode {
+    case .batch:
       add("--batch", "\(random.pick([2, 10, 50]))", "--batch-wait", random.pick(["0.1s", "5s"]))
-    } else if mode == 3 {
+      if random.roll(0.5) { add("--batch-format=jsonl") }
+    case .resident:
       add("--resident", "--window", "\(random.pick([1, 2, 10]))")
       if random.roll(0.3) { add("--max-tasks", "\(random.pick([1, 5]))") }
-    } else if random.roll(0.3) {
-      add("--prefetch", "\(random.pick([jobs, 2 * jobs, 50, queues.count > 1 ? 50 : 0]))")
+      if random.roll(0.5) { add("--resident=lines") }
+    case .onePerTask:
+      let prefetches: [Int] = [concurrency, 2 * concurrency, 50, queues.count > 1 ? 50 : 0]
+      if random.roll(0.3) { add("--prefetch", "\(random.pick(prefetches))") }
     }
-    if mode > 1, random.roll(0.5) { add(mode == 2 ? "--batch-format=jsonl" : "--resident=lines") }
     if random.roll(0.2) { add("--drain") }
     if random.roll(0.1) { add("--count", "\(random.pick([1, 5, 50]))") }
     if random.roll(0.1) { add("--idle-timeout", "\(random.pick([1, 30]))s") }
@@ -187,7 +216,8 @@ struct RandomStory {
     if random.roll(0.1) { add("--rate", random.pick(["1/s", "100/s"])) }
     if random.roll(0.2) { add("--grace", "\(random.pick([0, 1, 30]))s") }
     if random.roll(0.2) { add("--timeout", "\(random.pick([1, 10, 100]))s") }
-    if random.roll(0.1), mode < 2 { add("--then", "next") }
+    let forwardsOutput = random.roll(0.1)
+    if forwardsOutput, mode == .onePerTask { add("--then", "next") }
     if random.roll(0.1) { add("--no-control") }
     if random.roll(0.1) {
       if random.roll(0.5) { add("--no-reconnect") } else { add("--retry-for", "60s") }
@@ -204,52 +234,60 @@ struct RandomStory {
     if random.roll(0.2) { arguments += ["--delay", "10s"] }
     if random.roll(0.3) { arguments += ["--failed-to", "/failed"] }
     let tasks = Story.Tasks(first: 0, last: random.pick([0, 9, 99, 99, 1499]), behaviour: TaskBehaviour())
-    // It needs a moment only, in which the faults can happen.
+    // The publisher runs only briefly, so its start is drawn like the time of a fault.
     add(nextEventTime(), .run("publisher", isService: false, arguments: arguments, input: tasks))
-    if random.roll(0.1) { add(nextEventTime(), .signal(15, program: "publisher")) }
+    if random.roll(0.1) { add(nextEventTime(), .signal(SIGTERM, program: "publisher")) }
   }
 
   // MARK: Faults
 
-  /// Those of connections and programs hit the first program, or all.
-  private mutating func addFaults(ofAll: Bool) {
-    let share = random.pick([0, 0, 0.1, 0.3])
+  /// Adds faults; those that concern a program hit either the first program or any program of the story.
+  private mutating func addFaults(hittingAllPrograms: Bool) {
+    let probability = random.pick([0, 0, 0.1, 0.3])
     let names = story.events.compactMap { event in
       if case .run(let name, _, _, _) = event.action { name } else { nil }
     }
-    for kind in 0..<14 where random.roll(share) {
+    for kind in FaultKind.candidates {
+      guard random.roll(probability) else { continue }
       for _ in 0...random.nextInt(below: 3) {
-        let name = ofAll ? random.pick(names) : names[0]
+        let name = hittingAllPrograms ? random.pick(names) : names[0]
         let queue = random.pick(queues)
-        let action: Story.Action =
-          switch kind {
-          case 0, 1:
-            .cutConnections(
-              name, noticedAfter: random.pick([.zero, nextDuration(0.001, 1), nextDuration(1, 100)]))
-          case 2: .silence(name, nextDuration(0.1, 200))
-          case 3: .restart(nextDuration(0.01, 100))
-          case 4: .alarm(nextDuration(0.01, 200))
-          case 5: .deleteQueue(queue)
-          case 6: .moveQueue(queue)
-          case 7: .stopQueue(random.roll(0.5) ? queue : "\(queue).retry.10000ms", nextDuration(0.01, 100))
-          case 8: .closeChannel(name)
-          case 9: .borrow(1 + random.nextInt(below: 30), queue: queue, nextDuration(0.001, 100))
-          case 10: .forgetConsumers(queue)
-          case 11: .breakQueue(queue, nextDuration(0.01, 100))
-          case 12: .muteQueue(queue, nextDuration(0.01, 100))
-          default:
-            random.roll(0.7)
-              ? .kill(name, withinCalls: 1 + random.nextInt(below: 30))
-              : .refuseCommands(1 + random.nextInt(below: 5), program: name)
-          }
+        let action = makeFault(kind, program: name, queue: queue)
         let start = nextEventTime()
         add(start, action)
-        guard case .deleteQueue = action, name == "worker", random.roll(0.5) else { continue }
-        // The new queue may number its tasks like the old one, of which some still run.
+        guard kind == .deleteQueue, name == "worker" else { continue }
+        guard random.roll(0.5) else { continue }
+        // The recreated queue may give these tasks the sequence numbers of old tasks that are still running.
         let tasks = Story.Tasks(first: nextTaskID, last: nextTaskID + 9, behaviour: makeBehaviour())
         add(start + nextDuration(0.1, 10), .tasks(tasks, queue: queue))
-        nextTaskID += 10
+        nextTaskID += tasks.count
       }
+    }
+  }
+
+  private mutating func makeFault(_ kind: FaultKind, program: String, queue: String) -> Story.Action {
+    switch kind {
+    case .cutConnections:
+      let delays = [Time.zero, nextDuration(0.001, 1), nextDuration(1, 100)]
+      return .cutConnections(program, noticedAfter: random.pick(delays))
+    case .silence: return .silence(program, nextDuration(0.1, 200))
+    case .restart: return .restart(nextDuration(0.01, 100))
+    case .alarm: return .alarm(nextDuration(0.01, 200))
+    case .deleteQueue: return .deleteQueue(queue)
+    case .moveQueue: return .moveQueue(queue)
+    case .stopQueue:
+      let name = random.roll(0.5) ? queue : "\(queue).retry.10000ms"
+      return .stopQueue(name, nextDuration(0.01, 100))
+    case .closeChannel: return .closeChannel(program)
+    case .borrow:
+      let count = 1 + random.nextInt(below: 30)
+      return .borrow(count, queue: queue, nextDuration(0.001, 100))
+    case .forgetConsumers: return .forgetConsumers(queue)
+    case .breakQueue: return .breakQueue(queue, nextDuration(0.01, 100))
+    case .muteQueue: return .muteQueue(queue, nextDuration(0.01, 100))
+    case .killOrRefuseCommands:
+      if random.roll(0.7) { return .kill(program, withinCalls: 1 + random.nextInt(below: 30)) }
+      return .refuseCommands(1 + random.nextInt(below: 5), program: program)
     }
   }
 }

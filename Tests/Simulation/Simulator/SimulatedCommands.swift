@@ -1,29 +1,69 @@
 import CSimulation
 import Glibc
 
-/// The commands that workers run: each task's body says how long it takes and how it ends.
+/// A model of the commands that workers start, in which each task's body says how long it takes and how it ends.
 ///
-/// A command gets one task, or many lines of them, or one after the other while its stdin stays open; it has results and
-/// answers on descriptor 3 where that is necessary.
+/// A command gets one task, a batch with one task on each line, or, if it is resident, one task after the other while
+/// its stdin stays open. Where its exit status and stdout are not enough, it writes results to descriptor 3.
 final class SimulatedCommands {
+  /// A task that a command has read.
+  private struct Assignment {
+    let task: TaskRecord
+    /// The number by which the worker identifies the task, if the input is JSON.
+    let number: Int?
+    let run: TaskRun
+  }
+
+  /// The result and the duration of a run, which are drawn before the run starts.
+  private struct RunPlan {
+    let result: RunResult
+    let duration: Time
+  }
+
+  /// One running command.
   private final class Process {
     let pid: Int32
+    /// The program that started the command.
     let program: Program
-    let streams: (input: Int32, output: Int32, errors: Int32, results: Int32)
-    var text: [UInt8] = []
-    var tasks: [(task: TaskRecord, number: Int?, run: TaskRun)] = []
-    /// Whether tasks come one after the other; whether it works on one, and whether there are no more.
-    var (isResident, isBusy, hasReadAllTasks) = (false, false, false)
-    var (hasEnded, ignoresTerm) = (false, false)
-    /// Since when it works on the present task, or on all of them; and when it was asked to end.
-    var (since, signalTime): (Time, Time?)
-    var wasSignalled: Bool { signalTime != nil }
+    // These are the streams of the descriptors 0 to 3; `CSimulation` passes -1 for a descriptor that has no stream.
+    let input: Int32
+    let output: Int32
+    let errors: Int32
+    let results: Int32
+    /// The bytes from stdin that do not form a whole line yet.
+    var unparsedInput: [UInt8] = []
+    /// The tasks that the command has read, in the order in which it works on them.
+    var assignments: [Assignment] = []
+    var isResident = false
+    /// Whether the command is working on its first assignment.
+    var isBusy = false
+    var hasReadAllTasks = false
+    var hasEnded = false
+    var ignoresTerm = false
+    /// When the command started to work on its current task or on its batch.
+    var workStartTime: Time
+    /// When the worker first sent the command a signal to stop.
+    var signalTime: Time?
 
     init(_ request: request, of program: Program, at time: Time) {
-      (pid, self.program, streams) = (request.pid, program, request.streams)
-      (since, signalTime) = (time, nil)
+      pid = request.pid
+      self.program = program
+      input = request.streams.0
+      output = request.streams.1
+      errors = request.streams.2
+      results = request.streams.3
+      workStartTime = time
     }
+
+    var wasSignalled: Bool { signalTime != nil }
   }
+
+  /// A resident command stops reading its stdin while it has this many unfinished tasks.
+  private static let maxReadAhead = 5
+  /// How long a command may live after SIGTERM; by default, a worker sends SIGKILL after ten seconds.
+  private static let maxTimeAfterSignal = Time.seconds(11)
+  /// The exit status with which a command asks the worker to park its task.
+  private static let parkExitCode: Int32 = 65
 
   private let world: World
   private let ledger: Ledger
@@ -31,63 +71,74 @@ final class SimulatedCommands {
   private var processes: [Process] = []
   /// Called when a program has started a command for tasks.
   var onStart: (Program) -> Void = { _ in }
-  /// Called when a program asks a command to end that has worked for this long, and when one has ended, or its task.
+  /// Called when a program first signals a command to stop, with the time for which the command has worked.
   var onStopSignal: (Program, Time) -> Void = { _, _ in }
+  /// Called when a command or a resident command's task has ended without such a signal, with the time that it took.
   var onWorkDone: (Program, Time) -> Void = { _, _ in }
 
-  init(_ world: World, _ ledger: Ledger, seed: UInt64) {
-    (self.world, self.ledger, self.seed) = (world, ledger, seed)
+  init(world: World, ledger: Ledger, seed: UInt64) {
+    self.world = world
+    self.ledger = ledger
+    self.seed = seed
   }
 
+  /// Returns the number of running commands of a program.
   func count(of program: Program) -> Int { processes.count { $0.program === program && !$0.hasEnded } }
-  var runningTaskCount: Int { processes.reduce(0) { $0 + $1.tasks.count } }
 
-  private func makeRandom(forRun run: Int, of task: TaskRecord) -> SeededRandom {
-    SeededRandom(seed, 3, task.id << 10 | run)
+  var runningTaskCount: Int { processes.reduce(0) { $0 + $1.assignments.count } }
+
+  /// Returns a new generator for the latest run of a task.
+  private func makeRandom(forLatestRunOf task: TaskRecord) -> SeededRandom {
+    SeededRandom(seed, for: .taskRun, number: task.id << 10 | task.runs.count)
   }
 
-  // MARK: What the worker asks
+  // MARK: Requests of programs
 
   func start(_ request: request, for program: Program) {
     let process = Process(request, of: program, at: world.now)
     processes.append(process)
-    guard request.number < 0 else {  // the command only takes this time
-      return world.schedule(after: .seconds(Double(request.number))) { [self] in exit(process, status: 0) }
+    // The request has a number only for the command `sleep`, which gets no task and takes that many seconds.
+    let isSleep = request.number >= 0
+    if isSleep {
+      world.schedule(after: .seconds(Double(request.number))) { [self] in exit(process, code: 0) }
+      return
     }
     onStart(program)
-    process.isResident = stream_has_writer(world.machine, process.streams.input)
+    process.isResident = stream_has_writer(world.machine, process.input)
     readInput(of: process)
     guard !process.isResident else { return }
     process.hasReadAllTasks = true
-    // A batch answers task by task.
-    let isBatch = process.tasks.count > 1 || program.has("--batch") && program.has("--reply")
+    // With `--reply`, even a batch of one task reports its output as a result on descriptor 3.
+    let isBatch = process.assignments.count > 1 || (program.has("--batch") && program.has("--reply"))
     if isBatch { runBatch(process) } else { runNextTask(process) }
   }
 
+  /// Handles a program's call of `kill(2)`.
   func signal(_ request: request) {
+    let signal = request.number
     guard let process = processes.first(where: { $0.pid == request.pid }), !process.hasEnded else { return }
-    guard [SIGTERM, SIGKILL, SIGINT].contains(request.number) else { return }
-    if !process.wasSignalled, let (task, _, _) = process.tasks.first {
-      var random = makeRandom(forRun: task.runs.count, of: task)
+    guard [SIGTERM, SIGKILL, SIGINT].contains(signal) else { return }
+    if !process.wasSignalled, let task = process.assignments.first?.task {
+      var random = makeRandom(forLatestRunOf: task)
       process.ignoresTerm = random.roll(task.behaviour.ignoreTermProbability)
-      onStopSignal(process.program, world.now - process.since)
+      onStopSignal(process.program, world.now - process.workStartTime)
     }
     process.signalTime = process.signalTime ?? world.now
-    guard request.number == SIGKILL || !process.ignoresTerm else { return }
-    world.schedule(after: .seconds(request.number == SIGKILL ? 0.000_1 : 0.01)) { [self] in
-      exit(process, status: request.number)
+    guard signal == SIGKILL || !process.ignoresTerm else { return }
+    world.schedule(after: .seconds(signal == SIGKILL ? 0.000_1 : 0.01)) { [self] in
+      end(process, waitStatus: WaitStatus.signalled(by: signal))
     }
   }
 
-  /// Reads the tasks that resident commands were sent.
+  /// Reads the tasks that workers have written to their resident commands.
   func readAll() {
     for process in processes where process.isResident && !process.hasEnded { readInput(of: process) }
   }
 
-  /// Their worker is dead: they go on, and nobody hears of them.
+  /// Records the runs of a worker that has ended as interrupted; real commands would go on, but without effect.
   func abandonCommands(of program: Program) {
     for process in processes where process.program === program {
-      for (_, _, run) in process.tasks { ledger.endRun(run, .interrupted) }
+      for assignment in process.assignments { ledger.endRun(assignment.run, as: .interrupted) }
       closeStreams(of: process)
       process.hasEnded = true
     }
@@ -95,165 +146,195 @@ final class SimulatedCommands {
   }
 
   private func readInput(of process: Process) {
-    guard !process.hasReadAllTasks, process.tasks.count < 5 else { return }
-    let size = stream_size(world.machine, process.streams.input)
-    if size > 0 {
-      process.text += [UInt8](unsafeUninitializedCapacity: size) {
-        $1 = stream_read(world.machine, process.streams.input, $0.baseAddress, size)
-      }
-      // The last line of a batch may have no end.
-      let end = process.isResident ? (process.text.lastIndex(of: 0x0a) ?? -1) + 1 : process.text.count
-      for line in process.text[..<end].split(separator: 0x0a) { begin(line, in: process) }
-      process.text.removeFirst(end)
+    guard !process.hasReadAllTasks, process.assignments.count < Self.maxReadAhead else { return }
+    let bytes = world.readAvailableBytes(from: process.input)
+    if !bytes.isEmpty {
+      let newline = UInt8(ascii: "\n")
+      process.unparsedInput += bytes
+      // A resident command waits for the end of a line, whereas the last line of a batch may lack its newline.
+      var count = process.unparsedInput.count
+      if process.isResident { count = process.unparsedInput.lastIndex(of: newline).map { $0 + 1 } ?? 0 }
+      for line in process.unparsedInput[..<count].split(separator: newline) { beginTask(line, in: process) }
+      process.unparsedInput.removeFirst(count)
     }
-    if process.isResident, stream_size(world.machine, process.streams.input) == 0 {
-      process.hasReadAllTasks = !stream_has_writer(world.machine, process.streams.input)
+    if process.isResident, stream_size(world.machine, process.input) == 0 {
+      process.hasReadAllTasks = !stream_has_writer(world.machine, process.input)
       runNextTask(process)
     }
   }
 
-  private func begin(_ line: ArraySlice<UInt8>, in process: Process) {
-    var (body, number) = (Array(line), nil as Int?)
+  /// Starts the run of the task on one line of input, which is either a body or a JSON object.
+  private func beginTask(_ line: ArraySlice<UInt8>, in process: Process) {
+    var body = Array(line)
+    var number: Int?
     if line.first == UInt8(ascii: "{") {
       let text = String(decoding: line, as: UTF8.self)
       number = text.firstMatch(of: #/"task":(\d+)/#).flatMap { Int($0.1) }
       body = Array((text.firstMatch(of: #/"body":"([^"]*)"/#)?.1 ?? "").utf8)
     }
     guard let task = ledger.registerTask(withBody: body) else {
-      return world.reportViolation("a command gets the unknown task \(String(decoding: body, as: UTF8.self))")
+      world.reportViolation("a command gets the unknown task \(String(decoding: body, as: UTF8.self))")
+      return
     }
-    // One that is delivered again joins its run.
+    // A worker must reattach the redelivery of a running task to that run, instead of starting a second run.
     if task.copyCount == 1, !task.wasSettledByMistake, !task.isRepeatedCall,
       task.runs.contains(where: { $0.program === process.program && $0.result == nil })
     {
       world.reportViolation("task \(task.id) runs twice at the same time in \(process.program.name)")
     }
     let run = ledger.beginRun(of: task, in: process.program)
-    process.tasks.append((task, number, run))
+    process.assignments.append(Assignment(task: task, number: number, run: run))
     world.log("task \(task.id) runs in \(process.program.name), for the \(task.runs.count). time")
     guard task.behaviour.killsWorker else { return }
     world.schedule(after: .seconds(0.01)) { process.program.kill() }
   }
 
-  // MARK: What they do
+  // MARK: Running tasks
 
-  private func planRun(of task: TaskRecord) -> (RunResult, Time) {
-    var random = makeRandom(forRun: task.runs.count, of: task)
+  private func planRun(of task: TaskRecord) -> RunPlan {
+    var random = makeRandom(forLatestRunOf: task)
     let behaviour = task.behaviour
-    let time = random.nextTime(in: behaviour.time)
-    if task.runs.count <= behaviour.initialFailureCount || random.roll(behaviour.failureProbability) {
-      return (.failed, time)
+    let duration = random.nextTime(in: behaviour.time)
+    if task.runs.count <= behaviour.initialFailureCount {
+      return RunPlan(result: .failed, duration: duration)
     }
-    if random.roll(behaviour.parkProbability) { return (.parked, time) }
-    return (random.roll(behaviour.crashProbability) ? .crashed : .succeeded, time)
+    if random.roll(behaviour.failureProbability) { return RunPlan(result: .failed, duration: duration) }
+    if random.roll(behaviour.parkProbability) { return RunPlan(result: .parked, duration: duration) }
+    if random.roll(behaviour.crashProbability) { return RunPlan(result: .crashed, duration: duration) }
+    return RunPlan(result: .succeeded, duration: duration)
   }
 
-  /// Works on the next task, and ends after the last one.
+  /// Lets an idle command work on its next task, or exit if no more tasks will come.
   private func runNextTask(_ process: Process) {
     guard !process.isBusy, !process.hasEnded else { return }
-    guard let (task, number, run) = process.tasks.first else {
-      if process.hasReadAllTasks { exit(process, status: 0) }
+    guard let assignment = process.assignments.first else {
+      if process.hasReadAllTasks { exit(process, code: 0) }
       return
     }
-    (process.isBusy, process.since) = (true, world.now)
-    let (end, time) = planRun(of: task)
-    world.schedule(after: time) { [self] in
-      guard !process.hasEnded else { return }
-      process.isBusy = false
-      if end == .crashed { return exit(process, status: SIGSEGV) }
-      if process.program.publishesOutput, !process.isResident {
-        write(output(to: task, end), to: process.streams.output)
-      }
-      finish(task, run, end, in: process)
-      let status = end == .failed ? 1 : end == .parked ? 65 : 0
-      let delay = end == .failed ? task.behaviour.retryInSeconds : 0
-      guard process.isResident else {
-        if delay > 0 { write("1 retry-in=\(delay)s busy\n", to: process.streams.results) }
-        return exit(process, status: Int32(status) << 8)
-      }
-      if !process.wasSignalled { onWorkDone(process.program, time) }
-      writeResult(of: task, number, end, delay: delay, in: process)
-      process.tasks.removeFirst()
-      readInput(of: process)
-      runNextTask(process)
+    process.isBusy = true
+    process.workStartTime = world.now
+    let plan = planRun(of: assignment.task)
+    world.schedule(after: plan.duration) { [self] in finishTask(assignment, as: plan, in: process) }
+  }
+
+  private func finishTask(_ assignment: Assignment, as plan: RunPlan, in process: Process) {
+    guard !process.hasEnded else { return }
+    process.isBusy = false
+    if plan.result == .crashed {
+      end(process, waitStatus: WaitStatus.signalled(by: SIGSEGV))
+      return
     }
+    if process.program.publishesOutput, !process.isResident {
+      write(output(of: assignment.task, result: plan.result), to: process.output)
+    }
+    record(plan.result, of: assignment, in: process)
+    let delay = plan.result == .failed ? assignment.task.behaviour.retryInSeconds : 0
+    guard process.isResident else {
+      if delay > 0 { write("1 retry-in=\(delay)s busy\n", to: process.results) }
+      exit(process, code: exitCode(for: plan.result))
+      return
+    }
+    if !process.wasSignalled { onWorkDone(process.program, plan.duration) }
+    writeResult(plan.result, of: assignment, retryInSeconds: delay, in: process)
+    process.assignments.removeFirst()
+    readInput(of: process)
+    runNextTask(process)
   }
 
-  private func finish(_ task: TaskRecord, _ run: TaskRun, _ end: RunResult, in process: Process) {
-    world.log("task \(task.id) has \(end)")
-    ledger.endRun(run, end, wasSignalled: process.wasSignalled)
-  }
-
-  /// Works on all together; a result for each, if one of them does not succeed.
+  /// Lets a command work on all its tasks at once, and write a result for each when the slowest task is finished.
   private func runBatch(_ process: Process) {
-    let outcomes = process.tasks.map { ($0, planRun(of: $0.task)) }
-    let time = outcomes.map(\.1.1).max() ?? .zero
-    world.schedule(after: time) { [self] in
+    let assignments = process.assignments
+    let plans = assignments.map { planRun(of: $0.task) }
+    world.schedule(after: plans.map(\.duration).max() ?? .zero) { [self] in
       guard !process.hasEnded else { return }
-      for ((task, number, run), (end, _)) in outcomes {
-        if end == .crashed { return exit(process, status: SIGSEGV) }
-        finish(task, run, end, in: process)
-        writeResult(of: task, number, end, in: process)
-        process.tasks.removeFirst()
+      for (assignment, plan) in zip(assignments, plans) {
+        if plan.result == .crashed {
+          end(process, waitStatus: WaitStatus.signalled(by: SIGSEGV))
+          return
+        }
+        record(plan.result, of: assignment, in: process)
+        writeResult(plan.result, of: assignment, in: process)
+        process.assignments.removeFirst()
       }
-      exit(process, status: 0)
+      exit(process, code: 0)
     }
   }
 
-  /// A failed command answers, too, but nobody must take that for the answer.
-  private func output(to task: TaskRecord, _ end: RunResult) -> String {
-    end == .succeeded ? "answer \(task.id)" : "no answer \(task.id)"
+  private func record(_ result: RunResult, of assignment: Assignment, in process: Process) {
+    world.log("task \(assignment.task.id) has \(result)")
+    ledger.endRun(assignment.run, as: result, wasSignalled: process.wasSignalled)
   }
 
+  private func exitCode(for result: RunResult) -> Int32 {
+    switch result {
+    case .failed: 1
+    case .parked: Self.parkExitCode
+    case .succeeded, .crashed, .interrupted: 0
+    }
+  }
+
+  /// Returns the output of a run; a failed run has output too, which must never reach a caller as its reply.
+  private func output(of task: TaskRecord, result: RunResult) -> String {
+    result == .succeeded ? "answer \(task.id)" : "no answer \(task.id)"
+  }
+
+  /// Writes a task's result to descriptor 3, as JSON if the result must include the output.
   private func writeResult(
-    of task: TaskRecord, _ number: Int?, _ end: RunResult, delay: Int = 0, in process: Process
+    _ result: RunResult, of assignment: Assignment, retryInSeconds delay: Int = 0, in process: Process
   ) {
-    let status = end == .failed ? 1 : end == .parked ? 65 : 0
-    var line = "\(number.map { "#\($0) " } ?? "")\(status)\(delay > 0 ? " retry-in=\(delay)s busy" : "")"
+    let status = exitCode(for: result)
     if process.program.publishesOutput {
-      let (number, delay) = (
-        number.map { ",\"task\":\($0)" } ?? "", delay > 0 ? ",\"retry_in_seconds\":\(delay)" : ""
-      )
-      line = "{\"exit_status\":\(status)\(number)\(delay),\"body\":\"\(output(to: task, end))\"}"
+      let taskField = assignment.number.map { ",\"task\":\($0)" } ?? ""
+      let delayField = delay > 0 ? ",\"retry_in_seconds\":\(delay)" : ""
+      let body = output(of: assignment.task, result: result)
+      write(
+        "{\"exit_status\":\(status)\(taskField)\(delayField),\"body\":\"\(body)\"}\n", to: process.results)
+    } else {
+      let prefix = assignment.number.map { "#\($0) " } ?? ""
+      let suffix = delay > 0 ? " retry-in=\(delay)s busy" : ""
+      write("\(prefix)\(status)\(suffix)\n", to: process.results)
     }
-    write("\(line)\n", to: process.streams.results)
   }
 
   private func write(_ text: String, to stream: Int32) {
     guard stream >= 0, stream_has_reader(world.machine, stream) else { return }
     let bytes = Array(text.utf8)
-    if stream_write(world.machine, stream, bytes, bytes.count) != bytes.count {
-      world.reportViolation("a worker does not read the results")
-    }
+    let written = stream_write(world.machine, stream, bytes, bytes.count)
+    if written != bytes.count { world.reportViolation("a worker does not read the results") }
   }
 
-  private func exit(_ process: Process, status: Int32) {
+  // MARK: Ending
+
+  private func exit(_ process: Process, code: Int32) {
+    end(process, waitStatus: WaitStatus.exited(with: code))
+  }
+
+  private func end(_ process: Process, waitStatus: Int32) {
     guard !process.hasEnded else { return }
     process.hasEnded = true
     if let signalTime = process.signalTime {
-      // The first signal is TERM, and KILL follows after ten seconds.
       let time = world.now - signalTime
-      if time > .seconds(11) {
+      if time > Self.maxTimeAfterSignal {
         world.reportViolation("\(process.program.name) waits \(time.seconds) s for a command")
       }
     } else if !process.isResident {
-      onWorkDone(process.program, world.now - process.since)
+      onWorkDone(process.program, world.now - process.workStartTime)
     }
-    for (index, (task, _, run)) in process.tasks.enumerated() where run.result == nil {
-      // What a signal of the worker's has ended says nothing of the task; of several, a crash neither.
-      let isCrash = status & 0x7f != 0 && !process.wasSignalled && index == 0
-      ledger.endRun(run, isCrash ? .crashed : .interrupted)
-      world.log("task \(task.id) is ended by signal \(status & 0x7f)")
+    let signal = WaitStatus.signal(in: waitStatus)
+    for (index, assignment) in process.assignments.enumerated() where assignment.run.result == nil {
+      // A signal from the worker is not the fault of any task, and a crash is only the fault of the current task.
+      let isCrash = signal != nil && !process.wasSignalled && index == 0
+      ledger.endRun(assignment.run, as: isCrash ? .crashed : .interrupted)
+      world.log("task \(assignment.task.id) is ended by signal \(signal ?? 0)")
     }
     closeStreams(of: process)
-    program_command_ended(process.program.pointer, process.pid, status)
+    program_command_ended(process.program.pointer, process.pid, waitStatus)
     processes.removeAll { $0 === process }
   }
 
   private func closeStreams(of process: Process) {
-    let streams = process.streams
-    if streams.input >= 0 { stream_close_reader(world.machine, streams.input) }
-    for stream in [streams.output, streams.errors, streams.results] where stream >= 0 {
+    if process.input >= 0 { stream_close_reader(world.machine, process.input) }
+    for stream in [process.output, process.errors, process.results] where stream >= 0 {
       stream_close_writer(world.machine, stream)
     }
   }

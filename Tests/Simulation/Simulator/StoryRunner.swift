@@ -1,15 +1,20 @@
 import CSimulation
 import Glibc
 
-/// Plays stories, and looks for the shortest one that shows the same fault.
+/// Plays stories on one simulated machine, and shortens the stories that break a rule.
 struct StoryRunner {
+  /// The real time after which `shorten` starts no further pass, because a story with a busy loop plays slowly.
+  private static let maxShorteningSeconds = 30.0
+  /// The number of characters of a violation that identify its kind.
+  private static let kindLength = 40
+
   private let machine: OpaquePointer
-  /// Where the programs leave files.
+  /// The directory in which the programs keep their files.
   private let directory: String
 
-  /// - Throws: why the program cannot be started.
+  /// Starts `workq` from the path `program` with the preloaded `library`, and warms it up with a simple story.
   init(program: String, library: String) throws(StoryError) {
-    // Beside the library, so that one that is killed leaves nothing elsewhere.
+    // The directory is beside the library, so that a simulator that is killed leaves nothing elsewhere.
     directory = "\(library).\(getpid())"
     guard mkdir(directory, 0o700) == 0 || errno == EEXIST else {
       throw StoryError("cannot create \(directory)")
@@ -37,38 +42,44 @@ struct StoryRunner {
     machine_destroy(machine)
   }
 
-  /// Plays the stories of these seeds, and prints what is wrong in them; the first time also the shortest story for it.
+  /// Plays the stories of seeds up to `last` or until the real time `end`, and prints the first violation of each.
   ///
-  /// - Returns: whether all was well.
+  /// With `shortens`, the first violation of each kind is followed by a shortened story that shows it.
+  ///
+  /// - Returns: Whether no story had a violation.
   func play(_ seeds: PartialRangeFrom<UInt64>, until end: Double, last: UInt64 = .max, shortens: Bool = true)
     -> Bool
   {
-    var (stories, wrong, found) = (0, 0, Set<String>())
+    var storyCount = 0
+    var failureCount = 0
+    var shortenedKinds: Set<String> = []
     for seed in seeds {
       guard seed <= last, machine_real_time() < end else { break }
       let story = RandomStory.story(seed)
-      let violations = play(story).world.violations
-      stories += 1
-      if let violation = violations.first {
-        wrong += 1
-        print("seed \(seed): \(violation)")
-        if shortens, found.insert(Self.kind(of: violation)).inserted {
-          print(shortened(story, violation).description, "\n")
-        }
-        fflush(nil)
+      storyCount += 1
+      guard let violation = play(story).world.violations.first else { continue }
+      failureCount += 1
+      print("seed \(seed): \(violation)")
+      let kind = Self.kind(of: violation)
+      if shortens, !shortenedKinds.contains(kind) {
+        shortenedKinds.insert(kind)
+        print(shorten(story, keeping: kind).description, "\n")
       }
+      fflush(nil)
     }
-    print("\(stories) stories, \(wrong) wrong")
-    return wrong == 0
+    print("\(storyCount) stories, \(failureCount) wrong")
+    return failureCount == 0
   }
 
-  /// What the last line of `play` says.
-  static func counts(in line: String) -> (stories: Int, wrong: Int)? {
-    line.wholeMatch(of: #/(\d+) stories, (\d+) wrong\s*/#).flatMap { match in
-      Int(match.1).flatMap { stories in Int(match.2).map { (stories, $0) } }
-    }
+  /// Parses the last line that `play(_:until:last:shortens:)` prints; returns nil for any other line.
+  static func counts(in line: String) -> (stories: Int, failures: Int)? {
+    guard let match = line.wholeMatch(of: #/(\d+) stories, (\d+) wrong\s*/#), let stories = Int(match.1),
+      let failures = Int(match.2)
+    else { return nil }
+    return (stories, failures)
   }
 
+  /// Plays one story, and returns its player, whose world has the violations.
   func play(
     _ story: Story, printLine: ((String) -> Void)? = nil, beforeCleanUp: @escaping (Player) -> Void = { _ in }
   ) -> Player {
@@ -78,31 +89,34 @@ struct StoryRunner {
     return player
   }
 
-  private func firstViolation(of story: Story) -> String? { play(story).world.violations.first }
+  /// Returns a text that is equal for violations that probably have the same cause.
+  private static func kind(of violation: String) -> String {
+    String(violation.filter { !$0.isNumber }.prefix(kindLength))
+  }
 
-  /// The same for all faults that are probably one.
-  static func kind(of violation: String) -> String { String(violation.filter { !$0.isNumber }.prefix(40)) }
-
-  /// Leaves out events while the story still shows a fault of the same kind.
-  func shortened(_ story: Story, _ violation: String) -> Story {
-    func isSame(_ other: Story) -> Bool {
-      firstViolation(of: other).map { Self.kind(of: $0) == Self.kind(of: violation) } ?? false
+  /// Removes events, options and tasks from a story as long as its first violation stays of the same kind.
+  private func shorten(_ original: Story, keeping kind: String) -> Story {
+    var story = original
+    var isShorter = true
+    func tryCandidate(_ candidate: Story) {
+      let violation = play(candidate).world.violations.first
+      guard let violation, Self.kind(of: violation) == kind else { return }
+      story = candidate
+      isShorter = true
     }
-    // One that is busy without end takes long.
-    let end = machine_real_time() + 30
-    var (story, isShorter) = (story, true)
+    let end = machine_real_time() + Self.maxShorteningSeconds
     while isShorter, machine_real_time() < end {
       isShorter = false
       for index in story.events.indices.reversed() {
-        var other = story
-        other.events.remove(at: index)
-        if isSame(other) { (story, isShorter) = (other, true) }
+        var candidate = story
+        candidate.events.remove(at: index)
+        tryCandidate(candidate)
       }
       for index in story.events.indices {
-        for simplifications in story.events[index].action.simplifications {
-          var other = story
-          other.events[index].action = simplifications
-          if isSame(other) { (story, isShorter) = (other, true) }
+        for action in story.events[index].action.simplifications {
+          var candidate = story
+          candidate.events[index].action = action
+          tryCandidate(candidate)
         }
       }
     }
@@ -111,7 +125,7 @@ struct StoryRunner {
 }
 
 extension Story.Action {
-  /// The same with fewer options or tasks.
+  /// The variants of this action that lack one option or half of the tasks.
   fileprivate var simplifications: [Story.Action] {
     switch self {
     case .run(let name, let isService, let arguments, let input):

@@ -1,79 +1,32 @@
 import CSimulation
-import Glibc
 
-/// Random numbers from a seed.
-struct SeededRandom: RandomNumberGenerator {
-  private var state: UInt64
-
-  init(_ seed: UInt64) { state = seed }
-
-  /// The chances of one thing: they stay the same when others are added or left out.
-  init(_ seed: UInt64, _ purpose: UInt64, _ number: Int) {
-    state = seed &* 0x9e37_79b9_7f4a_7c15 ^ purpose << 32 ^ UInt64(truncatingIfNeeded: number)
-    _ = next()
-  }
-
-  mutating func next() -> UInt64 {
-    state &+= 0x9e37_79b9_7f4a_7c15
-    var z = state
-    z = (z ^ z >> 30) &* 0xbf58_476d_1ce4_e5b9
-    z = (z ^ z >> 27) &* 0x94d0_49bb_1331_11eb
-    return z ^ z >> 31
-  }
-
-  mutating func nextInt(below count: Int) -> Int { Int(next() % UInt64(count)) }
-  mutating func nextFraction() -> Double { Double(next() >> 11) / Double(1 << 53) }
-  mutating func roll(_ probability: Double) -> Bool { probability > 0 && nextFraction() < probability }
-  mutating func pick<Value>(_ values: [Value]) -> Value { values[nextInt(below: values.count)] }
-  /// A time in a range; each order of magnitude is as likely as another.
-  mutating func nextTime(in range: ClosedRange<Time>) -> Time {
-    guard range.lowerBound < range.upperBound else { return range.lowerBound }
-    let (low, high) = (
-      log(Double(max(1, range.lowerBound.nanoseconds))), log(Double(range.upperBound.nanoseconds))
-    )
-    return Time(nanoseconds: Int64(exp(low + nextFraction() * (high - low))))
-  }
-}
-
-/// A moment since the beginning of a story, or a length of time.
-struct Time: Comparable, Hashable {
-  var nanoseconds: Int64
-
-  static let never = Time(nanoseconds: .max)
-  static let zero = Time(nanoseconds: 0)
-  static func seconds(_ seconds: Double) -> Time { Time(nanoseconds: Int64((seconds * 1e9).rounded())) }
-
-  static func < (one: Time, other: Time) -> Bool { one.nanoseconds < other.nanoseconds }
-  static func + (one: Time, other: Time) -> Time { Time(nanoseconds: one.nanoseconds &+ other.nanoseconds) }
-  static func - (one: Time, other: Time) -> Time { Time(nanoseconds: one.nanoseconds &- other.nanoseconds) }
-  var seconds: Double { Double(nanoseconds) / 1e9 }
-}
-
-/// Virtual time, what happens when, and the programs that wait for it.
+/// The virtual clock, the scheduled events and the running programs of one story.
 ///
-/// Nothing here waits: when no program can go on, the clock is set to the next event.
+/// The world never waits in real time. When no program is runnable, the clock jumps to the next event or deadline.
 final class World {
   private struct Event {
     let time: Time
-    let order: Int
+    /// The order of scheduling, in which events with the same time happen.
+    let sequenceNumber: Int
     let action: () -> Void
   }
 
-  /// The moment 0 of a story: the clock of a machine is never 0.
+  /// The machine's clock at the start of a story, in nanoseconds; a real monotonic clock is never 0 either.
   private static let machineTimeAtStart: Int64 = 1000 * 1_000_000_000
-  /// More turns of a program within a second are a busy loop.
+  /// A program that takes more turns within a second is reported as a busy loop.
   private static let maxTurnsPerSecond = 20_000
 
+  /// The shared memory of `CSimulation`.
   let machine: OpaquePointer
+  /// A binary heap with the earliest event first.
   private var events: [Event] = []
-  private var order = 0
+  private var scheduledCount = 0
   private(set) var programs: [Program] = []
-  /// Called after each turn of a program: the others see what it has done.
+  /// Called after each turn of a program, so that the models can react to what the program did.
   var afterTurn: (Program) -> Void = { _ in }
-  /// Number of times that a program has waited.
-  private(set) var waits = 0
-  /// What is reported while the story is told.
+  /// Receives the lines of the trace; nil if the story is not traced.
   var printLine: ((String) -> Void)?
+  /// The descriptions of the rules that have been broken so far.
   private(set) var violations: [String] = []
 
   init(_ machine: OpaquePointer) {
@@ -84,13 +37,14 @@ final class World {
 
   var now: Time { Time(nanoseconds: machine_now(machine) - Self.machineTimeAtStart) }
 
+  /// Adds a line with the current time to the trace.
   func log(_ text: @autoclosure () -> String) {
     guard let printLine else { return }
-    let time = String(Int64(now.seconds * 1e6) % 1_000_000 + 1_000_000).dropFirst()
-    printLine("\(Int64(now.seconds)).\(time)  \(text())")
+    let microseconds = String(Int64(now.seconds * 1e6) % 1_000_000 + 1_000_000).dropFirst()
+    printLine("\(Int64(now.seconds)).\(microseconds)  \(text())")
   }
 
-  /// Notes that something is wrong.
+  /// Records a broken rule, which makes the story fail.
   func reportViolation(_ text: String) {
     log("WRONG: \(text)")
     violations.append(text)
@@ -99,8 +53,8 @@ final class World {
   // MARK: Events
 
   func schedule(at time: Time, _ action: @escaping () -> Void) {
-    order += 1
-    events.append(Event(time: time, order: order, action: action))
+    scheduledCount += 1
+    events.append(Event(time: time, sequenceNumber: scheduledCount, action: action))
     var index = events.count - 1
     while index > 0, isBefore(index, (index - 1) / 2) {
       events.swapAt(index, (index - 1) / 2)
@@ -108,10 +62,10 @@ final class World {
     }
   }
 
-  func schedule(after time: Time, _ action: @escaping () -> Void) { schedule(at: now + time, action) }
+  func schedule(after delay: Time, _ action: @escaping () -> Void) { schedule(at: now + delay, action) }
 
-  private func isBefore(_ one: Int, _ other: Int) -> Bool {
-    (events[one].time, events[one].order) < (events[other].time, events[other].order)
+  private func isBefore(_ index: Int, _ other: Int) -> Bool {
+    (events[index].time, events[index].sequenceNumber) < (events[other].time, events[other].sequenceNumber)
   }
 
   private func popFirst() -> Event {
@@ -133,7 +87,7 @@ final class World {
 
   func add(_ program: Program) { programs.append(program) }
 
-  /// Lets everything happen until `isOver`, or until `end`.
+  /// Runs programs and events until `isOver` returns true or the clock reaches `end`.
   func run(until end: Time, isOver: () -> Bool = { false }) {
     while true {
       programs.removeAll(where: \.hasEnded)
@@ -155,16 +109,18 @@ final class World {
   private func setClock(_ time: Time) { machine_set_now(machine, time.nanoseconds + Self.machineTimeAtStart) }
 
   private func giveTurn(to program: Program) {
-    waits += 1
-    let others = programs.reduce(events.first?.time ?? .never) { $1 === program ? $0 : min($0, $1.deadline) }
-    machine_set_next(machine, others == .never ? .max : others.nanoseconds + Self.machineTimeAtStart)
+    // The program may advance the clock by itself, up to the next event or the next deadline of another program.
+    var next = events.first?.time ?? .never
+    for other in programs where other !== program { next = min(next, other.deadline) }
+    machine_set_next(machine, next == .never ? .max : next.nanoseconds + Self.machineTimeAtStart)
     if now - program.turnCountStart > .seconds(1) {
-      (program.turnCountStart, program.recentTurnCount) = (now, 0)
+      program.turnCountStart = now
+      program.recentTurnCount = 0
     }
     program.recentTurnCount += 1
-    let goesOn = program.runTurn()
+    let result = program.runTurn()
     afterTurn(program)
-    if !goesOn {
+    if result == .ended {
       program.handleExit()
     } else if program.recentTurnCount > Self.maxTurnsPerSecond {
       reportViolation(
@@ -173,8 +129,19 @@ final class World {
     }
   }
 
-  /// Converts a deadline of the machine's clock.
+  /// Converts a deadline on the machine's clock to the time of the story.
   static func time(ofMachine nanoseconds: Int64) -> Time {
     nanoseconds == .max ? .never : Time(nanoseconds: nanoseconds - machineTimeAtStart)
+  }
+
+  // MARK: Streams
+
+  /// Removes and returns all bytes that a stream of the machine holds.
+  func readAvailableBytes(from stream: Int32) -> [UInt8] {
+    let size = stream_size(machine, stream)
+    guard size > 0 else { return [] }
+    return [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
+      count = stream_read(machine, stream, buffer.baseAddress, size)
+    }
   }
 }

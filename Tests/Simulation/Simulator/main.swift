@@ -1,54 +1,56 @@
 import CSimulation
 import Glibc
 
-/// Plays stories in which the real program meets a simulated world: the `workq` beside this program.
+/// The command line of the simulator, which plays stories with the `workq` in its own directory.
 ///
-///     simulate SECONDS         random stories, on all processors
-///     simulate seeds N M       those of the seeds from N to M
-///     simulate seed N          the story of one seed, told
-///     simulate shorten N       the shortest story with the same fault as that of a seed
-///     simulate tell FILE       a story from a file, told
-///     simulate stories FILE... stories from files, each with several seeds: a fault may need a chance
-///     simulate outcome VERSION FILE
-///                              how a story ends on this version of RabbitMQ, to be compared with the real one
+///     simulate SECONDS               plays random stories on all processors
+///     simulate for SECONDS N         plays random stories from seed N on, as one process of the above
+///     simulate seeds N M             plays the stories of the seeds from N to M
+///     simulate seed N                prints the story of a seed, and its trace
+///     simulate shorten N             prints a shortened story that has the same violation as the story of a seed
+///     simulate tell FILE             prints the story in a file, and its trace
+///     simulate stories FILE...       plays the stories in files, each with several seeds
+///     simulate outcome VERSION FILE  prints the `Outcome` of a story with this version of RabbitMQ
 ///
-/// The exit code is 1 if something was wrong in a story.
+/// The exit code is 1 if a story had a violation, and 2 if the simulator could not play.
 enum Simulation {
+  /// A saved story is played with this many seeds, because its bug may show only with some of them.
+  private static let seedsPerStory = 4
+
   private static var words: [String] { Array(CommandLine.arguments.dropFirst()) }
   private static var ownPath: String { realpath("/proc/self/exe", nil).map { String(cString: $0) } ?? "" }
 
-  /// - Returns: whether all was well.
+  /// Runs the command, and returns whether no story had a violation.
   static func run() throws(StoryError) -> Bool {
     let numbers = words.dropFirst().compactMap { UInt64($0) }
     if words.count == 1, let seconds = Double(words[0]) {
       return try ParallelSearch.play(ownPath, for: seconds)
     }
-    let beside = String(ownPath[..<(ownPath.lastIndex(of: "/") ?? ownPath.startIndex)])
-    let runner = try StoryRunner(program: "\(beside)/workq", library: "\(beside)/libSimulatedCalls.so")
+    let directory = String(ownPath[..<(ownPath.lastIndex(of: "/") ?? ownPath.startIndex)])
+    let runner = try StoryRunner(program: "\(directory)/workq", library: "\(directory)/libSimulatedCalls.so")
     defer { runner.shutDown() }
     switch (words.first, numbers.count) {
-    case ("for", 2):  // one processor's part
-      return runner.play(numbers[1]..., until: machine_real_time() + Double(numbers[0]))
+    case ("for", 2): return runner.play(numbers[1]..., until: machine_real_time() + Double(numbers[0]))
     case ("seeds", 2): return runner.play(numbers[0]..., until: .infinity, last: numbers[1], shortens: false)
-    case ("seed", 1): return trace(RandomStory.story(numbers[0]), runner)
+    case ("seed", 1): return trace(RandomStory.story(numbers[0]), with: runner)
     case ("shorten", 1): return runner.play(numbers[0]..., until: .infinity, last: numbers[0])
-    case ("tell", _) where words.count == 2: return trace(try story(in: words[1]), runner)
+    case ("tell", _) where words.count == 2: return trace(try story(in: words[1]), with: runner)
     case ("stories", _):
-      var isWell = true
+      var hasPassed = true
       for path in words.dropFirst() {
         var story = try story(in: path)
-        for _ in 0..<4 {
+        for _ in 0..<seedsPerStory {
           let violations = runner.play(story).world.violations
           for violation in violations { print("\(path), seed \(story.seed): \(violation)") }
-          isWell = isWell && violations.isEmpty
+          if !violations.isEmpty { hasPassed = false }
           story.seed += 1
         }
       }
-      return isWell
+      return hasPassed
     case ("outcome", _) where words.count == 3:
       var story = try story(in: words[2])
       story.conditions.version = words[1]
-      _ = runner.play(story, beforeCleanUp: { print(Outcome($0).description) })
+      _ = runner.play(story, beforeCleanUp: { print(Outcome.collect(from: $0).description) })
       return true
     default: throw StoryError("see the beginning of Tests/Simulation/Simulator/main.swift")
     }
@@ -59,7 +61,8 @@ enum Simulation {
     return try Story(text: text)
   }
 
-  private static func trace(_ story: Story, _ runner: StoryRunner) -> Bool {
+  /// Prints a story, its trace and its violations, and returns whether it had no violation.
+  private static func trace(_ story: Story, with runner: StoryRunner) -> Bool {
     print(story.description, "\n")
     let violations = runner.play(story, printLine: { print($0) }).world.violations
     print(violations.isEmpty ? "\nAll is well." : "\nWrong:\n\(violations.joined(separator: "\n"))")
@@ -68,7 +71,7 @@ enum Simulation {
 }
 
 extension String {
-  /// The text of a small file; nil if it cannot be read.
+  /// Reads the first megabyte of a file; returns nil if the file cannot be opened.
   init?(ofFile path: String) {
     guard let file = fopen(path, "r") else { return nil }
     defer { fclose(file) }
@@ -78,7 +81,10 @@ extension String {
   }
 }
 
-do throws(StoryError) { exit(try Simulation.run() ? 0 : 1) } catch {
+do throws(StoryError) {
+  let hasPassed = try Simulation.run()
+  exit(hasPassed ? 0 : 1)
+} catch {
   print("simulate: \(error.description)")
   exit(2)
 }
