@@ -25,7 +25,7 @@ final class TaskScheduler {
   /// The results that the runner has recorded, and that are not settled yet.
   private let log: AttemptLog
   private let runner: any TaskRunner
-  /// The same object as `runner`, unless the work is simulated.
+  /// The runner if it has processes; nil if the work is simulated.
   private let commandRunner: (any CommandRunner)?
   private var poisonDetector: PoisonDetector
   private var newlineGuard: NewlineGuard
