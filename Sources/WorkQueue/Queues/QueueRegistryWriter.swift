@@ -3,8 +3,9 @@ internal import SystemSupport
 
 /// Adds the delay queues and failed queues that a worker uses to the `QueueRegistry`.
 ///
-/// The writer works in the background, and no task waits for it. After a failure, the next task or worker that uses a
-/// queue registers that queue again.
+/// The writer works in the background, and no task waits for it. It keeps each record until the broker has
+/// confirmed it, because `workq wait` could otherwise miss the tasks in an unlisted retry queue. Only if the broker
+/// refuses the registry for good are the records dropped, until the next task that uses a queue registers it again.
 package final class QueueRegistryWriter {
   private enum Phase {
     case readingRegistry
@@ -16,22 +17,30 @@ package final class QueueRegistryWriter {
     case closing
   }
 
+  private static var writeOperation: String { "write to queue '\(QueueRegistry.streamName)'" }
   /// How long `finish()` waits.
   private static let finishTimeout: Duration = .seconds(2)
   /// How long the broker may take to declare the stream, to confirm records, or to close the connection.
   private static let writeTimeout: Duration = .seconds(60)
-  /// How long new records are ignored after a failure.
-  private static let delayAfterFailure: Duration = .seconds(60)
+  /// How long new records are ignored after a refusal.
+  private static let delayAfterRefusal: Duration = .seconds(60)
+  /// The delays after other failures, which grow long because the stream may be broken for good.
+  private static let initialBackoff: Backoff = Backoff(from: .milliseconds(500), to: .seconds(600))
 
   private let options: Connection.Options
-  /// The records that were registered since the last failure, whether or not they are written yet.
+  /// The records that were registered since the last refusal, whether or not they are written yet.
   private var seenRecords: Set<QueueRegistry.Record> = []
   private var unwrittenRecords: [QueueRegistry.Record] = []
+  /// The records that were published, and that the broker has not confirmed yet.
+  private var unconfirmedRecords: [QueueRegistry.Record] = []
   /// The reader with the connection, which exists only while there is something to write.
   private var registry: QueueRegistry?
   private var phase: Phase = .readingRegistry { didSet { writeDeadline = .after(Self.writeTimeout) } }
   private var writeDeadline: Instant = .never
-  private var nextAttemptTime: Instant = .past
+  private var ignoresRecordsUntil: Instant = .past
+  /// When to connect again after a failure; `never` while there is a connection, or nothing to write.
+  private var retryTime: Instant = .never
+  private var backoff: Backoff = QueueRegistryWriter.initialBackoff
   private var brokerAddress: Address = .localDefault
 
   package init(_ options: Connection.Options) {
@@ -42,7 +51,7 @@ package final class QueueRegistryWriter {
 
   var connection: Connection? { registry?.connection }
   /// When to call `poll()` if no event arrives before.
-  var nextDeadline: Instant { min(connection?.nextDeadline ?? .never, phaseDeadline) }
+  var nextDeadline: Instant { min(connection?.nextDeadline ?? retryTime, phaseDeadline) }
 
   private var phaseDeadline: Instant {
     switch phase {
@@ -54,24 +63,48 @@ package final class QueueRegistryWriter {
 
   /// Records that a work queue uses another queue or, if `relatedQueue` is nil, that all such queues were deleted.
   package func register(_ relatedQueue: String?, forWorkQueue workQueue: String, at brokerAddress: Address) {
-    guard nextAttemptTime.hasPassed else { return }
+    guard ignoresRecordsUntil.hasPassed else { return }
+    self.brokerAddress = brokerAddress
     let record = QueueRegistry.Record(
       workQueue: workQueue, change: relatedQueue.map { .add(relatedQueue: $0) } ?? .removeAll)
     let isNew = seenRecords.insert(record).inserted
     guard isNew else { return }
     unwrittenRecords.append(record)
-    self.brokerAddress = brokerAddress
     if registry == nil { restart() }
   }
 
   /// Drops the connection, and begins to read the registry over a new connection if records are unwritten.
   private func restart() {
     phase = .readingRegistry
-    registry = unwrittenRecords.isEmpty ? nil : try? QueueRegistry(at: brokerAddress, options: options)
+    registry = nil
+    retryTime = .never
+    guard !unwrittenRecords.isEmpty else { return }
+    do throws(AMQPError) {
+      registry = try QueueRegistry(at: brokerAddress, options: options)
+    } catch {
+      handleFailure(error)
+    }
+  }
+
+  /// Drops the connection, and schedules the next attempt unless the broker has refused the registry.
+  private func handleFailure(_ error: AMQPError) {
+    // PRECONDITION_FAILED is final only for the declare. A node also sends it while it has no replica of the stream.
+    let isDeclaring = if case .declaringStream = phase { true } else { false }
+    let isRefusal = error.kind.isQueueMisconfiguration && (error.kind != .preconditionFailed || isDeclaring)
+    phase = .readingRegistry
+    registry = nil
+    unwrittenRecords = isRefusal ? [] : unconfirmedRecords + unwrittenRecords
+    unconfirmedRecords = []
+    if isRefusal {
+      seenRecords = []
+      ignoresRecordsUntil = .after(Self.delayAfterRefusal)
+    }
+    retryTime = unwrittenRecords.isEmpty ? .never : .after(backoff.nextDelay())
   }
 
   /// Handles all events that have arrived, without waiting.
   func poll() {
+    if retryTime.hasPassed { restart() }
     while registry != nil {
       let hadEvent = processNextEvent(until: .past)
       if !hadEvent { return }
@@ -81,9 +114,17 @@ package final class QueueRegistryWriter {
   /// Waits until all records are written, but no longer than `finishTimeout`.
   package func finish() {
     let deadline = Instant.after(Self.finishTimeout)
+    backoff = Self.initialBackoff
+    if retryTime != .never { restart() }
     // A blocked connection is not waited for, because an alarm can last for days.
-    while let connection, connection.blockedReason == nil, !deadline.hasPassed {
-      _ = processNextEvent(until: deadline)
+    while connection?.blockedReason == nil, !deadline.hasPassed, !Interruption.hasInterruptedRequests {
+      if connection != nil {
+        _ = processNextEvent(until: deadline)
+      } else {
+        guard retryTime < deadline else { return }
+        EventLoop.wait(until: retryTime)
+        restart()
+      }
     }
   }
 
@@ -96,12 +137,7 @@ package final class QueueRegistryWriter {
       return event != nil
     } catch {
       // An orderly close also ends with an error. The records that were registered during that close are kept.
-      if !registry.connection.isClosed {
-        seenRecords = []
-        unwrittenRecords = []
-        nextAttemptTime = .after(Self.delayAfterFailure)
-      }
-      restart()
+      if registry.connection.isClosed { restart() } else { handleFailure(error) }
       return false
     }
   }
@@ -126,11 +162,15 @@ package final class QueueRegistryWriter {
     case (.declaringStream, .queueResponse(.declare(QueueRegistry.streamDeclaration, _), let response)):
       _ = try response.get()
       try publishMissingRecords(to: registry)
+    case (.awaitingConfirm, .confirmed(_, _, accepted: false)), (.awaitingConfirm, .returned):
+      throw AMQPError(
+        .unavailable, operation: Self.writeOperation, detail: "the stream has not accepted a record")
     case (.awaitingConfirm(let lastTag), .confirmed(let tag, _, _)) where tag >= lastTag:
+      unconfirmedRecords = []
       try publishMissingRecords(to: registry)
     case (_, .channelClosed(let error, _)): throw error
     case (_, nil) where phaseDeadline.hasPassed:
-      throw registry.connection.timeoutError(operation: "write to queue '\(QueueRegistry.streamName)'")
+      throw registry.connection.timeoutError(operation: Self.writeOperation)
     default: break
     }
   }
@@ -141,11 +181,13 @@ package final class QueueRegistryWriter {
     for record in unwrittenRecords where !registry.contains(record) {
       lastTag = try registry.connection.publish(record.message, routingKey: QueueRegistry.streamName)
     }
+    unconfirmedRecords = lastTag == nil ? [] : unwrittenRecords
     unwrittenRecords = []
     if let lastTag {
       phase = .awaitingConfirm(lastTag: lastTag)
     } else {
       phase = .closing
+      backoff = Self.initialBackoff
       registry.connection.close(within: .zero)
     }
   }
