@@ -4,6 +4,15 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct RetryPolicyTests {
+  @Test(arguments: [(1, []), (3, [10, 20]), (0, [10, 20, 40, 60])])
+  func `a worker has one retry queue for each delay before its last attempt`(maxAttempts: Int, seconds: [Int])
+  {
+    var policy = RetryPolicy()
+    policy.maxAttempts = maxAttempts
+    policy.maxDelay = .seconds(60)
+    #expect(policy.backoffDelays == seconds.map { .seconds($0) })
+  }
+
   private let policy = RetryPolicy()
 
   @Test(

@@ -46,8 +46,7 @@ final class WorkerFixture {
       environment: environment, tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker)
     scheduler = TaskScheduler(
       environment: environment, tasks: tasks, shutdown: shutdown, throttle: throttle,
-      sourceBroker: sourceBroker,
-      settler: settler)
+      sourceBroker: sourceBroker, settler: settler)
   }
 
   var timer: LoopTimer { environment.timer }
@@ -63,11 +62,13 @@ final class WorkerFixture {
 
   /// Gives the scheduler a delivery whose message id is its body; the tags count from 1.
   @discardableResult
-  func deliver(_ body: String, from queueIndex: Int = 0, isRedelivered: Bool = false) -> TaskScheduler.Arrival
-  {
+  func deliver(
+    _ body: String, headers: FieldTable? = nil, from queueIndex: Int = 0, isRedelivered: Bool = false
+  ) -> TaskScheduler.Arrival {
     var message = Message(body: Array(body.utf8))
     message.properties.messageID = body
     message.properties.timestamp = 1
+    message.properties.headers = headers
     receivedCount += 1
     let delivery = Delivery(message, number: receivedCount, isRedelivered: isRedelivered)
     return scheduler.receive(delivery, from: queues[queueIndex])
@@ -77,6 +78,7 @@ final class WorkerFixture {
   func runTurn(after duration: Duration = .zero) {
     advanceTime(by: duration)
     scheduler.advance()
+    settler.settleReportedTasks()
     scheduler.enforceConsumerTimeout()
     for queue in queues { scheduler.requeueIfGated(queue) }
     scheduler.startTasks(hasPendingBarrier: false)

@@ -14,7 +14,7 @@ struct ControlListener {
   private let report: (WorkerEvent) -> Void
   private var isEnabled: Bool
   /// The control queue on the current connection, from the moment at which its `queue.declare` is sent.
-  private var controlQueueName: String?
+  private(set) var controlQueueName: String?
   /// The `queue.declare` and `queue.bind` requests that must succeed before the control queue is consumed.
   ///
   /// Only the first request has been sent. It stays here if it times out.

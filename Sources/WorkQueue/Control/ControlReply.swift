@@ -8,6 +8,8 @@ package struct ControlReply: Equatable, Sendable {
   private static let maxTaskListSize: Int = 65_536
   /// The highest count that is accepted from a reply, so that the sum of many counts cannot overflow.
   private static let maxCount: Int = 1 << 32
+  /// The most retry delays that are accepted from a reply, which is more than doubling can lead to.
+  private static let maxRetryDelayCount: Int = 64
 
   package var host: String = ""
   package var pid: Int = 0
@@ -22,8 +24,20 @@ package struct ControlReply: Equatable, Sendable {
   /// A lower bound for the number of completions that the worker has yet to report to `publish --wait`.
   ///
   /// This is the number of tasks that the worker holds, plus 1 if any completion is unconfirmed. It is nil for workers
-  /// of earlier versions, which report no completions.
+  /// from before workq 2.0, which report no completions.
   package var pendingCompletionCount: Int?
+  /// The number of tasks that the worker has received and not settled; nil up to workq 2.0.
+  package var unfinishedCount: Int?
+  /// Another queue of the worker, if a task of that queue is running; nil up to workq 2.0.
+  package var busyQueue: String?
+  /// Whether the worker uses `--retry-by broker`; nil up to workq 2.0.
+  package var retriesByBroker: Bool?
+  /// The delays of the worker's retries, from which the names of its retry queues follow; empty up to workq 2.0.
+  package var retryDelays: [Duration] = []
+  /// The queue in which the worker parks tasks; nil up to workq 2.0.
+  package var failedQueue: String?
+  /// The exclusive queue on which the worker receives requests, and which ends with its connection; nil up to 2.0.
+  package var controlQueue: String?
   /// The number of running tasks, including orphaned tasks, whose connection was lost.
   package var runningCount: Int = 0
   /// The number of tasks that the worker has received, but not started.
@@ -44,7 +58,15 @@ package struct ControlReply: Equatable, Sendable {
     self.pid = pid
     instanceID = values["instance"]?.intValue ?? 0
     queue = values["queue"]?.text
-    pendingCompletionCount = values["ends"]?.intValue
+    pendingCompletionCount = values["ends"].map(Self.clampedCount)
+    unfinishedCount = values["unfinished"].map(Self.clampedCount)
+    if case .array(let list)? = values["retry_milliseconds"] {
+      retryDelays = list.prefix(Self.maxRetryDelayCount).compactMap(\.intValue).map { .milliseconds($0) }
+    }
+    failedQueue = values["failed_queue"]?.text
+    controlQueue = values["control_queue"]?.text
+    busyQueue = values["busy_queue"]?.text
+    retriesByBroker = values["retry_by_broker"].map { $0 == .boolean(true) }
     isContinuation = values["rest"] == .boolean(true)
     isConsuming = values["consuming"] == .boolean(true)
     isPaused = values["paused"] == .boolean(true)
@@ -76,7 +98,10 @@ package struct ControlReply: Equatable, Sendable {
     let value = JSONValue(omittingNil: [
       "host": host, "pid": pid, "instance": instanceID, "queue": queue, "consuming": isConsuming,
       "paused": isPaused, "ends": pendingCompletionCount, "running": runningCount, "waiting": prefetchedCount,
-      "rest": isContinuation, "tasks": JSONValue.array(tasks),
+      "unfinished": unfinishedCount, "busy_queue": busyQueue, "retry_by_broker": retriesByBroker,
+      "control_queue": controlQueue, "failed_queue": failedQueue,
+      "retry_milliseconds": JSONValue.array(retryDelays.map(\.milliseconds.json)), "rest": isContinuation,
+      "tasks": JSONValue.array(tasks),
     ])
     var properties = Message.Properties(deliveryMode: .transient)
     properties.headers = [Self.replyHeader: .octets(value.encodedBytes)]

@@ -18,20 +18,19 @@ struct ControlRequestHandler: ~Copyable {
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
   private let scheduler: TaskScheduler
-  private let completionNotifier: CompletionNotifier
+  private let completions: CompletionOutbox
   private let instanceID: Int = .random(in: 1...ControlRequestHandler.maxInstanceID)
   var responder: ControlResponder
   /// The pausing processes, keyed by the ID of the process followed by the name of the queue.
   private var pausers: [String: Pauser] = [:]
 
   init(
-    environment: WorkerEnvironment, tasks: TaskTable, scheduler: TaskScheduler,
-    completionNotifier: CompletionNotifier
+    environment: WorkerEnvironment, tasks: TaskTable, scheduler: TaskScheduler, completions: CompletionOutbox
   ) {
     self.environment = environment
     self.tasks = tasks
     self.scheduler = scheduler
-    self.completionNotifier = completionNotifier
+    self.completions = completions
     responder = ControlResponder(connectionOptions: environment.connectionOptions)
   }
 
@@ -58,6 +57,7 @@ struct ControlRequestHandler: ~Copyable {
       pausers[argument + queue.name] = nil
     }
     var reply = makeReply(for: queue)
+    reply.controlQueue = consumer.controlQueue
     reply.tasks = matchingTasks.map { ControlTaskInfo($0) }
     if request.kind == .cancel {
       for index in reply.tasks.indices { reply.tasks[index].state = .stopping }
@@ -119,7 +119,13 @@ struct ControlRequestHandler: ~Copyable {
     reply.runningCount = tasks.count(.running, of: queue)
     reply.prefetchedCount = tasks.count(.prefetched, of: queue)
     let heldCount = tasks.all { $0.queue === queue }.count
-    reply.pendingCompletionCount = heldCount + (completionNotifier.hasUnconfirmedCompletions ? 1 : 0)
+    reply.pendingCompletionCount = heldCount + (completions.hasPendingCompletions ? 1 : 0)
+    // The broker has requeued the tasks that await their redelivery, so they are in a queue or in another worker.
+    reply.unfinishedCount = heldCount - tasks.count(.awaitingRedelivery, of: queue)
+    reply.busyQueue = tasks.all(.running).first { $0.queue !== queue }?.queue.name
+    reply.retryDelays = environment.options.retryPolicy.backoffDelays
+    reply.failedQueue = queue.failedQueue
+    reply.retriesByBroker = environment.options.retryPolicy.retriesByBroker
     return reply
   }
 }

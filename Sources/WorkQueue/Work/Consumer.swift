@@ -90,6 +90,7 @@ final class Consumer: MonitoredConsumer {
   var awaitsRedeliveries: Bool {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
+  var controlQueue: String? { listener.controlQueueName }
   var isSubscribed: Bool { subscription.state == .active }
   var isUnsubscribed: Bool { subscription.state == .inactive }
   var receivedCount: Int { subscription.receivedCount }

@@ -80,7 +80,9 @@ final class CopyPublisher {
   }
 
   /// Returns the options of an outbox through which a worker publishes.
-  static func outboxOptions(environment: WorkerEnvironment, sourceBroker: SourceBroker) -> OutboxOptions {
+  private static func outboxOptions(environment: WorkerEnvironment, sourceBroker: SourceBroker)
+    -> OutboxOptions
+  {
     var options = OutboxOptions(
       brokers: sourceBroker.publishingTargets, connectionOptions: environment.connectionOptions)
     options.connectionOptions.name += " retries"

@@ -51,6 +51,8 @@ package final class HeldTask {
   var plan: Plan?
   /// The result of the last attempt in this worker.
   var result: AttemptResult?
+  /// The message with the task's completion, whose confirm a reporting task waits for.
+  var completionBatch: CompletionOutbox.Batch?
   /// Whether the task's replacement gets the header `TaskHeaders.identity`; see `RetainedResults.Entry.anonymous`.
   var needsIdentity: Bool = false
 

@@ -123,6 +123,17 @@ package struct RetryPolicy: Equatable, Sendable {
     possibleDelays.first { $0 >= requestedDelay } ?? DelayQueue.maxDelay
   }
 
+  /// The different delays that `delay(afterAttempt:)` has before the last attempt, the shortest first.
+  var backoffDelays: [Duration] {
+    var delays: [Duration] = []
+    while !isExhausted(beforeAttempt: delays.count + 2) {
+      let nextDelay = delay(afterAttempt: delays.count + 1)
+      guard nextDelay != delays.last else { break }
+      delays.append(nextDelay)
+    }
+    return delays
+  }
+
   /// Every delay that a retry can have, the shortest first.
   ///
   /// These are the delays of `delay(afterAttempt:)`, followed by 1, 2 and 5 times the powers of ten in seconds for

@@ -64,7 +64,8 @@ final class TaskScheduler {
   /// run.
   var freeSlots: Int {
     guard runner.hasIdleSlot, gates.isAnyOpen else { return 0 }
-    let usedPrefetchSlots = tasks.prefetchedCount + tasks.runningCount + tasks.tasksBlockingPrefetch().count
+    let usedPrefetchSlots =
+      tasks.prefetchedCount + tasks.runningCount + tasks.reportingCount + tasks.tasksBlockingPrefetch().count
     let freePrefetchSlots = Int(environment.options.prefetch) - usedPrefetchSlots
     let possibleStarts = min(runner.capacity, remainingStarts) - tasks.prefetchedCount
     let slots = min(freePrefetchSlots, possibleStarts)
@@ -274,7 +275,7 @@ final class TaskScheduler {
         environment.report(.nearConsumerTimeout(task, limit: timeout.limit))
       case .publishing, .unpublishable:
         if age >= timeout.maxPublishWait { settler.requeueOriginal(of: task) }
-      case .new, .awaitingRedelivery, .settled:
+      case .new, .reporting, .awaitingRedelivery, .settled:
         break
       }
     }
@@ -418,7 +419,7 @@ final class TaskScheduler {
         log.recordWithoutRun(.cancelled, for: task)
       case .running:
         runner.cancel(task)
-      case .new, .publishing, .unpublishable, .awaitingRedelivery, .settled:
+      case .new, .publishing, .unpublishable, .reporting, .awaitingRedelivery, .settled:
         break
       }
     }

@@ -12,6 +12,8 @@ enum TaskState: CaseIterable {
   case publishing
   /// The task has failed, and the broker will never accept its copy, so the original stays unacked (`Plan.hold`).
   case unpublishable
+  /// The task has ended for good, and its ack waits for the confirm of its completion for `publish --wait`.
+  case reporting
   /// The attempt is over, but the task's channel has closed, so only a redelivery can be acked.
   case awaitingRedelivery
   /// The worker no longer holds the task: its ack, nack or reject is buffered, or its delivery tag is void.
@@ -35,6 +37,12 @@ enum TaskState: CaseIterable {
       (.publishing, .awaitingRedelivery), (.publishing, .settled):
       return true
     case (.unpublishable, .awaitingRedelivery), (.unpublishable, .settled):
+      return true
+    // Each state from which a plan can reach its last step leads to `reporting` if a publisher waits for the task.
+    case (.prefetched, .reporting), (.running, .reporting), (.publishing, .reporting),
+      (.awaitingRedelivery, .reporting):
+      return true
+    case (.reporting, .awaitingRedelivery), (.reporting, .settled):
       return true
     // The redelivery resumes the plan where the closed channel has interrupted it.
     case (.awaitingRedelivery, .publishing), (.awaitingRedelivery, .unpublishable),

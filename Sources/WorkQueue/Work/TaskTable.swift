@@ -32,6 +32,7 @@ final class TaskTable {
   private(set) var runningCount: Int = 0
   private(set) var publishingCount: Int = 0
   private(set) var unpublishableCount: Int = 0
+  private(set) var reportingCount: Int = 0
   private var prefetchedBytes: Int = 0
   private var runningBytes: Int = 0
   /// The number of deliveries so far, which is the sequence number of the newest one.
@@ -41,10 +42,10 @@ final class TaskTable {
 
   // MARK: Queries
 
-  /// Whether no task is prefetched, running or publishing.
+  /// Whether no task is prefetched, running, publishing or reporting.
   ///
   /// Tasks that are unpublishable or await their redelivery do not count, because the worker can do nothing for them.
-  var isIdle: Bool { prefetchedCount == 0 && runningCount == 0 && publishingCount == 0 }
+  var isIdle: Bool { prefetchedCount + runningCount + publishingCount + reportingCount == 0 }
   /// Whether all that is left to do is to wait for publisher confirms.
   var isOnlyPublishing: Bool { prefetchedCount == 0 && runningCount == 0 && publishingCount > 0 }
   /// Whether the worker may read more deliveries; it can always read one task, however large.
@@ -160,6 +161,8 @@ final class TaskTable {
       // The shared output of a batch is cancelled together with the task that publishes it.
       let isPublisherDiscarded = !publish.task.delivery.isIdentifiable
       if publish.sentAt == .never || isPublisherDiscarded { awaitRedelivery(of: task, plan: plan) }
+    case .reporting:
+      if let plan = task.plan { awaitRedelivery(of: task, plan: plan) }
     case .new, .prefetched, .running, .awaitingRedelivery, .settled:
       break
     }
@@ -239,13 +242,16 @@ final class TaskTable {
       publishingCount += delta
     case .unpublishable:
       unpublishableCount += delta
+    case .reporting:
+      reportingCount += delta
     case .awaitingRedelivery:
       break
     }
     if task.isOrphaned { task.queue.orphanCount += delta }
     assert(
-      min(prefetchedCount, runningCount, publishingCount, unpublishableCount, task.queue.orphanCount) >= 0,
+      min(prefetchedCount, runningCount, publishingCount, unpublishableCount, reportingCount) >= 0,
       "a count of tasks is negative")
+    assert(task.queue.orphanCount >= 0, "a count of orphaned tasks is negative")
     assert(min(prefetchedBytes, runningBytes) >= 0, "a count of bytes is negative")
   }
 
@@ -260,7 +266,7 @@ final class TaskTable {
     guard tasks.count <= Self.maxCheckedTasks else { return nil }
     let counts: [(TaskState, Int)] = [
       (.prefetched, prefetchedCount), (.running, runningCount), (.publishing, publishingCount),
-      (.unpublishable, unpublishableCount),
+      (.unpublishable, unpublishableCount), (.reporting, reportingCount),
     ]
     for (state, count) in counts where all(state).count != count {
       return "the count of \(state) tasks is wrong"
@@ -279,6 +285,7 @@ final class TaskTable {
     case .running: task.number > 0
     case .publishing: task.currentPublish != nil && task.plan?.publishes == true
     case .unpublishable: task.result != nil && !task.isOrphaned
+    case .reporting: task.completionBatch != nil && task.plan != nil && task.ackState == .unacked
     case .awaitingRedelivery: task.result != nil && task.plan != nil && task.isOrphaned
     }
   }

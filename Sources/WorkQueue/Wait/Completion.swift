@@ -1,6 +1,6 @@
 package import AMQP
 
-/// How a task has ended for good, as a worker reports it to `publish --wait`.
+/// What `publish --wait` learns about one of its tasks, which usually is how the task has ended for good.
 ///
 /// The header `TaskHeaders.waiter` of such a task has the task's number and the name of the publisher's completion
 /// queue. A message in that queue has one line for each completion, such as "done 17" or "parked 18 exit status 3".
@@ -15,12 +15,18 @@ package struct Completion: Equatable, Sendable {
     /// The task's output has become a task in the queue that `reason` names, and the publisher waits for that task
     /// instead.
     case forwarded = "passed"
+    /// The output of the task's batch has become a task in the queue that `reason` names, for which nobody waits.
+    ///
+    /// A completion with the status `done` follows.
+    case batched
+    /// `workq retry` or `move` has moved a parked copy of the task back to its work queue.
+    case retried
   }
 
   /// The number that the publisher has given the task.
   package let taskNumber: Int
   package let status: Status
-  /// Why the task was parked or dropped, or the queue to which it was forwarded; otherwise empty.
+  /// Why the task was parked or dropped, or the queue that has its output; otherwise empty.
   package let reason: String
 
   package init(taskNumber: Int, status: Status, reason: String = "") {

@@ -1,0 +1,34 @@
+internal import AMQP
+
+extension HeldTask {
+  /// Returns what `publish --wait` must learn about a task that is counted under `counter`, and its completion queue.
+  ///
+  /// `nextQueue` is the queue of `--then`. The result is nil if nobody waits for the task, or if the task runs again.
+  func completions(
+    countedAs counter: TaskCounts.Counter, nextQueue: @autoclosure () -> String?
+  ) -> (completions: [Completion], queue: String)? {
+    guard let (number, queue) = Completion.waiter(in: delivery.message.properties.headers) else { return nil }
+    let completions: [Completion]
+    switch counter {
+    case .done:
+      completions = completionsOfSuccess(taskNumber: number, nextQueue: nextQueue())
+    case .parked:
+      completions = [Completion(taskNumber: number, status: .parked, reason: result?.failureReason ?? "")]
+    case .dropped:
+      completions = [Completion(taskNumber: number, status: .dropped, reason: result?.failureReason ?? "")]
+    case .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
+      return nil
+    }
+    return (completions, queue)
+  }
+
+  private func completionsOfSuccess(taskNumber: Int, nextQueue: String?) -> [Completion] {
+    let done = Completion(taskNumber: taskNumber, status: .done)
+    guard let nextQueue else { return [done] }
+    if forwardsWaiterHeader {
+      return [Completion(taskNumber: taskNumber, status: .forwarded, reason: nextQueue)]
+    }
+    // The queue's name needs a line of its own, because workq 2.0 prints the reason of `done` as an error.
+    return [Completion(taskNumber: taskNumber, status: .batched, reason: nextQueue), done]
+  }
+}
