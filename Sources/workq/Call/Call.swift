@@ -133,7 +133,7 @@ extension Call {
         .value(
           "retry-for", valueName: "duration", common: true,
           summary: "Keep trying for this long if sending fails",
-          details: "workq stops trying at --timeout. The task may then run twice.",
+          details: "workq stops trying shortly before --timeout. The task may then run twice.",
           apply: OptionValue.duration { $0.publish.explicitRetryTimeout = $1 }),
       ])
   }

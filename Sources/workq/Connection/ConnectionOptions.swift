@@ -18,7 +18,7 @@ extension OptionGroup {
         .value(
           "url-file", valueName: "file", complete: .file,
           summary: "Read the URL from the first line of <file>",
-          details: "Only you may have access to the file (mode 0600).", excludes: ["url": ""],
+          details: "Others must not be able to read the file.", excludes: ["url": ""],
           apply: OptionValue.path { $0.connection.urlFile = $1 }),
         .value("host", valueName: "host", summary: "Use this host instead of the URL's") {
           (settings, value) throws(UsageError) in
@@ -42,7 +42,7 @@ extension OptionGroup {
         .value(
           "password-file", valueName: "file", complete: .file,
           summary: "Read the password from the first line of <file>",
-          details: "Only you may have access to the file (mode 0600).",
+          details: "Others must not be able to read the file.",
           apply: OptionValue.path { $0.connection.passwordFile = $1 }),
         .value(
           "cacert", valueName: "file", complete: .file,

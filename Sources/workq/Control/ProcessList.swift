@@ -72,7 +72,7 @@ extension ProcessList {
 
   private static var optionGroup: OptionGroup {
     OptionGroup(
-      title: "Ps options",
+      title: "What to show",
       options: [
         Settings.watchOption(atLeast: .milliseconds(500)),
         .flag(

@@ -283,7 +283,7 @@ extension Declare {
           apply: setDurationArgument("x-expires")),
         .optionalValue(
           "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },
-          common: true, default: "<queue>.failed", summary: "Send rejected and expired tasks to <queue>",
+          common: true, default: "QUEUE.failed", summary: "Send rejected and expired tasks to <queue>",
           details: "A missing <queue> is created. The next word is its name, unless it begins with a dash."
         ) { (settings, value) throws(UsageError) in
           if let value, let reason = QueueName.validationError(for: value) { throw UsageError(reason) }

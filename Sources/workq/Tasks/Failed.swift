@@ -181,6 +181,6 @@ extension Failed {
   }
 
   private static var optionGroup: OptionGroup {
-    OptionGroup(title: "Failed options", options: [TaskLineFormatter.listOption, Settings.allQueuesOption])
+    OptionGroup(title: "What to show", options: [TaskLineFormatter.listOption, Settings.allQueuesOption])
   }
 }

@@ -26,7 +26,8 @@ extension Work {
           summary: "Maximum unacknowledged tasks; 0 means no limit",
           details: """
             The default is --jobs, times --window or --batch, so that no task waits at a busy worker (fair \
-            dispatch). With 0, all workers get tasks in turn (round-robin dispatch).
+            dispatch). With 0, all workers get tasks in turn (round-robin dispatch). With --no-ack, the \
+            default is ten times as high.
             """,
           apply: OptionValue.integer(in: 0...UInt16.max) { $0.work.prefetch = $1 }),
         .value(
@@ -91,7 +92,7 @@ extension Work {
           apply: OptionValue.integer(in: 1...Int(UInt16.max)) { $0.work.batchSize = $1 }),
         .value(
           "batch-wait", valueName: "duration", summary: "Run an incomplete batch after this time",
-          details: "The default is 1s, and the longest time 15m: the broker waits for half an hour at most.",
+          details: "The default is 1s, and the maximum 15m.",
           needs: ["batch"], apply: OptionValue.duration { $0.work.batchTimeout = min($1, maxBatchTimeout) }),
         .value(
           "batch-format", valueName: "format", complete: .values(["lines", "null", "jsonl"]),
