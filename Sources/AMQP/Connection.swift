@@ -21,6 +21,8 @@ package final class Connection {
     package var heartbeat: Duration = .seconds(30)
     /// How long the broker may be silent while a synchronous method awaits its response.
     package var rpcTimeout: Duration = .seconds(30)
+    /// The time limit of the whole command, at which every call that waits for the broker throws `timedOut`.
+    package var deadline: Instant = .never
     /// Receives the lines for `--verbose`.
     package var logVerbose: (String) -> Void = { _ in }
 
@@ -241,10 +243,11 @@ package final class Connection {
         throw !isOpen && transport.isOpen ? loginError(from: error) : error
       }
       guard !deadline.hasPassed else { return nil }
+      guard !options.deadline.hasPassed else { throw timeoutError(operation: operation) }
       let events = needsWritable ? POLLIN | POLLOUT : POLLIN
       try Interruption.wait(
-        for: descriptor, events: events, interruptedBy: interrupt, until: min(deadline, nextDeadline),
-        operation: operation)
+        for: descriptor, events: events, interruptedBy: interrupt,
+        until: min(deadline, nextDeadline, options.deadline), operation: operation)
     }
   }
 

@@ -18,6 +18,7 @@ struct Settings: Equatable {
   var declare: DeclareSettings = DeclareSettings()
   var purge: PurgeSettings = PurgeSettings()
   var control: ControlSettings = ControlSettings()
+  var wait: WaitSettings = WaitSettings()
   /// The arguments that are not options, such as the words of a task, the names of queues, or a command.
   var operands: [String] = []
   /// Where the options stood among the operands.

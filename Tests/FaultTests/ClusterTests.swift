@@ -139,6 +139,28 @@ import Testing
     #expect(Set(done.output) == Set("1234"))
   }
 
+  @Test(.oldestAndNewest)
+  func `publish --wait outlives the restart of the node that has its completion queue`() throws {
+    let cluster = try Cluster.get()
+    let queue = freshQueue()
+    let home = cluster.nodes[0]
+    let other = cluster.nodes[1]
+    try Program.workq("declare", queue).at(other).succeed()
+    let publish = try Program.workq(
+      "publish", "-l", "--wait", "--json", "-q", queue, "-u", cluster.urls(from: 0)
+    )
+    .start(input: Array("1\n2\n3\n".utf8))
+    try publish.waitForOutput("published", count: 3)
+    try home.stop()
+    let worker = try Program.workq("work", "-q", queue, "--", "cat").at(other).start()
+    try worker.waitForOutput("123")
+    try publish.waitForError("cannot consume from queue '\(queue).worker.")
+    try home.restart()
+    let result = try publish.end(within: 240)
+    #expect(result.status == 0, "\(result.error)")
+    withExtendedLifetime(worker) {}
+  }
+
   private func confirmed(by publisher: RunningProgram) -> Int { publisher.output.utf8.count / 37 }
 
   /// Returns the ids of the tasks that a worker has completed, including orphaned tasks, which the broker redelivers.

@@ -60,8 +60,7 @@ import Testing
       "--jsonl", input: Array("{\"body\": \"a\"}\n\(headers)\n{\"body\": \"c\"}\n".utf8))
     #expect(batch.status == 3)
     #expect(
-      batch.error.contains("2 published, 1 not: record 2 (the headers have "),
-      "\(batch.error)")
+      batch.error.contains("2 published, 1 not: record 2 (the headers have "), "\(batch.error)")
     try expect(drain(queue, at: broker).map(\.text), equals: ["a", "c"])
   }
 
@@ -89,6 +88,24 @@ import Testing
     let result = try publish("--wait=1s", "x")
     #expect(result.status == 75)
     #expect(result.error.contains("(memory alarm); waiting up to 1 s"), "\(result.error)")
+  }
+
+  @Test func `the limit of --wait does not cut a list short at an alarm`() throws {
+    let pipe = try NamedPipe()
+    let script = #"exec "$0" publish -l --wait=100ms --json -q "$1" <"$2""#
+    let publish = try shell(script, queue, pipe.path, at: broker).start()
+    try pipe.write("1\n")
+    try publish.waitForOutput("published")
+    try broker.raise(.memory)
+    defer { try? broker.clear(.memory) }
+    try pipe.write("2\n3\n")
+    try publish.waitForError("(memory alarm); waiting up to 60 s")
+    try broker.clear(.memory)
+    try publish.waitForOutput("published", count: 3)
+    try pipe.close()
+    let result = try publish.end()
+    #expect(result.status == 75)
+    #expect(result.error.contains("3 tasks not done"), "\(result.error)")
   }
 
   @Test func `publish --spool stores tasks during an alarm, and sends none of them twice`() throws {

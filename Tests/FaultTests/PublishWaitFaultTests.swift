@@ -34,12 +34,77 @@ import Testing
     _ = try workers[1].end()
   }
 
+  @Test(.oldestAndNewest) func `a killed worker loses no completion, however fast it is`() throws {
+    try Program.workq("declare", "--type", "quorum", queue).at(broker).succeed()
+    // The command kills its worker in mid-run, which a signal from the test could be too late for.
+    let script = """
+      count=0
+      while read task; do
+        echo 0 >&3
+        count=$((count + 1))
+        [ $count != 400 ] || kill -KILL $PPID
+      done
+      """
+    let options = ["--resident=lines", "--window", "10"]
+    let publish = try publish(1000)
+    for _ in 1...2 {
+      let result = try TestSupport.worker(queue, options, script: script).at(broker).run()
+      #expect(result.status == 128 + SIGKILL)
+    }
+    let lastWorker = try worker("true")
+    let result = try publish.end()
+    #expect(result.status == 0, "\(result.error)")
+    withExtendedLifetime(lastWorker) {}
+  }
+
+  @Test(.oldestAndNewest) func `a completion queue that does not answer holds up one task for a second`()
+    throws
+  {
+    let publish = try publish(200)
+    try waitUntil("the tasks are there") {
+      try exists(queue, at: broker) && waiting(in: queue, at: broker) == 200
+    }
+    let completionQueue = try #require(broker.queues().first { $0.hasPrefix("\(queue).worker.") })
+    try broker.suspend(classicQueue: completionQueue)
+    let worker = try TestSupport.worker(queue, ["--quiet"], script: "cat; echo").at(broker).start()
+    // At one second for each task, this would exceed the time limit of two minutes.
+    try worker.waitForOutput("\n", count: 200)
+    try broker.resume(classicQueue: completionQueue)
+    let result = try publish.end()
+    #expect(result.status == 0, "\(result.error)")
+    withExtendedLifetime(worker) {}
+  }
+
+  /// Erlang never frees an atom, and the broker ends when it has five million.
+  @Test(.oldestAndNewest) func `a wait takes no atoms in the broker`() throws {
+    let worker = try worker("true")
+    var atomCounts: [Int] = []
+    for _ in 1...2 {
+      for _ in 1...30 { try Program.workq("publish", "--wait", "-q", queue, "task").at(broker).succeed() }
+      let text = try broker.evaluate("erlang:system_info(atom_count)")
+      atomCounts.append(try #require(Int(text.trimmingCharacters(in: .whitespacesAndNewlines))))
+    }
+    #expect(atomCounts[1] - atomCounts[0] < 30)
+    withExtendedLifetime(worker) {}
+  }
+
+  @Test func `the limit holds while the broker is frozen`() throws {
+    let options = ["--wait=8s", "--connect-timeout", "1m", "--json"]
+    let publish = try Program.workq(["publish", "-q", queue, "task"] + options).at(broker).start()
+    try publish.waitForOutput("published")
+    try broker.freeze()
+    defer { try? broker.thaw() }
+    // Without the limit, the search for lost tasks would try to connect for a minute.
+    try expect(publish.end(within: 40).status, equals: 75)
+  }
+
   @Test func `hears after an alarm of the tasks that were done meanwhile`() throws {
     let publish = try publish(20)
     try waitUntil("the tasks are there") {
       try exists(queue, at: broker) && waiting(in: queue, at: broker) == 20
     }
     try broker.raise(.memory)
+    defer { try? broker.clear(.memory) }
     let worker = try worker("cat")
     try waitUntil("the tasks are done") { try waiting(in: queue, at: broker) == 0 }
     try expectIdle(worker)

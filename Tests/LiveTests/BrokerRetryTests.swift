@@ -40,7 +40,30 @@ import Testing
     let worker = try worker(queue, ["--retry-by", "broker"], script: "[ $WORKQ_ATTEMPT = 2 ]").start()
     let result = try Program.workq("publish", "--wait", "120", "-q", queue, "task").run()
     #expect(result.status == 0, "\(result.error)")
+    #expect(
+      result.error.contains("because a worker uses --retry-by broker; still waiting"), "\(result.error)")
     #expect(worker.isRunning)
+  }
+
+  @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
+  func `publish --wait keeps waiting if no worker can rule out a retry by the broker`() throws {
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", "quorum", "--retry-delay", "1h").succeed()
+    let publish = try Program.workq("publish", "--wait", "-q", queue, "task").start()
+    _ = try worker(queue, ["--retry-by", "broker", "--count", "1", "--no-control"], script: "exit 1").run()
+    try publish.waitForError("which only a running worker of workq 2.1 or later can rule out; still waiting")
+    #expect(publish.isRunning)
+  }
+
+  @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
+  func `wait says that it cannot see retries by the broker, also with --quiet`() throws {
+    let queue = try queue()
+    let worker = try worker(queue, ["--retry-by", "broker"], script: "true").start()
+    try waitUntil("the worker consumes") { try consumers(of: queue) == 1 }
+    let result = try Program.workq("wait", "--quiet", queue).run()
+    #expect(result.status == 0)
+    #expect(result.error.contains("use --retry-by broker, whose retries workq cannot see"), "\(result.error)")
+    withExtendedLifetime(worker) {}
   }
 
   /// A classic queue neither delays nor counts retries.

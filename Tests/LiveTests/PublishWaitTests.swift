@@ -18,6 +18,11 @@ import Testing
     .start()
   }
 
+  /// Returns the name of the completion queue; call this only while no worker has a control queue.
+  private func completionQueue() throws -> String? {
+    try Broker.shared.queues().first { $0.hasPrefix("\(queue).worker.") }
+  }
+
   @Test(.everyVersion) func `returns when all tasks are done, and deletes its queue`() throws {
     let publish = try publish(20, "--json")
     let worker = try work(["-j", "4", "--count", "20"])
@@ -54,6 +59,172 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
   }
 
+  @Test(arguments: ["retry", "move"])
+  func `waits for a parked task that an operator retries before the others end`(subcommand: String) throws {
+    let publish = try publish(2, "--json")
+    _ = try work(["--count", "1"], "false").end()
+    try Program.workq(subcommand == "retry" ? ["retry", queue] : ["move", "\(queue).failed", queue]).succeed()
+    // The retried task is behind the second task, so it is the last to end.
+    _ = try work(["--count", "1"]).end()
+    try publish.waitForOutput(#"{"event":"done","record":2}"#)
+    _ = try work(["--count", "1"]).end()
+    let result = try publish.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.outputLines.contains(#"{"event":"retried","record":1}"#), "\(result.output)")
+  }
+
+  @Test func `a parked task that is moved elsewhere stays failed`() throws {
+    let publish = try publish(2)
+    _ = try work(["--count", "1"], "false").end()
+    try Program.workq("move", "\(queue).failed", emptyQueue("archive")).succeed()
+    _ = try work(["--count", "1"]).end()
+    try expect(publish.end().status, equals: 1)
+  }
+
+  @Test func `reports the end of a task while the input goes on, and after the task's own event`() throws {
+    let pipe = try NamedPipe()
+    let worker = try work()
+    let publish = try shell(#"exec "$0" publish -l --wait --json -q "$1" <"$2""#, queue, pipe.path).start()
+    try pipe.write((1...500).map { "\($0)\n" }.joined())
+    try publish.waitForOutput(#""event":"done""#, count: 500)
+    try pipe.close()
+    let result = try publish.end()
+    #expect(result.status == 0, "\(result.error)")
+    var publishedRecords: Set<Substring> = []
+    for line in result.outputLines.dropLast() {
+      let record = try #require(line.firstMatch(of: #/"record":(\d+)/#)).1
+      if line.contains(#""event":"published""#) { publishedRecords.insert(record) }
+      #expect(publishedRecords.contains(record), "\(line)")
+    }
+    withExtendedLifetime(worker) {}
+  }
+
+  @Test func `the limit does not end the publishing, and finished tasks count as done`() throws {
+    let pipe = try NamedPipe()
+    let worker = try work()
+    let publish = try shell(#"exec "$0" publish -l --wait=0s --json -q "$1" <"$2""#, queue, pipe.path).start()
+    for number in 1...2 {
+      try pipe.write("\(number)\n")
+      try publish.waitForOutput(#""event":"done""#, count: number)
+    }
+    try pipe.close()
+    let result = try publish.end()
+    #expect(result.status == 0, "\(result.error)")
+    withExtendedLifetime(worker) {}
+  }
+
+  @Test(.everyVersion) func `a policy with a TTL and a maximum length loses no completion`() throws {
+    let policy = #"{"message-ttl": 0, "max-length": 1}"#
+    try Broker.shared.setPolicy(queue, policy, for: "^\(queue).worker.", priority: 0, in: "/")
+    let worker = try work()
+    let script = #"for task in 1 2 3 4 5; do echo $task; sleep 0.1; done | "$0" publish -l --wait -q "$1""#
+    let result = try shell(script, queue).run()
+    #expect(result.status == 0, "\(result.error)")
+    withExtendedLifetime(worker) {}
+  }
+
+  @Test(.everyVersion) func `its queue is classic, whatever the default type is`() throws {
+    let host = freshQueue("host")
+    try Broker.shared.addVirtualHost(host, defaultQueueType: "quorum")
+    defer { try? Broker.shared.deleteVirtualHost(host) }
+    let broker = Broker.shared.with(url: Broker.shared.url.replacing("%2f", with: host))
+    let publish = try Program.workq("publish", "--wait", "--json", "-q", queue, "task").at(broker).start()
+    try publish.waitForOutput("published")
+    let types = try Broker.shared.queueTypes(in: host).filter { $0.key.hasPrefix("\(queue).worker.") }
+    #expect(Array(types.values) == ["classic"])
+  }
+
+  @Test func `a signal during the input leaves no queue behind`() throws {
+    let pipe = try NamedPipe()
+    let publish = try shell(#"exec "$0" publish -l --wait --json -q "$1" <"$2""#, queue, pipe.path).start()
+    try pipe.write("1\n")
+    try publish.waitForOutput("published")
+    publish.signal(SIGTERM)
+    try expect(publish.end().status, equals: 128 + SIGTERM)
+    try waitUntil("the completion queue is gone") { try completionQueue() == nil }
+  }
+
+  @Test(.everyVersion) func `declares its queue again if the queue has vanished`() throws {
+    let publish = try publish(3, "--json")
+    try publish.waitForOutput("published", count: 3)
+    try Peer.delete(#require(try completionQueue()))
+    try publish.waitForError("the queue to which workers report has vanished")
+    try waitUntil("the completion queue is back") { try completionQueue() != nil }
+    _ = try work(["--count", "3"]).end()
+    try expect(publish.end().status, equals: 0)
+  }
+
+  @Test(.everyVersion) func `a worker asks only once for a completion queue that is gone`() throws {
+    let publish = try publish(50, "--json")
+    try publish.waitForOutput("published", count: 50)
+    let name = try #require(try completionQueue())
+    publish.signal(SIGINT)
+    _ = try publish.end()
+    try expect(work(["--count", "50"]).end().status, equals: 0)
+    let text = "no queue '\(name)'"
+    try waitUntil("the broker has logged the request") { try !Broker.shared.logLines(with: text).isEmpty }
+    try expect(Broker.shared.logLines(with: text).count, equals: 1)
+  }
+
+  @Test func `names the next queue of a batch, for which it does not wait`() throws {
+    let next = freshQueue("next")
+    let publish = try publish(4, "--quiet", "--json")
+    _ = try work(["--batch", "2", "--then", next, "--count", "4"]).end()
+    let result = try publish.end()
+    #expect(result.status == 0)
+    let line =
+      "workq: the wait ends at a worker with --batch, whose output continues in '\(next)' "
+      + "(to wait for that, too: workq wait \(next))\n"
+    #expect(result.error == line)
+    #expect(!result.output.contains("error"), "\(result.output)")
+  }
+
+  @Test func `says that --then has put the output into a queue without a worker`() throws {
+    let next = freshQueue("next")
+    let publish = try publish(1)
+    _ = try work(["--then", next, "--count", "1"]).end()
+    try publish.waitForError("--then has put the output into '\(next)', which has no worker")
+  }
+
+  @Test func `says that the queue is paused`() throws {
+    try Program.workq("declare", queue).succeed()
+    let worker = try work()
+    try waitUntil("the worker consumes") { try consumers(of: queue) == 1 }
+    let pause = try Program.workq("pause", queue).start()
+    try pause.wait(for: .workerPaused)
+    let publish = try publish(1)
+    try publish.waitForError("'\(queue)' is paused")
+    pause.signal(SIGINT)
+    try expect(publish.end().status, equals: 0)
+    withExtendedLifetime(worker) {}
+  }
+
+  @Test func `says that the workers are busy with another queue`() throws {
+    let other = freshQueue("other")
+    try TestSupport.publish(["task"], to: other)
+    let worker = try worker(other, ["--also", queue, "--verbose"], script: "exec sleep 600").start()
+    try worker.wait(for: .started)
+    try publish(1).waitForError("the workers of '\(queue)' are busy with '\(other)'")
+    worker.signal(SIGTERM)
+    worker.signal(SIGTERM)
+    _ = try worker.end()
+  }
+
+  @Test(.everyVersion, .long) func `tasks that are purged from a quorum queue end the wait`() throws {
+    try Program.workq("declare", "--type", "quorum", queue).succeed()
+    let pipe = try NamedPipe()
+    let worker = try work([], "echo started; read line <'\(pipe.path)'")
+    let publish = try publish(3, "--json")
+    try publish.waitForOutput("published", count: 3)
+    try worker.waitForOutput("started")
+    try Program.workq("purge", "--force", queue).succeed()
+    try pipe.write("go\n")
+    let result = try publish.end()
+    #expect(result.status == 75)
+    #expect(result.error.contains("2 of 3 tasks failed: records 2-3 (lost: "), "\(result.error)")
+    withExtendedLifetime(worker) {}
+  }
+
   @Test func `counts tasks that were purged as lost`() throws {
     let publish = try publish(3)
     try waitUntil("the tasks are there") { try exists(queue) && waiting(in: queue) == 3 }
@@ -79,7 +250,7 @@ import Testing
     let result = try publish(1, "--wait=8s").end()
     #expect(result.status == 75)
     #expect(result.error.contains("'\(queue)' has no worker"), "\(result.error)")
-    let rest = #/1 task not done after [\d.]+ s \(to see how many are waiting: workq status /#
+    let rest = #/1 task not done after [\d.]+ s \(to wait again: workq wait /#
     #expect(result.error.contains(rest), "\(result.error)")
   }
 
@@ -131,7 +302,7 @@ import Testing
     let result = try publish.end()
     #expect(result.status == 128 + SIGINT)
     #expect(
-      result.error.contains("stopped by SIGINT: 3 tasks continue (to see how many are waiting: "),
+      result.error.contains("stopped by SIGINT: 3 tasks continue (to wait again: workq wait \(queue))"),
       "\(result.error)")
     try expectWaiting(in: queue, equals: 3)
   }

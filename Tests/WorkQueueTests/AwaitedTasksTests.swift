@@ -30,6 +30,28 @@ import Testing
     #expect(tasks.doneCount == 1)
   }
 
+  @Test(arguments: [
+    ([Completion.Status.parked, .retried], 1), ([.retried, .parked], 1),
+    ([.parked, .retried, .parked], 0), ([.parked, .parked, .retried], 0), ([.parked, .done, .retried], 0),
+    ([.parked, .dropped, .retried], 0),
+  ])
+  func `a retried task is awaited again, in whichever order its completions arrive`(
+    statuses: [Completion.Status], pendingCount: Int
+  ) {
+    var tasks = tasks(1...1)
+    for status in statuses { tasks.record(Completion(taskNumber: 1, status: status)) }
+    #expect(tasks.pendingCount == pendingCount)
+    #expect(tasks.count == 1)
+  }
+
+  @Test func `a task that is parked again has its last reason`() {
+    var tasks = tasks(1...1)
+    tasks.record(Completion(taskNumber: 1, status: .parked, reason: "first"))
+    tasks.record(Completion(taskNumber: 1, status: .retried))
+    tasks.record(Completion(taskNumber: 1, status: .parked, reason: "second"))
+    #expect(Array(tasks.failures) == [.init(taskNumber: 1, status: .parked, reason: "second")])
+  }
+
   @Test func `ignores tasks of others`() {
     var tasks = tasks(5...5)
     let wereNew = [-1, 0, 4, 6, .max].map { tasks.record(Completion(taskNumber: $0, status: .done)) }

@@ -50,14 +50,18 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   var nextFlushAt: Instant = .never
   /// The value of `OutboxOptions.leaderElectionTimeout` until a queue has accepted a message, and then zero.
   private var leaderElectionTimeout: Duration
+  /// The value of `OutboxOptions.startTimeout` until a queue has accepted a message, and then nil.
+  private var startTimeout: Duration?
 
   init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
     self.options = options
     self.report = report
     leaderElectionTimeout = options.leaderElectionTimeout
+    startTimeout = options.startTimeout
     connector = ReconnectingConnection(
       brokers: options.brokers, options: options.connectionOptions, pipelinesLogin: true,
       retryTimeout: options.retryTimeout)
+    connector.retryTimeout = retryTimeout
     connector.knownQueues.report = { report(.queueSetup($0)) }
   }
 
@@ -110,8 +114,13 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   }
 
   private var confirmTimeout: Duration {
-    max(options.confirmTimeout, isBlocked ? options.blockedTimeout : .zero)
+    isBlocked ? limitedAtStart(max(options.confirmTimeout, options.blockedTimeout)) : options.confirmTimeout
   }
+
+  /// How long a broker that is unreachable or accepts no message is retried now, or nil for no limit.
+  var retryTimeout: Duration? { options.retryTimeout.map { limitedAtStart($0) } }
+
+  private func limitedAtStart(_ timeout: Duration) -> Duration { min(timeout, startTimeout ?? timeout) }
 
   /// When the broker must have confirmed the oldest awaited message, or else have read more of the unsent bytes.
   private var confirmDeadline: Instant {
@@ -136,7 +145,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   ///
   /// - Returns: The time until the next attempt, or nil if the retry timeout is over and the message was not put back.
   mutating func scheduleRetry(of publish: Item, after error: AMQPError) -> Duration? {
-    let timeout = options.retryTimeout.map { max($0, leaderElectionTimeout) }
+    let timeout = retryTimeout.map { max($0, leaderElectionTimeout) }
     let silence = error.kind == .timedOut ? options.confirmTimeout : .zero
     let delay = publish.destinationState.scheduleRetry(timeout: timeout, unresponsiveFor: silence)
     guard let delay else { return nil }
@@ -260,6 +269,10 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     let publish = result.publish
     guard let error = result.error else {
       leaderElectionTimeout = .zero
+      if startTimeout != nil {
+        startTimeout = nil
+        connector.retryTimeout = retryTimeout
+      }
       publish.destinationState.resetBackoff()
       connector.recordSuccess()
       results.append(result)
@@ -369,7 +382,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     // An alarm affects all nodes of a cluster. After a fail-over, each node would get all messages, and would read them
     // when the alarm ends. So no other broker is tried if an alarm has used up the time for retries.
     let hasTimedOutInAlarm = error.kind == .timedOut && unconfirmedCount > 0 && isBlocked
-    let hasUsedUpRetryTimeout = options.retryTimeout.map { silence >= $0 } ?? false
+    let hasUsedUpRetryTimeout = retryTimeout.map { silence >= $0 } ?? false
     backlog.requeueUnconfirmed()
     nextFlushAt = .past
     let delay = connector.handleDisconnect(error, unresponsiveFor: silence)

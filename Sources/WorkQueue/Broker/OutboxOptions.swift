@@ -37,6 +37,8 @@ package struct OutboxOptions {
   package var blockedTimeout: Duration = .zero
   /// How long to retry a broker that is unreachable or accepts no message, or nil for no limit.
   package var retryTimeout: Duration?
+  /// A limit for `retryTimeout` and for the wait during an alarm, which applies until a queue has accepted a message.
+  package var startTimeout: Duration?
   /// The minimum time for which nacked messages are retried, until the first message has been accepted.
   ///
   /// A quorum queue that another program has just created may have no leader yet.

@@ -23,8 +23,6 @@ package final class QueueSetup {
     case existing(String)
     case delayQueue(DelayQueue)
     case failedQueue(String)
-    /// A new queue for the completions of `publish --wait`, which expires a day after its last use.
-    case completionQueue(String)
   }
 
   /// What the owner of a setup must do next.
@@ -96,7 +94,6 @@ private struct SetupProcedure {
   ///
   /// Such a queue expires an hour after its last declaration, or later.
   private static let legacyTimeToLive: Duration = .seconds(600)
-  private static let completionQueueExpiryMilliseconds: Int64 = 86_400_000
 
   let target: QueueSetup.Target
   let serverVersion: String
@@ -123,10 +120,6 @@ private struct SetupProcedure {
       var resolved = try declareQuorumOrClassic(declaration, isNew: true)
       resolved.isNew = true
       return resolved
-    case .completionQueue(let name):
-      var declaration = QueueSetup.failedQueueDeclaration(name, version: version)
-      declaration.arguments["x-expires"] = .int64(Self.completionQueueExpiryMilliseconds)
-      return try declareQuorumOrClassic(declaration, isNew: true)
     case .delayQueue(let queue):
       do throws(Step) {
         let exists = try checkExistence(of: queue.name)

@@ -4,7 +4,7 @@ internal import SystemSupport
 /// The workers of one queue, as `workq ps`, `cancel` and `pause` know them from their replies to control requests.
 package struct QueueWorkers: Sendable {
   /// How long to wait for a further reply, which includes the time that a worker needs to open a connection for it.
-  private static let defaultReplyTimeout: Duration = .seconds(1)
+  static let defaultReplyTimeout: Duration = .seconds(1)
   /// How long to wait for a further reply if the queue has more than `manyConsumersThreshold` consumers.
   private static let manyConsumersReplyTimeout: Duration = .seconds(3)
   private static let manyConsumersThreshold: Int = 200
@@ -92,9 +92,15 @@ package struct QueueWorkers: Sendable {
 
   /// Returns how long a worker may take to reply.
   func replyTimeout(on connection: Connection) -> Duration {
-    let hasManyConsumers = (consumerCount ?? 0) > Self.manyConsumersThreshold
-    let timeout = hasManyConsumers ? Self.manyConsumersReplyTimeout : Self.defaultReplyTimeout
-    return timeout + connection.roundTripTime * Self.roundTripsPerReply
+    Self.replyTimeout(consumerCount: consumerCount ?? 0, on: connection)
+  }
+
+  /// Returns how long one of `consumerCount` workers may take to reply; `usualTimeout` applies to a few near workers.
+  static func replyTimeout(
+    consumerCount: Int, usualTimeout: Duration = defaultReplyTimeout, on connection: Connection
+  ) -> Duration {
+    let timeout = consumerCount > manyConsumersThreshold ? manyConsumersReplyTimeout : usualTimeout
+    return timeout + connection.roundTripTime * roundTripsPerReply
   }
 
   /// Handles an event of the connection.
@@ -161,7 +167,8 @@ package struct QueueWorkers: Sendable {
     let request = ControlRequest(.list, argument: idPrefix)
     try send(request, routingKeys: [ControlRequest.routingKey(forQueue: queue)], on: connection)
 
-    let fullTimeout = (workersByQueue.values.first ?? QueueWorkers(queue: "")).replyTimeout(on: connection)
+    let fullTimeout = replyTimeout(
+      consumerCount: workersByQueue.values.first?.consumerCount ?? 0, on: connection)
     let shortTimeout =
       queue == nil ? allQueuesReplyTimeout + connection.roundTripTime * roundTripsPerReply : lateReplyTimeout
     let deadline = Instant.after(maxCollectDuration)
@@ -223,7 +230,7 @@ package struct QueueWorkers: Sendable {
   }
 
   /// Replaces a blocked connection, because a broker with an alarm reads nothing after a connection's first publish.
-  private static func reconnectIfBlocked(_ connection: inout Connection) throws(AMQPError) {
+  static func reconnectIfBlocked(_ connection: inout Connection) throws(AMQPError) {
     guard connection.blockedReason != nil else { return }
     connection = try Connection.open(to: connection.address, options: connection.options)
   }

@@ -37,6 +37,9 @@ package struct Publisher: ~Copyable {
   /// The reason why a queue has last refused a task that is retried.
   private var lastNackReason: String?
 
+  /// The waiter of `--wait`, which reads its completions in each turn of the publisher's loop.
+  package var waiter: TaskWaiter?
+
   package init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
     self.options = options
     self.report = report
@@ -54,13 +57,6 @@ package struct Publisher: ~Copyable {
       let readings = try reader.readQueues(on: &connection)
       if let error = readings.compactMap(\.error).first { throw error }
       return readings.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
-    }
-  }
-
-  /// Declares the queue to which workers publish the completions of the tasks.
-  package mutating func declareCompletionQueue(_ name: String) throws(AMQPError) {
-    try withRetryingConnection { (connection) throws(AMQPError) in
-      _ = try connection.setUp(.completionQueue(name))
     }
   }
 
@@ -155,6 +151,7 @@ package struct Publisher: ~Copyable {
       try handleResult(of: task, error: error, source: &source)
     }
     deliverReplies(to: &source)
+    waiter?.readCompletions()
     let nextCallDeadline = source.expireOverdueCalls { unconfirmedError }
     if source.hasFinishedAllCalls { return .finished }
     if case .sourceEnded = fillResult, outbox.isIdle, !options.receivesReplies { return .finished }
@@ -164,10 +161,12 @@ package struct Publisher: ~Copyable {
     let nextShutdownCheck = try checkShutdown()
     var loop = EventLoop()
     outbox.watch(on: &loop)
+    waiter?.watch(on: &loop)
     if case .sourceWouldBlock(let descriptor) = fillResult { loop.watch(descriptor) }
     if nextShutdownCheck == .never { loop.watch(Interruption.connectDescriptor) }
     let nextAttempt = outbox.connection == nil ? outbox.nextConnectionAttempt : .never
-    loop.wait(until: min(nextShutdownCheck, nextAttempt, outbox.nextDeadline, nextCallDeadline))
+    let brokerDeadline = min(nextAttempt, outbox.nextDeadline, waiter?.nextReadTime ?? .never)
+    loop.wait(until: min(nextShutdownCheck, nextCallDeadline, brokerDeadline))
     return .needsAnotherTurn
   }
 
@@ -212,8 +211,8 @@ package struct Publisher: ~Copyable {
       source.handleResult(of: task, error: error)
       return
     }
-    if lastNackReason == nil, options.retryTimeout != .zero {
-      report(.nacked(reason: error.detail, timeout: options.retryTimeout ?? .zero))
+    if lastNackReason == nil, outbox.retryTimeout != .zero {
+      report(.nacked(reason: error.detail, timeout: outbox.retryTimeout ?? .zero))
     }
     lastNackReason = error.detail
   }

@@ -13,7 +13,8 @@ internal import SystemSupport
 ///    once more. So if the broker counts every requeue, as RabbitMQ does up to 4.2, a test publish first shows whether
 ///    copies can be published (`PeekTests`, "looks of a user who may only read lose no task").
 /// 5. With a transform command, each task is received only when it is its turn; see `BodyTransformer`.
-/// 6. The first signal stops the browser when the copies in flight are confirmed. The second signal stops it at once.
+/// 6. If a parked task is moved back to its work queue, a `publish --wait` that waits for the task learns of it.
+/// 7. The first signal stops the browser when the copies in flight are confirmed. The second signal stops it at once.
 package final class QueueBrowser {
   private enum Progress {
     /// The browser has to wait for an event or a deadline.
@@ -24,6 +25,8 @@ package final class QueueBrowser {
 
   /// The limit for unconfirmed replacements, because their tasks are in the queue twice if the process is killed.
   private static let maxUnconfirmedReplacements: Int = 100
+  /// How long a browser that has finished waits for the confirms of its completions.
+  private static let completionTimeout: Duration = .seconds(2)
   /// The results with which a shell reports that it cannot execute a command (126), or cannot find it (127).
   private static let unrunnableCommandResults: [RunResult] = [.exited(126), .exited(127)]
 
@@ -31,6 +34,7 @@ package final class QueueBrowser {
   private let options: Options
   private let report: (Event) -> Void
   private var outbox: Outbox<BrowserPublish>
+  private let completions: CompletionOutbox
   private var scan: QueueScan
   /// The acks of the tasks whose copies are confirmed.
   private var pendingAcks: AckBuffer = AckBuffer()
@@ -62,6 +66,7 @@ package final class QueueBrowser {
       brokers: BrokerList([connection.address]), connectionOptions: connection.options)
     outboxOptions.operation = options.operationDescription
     outbox = Outbox(outboxOptions) { report(.outbox($0)) }
+    completions = CompletionOutbox(outboxOptions)
     transformer = options.transformCommand.map {
       BodyTransformer($0, workQueue: options.target ?? options.source, report: report)
     }
@@ -119,18 +124,23 @@ package final class QueueBrowser {
     let signals = try Self.catchSignals()
     isAwaitingTestPublish = replacementPolicy?.serverVersion?.countsEveryRequeue == true
     if isAwaitingTestPublish { enqueueTestPublish() }
+    let deadline = sourceConnection.options.deadline
     var loop = EventLoop()
     do throws(AMQPError) {
       while true {
         let progress = try advance(readyDescriptors: loop.readyDescriptors, visit: visit)
         if progress == .finished { return exitReason ?? .complete }
+        guard !deadline.hasPassed else {
+          throw sourceConnection.timeoutError(operation: "get tasks of queue '\(options.source)'")
+        }
         loop.removeAll()
         if mayReadSource { loop.watch(sourceConnection.descriptor) }
         loop.watch(outbox.connector.connection)
+        loop.watch(completions.connection)
         loop.watch(signals.descriptor)
         loop.watch(signals.childDescriptor)
         transformer?.watch(on: &loop)
-        loop.wait(until: nextDeadline)
+        loop.wait(until: min(nextDeadline, deadline))
         signals.clearChildEvents()
         for signal in signals.readSignals() {
           if case .stopped = exitReason { return .killed(signal: signal) }
@@ -152,7 +162,7 @@ package final class QueueBrowser {
     if mayPublishReplacement, !unsentReplacements.isEmpty { return .past }
     return min(
       outbox.nextDeadline, sourceConnection.nextDeadline, transformer?.nextDeadline ?? .never,
-      mayReadSource ? scan.nextDeadline : .never)
+      completions.nextDeadline, mayReadSource ? scan.nextDeadline : .never)
   }
 
   /// Does all work that is possible without waiting, and requeues the remaining tasks when no work is left.
@@ -163,6 +173,8 @@ package final class QueueBrowser {
       try handleTransformedTask(task, result: result)
     }
     try serviceOutbox()
+    completions.readConfirms()
+    completions.send()
     pendingAcks.flush(to: sourceConnection, oldestUnsettledTag: scan.unacked.first?.tag)
     while mayReadSource {
       let maxPrefetch = transformer?.maxPrefetch ?? .max
@@ -173,6 +185,7 @@ package final class QueueBrowser {
     guard scan.isFinished, hasNoPendingWork else { return .waiting }
     try scan.requeueUnacked(afterAckCount: pendingAcks.flushedMethodCount)
     outbox.disconnect()
+    completions.finish(within: Self.completionTimeout)
     return .finished
   }
 
@@ -355,11 +368,21 @@ package final class QueueBrowser {
       summary.keepsOrder = replacementPolicy?.replacesAllRemaining == true
     case .move:
       summary.movedCount += 1
+      reportRetryToWaiter(of: original.message)
       let expectedTotal = min(options.filter.maxCount ?? .max, summary.initialReadyCount)
       report(.moved(summary.movedCount, of: expectedTotal))
     case .testPublish, .transformFailed:
       break
     }
+  }
+
+  /// Tells `publish --wait` to wait for a moved task again, if the task was parked and is back in its work queue.
+  private func reportRetryToWaiter(of task: Message) {
+    let headers = task.properties.headers
+    guard let (number, queue) = Completion.waiter(in: headers), headers?[TaskHeaders.isParked] != nil,
+      task.workQueue == options.target
+    else { return }
+    completions.add([Completion(taskNumber: number, status: .retried)], to: queue)
   }
 
   /// Leaves a task in the source because its copy has failed, and stops a move.

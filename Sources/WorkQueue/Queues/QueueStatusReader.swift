@@ -12,6 +12,7 @@ package struct QueueStatusReader {
 
   private let families: [QueueFamily]
   private let reportsAccessErrors: Bool
+  private let verifiesEmptyQueues: Bool
   private var nextDiscoveryTime: Instant = .past
   /// For each family, the work queue and the other members that existed at the last reading.
   private var knownMembers: [[QueueFamily.Member]] = []
@@ -19,10 +20,12 @@ package struct QueueStatusReader {
   /// Creates a reader for some families.
   ///
   /// Unless `reportsAccessErrors` is set, a delay or failed queue counts as missing if the user has no permission for
-  /// it.
-  package init(families: [QueueFamily], reportsAccessErrors: Bool = false) {
+  /// it. Without `verifiesEmptyQueues`, a quorum queue that has no leader looks empty; see
+  /// `Connection.verifiedStatus(ofQueue:response:on:)`.
+  package init(families: [QueueFamily], reportsAccessErrors: Bool = false, verifiesEmptyQueues: Bool = true) {
     self.families = families
     self.reportsAccessErrors = reportsAccessErrors
+    self.verifiesEmptyQueues = verifiesEmptyQueues
   }
 
   /// Returns the readings of `readFamilies(on:)` as one list, in which each queue occurs only once.
@@ -104,6 +107,9 @@ package struct QueueStatusReader {
   private func read(
     _ member: QueueFamily.Member, response: QueueResponse?, on connection: inout Connection
   ) throws(AMQPError) -> QueueReading {
+    if !verifiesEmptyQueues, case .success(let status) = response {
+      return QueueReading(member: member, status: status)
+    }
     do throws(AMQPError) {
       let status = try Connection.verifiedStatus(ofQueue: member.name, response: response, on: &connection)
       return QueueReading(member: member, status: status)

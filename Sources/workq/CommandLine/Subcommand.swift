@@ -46,6 +46,7 @@ struct Subcommand {
     Entry(name: "publish") { Publish.subcommand },
     Entry(name: "work") { Work.subcommand },
     Entry(name: "call") { Call.subcommand },
+    Entry(name: "wait") { Wait.subcommand },
     Entry(name: "status") { Status.subcommand },
     Entry(name: "failed") { Failed.subcommand },
     Entry(name: "retry") { Retry.subcommand },

@@ -7,6 +7,7 @@ enum Suggestion {
   private static let subcommandSynonyms: [String: String] = [
     "add": "publish", "enqueue": "publish", "push": "publish", "send": "publish", "submit": "publish",
     "consume": "work", "exec": "work", "run": "work", "start": "work", "worker": "work",
+    "await": "wait", "join": "wait",
     "list": "status", "ls": "status", "ping": "status",
     "errors": "failed", "logs": "failed", "requeue": "retry", "show": "peek",
     "create": "declare", "delete": "purge --delete",

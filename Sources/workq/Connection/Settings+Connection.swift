@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 extension Settings {
@@ -40,16 +41,17 @@ extension Settings {
   ///
   /// After a transient error, `body` runs again on the next broker if `isRepeatable` is true. That expression is
   /// evaluated after the error, and must only be true if `body` has neither changed nor printed anything. `purpose` is
-  /// the name of the subcommand, which becomes part of the connection's name at the broker.
+  /// the name of the subcommand, which becomes part of the connection's name at the broker. No request waits past
+  /// `deadline`.
   func withConnection(
-    for purpose: String, isRepeatable: @autoclosure () -> Bool = true,
+    for purpose: String, by deadline: Instant = .never, isRepeatable: @autoclosure () -> Bool = true,
     body: (inout Connection, Console) throws -> Void
   ) throws {
     let console = output.console
     let brokers = try connection.resolveBrokers(console: console)
-    var connector = ReconnectingConnection(
-      brokers: brokers, options: connection.connectionOptions(for: purpose, console: console),
-      retryTimeout: .zero)
+    var options = connection.connectionOptions(for: purpose, console: console)
+    options.deadline = deadline
+    var connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
     // An error from a broker that was reached says more than a later failure to connect to the other brokers.
     var lastBrokerError: AMQPError?
     try withBrokerLocationInErrors(brokers) {

@@ -110,6 +110,8 @@ enum JSONKey: String, CaseIterable {
   case role
   /// Routing key of the task
   case routingKey = "routing_key"
+  /// Tasks that are running
+  case running
   /// Object: one of the tasks
   case sample
   /// Tasks that are now scheduled for retry

@@ -53,16 +53,22 @@ struct Publish {
     }
     let queue = try settings.connection.queueName()
     var template = try TaskTemplate(settings: publishSettings, queue: queue, console: console)
+    // If stdout fails, the publishing or the wait ends in an orderly way.
+    let taskConsole = console.recordingStdoutError()
     var wait: PublishWait?
     if publishSettings.completionWait != .disabled {
-      let waiter = TaskWaiter(workQueue: queue, brokers: brokers, options: options.connectionOptions)
-      wait = PublishWait(settings: settings, waiter: waiter)
+      wait = PublishWait(
+        settings: settings, queue: queue, brokers: brokers, options: options.connectionOptions,
+        console: taskConsole)
     }
+    publisher.waiter = wait?.waiter
+    // The paths that end the process at once do not run this, and delete the queue themselves.
+    defer { wait?.waiter.deleteQueueAndClose() }
     template.completionQueue = wait?.waiter.completionQueue
     let spool =
       publishSettings.spool.isEnabled ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
     // The input is opened after all other preparations that can fail, because opening it may consume stdin.
-    var source = try openInput(template: template)
+    var source = try openInput(template: template, taskConsole: taskConsole)
     source.waiter = wait?.waiter
     let countedQueues = queuesToCount(forWorkQueue: queue)
     if let spool {
@@ -71,6 +77,7 @@ struct Publish {
       publishDirectly(from: &source, publisher: &publisher, countedQueues: countedQueues)
     }
     if let signal = Signals.stopSignal {
+      wait?.waiter.deleteQueueAndClose()
       // Records that were read and not published go to the file of --failed-to or the spool.
       source.abort(with: Publisher.interruptedError(signal: signal))
       try source.finish()
@@ -79,6 +86,7 @@ struct Publish {
         output: settings.output)
     }
     if let errorNumber = source.stdoutErrorNumber {
+      wait?.waiter.deleteQueueAndClose()
       try exitAfterStdoutError(source: &source, errorNumber: errorNumber, brokers: brokers)
     }
     var failure = source.tally.failure(
@@ -94,13 +102,9 @@ struct Publish {
       let spoolNote = spooledCount > 0 ? "; \(NumberFormat.taskCount(spooledCount)) spooled" : ""
       console.warning(progress.summary(published: source.tally.publishedCount) + spoolNote)
     }
-    if source.tally.abortError == nil, let wait {
+    if source.tally.abortError == nil, source.tally.publishedCount > 0, let wait {
       publisher.close()
-      if source.tally.publishedCount == 0 {
-        wait.waiter.deleteQueueAndClose(connectIfNeeded: true)
-      } else {
-        failure = wait.waitForCompletions(at: brokers.locations, publishFailure: failure)
-      }
+      failure = wait.waitForCompletions(at: brokers.locations, publishFailure: failure)
     }
     if let failure { throw failure }
     // Close stdout first, so that a program that reads it need not wait until the connection is closed.
@@ -129,7 +133,7 @@ struct Publish {
           return
         }
       }
-      if let queue = source.waiter?.completionQueue { try publisher.declareCompletionQueue(queue) }
+      try source.waiter?.open()
     } catch {
       if Signals.stopSignal == nil { source.abort(with: error) }
       return
@@ -244,7 +248,7 @@ struct Publish {
     exit(ExitStatus.ioError.rawValue)
   }
 
-  private func openInput(template: TaskTemplate) throws -> PublishInput {
+  private func openInput(template: TaskTemplate, taskConsole: Console) throws -> PublishInput {
     let input = publishSettings.input
     let totalBytes = try input.checkFilesAndSumSizes()
     let hasInput = StandardStreams.stdinIsRedirected
@@ -255,12 +259,11 @@ struct Publish {
       publishSettings.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
     let inputs = try input.loadInputs(
       taskWords: settings.operands, defaultBody: usesDefaultQueue ? "Hello World!" : nil, console: console)
-    let console = console.recordingStdoutError()
     return PublishInput(
       reader: TaskReader(
         inputs: inputs, settings: input, template: template, hasQueueOption: settings.connection.queue != nil,
-        console: console),
-      report: PublishReport(settings: settings, console: console),
+        console: taskConsole),
+      report: PublishReport(settings: settings, console: taskConsole),
       failedRecordsFile: try FailedRecordsFile(input),
       progress: isBatch && settings.output.showsProgress ? PublishProgress(totalBytes: totalBytes) : nil)
   }
@@ -269,14 +272,13 @@ struct Publish {
     var options = OutboxOptions(
       brokers: brokers,
       connectionOptions: settings.connection.connectionOptions(for: "publish", console: console))
-    // The timeout of --wait applies to the whole command, so it also limits the other timeouts.
-    let overallTimeout = publishSettings.completionWait.timeout ?? .seconds(Int.max)
-    let confirmTimeout = min(publishSettings.confirmTimeout, overallTimeout)
-    options.connectionOptions.rpcTimeout = confirmTimeout
+    options.connectionOptions.rpcTimeout = publishSettings.confirmTimeout
     options.missingQueuePolicy = publishSettings.declaresMissingQueue ? .create : .resendIfExists
     options.newQueueType = try settings.connection.newQueueType()
     options.leavesHeadroom = true
-    options.retryTimeout = min(publishSettings.retryTimeout, overallTimeout)
+    options.retryTimeout = publishSettings.retryTimeout
+    // The limit of --wait never cuts a list short, but it holds for a broker that has not accepted the first task.
+    options.startTimeout = publishSettings.completionWait.timeout
     // With a spool, a task that the broker nacks or blocks is stored there, so these longer waits are not needed.
     if !publishSettings.spool.isEnabled {
       // A task for an exchange is not retried, because the exchange's other queues would receive it again.
@@ -288,7 +290,7 @@ struct Publish {
       publishSettings.usesConfirms || publishSettings.spool.isEnabled
       || publishSettings.input.failedRecordsPath != nil
     options.allowsMultipleExchanges = publishSettings.input.isJSONLines || publishSettings.spool.isEnabled
-    options.confirmTimeout = confirmTimeout
+    options.confirmTimeout = publishSettings.confirmTimeout
     return options
   }
 

@@ -155,8 +155,8 @@ struct PublishInput: ~Copyable, SpoolableSource {
     } else {
       unsettledCount -= 1
       tally.publishedCount += 1
-      waiter?.add(task)
       report.reportPublished(task)
+      waiter?.add(task)
     }
     progress?.update(published: tally.publishedCount, bytesRead: reader.bytesRead)
   }

@@ -8,7 +8,7 @@ struct PublishSettings: Equatable {
   enum CompletionWait: Equatable {
     case disabled
     case unlimited
-    /// The command gives up when this time has passed since its start.
+    /// The command stops waiting when this time has passed since its start, but not before all tasks are published.
     case limited(Duration)
 
     /// The time limit, if there is one.
@@ -46,11 +46,7 @@ struct PublishSettings: Equatable {
   /// The default is zero, except with `--wait`, because a user who waits for workers can wait for a broker, too.
   var retryTimeout: Duration {
     if let explicitRetryTimeout { return explicitRetryTimeout }
-    switch completionWait {
-    case .disabled: return .zero
-    case .unlimited: return Self.defaultRetryTimeoutWhileWaiting
-    case .limited(let timeout): return min(timeout, Self.defaultRetryTimeoutWhileWaiting)
-    }
+    return completionWait == .disabled ? .zero : Self.defaultRetryTimeoutWhileWaiting
   }
 
   /// The limit of `--unless-waiting` as it is applied.

@@ -1,0 +1,237 @@
+package import AMQP
+package import SystemSupport
+
+/// Waits until no task of some work queues is waiting, running or scheduled (`workq wait`).
+///
+/// The waiter counts the tasks with a `WorkloadCounter`, about twice a second, until an `IdleDetector` is content. It
+/// reconnects for as long as necessary once the first count has succeeded.
+package final class QueueWaiter {
+  /// What the waiter reports; all events but `counted` and `outage` are reported once.
+  package enum Event {
+    case counted([Workload])
+    case outage(OutageEvent)
+    case stalled(Stall)
+    /// Tasks are left, and this doubt will remain when they have ended, unless it goes away.
+    case doubt(WaitDoubt)
+    /// A queue cannot be counted at present, so the waiter keeps waiting.
+    case uncountable(AMQPError)
+    /// An alarm with this reason holds up the replies of workers, so the waiter keeps waiting.
+    case alarm(reason: String)
+    /// A worker of this queue uses `--retry-by broker`, whose retries no count includes.
+    case brokerRetries(queue: String)
+  }
+
+  package enum ExitReason {
+    /// No count shows a task, but tasks may be left if there are doubts.
+    case idle(doubts: [WaitDoubt])
+    case timedOut
+    case stopped(signal: Int32)
+    /// These work queues do not exist.
+    case missingQueues([String])
+  }
+
+  /// How long a count waits for the replies of workers, which is also the time between two counts.
+  private static let replyTimeout: Duration = .milliseconds(420)
+  /// How long a stall must last before it is reported, because workers come and go.
+  private static let minStallDuration: Duration = .seconds(3)
+  /// The pauses between counts that make the broker log something, as an alarm or an unavailable queue does.
+  private static let initialSlowdown: Backoff = Backoff(from: .seconds(1), to: .seconds(10))
+  /// The delays between the searches while tasks are left, which only complete the figures that the user sees.
+  private static let initialSearchBackoff: Backoff = Backoff(from: .seconds(10), to: .seconds(3600))
+  private static let keepAliveInterval: Duration = .milliseconds(500)
+
+  private let workQueues: [String]
+  private let resolveFamilies: WorkloadCounter.FamilyResolver
+  private let deadline: Instant
+  private let report: (Event) -> Void
+  private var connector: ReconnectingConnection
+  private var outage: Outage = Outage()
+  /// The counter on the current connection, if there is one.
+  private var counter: WorkloadCounter?
+  private var detector: IdleDetector = IdleDetector()
+  private var slowdown: Backoff = QueueWaiter.initialSlowdown
+  private var searchBackoff: Backoff = QueueWaiter.initialSearchBackoff
+  private var nextSearchTime: Instant = .past
+  /// The result of the last complete count, which is empty before the first.
+  package private(set) var workloads: [Workload] = []
+
+  private var stalledSince: [Stall: Instant] = [:]
+  /// The events that were reported, each by a text that equal events share.
+  private var reportedKeys: Set<String> = []
+
+  /// Creates a waiter that gives up at `deadline`.
+  ///
+  /// `resolveFamilies` returns the family of each work queue, given the related queues that the registry lists.
+  package init(
+    workQueues: [String], brokers: BrokerList, options: Connection.Options, deadline: Instant,
+    resolveFamilies: @escaping (_ registry: [String: Set<String>]) -> [QueueFamily],
+    report: @escaping (Event) -> Void
+  ) {
+    var options = options
+    options.deadline = deadline
+    self.workQueues = workQueues
+    self.resolveFamilies = resolveFamilies
+    self.deadline = deadline
+    self.report = report
+    connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
+  }
+
+  /// Why nothing can be counted at the moment, if that is so.
+  package var outageError: AMQPError? { outage.lastError }
+
+  /// Waits until the queues are idle, the deadline has passed, or a signal that the caller catches has arrived.
+  ///
+  /// - Throws: Why no broker has responded to the first count, or a later permanent error.
+  package func run() throws(AMQPError) -> ExitReason {
+    defer { counter?.close() }
+    while true {
+      if let signal = Signals.stopSignal { return .stopped(signal: signal) }
+      if deadline.hasPassed { return .timedOut }
+      do throws(AMQPError) {
+        if let reason = try countOnce() { return reason }
+      } catch {
+        try handleDisconnect(error)
+      }
+    }
+  }
+
+  /// Drops the connections after an error, and waits until the next attempt is due.
+  private func handleDisconnect(_ error: AMQPError) throws(AMQPError) {
+    counter = nil
+    guard Signals.stopSignal == nil, !deadline.hasPassed else { return }
+    let retryDelay = connector.handleDisconnect(error)
+    guard error.isTransient, let retryDelay else { throw error }
+    detector = IdleDetector()
+    stalledSince = [:]
+    if let event = outage.recordFailure(error, retryDelay: retryDelay) { report(.outage(event)) }
+    _ = sleep(until: outage.nextAttemptAt)
+  }
+
+  /// Waits while the connections send heartbeats, and returns false if a signal or the deadline has come first.
+  private func sleep(until time: Instant) -> Bool {
+    while Signals.stopSignal == nil, !deadline.hasPassed {
+      if time.hasPassed { return true }
+      EventLoop.wait(
+        for: [Interruption.connectDescriptor], until: min(time, deadline, .after(Self.keepAliveInterval)))
+      counter?.keepAlive()
+    }
+    return false
+  }
+
+  // MARK: Counting
+
+  /// Makes one count, and returns the reason to exit if that count has ended the wait.
+  private func countOnce() throws(AMQPError) -> ExitReason? {
+    let counter = if let counter { counter } else { try connect() }
+    let replyDeadline = try counter.beginCount(replyTimeout: Self.replyTimeout)
+    let requestTime = Instant.now
+    recordSuccess()
+    let workQueueReadings = counter.workloads.map { $0.readings[0] }
+    if let error = workQueueReadings.compactMap(\.error).first(where: { !$0.isTransient }) { throw error }
+    let missingQueues = workQueueReadings.filter(\.isMissing).map(\.member.name)
+    guard missingQueues.isEmpty else { return .missingQueues(missingQueues) }
+
+    let haveRepliesArrived = sleep(until: replyDeadline)
+    guard haveRepliesArrived else { return nil }
+    try counter.finishCount()
+    let verdict = try evaluateCount(of: counter, at: requestTime)
+    workloads = counter.workloads
+    report(.counted(workloads))
+    reportBrokerRetries()
+    guard verdict != .idle else { return .idle(doubts: detector.doubts) }
+    reportObstacles(alarmReason: counter.survey.alarmReason, mayLackReplies: counter.survey.mayLackReplies)
+    slowDownIfCountsAreLogged(by: counter)
+    return nil
+  }
+
+  private func connect() throws(AMQPError) -> WorkloadCounter {
+    // The queues that were found stay known, because the registry may be unavailable for a while after a restart.
+    let knownFamilies =
+      workloads.isEmpty
+      ? workQueues.map { QueueFamily(workQueue: $0, relatedNames: []) } : workloads.map(\.family)
+    let newCounter = try WorkloadCounter(
+      on: connector.open(), knownFamilies: knownFamilies, resolveFamilies: resolveFamilies)
+    counter = newCounter
+    nextSearchTime = .past
+    return newCounter
+  }
+
+  private func recordSuccess() {
+    // The counter may replace its connection, and a second reference would keep the replaced connection open.
+    connector.connection = nil
+    connector.recordSuccess()
+    connector.retryTimeout = nil
+    if let event = outage.recordSuccess() { report(.outage(event)) }
+  }
+
+  /// Has the detector judge the last count, with a search if one is due or needed.
+  private func evaluateCount(
+    of counter: WorkloadCounter, at time: Instant
+  ) throws(AMQPError) -> IdleDetector.Verdict {
+    let verdict = detector.evaluate(IdleDetector.Count(counter, at: time, isSearch: false))
+    guard verdict == .needsSearch || nextSearchTime.hasPassed else { return verdict }
+    try counter.searchForQueues()
+    if nextSearchTime.hasPassed { nextSearchTime = .after(searchBackoff.nextDelay()) }
+    return detector.evaluate(IdleDetector.Count(counter, at: time, isSearch: true))
+  }
+
+  /// Pauses if each count needs a new connection or meets an error, unless the end is near.
+  private func slowDownIfCountsAreLogged(by counter: WorkloadCounter) {
+    let isLogged = counter.survey.alarmReason != nil || workloads.contains { $0.countError != nil }
+    guard isLogged else {
+      slowdown = Self.initialSlowdown
+      return
+    }
+    if !detector.isConfirmingIdle { _ = sleep(until: .after(slowdown.nextDelay())) }
+  }
+
+  // MARK: Reports
+
+  private func reportOnce(_ event: Event, key: String) {
+    let isNew = reportedKeys.insert(key).inserted
+    if isNew { report(event) }
+  }
+
+  private func reportBrokerRetries() {
+    for workload in workloads where workload.hasBrokerRetries {
+      reportOnce(.brokerRetries(queue: workload.workQueue), key: "retries \(workload.workQueue)")
+    }
+  }
+
+  /// Reports what keeps the wait from ending, and the doubts that will remain at its end.
+  private func reportObstacles(alarmReason: String?, mayLackReplies: Bool) {
+    let stalls = workloads.compactMap(\.stall)
+    stalledSince = stalledSince.filter { stalls.contains($0.key) }
+    for stall in stalls {
+      let since = stalledSince[stall] ?? .now
+      stalledSince[stall] = since
+      guard (since + Self.minStallDuration).hasPassed else { continue }
+      reportOnce(.stalled(stall), key: "\(stall.cause) \(stall.queue)")
+    }
+    for error in workloads.compactMap(\.countError) { reportOnce(.uncountable(error), key: error.operation) }
+
+    guard workloads.contains(where: \.hasTasks) else {
+      let hasSilentConsumers = workloads.contains { !$0.silentConsumerCounts.isEmpty }
+      if let alarmReason, mayLackReplies || hasSilentConsumers {
+        reportOnce(.alarm(reason: alarmReason), key: "alarm")
+      }
+      // Without tasks, the wait is about to end, and its last message names the doubts.
+      return
+    }
+    for doubt in detector.doubts {
+      switch doubt {
+      case .silentConsumers(_, let queue): reportOnce(.doubt(doubt), key: "silence \(queue)")
+      case .unreadable(let error): reportOnce(.doubt(doubt), key: error.operation)
+      }
+    }
+  }
+}
+
+extension IdleDetector.Count {
+  fileprivate init(_ counter: WorkloadCounter, at time: Instant, isSearch: Bool) {
+    self.init(
+      time: time, workloads: counter.workloads, queues: counter.knownQueues, isSearch: isSearch,
+      searchError: counter.searchError, refusal: counter.survey.refusal,
+      hasAlarm: counter.survey.alarmReason != nil, mayLackReplies: counter.survey.mayLackReplies)
+  }
+}

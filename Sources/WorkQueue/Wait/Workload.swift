@@ -1,0 +1,129 @@
+package import AMQP
+
+/// The tasks of one work queue, as far as the ready counts of its family and the replies of its workers show them.
+package struct Workload: Equatable {
+  /// The reading of the work queue, followed by the readings of its related queues that are known to exist.
+  package let readings: [QueueReading]
+  /// The replies of the work queue's workers.
+  let workers: [ControlReply]
+  /// For each queue of the family, the number of its consumers that have not replied, if there are any.
+  ///
+  /// Such a consumer may hold any number of tasks. It is another program, a worker with `--no-control`, a worker in its
+  /// first second, or a command such as `workq retry`.
+  let silentConsumerCounts: [String: Int]
+
+  /// Combines the readings of a family with the replies of workers, by the name of the queue that they consume.
+  ///
+  /// `silentWorkerCounts` has the workers that had tasks and no longer reply, which need not be consumers any more.
+  init(
+    readings: [QueueReading], repliesByQueue: [String: [ControlReply]],
+    silentWorkerCounts: [String: Int] = [:]
+  ) {
+    assert(readings.first?.member.role == .work, "the first reading is that of the work queue")
+    self.readings = readings
+    workers = repliesByQueue[readings[0].member.name] ?? []
+    var silentCounts: [String: Int] = [:]
+    for reading in readings {
+      let name = reading.member.name
+      let replyingCount = repliesByQueue[name]?.count(where: \.isConsuming) ?? 0
+      let silentCount = max(
+        Int(reading.status?.consumerCount ?? 0) - replyingCount, silentWorkerCounts[name] ?? 0)
+      if silentCount > 0 { silentCounts[name] = silentCount }
+    }
+    silentConsumerCounts = silentCounts
+  }
+
+  package var workQueue: String { readings[0].member.name }
+
+  /// The work queue with the related queues that were read.
+  var family: QueueFamily {
+    QueueFamily(workQueue: workQueue, relatedNames: readings.dropFirst().map(\.member.name))
+  }
+
+  // MARK: Counts
+
+  /// The tasks that are ready in the work queue, or prefetched by a worker.
+  package var waitingCount: Int { readyCount(of: .work) + prefetchedCount }
+  /// The tasks that workers have begun, and not settled yet.
+  package var runningCount: Int { max(0, unfinishedCount - prefetchedCount) }
+  /// The tasks in the retry queues and delay queues.
+  package var scheduledCount: Int { readyCount(of: .retry) + readyCount(of: .delay) }
+  /// Whether a task is waiting, running or scheduled.
+  package var hasTasks: Bool { waitingCount + runningCount + scheduledCount > 0 }
+  /// Why one of the queues cannot be counted at present, if that is so.
+  package var countError: AMQPError? { readings.lazy.compactMap(\.error).first }
+
+  /// Whether a worker uses `--retry-by broker`, whose retries are in no count.
+  var hasBrokerRetries: Bool { workers.contains { $0.retriesByBroker == true } }
+
+  private var prefetchedCount: Int { workers.reduce(0) { $0 + $1.prefetchedCount } }
+
+  /// The tasks that workers hold.
+  ///
+  /// A worker of workq 2.0 counts its unconfirmed completions as one more task, and an earlier worker leaves out the
+  /// tasks whose copies are unconfirmed.
+  private var unfinishedCount: Int {
+    workers.reduce(0) { count, worker in
+      let activeCount = worker.runningCount + worker.prefetchedCount
+      return count + (worker.unfinishedCount ?? worker.pendingCompletionCount ?? activeCount)
+    }
+  }
+
+  private func readyCount(of role: QueueFamily.Role) -> Int {
+    readings.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
+  }
+
+  // MARK: Stalls
+
+  /// Why the tasks make no progress, or nil if they do or if the reason is unknown.
+  var stall: Stall? {
+    guard silentConsumerCounts[workQueue] == nil, workers.allSatisfy({ $0.runningCount == 0 }) else {
+      return nil
+    }
+    let hasReadyTasks = readyCount(of: .work) > 0
+    if !hasReadyTasks {
+      let holdsEndedTasks = workers.contains { ($0.unfinishedCount ?? 0) > $0.prefetchedCount }
+      return holdsEndedTasks ? Stall(queue: workQueue, cause: .endedTasksHeld) : nil
+    }
+    if workers.isEmpty { return Stall(queue: workQueue, cause: .noWorker) }
+    if workers.allSatisfy(\.isPaused) { return Stall(queue: workQueue, cause: .paused) }
+    guard !workers.contains(where: \.isConsuming) else { return nil }
+    guard let busyQueue = workers.lazy.compactMap(\.busyQueue).first else {
+      return Stall(queue: workQueue, cause: .notConsumed)
+    }
+    return Stall(queue: workQueue, cause: .busyWithOtherQueue, otherQueue: busyQueue)
+  }
+}
+
+/// The reason why the tasks of a work queue make no progress.
+///
+/// Two stalls are equal if they differ only in `otherQueue`, so that a set of stalls has each cause once.
+package struct Stall: Hashable {
+  package enum Cause {
+    case noWorker
+    /// `workq pause` has paused the workers.
+    case paused
+    /// The workers run tasks of `otherQueue`.
+    case busyWithOtherQueue
+    /// The workers do not consume, for example because of `--pause-after`, or do not say which other queue they serve.
+    case notConsumed
+    /// A worker holds tasks that have ended, because the broker does not accept their copies or outputs.
+    case endedTasksHeld
+
+    /// Whether a single count can find this cause in a worker that is between two tasks.
+    var mayBeMomentary: Bool { self == .notConsumed || self == .endedTasksHeld }
+  }
+
+  package let queue: String
+  package let cause: Cause
+  package var otherQueue: String?
+
+  package static func == (left: Stall, right: Stall) -> Bool {
+    left.queue == right.queue && left.cause == right.cause
+  }
+
+  package func hash(into hasher: inout Hasher) {
+    hasher.combine(queue)
+    hasher.combine(cause)
+  }
+}

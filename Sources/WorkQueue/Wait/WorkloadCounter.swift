@@ -1,0 +1,179 @@
+internal import AMQP
+internal import SystemSupport
+
+/// Counts the tasks of some work queues, in the broker and in the workers, for `workq wait` and `LostTaskSearch`.
+///
+/// 1. A count has two steps, between which the owner can do other things. `beginCount(replyTimeout:)` reads the queues
+///    and asks the workers, and `finishCount()` collects the replies.
+/// 2. A count reads only the queues that are known to exist, so it can be repeated for hours without a line in the
+///    broker's log. `searchForQueues()` finds the other queues, and makes the broker log each name that is missing.
+/// 3. One count proves nothing. Tasks move between the steps, and no count includes a task that is being dead-lettered.
+final class WorkloadCounter {
+  /// Returns the families to search, given the related queues of each work queue in the registry.
+  typealias FamilyResolver = (_ registry: [String: Set<String>]) -> [QueueFamily]
+
+  private let resolveFamilies: FamilyResolver
+  private var connection: Connection
+  private(set) var survey: WorkerSurvey
+  /// The work queues, each with its related queues that existed at the last reading.
+  private var knownFamilies: [QueueFamily]
+  private var readingsByFamily: [[QueueReading]] = []
+  private var repliesByQueue: [String: [ControlReply]] = [:]
+  private var seenWorkers: SeenWorkers = SeenWorkers()
+  /// Why the last search may have missed queues: the registry cannot be read, or a queue in it may not be inspected.
+  private(set) var searchError: AMQPError?
+
+  /// Creates a counter on an open connection, and opens a second connection for the requests to workers.
+  init(
+    on connection: Connection, knownFamilies: [QueueFamily], resolveFamilies: @escaping FamilyResolver
+  ) throws(AMQPError) {
+    survey = try WorkerSurvey(at: connection.pinnedAddress, options: connection.options)
+    self.connection = connection
+    self.knownFamilies = knownFamilies
+    self.resolveFamilies = resolveFamilies
+  }
+
+  /// The result of the last count and of the search after it, with one workload for each work queue.
+  var workloads: [Workload] {
+    let silentWorkerCounts = seenWorkers.silentCounts
+    return readingsByFamily.map {
+      Workload(readings: $0, repliesByQueue: repliesByQueue, silentWorkerCounts: silentWorkerCounts)
+    }
+  }
+
+  /// The names of all queues that the next count reads.
+  var knownQueues: Set<String> { Set(knownFamilies.flatMap(\.members).map(\.name)) }
+
+  // MARK: Counting
+
+  /// Reads the known queues, and sends a request to their workers.
+  ///
+  /// - Returns: When to call `finishCount()`, which is after `replyTimeout` unless the workers are many or far away.
+  func beginCount(replyTimeout: Duration) throws(AMQPError) -> Instant {
+    // Verifying an empty queue takes a `basic.get`, which is left to the search.
+    var reader = QueueStatusReader(
+      families: knownFamilies, reportsAccessErrors: true, verifiesEmptyQueues: false)
+    update(readingsByFamily: try reader.readFamilies(on: &connection))
+
+    // A related queue can have workers, too, such as one that sends an alert for each parked task.
+    let consumedReadings = readingsByFamily.joined().filter {
+      $0.member.role == .work || ($0.status?.consumerCount ?? 0) > 0
+    }
+    return try survey.ask(
+      workersOf: Set(consumedReadings.map(\.member.name)).sorted(),
+      consumerCount: consumedReadings.reduce(0) { $0 + Int($1.status?.consumerCount ?? 0) },
+      usualTimeout: replyTimeout)
+  }
+
+  /// Collects the replies of the workers.
+  func finishCount() throws(AMQPError) {
+    repliesByQueue = try survey.takeReplies()
+    var missingWorkers = seenWorkers.record(repliesByQueue)
+    // The broker logs each check, so a silent worker is checked again only when nothing else is left.
+    if workloads.contains(where: \.hasTasks) { missingWorkers.subtract(seenWorkers.silentWorkers) }
+    for name in missingWorkers.sorted() {
+      seenWorkers.recordMissingWorker(controlQueue: name, isConnected: try checkExclusiveQueueExists(name))
+    }
+  }
+
+  /// Returns whether another connection has this exclusive queue; false if the queue may not be inspected.
+  private func checkExclusiveQueueExists(_ name: String) throws(AMQPError) -> Bool {
+    do throws(AMQPError) {
+      try connection.perform(.declarePassive(name))
+      return false
+    } catch  where error.kind == .locked || !error.isTransient {
+      return error.kind == .locked
+    }
+  }
+
+  private func update(readingsByFamily: [[QueueReading]]) {
+    self.readingsByFamily = readingsByFamily
+    knownFamilies = workloads.map(\.family)
+  }
+
+  // MARK: Searching
+
+  /// Reads the registry, and then all queues that may belong to the work queues.
+  func searchForQueues() throws(AMQPError) {
+    searchError = nil
+    let registry = try readRegistry()
+    var reader = QueueStatusReader(families: familiesToSearch(registry: registry), reportsAccessErrors: true)
+    var permittedReadings = try reader.readFamilies(on: &connection)
+
+    // RabbitMQ 4.3 refuses a passive declare without a permission, whether or not the queue exists. So a refusal
+    // matters only for a queue that the registry lists.
+    func isForbidden(_ reading: QueueReading) -> Bool {
+      reading.member.role != .work && reading.error?.kind == .accessRefused
+    }
+    for index in permittedReadings.indices {
+      let registeredNames = registry[permittedReadings[index][0].member.name] ?? []
+      let forbidden = permittedReadings[index].first {
+        isForbidden($0) && registeredNames.contains($0.member.name)
+      }
+      searchError = searchError ?? forbidden?.error
+      permittedReadings[index].removeAll(where: isForbidden)
+    }
+    update(readingsByFamily: permittedReadings)
+  }
+
+  /// Returns the families with the queues that the registry lists, that are known already, or that workers may use.
+  private func familiesToSearch(registry: [String: Set<String>]) -> [QueueFamily] {
+    var relatedQueues = registry
+    for family in knownFamilies {
+      relatedQueues[family.workQueue, default: []].formUnion(family.members.dropFirst().map(\.name))
+    }
+    for family in resolveFamilies(registry) {
+      // The reader asks for the family's own retry queues only up to the first that is missing, which spares the log.
+      let usualNames = family.retryQueuesByDelay.joined().map(\.name)
+      let impliedNames = seenWorkers.impliedQueues[family.workQueue]?.subtracting(usualNames) ?? []
+      relatedQueues[family.workQueue, default: []].formUnion(impliedNames)
+    }
+    return resolveFamilies(relatedQueues)
+  }
+
+  /// Returns the content of the registry, which is empty if the registry is missing, or if this sets `searchError`.
+  private func readRegistry() throws(AMQPError) -> [String: Set<String>] {
+    do throws(AMQPError) {
+      return try QueueRegistry.read(at: connection.pinnedAddress, options: connection.options)
+    } catch {
+      guard error.kind != .interrupted, !connection.options.deadline.hasPassed else { throw error }
+      // The broker refuses a consumer without a permission, whether or not the stream exists.
+      if error.kind == .accessRefused, try isRegistryKnownToBeMissing() { return [:] }
+      searchError = AMQPError(error.kind, operation: "read the list of queues", detail: error.detail)
+      return [:]
+    }
+  }
+
+  private func isRegistryKnownToBeMissing() throws(AMQPError) -> Bool {
+    do throws(AMQPError) {
+      return try connection.status(ofQueue: QueueRegistry.streamName) == nil
+    } catch  where error.kind == .accessRefused {
+      return false
+    }
+  }
+
+  // MARK: The connections
+
+  /// Returns whether a queue may delay retries itself, which a quorum queue can from RabbitMQ 4.3 on.
+  ///
+  /// The broker logs an error for each call.
+  func mayDelayRetries(in queue: String) throws(AMQPError) -> Bool {
+    guard BrokerVersion(serverVersion: connection.serverVersion)?.supportsDelayedRetry == true else {
+      return false
+    }
+    // The type of a queue with a long name cannot be detected.
+    let type = try connection.detectType(ofQueue: queue)
+    return type == nil || type == "quorum"
+  }
+
+  /// Sends the heartbeats that are due; the owner calls this while it waits.
+  func keepAlive() {
+    connection.keepAlive()
+    survey.keepAlive()
+  }
+
+  func close() {
+    survey.close()
+    connection.close()
+  }
+}

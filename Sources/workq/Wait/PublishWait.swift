@@ -1,0 +1,100 @@
+internal import AMQP
+internal import SystemSupport
+internal import WorkQueue
+
+/// Waits until workers have completed all published tasks, and reports their results (`publish --wait`).
+struct PublishWait {
+  let waiter: TaskWaiter
+  private let settings: Settings
+  private let eventReport: PublishWaitReport
+  private let startTime: Instant = .now
+
+  private var output: OutputSettings { settings.output }
+  private var isBatch: Bool { settings.publish.input.isBatch }
+  private var timeout: Duration? { settings.publish.completionWait.timeout }
+
+  /// Creates the wait for the tasks of a queue, whose events go to `console` while the tasks are published, too.
+  init(settings: Settings, queue: String, brokers: BrokerList, options: Connection.Options, console: Console)
+  {
+    self.settings = settings
+    eventReport = PublishWaitReport(settings: settings, console: console, startTime: startTime)
+    let retryTimeout = settings.publish.retryTimeout
+    waiter = TaskWaiter(
+      workQueue: queue, brokers: brokers, options: options,
+      retryTimeout: min(retryTimeout, settings.publish.completionWait.timeout ?? retryTimeout),
+      report: eventReport.report)
+  }
+
+  /// Waits for the completions, deletes the completion queue, and ends the process if a signal has stopped the wait.
+  ///
+  /// - Parameters:
+  ///   - location: The brokers' addresses, for messages.
+  ///   - publishFailure: The failure for the records that were not published, if any, which decides the exit code.
+  /// - Returns: The failure with which the command exits, or nil if all records were published and all tasks are done.
+  func waitForCompletions(at location: String, publishFailure: Failure?) -> Failure? {
+    func combined(with waitFailure: Failure) -> Failure {
+      guard let publishFailure else { return waitFailure }
+      return Failure(publishFailure.status, message: "\(publishFailure.message); \(waitFailure.message)")
+    }
+    do throws(AMQPError) {
+      defer {
+        waiter.deleteQueueAndClose()
+        ProgressLine.remove()
+      }
+      try waiter.wait(until: timeout.map { startTime + $0 } ?? .never) {
+        eventReport.console.stdoutErrorNumber != nil
+      }
+    } catch {
+      let cause = AMQPError(error.kind, operation: "wait for the tasks, which continue", detail: error.detail)
+      return combined(with: Failure(cause, at: location))
+    }
+    let tasks = waiter.tasks
+    if let signal = Signals.stopSignal {
+      let verb = tasks.pendingCount == 1 ? "continues" : "continue"
+      let summary = "\(NumberFormat.taskCount(tasks.pendingCount)) \(verb) \(waitHint)"
+      let prefix = publishFailure.map { "\($0.message); \(location)" } ?? location
+      Publish.terminate(bySignal: signal, at: prefix, summary: summary, output: output)
+    }
+    // Unlike the console of the events, this console ends the process if stdout has failed.
+    if output.isJSON { output.console.print([.event: "ended", .tasks: tasks.count, .done: tasks.doneCount]) }
+    let elapsed = (Instant.now - startTime).formatted
+    guard tasks.doneCount < tasks.count else {
+      if output.showsProgress {
+        let subject = isBatch ? "all \(NumberFormat.taskCount(tasks.count)) are" : "the task is"
+        output.console.info("\(subject) done, after \(elapsed)")
+      }
+      return publishFailure
+    }
+    var parts: [String] = []
+    if tasks.failedCount > 0 { parts.append(failureSummary(of: tasks)) }
+    if tasks.pendingCount > 0 { parts.append(pendingSummary(of: tasks, elapsed: elapsed)) }
+    // A task that counts as lost may have been done without a completion, so it is not a certain failure.
+    let hasCertainFailure = tasks.failures.contains { $0.status != .lost }
+    let status: ExitStatus = hasCertainFailure ? .tasksFailed : .temporaryFailure
+    return combined(with: Failure(status, message: "\(location): \(parts.joined(separator: "; "))"))
+  }
+
+  private var waitHint: String { "(to wait again: workq wait \(Quoted.shellWord(waiter.workQueue)))" }
+
+  private func pendingSummary(of tasks: AwaitedTasks, elapsed: String) -> String {
+    let count = NumberFormat.taskCount(tasks.pendingCount)
+    guard let error = waiter.outageError else { return "\(count) not done after \(elapsed) \(waitHint)" }
+    return "no result of \(count) after \(elapsed): \(error.fullDescription) \(waitHint)"
+  }
+
+  /// Says which tasks have failed and why, and points to `workq failed` if any task was parked.
+  private func failureSummary(of tasks: AwaitedTasks) -> String {
+    var tally = PublishTally()
+    for failure in tasks.failures {
+      let prefix = failure.status == .parked ? "" : "\(failure.status.rawValue): "
+      let error = AMQPError(.invalidMessage, operation: "work", detail: prefix + failure.reason)
+      tally.recordFailure(recordNumber: failure.taskNumber, error: error)
+    }
+    let isAnyParked = tasks.failures.contains { $0.status == .parked }
+    let queueOperand = waiter.involvesOtherQueues ? "" : " \(Quoted.shellWord(waiter.workQueue))"
+    let hint = isAnyParked ? "; for details: workq failed\(queueOperand)" : ""
+    guard isBatch else { return "the task has failed: \(tally.firstError?.detail ?? "")\(hint)" }
+    let counts = "\(NumberFormat.grouped(tasks.failedCount)) of \(NumberFormat.taskCount(tasks.count))"
+    return "\(counts) failed: \(tally.failureSummary)\(hint)"
+  }
+}

@@ -1,0 +1,181 @@
+internal import AMQP
+internal import Glibc
+internal import SystemSupport
+internal import WorkQueue
+
+/// The options of `workq wait`.
+struct WaitSettings: Equatable {
+  var timeout: Duration?
+  /// Whether the wait succeeds although consumers do not reply or the registry cannot be read (`--force`).
+  var ignoresDoubts: Bool = false
+}
+
+/// `workq wait`: returns when no task of some queues is waiting, running or scheduled for retry.
+struct Wait {
+  let settings: Settings
+  private let startTime: Instant = .now
+  private var output: OutputSettings { settings.output }
+  private var deadline: Instant { settings.wait.timeout.map { startTime + $0 } ?? .never }
+  private var elapsed: String { (Instant.now - startTime).formatted }
+
+  func run() throws {
+    var queues: [String] = []
+    for name in try settings.connection.queueNames(settings.operands) where !queues.contains(name) {
+      queues.append(name)
+    }
+    let console = output.console
+    let brokers = try settings.connection.resolveBrokers(console: console)
+    let location = brokers.locations
+    let waiter = QueueWaiter(
+      workQueues: queues, brokers: brokers,
+      options: settings.connection.connectionOptions(for: "wait", console: console), deadline: deadline,
+      resolveFamilies: { [queues] registry in
+        queues.map { settings.queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
+      }, report: WaitReport(output: output).report)
+
+    switch try runUntilSignal(waiter, at: location) {
+    case .idle(let doubts):
+      try finish(waiter.workloads, doubts: settings.wait.ignoresDoubts ? [] : doubts, at: location)
+    case .timedOut:
+      throw Failure(.temporaryFailure, message: "\(location): after \(elapsed), \(remainder(of: waiter))")
+    case .stopped(let signal):
+      Publish.terminate(bySignal: signal, at: location, summary: remainder(of: waiter), output: output)
+    case .missingQueues(let names):
+      let list = names.map { "'\($0)'" }.joined(separator: ", ")
+      throw Failure(.configuration, message: "\(location): no such queue: \(list) (check the name)")
+    }
+  }
+
+  /// Runs the waiter while stop signals are caught, so that the progress line can be erased.
+  private func runUntilSignal(_ waiter: QueueWaiter, at location: String) throws -> QueueWaiter.ExitReason {
+    let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 1)
+    defer {
+      ProgressLine.remove()
+      // This call keeps `signals` alive until here, because its deinitializer removes the handlers.
+      _ = signals.readSignals()
+    }
+    do throws(AMQPError) {
+      return try waiter.run()
+    } catch {
+      throw Failure(error, at: location)
+    }
+  }
+
+  /// Says what is left when the wait has ended early.
+  private func remainder(of waiter: QueueWaiter) -> String {
+    if let error = waiter.outageError ?? waiter.workloads.lazy.compactMap(\.countError).first {
+      return "the tasks cannot be counted: \(error.detail)"
+    }
+    let busyWorkloads = waiter.workloads.filter(\.hasTasks)
+    guard !busyWorkloads.isEmpty else { return "it is not certain yet whether tasks are left" }
+    let counts = busyWorkloads.map { "\(WaitReport.counts(of: $0)) in '\($0.workQueue)'" }
+    return "tasks are left: \(counts.joined(separator: "; "))"
+  }
+
+  // MARK: The result
+
+  /// Reports the end of the wait, and throws if tasks are parked or may be left.
+  private func finish(_ workloads: [Workload], doubts: [WaitDoubt], at location: String) throws {
+    guard doubts.isEmpty else {
+      let reasons = doubts.map(WaitReport.description).joined(separator: "; ")
+      throw Failure(
+        .temporaryFailure,
+        message:
+          "\(location): no task is in sight, but some may be left: \(reasons) (to ignore that, use --force)")
+    }
+    var parkedSummaries: [String] = []
+    for workload in workloads {
+      let queue = workload.workQueue
+      let parkedCount = try countParkedTasks(of: workload)
+      if output.isJSON {
+        output.console.print([.event: "ended", .queue: queue, .parked: parkedCount, .time: WallClock.iso8601])
+      }
+      guard parkedCount > 0 else { continue }
+      let option = settings.queueFamily.failedQueue.map { " --failed-queue \(Quoted.shellWord($0))" } ?? ""
+      parkedSummaries.append(
+        "\(NumberFormat.taskCount(parkedCount)) of '\(queue)' \(parkedCount == 1 ? "is" : "are") parked "
+          + "(to see why: workq failed \(Quoted.shellWord(queue))\(option))")
+    }
+    guard parkedSummaries.isEmpty else {
+      throw Failure(.tasksFailed, message: "\(location): \(parkedSummaries.joined(separator: "; "))")
+    }
+    if output.showsProgress { output.console.info("no task is left, after \(elapsed)") }
+  }
+
+  /// Returns the number of parked tasks that `workq failed` shows for a work queue.
+  ///
+  /// A failed queue with another name than `QUEUE.failed` may be shared, so its tasks are browsed for their origin.
+  private func countParkedTasks(of workload: Workload) throws -> Int {
+    var parkedCount = 0
+    for reading in workload.readings where reading.member.role == .failed {
+      let readyCount = Int(reading.status?.readyCount ?? 0)
+      let name = reading.member.name
+      if readyCount == 0 || name == "\(workload.workQueue).failed" {
+        parkedCount += readyCount
+      } else {
+        parkedCount += try countTasks(from: workload.workQueue, inSharedQueue: name, readyCount: readyCount)
+      }
+    }
+    return parkedCount
+  }
+
+  private func countTasks(from workQueue: String, inSharedQueue failedQueue: String, readyCount: Int) throws
+    -> Int
+  {
+    var filter = QueueBrowser.Filter()
+    filter.workQueue = workQueue
+    filter.includesUnknownOrigin = failedQueue == settings.queueFamily.failedQueue
+    var count = 0
+    try settings.withConnection(for: "wait", by: deadline) { connection, _ in
+      count = 0
+      let options = QueueBrowser.Options(from: failedQueue, maxVisitCount: .max, isFailedQueue: true)
+      let summary = try QueueBrowser.browse(options, on: connection) { task in
+        if filter.includes(task.message) { count += 1 }
+      }
+      guard count > 0 || summary.visitedCount >= readyCount else {
+        throw AMQPError(
+          .unavailable, operation: "count the parked tasks in '\(failedQueue)'",
+          detail: "somebody else reads the queue, too")
+      }
+    }
+    return count
+  }
+}
+
+extension Wait {
+  static var subcommand: Subcommand {
+    Subcommand(
+      name: "wait", summary: "Wait until all tasks of a queue have ended",
+      operands: .list("queue", atMost: nil),
+      examples: """
+        $ workq wait pictures && ./merge
+        $ workq retry pictures && workq wait pictures && ./merge
+        $ workq wait resize upload --timeout 1h
+        """,
+      description: """
+        workq returns when no task of the queues is waiting, running or scheduled for retry, whoever has \
+        published it. The exit code is 0, or 1 if tasks are parked then. If a consumer does not answer, or \
+        the list of queues cannot be read, tasks may be left, and the exit code is 75.
+        AMQP does not show retries that a full work queue has refused, retries that the broker delays \
+        (--retry-by broker), and delayed tasks, unless you give their delay with --delay. \
+        `workq publish --wait` has none of these limits.
+        Without a queue, `wait` uses that of --queue or WORKQ_QUEUE; --url or WORKQ_URL names the broker.
+        """,
+      optionGroups: { [optionGroup, QueueFamilySettings.optionGroup] }, run: { try Wait(settings: $0).run() })
+  }
+
+  private static var optionGroup: OptionGroup {
+    OptionGroup(
+      title: "Wait options",
+      options: [
+        .value(
+          "timeout", valueName: "duration", common: true, summary: "Exit with 75 after this time",
+          details: "Even for empty queues, the wait takes two seconds. The default is no limit.",
+          apply: OptionValue.duration { $0.wait.timeout = $1 }),
+        .flag(
+          "force", short: "f", common: true, summary: "Ignore consumers that do not answer",
+          details: "A list of queues that cannot be read is ignored, too."
+        ) { $0.wait.ignoresDoubts = true },
+      ])
+  }
+}
