@@ -50,6 +50,8 @@ final class Broker {
   private(set) var hasAlarm = false
   /// The setting `max_message_size`, which limits the bytes of a published body; nil if the story has not lowered it.
   var maxMessageSize: Int?
+  /// The longest time that a queue of `publish --wait` has needed to store a message.
+  var maxCompletionStoreTime = Time.zero
   /// Called before a client's ack, nack or reject takes effect.
   var onSettle: ((UnackedDelivery, Disposition) -> Void)?
   /// Called with the oldest delivery of a channel before the consumer timeout closes that channel.

@@ -100,6 +100,9 @@ extension BrokerChannel {
       return
     }
     let confirmDelay = firstTarget.reserveStoreTime(random.nextTime(in: broker.conditions.confirmTime))
+    if firstTarget.holdsCompletions {
+      broker.maxCompletionStoreTime = max(broker.maxCompletionStoreTime, confirmDelay)
+    }
     guard firstTarget.hasLeader else {
       route(message, toLeaderless: firstTarget, tag: tag, confirmDelay: confirmDelay)
       return
@@ -107,6 +110,7 @@ extension BrokerChannel {
     world.log("\(self) publishes task \(message) to \(key)")
     let isLate = connection.takeLateMessage()
     if isLate || !connection.isOpenAtClient { message.task?.recordLateArrival() }
+    if connection.program.movesTasks { message.task?.returnTime = world.now }
     connection.program.publishedCounts[key, default: 0] += 1
     countOncePerPublish(of: message)
     for queue in targets { queue.add(queue === firstTarget ? message : message.makeCopy()) }

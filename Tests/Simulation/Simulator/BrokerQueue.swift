@@ -30,6 +30,9 @@ final class BrokerQueue {
   private var addedCount = 0
   /// The number of enqueues and deliveries so far, from which `SourceQueue` tells whether others used the queue.
   private(set) var useCount = 0
+  /// When a message last ceased to be ready or unacked.
+  private(set) var lastRemovalTime = Time.zero
+  let creationTime: Time
   var leaderlessUntil = Time.zero
   /// The time until which `queue.declare`, `basic.consume` and `basic.get` get no response for this queue.
   var unresponsiveUntil = Time.zero
@@ -47,11 +50,16 @@ final class BrokerQueue {
     self.arguments = arguments
     self.owner = owner
     self.broker = broker
+    creationTime = broker.world.now
   }
 
   var isQuorum: Bool { arguments["x-queue-type"] == "quorum" }
   /// Whether the queue is a stream, which delivers every message to every consumer and removes no message.
   var isStream: Bool { arguments["x-queue-type"] == "stream" }
+  /// Whether the queue is the one to which workers report the completions for a `publish --wait`.
+  var holdsCompletions: Bool { name.contains(".worker.") && owner == nil }
+  /// The tasks that are ready or unacked, in no particular order.
+  var tasks: [TaskRecord] { (ready + unacked.values.map(\.message)).compactMap(\.task) }
   var hasLeader: Bool { leaderlessUntil <= broker.world.now }
 
   /// Returns the duration in an argument that counts milliseconds.
@@ -111,6 +119,7 @@ final class BrokerQueue {
   @discardableResult
   private func takeFirst() -> QueuedMessage {
     requeuedCount = max(0, requeuedCount - 1)
+    lastRemovalTime = broker.world.now
     return ready.removeFirst()
   }
 
@@ -307,7 +316,10 @@ final class BrokerQueue {
   /// Returns whether the queue still waits for a delivery to be settled.
   func holds(_ delivery: UnackedDelivery) -> Bool { unacked[delivery.message.sequenceNumber] === delivery }
 
-  func remove(_ delivery: UnackedDelivery) { unacked[delivery.message.sequenceNumber] = nil }
+  func remove(_ delivery: UnackedDelivery) {
+    unacked[delivery.message.sequenceNumber] = nil
+    lastRemovalTime = broker.world.now
+  }
 
   /// Makes the message of a delivery ready again, unless the delivery limit drops it or a retry delays it.
   ///
@@ -372,7 +384,10 @@ final class BrokerQueue {
     ready.removeFirst(taken.count)
     requeuedCount = max(0, requeuedCount - taken.count)
     broker.world.schedule(after: duration) { [self] in
-      for delivery in taken where holds(delivery) { requeue(delivery, cause: .channelClosed) }
+      for delivery in taken where holds(delivery) {
+        delivery.message.task?.returnTime = broker.world.now
+        requeue(delivery, cause: .channelClosed)
+      }
       deliver()
     }
   }

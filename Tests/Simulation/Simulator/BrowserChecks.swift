@@ -47,12 +47,9 @@ extension Checks {
   func checkBrowser(_ run: Player.ProgramRun) {
     let program = run.program
     guard let source = run.source, program.fatalSignal == nil else { return }
-    let deletesQueue = player.story.events.contains {
-      if case .deleteQueue = $0.action { true } else { false }
-    }
     var allowed: Set<Int32> = player.hasFaults ? ExitCode.allowedWithFaults : [ExitCode.ok]
     if player.hasFaults, source.target != nil { allowed.insert(ExitCode.partiallyPublished) }
-    if source.isMissing || deletesQueue { allowed.insert(ExitCode.configuration) }
+    if source.isMissing || player.story.deletesQueue { allowed.insert(ExitCode.configuration) }
     if run.signalCount == 0 { checkExitCode(of: program, allowed: allowed, quotesLastError: true) }
     guard let target = source.target else { return }
     let reported = String(decoding: program.output, as: UTF8.self).matches(of: #/: (\d+) moved/#)

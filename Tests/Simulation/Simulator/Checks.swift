@@ -7,7 +7,7 @@
 /// 5. The summary in a worker's last line has the right figures.
 ///
 /// The extensions in the other files whose names end with `Checks` have the rules for a worker's options, for
-/// publishers, for callers, and for the subcommands that browse or move tasks.
+/// publishers, for callers, for waits, and for the subcommands that browse or move tasks.
 final class Checks {
   /// Tasks that are available while no task runs are reported after this many minutes.
   private static let maxIdleMinutes = 20
@@ -145,7 +145,8 @@ final class Checks {
       world.reportViolation("task \(task.id) is lost")
     }
     let deathCount = player.hasFaults ? player.programs.count(where: \.program.wasKilled) : 0
-    let maxSuccesses = max(1, task.oncePerPublishCount) + task.allowedReruns + deathCount
+    let publishCount = max(1, task.oncePerPublishCount, task.predecessor?.successCount ?? 0)
+    let maxSuccesses = publishCount + task.allowedReruns + deathCount
     let successes = task.certainSuccessCount
     if successes > maxSuccesses {
       world.reportViolation(

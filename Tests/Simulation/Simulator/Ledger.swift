@@ -74,6 +74,8 @@ final class TaskRun {
 final class TaskRecord {
   /// Faults that are at most this far apart count as one fault.
   private static let sameFaultWindow = Time.seconds(0.000_5)
+  /// The difference between the id of a task and the id of the task that `--then` makes of its output.
+  private static let successorOffset = 100_000
 
   let id: Int
   private unowned let ledger: Ledger
@@ -87,6 +89,8 @@ final class TaskRecord {
   private(set) var parkCount = 0
   /// When the task first arrived in a queue.
   private(set) var acceptTime = Time.never
+  /// When `move` or `retry` last published the task, or another client returned it; nil if none did.
+  var returnTime: Time?
   /// Whether a caller waits for a reply, in which case the task is not retried for longer than the caller waits.
   var isCall = false
   /// Whether the caller has published the task again, after a lost connection.
@@ -113,6 +117,12 @@ final class TaskRecord {
     self.ledger = ledger
   }
 
+  /// The body of the task that `--then` makes of this task's output, which has the same behaviour.
+  var successorBody: String { "\(id + Self.successorOffset) \(behaviour.description)" }
+  /// The task whose output this task is.
+  var predecessor: TaskRecord? { ledger.tasks[id - Self.successorOffset] }
+  /// When a program other than a worker last put this task, or its predecessor, into a queue.
+  var submitTime: Time { max(predecessor?.submitTime ?? acceptTime, returnTime ?? .zero) }
   var isParked: Bool { parkCount > 0 }
   /// The number of successful runs that a worker may count.
   var successCount: Int { runs.count { $0.result == .succeeded } }

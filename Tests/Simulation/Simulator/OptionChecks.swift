@@ -98,6 +98,8 @@ extension Checks {
       // If a signal has ended the program, the broker notices that, and requeues its deliveries, only later.
       world.schedule(after: .seconds(1)) { [self] in checkSource(run) }
     }
+    if program.subcommand == "wait" { checkWait(run) }
+    if program.awaitsCompletions { checkWaitingPublisher(run) }
     guard run.isWorker, !player.hasFaults, program.fatalSignal == nil else { return }
     checkDrain(run)
     checkCount(run)

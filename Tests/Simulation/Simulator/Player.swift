@@ -49,7 +49,10 @@ final class Player {
     /// Whether the program has a limit, so that its exit code depends on the results of its tasks.
     var isBounded: Bool { program.has("--count") || exitsByItself }
     /// Whether the program exits without a signal even if no more tasks arrive.
-    var exitsByItself: Bool { !isWorker || program.has("--drain", "--idle-timeout", "--max-time") }
+    var exitsByItself: Bool {
+      if program.subcommand == "wait" { return program.has("--timeout") }
+      return !isWorker || program.has("--drain", "--idle-timeout", "--max-time")
+    }
   }
 
   /// Creates a player whose programs keep their files in `directory`, and whose trace goes to `printLine`.
@@ -243,6 +246,7 @@ final class Player {
       for id in ids { checkDone(task: id, maxSuccesses: maxSuccesses) }
     case .holdsUnpublishable(let id, let name, let runCount):
       checkHold(ofTask: id, by: name, expectedRunCount: runCount)
+    case .hasExited(let name, let code): checkExit(of: name, expectedCode: code)
     case .signal(let number, let name): if let run = running(name) { send(number, to: run) }
     case .kill(let name, withinCalls: 0): running(name)?.program.kill()
     case .kill(let name, let calls):
@@ -297,6 +301,16 @@ final class Player {
     let copyCount = ledger.tasks[id]?.copyCount ?? 0
     if !(1...maxSuccesses).contains(successCount) || copyCount > 0 {
       world.reportViolation("task \(id) was done \(successCount) times, and \(copyCount) queues have it")
+    }
+  }
+
+  private func checkExit(of name: String, expectedCode: Int32) {
+    guard let program = programs.last(where: { $0.program.name == name })?.program, program.hasEnded else {
+      world.reportViolation("\(name) has not ended")
+      return
+    }
+    if program.exitCode != expectedCode {
+      world.reportViolation("\(name) has ended with \(program.exitCode) instead of \(expectedCode)")
     }
   }
 

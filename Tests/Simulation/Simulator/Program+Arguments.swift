@@ -14,6 +14,14 @@ extension Program {
   var isBatchOrResident: Bool { arguments.contains { $0 == "--batch" || $0.hasPrefix("--resident") } }
   /// Whether a worker publishes the output of its commands.
   var publishesOutput: Bool { has("--then", "--reply") }
+  /// Whether a worker's output becomes a task for other workers, because `--then` names a work queue.
+  var publishesTasks: Bool { value(of: "--then").map { $0 != Self.outputQueue } ?? false }
+  /// Whether the program is `move` or `retry`.
+  var movesTasks: Bool { subcommand == "move" || subcommand == "retry" }
+  /// Whether a publisher waits for the completion of its tasks.
+  var awaitsCompletions: Bool { subcommand == "publish" && arguments.contains { $0.hasPrefix("--wait") } }
+  /// The arguments between the subcommand and the first option.
+  var operands: [String] { Array(arguments.dropFirst().prefix { !$0.hasPrefix("-") }) }
   /// Whether a worker has no command, and takes one second for each dot in a task instead.
   var simulatesWork: Bool { isWorker && !has("--") }
   /// The value of `-j`.
@@ -22,7 +30,7 @@ extension Program {
 
   /// Returns whether a worker consumes a queue, as opposed to only publishing to it.
   func consumes(_ queue: BrokerQueue) -> Bool {
-    has(queue.name) && queue.name != Self.outputQueue && !queue.name.hasSuffix(".failed")
+    has(queue.name) && queue.name != value(of: "--then") && !queue.name.hasSuffix(".failed")
   }
 
   /// Returns whether any of the words is among the arguments.

@@ -17,7 +17,8 @@ final class Program {
   private let world: World
   let startTime: Time
   private var hasHadTurn = false
-  private(set) var hasEnded = false
+  /// When the program ended; `never` while it runs.
+  private(set) var endTime = Time.never
   /// The status from `waitpid(2)` once the program has ended, and 0 until then.
   private(set) var waitStatus: Int32 = 0
   /// What the program has written to stdout.
@@ -64,6 +65,7 @@ final class Program {
 
   // MARK: Results
 
+  var hasEnded: Bool { endTime != .never }
   /// The signal that ended the program; nil if the program has exited or is still running.
   var fatalSignal: Int32? { WaitStatus.signal(in: waitStatus) }
   var wasKilled: Bool { fatalSignal == SIGKILL }
@@ -153,7 +155,7 @@ final class Program {
   /// Records the status of a process that has ended, and releases its resources.
   func handleExit() {
     readOutput()
-    hasEnded = true
+    endTime = world.now
     waitStatus = program_status(pointer)
     for stream in [outputStream, errorStream] { stream_close_reader(world.machine, stream) }
     closeInput()

@@ -18,28 +18,11 @@ extension Checks {
         world.reportViolation("\(program.name) has neither published task \(id) nor saved it")
       }
     }
-    guard !program.wasKilled, run.signalCount == 0 else { return }
-    if program.has("--wait=3h") {
-      checkWaitingPublisher(program, input: input)
-      return
-    }
+    // The exit code of `publish --wait` is checked when the program ends.
+    guard !program.wasKilled, run.signalCount == 0, !program.awaitsCompletions else { return }
     // A publisher with a spool succeeds even without a broker.
     let mustSucceed = program.has("--spool") || (!program.has("--confirm-timeout") && !player.hasFaults)
     if mustSucceed { checkExitCode(of: program, allowed: [ExitCode.ok]) }
-  }
-
-  /// Checks that the exit code of `publish --wait` agrees with the results of its tasks.
-  private func checkWaitingPublisher(_ program: Program, input: Story.Tasks) {
-    let undone = input.ids.filter { (player.ledger.tasks[$0]?.successCount ?? 0) == 0 }
-    if program.hasSucceeded, let first = undone.first {
-      world.reportViolation("\(program.name) ends with 0, and task \(first) is not done")
-    }
-    if player.hasFaults {
-      let allowed = ExitCode.allowedWithFaults.union([ExitCode.tasksFailed, ExitCode.partiallyPublished])
-      checkExitCode(of: program, allowed: allowed)
-    } else {
-      checkExitCode(of: program, allowed: [undone.isEmpty ? ExitCode.ok : ExitCode.tasksFailed])
-    }
   }
 
   /// Checks the exit code of `publish --flush-spool`.

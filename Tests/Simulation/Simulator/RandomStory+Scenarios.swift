@@ -6,12 +6,13 @@ extension RandomStory {
     hasStartupFaults = random.roll(0.5)
     // No scenario has as many tasks.
     nextTaskID = 1000
-    switch random.nextInt(below: 10) {
+    switch random.nextInt(below: 12) {
     case 0...2: addCallers()
     case 3, 4: addBrowsers()
     case 5: addOncePerPublishers()
     case 6: addSpool()
     case 7, 8: addWaitingPublishers()
+    case 9, 10: addQueueWaiters()
     default: addSpecialWorker()
     }
   }
@@ -149,7 +150,7 @@ extension RandomStory {
   /// Adds workers, and publishers that wait for the completion of their tasks.
   private mutating func addWaitingPublishers() {
     addQueue()
-    var worker = ["work", "-q", "q", "-j", "\(random.pick([1, 5]))", "--retry-delay", "1s"]
+    var worker = ["work", "-q", "q", "-j", "\(random.pick([1, 5, 20]))", "--retry-delay", "1s"]
     worker += ["--max-attempts", "\(random.pick([1, 2, 5]))"]
     worker += random.pick([[], [], ["--batch", "10"], ["--resident"], ["--on-failure", "drop"]])
     for number in 0..<random.pick([1, 1, 3]) {
@@ -158,7 +159,7 @@ extension RandomStory {
     var first = 0
     for number in 0..<random.pick([1, 1, 2]) {
       var behaviour = makeBehaviour()
-      behaviour.time = .seconds(0.001)...(.seconds(random.pick([0.1, 10, 100])))
+      behaviour.time = .seconds(0.001)...(.seconds(random.pick([0.002, 0.1, 10, 100])))
       let last = first + random.pick([1, 10, 50]) - 1
       let start = nextEventTime()
       addProgram(
@@ -166,6 +167,14 @@ extension RandomStory {
         input: .init(first: first, last: last, behaviour: behaviour))
       if random.roll(0.1) {
         add(start + nextDuration(0.01, 10), .signal(SIGTERM, program: "waiter\(number)"))
+      }
+      // This kill is timed to hit the worker while it settles the first tasks.
+      if random.roll(0.3) {
+        let time = start + nextTimeToPublish() + nextDuration(0.001, 1)
+        add(time, .kill("worker0", withinCalls: 1 + random.nextInt(below: 60)))
+      }
+      if random.roll(0.3) {
+        addProgram("retry\(number)", at: start + nextDuration(0.1, 30), arguments: ["retry", "q"])
       }
       first = last + 1
     }
@@ -196,6 +205,73 @@ extension RandomStory {
       }
     }
     if random.roll(0.5) { addDrainingWorker(at: nextEventTime()) }
+  }
+
+  // MARK: Waits
+
+  /// Adds tasks, workers that pass them through retry queues and from queue to queue, and runs of `workq wait`.
+  ///
+  /// A wait counts more than twice a second, so each is limited to a few minutes.
+  private mutating func addQueueWaiters() {
+    let secondQueueOptions: [String] = random.pick([[], [], ["--also", "r"], ["--then", "r"]])
+    if !secondQueueOptions.isEmpty { queues.append("r") }
+    for queue in queues { addQueue(queue) }
+    // The work begins near a burst, so that faults coincide with it.
+    let start = burstTimes[0]
+    for (index, queue) in queues.enumerated() {
+      var behaviour = makeBehaviour()
+      behaviour.time = .seconds(0.001)...(.seconds(random.pick([0.01, 0.5, 3, 20])))
+      // The last task is the one that a count can miss, so most stories have few tasks.
+      let tasks = Story.Tasks(
+        first: 30 * index, last: 30 * index + random.pick([0, 0, 2, 9, 29]), behaviour: behaviour)
+      if index == 0 || random.roll(0.5) { add(start, .tasks(tasks, queue: queue)) }
+    }
+    for number in 0..<random.pick([1, 1, 2]) {
+      addAwaitedWorker("worker\(number)", near: start, queueOptions: ["-q", "q"] + secondQueueOptions)
+    }
+    if secondQueueOptions.first == "--then" {
+      addAwaitedWorker("next", near: start, queueOptions: ["-q", "r"])
+    }
+    for number in 0..<random.pick([1, 2, 3]) {
+      var time = start + nextDuration(0.001, 30)
+      if random.roll(0.25) {
+        addProgram("retry\(number)", at: time, arguments: ["retry", "q"])
+        if random.roll(0.7) { time = time + nextDuration(0.001, 2) } else { time = start }
+      }
+      addQueueWaiter("wait\(number)", at: time)
+    }
+  }
+
+  /// Adds a worker that runs from the beginning, or starts shortly after its tasks have arrived at `start`.
+  private mutating func addAwaitedWorker(_ name: String, near start: Time, queueOptions: [String]) {
+    var worker = ["work"] + queueOptions + ["-j", "\(random.pick([1, 5]))"]
+    worker += ["--max-attempts", "\(random.pick([1, 2, 3]))"]
+    // A wait finds the retry queues of these delays only in the registry.
+    if random.roll(0.8) { worker += ["--retry-delay", random.pick(["0.1s", "1s", "3s", "45s"])] }
+    if !worker.contains("--then") {
+      worker += random.pick([
+        [], [], ["--batch", "10", "--batch-wait", random.pick(["0.1s", "5s"])], ["--resident"],
+      ])
+    }
+    let limit: [String] = random.pick([[], [], [], ["--drain"], ["--count", "\(random.pick([1, 3]))"]])
+    if random.roll(0.05) { worker.append("--no-control") }
+    let startsLate = !limit.isEmpty || random.roll(0.3)
+    let time = startsLate ? start + nextDuration(0.001, 10) : .zero
+    add(time, .run(name, isService: true, arguments: worker + limit + ["--", "true"], input: nil))
+    if random.roll(0.15) {
+      add(start + nextDuration(0.1, 30), .kill(name, withinCalls: random.nextInt(below: 30)))
+    }
+    add(start + (random.roll(0.15) ? nextDuration(0.1, 30) : .seconds(400)), .signal(SIGTERM, program: name))
+  }
+
+  private mutating func addQueueWaiter(_ name: String, at time: Time) {
+    let arguments = ["wait"] + (random.roll(0.5) ? queues : queues.reversed())
+    if random.roll(0.5) {
+      addProgram(name, at: time, arguments: arguments + ["--timeout", random.pick(["5s", "60s", "200s"])])
+    } else {
+      addProgram(name, at: time, arguments: arguments)
+      add(time + .seconds(200), .signal(SIGTERM, program: name))
+    }
   }
 
   // MARK: Workers

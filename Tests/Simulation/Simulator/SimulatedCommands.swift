@@ -225,7 +225,7 @@ final class SimulatedCommands {
       return
     }
     if process.program.publishesOutput, !process.isResident {
-      write(output(of: assignment.task, result: plan.result), to: process.output)
+      write(output(of: assignment.task, result: plan.result, in: process.program), to: process.output)
     }
     record(plan.result, of: assignment, in: process)
     let delay = plan.result == .failed ? assignment.task.behaviour.retryInSeconds : 0
@@ -274,8 +274,9 @@ final class SimulatedCommands {
   }
 
   /// Returns the output of a run; a failed run has output too, which must never reach a caller as its reply.
-  private func output(of task: TaskRecord, result: RunResult) -> String {
-    result == .succeeded ? "answer \(task.id)" : "no answer \(task.id)"
+  private func output(of task: TaskRecord, result: RunResult, in program: Program) -> String {
+    guard result == .succeeded else { return "no answer \(task.id)" }
+    return program.publishesTasks ? task.successorBody : "answer \(task.id)"
   }
 
   /// Writes a task's result to descriptor 3, as JSON if the result must include the output.
@@ -286,7 +287,7 @@ final class SimulatedCommands {
     if process.program.publishesOutput {
       let taskField = assignment.number.map { ",\"task\":\($0)" } ?? ""
       let delayField = delay > 0 ? ",\"retry_in_seconds\":\(delay)" : ""
-      let body = output(of: assignment.task, result: result)
+      let body = output(of: assignment.task, result: result, in: process.program)
       write(
         "{\"exit_status\":\(status)\(taskField)\(delayField),\"body\":\"\(body)\"}\n", to: process.results)
     } else {

@@ -91,6 +91,7 @@ extension Story.Action {
         + (maxSuccesses == 1 ? "once" : "at most \(maxSuccesses) times")
     case .holdsUnpublishable(let task, let program, let runCount):
       "\(program) holds task \(task) after \(runCount) \(runCount == 1 ? "run" : "runs")"
+    case .hasExited(let program, let code): "\(program) has ended with \(code)"
     case .signal(let number, let program):
       "signal \(Self.signals.first { $0.1 == number }?.0 ?? "\(number)") to \(program)"
     case .kill(let program, let calls): "kill \(program) within \(calls) calls"
@@ -143,6 +144,8 @@ extension Story.Action {
     } else if let match = text.wholeMatch(of: #/(\S+) holds task (\d+) after (\d+) runs?/#) {
       guard let task = Int(match.2), let runCount = Int(match.3) else { return nil }
       self = .holdsUnpublishable(task: task, program: String(match.1), runCount: runCount)
+    } else if let match = text.wholeMatch(of: #/(\S+) has ended with (\d+)/#), let code = Int32(match.2) {
+      self = .hasExited(String(match.1), code: code)
     } else if let match = text.wholeMatch(of: #/limit messages to (\d+) bytes for (\S+)/#) {
       guard let bytes = Int(match.1), let duration = Time(match.2) else { return nil }
       self = .limitMessageSize(bytes: bytes, duration: duration)

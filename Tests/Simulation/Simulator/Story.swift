@@ -27,6 +27,8 @@ struct Story: Equatable {
     ///
     /// The task must have run `runCount` times in all.
     case holdsUnpublishable(task: Int, program: String, runCount: Int)
+    /// Checks that the latest program with this name has ended with an exit code.
+    case hasExited(String, code: Int32)
 
     // MARK: Faults
 
@@ -63,8 +65,21 @@ struct Story: Equatable {
     /// Whether the action excuses that tasks run twice, or that a program fails.
     var isFault: Bool {
       switch self {
-      case .queue, .run, .tasks, .signal, .areDone, .holdsUnpublishable: false
+      case .queue, .run, .tasks, .signal, .areDone, .holdsUnpublishable, .hasExited: false
       default: true
+      }
+    }
+
+    var isKill: Bool { if case .kill = self { true } else { false } }
+
+    /// How long a fault lasts; zero for a fault of one instant, and for other actions.
+    var duration: Time {
+      switch self {
+      case .cutConnections(_, let time), .silence(_, let time), .restart(let time), .alarm(let time),
+        .limitMessageSize(_, let time), .stopQueue(_, let time), .muteQueue(_, let time),
+        .breakQueue(_, let time), .borrow(_, _, let time):
+        time
+      default: .zero
       }
     }
   }
@@ -83,4 +98,6 @@ struct Story: Equatable {
 
   /// Whether any event is a fault.
   var hasFaultEvents: Bool { events.contains { $0.action.isFault } }
+  /// Whether any event deletes a queue.
+  var deletesQueue: Bool { events.contains { if case .deleteQueue = $0.action { true } else { false } } }
 }

@@ -44,10 +44,14 @@ struct StoryRunner {
 
   /// Plays the stories of seeds up to `last` or until the real time `end`, and prints the first violation of each.
   ///
-  /// With `shortens`, the first violation of each kind is followed by a shortened story that shows it.
+  /// With `shortens`, the first violation of each kind is followed by a shortened story that shows it. With `text`, the
+  /// stories that do not contain it are skipped.
   ///
   /// - Returns: Whether no story had a violation.
-  func play(_ seeds: PartialRangeFrom<UInt64>, until end: Double, last: UInt64 = .max, shortens: Bool = true)
+  func play(
+    _ seeds: PartialRangeFrom<UInt64>, until end: Double, last: UInt64 = .max, containing text: String? = nil,
+    shortens: Bool = true
+  )
     -> Bool
   {
     var storyCount = 0
@@ -56,6 +60,7 @@ struct StoryRunner {
     for seed in seeds {
       guard seed <= last, machine_real_time() < end else { break }
       let story = RandomStory.story(seed)
+      if let text, !story.description.contains(text) { continue }
       storyCount += 1
       guard let violation = play(story).world.violations.first else { continue }
       failureCount += 1
@@ -71,7 +76,7 @@ struct StoryRunner {
     return failureCount == 0
   }
 
-  /// Parses the last line that `play(_:until:last:shortens:)` prints; returns nil for any other line.
+  /// Parses the last line that `play(_:until:last:containing:shortens:)` prints; returns nil for any other line.
   static func counts(in line: String) -> (stories: Int, failures: Int)? {
     guard let match = line.wholeMatch(of: #/(\d+) stories, (\d+) wrong\s*/#), let stories = Int(match.1),
       let failures = Int(match.2)

@@ -6,6 +6,7 @@ import Glibc
 ///     simulate SECONDS               plays random stories on all processors
 ///     simulate for SECONDS N         plays random stories from seed N on, as one process of the above
 ///     simulate seeds N M             plays the stories of the seeds from N to M
+///     simulate seeds N M TEXT        plays only those of them that contain a text, such as "workq wait"
 ///     simulate seed N                prints the story of a seed, and its trace
 ///     simulate shorten N             prints a shortened story that has the same violation as the story of a seed
 ///     simulate tell FILE             prints the story in a file, and its trace
@@ -31,7 +32,9 @@ enum Simulation {
     defer { runner.shutDown() }
     switch (words.first, numbers.count) {
     case ("for", 2): return runner.play(numbers[1]..., until: machine_real_time() + Double(numbers[0]))
-    case ("seeds", 2): return runner.play(numbers[0]..., until: .infinity, last: numbers[1], shortens: false)
+    case ("seeds", 2):
+      let text = words.dropFirst(3).first
+      return runner.play(numbers[0]..., until: .infinity, last: numbers[1], containing: text, shortens: false)
     case ("seed", 1): return trace(RandomStory.story(numbers[0]), with: runner)
     case ("shorten", 1): return runner.play(numbers[0]..., until: .infinity, last: numbers[0])
     case ("tell", _) where words.count == 2: return trace(try story(in: words[1]), with: runner)
