@@ -7,7 +7,7 @@ from pathlib import Path
 
 from contest import Claim, Contest
 from publishing import far_broker
-from stage import BUILD, Failed, Queue, amqp, limit, lines, pika, run, running, workq
+from stage import BUILD, Failed, Queue, amqp, has_ended, limit, lines, pika, run, running, workq
 
 
 def contests(scaled):
@@ -21,6 +21,7 @@ def contests(scaled):
         "cat": lambda: cat(scaled(1_000)),
         "true": lambda: spawning(scaled(2_000)),
         "jobs": lambda: jobs(scaled(32)),
+        "awaited": lambda: awaited(scaled(100), scaled(2_000), scaled(20_000)),
         "urgent": lambda: urgent(scaled(40)),
         "worker-memory": lambda: memory(scaled(100_000), scaled(1_000_000)),
         "idle": lambda: idling(scaled(60)),
@@ -221,6 +222,45 @@ def jobs(count):
     return Contest(
         {"one": rate(1, count), "many": rate(16, count * 16)},
         [Claim("work -j 16 -- sleep 0.1 / -j 1", "many", "one", at_least=15, unit="/s")],
+        times=0.5,
+        warms_up=False,
+    )
+
+
+def awaited(slow, spawned, simulated):
+    """What it costs a worker that `publish --wait` waits for its tasks: each ack waits for a confirm."""
+    queue = Queue("awaited")
+
+    def time_per_task(count, is_awaited, *options):
+        def turn():
+            queue.empty()
+            waiting = ["--wait"] if is_awaited else []
+            with running(workq("publish", "-q", queue.name, "-l", "-f", lines(count, 16), *waiting)) as publisher:
+                queue.has(count)
+                result = run(workq("work", "-q", queue.name, "--quiet", "--count", count, *options))
+                if not has_ended(publisher, 30):
+                    raise Failed("workq publish has not ended with its tasks")
+            queue.has(0)
+            return result.seconds * 1000 / count
+
+        return turn
+
+    work = {
+        "slow": (slow, ["--", "sleep", "0.05"]),
+        "true": (spawned, ["--", "true"]),
+        "fake": (simulated, ["--fake", "--prefetch", 100]),
+    }
+    contestants = {}
+    for name, (count, options) in work.items():
+        contestants[name] = time_per_task(count, False, *options)
+        contestants[f"awaited-{name}"] = time_per_task(count, True, *options)
+    return Contest(
+        contestants,
+        [
+            Claim("a task of 50 ms, with publish --wait / without", "awaited-slow", "slow", at_most=1.05),
+            Claim("  … a task of work -- true, with − without", "awaited-true", "true", compare="difference"),
+            Claim("  … no command, prefetch 100, with / without", "awaited-fake", "fake"),
+        ],
         times=0.5,
         warms_up=False,
     )
