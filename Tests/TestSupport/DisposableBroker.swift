@@ -22,13 +22,19 @@ public enum DisposableBroker {
 
   /// Starts a new broker for the pool.
   fileprivate static func start() throws -> Broker {
-    try Broker.start { directory in
+    let broker = try Broker.start { directory in
       // The broker retries dead-lettering a task every 3 s instead of every 180 s.
       let settings =
         "{max_message_size, \(largestMessage)}, {dead_letter_worker_publisher_confirm_timeout, 3000}"
       try "[{rabbit, [\(settings)]}].".write(
         toFile: "\(directory)/advanced.config", atomically: true, encoding: .utf8)
     }
+    // A kill just after a broker has created its first stream breaks that stream for good (`BrokenRegistryTests`). If
+    // that stream were the registry, a test that kills its broker would break the later tests on the same broker.
+    try Peer.declare("first-stream", #"{"x-queue-type": "stream"}"#, at: broker)
+    try Peer.delete("first-stream", at: broker)
+    try broker.writeDefinitions()
+    return broker
   }
 
   /// One test's claim on a broker, which is taken from the pool when the test first needs it.
