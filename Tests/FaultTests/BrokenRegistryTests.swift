@@ -1,0 +1,54 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Tests the manual's repair of a registry that a crash of the broker has broken.
+///
+/// RabbitMQ starts its stream coordinator for the first stream, and writes the coordinator's name to disk up to a second
+/// later. After a kill within that second, the stream's definition exists, but no coordinator knows the stream.
+@Suite(.live, .long) struct BrokenRegistryTests {
+  @Test(.oldestAndNewest) func `the manual's command repairs a list that a crash has broken`() throws {
+    // The broker is not from the pool, where a failure of this test would leave the broken list to other tests.
+    let broker = try Broker.start()
+    defer { try? broker.stop() }
+    try parkTask(of: "before", at: broker)
+    // Deleting the coordinator has the effect of the kill, which a busy machine could not send in time.
+    try broker.evaluate("ok = ra:force_delete_server(coordination, {rabbit_stream_coordinator, node()})")
+    try broker.stop()
+    try broker.restart()
+    let listFailures = Program.workq("failed", "--all-queues").at(broker)
+    let broken = try listFailures.run()
+    #expect(broken.status != 0, "\(broken.output)")
+    #expect(broken.error.contains("workq.queues"), "\(broken.error)")
+
+    try repair(broker)
+    try parkTask(of: "after", at: broker)
+    let repaired = try listFailures.run()
+    #expect(repaired.output.contains("after"), "\(repaired.error)")
+    #expect(!repaired.output.contains("before"), "the list is a new one")
+    try expect(waiting(in: "before.failed", at: broker), equals: 1)
+  }
+
+  /// Parks one task, and returns when its queue is in the registry.
+  private func parkTask(of queue: String, at broker: Broker) throws {
+    try publish(["task"], to: queue, at: broker)
+    let worker = try worker(queue, script: "exit 65").at(broker).start()
+    try waitUntil("the queue is listed") {
+      try Program.workq("status", "--all-queues").at(broker).run().output.contains("\(queue).failed")
+    }
+    worker.signal(SIGTERM)
+    _ = try worker.end()
+  }
+
+  /// Runs the command that the manual gives for the broker's version, with the broker's own `rabbitmqctl`.
+  private func repair(_ broker: Broker) throws {
+    let page = try String(contentsOfFile: "\(TestEnvironment.repository)/man/workq-queues.7", encoding: .utf8)
+    let pattern =
+      try broker.version >= RabbitMQVersion(4, 3)
+      ? /rabbitmqctl delete_queue .*workq\.queues/ : /rabbitmqctl eval 'mnesia:[^']*'/
+    let command = try #require(page.firstMatch(of: pattern)).output
+    let script = #"broker=$0 directory=$1; rabbitmqctl() { "$broker" ctl "$directory" "$@"; }; "# + command
+    let brokerScript = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
+    try Program("/bin/sh", ["-c", script, brokerScript, broker.directory]).succeed()
+  }
+}
