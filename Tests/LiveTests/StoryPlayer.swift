@@ -34,6 +34,8 @@ final class StoryPlayer {
     path: "workq-story-\(UUID().uuidString)")
   private let command: TemporaryFile
   private var runs: [Run] = []
+  /// The file that exists while the story's time stands still, during which no new command begins its work.
+  private var holdPath: String { directory.path + ".hold" }
   /// The conditions that hold once the workers that have just started are consuming.
   private var readiness: [() throws -> Bool] = []
   /// The remaining steps in the order of their times.
@@ -62,21 +64,26 @@ final class StoryPlayer {
     for proxy in proxies.values { proxy.stop() }
     try? server.deleteVirtualHost(vhost)
     try? FileManager.default.removeItem(at: directory)
+    unlink(holdPath)
   }
 
   func play() throws -> Outcome {
     for event in story.events { schedule(at: event.time.seconds) { [unowned self] in try perform(event) } }
     var time = 0.0
+    try holdCommands()
     while let step = steps.first {
       steps.removeFirst()
       if step.time > time {
         try waitUntil("the programs are ready", within: 30) { try readiness.allSatisfy { try $0() } }
         readiness = []
+        try releaseCommands()
         try wait(step.time - time)
         time = step.time
+        try holdCommands()
       }
       try step.action()
     }
+    try releaseCommands()
     try waitUntil("all programs end: \(runs.map { $0.program.error })") {
       try restartServices()
       return !runs.contains { $0.program.isRunning }
@@ -90,6 +97,11 @@ final class StoryPlayer {
   private func schedule(at time: Double, _ action: @escaping () throws -> Void) {
     steps.insert(Step(time: time, action: action), at: steps.firstIndex { $0.time > time } ?? steps.count)
   }
+
+  /// Keeps new commands from beginning their work, so that no task uses up its time while a slow program starts.
+  private func holdCommands() throws { try Data().write(to: URL(filePath: holdPath)) }
+
+  private func releaseCommands() throws { try FileManager.default.removeItem(atPath: holdPath) }
 
   /// Lets real time pass, and restarts killed services meanwhile.
   private func wait(_ seconds: Double) throws {
@@ -156,7 +168,16 @@ final class StoryPlayer {
         false
       }
     }
-    readiness.append { [unowned self] in try consumers(of: queue) >= workers || !program.isRunning }
+    // A worker with `--count` may have cancelled its consumer already, and wait for a command that is held.
+    readiness.append { [unowned self] in
+      try !program.isRunning || hasCommand(program) || consumers(of: queue) >= workers
+    }
+  }
+
+  private func hasCommand(_ worker: RunningProgram) -> Bool {
+    let children = try? String(
+      contentsOfFile: "/proc/\(worker.pid)/task/\(worker.pid)/children", encoding: .utf8)
+    return children?.isEmpty == false
   }
 
   /// Returns the number of a queue's consumers.
@@ -217,6 +238,7 @@ final class StoryPlayer {
     #!/bin/sh
     cd "$1" || exit 78
     worker=$PPID runs=
+    while [ -e "$1.hold" ]; do sleep 0.02; done
     while read -r task words || [ "$task" ]; do
       run=1 end=succeeded
       while ! mkdir "$task.$run" 2>/dev/null; do run=$((run + 1)); done
