@@ -117,17 +117,20 @@ import Testing
     let broker = try DisposableBroker.get()
     let queues = [freshQueue(), freshQueue()]
     let workers = try queues.map { queue in
-      let worker = try worker(queue, [], script: "true").at(broker).start()
+      let worker = try worker(queue, [], script: "cat").at(broker).start()
       try worker.wait(for: .consuming)
       return worker
     }
     try broker.raise(.memory)
+    defer { try? broker.clear(.memory) }
     let pause = try Program.workq(["pause"] + queues + ["--", "echo", "upgraded"]).at(broker).run()
     try broker.clear(.memory)
     #expect(pause.status == 0, "\(pause.error)")
     #expect(pause.error.contains("2 workers are paused"), "\(pause.error)")
-    for worker in workers {
-      try worker.wait(for: .pauseOver)
+    // The broker may drop the blocked request to resume with its connection. The workers then resume by themselves.
+    for (worker, queue) in zip(workers, queues) {
+      try publish(["next"], to: queue, at: broker)
+      try worker.waitForOutput("next")
       worker.signal(SIGTERM)
       try expect(worker.end().status, equals: 0)
     }

@@ -169,22 +169,26 @@ import Testing
       String.init)
     #expect(started == (1...count).map { "\($0)" }, "\(result.error)")
     let done = result.error.firstMatch(of: /(\d+) done/).flatMap { Int($0.1) } ?? 0
-    try expect(waiting(in: "\(queue).failed") + done, equals: count)
+    // On a busy machine every cancel may come too late, so that the failed queue is never created.
+    let parked = try exists("\(queue).failed") ? waiting(in: "\(queue).failed") : 0
+    #expect(parked + done == count, "\(result.error)")
     try expectWaiting(in: queue, equals: 0)
   }
 
   @Test(.everyVersion) func `a pause keeps a classic queue that expires`() throws {
     let queue = freshQueue("kept")
-    try Program.workq("declare", queue, "--expires", "3s", "--type", "classic").succeed()
-    let worker = try worker(queue, script: "cat; echo").start()
-    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker") }
-    let pause = try Program.workq("pause", queue, "--", "sleep", "5").start()
+    let worker = try Peer.keepInUse(queue, type: "classic", expiresAfter: 4) {
+      let worker = try TestSupport.worker(queue, script: "cat; echo").start()
+      try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker") }
+      return worker
+    }
+    let pause = try Program.workq("pause", queue, "--", "sleep", "6").start()
     try pause.wait(for: .workerPaused)
     try publish(["a", "b"], to: queue)
     let result = try pause.end()
     #expect(result.status == 0, "\(result.error)")
     try worker.waitForOutput("a\nb\n")
-    #expect(!worker.error.contains("created"), "\(worker.error)")
+    #expect(!worker.hasReported(.declaredMissingQueue), "\(worker.error)")
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
   }
@@ -193,12 +197,15 @@ import Testing
     throws
   {
     let queue = freshQueue("kept")
-    try Program.workq("declare", queue, "--expires", "2s", "--type", "classic").succeed()
+    let options = ["--pause-after", "1", "--retry-delay", "6s"]
+    let worker = try Peer.keepInUse(queue, type: "classic", expiresAfter: 4) {
+      let worker = try TestSupport.worker(queue, options, script: "read x; echo $x; [ $x != a ]").start()
+      try waitUntil("the worker consumes") { try consumers(of: queue) == 2 }
+      return worker
+    }
     try publish(["a", "b"], to: queue)
-    let options = ["--pause-after", "1", "--retry-delay", "5s"]
-    let worker = try worker(queue, options, script: "read x; echo $x; [ $x != a ]").start()
     try worker.waitForOutput("b\n")
-    #expect(!worker.error.contains("created"), "\(worker.error)")
+    #expect(!worker.hasReported(.declaredMissingQueue), "\(worker.error)")
   }
 
   @Test(.everyVersion) func `pause runs a command while no task runs, and then the worker goes on`() throws {

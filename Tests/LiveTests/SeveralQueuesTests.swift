@@ -54,16 +54,18 @@ import Testing
   @Test(.everyVersion)
   func `a classic queue that expires stays while a longer task of another one runs`() throws {
     let kept = freshQueue("kept")
-    try Program.workq("declare", kept, "--type", "classic", "--expires", "2s").succeed()
-    let script = "read x; [ $x != long ] || sleep 5; echo $x"
-    let worker = try TestSupport.worker(urgent, ["--also", kept], script: script).start()
-    try publish(["first"], to: kept)
-    try worker.waitForOutput("first\n")
+    let script = "read x; [ $x != long ] || sleep 6; echo $x"
+    let worker = try Peer.keepInUse(kept, type: "classic", expiresAfter: 4) {
+      let worker = try TestSupport.worker(urgent, ["--also", kept], script: script).start()
+      try publish(["first"], to: kept)
+      try worker.waitForOutput("first\n")
+      return worker
+    }
     try publish(["long"], to: urgent)
     try waitUntil("it runs") { try waiting(in: urgent) == 0 }
     try publish(["a", "b"], to: kept)
     try worker.waitForOutput("a\nb\n")
-    #expect(!worker.error.contains("created"), "\(worker.error)")
+    #expect(!worker.error.contains("missing queue '\(kept)'"), "\(worker.error)")
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
   }

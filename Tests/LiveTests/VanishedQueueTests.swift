@@ -14,10 +14,14 @@ import Testing
   {
     let gate = try NamedPipe()
     try publish(["slow"], to: urgent)
-    try Program.workq("declare", bulk, "--type", "quorum", "--expires", "10s").succeed()
-    try publish(["1", "2", "3"], to: bulk)
-    let worker = try worker(urgent, ["--also", bulk, "--drain", "--quiet"], script: "read y <'\(gate.path)'")
-      .start()
+    let worker = try Peer.keepInUse(bulk, type: "quorum", expiresAfter: 5) {
+      try publish(["1", "2", "3"], to: bulk)
+      let options = ["--also", bulk, "--drain", "--quiet"]
+      let worker = try TestSupport.worker(urgent, options, script: "echo running; read y <'\(gate.path)'")
+        .start()
+      try worker.waitForOutput("running")
+      return worker
+    }
     try worker.waitForError("\(warning) 3 tasks")
     try gate.write("end\n")
     let result = try worker.end()

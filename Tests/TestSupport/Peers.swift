@@ -94,6 +94,39 @@ public enum Peer {
     return try Program("/usr/bin/python3", ["-c", script, queue]).start()
   }
 
+  /// Declares a queue with `x-expires`, and keeps it in use until `body` has returned.
+  ///
+  /// On a busy machine, the queue could otherwise expire before the test's programs have started. The client that uses
+  /// the queue has a prefetch of 1 and holds a task of its own, so it takes no task of the test.
+  public static func keepInUse<Result>(
+    _ queue: String, type: String, expiresAfter seconds: Int, while body: () throws -> Result
+  ) throws -> Result {
+    let script = """
+      import os, signal, sys, pika
+      queue, queue_type, seconds = sys.argv[1:]
+      signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+      connection = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"]))
+      channel = connection.channel()
+      channel.basic_qos(prefetch_count=1)
+      arguments = {"x-queue-type": queue_type, "x-expires": int(seconds) * 1000}
+      channel.queue_declare(queue, durable=True, arguments=arguments)
+      channel.basic_publish("", queue, b"held")
+      delivery, _, _ = next(channel.consume(queue))
+      print("ready", flush=True)
+      signal.sigwait([signal.SIGTERM])
+      channel.cancel()
+      channel.basic_ack(delivery.delivery_tag)
+      connection.close()
+      """
+    let client = try Program("/usr/bin/python3", ["-c", script, queue, type, "\(seconds)"]).start()
+    try client.waitForOutput("ready")
+    let result = try body()
+    client.signal(SIGTERM)
+    let end = try client.end()
+    guard end.status == 0 else { throw Program.Failed(message: "the client has failed: \(end.error)") }
+    return result
+  }
+
   /// Starts a client that is the exclusive consumer of a queue until the client is killed.
   public static func exclusiveConsumer(of queue: String, at broker: Broker = .shared) throws -> RunningProgram
   {

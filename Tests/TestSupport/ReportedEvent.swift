@@ -8,6 +8,8 @@ public enum ReportedEvent: Sendable {
   case consuming
   /// A worker consumes this queue again, after the queue was deleted or has moved.
   case consumingAgain(String)
+  /// A subcommand has created a queue that was missing.
+  case declaredMissingQueue
   /// The first task has started (reported with `--verbose`).
   case started
   /// The task with this label, such as "[1] a", is done (reported with `--verbose`).
@@ -33,6 +35,7 @@ public enum ReportedEvent: Sendable {
     case .connected: "connected to"
     case .consuming: "waiting for tasks"
     case .consumingAgain(let queue): "consuming from '\(queue)' again"
+    case .declaredMissingQueue: "declared the missing queue"
     case .started: "started"
     case .done(let task): "\(task): done"
     case .connectionLost: "connection lost"

@@ -77,6 +77,9 @@ public final class RunningProgram {
     try waitForError(event.message, within: limit)
   }
 
+  /// Returns whether the program has reported an event on stderr so far.
+  public func hasReported(_ event: ReportedEvent) -> Bool { error.contains(event.message) }
+
   /// Waits until stderr contains `text`.
   ///
   /// This is meant for tests of a message's wording. Other tests use `wait(for:within:)`.
