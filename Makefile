@@ -73,9 +73,9 @@ broker: deps release ## start a private RabbitMQ, and print the WORKQ_URL to set
 	  echo "To stop the broker and delete its tasks, press Ctrl-C here."; \
 	  exec tail --pid=$$make -f /dev/null' || [ $$? = 130 ]
 
-test: ## check the sources, and run the tests on a private broker, in 4 minutes (STRICT=1, SANITIZE=)
+test: ## check the sources, and run the tests on a private broker, in 5 minutes (STRICT=1, SANITIZE=)
 	@missing=$$(Tests/TestSupport/install-packages --missing $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)) && \
-	echo "This takes 4 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')." && \
+	echo "This takes 5 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')." && \
 	[ -z "$$missing" ] || echo "First, it installs these packages, which takes a minute: $$missing."
 	@$(MAKE) --no-print-directory deps-test
 	@lint=0 tests=0; $(MAKE) --no-print-directory lint || lint=1; $(MAKE) --no-print-directory build-tests || exit 1; \
@@ -83,7 +83,7 @@ test: ## check the sources, and run the tests on a private broker, in 4 minutes 
 	[ $$lint = 0 ] || echo "'make lint' has failed: see its messages above the tests"; exit $$((lint | tests))
 
 test-all: export WHOLE = 1
-test-all: needs-root ## also test faults, clusters, the package, and RabbitMQ 4.0 and 4.3, in 13 minutes (as root; ALL=1)
+test-all: needs-root ## also test faults, clusters, the package, and RabbitMQ 4.0 and 4.3, in 18 minutes (as root; ALL=1)
 	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES)
 	@Tests/all $(BROKERS) $(PACKAGES)
 
