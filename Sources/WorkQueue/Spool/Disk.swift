@@ -21,11 +21,7 @@ struct Disk {
   var intercept: (SystemCall) -> Int32? = { _ in nil }
 
   /// Returns the time of the wall clock, in nanoseconds since 1970.
-  var wallClockNanoseconds: () -> UInt64 = {
-    var time = timespec()
-    unsafe clock_gettime(CLOCK_REALTIME, &time)
-    return UInt64(max(time.tv_sec, 0)) * 1_000_000_000 + UInt64(time.tv_nsec)
-  }
+  var wallClockNanoseconds: () -> UInt64 = { UInt64(clamping: csystem_realtime_nanoseconds()) }
 
   /// What fstat(2) reports about a file.
   struct FileStatus {
