@@ -15,6 +15,17 @@ import Testing
     #expect(note == (isList ? "publishing 2 lines as one task (for one task per line, add --lines)" : nil))
   }
 
+  @Test(arguments: ["publish", "call"]) func `a word beside --lines may be meant as the queue`(
+    subcommand: String
+  ) {
+    let failure = #expect(throws: Failure.self) { try Invocation.parse([subcommand, "--lines", "nightly"]) }
+    #expect(failure?.message.hasSuffix("(if it is the queue, write -q nightly)") == true)
+    let named = #expect(throws: Failure.self) {
+      try Invocation.parse([subcommand, "-q", "a", "--lines", "nightly"])
+    }
+    #expect(named?.message.hasSuffix("put -- before the task)") == true)
+  }
+
   @Test func `declare names its queue if the only name is that for dead letters`() throws {
     let warnings = try CommandLines.settings(["declare", "--dead-letter", "orders"]).warnings
     #expect(warnings == ["declaring 'task_queue', because 'orders' is the value of --dead-letter"])

@@ -60,6 +60,16 @@ import WorkQueue
     #expect(elsewhere?.message.contains("(use ") == false)
   }
 
+  @Test(arguments: [
+    ("--joblog=log", "'workq work --json >>FILE'"), ("-P4", "--jobs"), ("--retries=3", "--max-attempts"),
+  ])
+  func `an option of GNU parallel is answered with its counterpart, also with a value`(
+    theirs: String, ours: String
+  ) {
+    let failure = #expect(throws: Failure.self) { try Invocation.parse(["work", theirs, "--", "true"]) }
+    #expect(failure?.message.hasSuffix("(use \(ours))") == true)
+  }
+
   @Test func `arguments that are not UTF-8 keep their bytes when converted to text and back`() {
     var random = SeededRandom(seed: 2)
     for _ in Fuzz.cases(300) {

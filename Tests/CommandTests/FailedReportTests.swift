@@ -40,11 +40,38 @@ import Testing
   }
 
   @Test func `prints a failure reason as a JSON object with its times, number of tasks and a sample`() {
+    let sample = #"{"attempt":0,"body":"cat.jpg","stderr":"warning\nno such file\n"}"#
     #expect(
       report().jsonObjects(failedQueue: "q.failed").map(\.serialized) == [
         #"{"error":"exit status 2","exit_status":2,"first_time":"2023-11-14T22:13:20Z","#
-          + #""last_time":"2023-11-14T22:13:20Z","queue":"q.failed","sample":{"attempt":0,"body":"cat.jpg","#
-          + #""stderr":"warning\nno such file\n"},"tasks":1}"#
+          + #""last_time":"2023-11-14T22:13:20Z","queue":"q.failed","sample":\#(sample),"samples":[\#(sample)],"#
+          + #""tasks":1}"#
       ])
+  }
+
+  private func sampleLines(stderr: [String]) -> [String] {
+    var summary = FailureSummary()
+    for (time, line) in stderr.enumerated() {
+      let failed = task(Array("\(time).jpg".utf8)) {
+        $0.headers = [
+          "x-workq-exit-status": .int64(2), "x-workq-last-failure": .timestamp(UInt64(time)),
+          "x-workq-stderr": .text("reading \(time).jpg\n\(line)\n"),
+        ]
+      }
+      summary.add(failed, in: QueueFamily.Member(name: "q.failed", role: .failed))
+    }
+    return FailureSummary.lines([("q", summary)], width: 80).dropFirst(2).map { String($0.dropFirst(7)) }
+  }
+
+  @Test func `shows each different last line of stderr once, with its latest task`() {
+    #expect(
+      sampleLines(stderr: ["no room", "bad header", "no room", "too large", "no room"])
+        == ["'4.jpg': no room", "'3.jpg': too large", "'1.jpg': bad header"])
+  }
+
+  @Test func `says when there are more than three different last lines`() {
+    #expect(
+      sampleLines(stderr: ["a", "b", "c", "d"])
+        == ["'3.jpg': d", "'2.jpg': c", "'1.jpg': b", "and other messages (to see all, add --list)"])
   }
 }

@@ -34,7 +34,9 @@ import Testing
     let task = task(Array("body".utf8), isRedelivered: true) { $0.headers = headers }
     _ = PeekReport.lines(task, number: 1)
     _ = PeekReport.json(task, queue: "q").serialized
-    _ = TaskLineFormatter(width: 80).line(for: task)
+    var list = TaskList(width: 80) { _ in }
+    list.add(task)
+    list.flush()
     var summary = FailureSummary()
     summary.add(task, in: QueueFamily.Member(name: "q.failed", role: .failed))
     _ = FailureSummary.lines([("q", summary)], width: 80)

@@ -28,9 +28,9 @@ import Testing
   }
 
   @Test func `quotes the beginning of a long body, and its length`() {
-    #expect(Quoted.truncated(Array("First message.".utf8)) == "'First message.'")
+    #expect(Quoted.truncated(Array("First message.".utf8), maxBytes: 100) == "'First message.'")
     let text = String(repeating: "x", count: 99)
-    #expect(Quoted.truncated(Array("\(text)éa".utf8)) == "'\(text)'… (102 bytes)")
+    #expect(Quoted.truncated(Array("\(text)éa".utf8), maxBytes: 100) == "'\(text)'… (102 bytes)")
   }
 
   /// This takes milliseconds, unless each escape copies all the text before it.

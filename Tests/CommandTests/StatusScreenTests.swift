@@ -53,7 +53,7 @@ private func history(_ readyCounts: [UInt32]) -> RateEstimator {
         "gone               missing",
         "",
         "'task_queue' has no consumers",
-        "3 tasks are parked (to see why: workq peek task_queue.failed)",
+        "3 tasks are parked (to see why: workq failed task_queue)",
         "",
         "not counted: running tasks (see workq ps), and delayed tasks without --delay",
       ])

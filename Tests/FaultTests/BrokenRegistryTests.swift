@@ -19,7 +19,10 @@ import Testing
     let listFailures = Program.workq("failed", "--all-queues").at(broker)
     let broken = try listFailures.run()
     #expect(broken.status != 0, "\(broken.output)")
-    #expect(broken.error.contains("workq.queues"), "\(broken.error)")
+    #expect(broken.error.contains("see THE LIST OF QUEUES in workq-queues(7)"), "\(broken.error)")
+    let atTerminal = try Program.workq("failed").at(broker).inTerminal().run().output
+    #expect(atTerminal.contains("looking only at 'task_queue'"), "\(atTerminal)")
+    try Program.workq("publish", "-q", "meanwhile", "task").at(broker).succeed()
 
     try repair(broker)
     try parkTask(of: "after", at: broker)

@@ -47,7 +47,8 @@ import Testing
     #expect(publish.status == 0)
     let long = String(repeating: "x", count: 1000)
     let shortened = try Program.workq("publish", "-q", queue, long).inTerminal().run()
-    #expect(shortened.output == " [x] Sent '\(long.prefix(100))'… (1,000 bytes) to \(queue)\r\n")
+    #expect(
+      shortened.output == " [x] Sent '\(long.prefix(32))…\(long.suffix(65))' (1,000 bytes) to \(queue)\r\n")
     let quiet = try Program.workq("publish", "--quiet", "-q", queue, "x").inTerminal().run()
     #expect(quiet.output == "")
     #expect(quiet.status == 0)

@@ -131,7 +131,7 @@ import Testing
     let publish = try Program.workq("publish", "--wait", "--json", "-q", queue, "task").at(broker).start()
     try publish.waitForOutput("published")
     let types = try Broker.shared.queueTypes(in: host).filter { $0.key.hasPrefix("\(queue).worker.") }
-    #expect(Array(types.values) == ["classic"])
+    #expect(Set(types.values) == ["classic"])
   }
 
   @Test func `a signal during the input leaves no queue behind`() throws {

@@ -65,7 +65,7 @@ import Testing
     // With a free prefetch slot, a stopping worker cancels its consumer before its running task ends.
     let worker = try worker(queue, ["--prefetch", "2"], script: "head -c 1 '\(gate.path)'").start()
     try waitUntil("it answers") {
-      try Program.workq("ps", queue).run().error.contains("1 worker on 1 host, 1 task runs")
+      try Program.workq("ps", queue).run().error.contains("1 worker on 1 host, 1 task running")
     }
     worker.signal(SIGTERM)
     try waitUntil("the worker consumes no more") { try consumers(of: queue) == 0 }
@@ -73,7 +73,7 @@ import Testing
     let refused = try purge.run()
     #expect(refused.status == 75)
     #expect(
-      refused.error.contains("'\(queue)' was not deleted: it is in use: 1 task runs"), "\(refused.error)")
+      refused.error.contains("'\(queue)' was not deleted: it is in use: 1 task running"), "\(refused.error)")
     try gate.write("x")
     try expect(worker.end().status, equals: 0)
     try expect(purge.run().status, equals: 0)

@@ -6,12 +6,11 @@ import Testing
 @Suite(.live) struct QueueRegistryTests {
   /// A private virtual host with three queues whose tasks have failed in different ways, as after an unattended night.
   private final class Night {
-    let host = freshQueue("host")
-    let broker: Broker
+    let host: OwnVirtualHost
+    var broker: Broker { host.broker }
 
     init() throws {
-      try Broker.shared.addVirtualHost(host)
-      broker = Broker.shared.with(url: Broker.shared.url.replacing("%2f", with: host))
+      host = try OwnVirtualHost()
       for (queue, tasks) in [
         ("fetch", ["http://a"]), ("mail", ["m1", "m2"]), ("pictures", ["p1", "p2", "p3"]),
       ] {
@@ -28,8 +27,6 @@ import Testing
         ["work", queue, "--drain", "--quiet"] + options + ["--", "sh", "-c", "echo why >&2; exit 3"]
       _ = try Program.workq(arguments).at(broker).run()
     }
-
-    deinit { try? Broker.shared.deleteVirtualHost(host) }
 
     func run(_ arguments: String..., inTerminal: Bool = false) throws -> Program.Result {
       let program = Program.workq(arguments).at(broker)
@@ -85,7 +82,7 @@ import Testing
   @Test func `a look lets the broker log three missing queues`() throws {
     let night = try Night()
     func errors(_ part: String) throws -> Int {
-      try Broker.shared.logLines(with: "no queue '\(part)").count { $0.contains(night.host) }
+      try night.host.logLines(with: "no queue '\(part)").count
     }
     try expect(Program.workq("declare", "quiet").at(night.broker).run().status, equals: 0)
     for command in ["status", "failed"] { try expect(night.run(command, "quiet").status, equals: 0) }
@@ -117,19 +114,21 @@ import Testing
     _ = try purge.inTerminal().run(input: Array("n\n".utf8))
     try #expect(night.run("status", "--all-queues").output.contains("\nfetch.failed "))
     try expect(night.run("purge", "--delete", "--all", "--force", "fetch").status, equals: 0)
-    let queues = try Broker.shared.queueTypes(in: night.host).keys
+    let queues = try Broker.shared.queueTypes(in: night.host.name).keys
     #expect(!queues.contains { $0.hasPrefix("fetch") }, "\(queues)")
     let nothing = try night.run("failed", "--all-queues", "--list")
     #expect(!"\(nothing.output)\(nothing.error)".contains("fetch"), "\(nothing.error)")
   }
 
   /// Workers of earlier versions registered their queues with a `LegacyRegistryQueue`, which this test creates.
-  @Test(.everyVersion) func `the first worker adds the queues that marks report`() throws {
-    let host = freshQueue("host")
-    try Broker.shared.addVirtualHost(host)
-    defer { try? Broker.shared.deleteVirtualHost(host) }
-    let broker = Broker.shared.with(url: Broker.shared.url.replacing("%2f", with: host))
-    try Program.workq("declare", "old").at(broker).succeed()
+  @Test(.everyVersion) func `a new list begins with the queues that marks report`() throws {
+    let host = try OwnVirtualHost()
+    defer { withExtendedLifetime(host) {} }
+    let broker = host.broker
+    // Another program declares the queues, because workq would create the registry before the marks exist.
+    for queue in ["old", "bad"] {
+      try Peer.amqp("declare-queue", "-d", "-q", queue, at: broker).succeed()
+    }
     let mark = [
       "old.worker.0000036ee80000036ee80626164", "--type", "classic", "--message-ttl", "0", "--arg",
       "x-dead-letter-exchange=amq.direct", "--arg", "x-dead-letter-routing-key=workq/marks/answers",

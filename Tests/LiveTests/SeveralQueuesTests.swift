@@ -280,7 +280,7 @@ import Testing
     try gate.write("\n\n\n\n")
     let pause = try Program.workq("pause", bulk).start()
     try running.waitForError("starting no tasks from '\(bulk)'")
-    try pause.waitForError("no task runs")
+    try pause.waitForError(" is running")
     try publish(["held"], to: bulk)
     try publish(["goes on"], to: urgent)
     try running.waitForOutput("goes on\n")

@@ -223,7 +223,7 @@ import Testing
     #expect(screen.hasPrefix("127.0.0.1:\(Broker.shared.port)/  "))
     #expect(screen.contains("Ctrl-C ends"))
     #expect(!screen.contains("before"))
-    #expect(screen.contains("1 task is parked (to see why: workq peek \(queue).failed)"))
+    #expect(screen.contains("1 task is parked (to see why: workq failed \(queue))"))
     try publish(7, to: queue)
     try terminal.waitFor("7 tasks and the missing consumer") {
       $0.contains(#/w-\S+ +7 +\+/#) && $0.contains("'\(queue)' has no consumers")

@@ -100,7 +100,7 @@ import Testing
     consumer = Consumer(
       queue: worker.queues[0], environment: worker.environment, tasks: worker.tasks,
       shutdown: worker.shutdown,
-      gates: worker.gates, sourceBroker: worker.sourceBroker)
+      gates: worker.gates, sourceBroker: worker.sourceBroker, registryWriter: worker.registryWriter)
   }
 
   deinit { broker.stop() }

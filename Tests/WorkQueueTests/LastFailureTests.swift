@@ -92,7 +92,7 @@ import Testing
     #expect(group.taskCount == 3)
     #expect(group.firstFailureTime == 6)
     #expect(group.lastFailureTime == 9)
-    #expect(group.sample.message.body == Array("9".utf8))
+    #expect(group.samples.map(\.task.message.body) == [Array("9".utf8)])
   }
 
   @Test func `the first time is that of the first attempt`() throws {

@@ -17,6 +17,7 @@ final class WorkerFixture {
   let shutdown: Shutdown
   let gates: Gates
   let sourceBroker: SourceBroker
+  let registryWriter = QueueRegistryWriter(Connection.Options())
   let settler: Settler
   let scheduler: TaskScheduler
   private let recording = Recording()
@@ -43,7 +44,8 @@ final class WorkerFixture {
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     sourceBroker = SourceBroker(configuredBrokers: brokers)
     settler = Settler(
-      environment: environment, tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker)
+      environment: environment, tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker,
+      registryWriter: registryWriter)
     scheduler = TaskScheduler(
       environment: environment, tasks: tasks, shutdown: shutdown, throttle: throttle,
       sourceBroker: sourceBroker, settler: settler)

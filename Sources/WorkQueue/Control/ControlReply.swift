@@ -10,6 +10,8 @@ package struct ControlReply: Equatable, Sendable {
   private static let maxCount: Int = 1 << 32
   /// The most retry delays that are accepted from a reply, which is more than doubling can lead to.
   private static let maxRetryDelayCount: Int = 64
+  /// The most other queues that a reply names, which must fit into a frame beside the task list.
+  private static let maxOtherQueueCount: Int = 32
 
   package var host: String = ""
   package var pid: Int = 0
@@ -19,6 +21,10 @@ package struct ControlReply: Equatable, Sendable {
   package var queue: String?
   /// Whether the broker counts the worker as a consumer of the queue.
   package var isConsuming: Bool = false
+  /// Whether the worker will run the queue's tasks when it has time, even if it is no consumer now; false up to 2.0.
+  package var isServing: Bool = false
+  /// The worker's other queues that are not paused; empty up to workq 2.0.
+  package var otherActiveQueues: [String] = []
   /// Whether `workq pause` has paused the queue in this worker.
   package var isPaused: Bool = false
   /// A lower bound for the number of completions that the worker has yet to report to `publish --wait`.
@@ -69,6 +75,8 @@ package struct ControlReply: Equatable, Sendable {
     retriesByBroker = values["retry_by_broker"].map { $0 == .boolean(true) }
     isContinuation = values["rest"] == .boolean(true)
     isConsuming = values["consuming"] == .boolean(true)
+    isServing = values["serving"] == .boolean(true)
+    if case .array(let list)? = values["other_queues"] { otherActiveQueues = list.compactMap(\.text) }
     isPaused = values["paused"] == .boolean(true)
     runningCount = Self.clampedCount(values["running"])
     prefetchedCount = Self.clampedCount(values["waiting"])
@@ -99,7 +107,8 @@ package struct ControlReply: Equatable, Sendable {
       "host": host, "pid": pid, "instance": instanceID, "queue": queue, "consuming": isConsuming,
       "paused": isPaused, "ends": pendingCompletionCount, "running": runningCount, "waiting": prefetchedCount,
       "unfinished": unfinishedCount, "busy_queue": busyQueue, "retry_by_broker": retriesByBroker,
-      "control_queue": controlQueue, "failed_queue": failedQueue,
+      "control_queue": controlQueue, "failed_queue": failedQueue, "serving": isServing,
+      "other_queues": JSONValue.array(otherActiveQueues.prefix(Self.maxOtherQueueCount).map(\.json)),
       "retry_milliseconds": JSONValue.array(retryDelays.map(\.milliseconds.json)), "rest": isContinuation,
       "tasks": JSONValue.array(tasks),
     ])
@@ -130,6 +139,9 @@ package struct ControlTaskInfo: Equatable, Sendable {
     case redelivered
   }
 
+  /// The number of bytes of a body that `bodyPrefix` has, and that `bodyExcerpt` has of each end.
+  package static let maxBodyPartLength: Int = 200
+
   package var messageID: String?
   /// The PID of the task's command; nil if the task has no process, or if the worker is of an earlier version.
   package var commandPID: Int?
@@ -142,6 +154,8 @@ package struct ControlTaskInfo: Equatable, Sendable {
   package var progress: String?
   /// The beginning of the task's body, as text.
   package var bodyPrefix: String = ""
+  /// The `BodyExcerpt` of a body that fills `bodyPrefix`; always nil up to workq 2.0.
+  package var bodyExcerpt: String?
 
   package init() {}
 
@@ -155,12 +169,14 @@ package struct ControlTaskInfo: Equatable, Sendable {
     isRedelivered = values["redelivered"] == .boolean(true)
     progress = values["progress"]?.text
     bodyPrefix = values["body"]?.text ?? ""
+    bodyExcerpt = values["excerpt"]?.text
   }
 
   fileprivate var json: JSONValue {
     JSONValue(omittingNil: [
       "id": messageID, "pid": commandPID, "state": state.rawValue, "milliseconds": elapsed.milliseconds,
       "attempt": attempt, "redelivered": isRedelivered, "progress": progress, "body": bodyPrefix,
+      "excerpt": bodyExcerpt,
     ])
   }
 }

@@ -22,6 +22,8 @@ package struct ControlRequest: Equatable, Sendable {
   /// The expiration of a request, which is short because a worker that is there replies at once.
   private static let timeToLive: Duration = .seconds(10)
 
+  /// An argument of `list` that matches no message ID, for a caller that needs only the state of the workers.
+  static let unusedIDPrefix: String = "(counts only)"
   /// The exchange to which requests are published, which exists in every virtual host.
   static let exchange: String = "amq.direct"
 

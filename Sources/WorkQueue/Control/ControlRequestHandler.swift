@@ -17,6 +17,7 @@ struct ControlRequestHandler: ~Copyable {
 
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
+  private let gates: Gates
   private let scheduler: TaskScheduler
   private let completions: CompletionOutbox
   private let instanceID: Int = .random(in: 1...ControlRequestHandler.maxInstanceID)
@@ -25,10 +26,12 @@ struct ControlRequestHandler: ~Copyable {
   private var pausers: [String: Pauser] = [:]
 
   init(
-    environment: WorkerEnvironment, tasks: TaskTable, scheduler: TaskScheduler, completions: CompletionOutbox
+    environment: WorkerEnvironment, tasks: TaskTable, gates: Gates, scheduler: TaskScheduler,
+    completions: CompletionOutbox
   ) {
     self.environment = environment
     self.tasks = tasks
+    self.gates = gates
     self.scheduler = scheduler
     self.completions = completions
     responder = ControlResponder(connectionOptions: environment.connectionOptions)
@@ -115,7 +118,9 @@ struct ControlRequestHandler: ~Copyable {
     reply.instanceID = instanceID
     reply.queue = queue.name
     reply.isConsuming = queue.isConsumed
+    reply.isServing = gates.isServing(queue)
     reply.isPaused = queue.isPaused
+    reply.otherActiveQueues = environment.queues.filter { $0 !== queue && !$0.isPaused }.map(\.name)
     reply.runningCount = tasks.count(.running, of: queue)
     reply.prefetchedCount = tasks.count(.prefetched, of: queue)
     let heldCount = tasks.all { $0.queue === queue }.count
@@ -131,9 +136,6 @@ struct ControlRequestHandler: ~Copyable {
 }
 
 extension ControlTaskInfo {
-  /// The number of bytes of a body that a reply contains, of which callers show 40 characters.
-  private static let maxBodyPrefixLength: Int = 200
-
   fileprivate init(_ task: HeldTask) {
     let message = task.delivery.message
     self.init()
@@ -149,6 +151,10 @@ extension ControlTaskInfo {
     attempt = task.attempt > 0 ? task.attempt : task.delivery.attempt
     isRedelivered = task.history.wasDeliveredBefore
     progress = task.progress
-    bodyPrefix = String(decoding: message.body.prefix(Self.maxBodyPrefixLength), as: UTF8.self)
+    bodyPrefix = String(decoding: message.body.prefix(Self.maxBodyPartLength), as: UTF8.self)
+    if message.body.count >= Self.maxBodyPartLength {
+      let excerpt = BodyExcerpt.make(of: message.body, maxBytesPerEnd: Self.maxBodyPartLength)
+      bodyExcerpt = String(decoding: excerpt, as: UTF8.self)
+    }
   }
 }

@@ -10,8 +10,8 @@ package struct PauseController: ~Copyable {
   package enum Event {
     /// The controller waits for tasks that are still running.
     case waitingForTasks(runningCount: Int, workerCount: Int)
-    /// No task is running any more, and the command is about to start.
-    case paused(workerCount: Int)
+    /// No task is running any more, and the command is about to start; the workers still serve `continuingQueues`.
+    case paused(workerCount: Int, continuingQueues: [String])
     /// The connection was lost, and the next attempt to connect follows after `retryDelay`.
     case connectionLost(AMQPError, retryDelay: Duration)
     /// The broker has refused the marker queue, so workers that start or reconnect during the pause may run tasks.
@@ -198,7 +198,9 @@ package struct PauseController: ~Copyable {
     let workerCount = Set(queues.flatMap(\.workers.replies).map(\.workerID)).count
     if isReady {
       isPaused = true
-      report(.paused(workerCount: workerCount))
+      let otherQueues = Set(queues.flatMap(\.workers.replies).flatMap(\.otherActiveQueues))
+      report(
+        .paused(workerCount: workerCount, continuingQueues: otherQueues.subtracting(options.queues).sorted()))
       return startCommand()
     }
     if runningCount > 0, runningCount != lastRunningCount {

@@ -40,6 +40,10 @@ package struct QueueWorkers: Sendable {
   }
   /// The number of running tasks in all workers that have replied.
   package var runningCount: Int { replies.reduce(0) { $0 + $1.runningCount } }
+  /// The number of consumers, plus the workers that are no consumers only because they have no time at the moment.
+  package var servingCount: Int {
+    unresponsiveConsumerCount + replies.count { $0.isConsuming || $0.isServing }
+  }
   /// Whether the queue has consumers, and all of them have replied.
   private var haveAllConsumersReplied: Bool { (consumerCount ?? 0) > 0 && unresponsiveConsumerCount == 0 }
 
@@ -178,7 +182,8 @@ package struct QueueWorkers: Sendable {
       let timeout = min(nextReplyDeadline, deadline).remaining ?? .zero
       guard let event = try connection.nextEvent(within: timeout) else { break }
       if case .returned = event { isUnroutable = true }
-      guard let name = queue ?? queueName(inReply: event) else { continue }
+      // A late reply to an earlier request on this connection may be about another queue.
+      guard let name = queueName(inReply: event) ?? queue, queue == nil || name == queue else { continue }
       let reply = try workersByQueue[name, default: QueueWorkers(queue: name)].handle(event)
       guard reply != nil else { continue }
       // A consumer that has not replied may be a slow worker or another program, so it gets the full timeout.
@@ -194,6 +199,13 @@ package struct QueueWorkers: Sendable {
         detail: "the broker blocks publishers (\(reason)), so workers get no requests")
     }
     return workersByQueue.values.sorted { $0.queue < $1.queue }
+  }
+
+  /// Asks workers for their state, without their tasks; see `collect(forQueue:idPrefix:on:)`.
+  package static func collectStates(
+    forQueue queue: String?, on connection: inout Connection
+  ) throws(AMQPError) -> [QueueWorkers] {
+    try collect(forQueue: queue, idPrefix: ControlRequest.unusedIDPrefix, on: &connection)
   }
 
   /// Returns the queue that a reply names, if the event has delivered such a reply.

@@ -1,6 +1,6 @@
 package import AMQP
 internal import Glibc
-internal import SystemSupport
+package import SystemSupport
 
 /// Publishes the tasks of a source, and reports the result of each task to that source.
 ///
@@ -30,6 +30,8 @@ package struct Publisher: ~Copyable {
   private let options: OutboxOptions
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
+  /// Gets the work queues that the publisher creates.
+  private let registryWriter: QueueRegistryWriter
   /// Until when to wait for confirms, or nil before a signal to stop.
   private var shutdownDeadline: Instant?
   /// The error that has ended the last connection or the last attempt to connect.
@@ -42,11 +44,27 @@ package struct Publisher: ~Copyable {
 
   package init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
     self.options = options
-    self.report = report
-    outbox = Outbox(options, report: report)
+    let registryWriter = QueueRegistryWriter(options.connectionOptions)
+    self.registryWriter = registryWriter
+    self.report = { event in
+      switch event {
+      case .connected(_, let address): registryWriter.brokerAddress = address
+      case .queueSetup(.created(let queue)): registryWriter.registerCreatedQueue(queue)
+      default: break
+      }
+      report(event)
+    }
+    outbox = Outbox(options, report: self.report)
   }
 
-  package mutating func close() { outbox.disconnect() }
+  /// Closes the connection, and waits until the registry has the created queues, but not past `deadline`.
+  package mutating func close(by deadline: Instant = .never) {
+    outbox.disconnect()
+    registryWriter.finish(by: deadline)
+  }
+
+  /// Gives the registry a moment to get the created queues; call this before ending the process without `close(by:)`.
+  package func finishRegistration() { registryWriter.finish(by: .after(.seconds(1))) }
 
   // MARK: Requests before the first task
 
@@ -152,6 +170,7 @@ package struct Publisher: ~Copyable {
     }
     deliverReplies(to: &source)
     waiter?.readCompletions()
+    registryWriter.poll()
     let nextCallDeadline = source.expireOverdueCalls { unconfirmedError }
     if source.hasFinishedAllCalls { return .finished }
     if case .sourceEnded = fillResult, outbox.isIdle, !options.receivesReplies { return .finished }
@@ -162,10 +181,12 @@ package struct Publisher: ~Copyable {
     var loop = EventLoop()
     outbox.watch(on: &loop)
     waiter?.watch(on: &loop)
+    loop.watch(registryWriter.connection)
     if case .sourceWouldBlock(let descriptor) = fillResult { loop.watch(descriptor) }
     if nextShutdownCheck == .never { loop.watch(Interruption.connectDescriptor) }
     let nextAttempt = outbox.connection == nil ? outbox.nextConnectionAttempt : .never
-    let brokerDeadline = min(nextAttempt, outbox.nextDeadline, waiter?.nextReadTime ?? .never)
+    let brokerDeadline = min(
+      nextAttempt, outbox.nextDeadline, waiter?.nextReadTime ?? .never, registryWriter.nextDeadline)
     loop.wait(until: min(nextShutdownCheck, nextCallDeadline, brokerDeadline))
     return .needsAnotherTurn
   }

@@ -15,8 +15,30 @@ package struct FailureSummary {
     package internal(set) var firstFailureTime: UInt64?
     /// The latest time at which a task of the group has failed, in seconds since 1970.
     package internal(set) var lastFailureTime: UInt64?
-    /// The task that has failed most recently.
-    package internal(set) var sample: Delivery
+    /// Up to three tasks with different last lines of stderr, the most recent failure first; never empty.
+    package internal(set) var samples: [Sample] = []
+    /// Whether some tasks have another last line of stderr than the samples.
+    package internal(set) var hasOtherStderrLines: Bool = false
+
+    fileprivate mutating func addSample(_ sample: Sample) {
+      // A task without a time goes behind all others.
+      let index = sample.time.flatMap { time in samples.firstIndex { ($0.time ?? 0) <= time } }
+      samples.insert(sample, at: index ?? samples.endIndex)
+      let equalIndices = samples.indices.filter { samples[$0].stderrLine == sample.stderrLine }
+      if equalIndices.count > 1 { samples.remove(at: equalIndices[1]) }
+      if samples.count > FailureSummary.maxSampleCount {
+        samples.removeLast()
+        hasOtherStderrLines = true
+      }
+    }
+  }
+
+  /// One task of a group.
+  package struct Sample {
+    package let task: Delivery
+    /// When the task has failed last, in seconds since 1970.
+    fileprivate let time: UInt64?
+    fileprivate let stderrLine: Substring?
   }
 
   private struct GroupKey: Hashable {
@@ -26,6 +48,7 @@ package struct FailureSummary {
 
   /// The limit for the number of groups, which is needed because a reason can be any text.
   private static let maxGroupCount: Int = 100
+  fileprivate static let maxSampleCount: Int = 3
 
   private var groupsByKey: [GroupKey: Group] = [:]
   /// The number of tasks that are in no group, because there were already `maxGroupCount` groups.
@@ -40,12 +63,13 @@ package struct FailureSummary {
       ungroupedCount += 1
       return
     }
-    var group = groupsByKey.removeValue(forKey: key) ?? Group(queue: queue, failure: failure, sample: task)
+    var group = groupsByKey.removeValue(forKey: key) ?? Group(queue: queue, failure: failure)
     group.taskCount += 1
+    let stderrLine = TaskHeaders.lastStderrLine(in: task.message.properties.headers)
+    group.addSample(Sample(task: task, time: failure.lastFailureTime, stderrLine: stderrLine))
     if let lastTime = failure.lastFailureTime {
       let firstTime = failure.firstFailureTime ?? lastTime
       group.firstFailureTime = min(group.firstFailureTime ?? firstTime, firstTime)
-      if lastTime >= (group.lastFailureTime ?? 0) { group.sample = task }
       group.lastFailureTime = max(group.lastFailureTime ?? lastTime, lastTime)
     }
     groupsByKey[key] = group

@@ -11,7 +11,7 @@ final class LegacyRegistryReader {
 
   private let connection: Connection
   private let replyQueue: String
-  private(set) var records: [QueueRegistry.Record] = []
+  private(set) var records: [RegistryRecord] = []
   /// The time at which `records` is taken to be complete.
   private(set) var deadline: Instant = .never
 
@@ -39,8 +39,7 @@ final class LegacyRegistryReader {
         let legacyQueue = LegacyRegistryQueue(name: death.queue)
       else { return }
       if let name = legacyQueue.queuesByRoutingKey[death.routingKey] {
-        records.append(
-          QueueRegistry.Record(workQueue: legacyQueue.workQueue, change: .add(relatedQueue: name)))
+        records.append(.relatedQueue(name, workQueue: legacyQueue.workQueue))
       } else {
         try publishQueries(routingKeys: legacyQueue.queuesByRoutingKey.keys)
       }

@@ -1,44 +1,43 @@
 package import AMQP
 internal import SystemSupport
 
-/// Reads the registry, which lists the delay queues and failed queues that workers have used, by work queue.
+/// Reads the registry, which lists the work queues, each with the delay queues and failed queues that workers have used.
 ///
 /// The registry exists because AMQP cannot list queues, and users do not know all names. It is a stream, so that
 /// reading removes nothing, policies do not harm it, and it survives the loss of a node. It is read over a connection
 /// of its own, because a stream without a majority of its replicas never responds.
 package final class QueueRegistry {
-  /// One message in the registry's stream.
-  struct Record: Hashable {
-    enum Change: Hashable {
-      /// The work queue uses this delay queue or failed queue.
-      case add(relatedQueue: String)
-      /// All earlier records of the work queue are void.
-      case removeAll
-    }
+  /// The names of the delay queues and failed queues of each work queue, which are none before its first failure.
+  package typealias Entries = [String: Set<String>]
 
-    let workQueue: String
-    let change: Change
-
-    var message: Message {
-      let name: String? = if case .add(let relatedQueue) = change { relatedQueue } else { nil }
-      return Message(
-        body: JSONValue(omittingNil: ["queue": workQueue, "name": name]).encodedBytes,
-        properties: Message.Properties(deliveryMode: .persistent))
-    }
+  private enum Phase {
+    /// The broker has not accepted the consumer yet.
+    case starting
+    case awaitingFirstRecord
+    /// No record has arrived in time, and a barrier shows whether the stream is empty or the broker is slow.
+    case checkingEmptiness
+    /// Records have arrived, and a barrier is outstanding.
+    case reading
   }
 
   package static let streamName: String = "workq.queues"
   static let streamDeclaration: Queue = Queue(name: streamName, arguments: ["x-queue-type": .text("stream")])
-  /// The time without an event after which the registry is taken to be empty, or the broker to be unresponsive.
-  private static let idleTimeout: Duration = .seconds(1)
+  /// How long the broker may be silent before the first record; a stream without a majority stays silent.
+  private static let startTimeout: Duration = .seconds(1)
+  /// How long the broker may be silent once it has delivered a record.
+  private static let readTimeout: Duration = .seconds(10)
+  /// The number of records that the broker reads at once, which a busy broker must manage within `startTimeout`.
+  private static let prefetch: UInt16 = 1000
+  private static var readOperation: String { "read queue '\(streamName)'" }
 
   let connection: Connection
-  /// The names of the delay queues and failed queues of each work queue, according to the records so far.
-  private(set) var relatedQueuesByWorkQueue: [String: Set<String>] = [:]
+  /// The entries according to the records so far.
+  private(set) var entries: Entries = [:]
   /// Whether all records were read.
   private(set) var isComplete: Bool = false
-  private var isConsuming: Bool = false
-  private var hasRecords: Bool = false
+  private var phase: Phase = .starting
+  /// The last record that has arrived since the last ack, if any has.
+  private var lastUnackedTag: Delivery.Tag?
   /// When to call `handle(_:)` with nil if no event arrives before.
   private(set) var idleDeadline: Instant
 
@@ -48,12 +47,10 @@ package final class QueueRegistry {
     idleDeadline = .after(options.connectTimeout)
   }
 
-  /// Reads the whole registry, and returns the names of the delay queues and failed queues of each work queue.
-  ///
-  /// The result is empty if the registry does not exist yet.
-  package static func read(
-    at brokerAddress: Address, options: Connection.Options
-  ) throws(AMQPError) -> [String: Set<String>] {
+  /// Reads the whole registry, and returns its entries, or nil if the registry does not exist or has no record.
+  package static func read(at brokerAddress: Address, options: Connection.Options) throws(AMQPError)
+    -> Entries?
+  {
     let registry = try QueueRegistry(at: brokerAddress, options: options)
     do throws(AMQPError) {
       while !registry.isComplete {
@@ -61,22 +58,28 @@ package final class QueueRegistry {
         try registry.handle(event)
       }
     } catch {
-      // A node refuses the consumer with PRECONDITION_FAILED while it has no replica of the stream. That happens for a
-      // moment after another node has died, and on a node that has joined the cluster later.
-      let kind = error.kind == .preconditionFailed ? .unavailable : error.kind
-      guard kind == .notFound else {
-        throw AMQPError(kind, operation: "read queue '\(streamName)'", detail: error.detail)
-      }
+      guard error.kind == .notFound else { throw readError(from: error) }
     }
     registry.connection.close()
-    return registry.relatedQueuesByWorkQueue
+    return registry.phase == .reading ? registry.entries : nil
+  }
+
+  private static func readError(from error: AMQPError) -> AMQPError {
+    // A node refuses the consumer with PRECONDITION_FAILED while it has no replica of the stream. That happens for a
+    // moment after another node has died, and on a node that has joined the cluster later.
+    let kind = error.kind == .preconditionFailed ? .unavailable : error.kind
+    // These are also the errors of a stream that a crash has broken for good (`BrokenRegistryTests`).
+    let mayNeedRepair = kind == .unavailable || error.reason == .internalError
+    let advice = mayNeedRepair ? " (if this lasts, see THE LIST OF QUEUES in workq-queues(7))" : ""
+    return AMQPError(kind, operation: readOperation, detail: error.detail + advice)
   }
 
   /// Returns whether publishing a record would add nothing to the records that were read.
-  func contains(_ record: Record) -> Bool {
-    switch record.change {
-    case .add(let relatedQueue): relatedQueuesByWorkQueue[record.workQueue]?.contains(relatedQueue) == true
-    case .removeAll: false
+  func contains(_ record: RegistryRecord) -> Bool {
+    switch record {
+    case .workQueue(let workQueue): entries[workQueue] != nil
+    case .relatedQueue(let name, let workQueue): entries[workQueue]?.contains(name) == true
+    case .removal: false
     }
   }
 
@@ -85,37 +88,41 @@ package final class QueueRegistry {
     switch event {
     case .opened:
       try connection.consume(
-        queue: Self.streamName, consumerTag: "", prefetch: .max, manualAck: true,
+        queue: Self.streamName, consumerTag: "", prefetch: Self.prefetch, manualAck: true,
         arguments: ["x-stream-offset": .text("first")])
-    case .consumeOK: isConsuming = true
+    case .consumeOK: if phase == .starting { phase = .awaitingFirstRecord }
     case .delivered(let delivery):
-      // The response to a barrier arrives behind the last record. The stream's message count cannot show the last
-      // record, because that count is some seconds old.
-      if !hasRecords { try connection.sendBarrier() }
-      hasRecords = true
-      applyRecord(delivery.message.body)
-      connection.settle(delivery.tag, as: .ack)
-    case .barrierReached: isComplete = true
+      // The response to a barrier arrives behind all records that the prefetch permits. The stream's message count
+      // cannot show the last record, because that count is some seconds old.
+      if phase == .starting || phase == .awaitingFirstRecord { try connection.sendBarrier() }
+      phase = .reading
+      lastUnackedTag = delivery.tag
+      if let record = RegistryRecord(body: delivery.message.body) { apply(record) }
+    case .barrierReached:
+      if let tag = lastUnackedTag.take() {
+        // The ack lets the broker deliver further records.
+        connection.settle(tag, as: .ack, multiple: true)
+        try connection.sendBarrier()
+      } else {
+        isComplete = true
+      }
     case .channelClosed(let error, _): throw error
     case nil where idleDeadline.hasPassed:
-      guard isConsuming, !hasRecords else {
-        throw connection.timeoutError(operation: "read queue '\(Self.streamName)'")
+      guard phase == .awaitingFirstRecord else {
+        throw connection.timeoutError(operation: Self.readOperation)
       }
-      isComplete = true
+      phase = .checkingEmptiness
+      try connection.sendBarrier()
     default: return
     }
-    idleDeadline = .after(Self.idleTimeout)
+    idleDeadline = .after(phase == .reading ? Self.readTimeout : Self.startTimeout)
   }
 
-  private func applyRecord(_ body: [UInt8]) {
-    // Invalid records are ignored, because anybody who may publish can write to the stream.
-    guard case .object(let values) = try? JSONParser.parse(body), case .text(let workQueue) = values["queue"],
-      (1...QueueFamily.maxQueueNameLength).contains(workQueue.utf8.count)
-    else { return }
-    if case .text(let relatedQueue) = values["name"] {
-      relatedQueuesByWorkQueue[workQueue, default: []].insert(relatedQueue)
-    } else {
-      relatedQueuesByWorkQueue[workQueue] = nil
+  private func apply(_ record: RegistryRecord) {
+    switch record {
+    case .workQueue(let workQueue): if entries[workQueue] == nil { entries[workQueue] = [] }
+    case .relatedQueue(let name, let workQueue): entries[workQueue, default: []].insert(name)
+    case .removal(let workQueue): entries[workQueue] = nil
     }
   }
 }

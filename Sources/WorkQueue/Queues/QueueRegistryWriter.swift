@@ -1,194 +1,186 @@
 package import AMQP
-internal import SystemSupport
+package import SystemSupport
 
-/// Adds the delay queues and failed queues that a worker uses to the `QueueRegistry`.
+/// Keeps the records that this process adds to the `QueueRegistry`, until the broker has confirmed them.
 ///
-/// The writer works in the background, and no task waits for it. It keeps each record until the broker has
-/// confirmed it, because `workq wait` could otherwise miss the tasks in an unlisted retry queue. Only if the broker
-/// refuses the registry for good are the records dropped, until the next task that uses a queue registers it again.
+/// 1. The writer works in the background, and no task waits for it. Its owner calls `poll()` in each turn of its loop,
+///    or only `finish(by:)` at the end. Each attempt to write is a `RegistryUpdate` with a connection of its own.
+/// 2. A failed attempt is repeated, because `workq wait` could otherwise miss the tasks in an unlisted retry queue.
+///    Only if the broker refuses the registry for good are the records dropped.
+/// 3. A worker registers all its queues again after a reconnect, because the broker may have been replaced.
 package final class QueueRegistryWriter {
-  private enum Phase {
-    case readingRegistry
-    /// The registry does not exist yet, and will begin with the queues that earlier versions have recorded.
-    case readingLegacyRegistry(LegacyRegistryReader)
-    case declaringStream
-    /// The writer waits for the confirm of the last record that it has published.
-    case awaitingConfirm(lastTag: UInt64)
-    case closing
-  }
-
-  private static var writeOperation: String { "write to queue '\(QueueRegistry.streamName)'" }
-  /// How long `finish()` waits.
+  /// How long a worker consumes a queue before it registers the queue, so that short runs open no further connection.
+  private static let delayOfConsumedQueues: Duration = .seconds(1)
+  /// How long `finish(by:)` waits.
   private static let finishTimeout: Duration = .seconds(2)
-  /// How long the broker may take to declare the stream, to confirm records, or to close the connection.
-  private static let writeTimeout: Duration = .seconds(60)
+  /// How long `finish(by:)` waits while the registry is being created, for which RabbitMQ starts its stream coordinator.
+  private static let creationTimeout: Duration = .seconds(10)
+  /// How often `finish(by:)` checks whether a signal has ended its wait.
+  private static let signalPollInterval: Duration = .milliseconds(100)
   /// How long new records are ignored after a refusal.
   private static let delayAfterRefusal: Duration = .seconds(60)
   /// The delays after other failures, which grow long because the stream may be broken for good.
-  private static let initialBackoff: Backoff = Backoff(from: .milliseconds(500), to: .seconds(600))
+  private static var initialBackoff: Backoff { Backoff(from: .milliseconds(500), to: .seconds(600)) }
 
   private let options: Connection.Options
-  /// The records that were registered since the last refusal, whether or not they are written yet.
-  private var seenRecords: Set<QueueRegistry.Record> = []
-  private var unwrittenRecords: [QueueRegistry.Record] = []
-  /// The records that were published, and that the broker has not confirmed yet.
-  private var unconfirmedRecords: [QueueRegistry.Record] = []
-  /// The reader with the connection, which exists only while there is something to write.
-  private var registry: QueueRegistry?
-  private var phase: Phase = .readingRegistry { didSet { writeDeadline = .after(Self.writeTimeout) } }
-  private var writeDeadline: Instant = .never
-  private var ignoresRecordsUntil: Instant = .past
-  /// When to connect again after a failure; `never` while there is a connection, or nothing to write.
-  private var retryTime: Instant = .never
+  /// The broker of the next attempt.
+  package var brokerAddress: Address?
+  /// The related queues that were registered since the last refusal, whether or not they are written yet.
+  private var relatedQueueRecords: Set<RegistryRecord> = []
+  /// The records for the next attempt.
+  private var pendingRecords: [RegistryRecord] = []
+  /// The work queues that the next attempt registers unless they are listed or temporary.
+  private var pendingConsumedQueues: [String] = []
+  private var update: RegistryUpdate?
+  /// When the next attempt begins, once the running attempt has ended; `never` if nothing is pending.
+  private var nextAttemptTime: Instant = .never
   private var backoff: Backoff = QueueRegistryWriter.initialBackoff
-  private var brokerAddress: Address = .localDefault
+  private var ignoresRecordsUntil: Instant = .past
+  /// Whether an attempt since the last success has found that this or another process may be creating the registry.
+  private var mayAwaitCreation: Bool = false
 
-  package init(_ options: Connection.Options) {
-    var options = options
-    options.name += " list"
+  package init(_ options: Connection.Options, at brokerAddress: Address? = nil) {
     self.options = options
-  }
-
-  var connection: Connection? { registry?.connection }
-  /// When to call `poll()` if no event arrives before.
-  var nextDeadline: Instant { min(connection?.nextDeadline ?? retryTime, phaseDeadline) }
-
-  private var phaseDeadline: Instant {
-    switch phase {
-    case .readingRegistry: registry?.idleDeadline ?? .never
-    case .readingLegacyRegistry(let legacyReader): legacyReader.deadline
-    case .declaringStream, .awaitingConfirm, .closing: registry == nil ? .never : writeDeadline
-    }
-  }
-
-  /// Records that a work queue uses another queue or, if `relatedQueue` is nil, that all such queues were deleted.
-  package func register(_ relatedQueue: String?, forWorkQueue workQueue: String, at brokerAddress: Address) {
-    guard ignoresRecordsUntil.hasPassed else { return }
     self.brokerAddress = brokerAddress
-    let record = QueueRegistry.Record(
-      workQueue: workQueue, change: relatedQueue.map { .add(relatedQueue: $0) } ?? .removeAll)
-    let isNew = seenRecords.insert(record).inserted
-    guard isNew else { return }
-    unwrittenRecords.append(record)
-    if registry == nil { restart() }
   }
 
-  /// Drops the connection, and begins to read the registry over a new connection if records are unwritten.
-  private func restart() {
-    phase = .readingRegistry
-    registry = nil
-    retryTime = .never
-    guard !unwrittenRecords.isEmpty else { return }
+  var connection: Connection? { update?.connection }
+  /// When to call `poll()` if no event arrives before.
+  var nextDeadline: Instant { update?.nextDeadline ?? nextAttemptTime }
+
+  // MARK: Registering
+
+  /// Registers a work queue that this process has just created, and that is not temporary.
+  package func registerCreatedQueue(_ workQueue: String) {
+    guard Self.needsOwnRecord(workQueue) else { return }
+    enqueue(.workQueue(workQueue))
+  }
+
+  /// Registers the queue of a worker that has found it on a new connection, or has found it after it was missing.
+  ///
+  /// The records from before may be gone in both cases, so the related queues are registered again, too.
+  func registerConsumedQueue(_ workQueue: String) {
+    guard ignoresRecordsUntil.hasPassed else { return }
+    pendingRecords += relatedQueueRecords.filter { $0.workQueue == workQueue && !pendingRecords.contains($0) }
+    if Self.needsOwnRecord(workQueue), !pendingConsumedQueues.contains(workQueue) {
+      pendingConsumedQueues.append(workQueue)
+    }
+    guard hasPendingWork else { return }
+    backoff = Self.initialBackoff
+    nextAttemptTime = min(nextAttemptTime, .after(Self.delayOfConsumedQueues))
+  }
+
+  /// Registers a delay queue or failed queue of a work queue, unless this writer has done that before.
+  package func registerRelatedQueue(_ name: String, of workQueue: String) {
+    guard ignoresRecordsUntil.hasPassed else { return }
+    let record = RegistryRecord.relatedQueue(name, workQueue: workQueue)
+    let isNew = relatedQueueRecords.insert(record).inserted
+    if isNew { enqueue(record) }
+  }
+
+  /// Removes a work queue and its related queues from the registry.
+  package func unregister(_ workQueue: String) { enqueue(.removal(workQueue: workQueue)) }
+
+  /// Returns whether a queue is registered even without failures.
+  ///
+  /// Readers always look at the default queue, so RabbitMQ's tutorial needs no registry. The other names are those of
+  /// queues that workq uses itself.
+  private static func needsOwnRecord(_ queue: String) -> Bool {
+    queue != QueueFamily.defaultWorkQueue && queue != QueueRegistry.streamName
+      && NewQueueGuard.workQueue(of: queue) == queue && LegacyRegistryQueue(name: queue) == nil
+  }
+
+  private var hasPendingWork: Bool { !pendingRecords.isEmpty || !pendingConsumedQueues.isEmpty }
+
+  private func enqueue(_ record: RegistryRecord) {
+    guard ignoresRecordsUntil.hasPassed, !pendingRecords.contains(record) else { return }
+    pendingRecords.append(record)
+    nextAttemptTime = .past
+  }
+
+  // MARK: Writing
+
+  /// Begins the next attempt if it is due, and handles all events that have arrived, without waiting.
+  func poll() {
+    guard update != nil || nextAttemptTime != .never else { return }
     do throws(AMQPError) {
-      registry = try QueueRegistry(at: brokerAddress, options: options)
+      if update == nil, nextAttemptTime.hasPassed { try beginAttempt() }
+      try update?.advance()
+      if update?.isFinished == true {
+        endAttempt()
+        backoff = Self.initialBackoff
+        mayAwaitCreation = false
+      }
     } catch {
       handleFailure(error)
     }
   }
 
-  /// Drops the connection, and schedules the next attempt unless the broker has refused the registry.
+  private func beginAttempt() throws(AMQPError) {
+    assert(hasPendingWork, "an attempt is scheduled only if there is something to write")
+    guard let brokerAddress else { preconditionFailure("the broker is known before a queue is registered") }
+    var options = options
+    options.name += " list"
+    update = try RegistryUpdate(
+      records: pendingRecords, consumedQueues: pendingConsumedQueues, at: brokerAddress, options: options)
+    pendingRecords = []
+    pendingConsumedQueues = []
+    nextAttemptTime = .never
+  }
+
+  /// Drops the connection of the running attempt, and keeps what the attempt has not written for the next attempt.
+  private func endAttempt() {
+    guard let endedUpdate = update.take() else { return }
+    // The broker routes to a new stream before the stream has a writer, and a publish in that moment fails.
+    if endedUpdate.isRegistryMissing || endedUpdate.isAwaitingConfirm { mayAwaitCreation = true }
+    pendingRecords = endedUpdate.records + pendingRecords.filter { !endedUpdate.records.contains($0) }
+    pendingConsumedQueues += endedUpdate.consumedQueues.filter { !pendingConsumedQueues.contains($0) }
+  }
+
+  /// Schedules the next attempt, unless the broker has refused the registry.
   private func handleFailure(_ error: AMQPError) {
-    // PRECONDITION_FAILED is final only for the declare. A node also sends it while it has no replica of the stream.
-    let isDeclaring = if case .declaringStream = phase { true } else { false }
-    let isRefusal = error.kind.isQueueMisconfiguration && (error.kind != .preconditionFailed || isDeclaring)
-    phase = .readingRegistry
-    registry = nil
-    unwrittenRecords = isRefusal ? [] : unconfirmedRecords + unwrittenRecords
-    unconfirmedRecords = []
+    options.logVerbose("cannot add to the list of queues: \(error.fullDescription)")
+    let isRefusal = update?.isRefusal(error) == true
+    endAttempt()
     if isRefusal {
-      seenRecords = []
+      relatedQueueRecords = []
+      pendingRecords = []
+      pendingConsumedQueues = []
       ignoresRecordsUntil = .after(Self.delayAfterRefusal)
     }
-    retryTime = unwrittenRecords.isEmpty ? .never : .after(backoff.nextDelay())
+    nextAttemptTime = hasPendingWork ? .after(backoff.nextDelay()) : .never
   }
 
-  /// Handles all events that have arrived, without waiting.
-  func poll() {
-    if retryTime.hasPassed { restart() }
-    while registry != nil {
-      let hadEvent = processNextEvent(until: .past)
-      if !hadEvent { return }
-    }
-  }
-
-  /// Waits until all records are written, but no longer than `finishTimeout`.
-  package func finish() {
-    let deadline = Instant.after(Self.finishTimeout)
+  /// Waits a short time, and not past `deadline`, until all records are written; then gives up the rest.
+  ///
+  /// Consumed queues alone are not worth a wait, because the next worker registers them.
+  ///
+  /// - Returns: Whether no record was given up, now or because of a recent refusal.
+  @discardableResult
+  package func finish(by deadline: Instant = .never) -> Bool {
+    guard update != nil || hasPendingWork else { return ignoresRecordsUntil.hasPassed }
+    let startTime = Instant.now
+    pendingConsumedQueues = []
     backoff = Self.initialBackoff
-    if retryTime != .never { restart() }
+    nextAttemptTime = pendingRecords.isEmpty ? .never : .past
     // A blocked connection is not waited for, because an alarm can last for days.
-    while connection?.blockedReason == nil, !deadline.hasPassed, !Interruption.hasInterruptedRequests {
-      if connection != nil {
-        _ = processNextEvent(until: deadline)
-      } else {
-        guard retryTime < deadline else { return }
-        EventLoop.wait(until: retryTime)
-        restart()
-      }
+    while !pendingRecords.isEmpty || update?.isWorthWaitingFor == true, connection?.blockedReason == nil {
+      let isCreating = (mayAwaitCreation || update?.isRegistryMissing == true) && Signals.stopSignal == nil
+      let endTime = min(deadline, startTime + (isCreating ? Self.creationTimeout : Self.finishTimeout))
+      guard !endTime.hasPassed, !Interruption.hasInterruptedRequests else { break }
+      guard update != nil || nextAttemptTime < endTime else { break }
+      var loop = EventLoop()
+      loop.watch(connection)
+      loop.wait(until: min(nextDeadline, endTime, .after(Self.signalPollInterval)))
+      poll()
     }
-  }
-
-  /// Waits for one event and handles it, and returns whether an event has arrived and was handled without an error.
-  private func processNextEvent(until deadline: Instant) -> Bool {
-    guard let registry else { return false }
-    do throws(AMQPError) {
-      let event = try registry.connection.nextEvent(within: min(deadline, nextDeadline).remaining ?? .zero)
-      try handle(event, registry: registry)
-      return event != nil
-    } catch {
-      // An orderly close also ends with an error. The records that were registered during that close are kept.
-      if registry.connection.isClosed { restart() } else { handleFailure(error) }
-      return false
-    }
-  }
-
-  /// Handles an event of the connection or, if no event has arrived, checks the deadline of the phase.
-  private func handle(_ event: Event?, registry: QueueRegistry) throws(AMQPError) {
-    switch (phase, event) {
-    case (.readingRegistry, _):
-      do throws(AMQPError) {
-        try registry.handle(event)
-      } catch {
-        guard error.kind == .notFound, let workQueue = unwrittenRecords.first?.workQueue else { throw error }
-        phase = .readingLegacyRegistry(
-          try LegacyRegistryReader(on: registry.connection, workQueue: workQueue))
-      }
-      if registry.isComplete { try publishMissingRecords(to: registry) }
-    case (.readingLegacyRegistry(let legacyReader), nil) where legacyReader.deadline.hasPassed:
-      unwrittenRecords += legacyReader.records
-      try registry.connection.send(.declare(QueueRegistry.streamDeclaration))
-      phase = .declaringStream
-    case (.readingLegacyRegistry(let legacyReader), let event?): try legacyReader.handle(event)
-    case (.declaringStream, .queueResponse(.declare(QueueRegistry.streamDeclaration, _), let response)):
-      _ = try response.get()
-      try publishMissingRecords(to: registry)
-    case (.awaitingConfirm, .confirmed(_, _, accepted: false)), (.awaitingConfirm, .returned):
-      throw AMQPError(
-        .unavailable, operation: Self.writeOperation, detail: "the stream has not accepted a record")
-    case (.awaitingConfirm(let lastTag), .confirmed(let tag, _, _)) where tag >= lastTag:
-      unconfirmedRecords = []
-      try publishMissingRecords(to: registry)
-    case (_, .channelClosed(let error, _)): throw error
-    case (_, nil) where phaseDeadline.hasPassed:
-      throw registry.connection.timeoutError(operation: Self.writeOperation)
-    default: break
-    }
-  }
-
-  /// Publishes the unwritten records that the registry lacks, or begins to close the connection if it lacks none.
-  private func publishMissingRecords(to registry: QueueRegistry) throws(AMQPError) {
-    var lastTag: UInt64?
-    for record in unwrittenRecords where !registry.contains(record) {
-      lastTag = try registry.connection.publish(record.message, routingKey: QueueRegistry.streamName)
-    }
-    unconfirmedRecords = lastTag == nil ? [] : unwrittenRecords
-    unwrittenRecords = []
-    if let lastTag {
-      phase = .awaitingConfirm(lastTag: lastTag)
-    } else {
-      phase = .closing
-      backoff = Self.initialBackoff
-      registry.connection.close(within: .zero)
-    }
+    let hasWrittenAll =
+      pendingRecords.isEmpty && update?.records.isEmpty != false && ignoresRecordsUntil.hasPassed
+    connection?.close(within: .zero)
+    update = nil
+    pendingRecords = []
+    pendingConsumedQueues = []
+    nextAttemptTime = .never
+    return hasWrittenAll
   }
 }

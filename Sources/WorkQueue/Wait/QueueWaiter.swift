@@ -64,7 +64,7 @@ package final class QueueWaiter {
   /// `resolveFamilies` returns the family of each work queue, given the related queues that the registry lists.
   package init(
     workQueues: [String], brokers: BrokerList, options: Connection.Options, deadline: Instant,
-    resolveFamilies: @escaping (_ registry: [String: Set<String>]) -> [QueueFamily],
+    resolveFamilies: @escaping (_ registry: QueueRegistry.Entries) -> [QueueFamily],
     report: @escaping (Event) -> Void
   ) {
     var options = options

@@ -6,9 +6,6 @@ internal import SystemSupport
 /// The replies collect in the socket until `takeReplies()` reads them, and a late reply counts for the next request.
 /// The survey has a connection of its own, because an alarm blocks a connection that has published a request.
 struct WorkerSurvey {
-  /// The prefix of the message IDs whose tasks workers are to list; it matches none, which keeps the replies small.
-  private static let unusedIDPrefix: String = "(counts only)"
-
   private var connection: Connection
   private var askedQueues: [String] = []
   /// Why the broker refuses the requests for good, usually a missing permission; no more requests are sent then.
@@ -36,7 +33,7 @@ struct WorkerSurvey {
     if refusal == nil {
       try QueueWorkers.reconnectIfBlocked(&connection)
       do throws(AMQPError) {
-        let request = ControlRequest(.list, argument: Self.unusedIDPrefix)
+        let request = ControlRequest(.list, argument: ControlRequest.unusedIDPrefix)
         try QueueWorkers.send(request, routingKeys: queues.map(ControlRequest.routingKey), on: connection)
       } catch {
         try recordRefusal(error)

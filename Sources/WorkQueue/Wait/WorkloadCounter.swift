@@ -10,7 +10,7 @@ internal import SystemSupport
 /// 3. One count proves nothing. Tasks move between the steps, and no count includes a task that is being dead-lettered.
 final class WorkloadCounter {
   /// Returns the families to search, given the related queues of each work queue in the registry.
-  typealias FamilyResolver = (_ registry: [String: Set<String>]) -> [QueueFamily]
+  typealias FamilyResolver = (_ registry: QueueRegistry.Entries) -> [QueueFamily]
 
   private let resolveFamilies: FamilyResolver
   private var connection: Connection
@@ -117,7 +117,7 @@ final class WorkloadCounter {
   }
 
   /// Returns the families with the queues that the registry lists, that are known already, or that workers may use.
-  private func familiesToSearch(registry: [String: Set<String>]) -> [QueueFamily] {
+  private func familiesToSearch(registry: QueueRegistry.Entries) -> [QueueFamily] {
     var relatedQueues = registry
     for family in knownFamilies {
       relatedQueues[family.workQueue, default: []].formUnion(family.members.dropFirst().map(\.name))
@@ -132,9 +132,9 @@ final class WorkloadCounter {
   }
 
   /// Returns the content of the registry, which is empty if the registry is missing, or if this sets `searchError`.
-  private func readRegistry() throws(AMQPError) -> [String: Set<String>] {
+  private func readRegistry() throws(AMQPError) -> QueueRegistry.Entries {
     do throws(AMQPError) {
-      return try QueueRegistry.read(at: connection.pinnedAddress, options: connection.options)
+      return try QueueRegistry.read(at: connection.pinnedAddress, options: connection.options) ?? [:]
     } catch {
       guard error.kind != .interrupted, !connection.options.deadline.hasPassed else { throw error }
       // The broker refuses a consumer without a permission, whether or not the stream exists.

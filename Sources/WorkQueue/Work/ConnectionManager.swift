@@ -31,6 +31,7 @@ final class ConnectionManager {
   private let tasks: TaskTable
   private let shutdown: Shutdown
   private let sourceBroker: SourceBroker
+  private let registryWriter: QueueRegistryWriter
   var connector: ReconnectingConnection
 
   /// When the queue was found on the current connection; nil before.
@@ -54,19 +55,27 @@ final class ConnectionManager {
 
   init(
     queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown,
-    sourceBroker: SourceBroker
+    sourceBroker: SourceBroker, registryWriter: QueueRegistryWriter
   ) {
     self.queue = queue
     self.environment = environment
     self.tasks = tasks
     self.shutdown = shutdown
     self.sourceBroker = sourceBroker
+    self.registryWriter = registryWriter
     lastStatusRequestTime = environment.timer.currentTime()
     // The first connection is tried only once, unless the options give a time for reconnecting.
     let retryTimeout = environment.options.reconnectTimeout ?? .zero
     connector = ReconnectingConnection(
       brokers: environment.brokers, options: environment.connectionOptions, retryTimeout: retryTimeout)
-    connector.knownQueues.report = { [report = environment.report] in report(.queueSetup($0)) }
+    connector.knownQueues.report = { [report = environment.report] event in
+      if case .created(let name) = event {
+        registryWriter.registerCreatedQueue(name)
+        // Whoever has deleted the queue may have removed the names of its related queues from the registry, too.
+        registryWriter.registerConsumedQueue(name)
+      }
+      report(.queueSetup(event))
+    }
   }
 
   /// The AMQP connection, even before the log-in is complete.
@@ -84,6 +93,7 @@ final class ConnectionManager {
   func didFindQueue() {
     assert(!isConnected, "a connection is established once")
     useForPublishing()
+    registryWriter.registerConsumedQueue(queue.name)
     if supportsConsumerTimeouts { sourceBroker.recordRequestedTimeout() }
     connectedSince = environment.timer.turnTime
     wasConnected = true
@@ -99,10 +109,11 @@ final class ConnectionManager {
     lastError = nil
   }
 
-  /// Makes this connection's broker the one to which copies and outputs are published.
+  /// Makes this connection's broker the one to which copies, outputs and the registry's records are published.
   func useForPublishing() {
     sourceBroker.select(
       address: connection?.pinnedAddress, version: BrokerVersion(serverVersion: connector.serverVersion))
+    if let address = sourceBroker.address { registryWriter.brokerAddress = address }
   }
 
   /// Reports the connection once; from then on, a lost connection is retried as the options say.

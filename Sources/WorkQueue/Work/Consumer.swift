@@ -60,7 +60,7 @@ final class Consumer: MonitoredConsumer {
 
   init(
     queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, gates: Gates,
-    sourceBroker: SourceBroker
+    sourceBroker: SourceBroker, registryWriter: QueueRegistryWriter
   ) {
     self.queue = queue
     self.environment = environment
@@ -69,7 +69,8 @@ final class Consumer: MonitoredConsumer {
     self.gates = gates
     self.sourceBroker = sourceBroker
     connectionManager = ConnectionManager(
-      queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker)
+      queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker,
+      registryWriter: registryWriter)
     listener = ControlListener(
       workQueue: queue.name, isEnabled: environment.options.acceptsControlRequests, report: environment.report
     )

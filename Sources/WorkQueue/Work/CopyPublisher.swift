@@ -51,7 +51,7 @@ final class CopyPublisher {
   private let tasks: TaskTable
   private let sourceBroker: SourceBroker
   private var outbox: Outbox<TaskPublish>
-  /// Adds the queues that receive copies to the registry, where `status` and `failed` find them.
+  /// Gets the queues that receive copies, and the queues that are created for outputs.
   private let registryWriter: QueueRegistryWriter
   /// The broker that the pending publishes go to.
   private var brokerAddress: Address?
@@ -61,16 +61,21 @@ final class CopyPublisher {
   /// When the broker last confirmed a publish other than a reply.
   private(set) var lastConfirmTime: Instant
 
-  init(environment: WorkerEnvironment, tasks: TaskTable, sourceBroker: SourceBroker) {
+  init(
+    environment: WorkerEnvironment, tasks: TaskTable, sourceBroker: SourceBroker,
+    registryWriter: QueueRegistryWriter
+  ) {
     self.environment = environment
     self.tasks = tasks
     self.sourceBroker = sourceBroker
+    self.registryWriter = registryWriter
     lastConfirmTime = environment.timer.currentTime()
-    registryWriter = QueueRegistryWriter(environment.connectionOptions)
     let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     outbox = Outbox(options) { [report = environment.report] event in
       switch event {
-      case .queueSetup(let event): report(.queueSetup(event))
+      case .queueSetup(let event):
+        if case .created(let queue) = event { registryWriter.registerCreatedQueue(queue) }
+        report(.queueSetup(event))
       case .blocked(let reason, _): report(.publishingBlocked(reason: reason))
       case .unblocked: report(.publishingUnblocked)
       // The worker reports failed publishes itself, with the number of tasks that they hold up.
@@ -96,22 +101,17 @@ final class CopyPublisher {
   // MARK: The event loop
 
   var nextDeadline: Instant {
-    guard hasFailed else { return min(outbox.nextDeadline, registryWriter.nextDeadline) }
+    guard hasFailed else { return outbox.nextDeadline }
     // The settler must requeue a task that has begun to publish after the failure.
-    return tasks.publishingCount > 0 ? .past : registryWriter.nextDeadline
+    return tasks.publishingCount > 0 ? .past : .never
   }
 
   func watch(on loop: inout EventLoop) {
-    loop.watch(registryWriter.connection)
     // After a fatal error nothing reads the outbox's connection, so it would be readable for ever.
     if !hasFailed { outbox.watch(on: &loop) }
   }
 
-  /// Closes the connections; with `flushesRegistry`, this first waits until the registry has the names of the queues.
-  func close(flushesRegistry: Bool) {
-    outbox.disconnect()
-    if flushesRegistry { registryWriter.finish() }
-  }
+  func close() { outbox.disconnect() }
 
   // MARK: Publishing
 
@@ -128,7 +128,6 @@ final class CopyPublisher {
 
   /// Sends what can be sent, and emits an event for each publish that has ended; `emit` may add further publishes.
   func advance(emit: (Event) -> Void) {
-    registryWriter.poll()
     guard !hasFailed else { return }
     do throws(AMQPError) {
       try outbox.flush()
@@ -179,8 +178,8 @@ final class CopyPublisher {
     // A reply bypasses the queues, so its confirm does not show that the broker accepts copies.
     if publish.destination != .replyQueue { lastConfirmTime = environment.timer.currentTime() }
     let isInRegisteredQueue = publish.destination.retryDelay != nil || publish.destination == .failedQueue
-    if isInRegisteredQueue, let brokerAddress {
-      registryWriter.register(publish.routingKey, forWorkQueue: publish.task.queue.name, at: brokerAddress)
+    if isInRegisteredQueue {
+      registryWriter.registerRelatedQueue(publish.routingKey, of: publish.task.queue.name)
     }
   }
 

@@ -110,7 +110,8 @@ extension Call {
         """,
       optionGroups: { [callOptions, inputOptions, propertyOptions] },
       validate: { (settings) throws(UsageError) in
-        try settings.publish.input.validate(taskWords: settings.operands)
+        try settings.publish.input.validate(
+          taskWords: settings.operands, hasQueueOption: settings.connection.queue != nil)
       },
       run: { try Call(settings: $0).run() })
   }

@@ -23,6 +23,9 @@ enum Suggestion {
     "--stop-when-empty": "--drain",
   ]
 
+  /// The options of GNU parallel whose equivalent is the output of a worker.
+  private static let jobLogOptions: [String] = ["--joblog", "--results"]
+
   /// Returns the error for an unknown subcommand, with a synonym or a similar name if there is any.
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.escaped(word))'"
@@ -42,6 +45,7 @@ enum Suggestion {
         return UsageError(reason, advice: "use \(synonym)")
       }
     }
+    if jobLogOptions.contains(name) { return UsageError(reason, advice: "use 'workq work --json >>FILE'") }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.longName] + $0.aliases }

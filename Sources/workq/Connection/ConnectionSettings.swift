@@ -52,7 +52,7 @@ struct ConnectionSettings: Equatable {
   var queue: String?
 
   /// The queue that RabbitMQ's tutorial on work queues uses.
-  static let defaultQueue: String = "task_queue"
+  static let defaultQueue: String = QueueFamily.defaultWorkQueue
 
   /// The environment variables that supply the URL if no option does, in order of precedence.
   static let urlVariables = ["WORKQ_URL", "AMQP_URL", "RABBITMQ_URL", "CLOUDAMQP_URL"]

@@ -5,22 +5,13 @@ internal import WorkQueue
 struct Cancel {
   let settings: Settings
 
-  /// Returns whether a message id equals what the user has typed, or is a UUID that begins with it.
-  ///
-  /// A prefix is accepted only for UUIDs, because ids that users choose can be prefixes of each other.
-  private static func matches(_ id: String?, idPrefix: String) -> Bool {
-    guard let id else { return false }
-    if id == idPrefix { return true }
-    guard id.hasPrefix(idPrefix) else { return false }
-    return id.wholeMatch(of: #/[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}/#) != nil
-  }
+  private var typedID: TypedID { TypedID(settings.control.taskIDPrefix ?? "") }
 
   func run() throws {
     var hasSentCancel = false
     try settings.withConnection(for: "cancel", isRepeatable: !hasSentCancel) { connection, console in
-      let idPrefix = settings.control.taskIDPrefix ?? ""
-      var workers = try findWorkers(idPrefix: idPrefix, on: &connection)
-      let id = try resolveID(prefix: idPrefix, in: workers, location: connection.address.location)
+      var workers = try findWorkers(on: &connection)
+      let id = try resolveID(in: workers, on: connection)
       if workers.replies.contains(where: { $0.tasks.contains { $0.messageID == id && $0.isRedelivered } }) {
         console.warning(
           "the task was redelivered: its earlier command may still run on a worker that has lost its connection"
@@ -65,15 +56,14 @@ struct Cancel {
   }
 
   /// Asks for the workers of the named queue, or else finds the only queue whose workers have a matching task.
-  private func findWorkers(idPrefix: String, on connection: inout Connection) throws -> QueueWorkers {
+  private func findWorkers(on connection: inout Connection) throws -> QueueWorkers {
+    let idPrefix = typedID.text
     if settings.hasExplicitQueue {
       let queue = try settings.connection.queueNames(settings.operands)[0]
       return try QueueWorkers.collect(forQueue: queue, idPrefix: idPrefix, on: &connection)[0]
     }
     let workersByQueue = try QueueWorkers.collect(forQueue: nil, idPrefix: idPrefix, on: &connection)
-    let candidates = workersByQueue.filter { workers in
-      workers.replies.contains { $0.tasks.contains { Self.matches($0.messageID, idPrefix: idPrefix) } }
-    }
+    let candidates = workersByQueue.filter { $0.messageIDs.contains(where: typedID.matches) }
     guard candidates.count < 2 else {
       let names = candidates.map { "'\($0.queue)'" }.joined(separator: ", ")
       throw Failure(
@@ -84,26 +74,31 @@ struct Cancel {
     if let workers = candidates.first { return workers }
     throw Failure(
       .tasksFailed,
-      message: "\(connection.address.location): no worker has a task '\(Quoted.escaped(idPrefix))'")
+      message: "\(connection.address.location): no worker has a task '\(Quoted.escaped(idPrefix))' "
+        + waitingTaskAdvice(queue: "QUEUE", hasFailedQueue: true))
   }
 
-  /// Returns the message id that equals `prefix`, or else the only id that matches it.
-  private func resolveID(prefix: String, in workers: QueueWorkers, location: String) throws(Failure) -> String
-  {
-    let allIDs = workers.replies.flatMap(\.tasks).compactMap(\.messageID)
-    let ids = Set(allIDs.filter { Self.matches($0, idPrefix: prefix) })
-    if ids.contains(prefix) { return prefix }
-    guard ids.count < 2 else {
-      throw Failure(
-        .usage,
-        message: "\(ids.count) tasks have ids that begin with '\(Quoted.escaped(prefix))': "
-          + ids.sorted().map(Quoted.escaped).joined(separator: ", "))
-    }
-    if let id = ids.first { return id }
+  /// Returns the message id that the user means among the tasks of the workers.
+  private func resolveID(in workers: QueueWorkers, on connection: Connection) throws(Failure) -> String {
+    if let id = try typedID.resolve(among: workers.messageIDs) { return id }
     let note = workers.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
+    // A connection that an alarm has blocked would not get the response. Any error only lengthens the advice.
+    let hasFailedQueue =
+      connection.blockedReason != nil || (try? connection.status(ofQueue: "\(workers.queue).failed")) != nil
     throw Failure(
       .tasksFailed,
-      message: "\(location): no worker of '\(workers.queue)' has a task '\(Quoted.escaped(prefix))'\(note)")
+      message: "\(connection.address.location): no worker of '\(workers.queue)' has a task "
+        + "'\(Quoted.escaped(typedID.text))' \(waitingTaskAdvice(queue: workers.queue, hasFailedQueue: hasFailedQueue))\(note)"
+    )
+  }
+
+  /// Returns the advice for a task that no worker has because it still waits in its queue.
+  private func waitingTaskAdvice(queue: String, hasFailedQueue: Bool) -> String {
+    let id = typedID.isTooShort ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
+    let failedQueue = Quoted.shellWord("\(queue).failed")
+    let move = "workq move --id \(id) \(Quoted.shellWord(queue)) \(failedQueue)"
+    return
+      "(to park a task that still waits: \(hasFailedQueue ? move : "workq declare \(failedQueue) && \(move)"))"
   }
 
   /// Prints what has become of the task on one worker, unless the task had ended before the request arrived.
@@ -119,6 +114,10 @@ struct Cancel {
       json: ProcessReport.jsonObject(for: task, worker: reply, queue: queue),
       orText: "\(Quoted.escaped(id)): \(result) (\(Quoted.escaped(reply.host)), process \(reply.pid))")
   }
+}
+
+extension QueueWorkers {
+  fileprivate var messageIDs: [String] { replies.flatMap(\.tasks).compactMap(\.messageID) }
 }
 
 extension Cancel {

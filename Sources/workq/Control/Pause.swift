@@ -26,11 +26,12 @@ struct Pause {
     options.environment = Environment.all
     options.ignoresUnresponsiveConsumers = settings.control.ignoresUnresponsiveConsumers
     options.timeout = settings.control.pauseTimeout
+    let connectionOptions = settings.connection.connectionOptions(for: "pause", console: console)
+    DefaultQueueAdvice(settings, for: .pause).report(at: brokers, options: connectionOptions)
     try settings.withBrokerLocationInErrors(brokers) {
-      var controller = PauseController(
-        options, on: brokers,
-        connectionOptions: settings.connection.connectionOptions(for: "pause", console: console),
-        report: report)
+      var controller = PauseController(options, on: brokers, connectionOptions: connectionOptions) {
+        report($0, queues: queues)
+      }
       let reason = try controller.run(signals: controller.catchSignals())
       ProgressLine.remove()
       switch reason {
@@ -43,7 +44,8 @@ struct Pause {
         announce("the workers resume", jsonEvent: "resumed")
         Signals.die(by: signal)
       case .timedOut(let runningCount):
-        let tasks = "\(NumberFormat.taskCount(runningCount)) still \(runningCount == 1 ? "runs" : "run")"
+        let tasks =
+          "\(NumberFormat.taskCount(runningCount)) \(runningCount == 1 ? "is" : "are") still running"
         let verb = queues.count == 1 ? "is" : "are"
         throw Failure(
           .temporaryFailure, message: "\(brokers.locations): \(names) \(verb) not paused in time: \(tasks)")
@@ -58,7 +60,7 @@ struct Pause {
     }
   }
 
-  private func report(_ event: PauseController.Event) {
+  private func report(_ event: PauseController.Event, queues: [String]) {
     switch event {
     case .waitingForTasks(let runningCount, let workerCount):
       let workers = workerCount == 1 ? "1 worker" : "\(workerCount) workers"
@@ -69,16 +71,24 @@ struct Pause {
           .event: "waiting", .tasks: runningCount, .workers: workerCount, .time: WallClock.iso8601,
         ])
       }
-    case .paused(let workerCount):
+    case .paused(let workerCount, let continuingQueues):
       ProgressLine.remove()
       let nextStep =
         settings.control.pauseCommand.isEmpty ? "press Ctrl-C to end the pause" : "starting the command"
+      let queueNames = Quoted.names(queues)
+      let tasks = continuingQueues.isEmpty ? "no task" : "no task of \(queueNames)"
       let state =
         switch workerCount {
-        case 0: "no workers are running"
-        case 1: "1 worker is paused, and no task runs"
-        default: "\(workerCount) workers are paused, and no task runs"
+        case 0: "no workers are running for \(queueNames)"
+        case 1: "1 worker is paused, and \(tasks) is running"
+        default: "\(workerCount) workers are paused, and \(tasks) is running"
         }
+      if !continuingQueues.isEmpty {
+        let operands = (queues + continuingQueues).map(Quoted.shellWord).joined(separator: " ")
+        console.warning(
+          "the same workers continue with \(Quoted.names(continuingQueues)) (to pause all: workq pause \(operands))"
+        )
+      }
       announce("\(state); \(nextStep)", jsonEvent: "paused", workerCount: workerCount)
     case .connectionLost(let error, let retryDelay):
       console.warning(

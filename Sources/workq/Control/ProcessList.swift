@@ -15,7 +15,7 @@ struct ProcessList {
       return
     }
     try settings.withConnection(for: "ps") { connection, console in
-      settings.printAllQueuesHint(to: console)
+      DefaultQueueAdvice(settings, for: .ps).report(near: connection)
       let workersByQueue = try collectWorkers(forQueue: queue, on: &connection)
       if let filter = settings.control.workerFilter, workersByQueue.allSatisfy(\.replies.isEmpty) {
         throw Failure(
@@ -55,7 +55,7 @@ extension ProcessList {
     Subcommand(
       name: "ps", summary: "Show which tasks are running, and where", operands: .list("queue", atMost: 1),
       examples: """
-        $ workq ps                       tasks of task_queue, on all machines
+        $ workq ps                       all queues; in a pipe, only task_queue
         $ workq ps pictures --watch      every two seconds, until Ctrl-C
         $ workq ps --json | jq -r 'select(.seconds > 600) | .message_id'
         """,

@@ -10,9 +10,29 @@ struct ProcessReport: WatchReport {
     let task: ControlTaskInfo
   }
 
-  private static let minIDLength: Int = 8
-  /// The length of a UUID, to which longer ids are cut.
-  private static let maxIDLength: Int = 36
+  /// The columns of the table, without the last column, which has the bodies.
+  private enum Column: String, CaseIterable {
+    case queue = "QUEUE"
+    case task = "TASK"
+    case host = "HOST"
+    case pid = "PID"
+    case since = "SINCE"
+    case attempt = "ATTEMPT"
+    case progress = "PROGRESS"
+
+    var isRightAligned: Bool { [.pid, .since, .attempt].contains(self) }
+  }
+
+  private typealias Row = [Column: String]
+
+  /// The room for bodies below which a terminal gets fewer or narrower columns.
+  private static let preferredBodyWidth: Int = 30
+  /// The room for bodies below which a terminal also loses columns that say something.
+  private static let minBodyWidth: Int = 16
+  /// The width of the queue, the host and the progress in a narrow terminal.
+  private static let narrowCellWidth: Int = 12
+  /// The width of the longest body in a pipe, which is more than workers send.
+  private static let maxBodyWidth: Int = 1000
 
   /// Whether the report covers all queues, in which case the table has a QUEUE column.
   let showsQueues: Bool
@@ -68,36 +88,73 @@ struct ProcessReport: WatchReport {
       }
     }
     entries.sort { $0.task.elapsed > $1.task.elapsed }
-    let ids = entries.map { $0.task.messageID.map(Quoted.escaped) ?? "-" }
-    let idLength = width == nil ? Self.maxIDLength : Self.distinguishingLength(of: ids)
-    var rows = [["QUEUE", "TASK", "HOST", "PID", "SINCE", "ATTEMPT", "PROGRESS", "BODY"]]
-    for (id, entry) in zip(ids, entries) {
-      let task = entry.task
-      let elapsed = task.elapsed.formatted + (task.state == .orphaned ? " (stale)" : "")
-      rows.append([
-        Quoted.escaped(entry.queue), String(id.prefix(idLength)), Quoted.escaped(entry.worker.host),
-        "\(task.commandPID ?? entry.worker.pid)", elapsed, "\(task.attempt)",
-        task.progress.map(Quoted.escaped) ?? "-",
-        TaskLineFormatter.displayName(forBody: Array(task.bodyPrefix.utf8)),
-      ])
+    let uuidLength = width == nil ? .max : Self.distinguishingLength(of: entries.compactMap(\.task.messageID))
+    var rows = entries.map { Self.row(for: $0, uuidLength: uuidLength) }
+    var columns = Column.allCases.filter { showsQueues || $0 != .queue }
+    var bodyWidth = Self.maxBodyWidth
+    if let width {
+      let widestBody = entries.map { $0.task.name(width: Self.preferredBodyWidth).displayWidth }.max() ?? 0
+      Self.narrow(&columns, rows: &rows, toFit: width, widestBody: max(widestBody, "BODY".count))
+      bodyWidth = max(1, width - Self.totalWidth(of: columns, rows: rows))
     }
-    if !showsQueues { rows = rows.map { Array($0.dropFirst()) } }
-    // The columns PID, SINCE and ATTEMPT are aligned to the right.
-    let pidColumn = showsQueues ? 3 : 2
-    let lines = Table.lines(rows, rightAligned: pidColumn..<pidColumn + 3)
-    return lines.map { $0.ellipsizedAtEnd(toWidth: width) }
+    let heading = columns.map(\.rawValue) + ["BODY"]
+    let cells = zip(rows, entries).map { row, entry in
+      columns.map { row[$0] ?? "" } + [entry.task.name(width: bodyWidth)]
+    }
+    let rightAlignedStart = columns.firstIndex(where: \.isRightAligned) ?? 0
+    let rightAligned = rightAlignedStart..<rightAlignedStart + columns.count(where: \.isRightAligned)
+    return Table.lines([heading] + cells, rightAligned: rightAligned).map {
+      $0.ellipsizedAtEnd(toWidth: width)
+    }
   }
 
-  /// Returns how many characters are needed to tell the ids apart, which `workq cancel` accepts for a UUID.
+  private static func row(for entry: Entry, uuidLength: Int) -> Row {
+    let task = entry.task
+    // Only a UUID is abbreviated, because `--id` accepts no other abbreviation.
+    let id = task.messageID.map { TypedID.isUUID($0) ? String($0.prefix(uuidLength)) : Quoted.escaped($0) }
+    return [
+      .queue: Quoted.escaped(entry.queue), .task: id ?? "-", .host: Quoted.escaped(entry.worker.host),
+      .pid: "\(task.commandPID ?? entry.worker.pid)",
+      .since: task.elapsed.formatted + (task.state == .orphaned ? " (stale)" : ""),
+      .attempt: "\(task.attempt)",
+      .progress: task.progress.map(Quoted.escaped) ?? "-",
+    ]
+  }
+
+  /// Makes room for the bodies: first omits the columns that say nothing, then shortens long cells, then omits more.
+  private static func narrow(_ columns: inout [Column], rows: inout [Row], toFit width: Int, widestBody: Int)
+  {
+    func bodyRoom() -> Int { width - totalWidth(of: columns, rows: rows) }
+    let usualCells: KeyValuePairs<Column, String> = [.progress: "-", .attempt: "1"]
+    for (column, usualCell) in usualCells where bodyRoom() < widestBody {
+      if rows.allSatisfy({ $0[column] == usualCell }) { columns.removeAll { $0 == column } }
+    }
+    for column in [Column.host, .progress, .queue] where bodyRoom() < widestBody {
+      for index in rows.indices {
+        rows[index][column] = rows[index][column]?.ellipsizedInMiddle(toWidth: narrowCellWidth)
+      }
+    }
+    for column in [Column.attempt, .pid, .progress, .host] where bodyRoom() < min(widestBody, minBodyWidth) {
+      columns.removeAll { $0 == column }
+    }
+  }
+
+  /// Returns the width of the columns, each with the two spaces that follow it.
+  private static func totalWidth(of columns: [Column], rows: [Row]) -> Int {
+    columns.reduce(0) { total, column in
+      total + 2 + max(column.rawValue.count, rows.map { $0[column]?.displayWidth ?? 0 }.max() ?? 0)
+    }
+  }
+
+  /// Returns how many characters are needed to tell the UUIDs among the ids apart.
   private static func distinguishingLength(of ids: [String]) -> Int {
-    let distinctCount = Set(ids).count
-    let length = (minIDLength...maxIDLength).first { length in
-      Set(ids.map { $0.prefix(length) }).count == distinctCount
-    }
-    return length ?? maxIDLength
+    let uuids = Set(ids.filter(TypedID.isUUID))
+    var length = TypedID.minAbbreviationLength
+    while Set(uuids.map { $0.prefix(length) }).count < uuids.count { length += 1 }
+    return length
   }
 
-  /// Returns the line below the table, such as "8 workers on 3 hosts, 23 tasks run".
+  /// Returns the line below the table, such as "8 workers on 3 hosts, 23 tasks running".
   private static func summary(_ workersByQueue: [QueueWorkers]) -> String {
     let replies = workersByQueue.flatMap(\.replies)
     let workerCount = Set(replies.map(\.workerID)).count
@@ -116,10 +173,9 @@ struct ProcessReport: WatchReport {
     }
     let workerNoun = workerCount == 1 ? "worker" : "workers"
     let hostNoun = hostCount == 1 ? "host" : "hosts"
-    let verb = runningCount == 1 ? "runs" : "run"
     var parts = ["\(workerCount) \(workerNoun) on \(hostCount) \(hostNoun)"]
     if pausedCount > 0 { parts.append("\(pausedCount) paused") }
-    parts.append(runningCount == 0 ? "no task runs" : "\(NumberFormat.taskCount(runningCount)) \(verb)")
+    parts.append(runningCount == 0 ? "no task running" : "\(NumberFormat.taskCount(runningCount)) running")
     if prefetchedCount > 0 { parts.append("\(prefetchedCount) prefetched") }
     if finishedCount > 0 { parts.append("\(finishedCount) ended and waiting for the broker") }
     return parts.joined(separator: ", ")
@@ -140,8 +196,17 @@ struct ProcessReport: WatchReport {
       .time: WallClock.iso8601, .queue: queue, .host: worker.host, .pid: worker.pid,
       .commandPID: task.commandPID, .messageID: task.messageID, .state: task.state.rawValue,
       .seconds: task.elapsed, .attempt: task.attempt, .redelivered: task.isRedelivered,
-      .progress: task.progress, .bodyStart: TaskLineFormatter.textPrefix(of: Array(task.bodyPrefix.utf8)),
+      .progress: task.progress, .bodyStart: TaskName.start(of: Array(task.bodyPrefix.utf8)),
     ]
+  }
+}
+
+extension ControlTaskInfo {
+  /// Returns the task's body as `TaskName` shortens it.
+  func name(width: Int) -> String {
+    // A worker of workq 2.0 sends only the beginning of a long body, whose end must not pass for the body's end.
+    let mayBeCut = bodyPrefix.utf8.count >= Self.maxBodyPartLength
+    return TaskName.plain(Array((bodyExcerpt ?? bodyPrefix + (mayBeCut ? "…" : "")).utf8), width: width)
   }
 }
 

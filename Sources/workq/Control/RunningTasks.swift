@@ -5,7 +5,7 @@ internal import WorkQueue
 enum RunningTasks {
   private static let connectTimeout: Duration = .seconds(1)
 
-  /// Asks the workers for their tasks, and returns each message id with the start of the body and the worker's host.
+  /// Asks the workers for their tasks, and returns each message id with the shortened body and the worker's host.
   ///
   /// The result is empty after any error, such as a broker that does not accept the connection within a second.
   static func shellCompletions(_ settings: Settings) -> [(String, summary: String)] {
@@ -21,7 +21,7 @@ enum RunningTasks {
       candidates = replies.flatMap { reply in
         reply.tasks.compactMap { task in
           task.messageID.map {
-            ($0, "\(TaskLineFormatter.displayName(forBody: Array(task.bodyPrefix.utf8))) on \(reply.host)")
+            ($0, "\(task.name(width: TaskName.logWidth)) on \(reply.host)")
           }
         }
       }

@@ -18,6 +18,8 @@ enum JSONKey: String, CaseIterable {
   case bodyBase64 = "body_base64"
   /// The first 40 characters of the task's body, if it is UTF-8
   case bodyStart = "body_start"
+  /// Whether only the first 4 KiB of the task's body are given
+  case bodyTruncated = "body_truncated"
   /// Host, port and virtual host
   case broker
   /// Length of the body
@@ -114,6 +116,8 @@ enum JSONKey: String, CaseIterable {
   case running
   /// Object: one of the tasks
   case sample
+  /// Array: up to three tasks that differ in the last line of stderr
+  case samples
   /// Tasks that are now scheduled for retry
   case scheduled
   /// How long something took, or may take

@@ -31,17 +31,21 @@ struct InputSettings: Equatable {
   /// Checks that the input options agree with each other and with the words on the command line.
   ///
   /// Words are refused beside an input option, even if they name files, because each file needs its own `--file`.
-  func validate(taskWords words: [String]) throws(UsageError) {
+  func validate(taskWords words: [String], hasQueueOption: Bool) throws(UsageError) {
     guard files.count(where: { $0 == "-" }) < 2 else { throw UsageError("stdin can be read only once") }
     guard !quotesWords || !words.isEmpty else {
       throw UsageError("--quote needs a task that is given as words")
     }
     guard isSpecified, let word = words.first else { return }
-    throw UsageError(
-      "the task was given twice: as words, and by an input option",
-      advice: TaskWordAdvice.areFiles(words)
-        ? "put -f before each file: -f \(Quoted.shellWord(word))"
-        : "if an option is part of the task, put -- before the task")
+    let advice =
+      if TaskWordAdvice.areFiles(words) {
+        "put -f before each file: -f \(Quoted.shellWord(word))"
+      } else if words.count == 1, !hasQueueOption, QueueName.validationError(for: word) == nil {
+        "if it is the queue, write -q \(Quoted.shellWord(word))"
+      } else {
+        "if an option is part of the task, put -- before the task"
+      }
+    throw UsageError("the task was given twice: as words, and by an input option", advice: advice)
   }
 
   /// Chooses the inputs, and prints a note at a terminal if they are probably not what the user meant.

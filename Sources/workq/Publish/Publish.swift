@@ -76,6 +76,7 @@ struct Publish {
     } else {
       publishDirectly(from: &source, publisher: &publisher, countedQueues: countedQueues)
     }
+    if Signals.stopSignal != nil || source.stdoutErrorNumber != nil { publisher.finishRegistration() }
     if let signal = Signals.stopSignal {
       wait?.waiter.deleteQueueAndClose()
       // Records that were read and not published go to the file of --failed-to or the spool.
@@ -103,7 +104,7 @@ struct Publish {
       console.warning(progress.summary(published: source.tally.publishedCount) + spoolNote)
     }
     if source.tally.abortError == nil, source.tally.publishedCount > 0, let wait {
-      publisher.close()
+      publisher.close(by: wait.deadline)
       failure = wait.waitForCompletions(at: brokers.locations, publishFailure: failure)
     }
     if let failure { throw failure }

@@ -24,8 +24,15 @@ struct PublishReport {
       let namesQueue =
         goesToQueue && (queue != ConnectionSettings.defaultQueue || settings.operands.count > 1)
       let target = namesQueue ? " to \(Quoted.escaped(queue))" : ""
-      console.print(" \(label) \(Quoted.truncated(task.envelope.message.body))\(target)")
+      console.print(" \(label) \(Self.sentText(of: task.envelope.message.body))\(target)")
     }
+  }
+
+  /// Returns a body as the tutorial's publisher prints it, or both ends of a long body with its length.
+  static func sentText(of body: [UInt8]) -> String {
+    let maxBytes = 100
+    guard body.count > maxBytes else { return Quoted.bytes(body) }
+    return "\(TaskName.quoted(body, width: maxBytes)) (\(NumberFormat.grouped(body.count)) bytes)"
   }
 
   /// Reports a record that was not published; `envelope` is nil if the record is not a valid task.

@@ -94,7 +94,7 @@ extension Publish {
     try throwUsageError(
       if: publish.deduplicationPeriod != nil && publish.input.isBatch,
       reason: "--once-per accepts only one task: words, stdin or a file")
-    try publish.input.validate(taskWords: settings.operands)
+    try publish.input.validate(taskWords: settings.operands, hasQueueOption: settings.connection.queue != nil)
     if publish.spool.onlyFlushes {
       try throwUsageError(
         if: !settings.operands.isEmpty || publish.input.isSpecified,

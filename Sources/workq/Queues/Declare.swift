@@ -36,7 +36,8 @@ struct Declare {
       if remainingNames.count == names.count {
         warnAboutProperties(of: names, serverVersion: connection.serverVersion, console: console)
       }
-      let registryWriter = QueueRegistryWriter(connection.options)
+      let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
+      defer { registryWriter.finish() }
       let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection, console: console)
       {
         name, connection in
@@ -52,7 +53,6 @@ struct Declare {
         }
         remainingNames.removeAll { $0 == name }
       }
-      registryWriter.finish()
       if let failure { throw failure }
       guard missingNames.isEmpty else {
         let quotedNames = missingNames.map { "'\($0)'" }.joined(separator: ", ")
@@ -87,6 +87,7 @@ struct Declare {
       try connection.setUp(
         delayQueue.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
     }
+    if existingStatus == nil, queueSettings.isWorthListing { registryWriter.registerCreatedQueue(name) }
     if delayQueue == nil, let deadLetterQueue = queueSettings.deadLetter?.queue(for: name) {
       // Only a quorum queue gets a quorum queue for its dead letters. When RabbitMQ starts, it dead-letters the oldest
       // tasks of a classic queue that is over its length limit, and loses them if their target is a quorum queue.
@@ -94,9 +95,7 @@ struct Declare {
       let isQuorum = try detectQuorumType(ofQueue: name, on: connection)
       let otherTarget = QueueSetup.Target.queue(deadLetterQueue, type: isClassic ? .classic : nil)
       try connection.setUp(isQuorum ? .failedQueue(deadLetterQueue) : otherTarget, guardedBy: newQueueGuard)
-      if deadLetterQueue != name {
-        registryWriter.register(deadLetterQueue, forWorkQueue: name, at: connection.address)
-      }
+      if deadLetterQueue != name { registryWriter.registerRelatedQueue(deadLetterQueue, of: name) }
     }
     for binding in declareSettings.bindings { try self.bind(name, to: binding, on: connection) }
     if let existingStatus { return .existed(existingStatus) }

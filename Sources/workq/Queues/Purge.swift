@@ -31,19 +31,19 @@ struct Purge {
     var hasBegun = false
     try settings.withConnection(for: "purge", isRepeatable: !hasBegun) { connection, console in
       try settings.queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
-      let registry = try settings.readRegistry(on: connection, console: console)
+      let registry = try settings.readRegistry(on: connection, console: console) ?? [:]
+      DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
       var reader = QueueStatusReader(
         families: names.map { family(of: $0, registeredNames: registry[$0] ?? []) })
       let readingsByFamily = try reader.readFamilies(on: &connection)
       // All queues are checked first, so that nothing is removed if one name is misspelt.
-      try checkExistence(of: names, readingsByFamily: readingsByFamily)
+      try checkExistence(of: names, readingsByFamily: readingsByFamily, registry: registry)
       if purgeSettings.isConditional {
         for queue in readingsByFamily.map({ $0[0] }) where !queue.isMissing {
           try checkDeleteConditions(for: queue.member.name, on: &connection, console: console)
         }
       }
       hasBegun = true
-      let registryWriter = QueueRegistryWriter(connection.options)
       // Each related queue is handled only once, although several work queues can share a failed queue.
       var handledNames = Set(names)
       let failure = try settings.forEachContinuingOnFailure(
@@ -56,11 +56,22 @@ struct Purge {
           handledNames.insert(reading.member.name)
           related.append(reading)
         }
-        try purgeFamily(
-          of: queue, related: related, isRegistered: registry[queue.member.name] != nil,
-          registryWriter: registryWriter, on: &connection, console: console)
+        let name = queue.member.name
+        let hasRelatedQueues = readings.count > 1
+        if queue.isMissing, !hasRelatedQueues {
+          try removeStaleName(name, on: connection, console: console)
+          return
+        }
+        let isConfirmed = try purgeFamily(of: queue, related: related, on: &connection, console: console)
+        // A running worker creates the queue again.
+        guard isConfirmed, purgeSettings.deletesQueue, registry[name] != nil,
+          (queue.status?.consumerCount ?? 0) == 0
+        else { return }
+        let leavesQueues =
+          purgeSettings.includesRelatedQueues
+          ? related.contains { !belongsExclusively($0.member, to: name) } : hasRelatedQueues
+        if !leavesQueues { _ = unregister(name, on: connection) }
       }
-      registryWriter.finish()
       let affectsDelayedTasks = purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues
       if affectsDelayedTasks, settings.queueFamily.delays.isEmpty {
         console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
@@ -93,12 +104,17 @@ struct Purge {
 
   // MARK: Checks
 
-  /// Throws if a named queue is missing, unless `--all` has found related queues that it has left behind.
-  private func checkExistence(of names: [String], readingsByFamily: [[QueueReading]]) throws(AMQPError) {
+  /// Throws if a named queue is missing, unless `--all` has found related queues or a name that it has left behind.
+  private func checkExistence(
+    of names: [String], readingsByFamily: [[QueueReading]], registry: QueueRegistry.Entries
+  ) throws(AMQPError) {
     for (name, readings) in zip(names, readingsByFamily) where readings[0].isMissing {
-      if purgeSettings.includesRelatedQueues, readings.count > 1 { continue }
+      let hasStaleName = purgeSettings.deletesQueue && registry[name] != nil
+      if purgeSettings.includesRelatedQueues, readings.count > 1 || hasStaleName { continue }
+      let advice = hasStaleName ? " (to remove its name from the list of queues, add --all)" : ""
       let verb = purgeSettings.deletesQueue ? "delete" : "purge"
-      throw AMQPError(.notFound, operation: "\(verb) queue '\(name)'", detail: "there is no such queue")
+      throw AMQPError(
+        .notFound, operation: "\(verb) queue '\(name)'", detail: "there is no such queue\(advice)")
     }
   }
 
@@ -141,7 +157,7 @@ struct Purge {
     }
     let runningCount = workers.runningCount
     guard runningCount > 0 else { return }
-    let tasks = "\(NumberFormat.taskCount(runningCount)) \(runningCount == 1 ? "runs" : "run")"
+    let tasks = "\(NumberFormat.taskCount(runningCount)) running"
     throw Failure(
       .temporaryFailure,
       message: "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
@@ -157,18 +173,17 @@ struct Purge {
 
   // MARK: Removing
 
-  /// Purges or deletes one work queue, and with `--all` its related queues, after the user has confirmed that.
+  /// Purges or deletes one work queue, and with `--all` its related queues, and returns false if the user declines.
   private func purgeFamily(
-    of queue: QueueReading, related: [QueueReading], isRegistered: Bool, registryWriter: QueueRegistryWriter,
-    on connection: inout Connection, console: Console
-  ) throws {
+    of queue: QueueReading, related: [QueueReading], on connection: inout Connection, console: Console
+  ) throws -> Bool {
     let name = queue.member.name
     let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
     if let error = queue.error, !purgeSettings.deletesQueue { throw error }
     if !purgeSettings.includesRelatedQueues { warnAboutRemainingQueues(ownQueues, to: console) }
     if !purgeSettings.skipsConfirmation {
       let prompt = confirmationPrompt(for: queue, related: ownQueues, location: connection.address.location)
-      guard console.promptYesOrNo(prompt) else { return }
+      guard console.promptYesOrNo(prompt) else { return false }
     }
     // The delay queues can dead-letter tasks to the work queue at any time. So the work queue is deleted first, and
     // these tasks find no queue, or it is purged last, and they are removed with the rest.
@@ -178,18 +193,43 @@ struct Purge {
     }
     if !purgeSettings.deletesQueue { try purgeOrDelete(queue, on: connection, console: console) }
 
-    guard purgeSettings.deletesQueue, purgeSettings.includesRelatedQueues else { return }
     let sharedQueues = related.filter { !belongsExclusively($0.member, to: name) }
-    let hadConsumers = (queue.status?.consumerCount ?? 0) > 0
-    if !sharedQueues.isEmpty {
+    if purgeSettings.deletesQueue, purgeSettings.includesRelatedQueues, !sharedQueues.isEmpty {
       console.warning(
         "not deleted, because other queues may use it: \(Self.describe(sharedQueues)) "
           + "(to delete it, too, use --failed-queue)")
-    } else if isRegistered, !hadConsumers {
-      // The registry's entries are removed only if no worker is running, because a running worker would not register
-      // its queues again.
-      registryWriter.register(nil, forWorkQueue: name, at: connection.address)
     }
+    return true
+  }
+
+  /// Removes the name of a queue of which nothing else is left.
+  private func removeStaleName(_ name: String, on connection: Connection, console: Console) throws(Failure) {
+    assert(
+      purgeSettings.deletesQueue,
+      "checkExistence accepts a missing queue without related queues only for --delete")
+    let isRemoved = unregister(name, on: connection)
+    guard isRemoved else {
+      throw Failure(
+        .temporaryFailure,
+        message:
+          "\(connection.address.location): cannot remove '\(name)' from the list of queues (--verbose says why)"
+      )
+    }
+    console.print(
+      json: [.queue: name, .removed: 0, .deleted: false], orText: "\(name): removed from the list of queues")
+  }
+
+  /// Removes a deleted queue from the registry, and returns whether the broker has confirmed that.
+  private func unregister(_ name: String, on connection: Connection) -> Bool {
+    let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
+    registryWriter.unregister(name)
+    let isRemoved = registryWriter.finish()
+    // A publisher may have created the queue again, and have written its record before the removal.
+    if isRemoved, (try? connection.status(ofQueue: name)) != nil {
+      registryWriter.registerCreatedQueue(name)
+      registryWriter.finish()
+    }
+    return isRemoved
   }
 
   /// Purges or deletes a work queue if it exists, and warns if it has consumers.

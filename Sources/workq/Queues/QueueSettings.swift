@@ -27,6 +27,12 @@ struct QueueSettings: Equatable {
   /// The value of `--type`.
   var type: String? { arguments["x-queue-type"]?.text }
 
+  /// Whether a new queue with these properties belongs in the registry, as a work queue that stays.
+  var isWorthListing: Bool {
+    guard let queue = declaration(named: "") else { return true }
+    return !queue.isTemporary && queue.arguments["x-queue-type"]?.text != "stream"
+  }
+
   /// Refuses properties that contradict each other or the queue's type.
   func validate() throws(UsageError) {
     try validateRetryOptions()

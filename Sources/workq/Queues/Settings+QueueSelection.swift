@@ -1,12 +1,29 @@
 internal import AMQP
 internal import WorkQueue
 
+/// The queues on which a command acts, with the registry from which they were chosen.
+struct QueueSelection {
+  var families: [QueueFamily]
+  /// The registry's entries, which are none if it is missing or cannot be read.
+  let registry: QueueRegistry.Entries
+  /// Whether the command is to act on all queues, but the broker has no registry.
+  let lacksRegistry: Bool
+
+  /// Says that queues other than the default queue were not looked at, if the registry is missing.
+  func reportMissingRegistry(to console: Console) {
+    guard lacksRegistry else { return }
+    console.info(
+      "looked only at '\(ConnectionSettings.defaultQueue)', because the broker has no list of queues "
+        + "(for another queue, give its name)")
+  }
+}
+
 /// Chooses the queues of the commands that can act on several queues or on all queues.
 extension Settings {
+  /// Whether `--queue` or WORKQ_QUEUE names a queue.
+  var hasQueueSetting: Bool { connection.queue != nil || Environment["WORKQ_QUEUE"] != nil }
   /// Whether an operand, `--queue` or WORKQ_QUEUE names a queue.
-  var hasExplicitQueue: Bool {
-    !operands.isEmpty || connection.queue != nil || Environment["WORKQ_QUEUE"] != nil
-  }
+  var hasExplicitQueue: Bool { !operands.isEmpty || hasQueueSetting }
 
   /// Whether the command acts on all queues.
   ///
@@ -18,25 +35,17 @@ extension Settings {
     return control.workerFilter != nil || (!hasScriptingOptions && Console.stdoutIsTerminal)
   }
 
-  private var hasScriptingOptions: Bool {
+  var hasScriptingOptions: Bool {
     output.isJSON || status.hasThresholds || queueFamily != QueueFamilySettings()
   }
 
-  /// Mentions `--all-queues` to a person at a terminal who sees only the default queue because stdout is redirected.
-  func printAllQueuesHint(to console: Console) {
-    guard !hasExplicitQueue, !targetsAllQueues, !hasScriptingOptions, Console.stderrIsTerminal else { return }
-    console.terminalNote(
-      "showing only '\(ConnectionSettings.defaultQueue)' (to see all queues, use --all-queues)")
-  }
-
   /// Reads the registry, and returns the selected work queues with their retry, delay and failed queues.
-  ///
-  /// This method also prints the hint about `--all-queues`.
-  func discoverFamilies(on connection: Connection, console: Console) throws -> [QueueFamily] {
-    printAllQueuesHint(to: console)
+  func selectQueues(on connection: Connection, console: Console) throws -> QueueSelection {
     let names = try resolveWorkQueueNames()
     let registry = try readRegistry(on: connection, console: console)
-    return families(of: names, registry: registry)
+    return QueueSelection(
+      families: families(of: names, registry: registry ?? [:]), registry: registry ?? [:],
+      lacksRegistry: targetsAllQueues && registry == nil)
   }
 
   /// Returns the named work queues, or only the default queue if all queues are selected.
@@ -49,27 +58,45 @@ extension Settings {
   /// Returns the families of these work queues, followed by the registry's other families if all queues are selected.
   ///
   /// The families of `names` have the related queues in the registry, and also the queues with the usual names.
-  func families(of names: [String], registry: [String: Set<String>]) -> [QueueFamily] {
+  func families(of names: [String], registry: QueueRegistry.Entries) -> [QueueFamily] {
     let namedFamilies = names.map { queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
     guard targetsAllQueues else { return namedFamilies }
-    let otherEntries = registry.filter { $0.key != names[0] }.sorted { $0.key < $1.key }
-    return namedFamilies + otherEntries.map { QueueFamily(workQueue: $0.key, relatedNames: $0.value) }
+    // Monitoring runs every minute, and the broker would log each guess that is wrong.
+    return namedFamilies
+      + QueueFamily.all(in: registry, except: names[0], guessesFailedQueues: !status.hasThresholds)
   }
 
-  /// Reads the registry, which has the names of the related queues of each work queue.
+  /// Reads the registry, and returns its entries, or nil if it does not exist or has no record.
   ///
   /// Except with `--all-queues`, an unreadable registry counts as empty, because the usual names suffice for most
   /// purposes.
-  func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> [String: Set<String>] {
+  func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> QueueRegistry.Entries? {
     do throws(AMQPError) {
       return try QueueRegistry.read(at: connection.address, options: connection.options)
     } catch {
       guard !selectsAllQueues, error.kind != .interrupted else { throw error }
-      let text = "cannot read the list of queues: \(error.detail); only queues with the usual names are found"
+      let consequence =
+        targetsAllQueues
+        ? "looking only at '\(ConnectionSettings.defaultQueue)'"
+        : "only queues with the usual names are found"
+      let text = "cannot read the list of queues: \(error.detail); \(consequence)"
       // It is normal for a user who may not read the registry to name the queues, so that case needs no message.
       let isExpected = error.kind == .accessRefused && !targetsAllQueues && !purge.deletesQueue
       if isExpected { console.debug(text) } else { console.info(text) }
       return [:]
+    }
+  }
+
+  /// Asks the workers of a queue for their state, and returns nil if that is not permitted or not possible now.
+  func askWorkersIfPermitted(of queue: String, on connection: inout Connection) throws(AMQPError)
+    -> QueueWorkers?
+  {
+    do throws(AMQPError) {
+      return try QueueWorkers.collectStates(forQueue: queue, on: &connection).first
+    } catch {
+      guard error.kind != .interrupted else { throw error }
+      output.console.debug(error.fullDescription)
+      return nil
     }
   }
 
@@ -116,7 +143,7 @@ extension Settings {
 
   static var allQueuesOption: Option {
     .flag(
-      "all-queues", common: true, summary: "Show all queues that have had failures",
+      "all-queues", common: true, summary: "Show all queues in the list of queues",
       details: "Without a queue, this is the default at a terminal. See workq-queues(7)."
     ) { $0.selectsAllQueues = true }
   }

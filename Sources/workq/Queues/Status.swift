@@ -2,20 +2,12 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// The thresholds that `workq status` checks for monitoring.
-struct StatusSettings: Equatable {
-  var maxReadyCount: UInt32?
-  var minConsumerCount: UInt32?
-  /// The highest ready count that each failed queue may have.
-  var maxParkedCount: UInt32?
-
-  var hasThresholds: Bool { maxReadyCount != nil || minConsumerCount != nil || maxParkedCount != nil }
-}
-
 /// `workq status`: shows the ready count and the number of consumers of queues.
 struct Status {
   /// How often `--watch` reads the registry again.
   private static let registryRefreshInterval: Duration = .seconds(10)
+  /// The most names that the advice about stale names puts into its command.
+  private static let maxSuggestedNames: Int = 10
 
   let settings: Settings
   private var thresholds: StatusSettings { settings.status }
@@ -32,7 +24,10 @@ struct Status {
   private func watch(every interval: Duration) throws {
     var families: [QueueFamily] = []
     try settings.withConnection(for: "status") { connection, console in
-      families = try settings.discoverFamilies(on: connection, console: console)
+      let selection = try settings.selectQueues(on: connection, console: console)
+      DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
+      if settings.selectsAllQueues { selection.reportMissingRegistry(to: console) }
+      families = selection.families
     }
     let names = try settings.resolveWorkQueueNames()
     var reader = QueueStatusReader(families: families)
@@ -49,46 +44,53 @@ struct Status {
           reader = QueueStatusReader(families: currentFamilies)
         }
       }
-      return try readVisibleQueues(using: &reader, on: &connection)
+      return visibleReadings(among: try reader.readQueues(on: &connection))
     }
   }
 
   private func reportOnce() throws {
     try settings.withConnection(for: "status") { connection, console in
       try settings.queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
-      let families =
-        try thresholds.hasThresholds
-        ? discoverFamiliesToCheck(on: connection, console: console)
-        : settings.discoverFamilies(on: connection, console: console)
-      var reader = QueueStatusReader(families: families, reportsAccessErrors: thresholds.hasThresholds)
-      let readings = try readVisibleQueues(using: &reader, on: &connection)
+      let selection = try selectQueues(on: connection, console: console)
+      DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
+      var reader = QueueStatusReader(
+        families: selection.families, reportsAccessErrors: thresholds.hasThresholds)
+      let allReadings = try reader.readQueues(on: &connection)
+      let readings = visibleReadings(among: allReadings)
       if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) { report(readings, to: console) }
-      try check(readings, workQueues: families.map(\.workQueue), location: connection.address.location)
+      // Somebody who follows RabbitMQ's tutorial has no registry, and does not miss it.
+      if settings.selectsAllQueues || readings.isEmpty { selection.reportMissingRegistry(to: console) }
+      if settings.targetsAllQueues, !settings.hasScriptingOptions {
+        reportStaleNames(among: allReadings, registry: selection.registry, to: console)
+      }
+      try check(readings, selection: selection, on: &connection)
     }
   }
 
-  /// Finds only the queues to which the thresholds apply, and reads the registry only for `--all-queues`.
+  /// Selects the queues; with thresholds only those to which these apply, and without the registry if they are named.
   ///
   /// Monitoring runs the command every minute, perhaps as a user with few permissions, and the broker logs each passive
   /// declare of a missing queue.
-  private func discoverFamiliesToCheck(on connection: Connection, console: Console) throws -> [QueueFamily] {
-    let families =
-      try settings.selectsAllQueues
-      ? settings.discoverFamilies(on: connection, console: console)
-      : settings.resolveQueueNames().map { settings.queueFamily.family(of: $0) }
-    return families.map {
+  private func selectQueues(on connection: Connection, console: Console) throws -> QueueSelection {
+    guard thresholds.hasThresholds else { return try settings.selectQueues(on: connection, console: console) }
+    var selection: QueueSelection
+    if settings.selectsAllQueues {
+      selection = try settings.selectQueues(on: connection, console: console)
+    } else {
+      let families = try settings.resolveQueueNames().map { settings.queueFamily.family(of: $0) }
+      selection = QueueSelection(families: families, registry: [:], lacksRegistry: false)
+    }
+    selection.families = selection.families.map {
       thresholds.maxParkedCount == nil ? $0.filtered(byRoles: .work) : $0.filtered(byRoles: .work, .failed)
     }
+    return selection
   }
 
-  /// Reads the status of the queues that the command shows.
+  /// Returns the readings that the command shows.
   ///
   /// If all queues are selected, this leaves out the queues that the user may not inspect, the missing work queues, and
   /// the empty queues whose work queue is missing.
-  private func readVisibleQueues(
-    using reader: inout QueueStatusReader, on connection: inout Connection
-  ) throws(AMQPError) -> [QueueReading] {
-    let readings = try reader.readQueues(on: &connection)
+  private func visibleReadings(among readings: [QueueReading]) -> [QueueReading] {
     guard settings.targetsAllQueues else { return readings }
     var visibleReadings: [QueueReading] = []
     var workQueueExists = false
@@ -99,6 +101,22 @@ struct Status {
       if workQueueExists || reading.mayHoldTasks { visibleReadings.append(reading) }
     }
     return visibleReadings
+  }
+
+  /// Tells a person how to remove the names of work queues that no longer exist, and have left no tasks behind.
+  private func reportStaleNames(
+    among readings: [QueueReading], registry: QueueRegistry.Entries, to console: Console
+  ) {
+    let queuesWithTasks = Set(readings.filter(\.mayHoldTasks).map(\.member.name))
+    let staleNames = readings.filter(\.isMissing).map(\.member.name).filter { name in
+      registry[name]?.union(["\(name).failed"]).isDisjoint(with: queuesWithTasks) == true
+    }
+    guard !staleNames.isEmpty else { return }
+    let subject =
+      staleNames.count == 1
+      ? "1 listed queue no longer exists" : "\(staleNames.count) listed queues no longer exist"
+    let operands = staleNames.prefix(Self.maxSuggestedNames).map(Quoted.shellWord).joined(separator: " ")
+    console.terminalNote("\(subject) (to remove names from the list: workq purge --delete --all \(operands))")
   }
 
   /// Prints the readings as a table, or as one JSON object for each queue.
@@ -113,42 +131,22 @@ struct Status {
   }
 
   /// Throws a failure if a queue is missing, cannot be counted, or violates a threshold.
-  private func check(_ readings: [QueueReading], workQueues: [String], location: String) throws {
+  private func check(_ readings: [QueueReading], selection: QueueSelection, on connection: inout Connection)
+    throws
+  {
+    let location = connection.address.location
     let missing = readings.filter(\.isMissing).map { "'\($0.member.name)'" }
     guard missing.isEmpty else {
       throw Failure(.configuration, message: "\(location): no such queue: \(missing.joined(separator: ", "))")
     }
-    if let error = readings.compactMap(\.error).first { throw Failure(error, at: location) }
-    let violations = readings.flatMap { thresholdViolations(of: $0, workQueues: workQueues) }
+    let thresholdCheck = ThresholdCheck(settings: settings, selection: selection)
+    if let error = readings.filter(thresholdCheck.applies).compactMap(\.error).first {
+      throw Failure(error, at: location)
+    }
+    let violations = try readings.flatMap { try thresholdCheck.violations(of: $0, on: &connection) }
     guard violations.isEmpty else {
       throw Failure(.temporaryFailure, message: "\(location): \(violations.joined(separator: "; "))")
     }
-  }
-
-  /// Describes each threshold that a queue violates.
-  ///
-  /// All thresholds can apply to one queue, because the user can name a queue that is the failed queue of another.
-  private func thresholdViolations(of reading: QueueReading, workQueues: [String]) -> [String] {
-    guard let status = reading.status else { return [] }
-    let readyCount = status.readyCount
-    let consumerCount = status.consumerCount
-    let isWorkQueue = workQueues.contains(status.name)
-    let isFailedQueue =
-      reading.member.role == .failed || status.name.hasSuffix(".failed")
-      || status.name == settings.queueFamily.failedQueue
-    let taskNoun = readyCount == 1 ? "task" : "tasks"
-    var violations: [String] = []
-    if isWorkQueue, let maxCount = thresholds.maxReadyCount, readyCount > maxCount {
-      violations.append("\(readyCount) waiting \(taskNoun), more than \(maxCount)")
-    }
-    if isWorkQueue, let minCount = thresholds.minConsumerCount, consumerCount < minCount {
-      let consumerNoun = consumerCount == 1 ? "consumer" : "consumers"
-      violations.append("\(consumerCount) \(consumerNoun), fewer than \(minCount)")
-    }
-    if isFailedQueue, let maxCount = thresholds.maxParkedCount, readyCount > maxCount {
-      violations.append("\(readyCount) parked \(taskNoun), more than \(maxCount)")
-    }
-    return violations.map { "'\(status.name)' has \($0)" }
   }
 }
 
@@ -175,7 +173,7 @@ extension Status {
     Subcommand(
       name: "status", summary: "Count waiting tasks and consumers", operands: .list("queue", atMost: nil),
       examples: """
-        $ workq status                   task_queue, its retries, its parked tasks
+        $ workq status                   all queues; in a pipe, only task_queue
         $ workq status mail pdf --watch  every two seconds, until Ctrl-C
         $ workq status --max-waiting 1000 --min-consumers 1 --max-failed 0
                                          for monitoring: exit code 0 or 75
@@ -214,6 +212,10 @@ extension Status {
         .value(
           "min-consumers", valueName: "n", common: true,
           summary: "Exit with 75 if a queue has fewer consumers",
+          details: """
+            A worker that is busy with another of its queues counts, too. With --all-queues, this checks only \
+            `task_queue` and the queues that have had failures.
+            """,
           apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.minConsumerCount = $1 }),
         .value(
           "max-failed", valueName: "n", common: true, summary: "Exit with 75 if more tasks are parked",

@@ -63,7 +63,13 @@ struct StatusScreen: WatchReport {
   /// Returns the warnings below the table, about the connection, errors, missing consumers and parked tasks.
   private func notes() -> [String] {
     var notes = connectionWarning.map { [$0] } ?? []
+    if readings.isEmpty {
+      notes.append("no queue is in the list of queues (for another queue, give its name)")
+    }
+    // Each work queue comes before its related queues, unless it is missing.
+    var workQueue: String?
     for reading in readings {
+      if reading.member.role == .work { workQueue = reading.member.name }
       if let error = reading.error { notes.append("\(reading.member.name): \(error.detail)") }
       guard let status = reading.status else { continue }
       switch reading.member.role {
@@ -72,7 +78,13 @@ struct StatusScreen: WatchReport {
       case .failed where status.readyCount > 0:
         let tasks =
           status.readyCount == 1 ? "1 task is" : "\(NumberFormat.grouped(status.readyCount)) tasks are"
-        notes.append("\(tasks) parked (to see why: workq peek \(Quoted.shellWord(reading.member.name)))")
+        let command =
+          if let workQueue, reading.member.name == "\(workQueue).failed" {
+            "failed \(Quoted.shellWord(workQueue))"
+          } else {
+            "peek \(Quoted.shellWord(reading.member.name))"
+          }
+        notes.append("\(tasks) parked (to see why: workq \(command))")
       case .work, .retry, .delay, .failed: break
       }
     }

@@ -15,21 +15,23 @@ struct Failed {
     try settings.withConnection(for: "failed", isRepeatable: !bufferedConsole.hasFlushed) {
       connection, console in
       bufferedConsole = console.buffered()
-      let families = try settings.discoverFamilies(on: connection, console: console).map {
-        $0.filtered(byRoles: .work, .retry, .failed)
-      }
-      let sources = try settings.findFailedTaskSources(
+      let selection = try settings.selectQueues(on: connection, console: console)
+      DefaultQueueAdvice(settings, for: .failed).report(near: connection, registry: selection.registry)
+      let families = selection.families.map { $0.filtered(byRoles: .work, .retry, .failed) }
+      let search = try settings.findFailedTaskSources(
         in: families, on: &connection, console: console, subcommand: .failed)
+      var list = TaskList(printLine: bufferedConsole.print)
       var summariesByWorkQueue: [String: FailureSummary] = [:]
       var parkedCounts: [String: Int] = [:]
       var retryCount = 0
       func browseSources(withRole role: QueueFamily.Role) throws -> Failure? {
-        let matchingSources = sources.filter { $0.member.role == role }
+        let matchingSources = search.sources.filter { $0.member.role == role }
         return try settings.forEachContinuingOnFailure(matchingSources, on: &connection, console: console) {
           source, connection in
           if let error = source.error { throw error }
           var summary = summariesByWorkQueue[source.workQueue] ?? FailureSummary()
-          let count = try browse(source, summary: &summary, on: connection, console: bufferedConsole)
+          let count = try browse(
+            source, summary: &summary, list: &list, on: connection, console: bufferedConsole)
           summariesByWorkQueue[source.workQueue] = summary
           if role == .retry {
             retryCount += count
@@ -47,29 +49,33 @@ struct Failed {
         }
         printSummaries(summaries, to: bufferedConsole)
       }
+      list.flush()
       bufferedConsole.flush()
       var hint: String?
-      if parkedCounts.isEmpty, failure == nil { hint = try fetchNoWorkerHint(for: families, on: connection) }
+      if parkedCounts.isEmpty, failure == nil { hint = try fetchNoWorkerHint(for: families, on: &connection) }
       if failure == nil || !parkedCounts.isEmpty {
-        console.info(
-          retryAdvice(for: families, parkedCounts: parkedCounts, retryCount: retryCount) + (hint ?? ""))
+        let result =
+          parkedCounts.isEmpty && retryCount == 0
+          ? noFailuresText(for: families, search: search)
+          : retryAdvice(for: families, parkedCounts: parkedCounts, retryCount: retryCount)
+        console.info(result + (hint ?? ""))
       }
+      selection.reportMissingRegistry(to: console)
+      search.reportForbiddenQueues(to: console)
       if let failure { throw failure }
     }
   }
 
-  /// Prints the failed tasks of one source (`--list`) or adds them to the summary, and returns their number.
+  /// Adds the failed tasks of one source to the summary or the list, or prints them as JSON, and returns their number.
   private func browse(
-    _ source: FailedTaskSource, summary: inout FailureSummary, on connection: Connection,
+    _ source: FailedTaskSource, summary: inout FailureSummary, list: inout TaskList,
+    on connection: Connection,
     console bufferedConsole: Console
   ) throws -> Int {
     let member = source.member
-    let formatter = TaskLineFormatter()
-    let options = QueueBrowser.Options(
-      from: member.name, maxVisitCount: .max, isFailedQueue: member.role == .failed)
     var matchingCount = 0
     var otherCount = 0
-    let result = try QueueBrowser.browse(options, on: connection) { task in
+    let result = try QueueBrowser.browse(source.browserOptions, on: connection) { task in
       guard source.filter.includes(task.message) else {
         otherCount += 1
         return
@@ -79,11 +85,7 @@ struct Failed {
       } else if output.isJSON {
         bufferedConsole.print(PeekReport.json(task, queue: member.name))
       } else {
-        if matchingCount == 0 {
-          let heading = formatter.heading
-          bufferedConsole.print(settings.targetsAllQueues ? "\(member.name):\n\(heading)" : heading)
-        }
-        bufferedConsole.print(formatter.line(for: task))
+        list.add(task, section: settings.targetsAllQueues ? member.name : nil)
       }
       matchingCount += 1
     }
@@ -111,27 +113,39 @@ struct Failed {
     }
   }
 
-  /// Returns an addition to the final message if the only work queue has ready tasks and no consumer.
+  /// Returns an addition to the final message if the only work queue has ready tasks and no worker.
   ///
   /// Some of these tasks may have failed. A retry that is due waits in the work queue, where this command does not see
   /// it.
-  private func fetchNoWorkerHint(for families: [QueueFamily], on connection: Connection) throws -> String? {
+  private func fetchNoWorkerHint(for families: [QueueFamily], on connection: inout Connection) throws
+    -> String?
+  {
     guard families.count == 1, !settings.hasOnlyFailedQueueName else { return nil }
     guard let status = try connection.status(ofQueue: families[0].workQueue) else { return nil }
     guard status.readyCount > 0, status.consumerCount == 0 else { return nil }
+    let workers = try settings.askWorkersIfPermitted(of: status.name, on: &connection)
+    guard workers?.replies.isEmpty != false else { return nil }
     return "; '\(status.name)' has no worker, and \(NumberFormat.taskCount(status.readyCount)) waiting, "
       + "perhaps for a retry (to see them: workq peek \(Quoted.shellWord(status.name)))"
   }
 
-  /// Says how many tasks have failed and which command retries them, or which queues have no failed tasks.
+  /// Says which queues have no failed tasks.
+  private func noFailuresText(for families: [QueueFamily], search: FailedTaskSearch) -> String {
+    var names = families.count == 1 ? [families[0].workQueue] : search.existingWorkQueues
+    if settings.hasOnlyFailedQueueName, families.count == 1,
+      let failedQueue = settings.queueFamily.failedQueue
+    {
+      names = [failedQueue]
+    }
+    guard !names.isEmpty else { return "no queue was found" }
+    return "no failed tasks in \(names.count == 1 ? Quoted.names(names) : "\(names.count) queues")"
+  }
+
+  /// Says how many tasks have failed, and which command retries them.
   private func retryAdvice(for families: [QueueFamily], parkedCounts: [String: Int], retryCount: Int)
     -> String
   {
     let parkedCount = parkedCounts.values.reduce(0, +)
-    guard parkedCount + retryCount > 0 else {
-      let queue = settings.hasOnlyFailedQueueName ? settings.queueFamily.failedQueue : families[0].workQueue
-      return "no failed tasks in \(families.count == 1 ? "'\(queue ?? "")'" : "\(families.count) queues")"
-    }
     var parts: [String] = []
     if parkedCount > 0 {
       let names = parkedCounts.keys.sorted().map { "'\($0)'" }
@@ -159,14 +173,14 @@ extension Failed {
     Subcommand(
       name: "failed", summary: "Show which tasks have failed, and why", operands: .list("queue", atMost: 1),
       examples: """
-        $ workq failed                   tasks of task_queue, counted by reason
+        $ workq failed                   all queues; in a pipe, only task_queue
         $ workq failed mail --list       a line for each task
         $ workq failed mail --list --json | jq -r .message_id
         """,
       description: """
         workq counts the tasks in the failed queue by reason. For each reason it prints the times of the \
-        first and the last failure, and the task that failed last: the start of its body, and the last line \
-        of stderr. Failed tasks that wait for a retry are shown, too.
+        first and the last failure, and up to three different last lines of stderr, each with its latest \
+        task. Failed tasks that wait for a retry are shown, too.
         To read the tasks, workq receives them all, and requeues them in the same order. For 100,000 tasks, \
         this takes some seconds. Up to RabbitMQ 4.2, the user must also be permitted to publish; see \
         workq-peek(1).
@@ -181,6 +195,6 @@ extension Failed {
   }
 
   private static var optionGroup: OptionGroup {
-    OptionGroup(title: "What to show", options: [TaskLineFormatter.listOption, Settings.allQueuesOption])
+    OptionGroup(title: "What to show", options: [TaskList.option, Settings.allQueuesOption])
   }
 }

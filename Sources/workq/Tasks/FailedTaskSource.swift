@@ -15,6 +15,25 @@ struct FailedTaskSource {
   /// The reason why the queue's tasks cannot be counted at present, if there is one.
   let error: AMQPError?
   let filter: QueueBrowser.Filter
+
+  /// The options with which a browser visits all tasks of the queue.
+  var browserOptions: QueueBrowser.Options {
+    QueueBrowser.Options(from: member.name, maxVisitCount: .max, isFailedQueue: member.role == .failed)
+  }
+}
+
+/// Where failed tasks may be, and where the search for them has looked.
+struct FailedTaskSearch {
+  var sources: [FailedTaskSource] = []
+  /// The work queues that exist, or have a related queue that does.
+  var existingWorkQueues: [String] = []
+  /// The work queues that were not named, and whose failed queues the user may not inspect.
+  var forbiddenWorkQueues: [String] = []
+
+  func reportForbiddenQueues(to console: Console) {
+    guard !forbiddenWorkQueues.isEmpty else { return }
+    console.info("left out, because the user lacks a permission: \(Quoted.names(forbiddenWorkQueues))")
+  }
 }
 
 extension Settings {
@@ -27,11 +46,11 @@ extension Settings {
   func findFailedTaskSources(
     in families: [QueueFamily], on connection: inout Connection, console: Console,
     subcommand: FailedTaskSource.Reader
-  ) throws -> [FailedTaskSource] {
+  ) throws -> FailedTaskSearch {
     try queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
     var reader = QueueStatusReader(families: families, reportsAccessErrors: true)
     let readingsByFamily = try reader.readFamilies(on: &connection)
-    var sources: [FailedTaskSource] = []
+    var search = FailedTaskSearch()
     for (family, readings) in zip(families, readingsByFamily) {
       let hasNoRelatedQueues = readings.count == 1
       if !targetsAllQueues, !hasOnlyFailedQueueName, hasNoRelatedQueues,
@@ -41,6 +60,13 @@ extension Settings {
       }
       guard family.workQueue != queueFamily.failedQueue else {
         throw Failure(.usage, message: "--failed-queue cannot be the queue itself, '\(family.workQueue)'")
+      }
+      if readings.contains(where: { $0.member.role == .failed && shouldHide($0) }) {
+        // RabbitMQ 4.3 also refuses access to a default queue that does not exist.
+        let isOnlyGuessed = family.workQueue == ConnectionSettings.defaultQueue && readings[0].status == nil
+        if !isOnlyGuessed { search.forbiddenWorkQueues.append(family.workQueue) }
+      } else if !readings.allSatisfy(\.isMissing) {
+        search.existingWorkQueues.append(family.workQueue)
       }
       var filter = move.filter
       // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.
@@ -56,11 +82,11 @@ extension Settings {
         filter.includesUnknownOrigin =
           member.role == .retry
           || [queueFamily.failedQueue, "\(family.workQueue).failed"].contains(member.name)
-        sources.append(
+        search.sources.append(
           FailedTaskSource(workQueue: family.workQueue, member: member, error: reading.error, filter: filter))
       }
     }
-    return sources
+    return search
   }
 
   private func missingQueueFailure(

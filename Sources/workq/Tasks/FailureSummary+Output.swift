@@ -5,19 +5,21 @@ internal import WorkQueue
 extension FailureSummary {
   private static let noReasonLabel: String = "no reason recorded"
   private static let otherReasonsLabel: String = "other reasons"
+  /// The width of the longest body of a sample if stdout is not a terminal.
+  private static let maxSampleBodyWidth: Int = 200
 
   // MARK: Table
 
   /// Returns a table with a row for each reason, or no lines if no task has failed.
   ///
-  /// Below each row is a sample, which has the start of one task's body and the last line of its command's stderr. If
-  /// the table is wider than `width`, the FIRST column is left out. `width` is nil if stdout is not a terminal.
+  /// Below each row are its samples, each with a task's body and the last line of its command's stderr. If the
+  /// table is wider than `width`, the FIRST column is left out. `width` is nil if stdout is not a terminal.
   static func lines(
     _ summaries: [(queue: String, summary: FailureSummary)], showsQueues: Bool = false, width: Int?
   ) -> [String] {
     var rows = [["QUEUE", "TASKS", "REASON", "FIRST", "LAST"]]
     // This array has an element for each row, which is nil for the heading and for the rows of other reasons.
-    var samples: [String?] = [nil]
+    var groups: [Group?] = [nil]
     for (queue, summary) in summaries {
       for group in summary.groups {
         rows.append([
@@ -25,13 +27,13 @@ extension FailureSummary {
           group.firstFailureTime.map(PeekReport.formattedDate) ?? "-",
           group.lastFailureTime.map(PeekReport.formattedDate) ?? "-",
         ])
-        samples.append(TaskLineFormatter.preview(of: group.sample))
+        groups.append(group)
       }
       guard summary.ungroupedCount > 0 else { continue }
       rows.append([
         Quoted.escaped(queue), NumberFormat.grouped(summary.ungroupedCount), otherReasonsLabel, "-", "-",
       ])
-      samples.append(nil)
+      groups.append(nil)
     }
     guard rows.count > 1 else { return [] }
     if !showsQueues { rows = rows.map { Array($0.dropFirst()) } }
@@ -45,11 +47,19 @@ extension FailureSummary {
     let skippedWidth = showsQueues ? 0 : rows.map { $0[0].displayWidth }.max() ?? 0
     let indent = String(repeating: " ", count: skippedWidth + 2)
     var lines: [String] = []
-    for (row, sample) in zip(table, samples) {
+    for (row, group) in zip(table, groups) {
       lines.append(row)
-      if let sample { lines.append(indent + sample) }
+      guard let group else { continue }
+      lines += sampleLines(of: group, width: width.map { max(0, $0 - indent.count) }).map { indent + $0 }
     }
     return lines.map { $0.ellipsizedAtEnd(toWidth: width) }
+  }
+
+  private static func sampleLines(of group: Group, width: Int?) -> [String] {
+    let lines = group.samples.map { sample in
+      TaskPreview(sample.task, maxBodyWidth: width ?? maxSampleBodyWidth).text(width: width)
+    }
+    return group.hasOtherStderrLines ? lines + ["and other messages (to see all, add --list)"] : lines
   }
 
   /// Returns the text of the REASON column, with the delay if the tasks wait for a retry.
@@ -71,15 +81,17 @@ extension FailureSummary {
   }
 
   private static func json(_ group: Group) -> JSONObject {
-    [
+    let samples = group.samples.map { json(sample: $0.task) }
+    return [
       .queue: group.queue.name, .error: group.failure.reason ?? noReasonLabel, .tasks: group.taskCount,
       .exitStatus: group.failure.exitStatus, .signal: group.failure.signal,
       .firstTime: group.firstFailureTime.map(PeekReport.formattedDate),
-      .lastTime: group.lastFailureTime.map(PeekReport.formattedDate), .sample: json(sample: group.sample),
+      .lastTime: group.lastFailureTime.map(PeekReport.formattedDate), .sample: samples.first,
+      .samples: JSONValue.array(samples.map(\.json)),
     ]
   }
 
-  /// Returns the object for a group's sample, which is the last task that has failed for the group's reason.
+  /// Returns the object for one of a group's samples.
   private static func json(sample task: Delivery) -> JSONObject {
     let properties = task.message.properties
     var object: JSONObject = [

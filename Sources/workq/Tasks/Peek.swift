@@ -20,18 +20,26 @@ struct Peek {
     try settings.withConnection(for: "peek", isRepeatable: !bufferedConsole.hasFlushed) {
       connection, console in
       bufferedConsole = console.buffered()
+      DefaultQueueAdvice(settings, for: .peek).report(near: connection)
       let options = QueueBrowser.Options(
         from: queue, maxVisitCount: peekSettings.isRaw ? 1 : peekSettings.maxCount)
       var shownCount = 0
       var rawBody: [UInt8]?
+      var list = TaskList(printLine: bufferedConsole.print)
       let summary = try QueueBrowser.browse(options, on: connection) { task in
         shownCount += 1
         if peekSettings.isRaw {
           rawBody = task.message.body
+        } else if settings.output.isJSON {
+          bufferedConsole.print(PeekReport.json(task, queue: queue))
+        } else if settings.listsTasks {
+          list.add(task)
         } else {
-          show(task, number: shownCount, of: queue, to: bufferedConsole)
+          if shownCount > 1 { bufferedConsole.print("") }
+          PeekReport.lines(task, number: shownCount).forEach(bufferedConsole.print)
         }
       }
+      list.flush()
       ReplacementReport.report(summary, queue: queue, to: console)
       bufferedConsole.flush()
       if peekSettings.isRaw {
@@ -48,19 +56,6 @@ struct Peek {
         let readyCount = NumberFormat.grouped(summary.initialReadyCount)
         console.warning("showed \(shownCount) of \(readyCount) waiting tasks (for more, use --count)")
       }
-    }
-  }
-
-  private func show(_ task: Delivery, number: Int, of queue: String, to console: Console) {
-    if settings.output.isJSON {
-      console.print(PeekReport.json(task, queue: queue))
-    } else if settings.listsTasks {
-      let formatter = TaskLineFormatter()
-      if number == 1 { console.print(formatter.heading) }
-      console.print(formatter.line(for: task))
-    } else {
-      if number > 1 { console.print("") }
-      for line in PeekReport.lines(task, number: number) { console.print(line) }
     }
   }
 }
@@ -96,7 +91,7 @@ extension Peek {
           "count", short: "c", valueName: "n", common: true, default: "10",
           summary: "Maximum number of tasks to show",
           apply: OptionValue.integer(in: 1...Int.max) { $0.peek.maxCount = $1 }),
-        TaskLineFormatter.listOption,
+        TaskList.option,
         .flag(
           "raw", common: true, summary: "Write the first body to stdout, byte for byte",
           details: "If no task waits, the exit code is 75.", excludes: ["json": "", "list": ""]

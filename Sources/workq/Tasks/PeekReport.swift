@@ -111,12 +111,6 @@ enum PeekReport {
     seconds < startOfYear10000 ? WallClock.iso8601(secondsSince1970: Int(seconds)) : "\(seconds) s after 1970"
   }
 
-  /// Removes up to three bytes from the end to make the bytes valid UTF-8, or returns all bytes if that does not help.
-  static func droppingIncompleteCharacter(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
-    let candidates = (0...3).lazy.map { Array(bytes.dropLast($0)) }
-    return candidates.first { String(validating: $0, as: UTF8.self) != nil } ?? Array(bytes)
-  }
-
   // MARK: JSON
 
   /// Returns the task as an object that `publish --jsonl` accepts.

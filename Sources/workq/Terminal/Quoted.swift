@@ -22,10 +22,10 @@ enum Quoted {
 
   /// Formats a body, or only its beginning followed by its length if it is longer than `maxBytes`.
   static func truncated(
-    _ body: [UInt8], maxBytes: Int = 100, format: ([UInt8]) -> String = Quoted.bytes
+    _ body: [UInt8], maxBytes: Int, format: ([UInt8]) -> String = Quoted.bytes
   ) -> String {
     guard body.count > maxBytes else { return format(body) }
-    let beginning = PeekReport.droppingIncompleteCharacter(body.prefix(maxBytes))
+    let beginning = body.prefix(maxBytes).droppingIncompleteLastCharacter
     return "\(format(beginning))… (\(NumberFormat.grouped(body.count)) bytes)"
   }
 
@@ -33,6 +33,14 @@ enum Quoted {
   static func escaped(_ text: String) -> String {
     guard !text.unicodeScalars.allSatisfy(isPrintable) else { return text }
     return text.escapingScalars { isPrintable($0) ? nil : escapeSequence(for: $0) }
+  }
+
+  /// Returns names in quotation marks, such as "'a', 'b', 'c' and 4 more".
+  static func names(_ names: [String], limit: Int = 5) -> String {
+    var items = names.prefix(limit).map { "'\(escaped($0))'" }
+    if names.count > limit { items.append("\(NumberFormat.grouped(names.count - limit)) more") }
+    guard let last = items.popLast() else { return "" }
+    return items.isEmpty ? last : "\(items.joined(separator: ", ")) and \(last)"
   }
 
   /// Returns the text as one word for a POSIX shell, in single quotes if it needs them.

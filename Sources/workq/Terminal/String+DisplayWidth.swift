@@ -31,10 +31,15 @@ extension String {
   }
 
   /// Returns the text cut to `width` columns with "…" in the middle, or the whole text if it fits.
-  func ellipsizedInMiddle(toWidth width: Int) -> String {
+  func ellipsizedInMiddle(toWidth width: Int) -> String { ellipsized(toWidth: width, headDivisor: 2) }
+
+  /// Returns the text cut to `width` columns with "…" after the first third, because paths differ at their end.
+  func ellipsizedKeepingEnd(toWidth width: Int) -> String { ellipsized(toWidth: width, headDivisor: 3) }
+
+  private func ellipsized(toWidth width: Int, headDivisor: Int) -> String {
     guard self.displayWidth > width else { return self }
     guard width > 1 else { return prefix(fittingWidth: width) }
-    let head = prefix(fittingWidth: (width - 1) / 2)
+    let head = prefix(fittingWidth: (width - 1) / headDivisor)
     let tail = String(reversed()).prefix(fittingWidth: width - 1 - head.displayWidth)
     return "\(head)…\(String(tail.reversed()))"
   }

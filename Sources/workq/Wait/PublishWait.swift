@@ -12,6 +12,7 @@ struct PublishWait {
   private var output: OutputSettings { settings.output }
   private var isBatch: Bool { settings.publish.input.isBatch }
   private var timeout: Duration? { settings.publish.completionWait.timeout }
+  var deadline: Instant { timeout.map { startTime + $0 } ?? .never }
 
   /// Creates the wait for the tasks of a queue, whose events go to `console` while the tasks are published, too.
   init(settings: Settings, queue: String, brokers: BrokerList, options: Connection.Options, console: Console)
@@ -41,7 +42,7 @@ struct PublishWait {
         waiter.deleteQueueAndClose()
         ProgressLine.remove()
       }
-      try waiter.wait(until: timeout.map { startTime + $0 } ?? .never) {
+      try waiter.wait(until: deadline) {
         eventReport.console.stdoutErrorNumber != nil
       }
     } catch {

@@ -26,9 +26,11 @@ struct Wait {
     let console = output.console
     let brokers = try settings.connection.resolveBrokers(console: console)
     let location = brokers.locations
+    var options = settings.connection.connectionOptions(for: "wait", console: console)
+    options.deadline = deadline
+    DefaultQueueAdvice(settings, for: .wait).report(at: brokers, options: options)
     let waiter = QueueWaiter(
-      workQueues: queues, brokers: brokers,
-      options: settings.connection.connectionOptions(for: "wait", console: console), deadline: deadline,
+      workQueues: queues, brokers: brokers, options: options, deadline: deadline,
       resolveFamilies: { [queues] registry in
         queues.map { settings.queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
       }, report: WaitReport(output: output).report)

@@ -1,3 +1,4 @@
+internal import SystemSupport
 internal import WorkQueue
 
 /// Holds a command's output for `--json`, until the event for the task's result takes the output over.
@@ -50,7 +51,7 @@ final class CapturedOutput {
     for (stream, bytes) in current.streams where !bytes.isEmpty {
       // Truncation may have split a character, which would turn the whole text into base64.
       let content =
-        bytes.count == Self.maxBytesPerStream ? PeekReport.droppingIncompleteCharacter(bytes[...]) : bytes
+        bytes.count == Self.maxBytesPerStream ? bytes[...].droppingIncompleteLastCharacter : bytes
       switch stream {
       case .stdout: object.setBytes(content, textKey: .stdout, base64Key: .stdoutBase64)
       case .stderr: object.setBytes(content, textKey: .stderr, base64Key: .stderrBase64)

@@ -153,10 +153,12 @@ extension Work {
           "count", short: "c", valueName: "n", common: true, summary: "Exit after this many tasks",
           apply: OptionValue.integer(in: 1...Int.max) { $0.work.worker.limits.maxTaskCount = $1 }),
         .flag(
-          "drain", aliases: ["burst"], common: true, summary: "Exit once all waiting tasks have been run"
+          "drain", aliases: ["burst"], common: true,
+          summary: "Exit once empty, without waiting for retries",
+          details: "The worker first runs all waiting tasks. To run its retries, too, add --wait-for-retries."
         ) { $0.work.worker.limits.drains = true },
         .flag(
-          "wait-for-retries", summary: "With --drain: also run this worker's retries",
+          "wait-for-retries", common: true, summary: "With --drain: also run this worker's retries",
           details: "If a retry is more than 10 s late, the worker exits without it.", needs: ["drain"]
         ) { $0.work.worker.limits.waitsForRetries = true },
         .flag(
@@ -169,7 +171,7 @@ extension Work {
           details: "Time without a connection does not count.",
           apply: OptionValue.duration { $0.work.worker.limits.idleTimeout = $1 }),
         .value(
-          "max-time", valueName: "duration", common: true, summary: "Take no more tasks after this time",
+          "max-time", valueName: "duration", summary: "Take no more tasks after this time",
           details: "The worker finishes running tasks and exits.",
           apply: OptionValue.duration { $0.work.worker.limits.maxTime = $1 }),
         .value(

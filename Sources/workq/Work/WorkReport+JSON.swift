@@ -1,8 +1,22 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// Formats a worker's events as the JSON objects of `--json` and `--log json`, which workq-json(7) documents.
 extension WorkReport {
+  /// The most bytes of a body that the event for a task's result has, which is room for any path.
+  private static var maxLoggedBodyBytes: Int { 4096 }
+
+  /// Adds a task's body to the event for its result, which makes the output of `--json` a log of the tasks.
+  ///
+  /// `--log json` does not get the body, because more people can read the log of a service.
+  static func addBody(_ body: [UInt8], to object: inout JSONObject) {
+    let isTruncated = body.count > maxLoggedBodyBytes
+    let bytes = isTruncated ? body.prefix(maxLoggedBodyBytes).droppingIncompleteLastCharacter : body
+    object.setBytes(bytes, textKey: .body, base64Key: .bodyBase64)
+    if isTruncated { object[.bodyTruncated] = true }
+  }
+
   /// Returns the object for an event; nil if the event is not reported as JSON.
   func jsonObject(for event: WorkerEvent) -> JSONObject? {
     guard var object = eventFields(for: event) else { return nil }
@@ -104,7 +118,7 @@ extension WorkReport {
   private func startFields(for task: HeldTask) -> JSONObject {
     var object: JSONObject = [
       .event: "started", .attempt: task.attempt, .messageID: task.messageID,
-      .bodyStart: TaskLineFormatter.textPrefix(of: task.delivery.message.body),
+      .bodyStart: TaskName.start(of: task.delivery.message.body),
       .redelivered: task.history.wasDeliveredBefore,
     ]
     if options.command == nil {
@@ -116,7 +130,7 @@ extension WorkReport {
   private func resultFields(for task: HeldTask, result: AttemptResult) -> JSONObject {
     var object: JSONObject = [
       .attempt: task.attempt, .seconds: result.duration, .messageID: task.messageID,
-      .bodyStart: TaskLineFormatter.textPrefix(of: task.delivery.message.body),
+      .bodyStart: TaskName.start(of: task.delivery.message.body),
     ]
     object[.event] =
       switch (result.isOrphaned, result.decision, result.runResult) {

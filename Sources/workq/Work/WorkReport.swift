@@ -58,10 +58,13 @@ struct WorkReport {
   /// Prints an event in each of the formats that the options select.
   private func log(_ event: WorkerEvent) {
     if output.isJSON, var object = jsonObject(for: event) {
-      // A task whose command was not started has no output.
-      if case .attemptEnded(let task, _) = event, task.hasStarted {
-        capturedOutput.restoreStashed(for: task)
-        capturedOutput.move(to: &object)
+      if case .attemptEnded(let task, _) = event {
+        Self.addBody(task.delivery.message.body, to: &object)
+        // A task whose command was not started has no output.
+        if task.hasStarted {
+          capturedOutput.restoreStashed(for: task)
+          capturedOutput.move(to: &object)
+        }
       }
       LegacyJSONNames.currentAndLegacyEvents(for: object).forEach(console.print)
     }

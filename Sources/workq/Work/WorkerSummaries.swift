@@ -5,8 +5,8 @@ internal import WorkQueue
 // The phrases about tasks and the worker that the log, the status line and the status for systemd share.
 
 extension HeldTask {
-  /// The task's number and the beginning of its body, such as "[17] resize cat.jpg".
-  var title: String { "[\(number)] \(TaskLineFormatter.displayName(forBody: delivery.message.body))" }
+  /// The task's number and its shortened body, such as "[17] resize cat.jpg".
+  var title: String { "[\(number)] \(TaskName.plain(delivery.message.body))" }
   /// How long the task has been running.
   var elapsedTime: Duration { .now - startTime }
   /// The progress that the command has reported, such as ", 40% page 12"; empty if it has reported none.

@@ -134,11 +134,17 @@ final class Broker {
   ) -> BrokerError? {
     if let queue = queues[name] {
       if let error = queue.accessError(for: channel.connection) { return error }
+      // RabbitMQ compares only the arguments that the queue's type supports.
+      let arguments = queue.isStream ? arguments : arguments.filter { $0.key != "x-max-age" }
       guard !isPassive, queue.arguments != arguments else { return nil }
       return BrokerError(.preconditionFailed, inequivalenceText(of: queue, arguments: arguments))
     }
     guard !isBeingDeleted(name) else { return nil }
     guard !isPassive else { return .notFound(queue: name) }
+    if arguments["x-max-age"] == "none" {
+      return BrokerError(
+        .preconditionFailed, "PRECONDITION_FAILED - invalid arg 'x-max-age' for queue '\(name)' in vhost '/'")
+    }
     // These values are invalid. A client may send them to find out a property of an existing queue.
     guard arguments["x-expires"] == "0" || arguments["x-queue-type"] == "?" else { return nil }
     return BrokerError(

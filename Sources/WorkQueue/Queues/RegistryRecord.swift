@@ -1,0 +1,43 @@
+internal import AMQP
+
+/// One message in the stream of the `QueueRegistry`.
+///
+/// workq 2.0 reads the same stream. It takes an object with the key `queue` for a queue with failures if the object
+/// also has `name`, and otherwise for a removal. So `workQueue` has a key of its own, which 2.0 ignores.
+enum RegistryRecord: Hashable {
+  /// This work queue exists.
+  case workQueue(String)
+  /// The work queue uses this delay queue or failed queue.
+  case relatedQueue(String, workQueue: String)
+  /// All earlier records of the work queue are void.
+  case removal(workQueue: String)
+
+  /// Decodes a record, or returns nil for any other message, because anybody who may publish can write to the stream.
+  init?(body: [UInt8]) {
+    guard case .object(let values) = try? JSONParser.parse(body) else { return nil }
+    switch (values["queue"], values["name"], values["work_queue"]) {
+    case (.text(let workQueue), .text(let name), _): self = .relatedQueue(name, workQueue: workQueue)
+    case (.text(let workQueue), _, _): self = .removal(workQueue: workQueue)
+    case (_, _, .text(let workQueue)): self = .workQueue(workQueue)
+    default: return nil
+    }
+    guard (1...QueueFamily.maxQueueNameLength).contains(workQueue.utf8.count) else { return nil }
+  }
+
+  /// The work queue that the record is about.
+  var workQueue: String {
+    switch self {
+    case .workQueue(let workQueue), .relatedQueue(_, let workQueue), .removal(let workQueue): workQueue
+    }
+  }
+
+  var message: Message {
+    let object: JSONValue =
+      switch self {
+      case .workQueue: JSONValue(omittingNil: ["work_queue": workQueue])
+      case .relatedQueue(let name, _): JSONValue(omittingNil: ["queue": workQueue, "name": name])
+      case .removal: JSONValue(omittingNil: ["queue": workQueue])
+      }
+    return Message(body: object.encodedBytes, properties: Message.Properties(deliveryMode: .persistent))
+  }
+}

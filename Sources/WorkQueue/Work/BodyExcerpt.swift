@@ -1,0 +1,57 @@
+internal import SystemSupport
+
+/// Chooses the parts of a body by which people can tell tasks apart.
+///
+/// Paths and URLs share their beginning, so an excerpt has both ends of the body. It leaves out the query and the
+/// fragment of a URL, which often have a token, and which would take the place of the file's name.
+package enum BodyExcerpt {
+  /// How many bytes at the beginning of a body are kept even in a query, because `body_start` shows them anyway.
+  ///
+  /// A short URL may have nothing but its query to tell it from others, as in `https://example.com/watch?v=17`.
+  private static let unhiddenByteCount: Int = 40
+  /// How much of each end is searched for URLs, which is far more than any caller shows or a URL is long.
+  private static let maxScannedBytesPerEnd: Int = 65_536
+  private static var ellipsis: [UInt8] { Array("…".utf8) }
+  /// The bytes that end a URL in a command line or in JSON.
+  private static var urlTerminators: [UInt8] { Array(" \t\r\n\"'".utf8) }
+
+  /// Returns the body with an ellipsis for each query, and for all but about `maxBytesPerEnd` bytes at each end.
+  package static func make(of body: [UInt8], maxBytesPerEnd: Int) -> [UInt8] {
+    let bytes = hidingQueries(in: cuttingMiddle(of: body, maxBytesPerEnd: maxScannedBytesPerEnd))
+    return cuttingMiddle(of: bytes, maxBytesPerEnd: maxBytesPerEnd)
+  }
+
+  private static func cuttingMiddle(of bytes: [UInt8], maxBytesPerEnd: Int) -> [UInt8] {
+    guard bytes.count > 2 * maxBytesPerEnd else { return bytes }
+    return bytes.prefix(maxBytesPerEnd).droppingIncompleteLastCharacter + ellipsis
+      + bytes.suffix(maxBytesPerEnd).droppingIncompleteFirstCharacter
+  }
+
+  private static func hidingQueries(in body: [UInt8]) -> [UInt8] {
+    guard body.count > unhiddenByteCount else { return body }
+    let terminators = urlTerminators
+    var result: [UInt8] = []
+    var keptFrom = 0
+    var searchFrom = 0
+    while let urlStart = indexAfterScheme(in: body, from: searchFrom) {
+      let urlEnd = body[urlStart...].firstIndex(where: terminators.contains) ?? body.count
+      searchFrom = urlEnd
+      guard let queryMark = body[urlStart..<urlEnd].firstIndex(where: "?#".utf8.contains) else { continue }
+      let hiddenFrom = max(queryMark + 1, unhiddenByteCount)
+      guard hiddenFrom < urlEnd else { continue }
+      result += body[keptFrom..<hiddenFrom].droppingIncompleteLastCharacter + ellipsis
+      keptFrom = urlEnd
+    }
+    return result + body[keptFrom...]
+  }
+
+  /// Returns the index behind the colon of the next "://", whose slashes may be escaped as some encoders of JSON do.
+  private static func indexAfterScheme(in body: [UInt8], from start: Int) -> Int? {
+    var remaining = body[start...]
+    while let colon = remaining.firstIndex(of: UInt8(ascii: ":")) {
+      remaining = remaining[(colon + 1)...]
+      if remaining.starts(with: "//".utf8) || remaining.starts(with: #"\/\/"#.utf8) { return colon + 1 }
+    }
+    return nil
+  }
+}

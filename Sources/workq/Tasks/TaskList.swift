@@ -1,0 +1,139 @@
+internal import AMQP
+internal import WorkQueue
+
+/// Prints a table with a line for each task, for `failed --list`, `peek --list` and a dry run of `move` and `retry`.
+///
+/// At a terminal, the columns are as narrow as their contents allow, and the bodies get the rest of the width. The
+/// table is printed in pages, so that its memory does not grow with the queue. A later page can only widen a column.
+struct TaskList {
+  private struct Row {
+    /// The line that precedes the row, if the row is the first of a section.
+    let sectionTitle: String?
+    /// The cells of all columns but the last.
+    let cells: [Column: String]
+    let preview: TaskPreview
+  }
+
+  private enum Column: String, CaseIterable {
+    case id = "ID"
+    case age = "AGE"
+    case attempts = "ATTEMPTS"
+    case reason = "REASON"
+
+    /// The width in a pipe, which does not depend on the tasks so that programs can cut the lines.
+    var fixedWidth: Int {
+      switch self {
+      case .id: 36
+      case .age: 7
+      case .attempts: 8
+      case .reason: 22
+      }
+    }
+
+    /// The width of the narrowest terminal that gets the column.
+    var minTerminalWidth: Int {
+      switch self {
+      case .id, .reason: 0
+      case .age: 60
+      case .attempts: 100
+      }
+    }
+
+    var isRightAligned: Bool { self == .age || self == .attempts }
+  }
+
+  private static let pageSize: Int = 1000
+  /// The width of the longest body in a pipe, which is room for any path (PATH_MAX) and two quotation marks.
+  private static let maxBodyWidth: Int = 4096 + 2
+  /// The width of the narrowest terminal that gets whole UUIDs.
+  private static let minTerminalWidthForUUIDs: Int = 160
+
+  /// The width of the terminal, or nil if stdout is not a terminal.
+  private let width: Int?
+  /// The time from which ages are computed, in seconds since 1970.
+  private let now: Int
+  private let printLine: (String) -> Void
+  private let columns: [Column]
+  private var columnWidths: [Column: Int] = [:]
+  private var page: [Row] = []
+  private var hasPrintedHeading: Bool = false
+  private var lastSection: String?
+
+  init(
+    width: Int? = Terminal.stdoutWidth, now: Int = WallClock.secondsSince1970,
+    printLine: @escaping (String) -> Void
+  ) {
+    self.width = width
+    self.now = now
+    self.printLine = printLine
+    columns = Column.allCases.filter { (width ?? .max) >= $0.minTerminalWidth }
+    for column in columns { columnWidths[column] = width == nil ? column.fixedWidth : column.rawValue.count }
+  }
+
+  /// Adds a task, below the name of its `section` if that differs from the section of the previous task.
+  mutating func add(_ task: Delivery, section: String? = nil) {
+    let properties = task.message.properties
+    let failure = LastFailure(headers: properties.headers)
+    let age = (failure.lastFailureTime ?? properties.timestamp).map { time in
+      Duration.seconds(max(0, now - Int(clamping: time))).formatted
+    }
+    let reason = failure.reason.map(Quoted.escaped) ?? "-"
+    let cells: [Column: String] = [
+      .id: properties.messageID.map(idCell) ?? "-", .age: age ?? "-", .attempts: "\(failure.attemptCount)",
+      .reason: width == nil ? reason : reason.ellipsizedInMiddle(toWidth: Column.reason.fixedWidth),
+    ]
+    let sectionTitle = section == lastSection ? nil : section.map { "\(Quoted.escaped($0)):" }
+    lastSection = section
+    let preview = TaskPreview(task, maxBodyWidth: width ?? Self.maxBodyWidth)
+    page.append(Row(sectionTitle: sectionTitle, cells: cells, preview: preview))
+    if page.count == Self.pageSize { flush() }
+  }
+
+  /// Prints the tasks that were added since the last call, and before the first task the heading.
+  mutating func flush() {
+    guard !page.isEmpty else { return }
+    if width != nil {
+      for column in columns {
+        let widestCell = page.map { $0.cells[column]?.displayWidth ?? 0 }.max() ?? 0
+        columnWidths[column] = max(columnWidths[column] ?? 0, widestCell)
+      }
+    }
+    if !hasPrintedHeading {
+      printLine((leadingCells { $0.rawValue } + "BODY").ellipsizedAtEnd(toWidth: width))
+    }
+    hasPrintedHeading = true
+    for row in page {
+      if let title = row.sectionTitle { printLine(title) }
+      let start = leadingCells { row.cells[$0] ?? "" }
+      let preview = row.preview.text(width: width.map { max(0, $0 - start.displayWidth) })
+      printLine((start + preview).ellipsizedAtEnd(toWidth: width))
+    }
+    page = []
+  }
+
+  /// Returns an id in a form that `--id` accepts, so only a UUID is abbreviated.
+  private func idCell(_ id: String) -> String {
+    let abbreviates = (width ?? .max) < Self.minTerminalWidthForUUIDs && TypedID.isUUID(id)
+    return abbreviates ? String(id.prefix(TypedID.minAbbreviationLength)) : Quoted.escaped(id)
+  }
+
+  /// Returns the part of a line before the body, with the spaces that separate it from the body.
+  private func leadingCells(_ cell: (Column) -> String) -> String {
+    columns.map { column in
+      let columnWidth = columnWidths[column] ?? 0
+      let text =
+        column.isRightAligned
+        ? cell(column).paddedLeft(to: columnWidth) : cell(column).padded(to: columnWidth)
+      return "\(text)  "
+    }.joined()
+  }
+
+  /// The option `--list` of `failed` and `peek`.
+  static var option: Option {
+    .flag(
+      "list", common: true, summary: "Print a line for each task",
+      details:
+        "AGE is the time since the last failure, or since publishing. A narrow terminal gets fewer columns."
+    ) { $0.listsTasks = true }
+  }
+}

@@ -1,0 +1,63 @@
+internal import AMQP
+internal import SystemSupport
+internal import WorkQueue
+
+/// Formats the body of a task for a message or a table, on one line and so that its end stays visible.
+///
+/// `BodyExcerpt` chooses the parts of the body, and this type fits them into a width.
+enum TaskName {
+  /// The number of characters of a task that logs show, which is small because many people can read logs.
+  static let logWidth: Int = 40
+  private static let maxBytesPerScalar: Int = 4
+
+  /// Returns the body without a final newline and without quotation marks, unless it is not UTF-8.
+  static func plain(_ body: [UInt8], width: Int = logWidth) -> String {
+    let body = body.last == UInt8(ascii: "\n") ? Array(body.dropLast()) : body
+    guard !body.isEmpty else { return "(empty)" }
+    let bytes = excerpt(of: body, width: width)
+    let text = String(validating: bytes, as: UTF8.self).map(Quoted.escaped) ?? Quoted.bytes(bytes)
+    return text.ellipsizedKeepingEnd(toWidth: width)
+  }
+
+  /// Returns the body in quotation marks, which count towards `width`.
+  static func quoted(_ body: [UInt8], width: Int) -> String {
+    Quoted.bytes(excerpt(of: body, width: width)).ellipsizedKeepingEnd(toWidth: width)
+  }
+
+  private static func excerpt(of body: [UInt8], width: Int) -> [UInt8] {
+    BodyExcerpt.make(of: body, maxBytesPerEnd: width * maxBytesPerScalar)
+  }
+
+  /// Returns the value of the key `body_start`, which is the first 40 characters, or nil if they are not UTF-8.
+  static func start(of body: [UInt8]) -> String? {
+    let maxBytes = logWidth * maxBytesPerScalar
+    let bytes = body.count > maxBytes ? body.prefix(maxBytes).droppingIncompleteLastCharacter : body
+    return String(validating: bytes, as: UTF8.self).map { String($0.prefix(logWidth)) }
+  }
+}
+
+/// The body of a task, with the last line that a failed command has written to stderr.
+struct TaskPreview {
+  private static let separator: String = ": "
+
+  private let body: String
+  private let stderrLine: String?
+
+  /// Creates the preview of a task, with at most `maxBodyWidth` columns of its body.
+  init(_ task: Delivery, maxBodyWidth: Int) {
+    body = TaskName.quoted(task.message.body, width: maxBodyWidth)
+    stderrLine = TaskHeaders.lastStderrLine(in: task.message.properties.headers).map {
+      Quoted.escaped(String($0))
+    }
+  }
+
+  /// Returns the preview in `width` columns, of which a long body gets at least half; nil means no limit.
+  func text(width: Int?) -> String {
+    let width = width ?? .max
+    guard let stderrLine else { return body.ellipsizedKeepingEnd(toWidth: width) }
+    let room = max(0, width - Self.separator.count)
+    let shownBody = body.ellipsizedKeepingEnd(toWidth: max(room - room / 2, room - stderrLine.displayWidth))
+    return shownBody + Self.separator
+      + stderrLine.ellipsizedInMiddle(toWidth: room - shownBody.displayWidth)
+  }
+}

@@ -1,0 +1,64 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Tests what subcommands say when they fall back to `task_queue` while the work is in other queues.
+@Suite(.live) struct DefaultQueueTests {
+  private let host: OwnVirtualHost
+
+  init() throws { host = try OwnVirtualHost() }
+
+  @Test func `each subcommand names the queue that has the work, and leaves that queue alone`() throws {
+    try host.workq("declare", "task_queue", "empty").succeed()
+    try publish(["parked", "waiting"], to: "mail", at: host.broker)
+    _ = try worker("mail", ["--count", "1"], script: "exit 65").at(host.broker).run()
+    for (arguments, subject) in [
+      (["retry"], "failed tasks"), (["failed"], "failed tasks"), (["status"], "tasks or workers"),
+      (["peek"], "waiting tasks"), (["purge", "--force"], "waiting tasks"), (["wait"], "tasks or workers"),
+    ] {
+      let name = arguments[0]
+      let result = try Program.workq(arguments).at(host.broker).run()
+      #expect(result.status == 0, "\(result.error)")
+      let advice =
+        "'\(name)' uses only 'task_queue', but 'mail' has \(subject) (for them: workq \(name) mail)"
+      #expect(result.error.contains(advice), "\(result.error)")
+    }
+    try expect(waiting(in: "mail", at: host.broker), equals: 1)
+    try expect(waiting(in: "mail.failed", at: host.broker), equals: 1)
+    try #expect(
+      host.workq("retry", "--count", "1").run().error.contains("(for them, add mail to this command)"))
+    let work = host.workq("work", "--drain", "--", "cat")
+    try #expect(work.inTerminal().succeed().output.contains("(for them: workq work mail -- COMMAND)"))
+    try expect(work.succeed().error, equals: "")
+    try #expect(!host.workq("retry", "task_queue").run().error.contains("mail"))
+  }
+
+  @Test func `a script that finds its work in task_queue gets no advice`() throws {
+    for queue in ["task_queue", "mail"] { try publish(["task"], to: queue, at: host.broker) }
+    try expect(host.workq("peek").succeed().error, equals: "")
+    try #expect(host.workq("peek").inTerminal().succeed().output.contains("'mail' has waiting tasks"))
+  }
+
+  @Test func `pause names the workers that it does not pause, also if task_queue is missing`() throws {
+    // The queue is not in the registry, so only its worker's reply shows it.
+    try host.workq("declare", "mail", "--expires", "1h").succeed()
+    let worker = try worker("mail", script: "true").at(host.broker).start()
+    try waitUntil("the worker answers") { try host.workq("ps", "mail").run().error.contains("1 worker on") }
+    let advice = "'mail' has workers (for them: workq pause mail -- COMMAND)"
+    let missing = try host.workq("pause", "--json", "--", "true").run()
+    #expect(missing.status == 78)
+    #expect(missing.error.contains(advice), "\(missing.error)")
+    try host.workq("declare", "task_queue").succeed()
+    let paused = try host.workq("pause", "--", "true").succeed()
+    #expect(paused.error.contains(advice), "\(paused.error)")
+    #expect(paused.error.contains("no workers are running for 'task_queue'"), "\(paused.error)")
+    #expect(!worker.error.contains("paused"))
+  }
+
+  @Test func `retry --all-queues does not try every retry queue of a missing task_queue`() throws {
+    try host.workq("retry", "--all-queues").succeed()
+    try expect(host.workq("status", "after").run().status, equals: 78)
+    try waitUntil("the last command is in the log") { try !host.logLines(with: "no queue 'after'").isEmpty }
+    try expect(host.logLines(with: "no queue 'task_queue.retry").count, equals: 2)
+  }
+}

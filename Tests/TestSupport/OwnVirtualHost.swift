@@ -1,0 +1,27 @@
+/// A new virtual host on the shared broker, for a test about all queues or about the default queue.
+public final class OwnVirtualHost {
+  public let name = freshQueue("host")
+  public let broker: Broker
+
+  public init() throws {
+    try Broker.shared.addVirtualHost(name)
+    // Erlang's logger drops lines when other tests log many, and `logLines(with:)` would miss them.
+    try Broker.shared.evaluate(
+      """
+      [logger:update_handler_config(Id, config,
+         #{burst_limit_enable => false, drop_mode_qlen => 100000, flush_qlen => 200000}) ||
+       Id <- logger:get_handler_ids()]
+      """)
+    broker = Broker.shared.with(url: Broker.shared.url.replacing("%2f", with: name))
+  }
+
+  deinit { try? Broker.shared.deleteVirtualHost(name) }
+
+  /// Returns a program that runs `workq` in this virtual host.
+  public func workq(_ arguments: String...) -> Program { Program.workq(arguments).at(broker) }
+
+  /// Returns the lines of the broker's log that contain `text` and are about this virtual host.
+  public func logLines(with text: String) throws -> [String] {
+    try Broker.shared.logLines(with: text).filter { $0.contains(name) }
+  }
+}
