@@ -12,6 +12,13 @@ import Testing
   private final class Item: PendingPublish {
     let to: Queue
     let number: Int
+    /// Is called whenever the outbox considers sending the message.
+    var willBeConsidered: () -> Void = {}
+
+    override var isAwaited: Bool {
+      willBeConsidered()
+      return true
+    }
 
     init(_ number: Int, to queue: Queue) {
       to = queue
@@ -77,6 +84,24 @@ import Testing
     }
     #expect(
       queues.taken == (all.contains(.full) ? Array(stride(from: 0, to: 5000, by: 100)) : []), "not in order")
+  }
+
+  @Test func `no message passes an earlier one when their queue gets room during a flush`() throws {
+    let queues = UnevenBroker()
+    let broker = try FakeBroker { queues.serve($0) }
+    defer { broker.stop() }
+    var outbox = Outbox<Item>(
+      OutboxOptions(brokers: BrokerList([broker.address]), connectionOptions: Connection.Options())
+    ) { _ in }
+    _ = try outbox.openConnection()
+    let items = [Item(0, to: .full), Item(0, to: .silent), Item(1, to: .full)]
+    for item in items { outbox.add(item) }
+    for item in items { item.destinationState.inFlightWeight = DestinationState.maxInFlightWeight }
+    items[1].willBeConsidered = { [destination = items[0].destinationState] in destination.inFlightWeight = 0
+    }
+    try outbox.flush()
+    let unconfirmedCount = outbox.unconfirmedCount
+    #expect(unconfirmedCount == 0)
   }
 }
 

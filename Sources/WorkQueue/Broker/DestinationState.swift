@@ -39,6 +39,8 @@ final class DestinationState {
   var inFlightWeight: Int = 0 {
     didSet { assert(inFlightWeight >= 0, "a destination cannot release more weight than it has in flight") }
   }
+  /// The last `Outbox.flushNumber` at which a message for the destination had to wait.
+  var lastSkippedFlush: Int = 0
   private var activeBackoff: BackoffState?
 
   init(_ key: Key) { self.key = key }

@@ -21,10 +21,11 @@ extension Outbox {
   mutating func flush() throws(AMQPError) {
     nextFlushAt = .never
     var index = 0
-    var lastWaitingDestination: DestinationState?
+    // A destination whose back-off ends during this loop still waits, or a later message would pass an earlier one.
+    flushNumber += 1
     while index < backlog.unsent.count {
       let publish = backlog.unsent[index]
-      if let destination = lastWaitingDestination, publish.destinationState === destination {
+      if publish.destinationState.lastSkippedFlush == flushNumber {
         index += 1
         continue
       }
@@ -32,7 +33,7 @@ extension Outbox {
       case .handled:
         backlog.unsent.remove(at: index)
       case .destinationMustWait:
-        lastWaitingDestination = publish.destinationState
+        publish.destinationState.lastSkippedFlush = flushNumber
         index += 1
       case .allMustWait:
         return

@@ -48,6 +48,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   var hasNackOnChannel: Bool = false
   /// When `flush()` must be called again, unless an event arrives before.
   var nextFlushAt: Instant = .never
+  /// The number of the current or last call of `flush()`, counted from 1.
+  var flushNumber: Int = 0
   /// The value of `OutboxOptions.leaderElectionTimeout` until a queue has accepted a message, and then zero.
   private var leaderElectionTimeout: Duration
   /// The value of `OutboxOptions.startTimeout` until a queue has accepted a message, and then nil.
