@@ -84,8 +84,8 @@ import Testing
     let worker = try startLastingWorker(
       "foreign", "--also", "expiring", "--also", "self-deleting", "--also", "expiring-quorum")
     try waitUntilListed("foreign")
-    try waitUntil("all queues are probed") {
-      try host.logLines(with: "inequivalent arg").count == temporary.count
+    for queue in temporary.keys {
+      try waitUntil("'\(queue)' is probed") { try !host.logLines(with: "for queue '\(queue)'").isEmpty }
     }
     try expect(listed(), equals: ["foreign"])
     #expect(worker.isRunning)
