@@ -247,9 +247,10 @@ import Testing
   }
 
   @Test func `says that nobody works, and stops after its time`() throws {
-    let result = try publish(1, "--wait=8s").end()
+    // This wait has no limit, because a busy machine may need any time to find that there is no worker.
+    try publish(1, "--wait").waitForError("'\(queue)' has no worker")
+    let result = try publish(1, "--wait=3s").end()
     #expect(result.status == 75)
-    #expect(result.error.contains("'\(queue)' has no worker"), "\(result.error)")
     let rest = #/1 task not done after [\d.]+ s \(to wait again: workq wait /#
     #expect(result.error.contains(rest), "\(result.error)")
   }
