@@ -50,7 +50,7 @@ package final class Connection {
   package let options: Options
   private let connectDeadline: Instant
   private var transport: Transport
-  private var reader: FrameReader = FrameReader()
+  private let reader: FrameReader = FrameReader()
   var login: Login
   var writer: FrameWriter = FrameWriter()
   /// The heartbeat timers, or nil before the log-in is complete and if heartbeats are off.
@@ -150,6 +150,8 @@ package final class Connection {
       (2...Channel.maxNumber).map { Channel(number: $0, rpcTimeout: options.rpcTimeout) })
     Interruption.registerForKeepAlive(self)
   }
+
+  deinit { Interruption.unregisterForKeepAlive(ObjectIdentifier(self)) }
 
   /// The number of the task channel's current session.
   package var session: Int { taskChannel.session }
@@ -352,16 +354,19 @@ package final class Connection {
 
   /// Sends as many unsent bytes as the socket accepts, or a heartbeat if there are none and a heartbeat is due.
   package func flush() {
-    if !hasUnsentBytes, heartbeats?.isSendDue == true { writer.appendHeartbeat() }
-    guard hasUnsentBytes else { return }
+    if !hasUnsentBytes {
+      guard heartbeats?.isSendDue == true else { return }
+      writer.appendHeartbeat()
+    }
     let didSend = writer.flush(to: &transport) == .progressed
     if didSend { heartbeats?.recordSend() }
-    let didBacklogAdvanceOrBegin = hadUnsentAfterLastWrite ? didSend : hasUnsentBytes
+    let hasBacklog = hasUnsentBytes
+    let didBacklogAdvanceOrBegin = hadUnsentAfterLastWrite ? didSend : hasBacklog
     if didBacklogAdvanceOrBegin {
       lastProgressAt = .now
       // The request that awaits a response may itself still be in the backlog.
       taskChannel.resetResponseDeadline()
     }
-    hadUnsentAfterLastWrite = hasUnsentBytes
+    hadUnsentAfterLastWrite = hasBacklog
   }
 }

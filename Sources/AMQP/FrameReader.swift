@@ -6,7 +6,7 @@ internal import Glibc
 ///
 /// The library owns a frame's memory, and reuses it in a later call of `next()`.
 @safe
-struct FrameReader: ~Copyable {
+final class FrameReader {
   /// The largest frame that is accepted, which is twice the largest size that workq negotiates.
   ///
   /// A broker may exceed the negotiated size, because it adds `x-death` to headers that may already fill a frame.
@@ -48,7 +48,7 @@ struct FrameReader: ~Copyable {
   /// Decodes and returns the next frame in the buffer, or returns nil if more bytes are needed.
   ///
   /// - Throws: `protocolViolation` if the frame is malformed or too large.
-  mutating func next() throws(AMQPError) -> amqp_frame_t? {
+  func next() throws(AMQPError) -> amqp_frame_t? {
     if unreleasedFrameCount >= Self.maxUnreleasedFrames { releaseBuffers() }
     while !undecodedRange.isEmpty {
       if remainingFrameByteCount <= 0 {
@@ -76,7 +76,7 @@ struct FrameReader: ~Copyable {
   }
 
   /// Reads more bytes from the transport; this may only be called after `next()` has returned nil.
-  mutating func fill(from transport: inout Transport) -> Transport.IOResult {
+  func fill(from transport: inout Transport) -> Transport.IOResult {
     let result = unsafe transport.read(
       into: UnsafeMutableRawBufferPointer(rebasing: buffer[partialFrameByteCount...]))
     if case .transferred(let count) = result {
@@ -90,7 +90,7 @@ struct FrameReader: ~Copyable {
   ///
   /// If more bytes are needed first, this moves the undecoded bytes to the start of the buffer, and returns nil. Most
   /// frames can be passed to the library in pieces, but `HeaderFlattener` needs a large header frame in one piece.
-  private mutating func prepareNextFrame() -> Int? {
+  private func prepareNextFrame() -> Int? {
     let bytes = unsafe UnsafeMutableRawBufferPointer(rebasing: buffer[undecodedRange])
     if bytes.count >= FrameLayout.prefixSize {
       let payloadSize = unsafe UInt32(
@@ -111,7 +111,7 @@ struct FrameReader: ~Copyable {
   }
 
   /// Sets the library's maximum frame size, which the library allows only after it has decoded the first frame.
-  private mutating func tuneIfNeeded() throws(AMQPError) {
+  private func tuneIfNeeded() throws(AMQPError) {
     guard !isTuned else { return }
     isTuned = true
     let status = unsafe amqp_tune_connection(state, 0, Self.maxFrameSize, 0)
@@ -120,7 +120,7 @@ struct FrameReader: ~Copyable {
     }
   }
 
-  private mutating func releaseBuffers() {
+  private func releaseBuffers() {
     unsafe amqp_maybe_release_buffers(state)
     unreleasedFrameCount = 0
   }

@@ -10,9 +10,14 @@ package import SystemSupport
 package enum Interruption {
   /// A connection that is only used by the thread that has created it.
   ///
-  /// The program uses all its connections on one thread. The list of connections has a lock because tests use several.
-  private struct WeakConnection: @unchecked Sendable { weak var connection: Connection? }
-  private static let liveConnections: Mutex<[WeakConnection]> = Mutex([])
+  /// The program uses all its connections on one thread, and only the program reads the list. The list has a lock
+  /// because tests create connections on several threads.
+  private struct LiveConnection: @unchecked Sendable {
+    let id: ObjectIdentifier
+    /// This is not `weak`, because one weak reference slows down every retain and release of its object.
+    unowned let connection: Connection
+  }
+  private static let liveConnections: Mutex<[LiveConnection]> = Mutex([])
 
   /// How long a request may still wait after `interruptRequests()`, which is enough for a broker that is responding.
   private static let gracePeriod: Duration = .milliseconds(500)
@@ -61,13 +66,15 @@ package enum Interruption {
     Instant(nanoseconds: requestDeadlineNanoseconds.load(ordering: .relaxed))
   }
 
-  /// Makes a connection send heartbeats during `waitSendingHeartbeats(for:events:)`, for as long as it exists.
+  /// Makes a connection send heartbeats during `waitSendingHeartbeats(for:events:)`, until it is unregistered.
   static func registerForKeepAlive(_ connection: Connection) {
-    let entry = WeakConnection(connection: connection)
-    liveConnections.withLock { list in
-      list.removeAll { $0.connection == nil }
-      list.append(entry)
-    }
+    let entry = LiveConnection(id: ObjectIdentifier(connection), connection: connection)
+    liveConnections.withLock { $0.append(entry) }
+  }
+
+  /// Forgets a connection that is being deinitialized.
+  static func unregisterForKeepAlive(_ id: ObjectIdentifier) {
+    liveConnections.withLock { list in list.removeAll { $0.id == id } }
   }
 
   /// Waits until this process's input or output is ready for `events` (`POLLIN`, `POLLOUT`).
@@ -78,8 +85,8 @@ package enum Interruption {
   package static func waitSendingHeartbeats(for descriptor: Int32, events: Int32) -> Bool {
     while !isReady(descriptor, for: events) {
       guard !hasInterruptedRequests else { return false }
-      for entry in liveConnections.withLock({ $0 }) where entry.connection?.isOpen == true {
-        entry.connection?.keepAlive()
+      for entry in liveConnections.withLock({ $0 }) where entry.connection.isOpen {
+        entry.connection.keepAlive()
       }
       do throws(AMQPError) {
         let deadline = min(.after(keepAliveInterval), requestDeadline)

@@ -81,6 +81,7 @@ extension amqp_bytes_t {
 
   /// The bytes as a string, in which bytes that are not UTF-8 are escaped as in `String(octets:)`.
   var text: String {
+    guard unsafe len > 0 else { return "" }
     // Decoding replaces invalid UTF-8, which the comparison then detects. Validating the bytes first would take a tenth
     // of a worker's time.
     let text = unsafe String(decoding: buffer, as: UTF8.self)

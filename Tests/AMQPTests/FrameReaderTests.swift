@@ -35,7 +35,7 @@ import Testing
   func `reads headers with any number of levels, the deepest as bytes`(chunkSize: Int) throws {
     let pair = try SocketPair()
     var transport = Transport(descriptor: pair.takeOne())
-    var reader = FrameReader()
+    let reader = FrameReader()
     let levels = [1, 99, 100, 101, 102, 5000, 2]
     var bytes = levels.flatMap(Self.contentHeader)[...]
     var headers: [(levels: Int, value: FieldValue?)] = []

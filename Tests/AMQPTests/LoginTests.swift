@@ -34,7 +34,7 @@ import Testing
   private final class LoginDriver {
     private let pair: SocketPair
     private var transport: Transport
-    private var reader = FrameReader()
+    private let reader = FrameReader()
     private var login: Login
     private var writer = FrameWriter()
 
