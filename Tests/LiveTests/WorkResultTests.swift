@@ -116,6 +116,22 @@ import Testing
     try expect(program.run().output, equals: "0\n")
   }
 
+  /// Beyond eight commands, the worker watches their pipes through epoll(7).
+  @Test func `reads the output and the result lines of many commands while they run`() throws {
+    let queue = freshQueue()
+    try publish((1...12).map { "\($0)" }, to: queue)
+    let script = "echo running; read line <\"$0\"; echo nonsense >&3; exec sleep 600"
+    let gate = try NamedPipe()
+    let options = ["-j", "12", "--count", "12", "--output", "tagged", "--on-failure", "drop"]
+    let worker = try Program.workq(["work", "-q", queue] + options + ["--", "sh", "-c", script, gate.path])
+      .start()
+    try worker.waitForOutput("running", count: 12)
+    try gate.write(String(repeating: "\n", count: 12))
+    // The malformed line ends each command, which would otherwise sleep.
+    let result = try worker.end()
+    #expect(result.error.contains("12 dropped"), "\(result.error)")
+  }
+
   @Test func `runs more jobs than the soft limit on open files would allow`() throws {
     let queue = freshQueue()
     try publish((1...50).map { "\($0)" }, to: queue)

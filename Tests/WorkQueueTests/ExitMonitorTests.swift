@@ -10,7 +10,7 @@ import Testing
   private final class Scene {
     let worker: WorkerFixture
     let consumer: FakeConsumer
-    var monitor: ExitMonitor<FakeConsumer>
+    let monitor: ExitMonitor<FakeConsumer>
     var retries = RetryCalendar()
     var requeueDeadline = Instant.past
 

@@ -102,7 +102,7 @@ struct PauseTracker {
   mutating func checkMarkerIfDue(
     timer: LoopTimer, on connection: Connection?
   ) throws(AMQPError) -> WorkerEvent? {
-    if let lastDeadline = leases.values.map(\.deadline).max() {
+    if isPaused, let lastDeadline = leases.values.map(\.deadline).max() {
       let haveAllExpired = timer.isDueOrSchedule(lastDeadline)
       if haveAllExpired {
         guard markerCheck == .completed, connection != nil else { return clearPauses(isPauserLost: true) }

@@ -20,6 +20,8 @@ final class CommandSupervisor<Member: CommandRun> {
   private static var killedGroupTimeout: Duration { .seconds(1) }
   /// A command needs three descriptors each for stdout and stderr, two for its result channel, and one for stdin.
   private static var descriptorsPerCommand: Int { 9 }
+  /// Up to this number of running commands, polling their descriptors costs less than adding them to the poll group.
+  private static var maxCommandsWithoutPollGroup: Int { 8 }
 
   private let killAfter: Duration
   /// Whether `drainAndTakeFinished()` returns at most one run.
@@ -194,11 +196,13 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Makes the event loop wait for the result lines and the output of all commands.
   ///
-  /// A command joins the poll group if all its descriptors are being read. Other commands are watched one by one.
+  /// While many commands run, a command joins the poll group if all its descriptors are being read. Other commands are
+  /// watched one by one.
   func watch(on loop: inout EventLoop) {
     loop.watch(pollGroup)
+    let usesPollGroup = running.count > Self.maxCommandsWithoutPollGroup
     for run in running where !run.isInPollGroup {
-      if run.child.isReadingOutput { run.isInPollGroup = pollGroup.insert(run.child.readEnds) }
+      if usesPollGroup, run.child.isReadingOutput { run.isInPollGroup = pollGroup.insert(run.child.readEnds) }
       guard !run.isInPollGroup else { continue }
       if !run.child.resultChannel.hasRejectedLine { loop.watch(run.child.resultChannel.readEnd) }
       run.child.output.watch(on: &loop)

@@ -77,9 +77,12 @@ package enum TaskFormat: String, Sendable {
   /// Appends a comma and a member, unless the value is nil; the key must not need escaping.
   private static func appendMember(_ key: String, value: JSONValue?, to bytes: inout [UInt8]) {
     guard let value else { return }
-    bytes += #",""#.utf8
+    // Appending single bytes is several times as fast as appending a short string.
+    bytes.append(UInt8(ascii: ","))
+    bytes.append(UInt8(ascii: "\""))
     bytes += key.utf8
-    bytes += #"":"#.utf8
+    bytes.append(UInt8(ascii: "\""))
+    bytes.append(UInt8(ascii: ":"))
     value.write(to: &bytes)
   }
 }

@@ -50,7 +50,7 @@ struct EventLoop {
       let wasInterrupted = result < 0 && errno == EINTR
       if !wasInterrupted { break }
     }
-    readyDescriptors.removeAll(keepingCapacity: true)
+    readyDescriptors.removeAll()
     for entry in pollEntries where entry.revents != 0 { readyDescriptors.insert(entry.fd) }
     if let group, group.isReady(in: readyDescriptors) { group.forEachReady { readyDescriptors.insert($0) } }
   }
@@ -67,5 +67,3 @@ struct EventLoop {
     loop.wait(until: deadline)
   }
 }
-
-typealias DescriptorSet = Set<Int32>

@@ -49,6 +49,8 @@ final class CompletionOutbox {
 
   private let currentTime: () -> Instant
   private var outbox: Outbox<BatchPublish>
+  /// Whether a completion was ever added; until then, the owner's loop need not look at the outbox.
+  private var isInUse: Bool = false
   /// The batches without a result, oldest first, by the name of their queue; no list is empty.
   private var pendingBatches: [String: [Batch]] = [:]
   private var abandonedUntil: [String: Instant] = [:]
@@ -71,12 +73,13 @@ final class CompletionOutbox {
 
   // MARK: State
 
-  var connection: Connection? { outbox.connection }
+  var connection: Connection? { isInUse ? outbox.connection : nil }
   /// Whether any completion is still unsent or unconfirmed.
-  var hasPendingCompletions: Bool { !pendingBatches.isEmpty }
+  var hasPendingCompletions: Bool { isInUse && !pendingBatches.isEmpty }
   /// The latest time for the next calls of `readConfirms()` and `send()`.
   var nextDeadline: Instant {
-    outbox.pendingCount == 0 ? connection?.nextDeadline ?? .never : outbox.nextDeadline
+    guard isInUse else { return .never }
+    return outbox.pendingCount == 0 ? connection?.nextDeadline ?? .never : outbox.nextDeadline
   }
 
   /// Returns until when the confirm of a batch is worth waiting for, which is `past` once the batch has a result.
@@ -95,6 +98,7 @@ final class CompletionOutbox {
     // The queue's name comes from a task. Somebody who may publish tasks must not make workq write to any queue.
     guard queue.contains(".worker.") else { return nil }
     if let time = abandonedUntil[queue], currentTime() < time { return nil }
+    isInUse = true
     let batch = openBatch(for: queue)
     for completion in completions { batch.lines += completion.encodedLine.utf8 }
     return batch

@@ -11,12 +11,14 @@ struct ConsumerTimeout {
   /// It is not the largest possible number, because RabbitMQ 4.3.6 fails with a limit of 300 years.
   static let requestedLimit: Duration = .seconds(30 * 86_400)
 
-  var limit: Duration = brokerDefault
+  var limit: Duration = brokerDefault { didSet { maxPrefetchedWait = limit / 2 } }
+  /// How long a prefetched task may wait for its start, which leaves the rest of the time for its run.
+  ///
+  /// This is stored, because the worker reads it in every turn, and dividing a `Duration` is slow.
+  private(set) var maxPrefetchedWait: Duration = brokerDefault / 2
 
   /// The time after its delivery at which the worker warns about a running task.
   var warningAge: Duration { limit * 5 / 6 }
-  /// How long a prefetched task may wait for its start, which leaves the rest of the time for its run.
-  var maxPrefetchedWait: Duration { limit / 2 }
   /// How long a task may stay unacked while its copy cannot be published.
   var maxPublishWait: Duration { limit * 19 / 20 }
 

@@ -56,6 +56,8 @@ final class CopyPublisher {
   /// The broker that the pending publishes go to.
   private var brokerAddress: Address?
   private var delayReport: DelayReport?
+  /// Whether a publish was ever added; until then, the loop need not look at the outbox.
+  private var isInUse: Bool = false
   /// Whether the event `fatal` was emitted.
   private(set) var hasFailed: Bool = false
   /// When the broker last confirmed a publish other than a reply.
@@ -101,6 +103,7 @@ final class CopyPublisher {
   // MARK: The event loop
 
   var nextDeadline: Instant {
+    guard isInUse else { return .never }
     guard hasFailed else { return outbox.nextDeadline }
     // The settler must requeue a task that has begun to publish after the failure.
     return tasks.publishingCount > 0 ? .past : .never
@@ -108,7 +111,7 @@ final class CopyPublisher {
 
   func watch(on loop: inout EventLoop) {
     // After a fatal error nothing reads the outbox's connection, so it would be readable for ever.
-    if !hasFailed { outbox.watch(on: &loop) }
+    if isInUse, !hasFailed { outbox.watch(on: &loop) }
   }
 
   func close() { outbox.disconnect() }
@@ -124,11 +127,12 @@ final class CopyPublisher {
       outbox.connector.dropConnectionIfBrokersChanged()
     }
     outbox.add(publish)
+    isInUse = true
   }
 
   /// Sends what can be sent, and emits an event for each publish that has ended; `emit` may add further publishes.
   func advance(emit: (Event) -> Void) {
-    guard !hasFailed else { return }
+    guard isInUse, !hasFailed else { return }
     do throws(AMQPError) {
       try outbox.flush()
       while let (publish, error) = try outbox.nextResult() { handleResponse(error, to: publish, emit: emit) }

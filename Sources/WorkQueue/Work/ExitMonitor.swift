@@ -12,7 +12,7 @@ internal import SystemSupport
 ///    is final.
 ///
 /// The stories drain-of-late-task and drain-of-returned-task show the races.
-struct ExitMonitor<Source: MonitoredConsumer> {
+final class ExitMonitor<Source: MonitoredConsumer> {
   enum Verdict {
     case keepRunning
     case limitReached
@@ -71,13 +71,13 @@ struct ExitMonitor<Source: MonitoredConsumer> {
   }
 
   /// Whether the worker should subscribe to its queues, which it should not during the second step of a drain.
-  var wantsTasks: Bool { idlePeriod.wantsTasks }
+  var wantsTasks: Bool { !limits.drains || idlePeriod.wantsTasks }
 
   /// Checks the limits, and sends the passive declares of a drain when they are due.
   ///
   /// `retries` are the retries that this worker has scheduled. Until `requeueDeadline`, a task that it has requeued may
   /// be missing from the ready count.
-  mutating func evaluate(retries: RetryCalendar, requeueDeadline: Instant) -> Verdict {
+  func evaluate(retries: @autoclosure () -> RetryCalendar, requeueDeadline: Instant) -> Verdict {
     guard limits.isBounded else { return .keepRunning }
     if timer.isDueOrSchedule(deadline) { return .limitReached }
     guard limits.stopsWhenIdle else { return .keepRunning }
@@ -93,10 +93,10 @@ struct ExitMonitor<Source: MonitoredConsumer> {
     if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout {
       if timer.isDueOrSchedule(readySince + timeout) { return .limitReached }
     }
-    return limits.drains ? advanceDrain(retries: retries, requeueDeadline: requeueDeadline) : .keepRunning
+    return limits.drains ? advanceDrain(retries: retries(), requeueDeadline: requeueDeadline) : .keepRunning
   }
 
-  private mutating func updateIdlePeriod() {
+  private func updateIdlePeriod() {
     let admitsDeliveries = gates.admitAnyDeliveries
     // A throttled drain may still end, because other workers may empty the queues. A drain of paused queues may not,
     // because the command of `workq pause` may have taken their tasks out for the moment.
@@ -117,7 +117,7 @@ struct ExitMonitor<Source: MonitoredConsumer> {
   }
 
   /// Judges the responses to the last passive declares, and sends the next ones when they are due.
-  private mutating func advanceDrain(retries: RetryCalendar, requeueDeadline: Instant) -> Verdict {
+  private func advanceDrain(retries: RetryCalendar, requeueDeadline: Instant) -> Verdict {
     guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
     if let retryTime = nextAwaitedRetry(in: retries) {
       idlePeriod.wantsTasks = true
@@ -137,7 +137,7 @@ struct ExitMonitor<Source: MonitoredConsumer> {
   }
 
   /// Sets the time of the next count, unless the last counts prove that the queues are empty.
-  private mutating func scheduleCountUnlessEmpty(requeueDeadline: Instant) {
+  private func scheduleCountUnlessEmpty(requeueDeadline: Instant) {
     if consumers.contains(where: { $0.readyCount > 0 }) {
       let isThrottled = idlePeriod.readySince == nil
       idlePeriod.wantsTasks = true

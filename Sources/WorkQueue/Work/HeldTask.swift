@@ -9,6 +9,8 @@ package final class HeldTask {
   private static let estimatedOverhead: Int = 512
 
   package let queue: TaskQueue
+  /// An estimate of the memory that the task takes, in bytes.
+  let estimatedByteCount: Int
   /// The newest delivery of the task; a redelivery replaces a delivery whose channel has closed.
   package private(set) var delivery: Delivery
   package private(set) var history: DeliveryHistory
@@ -64,6 +66,7 @@ package final class HeldTask {
   init(_ delivery: Delivery, from queue: TaskQueue, at now: Instant) {
     self.delivery = delivery
     self.queue = queue
+    estimatedByteCount = delivery.message.body.count + Self.estimatedOverhead
     history = delivery.history
     deliveryTime = now
     startTime = now
@@ -75,8 +78,6 @@ package final class HeldTask {
   var isCancelled: Bool { !cancellers.isEmpty }
   /// When the attempt ended; meaningful only while there is a `result`.
   var endTime: Instant { startTime + (result?.duration ?? .zero) }
-  /// An estimate of the memory that the task takes, in bytes.
-  var estimatedByteCount: Int { message.body.count + Self.estimatedOverhead }
 
   /// Moves the task to another state.
   ///

@@ -35,6 +35,7 @@ final class SimulatedRunner: TaskRunner {
   }
 
   func advance(to now: Instant) {
+    guard nextDeadline <= now else { return }
     let finished = running.filter { $0.deadline <= now }.sorted { $0.deadline < $1.deadline }
     running.removeAll { $0.deadline <= now }
     for (task, _) in finished {

@@ -2,8 +2,8 @@
 package struct TaskCounts: Equatable, Sendable {
   /// The counter under which a task is counted when it leaves the worker.
   ///
-  /// The raw values are labels in the metrics file, and must not change.
-  package enum Counter: String, CaseIterable, Sendable {
+  /// The raw values are indices, because every task is counted, and hashing a key would be slow.
+  package enum Counter: Int, CaseIterable, Sendable {
     case done
     /// The task has failed, and runs again after a delay.
     case retried
@@ -14,14 +14,14 @@ package struct TaskCounts: Equatable, Sendable {
     /// The task is back in its queue without having failed, because it was not started or was interrupted.
     case released
     /// The task has failed, and was requeued at the worker's exit because the broker would never accept its copy.
-    case unpublishable = "held"
+    case unpublishable
     /// The task's attempt was over, but its channel closed before the ack, so the broker redelivers the task.
-    case orphaned = "stale"
+    case orphaned
     /// The task's attempt was over, but the worker requeued the task because its copy or output was not confirmed in
     /// time.
     ///
     /// Such a task is also counted as released.
-    case publishAbandoned = "unsettled"
+    case publishAbandoned
     /// The task comes back, so no output shows it: it was replaced by a copy before its run, or orphaned without a
     /// result.
     case uncounted
@@ -46,7 +46,7 @@ package struct TaskCounts: Equatable, Sendable {
   /// A command can give any text as its reason, so reasons beyond this number are counted together.
   private static let maxReasonCount: Int = 20
 
-  private var countsByCounter: [Counter: Int] = [:]
+  private var countsByCounter: [Int] = Array(repeating: 0, count: Counter.allCases.count)
   /// The released tasks that are lost, because they were acked at their start (`--no-ack`).
   package private(set) var lostCount: Int = 0
   /// The tasks that were counted as orphaned, and that a retained result has settled later.
@@ -68,8 +68,8 @@ package struct TaskCounts: Equatable, Sendable {
   package init() {}
 
   package subscript(counter: Counter) -> Int {
-    get { countsByCounter[counter] ?? 0 }
-    set { countsByCounter[counter] = newValue }
+    get { countsByCounter[counter.rawValue] }
+    set { countsByCounter[counter.rawValue] = newValue }
   }
 
   /// The number of tasks whose attempts have come to a result, from which the worker's rate is computed.
@@ -104,7 +104,7 @@ package struct TaskCounts: Equatable, Sendable {
 
   /// Adds the counts of another queue.
   mutating func add(_ other: TaskCounts) {
-    countsByCounter.merge(other.countsByCounter, uniquingKeysWith: +)
+    for counter in Counter.allCases { self[counter] += other[counter] }
     lostCount += other.lostCount
     settledAfterRedelivery += other.settledAfterRedelivery
     failedAttempts += other.failedAttempts

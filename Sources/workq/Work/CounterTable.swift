@@ -19,11 +19,17 @@ extension TaskCounts.Counter {
     }
   }
 
-  /// Whether the raw value is an `outcome` label of the Prometheus counter `workq_tasks_total`.
-  var isMetricOutcome: Bool {
+  /// The `outcome` label of the Prometheus counter `workq_tasks_total`; nil if the counter has none.
+  var metricOutcome: String? {
     switch self {
-    case .done, .retried, .requeued, .parked, .dropped, .released, .orphaned: true
-    case .unpublishable, .publishAbandoned, .uncounted: false
+    case .done: "done"
+    case .retried: "retried"
+    case .requeued: "requeued"
+    case .parked: "parked"
+    case .dropped: "dropped"
+    case .released: "released"
+    case .orphaned: "stale"
+    case .unpublishable, .publishAbandoned, .uncounted: nil
     }
   }
 

@@ -153,11 +153,10 @@ final class MetricsFile: WorkerObserver {
     }
 
     addSamples("tasks_total", type: .counter, help: "Tasks by outcome.") { queue in
-      TaskCounts.Counter.allCases.filter(\.isMetricOutcome).map { counter in
-        Sample(
-          labels: [Label(name: "outcome", value: counter.rawValue)],
-          value: "\(queue.taskQueue.counts[counter])"
-        )
+      TaskCounts.Counter.allCases.compactMap { counter in
+        guard let outcome = counter.metricOutcome else { return nil }
+        return Sample(
+          labels: [Label(name: "outcome", value: outcome)], value: "\(queue.taskQueue.counts[counter])")
       }
     }
     addValue("attempts_total", type: .counter, help: "Attempts started.") {

@@ -152,7 +152,6 @@ struct WorkReport {
   // MARK: Results and stopping
 
   private func reportResult(of task: HeldTask, result: AttemptResult) {
-    let isProblem = result.decision != .ack || !task.ackState.isResultEffective
     switch result.runResult {
     // One message about the shutdown covers all of these tasks.
     case .interrupted where isSimulated || !task.hasStarted: break
@@ -163,6 +162,7 @@ struct WorkReport {
     // The worker reports separately that the command cannot be run.
     case .unrunnable where !console.isVerbose: break
     default:
+      let isProblem = result.decision != .ack || !task.ackState.isResultEffective
       // Successes are only counted unless `--verbose` is given, because there may be thousands in a second.
       guard isProblem || console.isVerbose else { return }
       let message = ResultMessage(text: resultText(for: result), isProblem: isProblem)
