@@ -177,6 +177,21 @@ import Testing
     #expect(script.counts.questions == 2)
   }
 
+  @Test func `a new session asks for another pass, which schedules the end of its wait for redeliveries`()
+    throws
+  {
+    try turn { consumer, _ in consumer.isSubscribed }
+    script.closeChannel()
+    try waitUntil("the session ends") {
+      if case .sessionEnded = try consumer.nextEvent(mayConnect: true) { true } else { false }
+    }
+    // A deadline that has passed since the last pass would ask for another pass, too.
+    _ = worker.timer.finishPass()
+    worker.timer.beginPass()
+    try consumer.reconcile(demand: .upTo(1), lastConfirmTime: .past)
+    #expect(worker.timer.finishPass())
+  }
+
   @Test func `keeps its tasks while it consumes none`() throws {
     try turn { consumer, _ in consumer.isSubscribed }
     script.deliver(1)

@@ -23,6 +23,16 @@ import Testing
     #expect(!clock.finishPass())
   }
 
+  @Test func `a change needs another pass only if it was made during a pass`() {
+    let clock = LoopTimer()
+    clock.setNeedsAnotherPass()
+    clock.beginPass()
+    #expect(!clock.finishPass())
+    clock.beginPass()
+    clock.setNeedsAnotherPass()
+    #expect(clock.finishPass())
+  }
+
   @Test func `a repeating deadline schedules its next wake-up`() {
     let clock = LoopTimer()
     var moment = clock.turnTime

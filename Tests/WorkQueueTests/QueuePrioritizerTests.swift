@@ -9,7 +9,7 @@ import Testing
   private let worker = WorkerFixture { $0.queues = ["urgent", "bulk"] }
   private let urgent: FakeConsumer
   private let bulk: FakeConsumer
-  private var prioritizer: QueuePrioritizer<FakeConsumer>
+  private let prioritizer: QueuePrioritizer<FakeConsumer>
 
   init() {
     urgent = FakeConsumer(worker.queues[0])
@@ -48,6 +48,15 @@ import Testing
     urgentCount: UInt32, bulkCount: UInt32, demands: [Demand]
   ) {
     #expect(decide(urgent: urgentCount, bulk: bulkCount) == demands)
+  }
+
+  @Test func `the loop wakes up when a count is overdue`() {
+    worker.advanceTime(by: .zero)
+    repeat {
+      worker.timer.beginPass()
+      prioritizer.update(freeSlots: 1, wantsTasks: true)
+    } while worker.timer.finishPass()
+    #expect(worker.timer.nextWakeUp == worker.timer.turnTime + .seconds(3))
   }
 
   @Test func `no queue is counted or consumed without a free slot`() {

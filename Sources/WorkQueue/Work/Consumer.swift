@@ -184,6 +184,7 @@ final class Consumer: MonitoredConsumer {
     guard let openConnection else { return }
     if session.redeliveryDeadline == .never {
       session.redeliveryDeadline = environment.timer.turnTime + Self.redeliveryTimeoutAfterConnect
+      environment.timer.setNeedsAnotherPass()
     }
     if environment.timer.isDueOrSchedule(listener.startTime) {
       listener.declareControlQueue(on: openConnection)

@@ -30,7 +30,12 @@ final class LoopTimer {
   }
 
   /// Requests another pass of the rules in this turn, because something has changed that a rule depends on.
+  ///
+  /// A rule must also call this if it sets a deadline that it does not pass to `isDueOrSchedule(_:)` in the same pass.
   func setNeedsAnotherPass() { needsAnotherPass = true }
+
+  /// Begins a pass of the rules, which sees all earlier changes, so that they need no further pass.
+  func beginPass() { needsAnotherPass = false }
 
   /// Ends a pass of the rules.
   ///

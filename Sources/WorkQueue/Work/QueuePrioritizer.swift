@@ -12,7 +12,7 @@ internal import SystemSupport
 /// 3. A subscription that has received its tasks stays, so that the broker still counts the worker as a consumer. It is
 ///    cancelled before one of these tasks is acked, because the broker would fill the free prefetch slot from the same
 ///    queue.
-struct QueuePrioritizer<Source: MonitoredConsumer> {
+final class QueuePrioritizer<Source: MonitoredConsumer> {
   private enum Phase {
     /// No queue may deliver, because there is no free slot or no usable queue.
     case undecided
@@ -62,7 +62,7 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
   /// - Parameters:
   ///   - freeSlots: How many more tasks the scheduler can take.
   ///   - wantsTasks: False while `--drain` needs all subscriptions cancelled for its last count.
-  mutating func update(freeSlots: Int, wantsTasks: Bool) {
+  func update(freeSlots: Int, wantsTasks: Bool) {
     // Nothing is consumed before the first queue was reached, because its tasks come before all others.
     let mayConsume = wantsTasks && consumers[0].wasConnected
     let usable = consumers.filter { mayConsume && isUsable($0) }
@@ -111,7 +111,7 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
     }
   }
 
-  private mutating func revokeDecision() {
+  private func revokeDecision() {
     if case .taking(let chosen, _) = phase {
       skipped = isDeliveryOverdue(from: chosen) ? skipped + [chosen] : []
     }
@@ -121,8 +121,8 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
 
   /// Sends passive declares to further queues, up to one that had tasks last time: later queues matter only if it is
   /// empty.
-  private mutating func requestCounts(of usable: [Source]) {
-    phase = .counting(deadline: timer.turnTime + Self.statusTimeout)
+  private func requestCounts(of usable: [Source]) {
+    enter(.counting(deadline: timer.turnTime + Self.statusTimeout))
     for consumer in usable where !counted.includes(consumer) {
       consumer.requestStatus()
       counted.append(consumer)
@@ -131,7 +131,7 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
   }
 
   /// Chooses the first queue with ready tasks, as soon as the queues before it are known to be empty.
-  private mutating func decide(among usable: [Source], freeSlots: Int, hasTimedOut: Bool) {
+  private func decide(among usable: [Source], freeSlots: Int, hasTimedOut: Bool) {
     assert(freeSlots > 0, "counting is abandoned when no slot is free")
     for consumer in usable {
       guard counted.includes(consumer) else { return requestCounts(of: usable) }
@@ -146,7 +146,7 @@ struct QueuePrioritizer<Source: MonitoredConsumer> {
     enter(.idle(usable))
   }
 
-  private mutating func enter(_ newPhase: Phase) {
+  private func enter(_ newPhase: Phase) {
     phase = newPhase
     timer.setNeedsAnotherPass()
   }
