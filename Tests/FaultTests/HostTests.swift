@@ -87,7 +87,7 @@ struct HostTests {
   }
 
   /// A container engine that is older than a system call makes the call fail with EPERM instead of ENOSYS.
-  @Test func `publish and the spool work where newer system calls are forbidden`() throws {
+  @Test func `publish, the spool and work run where newer system calls are forbidden`() throws {
     let script = #"""
       new=clone3,faccessat2,close_range,openat2,statx,epoll_pwait2,renameat2
       workq() { strace -f -qq -o /dev/null -e trace=$new -e inject=$new:error=EPERM "$program" "$@"; }
@@ -95,7 +95,7 @@ struct HostTests {
       workq publish -q "$1" -u amqp://broker.example:$port one &&
         workq publish -q "$1" -u amqp://broker.example:1 --spool="$spool" two &&
         workq publish -q "$1" -u amqp://broker.example:$port --spool="$spool" three &&
-        "$program" work -q "$1" -u amqp://broker.example:$port --quiet --drain -- cat
+        workq work -q "$1" -u amqp://broker.example:$port --quiet --drain -- cat
       status=$?; rm -r "$spool"; exit $status
       """#
     let result = try run(hosts: "127.0.0.1 broker.example\n", script, "\(Broker.shared.port)")

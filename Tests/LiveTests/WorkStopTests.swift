@@ -36,15 +36,18 @@ import Testing
     #expect(result.error == "")
   }
 
-  /// Ctrl-C sends such a signal, which reaches all processes in the worker's process group.
-  @Test func `a signal to the worker's group stops no command that is just starting`() throws {
+  /// Ctrl-C and Ctrl-Z send such signals, which reach all processes in the worker's process group.
+  ///
+  /// SIGTSTP does not suspend this worker, because its group is orphaned. It would suspend a command.
+  @Test(arguments: ["USR1", "TSTP"])
+  func `a signal to the worker's group stops no command that is just starting`(signal: String) throws {
     let queue = freshQueue()
     try publish((1...500).map(String.init), to: queue)
     let begun = try TemporaryFile("")
     let script = """
       setsid "$0" work -q "$1" -j 4 --drain --on-failure drop -- sh -c "echo >$2" &
       until [ -s "$2" ]; do sleep 0.01; done
-      while kill -s USR1 -- "-$!" 2>/dev/null; do sleep 0.001; done
+      while kill -s \(signal) -- "-$!" 2>/dev/null; do sleep 0.001; done
       """
     let result = try shell(script, queue, begun.path).run()
     #expect(!result.error.contains("killed by SIGUSR1"), "\(result.error.suffix(500))")

@@ -1,4 +1,4 @@
-import CSystem
+import CSpawn
 import Foundation
 
 /// The file actions and attributes for one call of posix_spawn(3).

@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.units) struct OutputFloodTests {
   @Test func `reads a bounded part of a large output in a single turn`() throws {
-    let output = try CommandOutput(.tagged, number: 1, temporaryDirectory: "/tmp")
+    let output = try CommandOutput(.tagged, number: 1, temporaryDirectory: "/tmp", pipes: PipeSupply())
     let pipe = output.writeEnds.stdout
     let setPipeSize: Int32 = 1031  // F_SETPIPE_SZ
     let size = fcntl(pipe, setPipeSize, Int32(1 << 20))

@@ -24,7 +24,7 @@ import Testing
   }
 
   @Test func `returns results when their lines are complete, and the incomplete rest on request`() throws {
-    let channel = try ResultChannel()
+    let channel = try ResultChannel(pipes: PipeSupply())
     #expect(read(channel).results == [])
     try write("0\n1 o", to: channel)
     #expect(read(channel).results == [ResultLine(exitStatus: 0)])
@@ -39,7 +39,7 @@ import Testing
 
   @Test(arguments: [("\n", ""), ("99\n", "99"), ("done\u{7}\n", "done\u{fffd}")])
   func `reads nothing after a line that is empty, malformed or refused`(line: String, quoted: String) throws {
-    let channel = try ResultChannel()
+    let channel = try ResultChannel(pipes: PipeSupply())
     try write("0\n\(line)1\n", to: channel)
     #expect(read(channel).error == "no result on descriptor 3: '\(quoted)'")
     try write("2\n", to: channel)
@@ -48,7 +48,7 @@ import Testing
   }
 
   @Test func `limits an incomplete line to 4096 bytes, and reports that the line is too long`() throws {
-    let channel = try ResultChannel()
+    let channel = try ResultChannel(pipes: PipeSupply())
     try write(String(repeating: "x", count: 4096), to: channel)
     #expect(read(channel).error == nil)
     try write("x", to: channel)

@@ -97,8 +97,7 @@ import Testing
     let lines = try run(options("sh", "-c", script)).output.split(separator: "\n").map(String.init)
     try #require(lines.count == 4)
     #expect(lines[0].hasSuffix("0000000000000000"))
-    // The mask 0x180000000 stands for glibc's two internal signals, which no program can use.
-    #expect(lines[1].hasSuffix("0000000000000000") || lines[1].hasSuffix("0000000180000000"))
+    #expect(lines[1].hasSuffix("0000000000000000"))
     #expect(Int(lines[2].trimmingCharacters(in: .whitespaces)) == 5, "and the directory that ls reads")
     let numbers = lines[3].split(separator: " ")
     #expect(numbers.count == 2)

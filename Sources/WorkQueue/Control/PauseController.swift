@@ -104,7 +104,7 @@ package struct PauseController: ~Copyable {
         try handleDisconnect(error)
       }
       connector.wait(for: [signals.descriptor, signals.childDescriptor], until: nextRequestTime)
-      signals.clearChildEvents()
+      signals.takeChildEvent()
       if let status = command?.reapIfExited() { return .commandExited(status) }
       for signal in signals.readSignals() {
         guard let command else { return .stopped(signal: signal) }

@@ -141,7 +141,7 @@ package final class QueueBrowser {
         loop.watch(signals.childDescriptor)
         transformer?.watch(on: &loop)
         loop.wait(until: min(nextDeadline, deadline))
-        signals.clearChildEvents()
+        signals.takeChildEvent()
         for signal in signals.readSignals() {
           if case .stopped = exitReason { return .killed(signal: signal) }
           if isAwaitingTestPublish { return .stopped(signal: signal) }

@@ -38,11 +38,6 @@ final class ChildProcess {
   let stdinPipe: TaskPipe?
   /// A duplicate of the command's stdin, which shares its file offset; nil if `isStdinUnread` is not needed.
   var stdinDescriptor: Int32?
-  /// A signal that the worker received while it was spawning the command.
-  ///
-  /// posix_spawn(3) moves the child to its own process group a moment after creating it. A signal that is sent to the
-  /// worker's group in between reaches the command, too.
-  var signalDuringSpawn: Int32?
   /// The command's process group; nil once the command has been reaped.
   private var group: ProcessGroup?
 

@@ -21,11 +21,13 @@ package final class Command {
   private static let shortTaskAllowance: Int = 4096
 
   let options: Options
+  let pipes: PipeSupply = PipeSupply()
   /// The arguments that all processes share, each terminated by a NUL.
   private let arguments: [UInt8]
   /// The environment variables that all processes share, each terminated by a NUL.
   private let environment: [UInt8]
   private let programName: [UInt8]
+  private let spawner: Spawner
   /// Whether the program existed when this object was created.
   private let wasProgramFound: Bool
   /// Whether any process has been started successfully.
@@ -39,6 +41,7 @@ package final class Command {
       case .shell: ["sh", "-c"].map { Array($0.utf8) }
       }
     programName = words.first ?? []
+    spawner = Spawner(programName: programName)
     wasProgramFound = (try? ProgramPath.find(programName)) != nil
     var variables = TaskEnvironment.inheritedVariables(from: options.environment)
     variables.append(ResultChannel.environmentEntry)
@@ -129,19 +132,16 @@ package final class Command {
         stdinPipe = TaskPipe(writeEnd: ends.write)
       }
       defer { close(stdin) }
-      let resultChannel = try ResultChannel()
+      let resultChannel = try ResultChannel(pipes: pipes)
       let output = try CommandOutput(
-        options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory,
+        options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory, pipes: pipes,
         capturesStdout: capturesStdout)
 
-      // Forget earlier signals, because only a signal that arrives during the spawn can reach the command.
-      _ = Signals.takeLastSignal()
-      let pid = try Spawner.spawn(
+      let pid = try spawner.spawn(
         arguments, environment: environment + variables,
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
       let child = ChildProcess(pid: pid, output: output, resultChannel: resultChannel, stdinPipe: stdinPipe)
-      child.signalDuringSpawn = Signals.takeLastSignal()
 
       if options.detectsUnreadStdin, case .file(let bytes) = input, !bytes.isEmpty {
         let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)

@@ -59,6 +59,7 @@ final class CommandOutput {
   private static let readSize: Int = 65_536
 
   private let mode: OutputMode
+  private let pipes: PipeSupply
   private let relay: OutputRelay = .standard
   /// The open channels, in the order in which they are drained.
   private var sources: [Source] = []
@@ -72,22 +73,26 @@ final class CommandOutput {
   ///
   /// With `capturesStdout`, stdout is not forwarded in any mode, but collected for `capturedStdout(upTo:)`.
   init(
-    _ mode: OutputMode, number: Int, temporaryDirectory: String, capturesStdout: Bool = false
+    _ mode: OutputMode, number: Int, temporaryDirectory: String, pipes: PipeSupply,
+    capturesStdout: Bool = false
   ) throws(SystemError) {
     self.mode = mode
+    self.pipes = pipes
     stdoutBuffer = capturesStdout ? CommandOutputBuffer(temporaryDirectory: temporaryDirectory) : nil
     // Fail before the command starts. Otherwise it would do its work, and its output would be lost.
     let mayNeedDisk = capturesStdout || !isStreamed
     if mayNeedDisk, Files.isDiskFull(temporaryDirectory) { throw SystemError(code: ENOSPC) }
     if capturesStdout {
-      sources.append(Source(stream: .stdout, ends: try Files.makePipe(), buffer: stdoutBuffer))
+      sources.append(Source(stream: .stdout, ends: try pipes.take(), buffer: stdoutBuffer))
     }
     if mode == .passthrough {
-      if let ends = try relay.openChannel() { sources.append(Source(stream: relay.stream, ends: ends)) }
+      if let ends = try relay.openChannel(pipes: pipes) {
+        sources.append(Source(stream: relay.stream, ends: ends))
+      }
       return
     }
     for stream in capturesStdout ? [.stderr] : [OutputStream.stdout, .stderr] {
-      var source = Source(stream: stream, ends: try Files.makePipe())
+      var source = Source(stream: stream, ends: try pipes.take())
       if mode == .tagged {
         source.lineTagger = LineTagger(number: number)
       } else {
@@ -223,7 +228,7 @@ final class CommandOutput {
   private func closeFirstSource() {
     let source = sources.removeFirst()
     close(source.ends.write)
-    defer { close(source.ends.read) }
+    defer { pipes.discard(source.ends.read) }
     // poll(2) reports POLLHUP for a channel without a writer, even if no event is requested.
     var entry = pollfd(fd: source.ends.read, events: 0, revents: 0)
     let hasWriter = unsafe poll(&entry, 1, 0) <= 0
@@ -233,8 +238,9 @@ final class CommandOutput {
     // Clear O_NONBLOCK, so that cat(1) waits for more output.
     _ = fcntl(source.ends.read, F_SETFL, 0)
     let destination = source.buffer == nil ? STDERR_FILENO : nullDevice
-    _ = try? Spawner.spawn(
-      Array("cat\0".utf8), environment: [], descriptors: [source.ends.read, destination, nullDevice])
+    let name = Array("cat".utf8)
+    _ = try? Spawner(programName: name).spawn(
+      name + [0], environment: [], descriptors: [source.ends.read, destination, nullDevice])
   }
 
   // MARK: Forwarding

@@ -68,8 +68,6 @@ class CommandRun {
     reapTime = .now
     guard !isTerminating else { return }
     result = RunResult(waitStatus: status)
-    // The signal was meant for the worker, as with Ctrl-C, and hit the command before it had its own process group.
-    if let signal = child.signalDuringSpawn, result == .signalled(signal) { result = .interrupted }
   }
 
   /// Collects the last output of a command that has exited by itself, and fails the run if any output was lost.

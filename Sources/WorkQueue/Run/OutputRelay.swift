@@ -37,7 +37,7 @@ package struct OutputRelay: Sendable {
   ///
   /// At a terminal, that requires a pseudo-terminal.
   package static func canOpenChannel() -> Bool {
-    guard let ends = try? standard.openChannel() else { return false }
+    guard let ends = try? standard.openChannel(pipes: PipeSupply()) else { return false }
     close(ends.read)
     close(ends.write)
     return true
@@ -77,8 +77,8 @@ package struct OutputRelay: Sendable {
   /// Opens the channel for one process.
   ///
   /// The result is nil if a pseudo-terminal is needed and none is available. The command then inherits the terminal.
-  func openChannel() throws(SystemError) -> (read: Int32, write: Int32)? {
-    guard isTerminal else { return try Files.makePipe() }
+  func openChannel(pipes: PipeSupply) throws(SystemError) -> (read: Int32, write: Int32)? {
+    guard isTerminal else { return try pipes.take() }
     var readEnd: Int32 = -1
     var writeEnd: Int32 = -1
     guard unsafe openpty(&readEnd, &writeEnd, nil, nil, nil) == 0 else { return nil }

@@ -40,14 +40,12 @@ package enum ProgramPath {
   ///
   /// - Throws: Why no file can be executed. `EACCES` for any match takes precedence over `ENOENT`.
   package static func find(_ name: [UInt8]) throws(SystemError) -> [CChar] {
-    guard !name.isEmpty else { throw SystemError(code: ENOENT) }
     guard !name.contains(slash) else { return try validatedExecutablePath(name) }
     var failure = SystemError(code: ENOENT)
     var firstBrokenScript: [CChar]?
-    for directory in searchPath.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false) {
+    for candidate in candidatePaths(for: name) {
       do throws(SystemError) {
-        // An empty element of PATH means the current directory.
-        let path = try validatedExecutablePath(directory.isEmpty ? name : Array(directory) + [slash] + name)
+        let path = try validatedExecutablePath(candidate)
         // exec(3) continues its search after a script whose interpreter is missing.
         guard missingInterpreter(of: path) != nil else { return path }
         if firstBrokenScript == nil { firstBrokenScript = path }
@@ -57,6 +55,15 @@ package enum ProgramPath {
     }
     if let firstBrokenScript { return firstBrokenScript }
     throw failure
+  }
+
+  /// Returns the paths at which exec(3) looks for a program, in the order in which it tries them.
+  static func candidatePaths(for name: [UInt8]) -> [[UInt8]] {
+    guard !name.isEmpty else { return [] }
+    guard !name.contains(slash) else { return [name] }
+    let directories = searchPath.split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
+    // An empty element of PATH means the current directory.
+    return directories.map { $0.isEmpty ? name : Array($0) + [slash] + name }
   }
 
   private static var searchPath: [UInt8] {

@@ -1,4 +1,3 @@
-internal import Glibc
 internal import SystemSupport
 
 /// The pipe to which a command writes `ResultLine`s, on its descriptor 3.
@@ -15,18 +14,20 @@ final class ResultChannel {
 
   let readEnd: Int32
   let writeEnd: Int32
+  private let pipes: PipeSupply
   /// The beginning of a line whose newline has not been read yet.
   private var partialLine: [UInt8] = []
   /// Whether a line was malformed or not accepted, after which the channel is not read any more.
   private(set) var hasRejectedLine: Bool = false
 
-  init() throws(SystemError) {
-    (readEnd, writeEnd) = try Files.makePipe()
+  init(pipes: PipeSupply) throws(SystemError) {
+    self.pipes = pipes
+    (readEnd, writeEnd) = try pipes.take()
   }
 
   deinit {
-    close(readEnd)
-    close(writeEnd)
+    pipes.discard(readEnd)
+    pipes.discard(writeEnd)
   }
 
   /// Reads the available lines and passes them to `accept`, until a line is malformed or not accepted.

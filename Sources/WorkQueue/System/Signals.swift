@@ -14,11 +14,13 @@ private let childEventDescriptor = Atomic<Int32>(-1)
 private let firstStopSignal = Atomic<Int32>(0)
 /// When the last stop signal that was not ignored arrived, in nanoseconds of the monotonic clock, or 0 before that.
 private let lastStopNanoseconds = Atomic<Int64>(0)
-/// The last signal other than SIGCHLD since `takeLastSignal()`, or 0 if none has arrived.
-private let lastSignal = Atomic<Int32>(0)
+/// Whether SIGCHLD has arrived since `takeChildEvent()`.
+private let hasChildEvent = Atomic<Bool>(false)
+/// The process that has installed the handler.
+private let ownerPID = Atomic<Int32>(0)
 /// The number of further stop signals after which requests to the broker are interrupted.
 private let signalsUntilInterrupt = Atomic<Int>(0)
-/// The set of stop signals, as the union of their `maskBit(of:)`.
+/// The set of stop signals, as the union of their `Signals.maskBit(of:)`.
 private let stopSignalMask = Atomic<UInt64>(0)
 
 /// Catches signals, and reports them on descriptors that an `EventLoop` can wait for.
@@ -41,6 +43,10 @@ package struct Signals: ~Copyable {
       SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGALRM, SIGVTALRM, SIGPROF, SIGUSR2, SIGXCPU, SIGPOLL, SIGPWR,
       SIGSTKFLT,
     ] + Array(realTimeSignals)
+
+  /// The signals that are ignored, so that a write to a pipe without a reader, or beyond the limit on file size, fails
+  /// instead of ending the process.
+  static let ignoredSignals: [Int32] = [SIGPIPE, SIGXFSZ]
 
   /// `SIGRTMIN` to `SIGRTMAX`.
   private static var realTimeSignals: ClosedRange<Int32> { 34...64 }
@@ -91,8 +97,11 @@ package struct Signals: ~Copyable {
     requestInterruptDescriptor = interruptCounter
 
     signalWriteDescriptor.store(writeEnd, ordering: .relaxed)
-    stopSignalMask.store(stopSignals.reduce(0) { $0 | maskBit(of: $1) }, ordering: .relaxed)
+    stopSignalMask.store(stopSignals.reduce(0) { $0 | Self.maskBit(of: $1) }, ordering: .relaxed)
     childEventDescriptor.store(childDescriptor, ordering: .relaxed)
+    // A child that this process has inherited may have exited already.
+    hasChildEvent.store(true, ordering: .relaxed)
+    ownerPID.store(getpid(), ordering: .relaxed)
     signalsUntilInterrupt.store(signalCount, ordering: .relaxed)
     firstStopSignal.store(Self.noSignal, ordering: .relaxed)
     lastStopNanoseconds.store(0, ordering: .relaxed)
@@ -111,8 +120,7 @@ package struct Signals: ~Copyable {
     unsafe sigemptyset(&signalsToUnblock)
     for number in handledSignals { unsafe sigaddset(&signalsToUnblock, number) }
     unsafe pthread_sigmask(SIG_UNBLOCK, &signalsToUnblock, nil)
-    // A write to a pipe without a reader, or beyond the limit on file size, must fail instead of ending the process.
-    for number in [SIGPIPE, SIGXFSZ] { signal(number, SIG_IGN) }
+    for number in Self.ignoredSignals { signal(number, SIG_IGN) }
   }
 
   deinit {
@@ -129,12 +137,6 @@ package struct Signals: ~Copyable {
     return number == noSignal ? nil : number
   }
 
-  /// Returns the last signal other than SIGCHLD that has arrived since the previous call, if any.
-  static func takeLastSignal() -> Int32? {
-    let signal = lastSignal.exchange(noSignal, ordering: .relaxed)
-    return signal == noSignal ? nil : signal
-  }
-
   /// Sets the number of further stop signals after which requests to the broker are interrupted.
   package static func interruptRequests(afterSignalCount count: Int) {
     signalsUntilInterrupt.store(count, ordering: .relaxed)
@@ -145,13 +147,23 @@ package struct Signals: ~Copyable {
     Files.read(Self.maxSignalsPerRead, from: descriptor).map { Int32($0) }
   }
 
-  /// Resets `childDescriptor`, after which the caller must check each of its child processes.
-  package func clearChildEvents() { _ = Files.read(Self.eventCounterSize, from: childDescriptor) }
+  /// Resets `childDescriptor`, without a system call if no SIGCHLD has arrived since the previous call.
+  ///
+  /// - Returns: Whether the caller must check each of its child processes.
+  @discardableResult
+  package func takeChildEvent() -> Bool {
+    let hasArrived = hasChildEvent.exchange(false, ordering: .acquiring)
+    if hasArrived { _ = Files.read(Self.eventCounterSize, from: childDescriptor) }
+    return hasArrived
+  }
 
   /// Returns a name such as "SIGKILL", or "signal 40" for a signal that has no name.
   package static func name(of signal: Int32) -> String {
     unsafe sigabbrev_np(signal).map { unsafe "SIG\(String(cString: $0))" } ?? "signal \(signal)"
   }
+
+  /// Returns the bit that stands for a signal in a mask.
+  static func maskBit(of signal: Int32) -> UInt64 { 1 << UInt64(signal - 1) }
 
   /// Ends the process by raising a signal, so that a shell reports 128+N and also leaves a loop that runs the process.
   package static func die(by number: Int32) -> Never {
@@ -182,18 +194,18 @@ package struct SignalSetupError: Error {
   package let cause: SystemError
 }
 
-/// Returns the bit that stands for a signal in `stopSignalMask`.
-private func maskBit(of signal: Int32) -> UInt64 { 1 << UInt64(signal - 1) }
-
 /// Records a signal and wakes the event loop; everything in this function must be async-signal-safe.
 private func handleSignal(_ number: Int32) {
   guard number != SIGCHLD else {
     var increment: UInt64 = 1
     _ = unsafe write(childEventDescriptor.load(ordering: .relaxed), &increment, Signals.eventCounterSize)
+    // The flag is set last, or another thread could clear it before the write, and the descriptor would stay readable.
+    hasChildEvent.store(true, ordering: .releasing)
     return
   }
-  lastSignal.store(number, ordering: .relaxed)
-  let isStopSignal = (stopSignalMask.load(ordering: .relaxed) & maskBit(of: number)) != 0
+  // Until its exec(2), a child of `Spawner` shares this handler and its state. A child gets no SIGCHLD by then.
+  guard getpid() == ownerPID.load(ordering: .relaxed) else { return }
+  let isStopSignal = (stopSignalMask.load(ordering: .relaxed) & Signals.maskBit(of: number)) != 0
   if isStopSignal {
     let now = Instant.now.nanoseconds
     let lastStop = lastStopNanoseconds.load(ordering: .relaxed)

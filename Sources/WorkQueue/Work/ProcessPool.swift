@@ -54,6 +54,12 @@ final class ProcessPool {
     return process
   }
 
+  /// Does the work for past and future processes that should not delay an ack or a start.
+  func tidyUp() {
+    command.pipes.closeUsedPipes()
+    if freeSlots > 0 { command.pipes.restock() }
+  }
+
   /// Terminates a process whose oldest task has exceeded `--timeout`.
   func terminateForTimeout(_ process: TaskProcess) {
     guard let timeout = command.options.timeout else { return }

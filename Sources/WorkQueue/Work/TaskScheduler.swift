@@ -171,6 +171,7 @@ final class TaskScheduler {
       run(task, plan: plan)
     }
     runner.dispatch()
+    commandRunner?.pool.tidyUp()
     if remainingStarts <= 0, !shutdown.isUnderway { shutdown.begin(.limitReached) }
   }
 
@@ -209,7 +210,9 @@ final class TaskScheduler {
     }
     processResults()
     // If starts fail only while many processes run, each successful start resets the back-off.
-    if task.hasStarted { throttle.recordSpawn(at: task.startTime).map(environment.report) }
+    if throttle.isFailing, task.hasStarted {
+      throttle.recordSpawn(at: task.startTime).map(environment.report)
+    }
   }
 
   private func beginAttempt(of task: HeldTask) {
@@ -258,10 +261,10 @@ final class TaskScheduler {
   ///
   /// At the timeout, the broker closes the channel, which orphans all tasks of the queue and not only the late one.
   func enforceConsumerTimeout() {
+    let oldestDeliveryTime = tasks.oldestDeliveryTime
+    guard oldestDeliveryTime != .never else { return }
     let timeout = sourceBroker.consumerTimeout
-    guard environment.timer.isDueOrSchedule(tasks.oldestDeliveryTime + timeout.maxPrefetchedWait) else {
-      return
-    }
+    guard environment.timer.isDueOrSchedule(oldestDeliveryTime + timeout.maxPrefetchedWait) else { return }
     let isCheckDue = environment.timer.advanceIfDue(&nextAgeCheck, every: timeout.limit / 60)
     guard isCheckDue else { return }
     for task in tasks.all({ $0.ackState == .unacked }) {
@@ -331,6 +334,7 @@ final class TaskScheduler {
   }
 
   private func updateThrottle(after task: HeldTask, policyDecision: Decision, isProbe: Bool) {
+    guard throttle.dependsOnResults else { return }
     throttle.recordFinishedRun(startedAt: task.startTime).map(environment.report)
     // A probe that is parked or dropped has failed through its own fault, which shows that the service behind the
     // command is up.
@@ -396,7 +400,7 @@ final class TaskScheduler {
       // No SIGCHLD reports the exit of another user's process, so the groups are polled.
       let nextPoll = min(Instant.after(Self.exitTimeout / 10), nextDeadline)
       EventLoop.wait(for: [signals.descriptor, signals.childDescriptor], until: min(deadline, nextPoll))
-      signals.clearChildEvents()
+      signals.takeChildEvent()
       reapChildren()
       advance()
     }

@@ -23,6 +23,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "../../../Sources/CSystem/start.h"
 #include "../CSimulation/machine.h"
 
 extern char **environ;
@@ -521,17 +522,6 @@ int epoll_wait(int group, struct epoll_event *events, int count, int millisecond
 
 // MARK: Commands
 
-// What the next command gets as its descriptors 0 to 3, if it gets any: that of `workq pause` does not.
-static int passed[4];
-static bool has_passed;
-
-int posix_spawn_file_actions_adddup2(posix_spawn_file_actions_t *actions, int from, int to) {
-  (void)actions;
-  passed[to] = from;
-  has_passed = true;
-  return 0;
-}
-
 // What a command reads: a pipe of the program, or the bytes of its file, which it has then read.
 static int input_of(int number) {
   struct descriptor *it = found(number);
@@ -560,27 +550,36 @@ static struct request *start(char **arguments) {
   return ask;
 }
 
+// Starts the command of `workq pause`, which gets no descriptors of its own.
 int posix_spawnp(
     pid_t *pid, const char *file, const posix_spawn_file_actions_t *actions, const posix_spawnattr_t *attributes,
     char *const arguments[], char *const environment[]) {
   (void)file, (void)actions, (void)attributes, (void)environment;
-  bool is_of_task = has_passed;
-  has_passed = false;
-  if (strcmp(arguments[0], "cat") == 0) return ENOENT;  // no process outlives its task here
-  if (is_of_task && self->refused_commands > 0) {
-    self->refused_commands--;
-    return EAGAIN;
-  }
   struct request *ask = self ? start((char **)arguments) : NULL;
   if (!ask) return EAGAIN;
-  if (is_of_task) ask->streams[0] = input_of(passed[0]);
-  for (int number = 1; is_of_task && number < 4; number++) {
-    const struct descriptor *it = found(passed[number]);
+  *pid = ask->pid;
+  return 0;
+}
+
+// Starts the command of a task. Only csystem_clone() calls this, so the argument says what the child would execute.
+int __clone(int (*function)(void *), void *stack, int flags, void *argument, ...) {
+  (void)function, (void)stack, (void)flags;
+  const struct csystem_launch *launch = argument;
+  if (strcmp(launch->arguments[0], "cat") == 0) return fail(ENOENT);  // no process outlives its task here
+  if (!self) return fail(EAGAIN);
+  if (self->refused_commands > 0) {
+    self->refused_commands--;
+    return fail(EAGAIN);
+  }
+  struct request *ask = start(launch->arguments);
+  if (!ask) return fail(EAGAIN);
+  ask->streams[0] = input_of(launch->descriptors[0]);
+  for (int number = 1; number < launch->descriptor_count; number++) {
+    const struct descriptor *it = found(launch->descriptors[number]);
     ask->streams[number] = it ? it->output : -1;
     if (it) machine->streams[it->output].writers++;
   }
-  *pid = ask->pid;
-  return 0;
+  return ask->pid;
 }
 
 // The first command that has ended: this one, or any if `pid` is negative.
