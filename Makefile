@@ -12,7 +12,7 @@ BROKER_PACKAGES = rabbitmq-server
 TEST_PACKAGES = amqp-tools openssl python3 python3-pika mandoc strace bsdutils procps binutils zsh fish tmux \
   bash-completion nodejs systemd jq
 PACKAGE_PACKAGES = debhelper dpkg-dev fakeroot lintian mmdebstrap
-BENCH_PACKAGES = amqp-tools gcc libc6-dev python3 python3-pika gnuplot-nox time
+BENCH_PACKAGES = amqp-tools gcc libc6-dev python3 python3-pika gnuplot-nox time valgrind strace
 
 # "address" or "thread": the tests, and the program that they run, are watched by that sanitizer, and built in a
 # directory of their own.

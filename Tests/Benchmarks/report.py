@@ -37,12 +37,12 @@ def result(row):
 
 def target(row):
     if row["at_most"] is not None:
-        return f"≤ {row['at_most']:g}{suffix(row)}"
+        return f"≤ {row['at_most']:,g}{suffix(row)}"
     return f"≥ {row['at_least']:g}{suffix(row)}" if row["at_least"] is not None else ""
 
 
 def suffix(row):
-    return "×" if row["compare"] == "ratio" else f" {row['unit']}"
+    return "×" if row["compare"] == "ratio" else f" {row['unit']}".rstrip()
 
 
 def number(value):

@@ -1,6 +1,7 @@
 """What `workq work` is measured at."""
 
 import contextlib
+import re
 import statistics
 import time
 from pathlib import Path
@@ -16,9 +17,10 @@ def contests(scaled):
         "tasks-1": lambda: fake_tasks(1, scaled(4_000)),
         "tasks-100": lambda: fake_tasks(100, scaled(20_000)),
         "tasks-1000": lambda: fake_tasks(1000, scaled(40_000)),
+        "counts": lambda: counts(scaled(5_000), scaled(1_000)),
         "resident": lambda: resident(scaled(40_000), scaled(4_000), scaled(1_000)),
         "batch": lambda: batches(scaled(40_000)),
-        "cat": lambda: cat(scaled(1_000)),
+        "cat": lambda: cat(scaled(250)),
         "true": lambda: spawning(scaled(2_000)),
         "jobs": lambda: jobs(scaled(32)),
         "awaited": lambda: awaited(scaled(100), scaled(2_000), scaled(20_000)),
@@ -90,6 +92,45 @@ def fake_tasks(prefetch, count):
     return Contest(contestants, claims, times=5 if prefetch == 1 else 1)
 
 
+def counts(many, spawned):
+    """The instructions and system calls of the worker's whole process for each task, which a noisy machine does not change."""
+    queue = Queue("counts")
+    log = BUILD / "counts"
+    callgrind = ["/usr/bin/valgrind", "--tool=callgrind", f"--callgrind-out-file={log}"], r"^summary: (\d+)"
+    strace = ["/usr/bin/strace", "-c", "-U", "calls,name", "-o", str(log)], r"^ *(\d+) total"
+
+    def per_task(counter, count, *options):
+        tool, pattern = counter
+
+        def turn():
+            seconds(queue, lambda _: tool + workq("work", "-q", queue.name, "--quiet", "--count", count, *options), count)
+            total = re.search(pattern, log.read_text(), re.MULTILINE)
+            if not total:
+                raise Failed(f"{tool[0]} has not written its count")
+            return int(total[1]) / count
+
+        return turn
+
+    return Contest(
+        {
+            "one": per_task(callgrind, many, "--fake", "--prefetch", 1),
+            "hundred": per_task(callgrind, many, "--fake", "--prefetch", 100),
+            "resident": per_task(callgrind, many, "--resident", "--window", 100, "--", BUILD / "resident"),
+            "true": per_task(callgrind, spawned, "--", "true"),
+            "calls": per_task(strace, spawned, "--", "true"),
+        },
+        [
+            Claim("instructions for a simulated task, prefetch 1", "one", at_most=35_000, unit=""),
+            Claim("instructions for a simulated task, prefetch 100", "hundred", at_most=20_000, unit=""),
+            Claim("  … for a task of work --resident --window 100", "resident", unit=""),
+            Claim("  … for a task of work -- true", "true", unit=""),
+            Claim("system calls for a task of work -- true", "calls", at_most=34, unit=""),
+        ],
+        times=0.3,
+        warms_up=False,
+    )
+
+
 PYTHON_HELPER = """import json, os, sys
 for line in sys.stdin: json.loads(line); os.write(3, b"0\\n")"""
 
@@ -120,11 +161,12 @@ def resident(many, single, spawned):
             "cat": work_rate(queue, spawned, [], "cat"),
         },
         [
-            Claim("work --resident --window 100, in C / no command", "c", "fake", at_least=0.8, unit="/s"),
+            Claim("work --resident --window 100, in C / no command", "c", "fake", at_least=0.85, unit="/s"),
             Claim("  … in Python / no command", "python", "fake", at_least=0.4, unit="/s"),
             Claim("  … in C / work -- cat", "c", "cat", at_least=30, unit="/s"),
             Claim("work --resident, in C / no command, prefetch 1", "c-1", "fake-1", at_least=0.7, unit="/s"),
         ],
+        times=2,
     )
 
 
@@ -182,6 +224,7 @@ def cat(count):
             Claim("  … work -- cat / C limit that runs cat", "workq", "limit", unit="/s"),
             Claim("  … C limit that runs cat / amqp-consume cat", "limit", "amqp", unit="/s"),
         ],
+        times=8,  # the differences are a few percent, which only many short turns tell from the machine's noise
     )
 
 

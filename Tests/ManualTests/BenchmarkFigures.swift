@@ -79,16 +79,20 @@ struct BenchmarkFigures: Decodable {
   }
 
   private static func cells(of row: Row) -> [String] {
-    let unit = row.unit.hasPrefix("/") ? row.unit : " \(row.unit)"
+    let unit = row.unit.isEmpty || row.unit.hasPrefix("/") ? row.unit : " \(row.unit)"
     let suffix = row.compare == "ratio" ? "×" : unit
     let sides = row.theirs.map { [number(row.ours) + unit, number($0) + unit] } ?? ["", ""]
-    let target =
-      row.atMost.map { String(format: "≤ %g", $0) } ?? row.atLeast.map { String(format: "≥ %g", $0) }
+    let target = row.atMost.map { "≤ \(limit($0))" } ?? row.atLeast.map { "≥ \(limit($0))" }
     return [row.what.trimmingCharacters(in: .whitespaces)] + sides + [
       number(row.value) + suffix, "(\(row.quartiles.map(number).joined(separator: "–")))",
       target.map { $0 + suffix } ?? "",
       target == nil ? "" : row.verdict == "met" ? "met" : "**\(row.verdict)**",
     ]
+  }
+
+  /// Formats a target without trailing zeros.
+  private static func limit(_ value: Double) -> String {
+    value >= 1000 ? grouped(Int(value)) : String(format: "%g", value)
   }
 
   /// Formats a number with the digits that `make bench` prints.
