@@ -100,4 +100,9 @@ struct Story: Equatable {
   var hasFaultEvents: Bool { events.contains { $0.action.isFault } }
   /// Whether any event deletes a queue.
   var deletesQueue: Bool { events.contains { if case .deleteQueue = $0.action { true } else { false } } }
+
+  /// Returns whether another client holds tasks unacked for at least this time.
+  func borrowsTasks(forAtLeast minTime: Time) -> Bool {
+    events.contains { if case .borrow(_, _, let time) = $0.action { time >= minTime } else { false } }
+  }
 }

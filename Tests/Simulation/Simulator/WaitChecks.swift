@@ -12,6 +12,8 @@ extension Checks {
   private static let packetsOfCompletion: Int64 = 14
   /// How long a worker's ack waits for the confirm of a completion.
   private static let maxConfirmWait = Time.seconds(1)
+  /// The shortest time between the two empty counts after which `publish --wait` reports tasks as lost.
+  private static let minTimeBetweenCounts: Time = .seconds(6)
   /// How long a new worker may take until it replies to control requests.
   private static let controlDelay = Time.seconds(1)
 
@@ -201,7 +203,9 @@ extension Checks {
   private func checkCompletions(of tasks: [TaskRecord], awaitedBy program: Program) {
     guard let line = program.errorLines.last, !mayLoseCompletions(of: tasks) else { return }
     let hasWaitedInVain = line.contains("not done after") && unendedTasks(among: tasks, of: program).isEmpty
-    if hasWaitedInVain || line.contains("lost: ") {
+    // AMQP cannot count the tasks that a client holds after `basic.get`, as the manual says.
+    let mayBeHidden = player.story.borrowsTasks(forAtLeast: Self.minTimeBetweenCounts)
+    if hasWaitedInVain || (line.contains("lost: ") && !mayBeHidden) {
       world.reportViolation("\(program.name) has missed a completion: \(line)")
     }
   }
