@@ -146,7 +146,11 @@ final class Checks {
     }
     let deathCount = player.hasFaults ? player.programs.count(where: \.program.wasKilled) : 0
     let publishCount = max(1, task.oncePerPublishCount, task.predecessor?.successCount ?? 0)
-    let maxSuccesses = publishCount + task.allowedReruns + deathCount
+    // At a second signal, a worker requeues a task whose copy is unconfirmed, and warns about the duplicate.
+    let hurriedExitCount = player.programs.count { run in
+      run.signalCount >= 2 && run.program.errorLines.contains { $0.contains("may run twice") }
+    }
+    let maxSuccesses = publishCount + task.allowedReruns + deathCount + hurriedExitCount
     let successes = task.certainSuccessCount
     if successes > maxSuccesses {
       world.reportViolation(
