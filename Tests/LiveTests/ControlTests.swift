@@ -238,6 +238,14 @@ import Testing
     try expect(pause.end().status, equals: 128 + SIGKILL)
   }
 
+  @Test func `pause says why its command cannot be started, and exits like a shell`() throws {
+    try Program.workq("declare", queue).succeed()
+    let file = try TemporaryFile(executable: "no program")
+    let result = try Program.workq("pause", queue, "--", file.path).run()
+    #expect(result.status == 126)
+    #expect(result.error.contains("cannot run '\(file.path)': Exec format error"), "\(result.error)")
+  }
+
   @Test func `a signal that is ignored by nohup is ignored by the command of pause, too`() throws {
     let script = #"trap '' HUP; exec "$0" pause "$1" -- sh -c 'kill -HUP $$; echo survived'"#
     let result = try shell(script, queue).run()

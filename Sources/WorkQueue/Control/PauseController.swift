@@ -1,6 +1,6 @@
 package import AMQP
 internal import Glibc
-internal import SystemSupport
+package import SystemSupport
 
 /// Pauses the workers of one or more queues until a command has exited, or until a signal arrives.
 ///
@@ -23,6 +23,8 @@ package struct PauseController: ~Copyable {
   package enum ExitReason: Equatable {
     /// The command has exited with this status.
     case commandExited(Int32)
+    /// The command could not be started, for which a shell would report this status.
+    case commandNotStarted(SystemError, status: Int32)
     case stopped(signal: Int32)
     /// This number of consumers of a queue do not reply to pause requests, and keep taking tasks.
     case unresponsiveConsumers(Int, queue: String)
@@ -232,7 +234,8 @@ package struct PauseController: ~Copyable {
       command = try ForegroundCommand(options.command, environment: options.environment)
       return nil
     } catch {
-      return .commandExited(error.code == ENOENT ? Self.notFoundStatus : Self.notExecutableStatus)
+      let status = error.code == ENOENT ? Self.notFoundStatus : Self.notExecutableStatus
+      return .commandNotStarted(error, status: status)
     }
   }
 

@@ -40,6 +40,11 @@ struct Pause {
         if status != 0 {
           throw Failure(.tasksFailed, exitCode: status, message: "the command ended with status \(status)")
         }
+      case .commandNotStarted(let error, let status):
+        announce("the workers resume", jsonEvent: "resumed")
+        throw Failure(
+          .tasksFailed, exitCode: status,
+          message: "cannot run '\(Quoted.escaped(command[0]))': \(error.description)")
       case .stopped(let signal):
         announce("the workers resume", jsonEvent: "resumed")
         Signals.die(by: signal)
