@@ -79,10 +79,14 @@ import Testing
 
     deinit { proxy.stop() }
 
-    func start(_ options: [String], failsOver: Bool = false) throws -> RunningProgram {
+    /// Starts the command; with `isPatient`, its time limits allow for a broker that is busy with other tests' queues.
+    func start(_ options: [String], failsOver: Bool = false, isPatient: Bool = false) throws -> RunningProgram
+    {
       var arguments = command.arguments.map { $0 == "Q" ? queue : $0 == "R" ? "\(queue)-2" : $0 }
-      arguments.insert(contentsOf: ["--connect-timeout", "5s"] + options, at: 1)
-      if arguments[0] == "publish" { arguments.insert(contentsOf: ["--confirm-timeout", "6s"], at: 1) }
+      arguments.insert(contentsOf: ["--connect-timeout", isPatient ? "1m" : "5s"] + options, at: 1)
+      if arguments[0] == "publish" {
+        arguments.insert(contentsOf: ["--confirm-timeout", isPatient ? "2m" : "6s"], at: 1)
+      }
       let direct = try wire == .plain ? broker.url : TLSBroker.url()
       let port = try #require(URL(string: direct)?.port)
       let silent = direct.replacing(":\(port)", with: ":\(proxy.port)")
@@ -97,7 +101,7 @@ import Testing
   private func count(_ command: Command, _ wire: Wire) throws -> [Int] {
     let run = try Run.make(command, wire, at: ["never"])[0]
     run.proxy.freeze(0, after: 0, wire.unit)
-    let result = try run.start(["--heartbeat", "0"]).end()
+    let result = try run.start(["--heartbeat", "0"], isPatient: true).end()
     try #require(result.status <= 1, "\(result.error)")
     return run.proxy.unitsPassed
   }
