@@ -159,7 +159,7 @@ extension Cancel {
       options: [
         .value(
           "id", valueName: "id", complete: .runningTaskIDs, common: true,
-          summary: "The task's message id, or its beginning"
+          summary: "The task's message id, or a random id's beginning"
         ) { (settings, value) throws(UsageError) in
           settings.control.taskIDPrefix = try OptionValue.parseShortString(value)
         },

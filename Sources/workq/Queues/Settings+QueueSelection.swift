@@ -144,7 +144,10 @@ extension Settings {
   static var allQueuesOption: Option {
     .flag(
       "all-queues", common: true, summary: "Show all queues in the list of queues",
-      details: "Without a queue, this is the default at a terminal. See workq-queues(7)."
+      details: """
+        Without a queue, this is the default at a terminal, except with --json or options that name other queues. \
+        See workq-queues(7).
+        """
     ) { $0.selectsAllQueues = true }
   }
 

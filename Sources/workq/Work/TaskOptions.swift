@@ -26,8 +26,8 @@ extension Work {
           summary: "Maximum unacknowledged tasks; 0 means no limit",
           details: """
             The default is --jobs, times --window or --batch, so that no task waits at a busy worker (fair \
-            dispatch). With 0, all workers get tasks in turn (round-robin dispatch). With --no-ack, the \
-            default is ten times as high.
+            dispatch). With 0, all workers get tasks in turn (round-robin dispatch). With --no-ack and \
+            one queue, the default is ten times as high.
             """,
           apply: OptionValue.integer(in: 0...UInt16.max) { $0.work.prefetch = $1 }),
         .value(
@@ -150,8 +150,8 @@ extension Work {
           summary: "Output mode: passthrough, tagged or grouped",
           details: """
             `passthrough` (the default for one job) prints output at once. `grouped` (the default for several) \
-            prints it when the command has ended, and ends its last line. `tagged` begins each line with the \
-            task's number.
+            prints it when the command has ended, and ends its last line. `tagged` (the default for several \
+            resident commands) begins each line with the number of the task, batch or resident process.
             """,
           apply: OptionValue.choice([
             ("passthrough", .passthrough), ("tagged", .tagged), ("grouped", .grouped),
