@@ -81,14 +81,16 @@ import Testing
       try Program.workq(["declare", queue] + options).at(host.broker).succeed()
     }
     try Peer.amqp("declare-queue", "-d", "-q", "foreign", at: host.broker).succeed()
-    let worker = try startLastingWorker(
-      "foreign", "--also", "expiring", "--also", "self-deleting", "--also", "expiring-quorum")
+    let worker = try startLastingWorker("foreign", "--also", "expiring", "--also", "expiring-quorum")
+    // With `--also`, a worker cancels its subscriptions at times, which would delete this queue.
+    let soleWorker = try startLastingWorker("self-deleting")
     try waitUntilListed("foreign")
     for queue in temporary.keys {
       try waitUntil("'\(queue)' is probed") { try !host.logLines(with: "for queue '\(queue)'").isEmpty }
     }
     try expect(listed(), equals: ["foreign"])
     #expect(worker.isRunning)
+    #expect(soleWorker.isRunning)
   }
 
   @Test func `the tutorial's queue, and a publish to an existing queue, create no list`() throws {

@@ -44,6 +44,17 @@ import Testing
     return RunResult(waitStatus: ChildProcess.reap(pid))
   }
 
+  /// Returns the zombies among this process's children that have executed no program, and so have this thread's name.
+  ///
+  /// Other tests may have left zombies of other programs.
+  private func unexecutedZombies() throws -> [String] {
+    let name = try String(contentsOfFile: "/proc/thread-self/comm", encoding: .utf8).dropLast()
+    return try FileManager.default.contentsOfDirectory(atPath: "/proc").filter { pid in
+      let status = try? String(contentsOfFile: "/proc/\(pid)/stat", encoding: .utf8)
+      return status?.hasPrefix("\(pid) (\(name)) Z \(getpid()) ") == true
+    }
+  }
+
   @Test func `starts the first program in PATH that can be executed`() throws {
     let tooLong = String(repeating: "x/", count: 3000)
     let spawner = makeSpawner(searching: [
@@ -63,10 +74,12 @@ import Testing
     (["missing"], ENOENT), (["broken"], ENOENT), (["forbidden", "missing"], EACCES),
     (["text", "good"], ENOEXEC),
   ])
-  func `says why no program could be executed, and leaves no zombie`(directories: [String], code: Int32) {
+  func `says why no program could be executed, and leaves no zombie`(directories: [String], code: Int32)
+    throws
+  {
     let error = #expect(throws: SystemError.self) { try run(makeSpawner(searching: directories)) }
     #expect(error?.code == code)
-    #expect(ChildProcess.pollStateChange() == nil)
+    try expect(unexecutedZombies(), equals: [])
   }
 
   @Test func `passes on a descriptor that has its number already`() throws {
