@@ -22,6 +22,13 @@ import Testing
     var unit: FaultProxy.Unit { self == .plain ? .frame : .record }
   }
 
+  /// The connection that freezes, from 1, and the number of frames or TLS records that it receives before.
+  private struct FreezePoint {
+    let connection: Int
+    let unit: Int
+    let name: String
+  }
+
   static let commands = [
     Command(arguments: ["publish", "-q", "Q", "-l"], input: "one\ntwo\nthree\n"),
     Command(arguments: ["publish", "-q", "Q", "--unless-waiting", "99", "task"]),
@@ -106,18 +113,23 @@ import Testing
     return run.proxy.unitsPassed
   }
 
-  /// Starts a command once for each point at which a connection can freeze, all at the same time.
-  private func startAtEachPoint(
-    _ command: Command, _ wire: Wire, _ options: [String], failsOver: Bool = false
-  ) throws -> [(run: Run, program: RunningProgram)] {
+  /// The points at which one of a command's connections can freeze.
+  private func freezePoints(_ command: Command, _ wire: Wire) throws -> [FreezePoint] {
     let points = try count(command, wire).enumerated().flatMap { index, units in
       // Skip the middle of a long exchange, which consists of similar responses to the same request for many queues.
       (0..<units).filter { units < 60 || $0 < 16 || units - $0 <= 4 }.map {
-        (connection: index + 1, unit: $0, name: "connection \(index + 1) after \($0) of \(units)")
+        FreezePoint(connection: index + 1, unit: $0, name: "connection \(index + 1) after \($0) of \(units)")
       }
     }
     try #require(points.count >= 4)
-    return try zip(points, Run.make(command, wire, at: points.map(\.name))).map { point, run in
+    return points
+  }
+
+  /// Starts a command once for each of the points, all at the same time.
+  private func start(
+    _ command: Command, _ wire: Wire, at points: [FreezePoint], _ options: [String], failsOver: Bool = false
+  ) throws -> [(run: Run, program: RunningProgram)] {
+    try zip(points, Run.make(command, wire, at: points.map(\.name))).map { point, run in
       run.proxy.freeze(point.connection, after: point.unit, wire.unit)
       return (run, try run.start(options, failsOver: failsOver))
     }
@@ -129,7 +141,7 @@ import Testing
   ) throws {
     let bounded =
       command.arguments[0] == "work" ? ["--heartbeat", "2s", "--no-reconnect"] : ["--heartbeat", "2s"]
-    for (run, program) in try startAtEachPoint(command, wire, bounded) {
+    for (run, program) in try start(command, wire, at: freezePoints(command, wire), bounded) {
       let result = try program.end()
       let codes: Set<Int32> = [0, 1, 3, 69, 75]
       #expect(codes.contains(result.status), "\(run.point): \(result.status) \(result.error)")
@@ -152,7 +164,7 @@ import Testing
 
   @Test(arguments: stops)
   func `two signals end the program while the broker is silent`(command: Command, wire: Wire) throws {
-    let all = try startAtEachPoint(command, wire, ["--heartbeat", "0"])
+    let all = try start(command, wire, at: freezePoints(command, wire), ["--heartbeat", "0"])
     for (run, program) in all {
       try waitUntil("\(run.point): silence") { run.proxy.hasFrozen || !program.isRunning }
     }
@@ -173,12 +185,18 @@ import Testing
     let stopsHalfway = ["purge", "move"].contains(command.arguments[0])
     // A worker cannot know whether a silent broker has processed its last acks.
     let mayBeUnsettled = command.arguments[0] == "work"
+    let codes: Set<Int32> = stopsHalfway ? [0, 69] : mayBeUnsettled ? [0, 75] : [0]
+    let points = try freezePoints(command, wire)
+    // Each worker creates quorum queues, and a busy broker cannot create those of all workers within a request's timeout.
+    let groupSize = command.arguments[0] == "work" ? 16 : points.count
     var succeeded = 0
-    for (run, program) in try startAtEachPoint(command, wire, ["--heartbeat", "5s"], failsOver: true) {
-      let result = try program.end()
-      if result.status == 0 { succeeded += 1 }
-      let codes: Set<Int32> = stopsHalfway ? [0, 69] : mayBeUnsettled ? [0, 75] : [0]
-      #expect(codes.contains(result.status), "\(run.point): \(result.status) \(result.error)")
+    for first in stride(from: 0, to: points.count, by: groupSize) {
+      let group = Array(points[first...].prefix(groupSize))
+      for (run, program) in try start(command, wire, at: group, ["--heartbeat", "5s"], failsOver: true) {
+        let result = try program.end()
+        if result.status == 0 { succeeded += 1 }
+        #expect(codes.contains(result.status), "\(run.point): \(result.status) \(result.error)")
+      }
     }
     // Fail-over must succeed at least at each freeze point of the login and the passive declare.
     #expect(succeeded >= 5)

@@ -70,13 +70,14 @@ import Testing
   @Test func `publish sends each task once although an alarm outlasts --confirm-timeout`() throws {
     try broker.raise(.memory)
     defer { try? broker.clear(.memory) }
-    let options = ["publish", "-q", queue, "-l", "--retry-for", "10m", "--confirm-timeout", "1s"]
+    // After the alarm, a busy broker must confirm within the same limit, or the tasks are rightly sent again.
+    let options = ["publish", "-q", queue, "-l", "--retry-for", "10m", "--confirm-timeout", "6s"]
     let lines = (1...100).map(String.init)
     let publish = try Program.workq(options).at(broker).start(
       input: Array(lines.joined(separator: "\n").utf8))
     try publish.wait(for: .publishersBlocked(alarm: "memory"))
     let start = Date()
-    try waitUntil("several time limits are over") { Date().timeIntervalSince(start) > 5 }
+    try waitUntil("two time limits are over") { Date().timeIntervalSince(start) > 13 }
     try broker.clear(.memory)
     try expect(publish.end().status, equals: 0)
     try expect(drain(queue, at: broker).map(\.text), equals: lines)
