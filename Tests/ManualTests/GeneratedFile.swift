@@ -16,12 +16,9 @@ struct GeneratedFile: Sendable {
   /// Returns a man page, whose generated parts are the program's version and the texts from the option tables.
   private static func page(_ name: String) -> GeneratedFile {
     GeneratedFile(path: "man/\(name)") { lines in
+      let generated = GeneratedPage.all.first { "\($0.name).1" == name }
       let updated =
-        switch name {
-        case "workq-json.7": try keys(in: lines)
-        case "workq-queues.7": try queueOptions(in: lines)
-        default: try GeneratedPage.all.first { "\($0.name).1" == name }?.lines(from: lines) ?? lines
-        }
+        try name == "workq-queues.7" ? queueOptions(in: lines) : generated?.lines(from: lines) ?? lines
       return updated.map { $0.hasPrefix(".Os ") ? ".Os workq \(Version.current)" : $0 }
     }
   }
@@ -30,18 +27,6 @@ struct GeneratedFile: Sendable {
   private static func queueOptions(in lines: [String]) throws -> [String] {
     let section = OptionSection(QueueFamilySettings.optionGroup)
     return try #require(section.inserted(into: lines), "workq-queues.7 has no marks for its options")
-  }
-
-  /// Updates the descriptions of the JSON keys in workq-json(7) from the doc comments of their definitions.
-  private static func keys(in lines: [String]) throws -> [String] {
-    let source = "\(TestEnvironment.repository)/Sources/workq/JSON/JSONKey.swift"
-    let text = try String(contentsOfFile: source, encoding: .utf8)
-    let definitions = text.matches(of: #/  /// (.+)\n  case (\w+)(?: = "(\w+)")?/#)
-    try #require(definitions.count == JSONKey.allCases.count)
-    let explanations = definitions.map { (String($0.3 ?? $0.2), String($0.1)) }.sorted { $0.0 < $1.0 }
-    let start = try #require(lines.firstIndex(of: ".Bl -tag -width change_per_second -compact")) + 1
-    let end = try #require(lines[start...].firstIndex(of: ".El"))
-    return lines[..<start] + explanations.flatMap { [".It Va \($0.0)", $0.1] } + lines[end...]
   }
 
   /// README.md, which quotes figures from the last complete run of `make bench`.

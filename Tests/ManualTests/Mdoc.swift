@@ -29,7 +29,12 @@ enum Mdoc {
   }
 
   /// The words of a text, separated by blanks outside of backticks.
+  ///
+  /// The title of a section, which is in capitals after "see", becomes one word: `[THE~SPOOL]`.
   private static func words(_ text: String) -> [String] {
+    let text = text.replacing(/([Ss]ee) ([A-Z][A-Z, ]+[A-Z])\b/) {
+      "\($0.1) [\($0.2.replacing(" ", with: "~"))]"
+    }
     var words: [String] = []
     var word = ""
     var isLiteral = false
@@ -48,7 +53,7 @@ enum Mdoc {
   /// The line for a word that has a macro, with the punctuation around it; nil for other words.
   private static func macro(_ word: String) -> String? {
     // Most words contain none of these characters, and regular expressions are slow in a debug build.
-    guard word.contains(where: { "`-<(_".contains($0) }) else { return nil }
+    guard word.contains(where: { "`-<(_[".contains($0) }) else { return nil }
     let opening = word.prefix { $0 == "(" }
     var core = word.dropFirst(opening.count)
     var closing = ""
@@ -59,6 +64,9 @@ enum Mdoc {
     let before = opening.isEmpty ? "" : "( "
     if core.hasPrefix("`"), core.hasSuffix("`") {
       return ".Ql \(before)\(literal(core.dropFirst().dropLast()))\(closing)"
+    }
+    if let title = core.wholeMatch(of: /\[([A-Z,~]+)\]/) {
+      return ".Sx \(before)\(title.1.replacing("~", with: " "))\(closing)"
     }
     if let option = core.wholeMatch(of: /-(-?[\w-]+)=<(\w+)>/) {
       return ".Fl \(before)\(option.1) Ns = Ns Ar \(option.2)\(closing)"

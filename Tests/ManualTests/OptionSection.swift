@@ -21,12 +21,12 @@ struct OptionSection {
     let lines = groups.flatMap { group in
       Self.page(describing: group, of: subcommand).map { Self.reference(to: $0, group) } ?? Self.group(group)
     }
+    // A reference to a section of the same page does not name the page.
+    let text = lines.joined(separator: "\n").replacing("\nin\n.Xr workq-\(subcommand.name) 1", with: "")
     self.lines =
-      lines.map { line in
-        // A page does not refer to itself.
-        line.hasPrefix(".Xr workq-\(subcommand.name) 1")
-          ? "this page\(line.hasSuffix(" .") ? "." : "")" : line
-      } + [".Ss Connection and output options", "See", ".Xr workq 1 ."]
+      text.split(separator: "\n").map(String.init) + [
+        ".Ss Connection and output options", "See", ".Xr workq 1 .",
+      ]
   }
 
   /// The options that all subcommands have, and the program's own.

@@ -42,4 +42,15 @@ import Testing
       """#
     #expect(lines.prefix { !$0.hasPrefix(".Ss Connection") }.joined(separator: "\n") == expected)
   }
+
+  @Test func `links a section, and names its page only if that is another one`() {
+    let option = Option.flag(
+      "flag", summary: "Summary", details: "See THE SPOOL in workq-x(1); see INPUT in workq-json(7)."
+    ) { _ in }
+    let subcommand = Subcommand(
+      name: "x", summary: "", operands: .list("word", atMost: nil), examples: "", description: "",
+      optionGroups: { [OptionGroup(title: "Title", options: [option])] }, run: { _ in })
+    let lines = OptionSection(subcommand).lines.drop { $0 != "See" }.prefix { $0 != ".El" }
+    #expect(Array(lines) == ["See", ".Sx THE SPOOL ;", "see", ".Sx INPUT", "in", ".Xr workq-json 7 ."])
+  }
 }

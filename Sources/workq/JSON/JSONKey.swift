@@ -3,163 +3,162 @@
 /// A key has the same meaning everywhere: `queue` is a queue's name, `error` is why something failed, `time` is in
 /// ISO 8601, and keys of numbers of seconds end in `seconds`.
 ///
-/// - Important: `make record` copies the comment of each case into the table in workq-json(7). Each comment must
-///   therefore be a single line in the words of the manual, without a full stop.
+/// workq-json(7) must name each key with the subcommand that prints it, which `SourceTests` checks.
 enum JSONKey: String, CaseIterable {
-  /// What the worker does with the task after an attempt
+  /// What the worker does with the task after an attempt.
   case action
-  /// Name of the sending program
+  /// Name of the sending program.
   case appID = "app_id"
-  /// Number of the attempt, from 1
+  /// Number of the attempt, from 1.
   case attempt
-  /// The task's body, if it is UTF-8
+  /// The task's body, if it is UTF-8.
   case body
-  /// The task's body in base64, if it is not UTF-8
+  /// The task's body in base64, if it is not UTF-8.
   case bodyBase64 = "body_base64"
-  /// The first 40 characters of the task's body, if it is UTF-8
+  /// The first 40 characters of the task's body, if it is UTF-8.
   case bodyStart = "body_start"
-  /// Whether only the first 4 KiB of the task's body are given
+  /// Whether only the first 4 KiB of the task's body are given.
   case bodyTruncated = "body_truncated"
-  /// Host, port and virtual host
+  /// Host, port and virtual host.
   case broker
-  /// Length of the body
+  /// Length of the body.
   case bytes
-  /// Growth of a queue, in tasks per second
+  /// Growth of a queue, in tasks per second.
   case changePerSecond = "change_per_second"
-  /// Exit code of workq
+  /// Exit code of workq.
   case code
-  /// Process id of a task's command
+  /// Process id of a task's command.
   case commandPID = "command_pid"
-  /// Consumers of a queue
+  /// Consumers of a queue.
   case consumers
-  /// Encoding of the body
+  /// Encoding of the body.
   case contentEncoding = "content_encoding"
-  /// MIME type of the body
+  /// MIME type of the body.
   case contentType = "content_type"
-  /// Id that links the task to others
+  /// Id that links the task to others.
   case correlationID = "correlation_id"
-  /// Whether the queue was created
+  /// Whether the queue was created.
   case created
-  /// How long tasks wait in the queue
+  /// How long tasks wait in the queue.
   case delaySeconds = "delay_seconds"
-  /// Whether the queue was deleted
+  /// Whether the queue was deleted.
   case deleted
-  /// Object: how the task reached its queue
+  /// Object: how the task reached its queue.
   case delivery
-  /// Tasks that are done
+  /// Tasks that are done.
   case done
-  /// Tasks that were dropped
+  /// Tasks that were dropped.
   case dropped
-  /// Why something failed
+  /// Why something failed.
   case error
-  /// What happened
+  /// What happened.
   case event
-  /// Exchange that the task was published to
+  /// Exchange that the task was published to.
   case exchange
-  /// Whether the queue exists
+  /// Whether the queue exists.
   case exists
-  /// Exit status of the command
+  /// Exit status of the command.
   case exitStatus = "exit_status"
-  /// Time of the first failure
+  /// Time of the first failure.
   case firstTime = "first_time"
-  /// Queue that tasks were moved from
+  /// Queue that tasks were moved from.
   case from
-  /// Object: the task's headers
+  /// Object: the task's headers.
   case headers
-  /// Host name of a worker's machine
+  /// Host name of a worker's machine.
   case host
-  /// Tasks that can be neither retried nor parked
+  /// Tasks that can be neither retried nor parked.
   case held
-  /// Time of the last failure
+  /// Time of the last failure.
   case lastTime = "last_time"
-  /// Tasks that were not moved
+  /// Tasks that were not moved.
   case left
-  /// Text of a message
+  /// Text of a message.
   case message
-  /// Id of the task
+  /// Id of the task.
   case messageID = "message_id"
-  /// Tasks that were moved
+  /// Tasks that were moved.
   case moved
-  /// Tasks that were parked
+  /// Tasks that were parked.
   case parked
-  /// Whether the broker stores the task on disk
+  /// Whether the broker stores the task on disk.
   case persistent
-  /// Id of a process
+  /// Id of a process.
   case pid
-  /// Priority of the task
+  /// Priority of the task.
   case priority
-  /// Progress that a task's command reports
+  /// Progress that a task's command reports.
   case progress
-  /// Name of the queue
+  /// Name of the queue.
   case queue
-  /// Number of the record in the input, from 1
+  /// Number of the record in the input, from 1.
   case record
-  /// Whether the task was delivered before
+  /// Whether the task was delivered before.
   case redelivered
-  /// Tasks that were requeued without a failure
+  /// Tasks that were requeued without a failure.
   case released
-  /// Tasks that were removed
+  /// Tasks that were removed.
   case removed
-  /// Queue for the reply
+  /// Queue for the reply.
   case replyTo = "reply_to"
-  /// Tasks that were requeued after a failure
+  /// Tasks that were requeued after a failure.
   case requeued
-  /// Tasks that were scheduled for retry
+  /// Tasks that were scheduled for retry.
   case retried
-  /// Time until the next attempt
+  /// Time until the next attempt.
   case retryInSeconds = "retry_in_seconds"
-  /// What the queue is for
+  /// What the queue is for.
   case role
-  /// Routing key of the task
+  /// Routing key of the task.
   case routingKey = "routing_key"
-  /// Tasks that are running
+  /// Tasks that are running.
   case running
-  /// Object: one of the tasks
+  /// Object: one of the tasks.
   case sample
-  /// Array: up to three tasks that differ in the last line of stderr
+  /// Array: up to three tasks that differ in the last line of stderr.
   case samples
-  /// Tasks that are now scheduled for retry
+  /// Tasks that are now scheduled for retry.
   case scheduled
-  /// How long something took, or may take
+  /// How long something took, or may take.
   case seconds
-  /// Number of a signal
+  /// Number of a signal.
   case signal
-  /// Tasks that have ended and will be redelivered
+  /// Tasks that have ended and will be redelivered.
   case stale
-  /// State of a task: waiting, running, stale, parked, done or redelivered
+  /// State of a task: waiting, running, stale, parked, done or redelivered.
   case state
-  /// What the command wrote to stderr
+  /// What the command wrote to stderr.
   case stderr
-  /// What the command wrote to stderr, in base64 if it is not UTF-8
+  /// What the command wrote to stderr, in base64 if it is not UTF-8.
   case stderrBase64 = "stderr_base64"
-  /// What the command wrote to stdout
+  /// What the command wrote to stdout.
   case stdout
-  /// What the command wrote to stdout, in base64 if it is not UTF-8
+  /// What the command wrote to stdout, in base64 if it is not UTF-8.
   case stdoutBase64 = "stdout_base64"
-  /// Number of the task in this worker, from 1
+  /// Number of the task in this worker, from 1.
   case task
-  /// Number of tasks
+  /// Number of tasks.
   case tasks
-  /// When it happened (ISO 8601, UTC)
+  /// When it happened (ISO 8601, UTC).
   case time
-  /// Time of publishing, in seconds since 1970
+  /// Time of publishing, in seconds since 1970.
   case timestamp
-  /// Queue that tasks were moved to
+  /// Queue that tasks were moved to.
   case to
-  /// Whether the command's output was cut
+  /// Whether the command's output was cut.
   case truncated
-  /// Time to live of the task, such as 500ms
+  /// Time to live of the task, such as 500ms.
   case ttl
-  /// Kind of task
+  /// Kind of task.
   case type
-  /// Name of the sending user
+  /// Name of the sending user.
   case userID = "user_id"
-  /// Tasks that are waiting
+  /// Tasks that are waiting.
   case waiting
-  /// Number of workers
+  /// Number of workers.
   case workers
-  /// Queue in which retried or delayed tasks wait
+  /// Queue in which retried or delayed tasks wait.
   case waitingQueue = "waiting_queue"
-  /// Tasks that would be moved
+  /// Tasks that would be moved.
   case wouldMove = "would_move"
 }
