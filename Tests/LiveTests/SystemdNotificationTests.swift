@@ -11,20 +11,35 @@ import Testing
     private let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
     private let lock = NSLock()
     private var messages: [String] = []
+    private var address = sockaddr_un()
 
     init(at path: String) throws {
-      var address = sockaddr_un()
       address.sun_family = sa_family_t(AF_UNIX)
       withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.utf8) }
-      let result = withUnsafePointer(to: &address) { pointer in
-        pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-          bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
-        }
-      }
-      try #require(result == 0)
+      try #require(withAddress { bind(descriptor, $0, $1) } == 0)
     }
 
     deinit { close(descriptor) }
+
+    private func withAddress<Result>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> Result) -> Result {
+      withUnsafePointer(to: address) { pointer in
+        pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+          body($0, socklen_t(MemoryLayout<sockaddr_un>.size))
+        }
+      }
+    }
+
+    /// Sends datagrams until the socket accepts no more, as if many services started at once.
+    func fill() throws {
+      // A sender's own buffer can be full before the receiver's queue is, so each datagram has its own sender.
+      while true {
+        let sender = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0)
+        defer { close(sender) }
+        if withAddress({ sendto(sender, "X", 1, Int32(MSG_DONTWAIT), $0, $1) }) < 0 {
+          return try #require(errno == EAGAIN)
+        }
+      }
+    }
 
     /// All messages so far.
     var told: [String] {
@@ -60,6 +75,23 @@ import Testing
     running.signal(SIGTERM)
     try expect(running.end().status, equals: 0)
     #expect(socket.told.contains("STOPPING=1"))
+  }
+
+  /// Without `READY=1`, systemd kills the worker at the end of its start timeout.
+  @Test func `a worker notifies its readiness again if the socket was full`() throws {
+    let directory = try ScratchDirectory()
+    let socket = try ServiceSocket(at: "\(directory.path)/notify")
+    try socket.fill()
+    try publish(["a"], to: queue)
+    var program = worker(queue, [], script: "echo done")
+    program.environment["NOTIFY_SOCKET"] = "\(directory.path)/notify"
+    let running = try program.start()
+    try running.waitForOutput("done")
+    try waitUntil("the worker is ready") { socket.told.contains("READY=1") }
+    try waitUntil("the status is told") { socket.told.contains { $0.hasSuffix("0 running, 1 done") } }
+    running.signal(SIGTERM)
+    try expect(running.end().status, equals: 0)
+    #expect(socket.told.count { $0 == "READY=1" } == 1)
   }
 
   /// After `STOPPING=1`, systemd would kill the worker.

@@ -4,8 +4,8 @@ internal import WorkQueue
 
 /// Sends systemd the worker's readiness, status and shutdown, and the watchdog's keep-alives, as sd_notify(3) does.
 ///
-/// The keep-alives come from the worker's event loop. The notifier never waits for systemd, so a datagram that the
-/// socket does not accept is dropped.
+/// The keep-alives come from the worker's event loop. The notifier never waits for systemd, so a datagram is dropped if
+/// the socket is full. Readiness and status are then sent again with the next keep-alive.
 final class SystemdNotifier: WorkerObserver {
   /// The time that each extension of the start timeout allows for connecting, which is longer than an attempt takes.
   private static let connectAllowance: Duration = .seconds(60)
@@ -22,8 +22,10 @@ final class SystemdNotifier: WorkerObserver {
   private let descriptor: Int32
   private let hasWatchdog: Bool
   private var lastSentStatus: String?
-  /// Whether `READY=1` was sent, after which the start timeout no longer applies.
+  /// Whether the worker has begun to consume, after which the start timeout is no longer extended.
   private var isReady: Bool = false
+  /// Whether the socket has accepted `READY=1`, without which systemd kills the worker after the start timeout.
+  private var hasSentReadiness: Bool = false
   private var nextTimeoutExtensionTime: Instant = .after(SystemdNotifier.timeoutExtensionInterval)
 
   /// Connects to the socket that `NOTIFY_SOCKET` names; fails if there is no such socket.
@@ -43,12 +45,13 @@ final class SystemdNotifier: WorkerObserver {
     switch event {
     case .consuming:
       isReady = true
-      send("READY=1")
+      hasSentReadiness = send("READY=1")
     case .unreachable(_, let retryDelay?) where !isReady:
       extendStartTimeout(by: retryDelay)
     case .flushPoint where !isReady && nextTimeoutExtensionTime.hasPassed:
       extendStartTimeout(by: .zero)
     case .progress(let state):
+      if isReady, !hasSentReadiness { hasSentReadiness = send("READY=1") }
       sendStatusAndWatchdog(state)
     case .stopping(.signal, _, _):
       // systemd kills the worker some time after `STOPPING=1`. A worker that stops for another reason than a signal
@@ -71,8 +74,9 @@ final class SystemdNotifier: WorkerObserver {
     var lines = hasWatchdog ? ["WATCHDOG=1"] : []
     let status = Self.statusText(for: state)
     if status != lastSentStatus { lines.append("STATUS=\(status)") }
-    lastSentStatus = status
-    if !lines.isEmpty { send(lines.joined(separator: "\n")) }
+    guard !lines.isEmpty else { return }
+    let wasSent = send(lines.joined(separator: "\n"))
+    if wasSent { lastSentStatus = status }
   }
 
   /// Returns a text such as "connected to mq1:5672/, 1 running, 120 done, 2 parked; [123] resize cat.jpg for 5 min".
@@ -110,8 +114,10 @@ final class SystemdNotifier: WorkerObserver {
     return descriptor
   }
 
-  private func send(_ text: String) {
+  /// Sends a datagram, and returns whether the socket has accepted it.
+  @discardableResult
+  private func send(_ text: String) -> Bool {
     let bytes = Array(text.utf8)
-    _ = unsafe Glibc.send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL))
+    return unsafe Glibc.send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL)) >= 0
   }
 }
