@@ -11,6 +11,8 @@ import Testing
   struct Command: CustomTestStringConvertible {
     let arguments: [String]
     var input: String?
+    /// The exit code if the violation is harmless, which counts as 0 below.
+    var usualStatus: Int32 = 0
     var testDescription: String { arguments.joined(separator: " ") }
   }
 
@@ -21,7 +23,7 @@ import Testing
     ]),
     Command(
       arguments: ["work", "-q", "q", "--no-reconnect", "--max-time", "5s", "--drain", "-v", "--", "sh", "-c"]
-        + ["cat >&2; exit 65"]),
+        + ["cat >&2; exit 65"], usualStatus: 1),
     Command(arguments: ["status", "q"]), Command(arguments: ["move", "q", "r"]),
     Command(arguments: ["peek", "q"]),
   ]
@@ -65,8 +67,9 @@ import Testing
       }
       for (number, program) in running {
         let result = try program.end(within: 60)
-        seen[result.status, default: 0] += 1
-        let isExpected = Self.codes(of: number).contains(result.status)
+        let status = result.status == command.usualStatus ? 0 : result.status
+        seen[status, default: 0] += 1
+        let isExpected = Self.codes(of: number).contains(status)
         #expect(isExpected, "case \(number): \(result.status) \(result.error)")
         let lines = result.error.split(separator: "\n")
         let controls = result.error.unicodeScalars.filter { $0.value < 0x20 }
@@ -77,7 +80,7 @@ import Testing
         }
       }
     }
-    #expect(seen.count > 1, "\(seen)")
-    #expect(seen[0] != count, "\(seen)")
+    // If the broker lacks a response that the command needs, every case ends early with 69, and tests nothing.
+    #expect(seen[0] != nil && seen[70] != nil, "\(seen)")
   }
 }
