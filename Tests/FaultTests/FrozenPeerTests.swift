@@ -187,8 +187,9 @@ import Testing
     let mayBeUnsettled = command.arguments[0] == "work"
     let codes: Set<Int32> = stopsHalfway ? [0, 69] : mayBeUnsettled ? [0, 75] : [0]
     let points = try freezePoints(command, wire)
-    // Each worker creates quorum queues, and a busy broker cannot create those of all workers within a request's timeout.
-    let groupSize = command.arguments[0] == "work" ? 16 : points.count
+    // A busy broker cannot create the delay queues of all runs at once within a request's timeout.
+    let createsDelayQueue = command.arguments[0] == "work" || command.arguments.contains("--delay")
+    let groupSize = createsDelayQueue ? 16 : points.count
     var succeeded = 0
     for first in stride(from: 0, to: points.count, by: groupSize) {
       let group = Array(points[first...].prefix(groupSize))

@@ -20,6 +20,10 @@ import Testing
       let worker = try TestSupport.worker(urgent, options, script: "echo running; read y <'\(gate.path)'")
         .start()
       try worker.waitForOutput("running")
+      // Each queue has its own connection, and the worker answers on it only after it has counted the queue.
+      try waitUntil("the worker has counted the tasks") {
+        try Program.workq("ps", bulk, "--worker", "\(worker.pid)").run().status == 0
+      }
       return worker
     }
     try worker.waitForError("\(warning) 3 tasks")
