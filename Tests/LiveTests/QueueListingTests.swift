@@ -177,6 +177,17 @@ import Testing
     try expect(remove.run().status, equals: 78)
   }
 
+  @Test func `reads the list although the broker needs more than a second for each response`() throws {
+    try host.workq("declare", "listed").succeed()
+    try waitUntilListed("listed")
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    proxy.set(.slow(0.6))
+    let slowBroker = host.broker.with(url: proxy.url(of: host.broker))
+    let status = Program.workq("status", "--all-queues", "--connect-timeout", "1m").at(slowBroker)
+    try #expect(status.succeed().output.contains("listed"))
+  }
+
   @Test(.everyVersion) func `reads a list that has more records than the reader prefetches`() throws {
     try host.workq("declare", "first").succeed()
     let records = String(repeating: #"{"queue":"gone"}"# + "\n", count: 2500)

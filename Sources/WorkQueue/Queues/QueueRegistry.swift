@@ -18,15 +18,22 @@ package final class QueueRegistry {
     case checkingEmptiness
     /// Records have arrived, and a barrier is outstanding.
     case reading
+
+    /// How long the broker may be silent in this phase.
+    var timeout: Duration {
+      switch self {
+      // An empty stream costs every reader this time.
+      case .awaitingFirstRecord: .seconds(1)
+      // A busy broker needs seconds to respond, and a stream without a majority never responds.
+      case .starting, .checkingEmptiness: .seconds(5)
+      case .reading: .seconds(10)
+      }
+    }
   }
 
   package static let streamName: String = "workq.queues"
   static let streamDeclaration: Queue = Queue(name: streamName, arguments: ["x-queue-type": .text("stream")])
-  /// How long the broker may be silent before the first record; a stream without a majority stays silent.
-  private static let startTimeout: Duration = .seconds(1)
-  /// How long the broker may be silent once it has delivered a record.
-  private static let readTimeout: Duration = .seconds(10)
-  /// The number of records that the broker reads at once, which a busy broker must manage within `startTimeout`.
+  /// The number of records that the broker reads at once, which a busy broker must manage within the phase's timeout.
   private static let prefetch: UInt16 = 1000
   private static var readOperation: String { "read queue '\(streamName)'" }
 
@@ -115,7 +122,7 @@ package final class QueueRegistry {
       try connection.sendBarrier()
     default: return
     }
-    idleDeadline = .after(phase == .reading ? Self.readTimeout : Self.startTimeout)
+    idleDeadline = .after(phase.timeout)
   }
 
   private func apply(_ record: RegistryRecord) {

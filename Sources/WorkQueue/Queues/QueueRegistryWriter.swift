@@ -11,8 +11,10 @@ package import SystemSupport
 package final class QueueRegistryWriter {
   /// How long a worker consumes a queue before it registers the queue, so that short runs open no further connection.
   private static let delayOfConsumedQueues: Duration = .seconds(1)
-  /// How long `finish(by:)` waits.
-  private static let finishTimeout: Duration = .seconds(2)
+  /// How long `finish(by:)` waits for a broker that is busy, or whose stream has no majority.
+  private static let finishTimeout: Duration = .seconds(5)
+  /// How long `finish(by:)` waits after a stop signal, which a service manager follows with KILL.
+  private static let finishTimeoutAfterSignal: Duration = .seconds(2)
   /// How long `finish(by:)` waits while the registry is being created, for which RabbitMQ starts its stream coordinator.
   private static let creationTimeout: Duration = .seconds(10)
   /// How often `finish(by:)` checks whether a signal has ended its wait.
@@ -151,6 +153,12 @@ package final class QueueRegistryWriter {
     nextAttemptTime = hasPendingWork ? .after(backoff.nextDelay()) : .never
   }
 
+  private var currentFinishTimeout: Duration {
+    guard Signals.stopSignal == nil else { return Self.finishTimeoutAfterSignal }
+    let isCreating = mayAwaitCreation || update?.isRegistryMissing == true
+    return isCreating ? Self.creationTimeout : Self.finishTimeout
+  }
+
   /// Waits a short time, and not past `deadline`, until all records are written; then gives up the rest.
   ///
   /// Consumed queues alone are not worth a wait, because the next worker registers them.
@@ -165,8 +173,7 @@ package final class QueueRegistryWriter {
     nextAttemptTime = pendingRecords.isEmpty ? .never : .past
     // A blocked connection is not waited for, because an alarm can last for days.
     while !pendingRecords.isEmpty || update?.isWorthWaitingFor == true, connection?.blockedReason == nil {
-      let isCreating = (mayAwaitCreation || update?.isRegistryMissing == true) && Signals.stopSignal == nil
-      let endTime = min(deadline, startTime + (isCreating ? Self.creationTimeout : Self.finishTimeout))
+      let endTime = min(deadline, startTime + currentFinishTimeout)
       guard !endTime.hasPassed, !Interruption.hasInterruptedRequests else { break }
       guard update != nil || nextAttemptTime < endTime else { break }
       var loop = EventLoop()
