@@ -23,6 +23,7 @@ import Testing
     let atTerminal = try Program.workq("failed").at(broker).inTerminal().run().output
     #expect(atTerminal.contains("looking only at 'task_queue'"), "\(atTerminal)")
     try Program.workq("publish", "-q", "meanwhile", "task").at(broker).succeed()
+    try expectWaitToExplainThatItCannotSearch(at: broker)
 
     try repair(broker)
     try parkTask(of: "after", at: broker)
@@ -30,6 +31,17 @@ import Testing
     #expect(repaired.output.contains("after"), "\(repaired.error)")
     #expect(!repaired.output.contains("before"), "the list is a new one")
     try expect(waiting(in: "before.failed", at: broker), equals: 1)
+  }
+
+  /// Without the list, `publish --wait` cannot know that a purged task is in no retry queue.
+  private func expectWaitToExplainThatItCannotSearch(at broker: Broker) throws {
+    let publish = try Program.workq("publish", "--wait", "-q", "meanwhile", "purged").at(broker).start()
+    try waitUntil("the task is there") { try waiting(in: "meanwhile", at: broker) == 2 }
+    try Program.workq("purge", "--force", "meanwhile").at(broker).succeed()
+    try publish.waitForError("lost tasks would not be noticed")
+    #expect(publish.error.contains("cannot read the list of queues"), "\(publish.error)")
+    publish.signal(SIGTERM)
+    _ = try publish.end()
   }
 
   /// Parks one task, and returns when its queue is in the registry.

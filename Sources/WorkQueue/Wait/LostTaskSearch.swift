@@ -17,7 +17,7 @@ package final class LostTaskSearch {
     case nonReportingConsumers(Int, queue: String)
     /// No task was found, but the tasks may be where no count shows them, so the wait has no end but its time limit.
     case inconclusive(BlindSpot)
-    /// The search has failed with a permanent error.
+    /// The search has failed with a permanent error, or twice in a row with a transient one.
     case failed(AMQPError)
   }
 
@@ -54,6 +54,8 @@ package final class LostTaskSearch {
   private(set) var nextStepTime: Instant = .never
   /// The number of counts in a row that have found no task, with no completion between them.
   private var emptyCountStreak: Int = 0
+  /// Whether the last count has failed, with no completion since.
+  private var hasLastCountFailed: Bool = false
   /// The queues of which a worker has used `--retry-by broker`; its retries stay in the queue when the worker exits.
   private var queuesWithBrokerRetries: Set<String> = []
 
@@ -99,6 +101,7 @@ package final class LostTaskSearch {
   func restart() {
     cancelCount()
     emptyCountStreak = 0
+    hasLastCountFailed = false
     lastStalls.removeAll()
     backoff = Self.initialBackoff
     nextStepTime = .after(backoff.nextDelay())
@@ -113,12 +116,15 @@ package final class LostTaskSearch {
       guard let counter else { return try beginCount(at: address, by: deadline) }
       let isEmpty = try finishCount(counter, report: report)
       emptyCountStreak = isEmpty ? emptyCountStreak + 1 : 0
+      hasLastCountFailed = false
     } catch {
       emptyCountStreak = 0
-      if !error.isTransient, !hasReportedFailure {
+      // A transient error can last for ever, as that of a broken registry does (`BrokenRegistryTests`).
+      if !error.isTransient || hasLastCountFailed, !hasReportedFailure {
         hasReportedFailure = true
         report(.failed(error))
       }
+      hasLastCountFailed = true
     }
     cancelCount()
     nextStepTime = .after(backoff.nextDelay())
