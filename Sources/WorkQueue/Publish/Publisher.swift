@@ -78,7 +78,7 @@ package struct Publisher: ~Copyable {
     }
   }
 
-  /// Publishes an unroutable message, and throws unless the broker reads it.
+  /// Publishes an unroutable message, and throws unless the broker continues to read after it.
   ///
   /// A task is no substitute for this check. During an alarm, the broker keeps each copy of a task that is sent to it,
   /// and reads them all when the alarm ends (`OwnBrokerPublishTests`).
@@ -86,7 +86,10 @@ package struct Publisher: ~Copyable {
     let options = options
     try withRetryingConnection { (connection) throws(AMQPError) in
       // No queue has an empty name.
-      _ = try connection.publish(Message(body: []), exchange: "", routingKey: "", confirms: true)
+      _ = try connection.publish(Message(body: []), exchange: "", routingKey: "", confirms: false)
+      // The broker still processes the first message during an alarm, so a publisher confirm could arrive before
+      // `connection.blocked`. The barrier behind that message gets no response.
+      try connection.sendPublishBarrier()
       while true {
         switch try connection.nextEvent(within: options.confirmTimeout) {
         case .confirmed, .channelClosed:
