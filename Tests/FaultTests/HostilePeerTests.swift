@@ -81,6 +81,7 @@ import Testing
       }
     }
     // If the broker lacks a response that the command needs, every case ends early with 69, and tests nothing.
-    #expect(seen[0] != nil && seen[70] != nil, "\(seen)")
+    #expect(seen[0] != nil, "\(seen)")
+    #expect(seen[70] != nil, "\(seen)")
   }
 }
