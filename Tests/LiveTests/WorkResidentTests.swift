@@ -349,21 +349,24 @@ import Testing
   }
 
   @Test func `acknowledges consecutive completed tasks together`() throws {
-    let queue = freshQueue()
-    try publish((1...300).map { "\($0)" }, to: queue)
-    let proxy = try FaultProxy(to: .shared)
+    // After a second, a worker would send more frames: to register a queue with any other name, and without
+    // `--no-control`, to listen for control requests.
+    let queue = "task_queue"
+    let host = try OwnVirtualHost()
+    try publish((1...300).map { "\($0)" }, to: queue, at: host.broker)
+    let proxy = try FaultProxy(to: host.broker)
     defer { proxy.stop() }
     let helper =
       "import os, sys\nwhile sys.stdin.readline():\n  for _ in range(99): sys.stdin.readline()\n"
       + "  os.write(3, b'0\\n' * 100)"
-    let arguments = ["work", "-q", queue, "--resident=lines", "--window", "100", "--count", "300", "--"]
-    let work = Program.workq(arguments + ["python3", "-c", helper])
-    let result = try work.at(Broker.shared.with(url: proxy.url(of: .shared))).run()
+    let arguments = ["work", "-q", queue, "--resident=lines", "--window", "100", "--count", "300"]
+    let work = Program.workq(arguments + ["--no-control", "--", "python3", "-c", helper])
+    let result = try work.at(host.broker.with(url: proxy.url(of: host.broker))).run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.contains("300 done"), "\(result.error)")
     // The frames are for login, consume and cancel, and one ack for every hundred tasks.
     #expect(proxy.framesSent < 30)
-    try expectWaiting(in: queue, equals: 0)
+    try expectWaiting(in: queue, at: host.broker, equals: 0)
   }
 
   @Test func `sends SIGTERM, then SIGKILL, to a process that does not exit at the end of stdin`() throws {
