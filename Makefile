@@ -92,7 +92,7 @@ needs-root:
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)
 	@for product in workq simulate SimulatedCalls; do \
-	  swift build -c release $(KEEP_ASSERTIONS) --scratch-path .build/simulation --product $$product || exit 1; done
+	  SIMULATION=1 swift build -c release $(KEEP_ASSERTIONS) --scratch-path .build/simulation --product $$product || exit 1; done
 	@.build/simulation/release/simulate $(if $(SEED),seed $(SEED),$(if $(SHORTEN),shorten $(SHORTEN),$(or $(SECONDS),60)))
 
 test-unit: export UNITS = 1
@@ -107,7 +107,7 @@ test-package: packages ## install, run and remove the package and the archive in
 	packaging/try-packages $(PACKAGES)/$(PACKAGE) $(PACKAGES)/$(ARCHIVE) $(PACKAGES)
 
 build-tests:
-	swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS)
+	SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) -Xswiftc -warnings-as-errors
 
 record: record-help man completions ## update all generated files: expected help, manual, completions, benchmark figures
 
