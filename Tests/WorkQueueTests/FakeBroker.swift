@@ -25,8 +25,10 @@ final class FakeBroker: @unchecked Sendable {
     return address
   }
 
-  /// Starts a thread that calls `serve` for each connection in turn, and closes the connection when `serve` returns.
-  init(serve: @escaping @Sendable (Client) -> Void) throws {
+  /// Starts a thread that calls `serve` for each connection, and closes the connection when `serve` returns.
+  ///
+  /// Connections are served in turn, unless `isConcurrent` gives each of them a thread of its own.
+  init(isConcurrent: Bool = false, serve: @escaping @Sendable (Client) -> Void) throws {
     listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
     var name = sockaddr_in()
     name.sin_family = sa_family_t(AF_INET)
@@ -49,8 +51,11 @@ final class FakeBroker: @unchecked Sendable {
         guard connection >= 0 else { break }
         var isSet: Int32 = 1
         setsockopt(connection, Int32(IPPROTO_TCP), TCP_NODELAY, &isSet, 4)
-        serve(Client(connection))
-        close(connection)
+        let serveAndClose: @Sendable () -> Void = {
+          serve(Client(connection))
+          close(connection)
+        }
+        if isConcurrent { Thread.detachNewThread(serveAndClose) } else { serveAndClose() }
       }
       // `stop()` must not close the listener, because another broker could get its descriptor while this loop still
       // runs.

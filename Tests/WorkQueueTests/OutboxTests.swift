@@ -12,7 +12,9 @@ import Testing
   func `every message has one reply, its own, and arrives in order`(seed: UInt64) throws {
     let count = 200
     let unreliableBroker = UnreliableBroker(seed: seed)
-    let broker = try FakeBroker { unreliableBroker.serve($0) }
+    // Each declare is followed by a `DefinitionFlush` on a second connection. Without a response there, the outbox would
+    // sleep until the deadline of the flush.
+    let broker = try FakeBroker(isConcurrent: true) { unreliableBroker.serve($0) }
     defer { broker.stop() }
     // With many addresses, a lost connection is followed by a fail-over at once, without a back-off delay.
     let addresses = (1...99).map { number in
@@ -41,7 +43,7 @@ import Testing
         }
         if results.count < count {
           var loop = EventLoop()
-          loop.watch(outbox.connector.connection)
+          outbox.watch(on: &loop)
           loop.wait(until: outbox.nextDeadline)
         }
       } catch {
@@ -195,6 +197,7 @@ private final class UnreliableBroker: @unchecked Sendable {
   private let lock = NSLock()
   private var random: SeededRandom
   private var order: [Int] = []
+  /// Whether the work queue has not been declared yet; guarded by `lock`, like the properties above.
   private var isQueueMissing = true
 
   /// The messages that were acked, in the order of their first arrival.
@@ -233,7 +236,7 @@ private final class UnreliableBroker: @unchecked Sendable {
         let isCutBefore = lock.withLock { Int.random(in: 0..<150, using: &random) == 0 }
         let isCutAfter = lock.withLock { Int.random(in: 0..<150, using: &random) == 0 }
         if isCutBefore { return false }
-        switch isQueueMissing ? .returned : Response(message) {
+        switch lock.withLock({ isQueueMissing }) ? .returned : Response(message) {
         case .ack:
           lock.withLock { if !order.contains(message) { order.append(message) } }
           if session.confirms { client.send(frame.channel, [60, 80], number(session.tag) + [0]) }
@@ -265,7 +268,7 @@ private final class UnreliableBroker: @unchecked Sendable {
         mailbox.append(frame)
         continue
       }
-      isQueueMissing = false
+      lock.withLock { isQueueMissing = false }
       client.send(frame.channel, [50, 11], text("q") + number(UInt64(0)))
     }
   }
