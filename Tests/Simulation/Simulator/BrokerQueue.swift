@@ -293,7 +293,7 @@ final class BrokerQueue {
   {
     guard isQuorum else { return [] }
     var counts: [(name: String, count: Int)] = []
-    if message.deliveryCount > 0 || broker.version < Broker.Version(3, 13) {
+    if message.deliveryCount > 0 || broker.version < Broker.Version(3, 12) {
       counts.append(("x-delivery-count", message.deliveryCount))
     }
     if broker.version >= Broker.Version(4, 3), earlierDeliveries > 0 {
