@@ -55,11 +55,12 @@ import Testing
     _ = try worker.end()
   }
 
-  /// Runs the command that the manual gives for the broker's version, with the broker's own `rabbitmqctl`.
+  /// Runs the command that the manual gives for the broker's metadata store, with the broker's own `rabbitmqctl`.
   private func repair(_ broker: Broker) throws {
     let page = try String(contentsOfFile: "\(TestEnvironment.repository)/man/workq-queues.7", encoding: .utf8)
+    let usesKhepri = try broker.evaluate("rabbit_feature_flags:is_enabled(khepri_db)") == "true"
     let pattern =
-      try broker.version >= RabbitMQVersion(4, 3)
+      usesKhepri
       ? /rabbitmqctl delete_queue .*workq\.queues/ : /rabbitmqctl eval 'mnesia:[^']*'/
     let command = try #require(page.firstMatch(of: pattern)).output
     let script = #"broker=$0 directory=$1; rabbitmqctl() { "$broker" ctl "$directory" "$@"; }; "# + command
