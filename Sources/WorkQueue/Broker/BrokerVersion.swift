@@ -42,6 +42,9 @@ package struct BrokerVersion: Comparable, Sendable {
   /// See `ClusterTests`: `publish --retry-for succeeds when the quorum queue has a leader again`.
   package var keepsNackingAfterLeaderLoss: Bool { self < BrokerVersion(major: 3, minor: 11) }
 
+  /// Whether a new quorum queue accepts messages before it knows its `x-message-ttl`; see `NewDelayQueues`.
+  var appliesQueueTTLLate: Bool { self < BrokerVersion(major: 4, minor: 1) }
+
   /// Whether a quorum queue can delay the redelivery of a requeued task.
   package var supportsDelayedRetry: Bool { self >= BrokerVersion(major: 4, minor: 3) }
 

@@ -106,10 +106,14 @@ extension Outbox {
       return
     }
     guard let connection = connector.connection else { return }
+    var message = publish.envelope.message
+    if let expiration = newDelayQueues?.expiration(forQueue: publish.routingKey, at: .now) {
+      message.properties.expiration = expiration
+    }
     do throws(AMQPError) {
       if options.receivesReplies { try connection.consumeDirectReplies() }
       let tag = try connection.publish(
-        publish.envelope.message, exchange: publish.envelope.exchange, routingKey: publish.routingKey,
+        message, exchange: publish.envelope.exchange, routingKey: publish.routingKey,
         confirms: options.usesConfirms, leavesHeadroom: options.leavesHeadroom)
       backlog.window.recordSend(of: publish, tag: tag)
       if !options.usesConfirms, unconfirmedCount.isMultiple(of: Self.publishesPerBarrier) {

@@ -34,6 +34,9 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   /// Whether any broker may have read a message, which is impossible before a broker has responded.
   private var hasReachedBroker: Bool = false
 
+  /// The delay queues whose messages need an `expiration`, or nil until a delay queue is set up on such a broker.
+  private(set) var newDelayQueues: NewDelayQueues?
+
   var backlog: Backlog<Item> = Backlog()
   /// The results that `nextResult()` has not returned yet.
   var results: Fifo<PublishResult> = Fifo()
@@ -242,7 +245,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
         report(.connected(serverVersion: connector.serverVersion, address: address))
       }
       connector.sendPendingRequest()
-    case .queueResponse(_, let response):
+    case .queueResponse(let request, let response):
+      recordIfDelayQueue(request, response: response)
       connector.handleQueueResponse(response)
     case .confirmed(let tag, let multiple, let accepted):
       hasConfirmSinceQueueSetup = true
@@ -264,6 +268,15 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     case .getResponse, .consumerCancelled, .consumeOK, .listenerDelivered, .listenerClosed, .barrierReached:
       break
     }
+  }
+
+  /// Tells `newDelayQueues` about the declare of a delay queue, if the broker's version needs that.
+  private mutating func recordIfDelayQueue(_ request: QueueRequest, response: QueueResponse) {
+    guard case .declare(let queue, _) = request, let delayQueue = DelayQueue(name: queue.name),
+      BrokerVersion(serverVersion: connector.serverVersion)?.appliesQueueTTLLate == true
+    else { return }
+    if newDelayQueues == nil { newDelayQueues = NewDelayQueues() }
+    newDelayQueues?.recordDeclare(of: delayQueue, response: response, at: .now)
   }
 
   /// Keeps a result for the owner, unless the message was returned and can be sent again after a queue setup.
@@ -288,6 +301,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
         publish.returnCount <= PublishRouter.maxReturnCount,
         "a returned message is sent again only a few times")
       publish.destinationState.recordMissingQueue()
+      newDelayQueues?.forget(publish.routingKey)
       for target in router.requiredQueues(of: publish) { connector.knownQueues.forget(target) }
       backlog.reinsert(publish)
     case .invalidMessage, .tooLarge:

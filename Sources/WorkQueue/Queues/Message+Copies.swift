@@ -29,6 +29,14 @@ extension Message {
 }
 
 extension Delivery {
+  /// This delivery without the property `expiration`, which a task loses when its delay queue dead-letters it.
+  var withoutExpiration: Delivery {
+    var message = message
+    message.properties.expiration = nil
+    return Delivery(
+      tag: tag, isRedelivered: isRedelivered, exchange: exchange, routingKey: routingKey, message: message)
+  }
+
   /// Returns the copy that replaces a task at the tail of the task's own queue.
   ///
   /// A copy has no `x-death` header. So the queue, the reason and the time of a dead-lettered task are recorded in

@@ -15,6 +15,7 @@ internal import SystemSupport
 /// 5. With a transform command, each task is received only when it is its turn; see `BodyTransformer`.
 /// 6. If a parked task is moved back to its work queue, a `publish --wait` that waits for the task learns of it.
 /// 7. The first signal stops the browser when the copies in flight are confirmed. The second signal stops it at once.
+/// 8. A task of a delay queue is shown and moved without its `expiration`; see `NewDelayQueues`.
 package final class QueueBrowser {
   private enum Progress {
     /// The browser has to wait for an event or a deadline.
@@ -32,6 +33,7 @@ package final class QueueBrowser {
 
   private let sourceConnection: Connection
   private let options: Options
+  private let isSourceDelayQueue: Bool
   private let report: (Event) -> Void
   private var outbox: Outbox<BrowserPublish>
   private let completions: CompletionOutbox
@@ -57,6 +59,7 @@ package final class QueueBrowser {
     self.sourceConnection = connection
     self.options = options
     self.report = report
+    isSourceDelayQueue = DelayQueue.isDelayQueueName(options.source)
     summary = Summary(initialReadyCount: readyCount)
     scan = QueueScan(
       queue: options.source, readyCount: readyCount, waitsForOtherConsumers: options.transformCommand != nil,
@@ -72,7 +75,7 @@ package final class QueueBrowser {
     }
     // Tasks in a delay queue are not replaced, because a copy would wait for the whole delay again. A task that
     // reaches the delivery limit there is only dead-lettered to its work queue early.
-    guard !DelayQueue.isDelayQueueName(options.source) else { return }
+    guard !isSourceDelayQueue else { return }
     let receivesWholeQueue =
       options.filter.maxCount == nil && options.visitCount(forReadyCount: readyCount) >= readyCount
     replacementPolicy = ReplacementPolicy(
@@ -179,7 +182,7 @@ package final class QueueBrowser {
     while mayReadSource {
       let maxPrefetch = transformer?.maxPrefetch ?? .max
       guard let task = try scan.receiveNext(upTo: targetReceiveCount, maxPrefetch: maxPrefetch) else { break }
-      try handleDelivery(task, visit: visit)
+      try handleDelivery(isSourceDelayQueue ? task.withoutExpiration : task, visit: visit)
     }
     if !mayReadSource { sourceConnection.keepAlive() }
     guard scan.isFinished, hasNoPendingWork else { return .waiting }

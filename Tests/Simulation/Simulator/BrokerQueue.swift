@@ -177,8 +177,10 @@ final class BrokerQueue {
   private func deadLetteredCopy(of message: QueuedMessage, exchange: String, routingKey: String)
     -> QueuedMessage
   {
+    var properties = message.properties
+    properties.removeExpiration()
     let copy = QueuedMessage(
-      body: message.body, properties: message.properties, exchange: exchange, routingKey: routingKey,
+      body: message.body, properties: properties, exchange: exchange, routingKey: routingKey,
       task: message.task)
     let record = DeadLetterRecord(
       queue: name, exchange: message.exchange, routingKey: message.routingKey, time: broker.world.now)

@@ -69,6 +69,11 @@ struct Properties {
     }
   }
 
+  mutating func removeExpiration() {
+    expiration = nil
+    fields.removeAll { $0.bit == Bit.expiration }
+  }
+
   /// The headers, with their values as text.
   var headers: [String: String] {
     guard let field = fields.first(where: { $0.bit == Bit.headers }) else { return [:] }
