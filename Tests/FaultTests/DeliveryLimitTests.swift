@@ -205,6 +205,33 @@ import Testing
     }
   }
 
+  /// The broker confirms the first message during an alarm, and a busy broker sends `connection.blocked` only afterwards.
+  @Test(
+    .everyVersion,
+    .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 3), "RabbitMQ 4.3 does not count a peek"))
+  func `a peek takes no task during an alarm that the broker has not announced yet`() throws {
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", "quorum").at(broker).succeed()
+    try publish(["task"], to: queue, at: broker)
+    let proxy = try FaultProxy(to: broker)
+    defer { proxy.stop() }
+    // The method ids turn `connection.blocked` into `connection.unblocked`, which has no effect on this connection.
+    let reason = Array("low on memory".utf8)
+    proxy.replaceInAnswers([0, 10, 0, 60, 13] + reason, by: [0, 10, 0, 61, 13] + reason)
+    try broker.raise(.memory)
+    defer { try? broker.clear(.memory) }
+    try waitUntil("the alarm is raised") { try broker.evaluate("rabbit_alarm:get_alarms()") != "[]" }
+    let peek = try Program.workq("peek", queue).at(broker.with(url: proxy.url(of: broker))).start()
+    try waitUntil("the peek publishes") { proxy.connections == 2 }
+    try expectIdle(peek)
+    #expect(peek.output == "")
+    try broker.clear(.memory)
+    let result = try peek.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.output.contains("'task'"), "\(result.output)")
+  }
+
   @Test(.everyVersion) func `looks warn of a task that is too large for a copy`() throws {
     let broker = try DisposableBroker.get()
     let queue = freshQueue()

@@ -126,7 +126,7 @@ package final class QueueBrowser {
   package func run(visit: (Delivery) -> Void = { _ in }) throws(AMQPError) -> ExitReason {
     let signals = try Self.catchSignals()
     isAwaitingTestPublish = replacementPolicy?.serverVersion?.countsEveryRequeue == true
-    if isAwaitingTestPublish { enqueueTestPublish() }
+    if isAwaitingTestPublish { enqueueTestPublishes() }
     let deadline = sourceConnection.options.deadline
     var loop = EventLoop()
     do throws(AMQPError) {
@@ -289,9 +289,14 @@ package final class QueueBrowser {
     scan.isIdle && outbox.pendingCount < Self.maxUnconfirmedReplacements
   }
 
-  /// Adds a message with an empty routing key to the outbox, which is unroutable because no queue has an empty name.
-  private func enqueueTestPublish() {
-    outbox.add(BrowserPublish(.testPublish, original: nil, message: Message(body: []), to: ""))
+  /// Adds two messages with an empty routing key to the outbox, which are unroutable because no queue has an empty name.
+  ///
+  /// During an alarm, the broker still processes the first message, and its confirm can arrive before
+  /// `connection.blocked`. The broker reads the second message only when the alarm is over (`DeliveryLimitTests`).
+  private func enqueueTestPublishes() {
+    for _ in 1...2 {
+      outbox.add(BrowserPublish(.testPublish, original: nil, message: Message(body: []), to: ""))
+    }
   }
 
   /// Publishes copies and handles their confirms.
@@ -313,21 +318,17 @@ package final class QueueBrowser {
     }
   }
 
-  /// Stops waiting for the test publish when the broker has confirmed it without blocking the connection.
+  /// Stops waiting for the test publishes when the broker has confirmed both.
+  ///
+  /// A move waits for the end of an alarm, as a publisher does. For a browser that only reads, an alarm is an error.
   private func advanceTestPublish() throws(AMQPError) {
     guard isAwaitingTestPublish else { return }
-    // A broker with an alarm sends `connection.blocked` before it confirms the first message.
-    guard let reason = outbox.connector.connection?.blockedReason else {
-      if outbox.pendingCount == 0 { isAwaitingTestPublish = false }
-      return
-    }
-    guard isMove else {
+    if !isMove, let reason = outbox.connector.connection?.blockedReason {
       throw AMQPError(
         .unavailable, operation: AMQPError.publishOperation, detail: "the broker blocks publishers: \(reason)"
       )
     }
-    // The broker confirms a second message only when the alarm is over. A move waits for that as a publisher does.
-    if outbox.pendingCount == 0 { enqueueTestPublish() }
+    if outbox.pendingCount == 0 { isAwaitingTestPublish = false }
   }
 
   /// Continues to browse without publishing, unless the test publish has failed for a queue that may be a quorum queue.
