@@ -50,8 +50,8 @@ SCRIPTS = Tests/run Tests/all Tests/size Tests/Demo/demo Tests/Demo/recording .c
 
 .DEFAULT_GOAL = help
 .PHONY: help deps deps-build deps-test deps-package deps-recording deps-bench demo recording broker bench soak day build \
-  build-tests release release-check simulate test test-all needs-root test-unit test-one test-package record record-help man \
-  completions format lint size install uninstall deb dist packages needs-version clean
+  build-tests release release-check simulate test test-faults test-version test-all test-unit test-one test-package record \
+  record-help man completions format lint size install uninstall deb dist packages needs-version clean
 .NOTPARALLEL:
 
 help: ## list what make can do
@@ -82,13 +82,16 @@ test: ## check the sources, and run the tests on a private broker, in 5 minutes 
 	Tests/run live --skip '^FaultTests[.]' || tests=1; \
 	[ $$lint = 0 ] || echo "'make lint' has failed: see its messages above the tests"; exit $$((lint | tests))
 
-test-all: export WHOLE = 1
-test-all: needs-root ## also test faults, clusters, the package, and RabbitMQ 4.0 and 4.3, in 18 minutes (as root; ALL=1)
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES)
-	@Tests/all $(BROKERS) $(PACKAGES)
+test-faults: deps-test build-tests release ## test the release build with faults of brokers, clusters and networks, in 4 minutes
+	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/run faults --filter '^FaultTests[.]'
 
-needs-root:
-	@[ "$$(id -u)" = 0 ] || { echo "only root can start other versions of RabbitMQ (run: sudo env \"PATH=\$$PATH\" make test-all)"; exit 1; }
+test-version: deps-test build-tests release ## run the tests that depend on the version on one RabbitMQ (RABBITMQ=3.13; NAME=, ALL=1)
+	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/run 'rabbitmq-$(RABBITMQ)' $(if $(NAME),--filter '$(NAME)')
+
+test-all: export WHOLE = 1
+test-all: ## run all of these, and test the package and every RabbitMQ, in 30 minutes (as root, with micromamba; ALL=1)
+	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES)
+	@Tests/all
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)
 	@for product in workq simulate SimulatedCalls; do \

@@ -7,7 +7,7 @@ import Testing
 /// RabbitMQ starts its stream coordinator for the first stream, and writes the coordinator's name to disk up to a second
 /// later. After a kill within that second, the stream's definition exists, but no coordinator knows the stream.
 @Suite(.live, .long) struct BrokenRegistryTests {
-  @Test(.oldestAndNewest) func `the manual's command repairs a list that a crash has broken`() throws {
+  @Test(.everyVersion) func `the manual's command repairs a list that a crash has broken`() throws {
     // The broker is not from the pool, where a failure of this test would leave the broken list to other tests.
     let broker = try Broker.start()
     defer { try? broker.stop() }

@@ -13,7 +13,7 @@ import Testing
     broker = try DisposableBroker.get()
   }
 
-  @Test(.long, .oldestAndNewest) func `two workers complete every task when the broker is killed`() throws {
+  @Test(.long, .everyVersion) func `two workers complete every task when the broker is killed`() throws {
     let count = TestEnvironment.count("KILL_TASKS", 300)
     let kills = max(1, count / 300)
     let scratch = try TemporaryFile("")

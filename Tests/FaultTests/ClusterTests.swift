@@ -12,7 +12,7 @@ import Testing
   ///
   /// This test comes first so that the cluster is fresh. In a cluster whose nodes had been restarted, 3.10 elected no
   /// leader in one of six runs.
-  @Test(.oldestAndNewest) func `publish --retry-for succeeds when the quorum queue has a leader again`()
+  @Test(.everyVersion) func `publish --retry-for succeeds when the quorum queue has a leader again`()
     throws
   {
     let cluster = try Cluster.get()
@@ -33,7 +33,7 @@ import Testing
     try waitUntil("the task arrives") { try waiting(in: queue, at: nodes[1]) >= 1 }
   }
 
-  @Test(.oldestAndNewest)
+  @Test(.everyVersion)
   func `the workers complete every confirmed task when cluster nodes are stopped and killed`() throws {
     let cluster = try Cluster.get()
     let queue = freshQueue()
@@ -102,7 +102,7 @@ import Testing
 
   /// The broker either nacks the task or sends `basic.return`, depending on its version and on whether it has noticed
   /// yet that the node is down.
-  @Test(.oldestAndNewest)
+  @Test(.everyVersion)
   func `exits with 75 while a classic queue's node is down, and publishes after its restart`() throws {
     let cluster = try Cluster.get()
     let queue = freshQueue()
@@ -139,7 +139,7 @@ import Testing
     #expect(Set(done.output) == Set("1234"))
   }
 
-  @Test(.oldestAndNewest)
+  @Test(.everyVersion)
   func `publish --wait outlives the restart of the node that has its completion queue`() throws {
     let cluster = try Cluster.get()
     let queue = freshQueue()
@@ -204,7 +204,7 @@ import Testing
     #expect(!result.error.contains("for the broker to confirm"), "\(result.error)")
   }
 
-  @Test(.oldestAndNewest)
+  @Test(.everyVersion)
   func `no retry is lost, and other workers go on, when a queue's node or its retry queue's leader is down`()
     throws
   {

@@ -51,7 +51,7 @@ import Testing
   }
 
   /// Each creator gets a kill of its own, because the flush of one would also protect the queues of the others.
-  @Test(.oldestAndNewest, .serialized, arguments: [Creator.publish, .park])
+  @Test(.everyVersion, .serialized, arguments: [Creator.publish, .park])
   func `a new queue survives a killed broker with its confirmed tasks`(creator: Creator) throws {
     let broker = try DisposableBroker.get()
     if let source = creator.source(for: queue) { try publish(["1", "2"], to: source, at: broker) }

@@ -19,7 +19,7 @@ import Testing
     return try Program.workq(["work", "-q", queue] + options + ["--", "sh", "-c", script]).at(broker).start()
   }
 
-  @Test(.oldestAndNewest) func `ends with the tasks although a worker and the broker are killed`() throws {
+  @Test(.everyVersion) func `ends with the tasks although a worker and the broker are killed`() throws {
     let publish = try publish(200)
     let script = "read n; echo $n; sleep 0.05; [ $((n % 10)) != 0 ] || [ $WORKQ_ATTEMPT = 2 ]"
     let workers = try (0..<2).map { _ in try worker(script) }
@@ -34,7 +34,7 @@ import Testing
     _ = try workers[1].end()
   }
 
-  @Test(.oldestAndNewest) func `a killed worker loses no completion, however fast it is`() throws {
+  @Test(.everyVersion) func `a killed worker loses no completion, however fast it is`() throws {
     try Program.workq("declare", "--type", "quorum", queue).at(broker).succeed()
     // The command kills its worker in mid-run, which a signal from the test could be too late for.
     let script = """
@@ -57,7 +57,7 @@ import Testing
     withExtendedLifetime(lastWorker) {}
   }
 
-  @Test(.oldestAndNewest) func `a completion queue that does not answer holds up one task for a second`()
+  @Test(.everyVersion) func `a completion queue that does not answer holds up one task for a second`()
     throws
   {
     let publish = try publish(200)
@@ -76,7 +76,7 @@ import Testing
   }
 
   /// Erlang never frees an atom, and the broker ends when it has five million.
-  @Test(.oldestAndNewest) func `a wait takes no atoms in the broker`() throws {
+  @Test(.everyVersion) func `a wait takes no atoms in the broker`() throws {
     let worker = try worker("true")
     var atomCounts: [Int] = []
     for _ in 1...2 {

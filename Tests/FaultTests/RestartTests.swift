@@ -6,7 +6,7 @@ import Testing
 @Suite(.live) struct RestartTests {
   /// At startup, the broker counts a killed worker's unacked task towards the length limit, and so drops the oldest
   /// task of a full classic queue.
-  @Test(.long, .oldestAndNewest)
+  @Test(.long, .everyVersion)
   func `workers reconnect after a broker restart, and persistent tasks survive, also those of a full queue`()
     throws
   {

@@ -19,7 +19,7 @@ import Testing
     return wait
   }
 
-  @Test(.oldestAndNewest) func `outlives a restart of the broker`() throws {
+  @Test(.everyVersion) func `outlives a restart of the broker`() throws {
     let wait = try startWait()
     try broker.stop()
     try wait.waitForError("; trying again")
@@ -31,7 +31,7 @@ import Testing
     #expect(worker.output == "123")
   }
 
-  @Test(.oldestAndNewest) func `sees running tasks and their end during an alarm`() throws {
+  @Test(.everyVersion) func `sees running tasks and their end during an alarm`() throws {
     let gate = try NamedPipe()
     let worker = try worker(queue, ["-j", "3"], script: "read line <'\(gate.path)'").at(broker).start()
     try waitUntil("the tasks run") { try waiting(in: queue, at: broker) == 0 }

@@ -4,9 +4,8 @@ import Foundation
 public enum TestEnvironment {
   /// Whether the tests run with a private broker.
   static var hasBroker: Bool { ProcessInfo.processInfo.environment["WORKQ_TEST_BROKER"] != nil }
-  /// The RabbitMQ version of a run that repeats only the version-dependent tests; nil in the main run.
-  static let repetition = ProcessInfo.processInfo.environment["WORKQ_TEST_REPETITION"]
-  public static let isRepetition = repetition != nil
+  /// Whether this run repeats only the version-dependent tests, on another RabbitMQ than the installed one.
+  public static let isRepetition = ProcessInfo.processInfo.environment["WORKQ_TEST_REPETITION"] != nil
   /// Whether the tests run all their cases (`ALL=1`), and not only the cases that a change is most likely to break.
   public static let runsAll = ProcessInfo.processInfo.environment["ALL"] != nil
   /// The path of the `workq` binary under test.

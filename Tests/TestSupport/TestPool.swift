@@ -17,17 +17,14 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
     self.limit = limit
   }
 
-  /// Skips a test that needs a broker if there is none, or if this run is for a RabbitMQ version that the test omits.
+  /// Skips a test that needs a broker if there is none, or if this run repeats only version-dependent tests.
   public func prepare(for test: Test) async throws {
     let isLive = turn == .live || ["LiveTests", "FaultTests"].contains(test.sourceLocation.moduleName)
     guard isLive && turn != .units else { return }
     try await ConditionTrait.enabled(if: TestEnvironment.hasBroker, "'make test' runs it, with a broker")
       .prepare(for: test)
     let isNeeded =
-      test.isSuite
-      || TestEnvironment.repetition.map { version in
-        test.traits.contains { ($0 as? VersionDependence)?.versions.contains(version) == true }
-      } ?? true
+      test.isSuite || !TestEnvironment.isRepetition || test.traits.contains { $0 is VersionDependence }
     try await ConditionTrait.enabled(if: isNeeded, "RabbitMQ's version does not matter").prepare(for: test)
   }
 
@@ -85,8 +82,6 @@ public struct LongTest: SuiteTrait, TestTrait {
 /// Marks tests whose result may depend on the version of RabbitMQ.
 public struct VersionDependence: SuiteTrait, TestTrait {
   public let isRecursive = true
-  /// The RabbitMQ versions on which the test is repeated, in addition to the version on which all tests run.
-  let versions: [String]
 }
 
 extension Trait where Self == LongTest {
@@ -97,12 +92,8 @@ extension Trait where Self == LongTest {
 }
 
 extension Trait where Self == VersionDependence {
-  /// Marks tests that `make test-all` runs on three versions of RabbitMQ, because their result may depend on it.
-  public static var everyVersion: Self { VersionDependence(versions: ["4.0", "4.3"]) }
-  /// Marks version-dependent tests that skip RabbitMQ 4.0, because they restart brokers or clusters, which is slow.
-  ///
-  /// RabbitMQ 4.0 stores its metadata as 3.10 does, whereas 4.3 does not.
-  public static var oldestAndNewest: Self { VersionDependence(versions: ["4.3"]) }
+  /// Marks tests that `make test-all` runs on every supported RabbitMQ, because their result may depend on the version.
+  public static var everyVersion: Self { VersionDependence() }
 }
 
 /// Counts the issues of the current test case, and suppresses all but the first ten.

@@ -91,7 +91,7 @@ struct Declare {
     if delayQueue == nil, let deadLetterQueue = queueSettings.deadLetter?.queue(for: name) {
       // Only a quorum queue gets a quorum queue for its dead letters. When RabbitMQ starts, it dead-letters the oldest
       // tasks of a classic queue that is over its length limit, and loses them if their target is a quorum queue.
-      // `RestartTests` restarts RabbitMQ 3.10 and 4.3 with such a queue.
+      // `RestartTests` restarts each supported RabbitMQ with such a queue.
       let isQuorum = try detectQuorumType(ofQueue: name, on: connection)
       let otherTarget = QueueSetup.Target.queue(deadLetterQueue, type: isClassic ? .classic : nil)
       try connection.setUp(isQuorum ? .failedQueue(deadLetterQueue) : otherTarget, guardedBy: newQueueGuard)
