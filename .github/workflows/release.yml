@@ -8,6 +8,11 @@ on:
 permissions: {}
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+    permissions:
+      contents: read
+
   packages:
     strategy:
       matrix:
@@ -36,7 +41,7 @@ jobs:
           if-no-files-found: error
 
   release:
-    needs: packages
+    needs: [test, packages]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

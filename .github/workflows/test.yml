@@ -1,10 +1,12 @@
-# Each pull request, and what lands, must pass `make test`.
+# A pull request must pass `make test` and the fault tests. What lands on main, and what is released, must pass all of
+# .ci/run, which adds the package and every supported RabbitMQ. No test gets a second try.
 name: test
 
 on:
   pull_request:
   push:
     branches: [main]
+  workflow_call:
 
 permissions:
   contents: read
@@ -12,7 +14,8 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
+    # Tests mount file systems, and so do the brokers from other releases of Debian.
     container:
       image: swift:6.3-bookworm
       options: --privileged
@@ -21,4 +24,13 @@ jobs:
         with:
           persist-credentials: false
       - run: apt-get update && apt-get install --yes --no-install-recommends make
-      - run: make test
+      - if: github.event_name == 'pull_request'
+        run: make test test-faults STRICT=1 WHOLE=1
+      - if: github.event_name != 'pull_request'
+        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
+      - if: github.event_name != 'pull_request'
+        run: .ci/run
