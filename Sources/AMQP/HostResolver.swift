@@ -1,12 +1,13 @@
 internal import CSystem
 internal import Glibc
+internal import Synchronization
 internal import SystemSupport
 
 /// Resolves a host name without blocking.
 ///
 /// If a name server is needed, getaddrinfo(3) runs on a thread of its own, which is abandoned if it takes too long. The
-/// thread and the caller share only this object. The thread makes `descriptor` readable after it has stored the result,
-/// and the caller reads the result only after that.
+/// thread and the caller share only this object. The thread sets `isDone` after it has stored the result, and the caller
+/// reads the result only after it has seen that. `descriptor` only wakes the caller, because poll(2) orders no memory.
 @safe final class HostResolver {
   /// One address of a host, as socket(2) and connect(2) need it.
   struct Endpoint: Equatable, Sendable {
@@ -25,7 +26,7 @@ internal import SystemSupport
   private var lookupStatus: Int32 = EAI_AGAIN
   private var resolvedEndpoints: [Endpoint] = []
   /// Whether the result is final, so that the caller may read it.
-  private var isDone: Bool = false
+  private let isDone: Atomic<Bool> = Atomic(false)
   /// An eventfd(2) that becomes readable when the thread has finished, or nil if no thread was needed.
   private(set) var descriptor: Int32?
 
@@ -36,10 +37,10 @@ internal import SystemSupport
     let isLocal = host == "localhost"
     resolve(flags: isLocal ? 0 : AI_NUMERICHOST)
     if isLocal || lookupStatus == 0 {
-      isDone = true
+      isDone.store(true, ordering: .releasing)
     } else {
       let start = startThread()
-      isDone = start == .failed
+      if start == .failed { isDone.store(true, ordering: .releasing) }
     }
   }
 
@@ -49,9 +50,9 @@ internal import SystemSupport
   ///
   /// - Throws: `unresolvable`, also if the look-up has not finished by `deadline`, or `resourceShortage`.
   func pollEndpoints(by deadline: Instant) throws(AMQPError) -> [Endpoint]? {
-    if !isDone, let descriptor { isDone = isReady(descriptor, for: POLLIN) }
-    guard isDone || deadline.hasPassed else { return nil }
-    switch isDone ? lookupStatus : EAI_AGAIN {
+    let hasResult = isDone.load(ordering: .acquiring)
+    guard hasResult || deadline.hasPassed else { return nil }
+    switch hasResult ? lookupStatus : EAI_AGAIN {
     case 0: return resolvedEndpoints
     case EAI_AGAIN:
       throw AMQPError(
@@ -102,6 +103,7 @@ internal import SystemSupport
     unsafe sigfillset(&all)
     unsafe pthread_sigmask(SIG_BLOCK, &all, nil)
     resolve(flags: 0)
+    isDone.store(true, ordering: .releasing)
     if let descriptor { _ = unsafe write(descriptor, [1 as UInt64], MemoryLayout<UInt64>.size) }
   }
 
