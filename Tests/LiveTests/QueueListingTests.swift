@@ -136,10 +136,8 @@ import Testing
     try waitUntil("all are listed") { try listed() == ["idle", "mail", "bad"] }
     _ = try Peer.delete("workq.queues", at: host.broker)
     try expect(listed(), equals: [])
-    try waitUntil("both queues are consumed") {
-      try consumers(of: "mail", at: host.broker) + consumers(of: "idle", at: host.broker) == 2
-    }
-    for queue in ["mail", "idle"] { try Broker.shared.closeConsumers(of: queue, in: host.name) }
+    // The worker cancels one subscription when it loses the other, so its consumers would not lead to both connections.
+    try Broker.shared.closeConnections(in: host.name)
     try waitUntil("all are listed again") { try listed() == ["idle", "mail", "bad"] }
     #expect(worker.isRunning)
   }

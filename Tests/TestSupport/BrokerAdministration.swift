@@ -66,12 +66,21 @@ extension Broker {
   }
 
   /// Closes the connections of a queue's consumers on this node.
-  public func closeConsumers(of queue: String, in vhost: String = "/") throws {
+  public func closeConsumers(of queue: String) throws {
     try evaluate(
       """
-      {ok, Q} = rabbit_amqqueue:lookup({resource, \(binary(vhost)), queue, \(binary(queue))}),
+      {ok, Q} = rabbit_amqqueue:lookup({resource, <<"/">>, queue, \(binary(queue))}),
       [rabbit_networking:close_connection(proplists:get_value(connection, rabbit_channel:info(element(1, C), [connection])), "tests")
        || C <- rabbit_amqqueue:consumers(Q)]
+      """)
+  }
+
+  /// Closes all connections to a virtual host on this node.
+  public func closeConnections(in vhost: String) throws {
+    try evaluate(
+      """
+      [catch rabbit_networking:close_connection(C, "tests")
+       || C <- rabbit_networking:local_connections(), (catch rabbit_reader:info(C, [vhost])) == [{vhost, \(binary(vhost))}]]
       """)
   }
 
