@@ -50,7 +50,9 @@ import Testing
       of: user, configure: #"^team\."#, write: #"^(team\.|amq\.(default|direct)$)"#,
       read: #"^(team\.|amq\.direct$)"#, in: host.name)
     let url = host.broker.url.replacing("guest:guest@", with: "\(user):secret@")
-    try OrdinaryDay(at: host.broker.with(url: url)).run()
+    // RabbitMQ 4.3 does not tell this user that there is no registry, so `wait` does not vouch for the queues in it.
+    let waitOptions = try Broker.shared.version >= RabbitMQVersion(4, 3) ? ["--force"] : []
+    try OrdinaryDay(at: host.broker.with(url: url), waitOptions: waitOptions).run()
     let names = try Broker.shared.queueTypes(in: host.name).keys
     #expect(names.filter { !$0.hasPrefix("team.") } == [])
   }
@@ -72,12 +74,14 @@ private final class OrdinaryDay {
     """
 
   private let broker: Broker
+  private let waitOptions: [String]
   private let queue = OrdinaryDay.queue
   private let directory = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString).path
   private var usedSubcommands: Set<String> = []
 
-  init(at broker: Broker) throws {
+  init(at broker: Broker, waitOptions: [String] = []) throws {
     self.broker = broker
+    self.waitOptions = Self.retryDelay + waitOptions
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
   }
 
@@ -115,7 +119,7 @@ private final class OrdinaryDay {
 
   private func waitForTasks() throws {
     try succeed(["publish", "-q", queue, "--wait", "awaited"])
-    let wait = try workq(["wait", queue] + Self.retryDelay).run()
+    let wait = try workq(["wait", queue] + waitOptions).run()
     #expect(wait.status == 1, "a task is parked: \(wait.error)")
     let failed = try succeed(["failed", queue])
     #expect(failed.contains("exit status 65"), "\(failed)")
@@ -129,7 +133,7 @@ private final class OrdinaryDay {
     try succeed(["cancel", queue, "endless-task"])
     try succeed(["pause", queue, "--", "touch", "\(directory)/fixed"])
     try expect(succeed(["retry", queue]), equals: "\(queue).failed -> \(queue): 2 moved\n")
-    try succeed(["wait", queue] + Self.retryDelay)
+    try succeed(["wait", queue] + waitOptions)
   }
 
   private func call() throws {
