@@ -154,7 +154,8 @@ import Testing
     let script =
       #"set -m; "$0" publish -q "$1" -l & until grep -q " T " /proc/$!/stat; do sleep 0.1; done; kill %1; wait"#
     let job = try shell(script, queue).inTerminal().start(input: Array("line\n".utf8))
-    try job.waitForOutput("stopped by SIGTERM")
+    // The job also gets SIGHUP when its shell exits, and ThreadSanitizer runs the two handlers in the other order.
+    try job.waitForOutput(TestEnvironment.isSanitized ? "stopped by SIG" : "stopped by SIGTERM")
   }
 
   @Test func `an empty task does not make a command remove the directory above`() throws {

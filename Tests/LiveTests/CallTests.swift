@@ -123,7 +123,9 @@ import Testing
   }
 
   /// The disk has space for the second task's output only after the first task has ended.
-  @Test(.enabled(if: SmallDisk.isPossible, "only root may mount a small disk"))
+  @Test(
+    .enabled(if: SmallDisk.isPossible, "only root may mount a small disk"),
+    .disabled(if: TestEnvironment.isSanitized, "ThreadSanitizer needs room for a file of its own"))
   func `gives no answer that a full disk has cut`() throws {
     let queue = freshQueue()
     let next = freshQueue()

@@ -68,7 +68,8 @@ import Testing
     #expect(nowhere.error.contains("cannot write the failed records to '/nowhere/x'"))
   }
 
-  @Test func `the file ends with a whole record when there is no room for more`() throws {
+  @Test(.disabled(if: TestEnvironment.isSanitized, "ThreadSanitizer needs room for a file of its own"))
+  func `the file ends with a whole record when there is no room for more`() throws {
     let script =
       #"trap '' XFSZ; ulimit -f 8; seq 2500 | "$0" publish -l --no-declare -q "$1" --failed-to "$2""#
     try expect(shell(script, freshQueue(), file).run().status, equals: 73)

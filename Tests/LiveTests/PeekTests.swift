@@ -165,7 +165,8 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
     try expectWaiting(in: queue, equals: 3)
   }
 
-  @Test func `peek prints large tasks as they arrive`() throws {
+  @Test(.disabled(if: TestEnvironment.isSanitized, "a sanitizer needs memory of its own"))
+  func `peek prints large tasks as they arrive`() throws {
     let queue = try self.queue()
     let file = try TemporaryFile(String(repeating: "x", count: 10_000_000))
     for _ in 1...12 {

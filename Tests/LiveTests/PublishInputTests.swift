@@ -149,7 +149,9 @@ import Testing
     try expect(drain(queue).map(\.text), equals: ["x"])
   }
 
-  @Test(arguments: [[], ["--no-confirm"]])
+  @Test(
+    .disabled(if: TestEnvironment.isSanitized, "a sanitizer needs memory of its own"),
+    arguments: [[], ["--no-confirm"]])
   func `publish needs less than 24 MB of memory for 24 MB of records`(options: [String]) throws {
     let queue = freshQueue()
     try Peer.declare(queue, #"{"x-max-length": 1}"#)

@@ -45,7 +45,8 @@ struct Spawn: ~Copyable {
   /// Spawns the program and returns its pid.
   mutating func run(_ program: Program) throws -> Int32 {
     let arguments = ([program.path] + program.arguments).map { strdup($0) }
-    let variables = program.environment.map { strdup("\($0.key)=\($0.value)") }
+    let environment = program.environment.merging(TestEnvironment.sanitizerOptions) { own, _ in own }
+    let variables = environment.map { strdup("\($0.key)=\($0.value)") }
     defer { for text in arguments + variables { free(text) } }
     posix_spawn_file_actions_addclosefrom_np(&actions, lastDescriptor + 1)
     var pid: pid_t = 0
