@@ -17,17 +17,18 @@ import Testing
         erlang:trace_pattern({ra, trigger_election, 2}, [{'_', [], [{return_trace}]}], [local]),
         erlang:trace(all, true, [call]),
         Test ! tracing,
-        Creator = receive {trace, Pid, return_from, _, _} -> Pid after 120000 -> exit(normal) end,
+        Creator = receive {trace, Pid, return_from, _, _} -> Pid; resume -> exit(normal) end,
         catch erlang:suspend_process(Creator),
         erlang:trace(all, false, [call]),
-        receive resume -> ok after 120000 -> ok end
+        receive resume -> ok end
       end),
       receive tracing -> ok end
       """)
-    let creator = try Program.workq("declare", name).at(broker).start()
+    let creator: RunningProgram
     do {
       // The end of the tracing process resumes the process that it has suspended.
       defer { _ = try? broker.evaluate("workq_race ! resume") }
+      creator = try Program.workq("declare", name).at(broker).start()
       try waitUntil("the queue exists") { try exists(name, at: broker) }
       try body()
     }
