@@ -21,17 +21,19 @@ import Testing
     read -r task; case $task in fail) exit 1 ;; *) echo begun; exec sleep 600 ;; esac
     """
 
-  private func start(_ proxy: FaultProxy, _ queue: String, timeout: String) throws -> RunningProgram {
+  private func start(_ proxy: FaultProxy, _ queue: String, at broker: Broker = .shared, timeout: String)
+    throws -> RunningProgram
+  {
     try worker(queue, Self.options + ["--timeout", timeout], script: Self.script)
-      .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
+      .at(broker.with(url: proxy.url(of: broker))).start()
   }
 
   /// A work queue and its retry queue for one hour.
   ///
   /// The proxy identifies connections by their order, and a worker that creates a queue opens one more to flush it.
-  private func queueWithRetryQueue(_ purpose: String = #function) throws -> String {
-    let queue = freshQueue(purpose)
-    try Program.workq("declare", queue, retryQueue(of: queue, after: .seconds(3600))).succeed()
+  private func queueWithRetryQueue(in host: OwnVirtualHost) throws -> String {
+    let queue = try host.unregisteredQueue()
+    try host.workq("declare", retryQueue(of: queue, after: .seconds(3600))).succeed()
     return queue
   }
 
@@ -54,40 +56,43 @@ import Testing
 
   @Test(arguments: Point.allCases)
   func `timeouts and signals take effect while the retry connection is not answered`(point: Point) throws {
+    let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = try emptyQueue()
+    let queue = try host.unregisteredQueue()
     proxy.freeze(2, after: point.rawValue, .frame)
-    let worker = try start(proxy, queue, timeout: "2s")
+    let worker = try start(proxy, queue, at: host.broker, timeout: "2s")
     try worker.wait(for: .consuming)
-    try publish(["fail"], to: queue)
+    try publish(["fail"], to: queue, at: host.broker)
     try waitUntil("the second connection is frozen") { proxy.hasFrozen }
-    try publish(["slow"], to: queue)
+    try publish(["slow"], to: queue, at: host.broker)
     try expectMeanwhile("timed out after", worker)
     try expectStop(worker)
   }
 
   @Test func `--count waits until a task is parked although the first retry connection freezes`() throws {
+    let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = freshQueue()
-    try publish(["a"], to: queue)
+    let queue = try host.unregisteredQueue()
+    try publish(["a"], to: queue, at: host.broker)
     proxy.freeze(2, after: 0, .frame)
     let options = ["--connect-timeout", "7s", "--count", "1", "--on-failure", "park"]
     let result = try worker(queue, options, script: "read -r t; exit 1")
-      .at(Broker.shared.with(url: proxy.url(of: .shared))).run()
+      .at(Broker.shared.with(url: proxy.url(of: host.broker))).run()
     #expect(result.status == 1, "\(result.error)")
-    try expectWaiting(in: "\(queue).failed", equals: 1)
+    try expectWaiting(in: "\(queue).failed", at: host.broker, equals: 1)
   }
 
   @Test func `timeouts and signals take effect while a reconnect is not answered`() throws {
+    let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = try emptyQueue()
+    let queue = try host.unregisteredQueue()
     proxy.freeze(2, after: 0, .frame)
-    let worker = try start(proxy, queue, timeout: "5s")
+    let worker = try start(proxy, queue, at: host.broker, timeout: "5s")
     try worker.wait(for: .consuming)
-    try publish(["slow", "last"], to: queue)
+    try publish(["slow", "last"], to: queue, at: host.broker)
     try waitUntil("both have started") { worker.output.split(separator: "\n").count { $0 == "begun" } == 2 }
     proxy.cut(only: 1)
     try waitUntil("the reconnect is frozen") { proxy.hasFrozen }
@@ -287,16 +292,17 @@ import Testing
   }
 
   @Test func `works and stops although the list of queues does not answer`() throws {
+    let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = try queueWithRetryQueue()
+    let queue = try queueWithRetryQueue(in: host)
     proxy.freeze(3, after: 0, .frame)
     let worker = try worker(
       queue, ["--retry-delay", "1h"], script: "read -r t; [ $t = good ] && echo $t"
-    ).at(Broker.shared.with(url: proxy.url(of: .shared))).start()
-    try publish(["bad"], to: queue)
+    ).at(Broker.shared.with(url: proxy.url(of: host.broker))).start()
+    try publish(["bad"], to: queue, at: host.broker)
     try waitUntil("the list is frozen") { proxy.hasFrozen }
-    try publish(["good"], to: queue)
+    try publish(["good"], to: queue, at: host.broker)
     try worker.waitForOutput("good")
     worker.signal(SIGTERM)
     let result = try worker.end()
@@ -304,9 +310,10 @@ import Testing
   }
 
   @Test func `runs and acknowledges tasks while a retry connection's reconnect is not answered`() throws {
+    let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = try queueWithRetryQueue()
+    let queue = try queueWithRetryQueue(in: host)
     // The reconnect is the fourth connection, because the third is for the queue registry.
     proxy.freeze(4, after: 0, .frame)
     // A task whose retry is not published occupies one of two prefetch slots. The last task is delivered when
@@ -314,15 +321,15 @@ import Testing
     let worker = try worker(
       queue, ["--heartbeat", "3s", "--connect-timeout", "1h", "--retry-delay", "1h", "--prefetch", "2"],
       script: "read -r t; case $t in fail) exit 1 ;; slow) sleep 6 ;; esac; echo $t"
-    ).at(Broker.shared.with(url: proxy.url(of: .shared))).start()
+    ).at(Broker.shared.with(url: proxy.url(of: host.broker))).start()
     try worker.wait(for: .consuming)
-    try publish(["fail"], to: queue)
+    try publish(["fail"], to: queue, at: host.broker)
     // Once the retry is scheduled, the original task is acked and no longer occupies a prefetch slot.
     try worker.waitForState("1 scheduled for retry")
     proxy.cut(only: 2)
-    try publish(["fail"], to: queue)
+    try publish(["fail"], to: queue, at: host.broker)
     try waitUntil("the reconnect is frozen") { proxy.hasFrozen }
-    try publish(["slow", "last"], to: queue)
+    try publish(["slow", "last"], to: queue, at: host.broker)
     try worker.waitForOutput("last")
     #expect(!worker.error.contains("connection lost"), "\(worker.error)")
     #expect(proxy.connections == 4)

@@ -149,48 +149,50 @@ import Testing
   }
 
   @Test func `publishes a retry again when its connection is lost before the confirm`() throws {
+    let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = try emptyQueue()
+    let queue = try host.unregisteredQueue()
     let retry = retryQueue(of: queue, after: .seconds(3600))
     let options = ["-j", "2", "--retry-delay", "1h"]
     let worker = try worker(queue, options, script: "exit 1")
-      .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
+      .at(Broker.shared.with(url: proxy.url(of: host.broker))).start()
     try worker.wait(for: .consuming)
-    try publish(["first"], to: queue)
+    try publish(["first"], to: queue, at: host.broker)
     // The second connection publishes retries. It is open when the first retry is published.
     try worker.waitForState("1 scheduled for retry")
     proxy.mute(2)
-    try publish(["second"], to: queue)
+    try publish(["second"], to: queue, at: host.broker)
     try waitUntil("the second retry is published, unconfirmed") {
-      try waiting(in: retry) == 2
+      try waiting(in: retry, at: host.broker) == 2
     }
     proxy.cut(only: 2)
-    try waitUntil("the retry is published again") { try waiting(in: retry) == 3 }
+    try waitUntil("the retry is published again") { try waiting(in: retry, at: host.broker) == 3 }
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0)
     #expect(result.error.contains("2 scheduled for retry"), "\(result.error)")
-    try expect(consumers(of: queue), equals: 0)
-    try expectWaiting(in: queue, equals: 0)
+    try expect(consumers(of: queue, at: host.broker), equals: 0)
+    try expectWaiting(in: queue, at: host.broker, equals: 0)
   }
 
   @Test(.long) func `publishes a retry again when the broker does not confirm it in time`() throws {
+    let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
-    let queue = try emptyQueue()
+    let queue = try host.unregisteredQueue()
     let retry = retryQueue(of: queue, after: .seconds(3600))
     // Without heartbeats, a silent connection does not count as lost.
     let options = ["-j", "2", "--retry-delay", "1h", "--heartbeat", "0"]
     let worker = try worker(queue, options, script: "exit 1")
-      .at(Broker.shared.with(url: proxy.url(of: .shared))).start()
+      .at(Broker.shared.with(url: proxy.url(of: host.broker))).start()
     try worker.wait(for: .consuming)
-    try publish(["first"], to: queue)
+    try publish(["first"], to: queue, at: host.broker)
     try worker.waitForState("1 scheduled for retry")
     proxy.mute(2)
-    try publish(["second"], to: queue)
+    try publish(["second"], to: queue, at: host.broker)
     try worker.waitForError("the broker has not confirmed the task in time")
-    try waitUntil("the retry is published again") { try waiting(in: retry) == 3 }
+    try waitUntil("the retry is published again") { try waiting(in: retry, at: host.broker) == 3 }
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0)

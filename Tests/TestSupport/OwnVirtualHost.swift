@@ -20,6 +20,14 @@ public final class OwnVirtualHost {
   /// Returns a program that runs `workq` in this virtual host.
   public func workq(_ arguments: String...) -> Program { Program.workq(arguments).at(broker) }
 
+  /// Declares the default queue, and returns its name, for a test that identifies a worker's connections by their order.
+  ///
+  /// A worker registers any other queue after a second, so on a busy machine that connection would come before the others.
+  public func unregisteredQueue() throws -> String {
+    try workq("declare", "task_queue").succeed()
+    return "task_queue"
+  }
+
   /// Returns the lines of the broker's log that contain `text` and are about this virtual host.
   public func logLines(with text: String) throws -> [String] {
     try Broker.shared.logLines(with: text).filter { $0.contains(name) }
