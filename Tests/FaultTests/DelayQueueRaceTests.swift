@@ -65,6 +65,13 @@ import Testing
     try expectArrival(of: ["task"], at: broker)
   }
 
+  /// A program that moves the task would keep the shorter time, too.
+  @Test func `a task keeps its own TTL in a new delay queue`() throws {
+    try Program.workq("publish", "-q", queue, "--ttl", "2h", "--delay", "1h", "task").succeed()
+    let task = try SeenMessage.take(from: delayQueue(of: queue, by: .seconds(3600)))
+    #expect(task?.properties["expiration"] as? String == "7200000")
+  }
+
   @Test(arguments: [#"retry --now --retry-delay 1h "$1""#, #"move "$1.retry.3600000ms" "$1""#])
   func `a task that is taken from a new retry queue early does not expire`(arguments: String) throws {
     try publish(["task"], to: queue)
