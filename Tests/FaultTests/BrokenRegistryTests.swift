@@ -61,7 +61,7 @@ import Testing
     let usesKhepri = try broker.evaluate("rabbit_feature_flags:is_enabled(khepri_db)") == "true"
     let pattern =
       usesKhepri
-      ? /rabbitmqctl delete_queue .*workq\.queues/ : /rabbitmqctl eval 'mnesia:[^']*'/
+      ? /rabbitmqctl eval 'rabbit_db_queue:[^']*'/ : /rabbitmqctl eval 'mnesia:[^']*'/
     let command = try #require(page.firstMatch(of: pattern)).output
     let script = #"broker=$0 directory=$1; rabbitmqctl() { "$broker" ctl "$directory" "$@"; }; "# + command
     let brokerScript = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
