@@ -111,6 +111,7 @@ import Testing
     try waitUntil("all are delivered, and \(finished) are done") {
       try waiting(in: queue) == 0 && workers.reduce(0) { $0 + $1.output.ranges(of: "Done").count } >= finished
     }
+    try waitUntil("the endless task has started") { workers.contains { $0.output.contains(tasks[0]) } }
     let received = workers.map { worker in
       worker.output.split(separator: "\n").compactMap { line in
         line.firstMatch(of: /Received '(.*)'/).map { String($0.1) }
