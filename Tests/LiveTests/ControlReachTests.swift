@@ -62,7 +62,12 @@ import Testing
     #expect(waits.error.contains("no worker of '\(other)' has a task '\(id)'"), "\(waits.error)")
     let worker = try worker(queue, ["--also", other], script: "sleep 600").start()
     try waitUntil("it runs") { try Program.workq("ps", other).run().output.contains("cancel-") }
-    let result = try Program.workq("cancel", id).run()
+    // Without a queue, `cancel` cannot count the workers, and waits only 300 ms for their answers.
+    var result = waits
+    try waitUntil("the worker answers in time") {
+      result = try Program.workq("cancel", id).run()
+      return !result.error.contains("no worker has a task")
+    }
     #expect(result.output.hasPrefix("\(id): cancelled and parked"), "\(result.error)")
     #expect(worker.isRunning)
   }
