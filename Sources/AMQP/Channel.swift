@@ -32,6 +32,7 @@ struct Channel {
   /// One barrier for each `basic.qos` that awaits its `basic.qos-ok`, oldest first.
   var pendingBarriers: ArraySlice<Barrier> = []
   var isConsumingDirectReplies: Bool = false
+  var transaction: AckTransaction
   var assembler: ContentAssembler = ContentAssembler()
   private var pendingResponseCount: Int = 0
   /// When the next response is overdue; `never` while no response is pending.
@@ -40,6 +41,7 @@ struct Channel {
   init(number: amqp_channel_t, rpcTimeout: Duration) {
     self.number = number
     self.rpcTimeout = rpcTimeout
+    transaction = AckTransaction(channel: number)
   }
 
   /// Sends `channel.open` unless the channel is open, without waiting for `channel.open-ok`.

@@ -15,6 +15,7 @@ extension Connection {
     _ message: Message, exchange: String = "", routingKey: String, confirms: Bool = true,
     leavesHeadroom: Bool = false
   ) throws(AMQPError) -> UInt64 {
+    precondition(!isInTransactionMode, "the next rollback would discard the message")
     if leavesHeadroom { try message.properties.checkHeadroom(frameMax: login.frameMax) }
     defer { pool.recycle() }
     var properties = try unsafe pool.properties(message.properties)
@@ -106,25 +107,21 @@ extension Connection {
     taskChannel = try takeFreeChannel(preferring: .unopened)
   }
 
-  /// Acks, nacks or rejects a delivery.
-  ///
-  /// With `multiple`, an ack or a nack also covers all earlier unacked deliveries. A tag of an earlier session is
-  /// ignored, because the broker has already requeued that task.
+  /// Acks, nacks or rejects a delivery; see `settle(_:holdsRest:)`.
   package func settle(_ tag: Delivery.Tag, as disposition: Delivery.Disposition, multiple: Bool = false) {
-    guard tag.session == session else { return }
-    // Errors are ignored, because `appendMethod` fails only for a method that is larger than a frame, and these methods
-    // have a few bytes.
-    switch disposition {
-    case .ack:
-      var ack = amqp_basic_ack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0)
-      try? unsafe writer.appendMethod(AMQP_BASIC_ACK_METHOD, on: taskChannel.number, fields: &ack)
-    case .nackRequeue:
-      var nack = amqp_basic_nack_t(delivery_tag: tag.number, multiple: multiple ? 1 : 0, requeue: 1)
-      try? unsafe writer.appendMethod(AMQP_BASIC_NACK_METHOD, on: taskChannel.number, fields: &nack)
-    case .rejectRequeue, .reject:
-      var reject = amqp_basic_reject_t(
-        delivery_tag: tag.number, requeue: disposition == .rejectRequeue ? 1 : 0)
-      try? unsafe writer.appendMethod(AMQP_BASIC_REJECT_METHOD, on: taskChannel.number, fields: &reject)
-    }
+    settle([Delivery.Settlement(tag, as: disposition, multiple: multiple)])
   }
+
+  /// Acks, nacks and rejects deliveries, in the given order.
+  ///
+  /// A tag of an earlier session is ignored, because the broker has already requeued that task. With `holdsRest`, the
+  /// session's other deliveries cannot time out until the next settlement; see `AckTransaction`.
+  package func settle(_ settlements: consuming [Delivery.Settlement], holdsRest: Bool = false) {
+    let currentSession = session
+    settlements.removeAll { $0.tag.session != currentSession }
+    taskChannel.transaction.write(settlements, holdsRest: holdsRest && taskChannel.isOpen, to: &writer)
+  }
+
+  /// Whether `settle(_:holdsRest:)` has held deliveries in this session, which rules out publishing.
+  package var isInTransactionMode: Bool { taskChannel.transaction.isSelected }
 }

@@ -48,4 +48,18 @@ extension Delivery {
     /// The task is dropped, or dead-lettered if the queue has a dead-letter exchange (`basic.reject`).
     case reject
   }
+
+  /// An ack, a nack or a reject.
+  package struct Settlement: Sendable {
+    package let tag: Tag
+    package let disposition: Disposition
+    /// Whether an ack or a nack also covers all earlier unacked deliveries.
+    package let multiple: Bool
+
+    package init(_ tag: Tag, as disposition: Disposition, multiple: Bool = false) {
+      self.tag = tag
+      self.disposition = disposition
+      self.multiple = multiple
+    }
+  }
 }

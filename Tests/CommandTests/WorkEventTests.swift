@@ -17,6 +17,7 @@ import Testing
       .replacementFailed(heldTask, reason: ""), .unpublishable(heldTask, reason: ""),
       .outputUndeliverable(heldTask, queue: "answers", reason: "", isUnroutable: false),
       .commandStopped(heldTask, signal: 21), .nearConsumerTimeout(heldTask, limit: .zero),
+      .longTask(heldTask, runTime: .zero),
     ]
     for event in events {
       let line = report.jsonObject(for: event)?.serialized ?? ""

@@ -161,6 +161,22 @@ import Testing
     withExtendedLifetime(worker) {}
   }
 
+  @Test(.withTransactions)
+  func `a held task returns when the leader of its queue, or the node of its worker, is killed`() throws {
+    let nodes = try Cluster.get().nodes
+    let withKilledLeader = try LongTask(queueType: "quorum", at: nodes[1], home: nodes[0])
+    let withKilledNode = try LongTask(queueType: "quorum", at: nodes[0], home: nodes[1])
+    for node in nodes[...1] { try node.waitForHolds(1) }
+    for task in [withKilledLeader, withKilledNode] { try task.runShortTasks() }
+    try nodes[0].kill()
+    // These acks go through a new leader.
+    try withKilledLeader.runShortTasks()
+    for task in [withKilledLeader, withKilledNode] {
+      task.worker.signal(SIGKILL)
+      try task.expectInQueue(at: nodes[1])
+    }
+  }
+
   private func confirmed(by publisher: RunningProgram) -> Int { publisher.output.utf8.count / 37 }
 
   /// Returns the ids of the tasks that a worker has completed, including orphaned tasks, which the broker redelivers.

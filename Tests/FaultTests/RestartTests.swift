@@ -61,7 +61,7 @@ import Testing
       if [ $x = long ] && [ $WORKQ_REDELIVERED = 0 ]; then sleep 9; else sleep 5.5; fi
       echo $x
       """
-    let worker = try worker(queue, ["--drain"], script: script).at(broker).start()
+    let worker = try worker(queue, ["--drain", "--obey-consumer-timeout"], script: script).at(broker).start()
     try worker.waitForError("not acknowledged within the broker's consumer_timeout of 6 s")
     #expect(worker.error.contains("raise consumer_timeout in rabbitmq.conf"))
     try worker.waitForError("takes long: if the broker's consumer_timeout")
@@ -79,7 +79,9 @@ import Testing
     defer { try? broker.setConsumerTimeout() }
     let queue = freshQueue()
     try Program.workq("declare", queue).at(broker).succeed()
-    let workers = try (1...2).map { _ in try worker(queue, script: "sleep 4").at(broker).start() }
+    let workers = try (1...2).map { _ in
+      try worker(queue, ["--obey-consumer-timeout"], script: "sleep 4").at(broker).start()
+    }
     for worker in workers { try worker.wait(for: .consuming) }
     try Peer.amqp("publish", "--routing-key", queue, "--body", "video", at: broker).succeed()
     try waitUntil("a result counts (so far: \(workers.map(\.error)))") {
@@ -134,13 +136,5 @@ import Testing
       worker.signal(SIGTERM)
       try expect(worker.end().status, equals: 0)
     }
-  }
-}
-
-extension Broker {
-  /// Sets `consumer_timeout` and the interval in which channels check it; without arguments, to RabbitMQ's defaults.
-  fileprivate func setConsumerTimeout(milliseconds: Int = 1_800_000, checkedEvery tick: Int = 60_000) throws {
-    try set("consumer_timeout", "\(milliseconds)")
-    try set("channel_tick_interval", "\(tick)")
   }
 }

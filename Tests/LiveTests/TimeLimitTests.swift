@@ -19,13 +19,28 @@ import Testing
     try expect(waiting(in: queue), equals: 0)
   }
 
-  @Test(.everyVersion) func `warns when --timeout exceeds consumer_timeout, unless consumers can request it`()
+  @Test(.everyVersion, .enabled(if: try limitsByConsumer(), "RabbitMQ 4.3 came with timeouts of consumers"))
+  func `with --obey-consumer-timeout, the queue's consumer timeout applies`() throws {
+    let queue = freshQueue()
+    try Peer.declare(queue, #"{"x-queue-type":"quorum","x-consumer-timeout":2000}"#)
+    try publish(["long"], to: queue)
+    let gate = try NamedPipe()
+    let options = ["--count", "1", "--obey-consumer-timeout"]
+    let worker = try worker(queue, options, script: "read x <'\(gate.path)'").start()
+    try worker.waitForError("or a task has reached the broker's consumer_timeout")
+    try gate.write("\n")
+    try expect(worker.end().status, equals: 0)
+  }
+
+  @Test(.everyVersion) func `warns when --timeout exceeds consumer_timeout, only if the worker obeys that`()
     throws
   {
-    let long = try worker(freshQueue(), ["--drain", "--timeout", "1h"], script: "true").run()
-    #expect(long.status == 0)
-    #expect(long.error.contains("consumer_timeout, usually 30 min") == !(try Self.limitsByConsumer()))
-    let short = try worker(emptyQueue(), ["--drain", "--timeout", "5m"], script: "true").run()
-    #expect(short.error == "")
+    func error(_ options: String...) throws -> String {
+      try worker(emptyQueue(), ["--drain"] + options, script: "true").succeed().error
+    }
+    let warning = try error("--timeout", "1h", "--obey-consumer-timeout")
+    #expect(warning.contains("consumer_timeout, usually 30 min"), "\(warning)")
+    try expect(error("--timeout", "5m", "--obey-consumer-timeout"), equals: "")
+    try expect(error("--timeout", "1h"), equals: "")
   }
 }

@@ -53,6 +53,24 @@ extension Broker {
     try evaluate("ok = application:set_env(rabbit, \(setting), \(value))")
   }
 
+  /// Sets `consumer_timeout` and the interval in which channels check it; without arguments, to RabbitMQ's defaults.
+  public func setConsumerTimeout(milliseconds: Int = 1_800_000, checkedEvery tick: Int = 60_000) throws {
+    try set("consumer_timeout", "\(milliseconds)")
+    try set("channel_tick_interval", "\(tick)")
+  }
+
+  /// Waits until this number of the node's channels hold deliveries in a transaction, which takes half a minute.
+  public func waitForHolds(_ count: Int) throws {
+    let channels = """
+      length([C || C <- rabbit_channel:list_local(), [{_, N}] <- [catch rabbit_channel:info(C, [acks_uncommitted])], N > 0])
+      """
+    try waitUntil("\(count) channels hold deliveries") {
+      // Each question costs the broker some processor time.
+      usleep(500_000)
+      return try Int(evaluate(channels).trimmingCharacters(in: .whitespacesAndNewlines)) == count
+    }
+  }
+
   /// Calls `body` with this broker as a temporary user who has the given permissions.
   ///
   /// The permissions are regular expressions, and apply to the default virtual host.

@@ -41,7 +41,7 @@ import Testing
     #expect(tasks.runningCount == 1)
     #expect(tasks.orphan(matching: redelivery, from: queue) == nil, "an equal task runs, too")
     tasks.settle(task, as: .ack)
-    #expect(queue.pendingAcks.takeAll(oldestUnsettledTag: nil).acks.map(\.tag) == [redelivery.tag])
+    #expect(queue.pendingAcks.takeAll(oldestUnsettledTag: nil).map(\.tag) == [redelivery.tag])
   }
 
   @Test func `a task of which a command sees a difference is not reattached`() {

@@ -11,8 +11,9 @@ import Testing
 
   /// Takes the buffered acks and nacks of the first queue, as "ack 1" and "requeue 2".
   private func takeDispositions(from worker: WorkerFixture) -> [String] {
-    let (requeues, acks) = worker.queues[0].pendingAcks.takeAll(oldestUnsettledTag: 0)
-    return requeues.map { "requeue \($0.tag.number)" } + acks.map { "ack \($0.tag.number)" }
+    worker.queues[0].pendingAcks.takeAll(oldestUnsettledTag: 0).map {
+      "\($0.disposition == .ack ? "ack" : "requeue") \($0.tag.number)"
+    }
   }
 
   @Test func `runs as many tasks at a time as --jobs allows, and acks each when it is done`() {
@@ -88,7 +89,10 @@ import Testing
 
   @Test func `requeues a prefetched task at half the consumer timeout, and warns once about a running task`()
   {
-    let worker = WorkerFixture { $0.timePerDot = .seconds(3600) }
+    let worker = WorkerFixture {
+      $0.timePerDot = .seconds(3600)
+      $0.obeysConsumerTimeout = true
+    }
     for body in ["a.", "b."] { worker.deliver(body) }
     worker.runTurn()
     worker.runTurn(after: .seconds(899))

@@ -9,10 +9,14 @@ import Testing
   private let queue = TaskQueue("q")
   private let held = TaskTable(timer: LoopTimer())
 
-  private func takePendingAcks() -> (
-    rejections: [AckBuffer.Rejection], acks: [AckBuffer.Acknowledgement]
-  ) {
-    queue.pendingAcks.takeAll(oldestUnsettledTag: held.oldestUnacked(of: queue)?.delivery.tag.number)
+  /// Takes the buffered methods, of which the nacks and rejects must come first.
+  private func takePendingAcks() -> (rejections: [Delivery.Settlement], acks: [Delivery.Settlement]) {
+    let all = queue.pendingAcks.takeAll(
+      oldestUnsettledTag: held.oldestUnacked(of: queue)?.delivery.tag.number)
+    let rejections = all.prefix { $0.disposition != .ack }
+    let acks = all[rejections.endIndex...]
+    #expect(acks.allSatisfy { $0.disposition == .ack })
+    return (Array(rejections), Array(acks))
   }
 
   private func job(_ number: Int = 1, session: Int = 1, bytes: Int = 0) -> HeldTask {
@@ -151,9 +155,9 @@ import Testing
         for index in states.indices where states[index].state != .running { states[index].state = .settled }
       default:
         let (rejections, acks) = takePendingAcks()
-        for (tag, end) in rejections {
-          #expect(ends[tag] == end)
-          #expect(unsettled.remove(tag) != nil)
+        for rejection in rejections {
+          #expect(ends[rejection.tag] == rejection.disposition)
+          #expect(unsettled.remove(rejection.tag) != nil)
         }
         for ack in acks {
           let covered = unsettled.filter { ack.multiple ? $0.number <= ack.tag.number : $0 == ack.tag }

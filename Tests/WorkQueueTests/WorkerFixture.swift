@@ -20,6 +20,7 @@ final class WorkerFixture {
   let registryWriter = QueueRegistryWriter(Connection.Options())
   let settler: Settler
   let scheduler: TaskScheduler
+  var ageMonitor: TaskAgeMonitor
   private let recording = Recording()
   private var receivedCount = 0
 
@@ -49,6 +50,8 @@ final class WorkerFixture {
     scheduler = TaskScheduler(
       environment: environment, tasks: tasks, shutdown: shutdown, throttle: throttle,
       sourceBroker: sourceBroker, settler: settler)
+    ageMonitor = TaskAgeMonitor(
+      environment: environment, tasks: tasks, sourceBroker: sourceBroker, settler: settler)
   }
 
   var timer: LoopTimer { environment.timer }
@@ -81,7 +84,7 @@ final class WorkerFixture {
     advanceTime(by: duration)
     scheduler.advance()
     settler.settleReportedTasks()
-    scheduler.enforceConsumerTimeout()
+    ageMonitor.checkIfDue()
     for queue in queues { scheduler.requeueIfGated(queue) }
     scheduler.startTasks(hasPendingBarrier: false)
     tasks.assertConsistency(of: queues)

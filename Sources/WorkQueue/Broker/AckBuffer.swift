@@ -4,13 +4,9 @@ internal import AMQP
 ///
 /// The owner flushes the buffer once in each turn of its loop, so that one `basic.ack` can cover many deliveries.
 struct AckBuffer {
-  /// The arguments of a `basic.ack`, which with `multiple` covers all deliveries up to `tag`.
-  typealias Acknowledgement = (tag: Delivery.Tag, multiple: Bool)
-  /// The arguments of a `basic.nack` or a `basic.reject`.
-  typealias Rejection = (tag: Delivery.Tag, disposition: Delivery.Disposition)
-
   private var ackTags: [Delivery.Tag] = []
-  private var rejections: [Rejection] = []
+  /// The nacks and rejects.
+  private var rejections: [Delivery.Settlement] = []
   /// The number of buffered tasks that were counted as done, whose results are lost if the connection ends now.
   private(set) var resultCount: Int = 0
   /// The number of `basic.ack`, `basic.nack` and `basic.reject` methods that were sent in this session.
@@ -30,38 +26,38 @@ struct AckBuffer {
     if disposition == .ack {
       ackTags.append(tag)
     } else {
-      rejections.append((tag, disposition))
+      rejections.append(Delivery.Settlement(tag, as: disposition))
     }
     if isResult { resultCount += 1 }
   }
 
-  /// Empties the buffer, and returns the methods to send.
+  /// Empties the buffer, and returns the methods in the order in which they must be sent.
   ///
   /// One `basic.ack` covers all deliveries before `oldestUnsettledTag`, and later deliveries are acked singly. The
-  /// caller must send the nacks and rejects first, because otherwise that `basic.ack` would cover their deliveries,
-  /// too.
-  mutating func takeAll(oldestUnsettledTag: UInt64?) -> (rejections: [Rejection], acks: [Acknowledgement]) {
+  /// nacks and rejects come first, because otherwise that `basic.ack` would cover their deliveries, too.
+  mutating func takeAll(oldestUnsettledTag: UInt64?) -> [Delivery.Settlement] {
     let limit = oldestUnsettledTag ?? .max
-    var acks: [Acknowledgement] = []
-    for tag in ackTags where tag.number > limit { acks.append((tag, multiple: false)) }
-    let coveredCount = ackTags.count - acks.count
+    var settlements = rejections
+    for tag in ackTags where tag.number > limit { settlements.append(Delivery.Settlement(tag, as: .ack)) }
+    let coveredCount = ackTags.count + rejections.count - settlements.count
     let lastCoveredTag = ackTags.lazy.filter { $0.number <= limit }.max { $0.number < $1.number }
-    if let lastCoveredTag { acks.append((lastCoveredTag, multiple: coveredCount > 1)) }
+    if let lastCoveredTag {
+      settlements.append(Delivery.Settlement(lastCoveredTag, as: .ack, multiple: coveredCount > 1))
+    }
 
-    let takenRejections = rejections
-    flushedMethodCount += takenRejections.count + acks.count
+    flushedMethodCount += settlements.count
     if resultCount > 0 { hasFlushedResults = true }
     ackTags.removeAll(keepingCapacity: true)
     rejections = []
     resultCount = 0
-    return (takenRejections, acks)
+    return settlements
   }
 
   /// Writes all buffered methods to the connection, followed by a barrier if `needsBarrier` is set.
-  mutating func flush(to connection: Connection, oldestUnsettledTag: UInt64?) {
-    let (takenRejections, acks) = takeAll(oldestUnsettledTag: oldestUnsettledTag)
-    for (tag, disposition) in takenRejections { connection.settle(tag, as: disposition) }
-    for ack in acks { connection.settle(ack.tag, as: .ack, multiple: ack.multiple) }
+  ///
+  /// With `holdsRest`, the unsettled deliveries are kept from timing out; see `HoldSchedule`.
+  mutating func flush(to connection: Connection, oldestUnsettledTag: UInt64?, holdsRest: Bool = false) {
+    connection.settle(takeAll(oldestUnsettledTag: oldestUnsettledTag), holdsRest: holdsRest)
     // Sending fails only for a method that is larger than a frame, and the barrier's `basic.qos` has only a few bytes.
     if needsBarrier { try? connection.sendBarrier() }
     needsBarrier = false

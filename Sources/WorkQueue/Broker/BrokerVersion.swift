@@ -26,7 +26,8 @@ package struct BrokerVersion: Comparable, Sendable {
 
   /// Whether a consumer can request its own timeout.
   ///
-  /// In these versions, classic queues have no consumer timeout.
+  /// In these versions, classic queues have no consumer timeout. In earlier versions, the channel enforces the timeout,
+  /// so an ack in an open transaction suspends it (`LongTaskTests`).
   package var supportsPerConsumerTimeout: Bool { self >= BrokerVersion(major: 4, minor: 3) }
 
   /// Whether a quorum queue drops or dead-letters a task after 20 requeues, unless it was declared with another limit.

@@ -1,7 +1,7 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The connection on which one queue is consumed: its acks and passive declares, its reconnects, and its close.
+/// The connection on which one queue is consumed: its acks, holds and passive declares, its reconnects, and its close.
 ///
 /// `Consumer` owns it, and keeps the subscription that runs over it.
 final class ConnectionManager {
@@ -40,6 +40,8 @@ final class ConnectionManager {
   private var isAnnounced: Bool = false
   /// The connection's `readCount` when an ack or nack was last sent; nil before the first.
   private var readCountAtLastAck: Int?
+  /// Nil unless long tasks need a transaction on the current connection.
+  private var holdSchedule: HoldSchedule?
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
   private(set) var status: Queue.Status?
   private(set) var isStatusPending: Bool = false
@@ -82,9 +84,9 @@ final class ConnectionManager {
   var connection: Connection? { connector.connection }
   /// Whether the queue was found on the current connection.
   var isConnected: Bool { connectedSince != nil }
-  /// Whether the broker accepts `x-consumer-timeout` as an argument of `basic.consume`.
-  var supportsConsumerTimeouts: Bool {
-    BrokerVersion(serverVersion: connector.serverVersion)?.supportsPerConsumerTimeout == true
+  /// How the worker keeps the consumer timeout of the current connection's broker from taking its tasks.
+  var timeoutRemedy: ConsumerTimeout.Remedy? {
+    environment.options.timeoutRemedy(on: BrokerVersion(serverVersion: connector.serverVersion))
   }
 
   // MARK: Connecting
@@ -94,7 +96,11 @@ final class ConnectionManager {
     assert(!isConnected, "a connection is established once")
     useForPublishing()
     registryWriter.registerConsumedQueue(queue.name)
-    if supportsConsumerTimeouts { sourceBroker.recordRequestedTimeout() }
+    switch timeoutRemedy {
+    case .request: sourceBroker.recordRequestedTimeout()
+    case .transaction: holdSchedule = HoldSchedule()
+    case nil: break
+    }
     connectedSince = environment.timer.turnTime
     wasConnected = true
     // One of several queues may not be consumed for a long time, so finding it must count as the first success.
@@ -148,18 +154,33 @@ final class ConnectionManager {
     status = newStatus
   }
 
-  /// Subtracts a delivered task from the known ready counts.
+  /// Subtracts a delivered task from the known ready counts, and schedules its hold.
   func recordDelivery() {
+    holdSchedule?.recordDelivery(at: environment.timer.turnTime)
     if let readyCount = status?.readyCount, readyCount > 0 { status?.readyCount = readyCount - 1 }
     if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
   }
 
-  /// Sends the queue's buffered acks, nacks and rejects.
+  /// Sends the queue's buffered acks, nacks and rejects, and holds the other deliveries if one of them is old.
   func flushAcks() {
-    guard !queue.pendingAcks.isEmpty, let connection else { return }
+    let hasAcks = !queue.pendingAcks.isEmpty
+    let isHoldCheckDue = environment.timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
+    guard hasAcks || isHoldCheckDue, let connection else { return }
+    let oldestTask = tasks.oldestUnacked(of: queue)
+    // In transaction mode, acks end the hold, so each flush decides anew.
+    let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
+    let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
     queue.pendingAcks.flush(
-      to: connection, oldestUnsettledTag: tasks.oldestUnacked(of: queue)?.delivery.tag.number)
-    readCountAtLastAck = connection.readCount
+      to: connection, oldestUnsettledTag: oldestTask?.delivery.tag.number, holdsRest: holdsRest)
+    if hasAcks { readCountAtLastAck = connection.readCount }
+  }
+
+  /// Returns whether to hold the deliveries now.
+  private func checkHold(oldestTask: HeldTask?) -> Bool {
+    // The next pass schedules the wake-up for the next check.
+    environment.timer.setNeedsAnotherPass()
+    let now = environment.timer.turnTime
+    return holdSchedule?.check(oldestDeliveryTime: oldestTask?.deliveryTime, now: now) == true
   }
 
   // MARK: Disconnecting
@@ -169,6 +190,7 @@ final class ConnectionManager {
     connectedSince = nil
     isAnnounced = false
     readCountAtLastAck = nil
+    holdSchedule = nil
     status = nil
     isStatusPending = false
   }

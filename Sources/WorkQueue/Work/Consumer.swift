@@ -241,7 +241,7 @@ final class Consumer: MonitoredConsumer {
   }
 
   private var requestsConsumerTimeout: Bool {
-    acceptsConsumerTimeout && connectionManager.supportsConsumerTimeouts
+    acceptsConsumerTimeout && connectionManager.timeoutRemedy == .request
   }
 
   // MARK: Events of the connection

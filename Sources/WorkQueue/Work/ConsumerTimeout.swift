@@ -5,6 +5,14 @@ internal import AMQP
 /// Up to RabbitMQ 4.2, the broker closes the channel when a delivery exceeds the limit. From 4.3 on, a consumer of a
 /// quorum queue can request its own limit, and a classic queue has none. See `TimeLimitTests`.
 struct ConsumerTimeout {
+  /// How a worker keeps the limit from taking a task away.
+  enum Remedy {
+    /// The consumer asks for `requestedLimit`.
+    case request
+    /// The consumer holds old deliveries in a transaction; see `HoldSchedule`.
+    case transaction
+  }
+
   static let brokerDefault: Duration = .seconds(1800)
   /// The limit that a worker requests, which is long because `--timeout` is the user's limit for tasks.
   ///
@@ -17,7 +25,7 @@ struct ConsumerTimeout {
   /// This is stored, because the worker reads it in every turn, and dividing a `Duration` is slow.
   private(set) var maxPrefetchedWait: Duration = brokerDefault / 2
 
-  /// The time after its delivery at which the worker warns about a running task.
+  /// The time after its delivery at which a worker that obeys the limit warns about a running task.
   var warningAge: Duration { limit * 5 / 6 }
   /// How long a task may stay unacked while its copy cannot be published.
   var maxPublishWait: Duration { limit * 19 / 20 }

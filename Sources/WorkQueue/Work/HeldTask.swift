@@ -44,8 +44,8 @@ package final class HeldTask {
   var commandPID: Int32?
   /// The last progress that the command has reported on descriptor 3.
   package internal(set) var progress: String?
-  /// Whether the worker has warned that the task is close to the consumer timeout.
-  var hasTimeoutWarning: Bool = false
+  /// Whether the worker has reported that the task runs for long.
+  var isReportedAsLong: Bool = false
 
   // MARK: Changed by the settler
 

@@ -11,7 +11,7 @@ enum Plan: Equatable {
   case endWithoutRun(RunResult)
   /// Ack, nack or reject the delivery, count the task, and forget it.
   case settle(Delivery.Disposition, as: TaskCounts.Counter)
-  /// Keep the task unacked until the worker stops or the consumer timeout is near, and then requeue it.
+  /// Keep the task unacked until the worker stops or the broker would take it away, and then requeue it.
   case hold
   /// Publish a message, and continue with `then` when the broker has confirmed it.
   ///

@@ -33,7 +33,6 @@ final class TaskScheduler {
   private var begunCount: Int = 0
   /// The number of these attempts that do not count for `--count`, because their tasks were requeued without a result.
   private var abortedCount: Int = 0
-  private var nextAgeCheck: Instant = .past
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, throttle: Throttle,
@@ -255,33 +254,6 @@ final class TaskScheduler {
   func advance() {
     runner.advance(to: environment.timer.currentTime())
     processResults()
-  }
-
-  /// Warns about running tasks that approach the consumer timeout, and requeues other tasks before they reach it.
-  ///
-  /// At the timeout, the broker closes the channel, which orphans all tasks of the queue and not only the late one.
-  func enforceConsumerTimeout() {
-    let oldestDeliveryTime = tasks.oldestDeliveryTime
-    guard oldestDeliveryTime != .never else { return }
-    let timeout = sourceBroker.consumerTimeout
-    guard environment.timer.isDueOrSchedule(oldestDeliveryTime + timeout.maxPrefetchedWait) else { return }
-    let isCheckDue = environment.timer.advanceIfDue(&nextAgeCheck, every: timeout.limit / 60)
-    guard isCheckDue else { return }
-    for task in tasks.all({ $0.ackState == .unacked }) {
-      let age = environment.timer.turnTime - task.deliveryTime
-      switch task.state {
-      case .prefetched:
-        if age >= timeout.maxPrefetchedWait { settler.release(task) }
-      case .running:
-        guard age >= timeout.warningAge, !task.hasTimeoutWarning else { continue }
-        task.hasTimeoutWarning = true
-        environment.report(.nearConsumerTimeout(task, limit: timeout.limit))
-      case .publishing, .unpublishable:
-        if age >= timeout.maxPublishWait { settler.requeueOriginal(of: task) }
-      case .new, .reporting, .awaitingRedelivery, .settled:
-        break
-      }
-    }
   }
 
   // MARK: Results

@@ -21,6 +21,8 @@ extension Worker {
     package var prefetch: UInt16 = 1
     /// The `x-priority` of the subscription; the broker delivers to consumers with a higher priority first.
     package var consumerPriority: Int32 = 0
+    /// Whether the broker's consumer timeout may take long tasks away (`--obey-consumer-timeout`).
+    package var obeysConsumerTimeout: Bool = false
     /// How long the broker may be unreachable after the first connection; nil means no limit.
     package var reconnectTimeout: Duration?
 
@@ -69,6 +71,14 @@ extension Worker {
     /// Returns the name of the queue in which the tasks of a work queue are parked.
     package func failedQueue(of queue: String) -> String { failedQueue ?? "\(queue).failed" }
 
+    /// Returns how the worker keeps the consumer timeout from taking tasks; nil if it does not, or cannot.
+    ///
+    /// `version` is nil for a broker other than RabbitMQ.
+    func timeoutRemedy(on version: BrokerVersion?) -> ConsumerTimeout.Remedy? {
+      guard !obeysConsumerTimeout, let version else { return nil }
+      return version.supportsPerConsumerTimeout ? .request : .transaction
+    }
+
     /// Returns warnings about options that do not suit the broker, given as in "RabbitMQ 4.0.5".
     func warnings(forServerVersion serverVersion: String) -> [WorkerEvent] {
       guard let version = BrokerVersion(serverVersion: serverVersion) else { return [] }
@@ -76,7 +86,7 @@ extension Worker {
       if retryPolicy.mayRequeue, retryPolicy.maxAttempts == 0, version.hasDefaultDeliveryLimit {
         warnings.append(.unlimitedRequeues(serverVersion: serverVersion))
       }
-      if !version.supportsPerConsumerTimeout, let required = requiredConsumerTimeout,
+      if obeysConsumerTimeout, let required = requiredConsumerTimeout,
         required > ConsumerTimeout.brokerDefault
       {
         warnings.append(

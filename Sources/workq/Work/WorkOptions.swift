@@ -69,6 +69,13 @@ extension Work {
             limit.
             """,
           apply: OptionValue.duration { $0.work.worker.gracePeriod = $1 }),
+        .flag(
+          "obey-consumer-timeout", summary: "Let the broker redeliver a task that takes too long",
+          details: """
+            By default, a task can run for longer than the broker's `consumer_timeout`. See HOW LONG A WORKER \
+            CAN HOLD A TASK in workq-queues(7).
+            """
+        ) { $0.work.worker.obeysConsumerTimeout = true },
       ])
   }
 

@@ -58,8 +58,8 @@ extension WorkReport {
     case .leftRunning(let pid): [.event: "left_running", .pid: pid]
     case .resultOverdue(let task, let duration):
       taskFields(of: task, merging: [.event: "no_result", .seconds: duration, .messageID: task.messageID])
-    case .nearConsumerTimeout(let task, let limit):
-      taskFields(of: task, merging: [.event: "long_task", .seconds: limit, .messageID: task.messageID])
+    case .longTask(let task, let duration), .nearConsumerTimeout(let task, let duration):
+      taskFields(of: task, merging: [.event: "long_task", .seconds: duration, .messageID: task.messageID])
     case .publishingDelayed(let error, let taskCount, let retryDelay):
       [.event: "publishing_failed", .error: error.detail, .tasks: taskCount, .retryInSeconds: retryDelay]
     case .publishingBlocked(let reason): [.event: "publishing_blocked", .error: reason]

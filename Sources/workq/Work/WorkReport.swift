@@ -30,14 +30,17 @@ struct WorkReport {
   }
 
   func report(_ event: WorkerEvent) {
-    if case .attemptEnded(_, let result) = event {
+    switch event {
+    case .attemptEnded(_, let result):
       // A command that writes to workq's stdout itself may have failed only because the reader of stdout is gone.
       if result.decision != .ack, options.command?.outputMode == .passthrough {
         console.exitIfStdoutIsBroken()
       }
-    } else if let batchResults {
-      // Any other event means that no more results of the batch follow at once.
-      for message in batchResults.takeLines() { printResultLine(message) }
+    case .longTask:
+      break
+    default:
+      // Any other event means that no more lines about the tasks of a batch follow at once.
+      if let batchResults { batchResults.takeLines().forEach(printResultLine) }
     }
     switch event {
     case .flushPoint: console.flush()
@@ -123,6 +126,9 @@ struct WorkReport {
     case .attemptStarted(let task):
       if task.history.wasDeliveredBefore { console.debug("the next task is redelivered") }
     case .attemptEnded(let task, let result): reportResult(of: task, result: result)
+    case .longTask(let task, let runTime):
+      let text = "still running after \(runTime.formatted) (to limit the time of a task, use --timeout)"
+      report(ResultMessage(text: text, isProblem: true), about: task)
     case .reattached(let task, let hasEnded):
       let line = "\(task.title): redelivered; its result is kept, and the command is not started again"
       // If the attempt has ended, a warning has said that the task may run again, so this line must be as visible.
@@ -165,12 +171,16 @@ struct WorkReport {
       let isProblem = result.decision != .ack || !task.ackState.isResultEffective
       // Successes are only counted unless `--verbose` is given, because there may be thousands in a second.
       guard isProblem || console.isVerbose else { return }
-      let message = ResultMessage(text: resultText(for: result), isProblem: isProblem)
-      if let batchResults {
-        batchResults.add(message, of: task)
-      } else {
-        printResultLine(message.prefixed(withTitle: task.title))
-      }
+      report(ResultMessage(text: resultText(for: result), isProblem: isProblem), about: task)
+    }
+  }
+
+  /// Prints a line about a task, or keeps it to be merged with the equal lines about the other tasks of a batch.
+  private func report(_ message: ResultMessage, about task: HeldTask) {
+    if let batchResults {
+      batchResults.add(message, of: task)
+    } else {
+      printResultLine(message.prefixed(withTitle: task.title))
     }
   }
 
@@ -224,11 +234,13 @@ struct WorkReport {
       "connected again to \(serverVersion) at \(address.location)"
     case .consumerCancelled(let queue):
       "consuming from '\(queue)' has ended: the queue was deleted or has moved to another node"
+        // RabbitMQ 4.3 enforces the consumer timeout with `basic.cancel`.
+        + (options.obeysConsumerTimeout ? ", or a task has reached the broker's consumer_timeout" : "")
     case .channelClosed(let error, let runningCount, nil):
       "the broker closed the channel: \(error.detail)\(redeliverySuffix(runningCount: runningCount))"
     case .channelClosed(_, let runningCount, let limit?):
       "a task was not acknowledged within the broker's consumer_timeout of \(limit.formatted)"
-        + "\(redeliverySuffix(runningCount: runningCount)) (raise consumer_timeout in rabbitmq.conf, or set a shorter --timeout)"
+        + "\(redeliverySuffix(runningCount: runningCount)) (\(consumerTimeoutAdvice(limit: limit)))"
     case .creatingQueue(let queue, _):
       "'\(queue)' was deleted: creating it again (to wait for somebody else to do it, use --no-declare)"
     case .consumingResumed(let queue): "consuming from '\(queue)' again"
@@ -267,9 +279,9 @@ struct WorkReport {
     case .publishingUnblocked: "the broker accepts failed tasks again"
     case .unpublishable(let task, let reason):
       "cannot retry or park task \(task.number): \(reason); "
-        + (options.acksAfterRun
-          ? "it is requeued when the worker exits, or before the broker's consumer_timeout"
-          : "it is lost (--no-ack)")
+        + (options.acksAfterRun ? "it is requeued when the worker exits" : "it is lost (--no-ack)")
+        + (options.acksAfterRun && options.obeysConsumerTimeout
+          ? ", or before the broker's consumer_timeout" : "")
     case .commandStopped(let task, SIGTTIN), .commandStopped(let task, SIGTTOU):
       "the command of task \(task.number) is suspended: it tried to use the terminal, which belongs to the "
         + "worker (set --timeout, or use a command that asks no questions)"
@@ -312,6 +324,16 @@ struct WorkReport {
       "stopped now: \(NumberFormat.taskCount(runningCount)) \(options.acksAfterRun ? "requeued" : "lost (--no-ack)")"
     default: nil
     }
+  }
+
+  /// Returns what to do after the broker has closed a channel at its consumer timeout of `limit`.
+  private func consumerTimeoutAdvice(limit: Duration) -> String {
+    if options.obeysConsumerTimeout {
+      return "raise consumer_timeout in rabbitmq.conf, or set a shorter --timeout"
+    }
+    if limit < .seconds(60) { return "raise consumer_timeout to at least 1 min" }
+    // The broker has checked the channel between a rollback and the next hold.
+    return "this can happen beside very many short tasks, so give long tasks a queue of their own"
   }
 
   private func disconnectText(

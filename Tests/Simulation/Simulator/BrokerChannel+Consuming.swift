@@ -119,6 +119,12 @@ extension BrokerChannel {
       return
     }
     unacked.removeAll(where: isCovered)
+    guard transaction != nil else { return apply(disposition, to: covered) }
+    transaction?.append(UncommittedSettlement(deliveries: covered, disposition: disposition))
+  }
+
+  /// Passes a settlement on to the queues of its deliveries.
+  func apply(_ disposition: Disposition, to covered: [UnackedDelivery]) {
     var requeued: [UnackedDelivery] = []
     for intended in covered {
       let delivery = affectedDelivery(insteadOf: intended)

@@ -1,7 +1,7 @@
 /// A channel of the model.
 ///
 /// Like RabbitMQ's channel process, a channel handles its frames in order, but after a random delay, so the frames of
-/// different channels can overtake each other. Consuming and publishing are in extensions.
+/// different channels can overtake each other. Consuming, publishing and transactions are in extensions.
 final class BrokerChannel: CustomStringConvertible {
   enum State {
     case open
@@ -37,8 +37,10 @@ final class BrokerChannel: CustomStringConvertible {
   var consumers: [BrokerConsumer] = []
   /// The delivery tag of the latest delivery.
   var lastTag: UInt64 = 0
-  /// The unacked deliveries in the order of their tags.
+  /// The deliveries that the client has not settled, in the order of their tags; only these can time out.
   var unacked: [UnackedDelivery] = []
+  /// The settlements that wait for `tx.commit`; nil unless the channel is in transaction mode.
+  var transaction: [UncommittedSettlement]?
   /// The tag of the channel's consumer of direct reply-to.
   var replyConsumerTag: String?
   /// The calls that the client has published, by their correlation ids.
@@ -154,9 +156,13 @@ final class BrokerChannel: CustomStringConvertible {
       send(.channelCloseOk)
     case .channelCloseOk: break
     case .confirmSelect:
+      if transaction != nil { world.reportViolation("\(self) wants confirms in a transaction") }
       confirms.isEnabled = true
       let isNoWait = reader.flags()[0]
       if !isNoWait { send(.confirmSelectOk) }
+    case .txSelect: handleTransactionSelect()
+    case .txCommit: handleCommit()
+    case .txRollback: handleRollback()
     case .declare: broker.declare(&reader, on: self)
     case .bind:
       reader.skipReserved()
@@ -172,7 +178,9 @@ final class BrokerChannel: CustomStringConvertible {
       send(.qosOk)
     case .consume: handleConsume(&reader)
     case .cancel: handleCancel(consumerTag: reader.shortString())
-    case .publish: handlePublish(&reader)
+    case .publish:
+      if transaction != nil { world.reportViolation("\(self) publishes in a transaction") }
+      handlePublish(&reader)
     case .get: handleGet(&reader)
     case .ack:
       let tag = reader.number(UInt64.self)
@@ -250,8 +258,9 @@ final class BrokerChannel: CustomStringConvertible {
   private func releaseDeliveries() {
     for consumer in consumers { consumer.queue.remove(consumer) }
     consumers = []
-    let deliveries = unacked
+    let deliveries = outstanding
     unacked = []
+    transaction = nil
     let closeTime = world.now
     let isWorker = connection.program.isWorker
     for task in confirms.tasksInDoubt(since: connection.deliveredUntil) {

@@ -267,7 +267,7 @@ final class BrokerConnection: CustomStringConvertible {
 
   /// Checks that a client that sends `connection.close` has settled its deliveries, except those still on the way.
   private func checkUnsettledDeliveries() {
-    let deliveries = openChannels.flatMap(\.unacked).filter { $0.queue.holds($0) }
+    let deliveries = openChannels.flatMap(\.outstanding).filter { $0.queue.holds($0) }
     guard !broker.isSlow, let oldest = deliveries.first else { return }
     if world.now - oldest.deliveryTime > .seconds(1) {
       world.reportViolation("\(self) is closed, and has not settled \(deliveries.count) tasks")

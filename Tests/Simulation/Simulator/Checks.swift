@@ -11,7 +11,7 @@
 final class Checks {
   /// Tasks that are available while no task runs are reported after this many minutes.
   private static let maxIdleMinutes = 20
-  /// A worker must avoid the consumer timeout for a task whose runs take at most this long.
+  /// A worker that obeys the consumer timeout must avoid it for a task whose runs take at most this long.
   private static let maxShortRunTime = Time.seconds(600)
   /// The number of workers that a poison message may kill in a story without other faults.
   ///
@@ -80,12 +80,12 @@ final class Checks {
     }
   }
 
-  /// Counts a consumer timeout as a fault, and reports it if the worker could have settled the delivery in time.
+  /// Counts a consumer timeout as a fault, and reports it if the worker should have held or settled the delivery in time.
   private func checkConsumerTimeout(_ delivery: UnackedDelivery) {
     player.hasFaults = true
-    guard let task = delivery.message.task, let program = delivery.program, !program.isBatchOrResident,
-      task.behaviour.time.upperBound <= Self.maxShortRunTime
-    else { return }
+    guard let task = delivery.message.task, let program = delivery.program else { return }
+    let mayTakeLong = program.isBatchOrResident || task.behaviour.time.upperBound > Self.maxShortRunTime
+    if mayTakeLong, program.has("--obey-consumer-timeout") { return }
     world.reportViolation("\(program.name) has held task \(task.id) for too long")
   }
 
@@ -106,8 +106,7 @@ final class Checks {
     let queues = player.broker.queuesInOrder.filter { queue in
       queue.hasLeader && workers.contains { $0.program.consumes(queue) }
     }
-    // A worker holds an unpublishable task on purpose. `checkConsumerTimeout(_:)` checks that it does not hold the
-    // task for too long.
+    // A worker holds an unpublishable task on purpose.
     let pendingCount = queues.reduce(0) { count, queue in
       count + queue.ready.count + queue.unacked.values.count { !$0.isUnpublishable }
     }

@@ -103,4 +103,13 @@ struct Method: Equatable, CustomStringConvertible {
 
   static let confirmSelect = Method(85, 10)
   static let confirmSelectOk = Method(85, 11)
+
+  // MARK: The class `tx`
+
+  static let txSelect = Method(90, 10)
+  static let txSelectOk = Method(90, 11)
+  static let txCommit = Method(90, 20)
+  static let txCommitOk = Method(90, 21)
+  static let txRollback = Method(90, 30)
+  static let txRollbackOk = Method(90, 31)
 }

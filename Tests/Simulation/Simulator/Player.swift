@@ -274,7 +274,7 @@ final class Player {
     case .breakQueue(let name, let time): broker.queues[name]?.brokenUntil = world.now + time
     case .forgetConsumers(let name): broker.queues[name]?.forgetConsumers()
     case .closeChannel(let name):
-      let channels = connections(of: name).flatMap(\.openChannels).filter { !$0.unacked.isEmpty }
+      let channels = connections(of: name).flatMap(\.openChannels).filter { !$0.outstanding.isEmpty }
       let text =
         "PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. Timeout value used: 1800000 ms. "
         + "This timeout value can be configured"
@@ -316,7 +316,7 @@ final class Player {
 
   /// Checks that a worker holds a task whose copy the broker has refused, and that the worker has reported this.
   private func checkHold(ofTask id: Int, by name: String, expectedRunCount: Int) {
-    let deliveries = connections(of: name).flatMap(\.openChannels).flatMap(\.unacked)
+    let deliveries = connections(of: name).flatMap(\.openChannels).flatMap(\.outstanding)
     guard let program = running(name)?.program,
       let delivery = deliveries.first(where: { $0.message.task?.id == id }), delivery.isUnpublishable
     else {

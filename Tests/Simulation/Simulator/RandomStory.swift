@@ -222,6 +222,7 @@ struct RandomStory {
     if random.roll(0.1) {
       if random.roll(0.5) { add("--no-reconnect") } else { add("--retry-for", "60s") }
     }
+    if random.roll(0.2) { add("--obey-consumer-timeout") }
     return options
   }
 

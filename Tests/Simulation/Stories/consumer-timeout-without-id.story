@@ -2,8 +2,8 @@
 # worker cannot tell it from an equal task, and replaces it with a copy that has an identity. Each worker runs the copy once.
 RabbitMQ 3.10.8
 0 queue q classic
-0 service first: workq work -q q -- true
-0 service second: workq work -q q -- true
+0 service first: workq work -q q --obey-consumer-timeout -- true
+0 service second: workq work -q q --obey-consumer-timeout -- true
 1 tasks 0-0 for q: 2400
 7600 tasks 0-0 are done at most 4 times
 7601 signal TERM to first
