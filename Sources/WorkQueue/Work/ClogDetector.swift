@@ -3,8 +3,8 @@ internal import SystemSupport
 /// Notices when a subscription's prefetch is clogged by tasks that only wait for a publish.
 ///
 /// While a retry queue or the failed queue accepts nothing, failed tasks stay unacked, and would soon keep the broker
-/// from delivering any other task. The prefetch applies to each subscription, so the consumer then cancels and
-/// subscribes again. The old tasks stay unacked on the same channel.
+/// from delivering any other task. The prefetch applies to each subscription, so the consumer cancels and
+/// subscribes again when none of its tasks runs. The old tasks stay unacked on the same channel.
 struct ClogDetector {
   /// How long no publish may be confirmed before the subscription is renewed.
   private static let maxCloggedTime: Duration = .seconds(1)

@@ -223,12 +223,16 @@ final class Consumer: MonitoredConsumer {
 
   /// Cancels a subscription whose prefetch is clogged, so that the next `reconcile(demand:lastConfirmTime:)` makes a
   /// new one.
+  ///
+  /// This waits until no task of the queue is running or about to start. Cancelling promotes the next consumer of a queue
+  /// with a single active consumer, and AMQP does not show whether a queue has one. See single-consumer-with-late-copy.story.
   private func renewSubscriptionIfClogged(lastConfirmTime: Instant) throws(AMQPError) {
     guard !shutdown.isUnderway else { return }
     let cloggingTasks = clogDetector.observe(
       tasks.tasksBlockingPrefetch(of: queue), prefetch: subscription.prefetch,
       lastConfirmTime: lastConfirmTime, timer: environment.timer)
     guard !cloggingTasks.isEmpty else { return }
+    guard tasks.count(.running, of: queue) + tasks.count(.prefetched, of: queue) == 0 else { return }
     tasks.releasePrefetchSlots(of: cloggingTasks)
     try subscription.cancel(on: connection)
   }

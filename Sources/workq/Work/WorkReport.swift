@@ -268,17 +268,17 @@ struct WorkReport {
     case .publishingDelayed(let error, let taskCount, let retryDelay):
       "cannot \(options.outputRouting == OutputRouting() ? "retry or park" : "reply to, retry or park") "
         + "\(NumberFormat.taskCount(taskCount)): \(error.operation): \(error.detail); "
-        + (options.acksAfterRun ? "the broker keeps the originals; " : "")
+        + (options.acksAfterRun ? "the broker keeps the originals\(blockedJobSuffix); " : "")
         + "trying again in \(retryDelay.formatted)"
     case .publishingResumed:
       options.outputRouting == OutputRouting()
         ? "failed tasks can be retried and parked again"
         : "replies can be sent again, and failed tasks retried and parked"
     case .publishingBlocked(let reason):
-      "the broker blocks publishers (\(ResourceAlarm.description(of: reason))): failed tasks wait"
+      "the broker blocks publishers (\(ResourceAlarm.description(of: reason))): failed tasks wait\(blockedJobSuffix)"
     case .publishingUnblocked: "the broker accepts failed tasks again"
     case .unpublishable(let task, let reason):
-      "cannot retry or park task \(task.number): \(reason); "
+      "cannot retry or park task \(task.number): \(reason)\(blockedJobSuffix); "
         + (options.acksAfterRun ? "it is requeued when the worker exits" : "it is lost (--no-ack)")
         + (options.acksAfterRun && options.obeysConsumerTimeout
           ? ", or before the broker's consumer_timeout" : "")
@@ -324,6 +324,11 @@ struct WorkReport {
       "stopped now: \(NumberFormat.taskCount(runningCount)) \(options.acksAfterRun ? "requeued" : "lost (--no-ack)")"
     default: nil
     }
+  }
+
+  /// The warning that an unacked task without a copy keeps its prefetch slot; see `ClogDetector`.
+  private var blockedJobSuffix: String {
+    options.acksAfterRun ? "; a job is blocked for each such task while other tasks run" : ""
   }
 
   /// Returns what to do after the broker has closed a channel at its consumer timeout of `limit`.
