@@ -212,6 +212,22 @@ import WorkQueue
     try expectWaiting(in: other, equals: 0)
   }
 
+  @Test(.everyVersion) func `declare says that it cannot change the consumer timeout of an existing queue`()
+    throws
+  {
+    let version = try Broker.shared.version
+    let queue = freshQueue() + ".a+b"
+    try Program.workq("declare", queue, "--type", "quorum").succeed()
+    let arguments = [queue, "--type", "quorum", "--consumer-timeout", "2h"]
+    let result = try Program.workq(["declare"] + arguments).run()
+    guard version < RabbitMQVersion(4, 3) else { return #expect(result.status == 78, "\(result.error)") }
+    #expect(result.status == 0)
+    let policy = #"\.a\+b$' '{"consumer-timeout":7200000}')"#
+    #expect(
+      result.error.contains(version < RabbitMQVersion(3, 12) ? "needs 3.12" : policy), "\(result.error)")
+    try expect(Program.workq(["declare", "--quiet"] + arguments).succeed().error, equals: "")
+  }
+
   @Test(.everyVersion) func `declare reports options that the broker's version does not support`() throws {
     let version = try Broker.shared.version
     let classic = try declare("--consumer-timeout", "1h", freshQueue())

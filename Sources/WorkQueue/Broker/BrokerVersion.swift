@@ -24,6 +24,9 @@ package struct BrokerVersion: Comparable, Sendable {
   /// Whether a queue can have a consumer timeout of its own.
   package var supportsPerQueueConsumerTimeout: Bool { self >= BrokerVersion(major: 3, minor: 12) }
 
+  /// Whether `queue.declare` fails if an existing queue has another consumer timeout; see `DeclareTests`.
+  package var comparesQueueConsumerTimeout: Bool { self >= BrokerVersion(major: 4, minor: 3) }
+
   /// Whether a consumer can request its own timeout.
   ///
   /// In these versions, classic queues have no consumer timeout. In earlier versions, the channel enforces the timeout,

@@ -44,6 +44,7 @@ struct Declare {
         switch try declareWithBindings(name, registryWriter: registryWriter, on: &connection) {
         case .existed(let status):
           try warnIfExpiringQuorumQueue(name, on: connection, console: console)
+          warnIfConsumerTimeoutIsIgnored(forExistingQueue: name, on: connection, console: console)
           report(status, isNew: false, to: console)
         case .created(let status):
           try warnIfExpiringQuorumQueue(name, on: connection, console: console)
@@ -117,6 +118,17 @@ struct Declare {
       isQuorum = try detectQuorumType(ofQueue: name, on: connection)
     }
     if isQuorum { console.warning(DeclareAdvice.expiryWarning(forQuorumQueue: name)) }
+  }
+
+  private func warnIfConsumerTimeoutIsIgnored(
+    forExistingQueue name: String, on connection: Connection, console: Console
+  ) {
+    guard let version = BrokerVersion(serverVersion: connection.serverVersion),
+      let queue = queueSettings.declaration(named: name),
+      let warning = DeclareAdvice.consumerTimeoutWarning(
+        forExisting: queue, in: connection.address.vhost, on: version)
+    else { return }
+    console.warning(warning)
   }
 
   /// Finds out whether a queue is a quorum queue.
@@ -306,7 +318,10 @@ extension Declare {
         .value(
           "consumer-timeout", valueName: "duration",
           summary: "Redeliver a task that is not acknowledged in this time",
-          details: "See HOW LONG A WORKER CAN HOLD A TASK in workq-queues(7).",
+          details: """
+            This applies to other programs, and to `work --obey-consumer-timeout`. Up to RabbitMQ 4.2, an \
+            existing queue needs a policy instead; if it has both, the lower limit applies.
+            """,
           apply: setDurationArgument("x-consumer-timeout")),
         .value(
           "retry-delay", valueName: "duration",

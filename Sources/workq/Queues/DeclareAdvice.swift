@@ -22,6 +22,24 @@ enum DeclareAdvice {
       + "--type classic)"
   }
 
+  /// Returns a warning if the declaration of an existing queue has a consumer timeout that only a policy could set.
+  static func consumerTimeoutWarning(forExisting queue: Queue, in vhost: String, on version: BrokerVersion)
+    -> String?
+  {
+    guard version.supportsPerQueueConsumerTimeout, !version.comparesQueueConsumerTimeout,
+      let milliseconds = queue.arguments["x-consumer-timeout"]?.integer
+    else { return nil }
+    let pattern = queue.name.map { #"\^$.|?*+()[]{}"#.contains($0) ? "\\\($0)" : "\($0)" }.joined()
+    let command = [
+      "rabbitmqctl", "set_policy", "-p", vhost, "--apply-to", "queues", "timeout-\(queue.name)",
+      "^\(pattern)$",
+      #"{"consumer-timeout":\#(milliseconds)}"#,
+    ]
+    return
+      "RabbitMQ \(version.major).\(version.minor) neither changes nor compares the --consumer-timeout of '\(queue.name)', "
+      + "which exists (to set it, use a policy: \(command.map { Quoted.shellWord($0) }.joined(separator: " ")))"
+  }
+
   /// Returns a warning for each property that the broker ignores, or that loses tasks where users do not expect it.
   static func warnings(for queue: Queue, on version: BrokerVersion) -> [String] {
     ignoredOptionWarnings(for: queue, on: version) + taskLossWarnings(for: queue)
