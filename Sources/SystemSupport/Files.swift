@@ -1,7 +1,7 @@
 internal import CSystem
 internal import Glibc
 
-/// System calls for pipes and for unnamed files, which leave nothing behind when they are closed.
+/// System calls for directories, for pipes, and for unnamed files, which leave nothing behind when they are closed.
 package enum Files {
   /// The number of descriptors that `raiseDescriptorLimit(toHold:)` allows for the rest of the process.
   private static let spareDescriptorCount: Int = 64
@@ -63,6 +63,23 @@ package enum Files {
       } while readCount < 0 && errno == EINTR
       return unsafe Array(buffer[..<max(readCount, 0)])
     }
+  }
+
+  /// Returns the names in a directory, in no particular order.
+  package static func list(_ directory: FilePath) throws(SystemError) -> [String] {
+    guard let stream = unsafe opendir(directory.cString) else { throw SystemError(code: errno) }
+    defer { unsafe closedir(stream) }
+    var names: [String] = []
+    while true {
+      errno = 0
+      guard let entry = unsafe readdir(stream) else { break }
+      unsafe names.append(
+        withUnsafeBytes(of: &entry.pointee.d_name) { name in
+          unsafe String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
+        })
+    }
+    guard errno == 0 else { throw SystemError(code: errno) }
+    return names
   }
 
   /// Raises the soft limit on open descriptors so that `count` of them fit, as far as the hard limit allows.

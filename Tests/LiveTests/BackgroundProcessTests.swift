@@ -50,6 +50,16 @@ import Testing
     #expect(result.output == "alone\n")
   }
 
+  @Test(arguments: [[], ["--batch", "1"]])
+  func `the next task starts only when the background process of the last one is gone`(mode: [String]) throws
+  {
+    let lock = try TemporaryFile("")
+    try publish(["a", "b", "c"], to: queue)
+    let command = ["--", "flock", "-n", lock.path, "sh", "-c", "sleep 600 & echo locked"]
+    let result = try Program.workq(["work", queue, "--drain", "--prefetch", "3"] + mode + command).run()
+    #expect(result.outputLines == ["locked", "locked", "locked"], "\(result.error)")
+  }
+
   @Test func `what a resident command leaves running at its exit is killed and reported`() throws {
     try publish(["a"], to: queue)
     let script = "sleep 600 & echo $!; while read -r task; do echo 0 >&3; done"
@@ -81,16 +91,5 @@ import Testing
     let script = "(sleep 0.02; head -c 200000 /dev/zero) &"
     try worker(queue, ["--drain", "--then", next], script: script).succeed()
     try expect(drain(next).map(\.bytes.count), equals: [200_000])
-  }
-
-  @Test func `the next task starts while the background process of the last one still runs`() throws {
-    let gate = try NamedPipe()
-    try publish(["first", "second"], to: queue)
-    let script = """
-      read -r task
-      if [ $task = first ]; then (read -r y <'\(gate.path)'; echo released) & else echo >'\(gate.path)'; fi
-      """
-    let result = try worker(queue, ["--drain", "--quiet", "--prefetch", "2"], script: script).run()
-    #expect(result.output == "released\n")
   }
 }

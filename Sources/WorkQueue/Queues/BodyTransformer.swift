@@ -25,6 +25,7 @@ final class BodyTransformer {
     supervisor = CommandSupervisor(
       options, concurrency: 1, outputSink: { report(.output($0, $1)) },
       reportUnstoppable: { report(.unstoppable(pid: $0)) })
+    ProcessGroup.becomeSubreaper()
   }
 
   /// Whether a task awaits the result of its command, in which case no other task may be received.

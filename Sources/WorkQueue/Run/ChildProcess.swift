@@ -4,7 +4,7 @@ internal import Glibc
 
 /// A running command, which leads a process group that contains the processes that the command starts.
 ///
-/// The group is killed when its leader is reaped, unless the caller takes the group over with `reapLeader()`.
+/// The command's processes are killed if this object is released before the command is reaped.
 final class ChildProcess {
   /// What waitid(2) reports about a child of this process.
   enum StateChange: Equatable {
@@ -14,23 +14,6 @@ final class ChildProcess {
     case stopped(pid_t, by: Int32)
   }
 
-  /// The result of sending a signal to the command's process group.
-  enum SignalResult {
-    /// The signal has reached a process, or no process is left that would need it.
-    case sent
-    /// kill(2) has failed with `EPERM`, because all processes of the group belong to another user, as with sudo(8).
-    case notPermitted
-  }
-
-  /// What is left of the command's process group.
-  enum GroupState {
-    case empty
-    /// The group has a process, or a zombie, that this user may signal.
-    case hasOwnProcesses
-    /// All remaining processes belong to another user.
-    case hasOnlyForeignProcesses
-  }
-
   let pid: pid_t
   let output: CommandOutput
   let resultChannel: ResultChannel
@@ -38,15 +21,16 @@ final class ChildProcess {
   let stdinPipe: TaskPipe?
   /// A duplicate of the command's stdin, which shares its file offset; nil if `isStdinUnread` is not needed.
   var stdinDescriptor: Int32?
-  /// The command's process group; nil once the command has been reaped.
-  private var group: ProcessGroup?
+  /// The command's process group and the groups from `trackDescendants(in:)`, without those that were found empty.
+  private var groups: [ProcessGroup]
+  private var isReaped: Bool = false
 
   init(pid: pid_t, output: CommandOutput, resultChannel: ResultChannel, stdinPipe: TaskPipe?) {
     self.pid = pid
     self.output = output
     self.resultChannel = resultChannel
     self.stdinPipe = stdinPipe
-    group = ProcessGroup(leader: pid)
+    groups = [ProcessGroup(id: pid)]
   }
 
   deinit {
@@ -68,34 +52,43 @@ final class ChildProcess {
   /// Whether the worker reads each of the `readEnds` as soon as it is readable.
   var isReadingOutput: Bool { !resultChannel.hasRejectedLine && !output.isAnySourceBlocked }
 
-  // MARK: Signals
+  // MARK: Process groups
 
-  /// Sends SIGTERM to the group, and then SIGCONT, so that a suspended process handles the SIGTERM.
-  func terminate() -> SignalResult {
-    let result = signalGroup(SIGTERM)
-    signalGroup(SIGCONT)
-    return result
+  /// Adds the groups of the command's descendants, so that signals reach them even after their parents have ended.
+  func trackDescendants(in table: ProcessTable) {
+    groups += table.groups(below: groups.map(\.id)).map(ProcessGroup.init(id:))
   }
 
-  /// Sends SIGKILL to the group.
-  func kill() { signalGroup(SIGKILL) }
+  /// Returns the entries of the processes that are left in the groups.
+  func processes(in table: ProcessTable) -> [ProcessTable.Entry] { table.members(of: groups.map(\.id)) }
 
-  @discardableResult
-  private func signalGroup(_ signal: Int32) -> SignalResult {
-    guard !isReaped else { return .sent }
-    if Glibc.kill(-pid, signal) == 0 { return .sent }
-    return errno == EPERM ? .notPermitted : .sent
+  /// Sends SIGTERM to the groups, and then SIGCONT, so that a suspended process handles the SIGTERM.
+  func terminate() {
+    for group in groups {
+      group.send(SIGTERM)
+      group.send(SIGCONT)
+    }
   }
 
-  /// What kill(2) with the null signal reports about the group; this also works after the command has been reaped.
-  var groupState: GroupState {
-    if Glibc.kill(-pid, 0) == 0 { return .hasOwnProcesses }
-    return errno == EPERM ? .hasOnlyForeignProcesses : .empty
+  /// Sends SIGKILL to the groups.
+  func kill() {
+    for group in groups { group.send(SIGKILL) }
+  }
+
+  /// Forgets the groups that have become empty, because the kernel may reuse their ids.
+  ///
+  /// - Returns: What is left of all groups together.
+  func removeEmptyGroups() -> ProcessGroup.State {
+    var combinedState = ProcessGroup.State.empty
+    groups.removeAll { group in
+      let state = group.state
+      if combinedState == .empty || state == .hasOwnProcesses { combinedState = state }
+      return state == .empty
+    }
+    return combinedState
   }
 
   // MARK: Exits
-
-  private var isReaped: Bool { group == nil }
 
   /// Whether the command has exited, and is not reaped yet.
   var hasExited: Bool {
@@ -131,23 +124,21 @@ final class ChildProcess {
     return status
   }
 
-  /// Kills the group, and then reaps the command.
-  ///
-  /// The order matters, because the kernel cannot reuse the group's id until its leader is reaped.
+  /// Kills the groups, and then reaps the command.
   ///
   /// - Returns: The status from wait(2).
   @discardableResult
   func killGroupAndReap() -> Int32 {
     kill()
-    return reapLeader().status
+    return reapLeader()
   }
 
-  /// Reaps the command, which has exited, and leaves the rest of its group running.
+  /// Reaps the command, which has exited, and leaves its other processes running.
   ///
-  /// - Returns: The status from wait(2), and the group, which the caller must kill if the group still has processes.
-  func reapLeader() -> (status: Int32, group: ProcessGroup?) {
+  /// - Returns: The status from wait(2).
+  func reapLeader() -> Int32 {
     assert(!isReaped, "a command is reaped once")
-    let status = Self.reap(pid)
-    return (status, group.take())
+    isReaped = true
+    return Self.reap(pid)
   }
 }

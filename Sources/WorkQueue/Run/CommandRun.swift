@@ -1,26 +1,46 @@
 internal import SystemSupport
 
-/// The state of one process that a `CommandSupervisor` watches, from its start until its output has been forwarded.
+/// The state of one command that a `CommandSupervisor` watches, until all its processes are gone and its output has been
+/// forwarded.
 ///
-/// A subclass can add the tasks on which the process works. Terminate and reap a run only through its supervisor.
+/// A subclass can add the tasks on which the command works. Terminate and reap a run only through its supervisor.
+///
+/// The end of a command's first process says little about the others: a script dies of SIGTERM at once, while the program
+/// below it still saves its work. So the others get SIGKILL at `killTime`, which depends on how the command has ended:
+///
+/// - after workq's SIGTERM, or after a stop signal from somebody else: after `--kill-after`;
+/// - after any other exit status: after `backgroundGracePeriod`;
+/// - after any other signal: at once.
 class CommandRun {
+  /// The time for processes that end by themselves just after their command.
+  ///
+  /// Examples are the `tee` of `exec > >(tee log)`, and the helpers of Python's multiprocessing.
+  private static let backgroundGracePeriod: Duration = .milliseconds(200)
+  /// How long after a command's end workq's own stop signal may arrive, and still count as the same stop.
+  private static let stopSignalDelay: Duration = .seconds(1)
+
   let child: ChildProcess
   let startTime: Instant = .now
   /// When the supervisor must next act on this run.
   ///
-  /// At first this is the time limit from `setDeadline(_:)`. After SIGTERM it is the time for SIGKILL, and once a
-  /// terminated command has been reaped, it is the time of the next check of the process group.
+  /// At first this is the time limit from `setDeadline(_:)`. Once the command is terminated or reaped, it is the time of
+  /// the next check of its processes.
   private(set) var deadline: Instant = .never
   /// Whether the supervisor has terminated the command, in which case `result` is the reason for that.
   private(set) var isTerminating: Bool = false
+  /// Whether the command has ended by a stop signal that workq has not sent.
+  private(set) var wasStoppedFromOutside: Bool = false
   /// How the run has ended; `interrupted` until the command is terminated or reaped.
   private(set) var result: RunResult = .interrupted
   /// When the command was reaped; `never` while it runs.
   private(set) var reapTime: Instant = .never
-  /// The group of a command that has exited by itself, if `sparesBackgroundProcesses` and the group had processes.
-  private(set) var backgroundGroup: ProcessGroup?
-  /// Whether the supervisor has reported that the group has a process that this user may not signal.
-  var wasReportedUnstoppable: Bool = false
+  /// When the remaining processes get SIGKILL; `never` while the command runs undisturbed, and after SIGKILL.
+  private(set) var killTime: Instant = .never
+  private(set) var wasKilled: Bool = false
+  /// Until when a stop signal to workq makes the run `interrupted`; nil unless the run waits for such a signal.
+  private(set) var stopSignalDeadline: Instant?
+  /// The process group that the supervisor has reported because this user may not signal its processes.
+  var unstoppableGroup: Int32?
   /// Whether the supervisor's `PollGroup` watches the command's descriptors.
   var isInPollGroup: Bool = false
 
@@ -32,63 +52,77 @@ class CommandRun {
   var hasExitStatus: Bool { if case .exited = result { true } else { false } }
   var hasBeenReaped: Bool { reapTime != .never }
 
-  /// Sets the time at which `CommandSupervisor.processDeadlines(at:)` returns this run, unless it is terminating.
+  /// Sets the time at which `CommandSupervisor.processDeadlines(at:)` returns this run, unless it is ending.
   func setDeadline(_ timeLimit: Instant) {
-    if !isTerminating { deadline = timeLimit }
+    if !isTerminating, !hasBeenReaped { deadline = timeLimit }
+  }
+
+  /// Keeps the run from finishing for a moment, and makes it `interrupted` if workq has a stop signal by then.
+  ///
+  /// Slurm, and systemd without `KillMode=mixed`, signal workq and its commands together, in any order.
+  func awaitStopSignal() {
+    assert(wasStoppedFromOutside, "only the command's own stop signal can be part of a common stop")
+    stopSignalDeadline = reapTime + Self.stopSignalDelay
   }
 
   // MARK: For subclasses
 
-  /// Whether the owner of the run takes over `backgroundGroup`.
-  ///
-  /// Otherwise, the group is killed as soon as the command exits.
-  var sparesBackgroundProcesses: Bool { false }
-
-  /// Lets a subclass close the command's stdin; the supervisor calls this after it has sent SIGTERM.
-  func closeStdinIfSafe() {}
+  /// Whether the processes that the command leaves running at its exit get `backgroundGracePeriod`.
+  var sparesBackgroundProcesses: Bool { true }
 
   // MARK: For the supervisor
 
-  /// Records that the command is being terminated, which makes `result` final.
-  func recordTermination(result: RunResult, killTime: Instant) {
+  /// Makes `result` final, and schedules SIGKILL unless the command has been reaped, which has scheduled it.
+  func recordTermination(result: RunResult, killAfter: Duration) {
     assert(!isTerminating, "a command is terminated once")
     isTerminating = true
     self.result = result
-    deadline = killTime
+    guard !hasBeenReaped else { return }
+    killTime = .after(killAfter)
+    deadline = .past
   }
-
-  func clearDeadline() { deadline = .never }
-
-  /// Sets when the supervisor next checks the process group of a command that was terminated and reaped.
-  func scheduleGroupCheck(at time: Instant) { deadline = time }
 
   /// Reaps the command, which has exited, and takes `result` from its status unless the command was terminated.
-  func reap() {
-    let status = reapChild()
+  func reap(killAfter: Duration) {
+    let status = child.reapLeader()
     reapTime = .now
+    deadline = .past
     guard !isTerminating else { return }
     result = RunResult(waitStatus: status)
+    wasStoppedFromOutside = result.isStopSignal
+    if wasStoppedFromOutside {
+      killTime = reapTime + killAfter
+    } else {
+      killTime = hasExitStatus && sparesBackgroundProcesses ? reapTime + Self.backgroundGracePeriod : reapTime
+    }
   }
 
-  /// Collects the last output of a command that has exited by itself, and fails the run if any output was lost.
+  /// Sends SIGKILL to the processes that are left.
+  func kill() {
+    child.kill()
+    wasKilled = true
+    killTime = .never
+  }
+
+  /// Ends the wait of `awaitStopSignal()` if the signal has arrived, or its time is up.
+  func checkStopSignal(at now: Instant) {
+    guard let stopSignalDeadline else { return }
+    let hasSignal = Signals.stopSignal != nil
+    if hasSignal { result = .interrupted }
+    if hasSignal || stopSignalDeadline <= now { self.stopSignalDeadline = nil }
+  }
+
+  /// Schedules the next check of the processes, which is earlier if SIGKILL or the end of a wait is due before.
+  func scheduleCheck(after interval: Duration, from now: Instant) {
+    // The time for SIGKILL may have passed while no process was left that this user may signal.
+    deadline = min(now + interval, killTime > now ? killTime : .never, stopSignalDeadline ?? .never)
+  }
+
+  /// Collects the last output, and fails a run that has ended by itself if any output was lost.
   func finishCollectingOutput() {
     child.output.finishCollecting()
-    if child.output.isTruncated, result != .interrupted {
+    if child.output.isTruncated, !isTerminating, result != .interrupted {
       result = .noResult("its output does not fit in TMPDIR")
     }
-  }
-
-  /// Reaps the command, and either kills the rest of its group or keeps it as `backgroundGroup`.
-  ///
-  /// - Returns: The status from wait(2).
-  private func reapChild() -> Int32 {
-    guard sparesBackgroundProcesses, !isTerminating else { return child.killGroupAndReap() }
-    let (status, group) = child.reapLeader()
-    if case .signalled = WaitStatus(status) {
-      group?.kill()
-    } else if group?.hasProcesses == true {
-      backgroundGroup = group
-    }
-    return status
   }
 }

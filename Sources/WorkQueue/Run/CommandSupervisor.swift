@@ -5,19 +5,25 @@ internal import SystemSupport
 ///
 /// A run passes through up to three lists:
 ///
-/// 1. It is `running` until the command exits by itself, or after SIGTERM and, if that does not suffice, SIGKILL.
-/// 2. It is `lingering` while the owner waits for background processes, which may still write output.
+/// 1. It is `running` until the command exits by itself or, once it is terminated, until all its processes are gone.
+/// 2. It is `lingering` from an exit by itself until its other processes are gone, which may still write output.
 /// 3. It is `draining` until its output has been forwarded, and then `drainAndTakeFinished()` returns it.
 ///
-/// A terminated command stays `running` while its group has a process of another user, which workq may not signal.
-/// Otherwise the task would run again beside that process.
+/// So a task is neither settled nor followed by the next one while a process of its command is left. `CommandRun` says
+/// how long these processes have. Processes of another user, which workq may not signal, are waited for only if the
+/// command was terminated, because the task would otherwise run again beside them.
+///
+/// The owner must be a subreaper (`ProcessGroup.becomeSubreaper()`), and must reap all its children.
 final class CommandSupervisor<Member: CommandRun> {
-  /// How often a process group is checked after SIGKILL.
-  private static var killedGroupCheckInterval: Duration { .milliseconds(10) }
-  /// How often a process group is checked whose remaining processes belong to another user.
-  private static var foreignGroupCheckInterval: Duration { .milliseconds(500) }
-  /// How long to wait for a killed group to disappear, after which its processes are taken for unreaped zombies.
-  private static var killedGroupTimeout: Duration { .seconds(1) }
+  /// Whether a run still waits, for its processes or for a stop signal.
+  private enum Progress { case ending, ended }
+
+  /// How often the processes of an ending command are checked, because not every exit sends workq a SIGCHLD.
+  private static var checkInterval: Duration { .milliseconds(250) }
+  /// How long after a command's exit the supervisor begins to check whether only zombies are left.
+  private static var zombieCheckDelay: Duration { .seconds(1) }
+  /// How long stops share one `ProcessTable`, so that stopping many commands does not take quadratic time.
+  private static var processTableLifetime: Duration { .milliseconds(20) }
   /// A command needs three descriptors each for stdout and stderr, two for its result channel, and one for stdin.
   private static var descriptorsPerCommand: Int { 9 }
   /// Up to this number of running commands, polling their descriptors costs less than adding them to the poll group.
@@ -36,12 +42,13 @@ final class CommandSupervisor<Member: CommandRun> {
   private let pollGroup: PollGroup = PollGroup()
   /// The running commands in the order of their starts, including terminated commands whose groups are not empty.
   private(set) var running: [Member] = []
-  /// The commands that have exited while their background processes may still write output; see `finishOutput(of:)`.
+  /// The commands that have exited by themselves, and may have left processes running.
   private var lingering: [Member] = []
   /// The commands that have ended, whose remaining output is forwarded for one command after the other.
   private var draining: [Member] = []
   /// Whether `interruptAll()` was called, after which output that cannot be forwarded at once is discarded.
   private(set) var isInterrupted: Bool = false
+  private var cachedProcessTable: (table: ProcessTable, expiry: Instant)?
 
   /// Creates a supervisor, and raises the limit on open descriptors for `concurrency` commands at a time.
   init(
@@ -60,44 +67,57 @@ final class CommandSupervisor<Member: CommandRun> {
   /// The latest time for the next calls of `processDeadlines(at:)` and `drainAndTakeFinished()`.
   var nextDeadline: Instant {
     if let first = draining.first, !first.child.output.isDrainBlocked { return .past }
-    return running.reduce(.never) { min($0, $1.deadline) }
+    let nextCheck = lingering.reduce(Instant.never) { min($0, $1.deadline) }
+    return running.reduce(nextCheck) { min($0, $1.deadline) }
   }
 
-  /// The process ID of the newest running command that was passed to `reportUnstoppable`.
-  var unstoppablePID: pid_t? { running.last { $0.wasReportedUnstoppable }?.child.pid }
+  /// The newest process group of a running command that was passed to `reportUnstoppable`.
+  var unstoppableGroup: pid_t? { running.lazy.compactMap(\.unstoppableGroup).last }
 
-  /// Returns the running command with this process ID.
-  func member(withPID pid: pid_t) -> Member? { running.first { $0.child.pid == pid } }
+  /// Returns the command with this process ID that has not been reaped.
+  func member(withPID pid: pid_t) -> Member? { running.first { $0.child.pid == pid && !$0.hasBeenReaped } }
 
   func add(_ run: Member) { running.append(run) }
 
   // MARK: Time limits and termination
 
-  /// Acts on the deadlines that have passed, and clears them.
+  /// Checks the processes of the commands that are ending; call this in each turn, after reaping all children.
   ///
-  /// A terminated command gets SIGKILL or, if it has been reaped, another check of its process group.
-  ///
-  /// - Returns: The commands that were not terminated, and have reached the time limit of `CommandRun.setDeadline(_:)`.
+  /// - Returns: The other commands that have reached the time limit of `CommandRun.setDeadline(_:)`, which is cleared.
   func processDeadlines(at now: Instant) -> [Member] {
-    let dueRuns = running.filter { $0.deadline <= now }
-    for run in dueRuns {
-      run.clearDeadline()
-      if run.hasBeenReaped {
-        checkProcessGroup(of: run, at: now)
-      } else if run.isTerminating {
-        run.child.kill()
-      }
+    lingering.removeAll { run in
+      let progress = checkProcesses(of: run, at: now)
+      if progress == .ended { beginDraining(run) }
+      return progress == .ended
     }
-    return dueRuns.filter { !$0.isTerminating }
+    var overdueRuns: [Member] = []
+    for run in running where run.deadline <= now || run.hasBeenReaped {
+      guard run.isTerminating else {
+        run.setDeadline(.never)
+        overdueRuns.append(run)
+        continue
+      }
+      let progress = checkProcesses(of: run, at: now)
+      guard progress == .ended else { continue }
+      removeFromRunning(run)
+      beginDraining(run)
+    }
+    return overdueRuns
   }
 
-  /// Sends SIGTERM to a command and schedules SIGKILL after `killAfter`, unless the command is already terminating.
+  /// Sends SIGTERM to a command's processes and schedules SIGKILL, unless the command is already terminating.
+  ///
+  /// A command that has been reaped only gets the result.
   func terminate(_ run: Member, result: RunResult = .interrupted) {
     guard !run.isTerminating else { return }
-    run.recordTermination(result: result, killTime: .after(killAfter))
-    let signalResult = run.child.terminate()
-    if signalResult == .notPermitted { reportUnstoppableOnce(run) }
-    run.closeStdinIfSafe()
+    run.recordTermination(result: result, killAfter: killAfter)
+    guard !run.hasBeenReaped else { return }
+    // The search comes first, because the signal ends the parents by which descendants are found.
+    run.child.trackDescendants(in: readProcessTable())
+    run.child.terminate()
+    // The end of stdin also reaches processes of another user. While a task is only partly written, the pipe stays open,
+    // because a resident command could take that part for a whole task.
+    if run.child.stdinPipe?.hasUnsent == false { run.child.stdinPipe?.close() }
   }
 
   /// Terminates the first matching command because its task was cancelled, unless the command has already exited.
@@ -112,53 +132,76 @@ final class CommandSupervisor<Member: CommandRun> {
     for run in running { terminate(run) }
   }
 
-  private func reportUnstoppableOnce(_ run: Member) {
-    guard !run.wasReportedUnstoppable else { return }
-    run.wasReportedUnstoppable = true
-    reportUnstoppable(run.child.pid)
-  }
-
-  /// Ends a run that was terminated and reaped if its process group is gone, and otherwise schedules the next check.
-  private func checkProcessGroup(of run: Member, at now: Instant) {
-    switch run.child.groupState {
-    case .hasOwnProcesses where now < run.reapTime + Self.killedGroupTimeout:
-      // SIGKILL was sent when the command was reaped, but has not taken effect yet.
-      run.scheduleGroupCheck(at: now + Self.killedGroupCheckInterval)
-    case .hasOnlyForeignProcesses:
-      reportUnstoppableOnce(run)
-      run.scheduleGroupCheck(at: now + Self.foreignGroupCheckInterval)
-    case .hasOwnProcesses, .empty:
-      removeFromRunning(run)
-      draining.append(run)
-    }
+  private func readProcessTable() -> ProcessTable {
+    if let cachedProcessTable, !cachedProcessTable.expiry.hasPassed { return cachedProcessTable.table }
+    let table = ProcessTable.read()
+    cachedProcessTable = (table: table, expiry: .after(Self.processTableLifetime))
+    return table
   }
 
   // MARK: Exits
 
   /// Reaps the command with this process ID, which has exited; `drainAndTakeFinished()` later returns the command.
   ///
-  /// If the command has a `backgroundGroup`, the caller must call `finishOutput(of:)` first.
-  ///
   /// - Returns: The command; nil if no running command has this process ID, in which case nothing is reaped.
   func reap(pid: pid_t) -> Member? {
     guard let run = member(withPID: pid) else { return nil }
-    run.reap()
-    if run.isTerminating {
-      checkProcessGroup(of: run, at: run.reapTime)
-    } else {
-      removeFromRunning(run)
-      lingering.append(run)
-      if run.backgroundGroup == nil { finishOutput(of: run) }
-    }
+    run.reap(killAfter: killAfter)
+    guard !run.isTerminating else { return run }
+    if run.wasStoppedFromOutside { run.child.trackDescendants(in: readProcessTable()) }
+    removeFromRunning(run)
+    lingering.append(run)
     return run
   }
 
-  /// Ends the output of a command that has exited by itself, so that `drainAndTakeFinished()` returns the command.
-  func finishOutput(of run: Member) {
-    assert(lingering.contains { $0 === run }, "the output of a command ends once, after its exit")
-    lingering.removeAll { $0 === run }
+  /// Kills the processes of an ending command if their time is up, and schedules the next check unless they are gone.
+  private func checkProcesses(of run: Member, at now: Instant) -> Progress {
+    let isCheckDue = run.deadline <= now
+    run.checkStopSignal(at: now)
+    let areProcessesGone: Bool
+    switch run.child.removeEmptyGroups() {
+    case .empty:
+      areProcessesGone = true
+    case .hasOwnProcesses:
+      if run.killTime <= now { kill(run) }
+      areProcessesGone = isCheckDue && hasOnlyZombies(run, at: now)
+    case .hasOnlyForeignProcesses(let group):
+      if run.isTerminating { handleUnstoppable(group, of: run) }
+      areProcessesGone = !run.isTerminating
+    }
+    guard areProcessesGone, run.hasBeenReaped, run.stopSignalDeadline == nil else {
+      if isCheckDue { run.scheduleCheck(after: Self.checkInterval, from: now) }
+      return .ending
+    }
+    return .ended
+  }
+
+  private func beginDraining(_ run: Member) {
     draining.append(run)
     run.finishCollectingOutput()
+  }
+
+  private func kill(_ run: Member) {
+    // A command that ends by itself does not pay for reading /proc.
+    if run.isTerminating || run.wasStoppedFromOutside { run.child.trackDescendants(in: readProcessTable()) }
+    run.kill()
+  }
+
+  /// Returns whether a command's groups only have zombies, which workq cannot reap if their parent is a daemon.
+  ///
+  /// A killed process with much memory may take seconds to become a zombie. If /proc shows nothing, SIGKILL must suffice.
+  private func hasOnlyZombies(_ run: Member, at now: Instant) -> Bool {
+    guard run.hasBeenReaped, run.reapTime + Self.zombieCheckDelay <= now else { return false }
+    let processes = run.child.processes(in: readProcessTable())
+    return processes.isEmpty ? run.wasKilled : processes.allSatisfy(\.isZombie)
+  }
+
+  private func handleUnstoppable(_ group: pid_t, of run: Member) {
+    // These processes would wait for more input, and no other process is left that could misread a part of a task.
+    if run.hasBeenReaped { run.child.stdinPipe?.close() }
+    guard run.unstoppableGroup == nil else { return }
+    run.unstoppableGroup = group
+    reportUnstoppable(group)
   }
 
   private func removeFromRunning(_ run: Member) {

@@ -1,3 +1,5 @@
+internal import Glibc
+
 /// How an attempt at a task has ended.
 ///
 /// This is an `Error` because the result of an attempt whose command cannot be started is thrown.
@@ -11,7 +13,7 @@ package enum RunResult: Error, Equatable {
   case timedOut(Duration)
   /// The command has given no usable result, for example because its result line is missing or malformed.
   case noResult(String)
-  /// workq has terminated the command, because the worker had to exit.
+  /// The command was stopped because the worker had to exit, by workq or by a signal to both.
   case interrupted
   /// The command was terminated or not started, because `workq cancel` has cancelled the task.
   case cancelled
@@ -47,6 +49,17 @@ package enum RunResult: Error, Equatable {
     case .interrupted, .cancelled, .unrunnable: true
     default: false
     }
+  }
+
+  /// Whether the command has died of SIGTERM, SIGINT or SIGHUP, or has the exit status by which a shell reports that.
+  var isStopSignal: Bool {
+    let signal: Int32? =
+      switch self {
+      case .signalled(let signal): signal
+      case .exited(let status): status - WaitStatus.shellSignalOffset
+      default: nil
+      }
+    return signal == SIGTERM || signal == SIGINT || signal == SIGHUP
   }
 
   /// The result as a phrase, for logs and for the headers of a failed task.

@@ -139,16 +139,12 @@ struct Disk {
   func list(_ directory: FilePath) throws(FileError) -> [String] {
     var names: [String] = []
     try perform(.list, on: directory) {
-      guard let stream = unsafe opendir(directory.cString) else { return -1 }
-      defer { unsafe closedir(stream) }
-      names = []
-      while true {
-        errno = 0
-        guard let entry = unsafe readdir(stream) else { return errno == 0 ? 0 : -1 }
-        unsafe names.append(
-          withUnsafeBytes(of: &entry.pointee.d_name) { name in
-            unsafe String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
-          })
+      do throws(SystemError) {
+        names = try Files.list(directory)
+        return 0
+      } catch {
+        errno = error.code
+        return -1
       }
     }
     return names

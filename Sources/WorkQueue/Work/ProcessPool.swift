@@ -9,18 +9,9 @@ final class ProcessPool {
     let blamedTask: HeldTask?
   }
 
-  /// What is left to do for a command when its background processes are gone.
-  private struct ExitedCommand {
-    /// The command, if its tasks' results wait for the background processes.
-    let unsettledProcess: TaskProcess?
-    /// The event to report if the background processes have to be killed.
-    let killEvent: WorkerEvent?
-  }
-
   let command: Command
   let supervisor: CommandSupervisor<TaskProcess>
   private let environment: WorkerEnvironment
-  private var backgroundProcesses: BackgroundProcesses<ExitedCommand> = BackgroundProcesses()
   private var hasReportedUnreadInput: Bool = false
   private var hasReportedEmptyOutput: Bool = false
 
@@ -31,14 +22,13 @@ final class ProcessPool {
       options, concurrency: environment.options.concurrency,
       outputSink: { environment.report(.output($0, $1)) },
       reportUnstoppable: { environment.report(.unstoppable(pid: $0)) })
-    ProcessGroup.becomeSubreaper()
   }
 
   /// How many more processes may run (`--jobs`).
   var freeSlots: Int { environment.options.concurrency - supervisor.count }
   /// Whether all processes have exited, including those that a command has left in the background.
-  var isEmpty: Bool { supervisor.count == 0 && backgroundProcesses.isEmpty }
-  var nextDeadline: Instant { min(supervisor.nextDeadline, backgroundProcesses.nextDeadline) }
+  var isEmpty: Bool { supervisor.count == 0 }
+  var nextDeadline: Instant { supervisor.nextDeadline }
 
   private var runsOneTaskPerProcess: Bool { command.options.mode == .perTask }
 
@@ -122,32 +112,29 @@ final class ProcessPool {
     return output
   }
 
-  /// Gives the processes that an exited command has left running some time to end by themselves.
+  /// Lets a command that a stop signal has ended count as interrupted, if the worker gets such a signal, too.
   ///
-  /// Usually, the command's tasks are settled at once, and the next task starts. Their results wait in two cases:
-  /// collected output may still be inside a `tee`, and the next attempt at a failed task must not run beside the last
-  /// one.
-  func beginGracePeriod(after process: TaskProcess) {
-    guard let group = process.backgroundGroup else { return }
-    // The result line of a single task replaces the command's exit status.
-    let resultLine = runsOneTaskPerProcess && process.hasExitStatus ? process.keptResults.first?.line : nil
-    let hasSucceeded = isSuccess(resultLine.map { .exited($0.exitStatus) } ?? process.result)
-    let resultsWait = !hasSucceeded || process.child.output.isBuffered
-    if !resultsWait { supervisor.finishOutput(of: process) }
-    // A failed command is reported anyway, and its task does not count as done.
-    let task = process.oldestTask ?? process.keptResults.first?.task
-    let command = ExitedCommand(
-      unsettledProcess: resultsWait ? process : nil,
-      killEvent: hasSucceeded ? .killedBackgroundProcesses(task) : nil)
-    backgroundProcesses.add(group, of: command, at: process.reapTime)
+  /// With `--no-ack`, an interrupted task would be lost, so the command counts as failed, and its task is retried.
+  func spareIfStoppedWithWorker(_ process: TaskProcess) {
+    guard process.wasStoppedFromOutside, environment.options.acksAfterRun else { return }
+    let runResult = effectiveResult(of: process)
+    if runResult.isStopSignal, !isSuccess(runResult) { process.awaitStopSignal() }
   }
 
-  /// Kills the background processes whose time is up, and releases the results that have waited for them.
-  func endGracePeriods(at now: Instant) {
-    guard !backgroundProcesses.isEmpty else { return }
-    for (command, wasKilled) in backgroundProcesses.removeFinished(at: now) {
-      if wasKilled, let event = command.killEvent { environment.report(event) }
-      if let process = command.unsettledProcess { supervisor.finishOutput(of: process) }
+  /// Removes and returns the commands whose processes are gone and whose output is complete.
+  func takeFinished() -> [TaskProcess] {
+    let finished = supervisor.drainAndTakeFinished()
+    for process in finished where process.wasKilled && process.sparesBackgroundProcesses {
+      // A failed command is reported anyway, and its task does not count as done.
+      guard isSuccess(effectiveResult(of: process)) else { continue }
+      environment.report(.killedBackgroundProcesses(process.oldestTask ?? process.keptResults.first?.task))
     }
+    return finished
+  }
+
+  /// Returns how a command has ended, where the result line of a single task replaces the exit status.
+  private func effectiveResult(of process: TaskProcess) -> RunResult {
+    let resultLine = runsOneTaskPerProcess && process.hasExitStatus ? process.keptResults.first?.line : nil
+    return resultLine.map { .exited($0.exitStatus) } ?? process.result
   }
 }

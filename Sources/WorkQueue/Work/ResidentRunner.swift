@@ -180,7 +180,8 @@ final class ResidentRunner: CommandRunner {
   // MARK: Exits
 
   func collectResults(of process: TaskProcess) {
-    let wasTerminated = process.isTerminating || pool.supervisor.isInterrupted
+    let isInterrupted = pool.supervisor.isInterrupted || process.result == .interrupted
+    let wasTerminated = process.isTerminating || isInterrupted
     let unreadTasks = wasTerminated ? [] : process.takeUnread()
     var unfinishedTasks = process.takeAll()
     var runResult = process.result
@@ -191,7 +192,7 @@ final class ResidentRunner: CommandRunner {
       log.recordEndingNow(
         runResult, for: unfinishedTasks.removeFirst(), stderr: process.child.output.stderrTail)
     }
-    guard !pool.supervisor.isInterrupted else {
+    guard !isInterrupted else {
       for task in unfinishedTasks { log.recordEndingNow(.interrupted, for: task) }
       return
     }

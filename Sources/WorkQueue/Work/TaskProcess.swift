@@ -127,15 +127,6 @@ final class TaskProcess: CommandRun {
     child.stdinPipe?.close()
   }
 
-  /// Closes the stdin of a terminated process, which also reaches processes of another user that no signal may reach.
-  ///
-  /// While a task is only partly written, the pipe stays open, because the command could take that part for a whole
-  /// task.
-  override func closeStdinIfSafe() {
-    guard let pipe = child.stdinPipe else { return }
-    if !pipe.hasUnsent || hasBeenReaped { pipe.close() }
-  }
-
   /// Removes and returns the tasks of which the process has not read a byte; call this once the process has stopped
   /// reading.
   func takeUnread() -> [HeldTask] {

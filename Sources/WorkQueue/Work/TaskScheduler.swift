@@ -381,7 +381,7 @@ final class TaskScheduler {
   /// Gives up on processes that have survived SIGKILL: they belong to another user, or hang in a file system.
   private func abandonProcesses() {
     guard let runs = commandRunner?.pool.supervisor else { return }
-    if let pid = runs.unstoppablePID { environment.report(.leftRunning(pid: pid)) }
+    if let pid = runs.unstoppableGroup { environment.report(.leftRunning(pid: pid)) }
     runs.detachOutput()
   }
 

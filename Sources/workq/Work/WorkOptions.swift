@@ -55,11 +55,12 @@ extension Work {
         .value(
           "timeout", valueName: "duration", common: true,
           summary: "Stop a command that runs longer than this",
-          details: "workq sends TERM to the command's process group, and the attempt has failed.",
+          details: "workq sends TERM to the command and its descendants, and the attempt has failed.",
           apply: OptionValue.duration(aboveZero: true) { $0.work.command.timeout = $1 }),
         .value(
           "kill-after", valueName: "duration", default: "10s",
           summary: "Send KILL to a command that still runs this long after TERM",
+          details: "All its processes have this time, even if the script above them has ended.",
           apply: OptionValue.duration { $0.work.command.killAfter = $1 }),
         .value(
           "grace", valueName: "duration", common: true,

@@ -1,0 +1,30 @@
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) struct ProcessTableTests {
+  private func entry(_ pid: Int32, parent: Int32, group: Int32) -> ProcessTable.Entry {
+    ProcessTable.Entry(pid: pid, parent: parent, group: group, isZombie: false)
+  }
+
+  @Test func `finds the groups of descendants at any depth, and no other groups`() {
+    let table = ProcessTable([
+      entry(10, parent: 2, group: 10), entry(11, parent: 10, group: 10), entry(12, parent: 11, group: 12),
+      // The parent of this process has ended, but its group is known.
+      entry(13, parent: 2, group: 12), entry(14, parent: 13, group: 14),
+      entry(20, parent: 2, group: 20), entry(21, parent: 20, group: 21),
+    ])
+    #expect(table.groups(below: [10]) == [12, 14])
+    #expect(table.groups(below: [10, 12]) == [14])
+    #expect(table.groups(below: [99]) == [])
+  }
+
+  @Test(arguments: [("S", 1, false), ("Z", 1, true), ("Z", 4, false)])
+  func `parses a status whose name looks like further fields`(state: String, threads: Int, isZombie: Bool) {
+    let status = "17 (a) R 1 1 (b) \(state) 5 16 3 0 -1 4194304 82 0 0 0 0 0 0 0 20 0 \(threads) 0 7\n"
+    let expected = ProcessTable.Entry(pid: 17, parent: 5, group: 16, isZombie: isZombie)
+    #expect(ProcessTable.Entry(status: Array(status.utf8)) == expected)
+    #expect(ProcessTable.Entry(status: Array(status.utf8.prefix(30))) == nil)
+  }
+}
