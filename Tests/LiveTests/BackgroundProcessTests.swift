@@ -25,6 +25,23 @@ import Testing
     #expect(kills.first?.contains(#""task":1"#) == true, "\(result.output)")
   }
 
+  @Test(arguments: [
+    ("(sleep 1; echo result) &", "(sleep 1; echo result) & wait"),
+    ("echo result > >(sleep 1; cat)", "set -o pipefail; echo result | (sleep 1; cat)"),
+    ("exec > >(sleep 1; cat); echo result", "set -o pipefail; { echo result; } | (sleep 1; cat)"),
+  ])
+  func `the advice of the warning lets the process finish`(script: String, corrected: String) throws {
+    func run(_ script: String) throws -> Program.Result {
+      try publish(["a"], to: queue)
+      return try Program.workq("work", queue, "--drain", "--quiet", "--", "bash", "-c", script).succeed()
+    }
+    let killed = try run(script.replacing("sleep 1", with: "sleep 600"))
+    #expect(killed.error.contains("with 'wait'; instead of '>(...)', use a pipe"), "\(killed.error)")
+    let finished = try run(corrected)
+    #expect(finished.output == "result\n")
+    #expect(finished.error == "")
+  }
+
   @Test func `what a failed command has left running is killed without a further message`() throws {
     try publish(["a"], to: queue)
     let result = try worker(queue, ["--count", "1"], script: "sleep 600 & echo $!; exit 1").run()

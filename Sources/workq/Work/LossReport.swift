@@ -1,15 +1,27 @@
+internal import SystemSupport
 internal import WorkQueue
 
 /// Formats the warnings about lost work, which `--quiet` does not silence.
 ///
-/// A kind of loss that could recur with every task is reported once, because cron mails every line.
+/// A kind of loss that could recur with every task is not reported each time, because cron mails every line.
 final class LossReport {
+  /// The time between two warnings about killed background processes.
+  private static let killWarningInterval: Duration = .seconds(60)
+
   private let runsShellLines: Bool
-  private var hasReportedBackgroundProcesses: Bool = false
+  private let currentTime: () -> Instant
+  /// The number of commands whose background processes were killed since the last warning.
+  private var unreportedKillCount: Int = 0
+  /// The title of the last such command's task; nil for a resident command.
+  private var lastKillTitle: String?
+  private var nextKillWarningTime: Instant = .past
   /// The queue for which an output was last dropped.
   private var lastUndeliverableQueue: String?
 
-  init(runsShellLines: Bool) { self.runsShellLines = runsShellLines }
+  init(runsShellLines: Bool, currentTime: @escaping () -> Instant = { .now }) {
+    self.runsShellLines = runsShellLines
+    self.currentTime = currentTime
+  }
 
   /// Records an event, so that a repetition of the same loss is not reported.
   ///
@@ -21,12 +33,9 @@ final class LossReport {
         "queue '\(queue)' has vanished, and had \(NumberFormat.taskCount(taskCount)) when last counted: somebody "
         + "deleted it, or the broker did while it was unused (declare it without --expires and --auto-delete)"
     case .killedBackgroundProcesses(let task):
-      guard !hasReportedBackgroundProcesses else { return nil }
-      hasReportedBackgroundProcesses = true
-      let subject = task.map { "\($0.title): counted as done, but " } ?? ""
-      let shellHint = runsShellLines ? "; in sh, '&>log' starts one: write '>log 2>&1'" : ""
-      return "\(subject)killed a background process that the command had left running (to wait for such "
-        + "processes, end the command with 'wait'\(shellHint))"
+      unreportedKillCount += 1
+      lastKillTitle = task?.title
+      return takeKillWarningIfDue()
     case .outputUndeliverable(let task, let queue, let reason, let isUnroutable):
       guard queue != lastUndeliverableQueue else { return nil }
       lastUndeliverableQueue = queue
@@ -36,6 +45,21 @@ final class LossReport {
     default:
       return nil
     }
+  }
+
+  /// Returns the warning about the background processes that were killed since the last one, at most once a minute.
+  func takeKillWarningIfDue() -> String? {
+    guard unreportedKillCount > 0, nextKillWarningTime <= currentTime() else { return nil }
+    let times = unreportedKillCount == 1 ? "once" : "\(NumberFormat.grouped(unreportedKillCount)) times"
+    let isRepetition = nextKillWarningTime != .past
+    let count = isRepetition ? ", \(times) since the last warning" : ""
+    nextKillWarningTime = currentTime() + Self.killWarningInterval
+    unreportedKillCount = 0
+    let subject = lastKillTitle.map { "\($0): counted as done, but " } ?? ""
+    let shellHint = runsShellLines ? "; in sh, '&>log' starts one: write '>log 2>&1'" : ""
+    return
+      "\(subject)killed a background process that the command had left running\(count) (after '&', end the "
+      + "script with 'wait'; instead of '>(...)', use a pipe and 'set -o pipefail'\(shellHint))"
   }
 
   /// Returns the message that the output of a task could not be published for `--reply` or `--then`.

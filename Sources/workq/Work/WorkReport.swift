@@ -43,7 +43,9 @@ struct WorkReport {
       if let batchResults { batchResults.takeLines().forEach(printResultLine) }
     }
     switch event {
-    case .flushPoint: console.flush()
+    case .flushPoint:
+      if let warning = lossReport.takeKillWarningIfDue() { console.alwaysWarn(warning) }
+      console.flush()
     case .output(let stream, let bytes): handleCommandOutput(bytes, stream: stream)
     case .batchSplit(let tasks): capturedOutput.stash(forSplitBatch: tasks)
     case .stdinUnread:
