@@ -39,7 +39,8 @@ final class BodyTransformer {
     currentTask = task
     maxPrefetch = 1
     do throws(RunResult) {
-      let child = try command.start(ParkedTask(delivery: task, queueName: workQueue), capturesStdout: true)
+      let setup = Command.Setup(capturesStdout: true)
+      let child = try command.start(ParkedTask(delivery: task, queueName: workQueue), setup: setup)
       supervisor.add(CommandRun(child))
     } catch {
       startFailure = error

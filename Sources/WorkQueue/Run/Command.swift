@@ -7,6 +7,14 @@ internal import SystemSupport
 /// The methods that start a process throw the `RunResult` of its tasks: `invalidTask` if a task cannot be passed to the
 /// command, and `unrunnable` if the command cannot be run at all.
 package final class Command {
+  /// How one process differs from the command's other processes, apart from its tasks.
+  struct Setup {
+    /// The value of `WORKQ_SLOT`; nil leaves the variable out.
+    var slot: Int?
+    /// Whether stdout is not printed, but collected for `CommandOutput.capturedStdout(upTo:)`.
+    var capturesStdout: Bool = false
+  }
+
   /// What a new process finds on its stdin.
   private enum Input {
     /// A sealed file in memory with these bytes.
@@ -66,9 +74,7 @@ package final class Command {
   // MARK: Starting processes
 
   /// Starts a process for one task.
-  ///
-  /// With `capturesStdout`, stdout is not printed, but collected for `CommandOutput.capturedStdout(upTo:)`.
-  func start(_ task: some CommandTask, capturesStdout: Bool = false) throws(RunResult) -> ChildProcess {
+  func start(_ task: some CommandTask, setup: Setup = Setup()) throws(RunResult) -> ChildProcess {
     let body = task.message.body
     if let error = validationError(for: body) { throw error }
     var arguments = arguments
@@ -79,14 +85,14 @@ package final class Command {
     if options.program == .shell { arguments += body + [0] }
     return try spawn(
       arguments: arguments, variables: TaskEnvironment(task).bytes,
-      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, capturesStdout: capturesStdout)
+      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, setup: setup)
   }
 
   /// Starts a process for several tasks of one queue; `number` is the prefix of its tagged output.
   ///
   /// If the batch has only one task, and `format` cannot represent that task, stdin has the unchanged body.
   func startBatch(
-    _ tasks: [some CommandTask], format: TaskFormat, number: Int, capturesStdout: Bool = false
+    _ tasks: [some CommandTask], format: TaskFormat, number: Int, setup: Setup
   ) throws(RunResult) -> ChildProcess {
     let bodies = tasks.map(\.message.body)
     var input: [UInt8] = []
@@ -105,20 +111,20 @@ package final class Command {
     let variables = "WORKQ_QUEUE=\(tasks[0].queueName)\0WORKQ_BATCH=\(tasks.count)\0"
     return try spawn(
       arguments: arguments, variables: Array(variables.utf8), input: .file(input), number: number,
-      capturesStdout: capturesStdout)
+      setup: setup)
   }
 
   /// Starts a process that reads any number of tasks from a pipe; `number` is the prefix of its tagged output.
   ///
   /// `queue` is nil if the process gets tasks of several queues.
-  func startResident(queue: String?, number: Int) throws(RunResult) -> ChildProcess {
+  func startResident(queue: String?, number: Int, setup: Setup) throws(RunResult) -> ChildProcess {
     let variables = queue.map { Array("WORKQ_QUEUE=\($0)\0".utf8) } ?? []
-    return try spawn(arguments: arguments, variables: variables, input: .pipe, number: number)
+    return try spawn(arguments: arguments, variables: variables, input: .pipe, number: number, setup: setup)
   }
 
   /// Creates the descriptors of a process and starts it, with `variables` added to the shared environment.
   private func spawn(
-    arguments: [UInt8], variables: [UInt8], input: Input, number: Int, capturesStdout: Bool = false
+    arguments: [UInt8], variables: [UInt8], input: Input, number: Int, setup: Setup
   ) throws(RunResult) -> ChildProcess {
     do throws(SystemError) {
       let stdin: Int32
@@ -135,10 +141,12 @@ package final class Command {
       let resultChannel = try ResultChannel(pipes: pipes)
       let output = try CommandOutput(
         options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory, pipes: pipes,
-        capturesStdout: capturesStdout)
+        capturesStdout: setup.capturesStdout)
 
+      var variables = environment + variables
+      if let slot = setup.slot { variables += "WORKQ_SLOT=\(slot)\0".utf8 }
       let pid = try spawner.spawn(
-        arguments, environment: environment + variables,
+        arguments, environment: variables,
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
       let child = ChildProcess(pid: pid, output: output, resultChannel: resultChannel, stdinPipe: stdinPipe)

@@ -18,7 +18,9 @@ package struct TaskEnvironment {
     ["WORKQ_QUEUE", "WORKQ_ATTEMPT", "WORKQ_REDELIVERED", "WORKQ_EXCHANGE", "WORKQ_ROUTING_KEY"]
     + propertyVariables.map(\.name) + [TraceContext.parentVariable, TraceContext.stateVariable]
   /// The names of the variables that describe a process rather than a task.
-  static let processVariableNames: [String] = ["WORKQ_RESULT_FD", "WORKQ_BATCH", brokerVariableName]
+  static let processVariableNames: [String] = [
+    "WORKQ_RESULT_FD", "WORKQ_BATCH", "WORKQ_SLOT", brokerVariableName,
+  ]
   /// The variable that names the worker's broker if the command does not get the broker's URL.
   package static let brokerVariableName: String = "WORKQ_BROKER"
 

@@ -12,8 +12,6 @@ final class BatchRunner: CommandRunner {
   /// Takes the results of tasks, which the scheduler then settles.
   private let log: AttemptLog
   private var unassigned: UnassignedTasks
-  /// The number of batches so far, by which the command can tell its runs apart.
-  private var batchCount: Int = 0
 
   init(
     pool: ProcessPool, format: TaskFormat, batches: BatchQueue, environment: WorkerEnvironment,
@@ -62,12 +60,9 @@ final class BatchRunner: CommandRunner {
   }
 
   private func run(_ batch: [HeldTask]) {
-    batchCount += 1
     do throws(RunResult) {
       let collectsOutput = environment.options.outputRouting.nextQueue != nil
-      let child = try pool.command.startBatch(
-        batch, format: format, number: batchCount, capturesStdout: collectsOutput)
-      let process = pool.add(child, workingOn: batch)
+      let process = try pool.start(workingOn: batch, capturesStdout: collectsOutput)
       for task in batch { log.recordAssignment(of: task, to: process) }
     } catch {
       // The tasks may only be too large together, such as for the arguments of exec(2).

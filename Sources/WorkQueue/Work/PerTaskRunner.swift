@@ -19,8 +19,9 @@ final class PerTaskRunner: CommandRunner {
 
   func start(_ task: HeldTask) {
     do throws(RunResult) {
-      let child = try pool.command.start(task, capturesStdout: outputRouting.needsOutput(of: task.delivery))
-      log.recordAssignment(of: task, to: pool.add(child, workingOn: [task]))
+      let process = try pool.start(
+        workingOn: [task], capturesStdout: outputRouting.needsOutput(of: task.delivery))
+      log.recordAssignment(of: task, to: process)
     } catch {
       log.recordWithoutRun(error, for: task)
     }

@@ -12,12 +12,17 @@ final class ProcessPool {
   let command: Command
   let supervisor: CommandSupervisor<TaskProcess>
   private let environment: WorkerEnvironment
+  /// The values of `WORKQ_SLOT` that no command has, one for each free job; the last one is used next.
+  private var unusedSlots: [Int]
+  /// The number of starts so far, by which tagged output tells batches and resident processes apart.
+  private var startCount: Int = 0
   private var hasReportedUnreadInput: Bool = false
   private var hasReportedEmptyOutput: Bool = false
 
   init(command options: Command.Options, environment: WorkerEnvironment) {
     self.environment = environment
     command = Command(options)
+    unusedSlots = (1...environment.options.concurrency).reversed()
     supervisor = CommandSupervisor(
       options, concurrency: environment.options.concurrency,
       outputSink: { environment.report(.output($0, $1)) },
@@ -25,7 +30,7 @@ final class ProcessPool {
   }
 
   /// How many more processes may run (`--jobs`).
-  var freeSlots: Int { environment.options.concurrency - supervisor.count }
+  var freeSlots: Int { unusedSlots.count }
   /// Whether all processes have exited, including those that a command has left in the background.
   var isEmpty: Bool { supervisor.count == 0 }
   var nextDeadline: Instant { supervisor.nextDeadline }
@@ -34,12 +39,28 @@ final class ProcessPool {
 
   // MARK: Running processes
 
-  /// Adds a child that has got all its tasks at its start, and starts its `--timeout`.
-  func add(_ child: ChildProcess, workingOn tasks: [HeldTask]) -> TaskProcess {
+  /// Starts a process for one task or a batch, with its `--timeout`, or without tasks a resident process.
+  ///
+  /// - Throws: The result of the tasks, if the process cannot be started.
+  func start(workingOn tasks: [HeldTask], capturesStdout: Bool = false) throws(RunResult) -> TaskProcess {
     assert(freeSlots > 0, "no more processes run than --jobs allows")
-    let process = TaskProcess(child)
+    startCount += 1
+    let setup = Command.Setup(slot: unusedSlots.last, capturesStdout: capturesStdout)
+    let child: ChildProcess
+    switch command.options.mode {
+    case .perTask:
+      child = try command.start(tasks[0], setup: setup)
+    case .batch(let format, _, _):
+      child = try command.startBatch(tasks, format: format, number: startCount, setup: setup)
+    case .resident:
+      let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
+      child = try command.startResident(queue: onlyQueue, number: startCount, setup: setup)
+    }
+    let process = TaskProcess(child, slot: unusedSlots.removeLast())
     process.add(tasks, isBatch: !runsOneTaskPerProcess)
-    if let timeout = command.options.timeout { process.setDeadline(process.timeLimitStart + timeout) }
+    if !tasks.isEmpty, let timeout = command.options.timeout {
+      process.setDeadline(process.timeLimitStart + timeout)
+    }
     supervisor.add(process)
     return process
   }
@@ -124,11 +145,14 @@ final class ProcessPool {
   /// Removes and returns the commands whose processes are gone and whose output is complete.
   func takeFinished() -> [TaskProcess] {
     let finished = supervisor.drainAndTakeFinished()
-    for process in finished where process.wasKilled && process.sparesBackgroundProcesses {
+    for process in finished {
+      unusedSlots.append(process.slot)
       // A failed command is reported anyway, and its task does not count as done.
-      guard isSuccess(effectiveResult(of: process)) else { continue }
+      guard process.wasKilled, process.sparesBackgroundProcesses, isSuccess(effectiveResult(of: process))
+      else { continue }
       environment.report(.killedBackgroundProcesses(process.oldestTask ?? process.keptResults.first?.task))
     }
+    assert(unusedSlots.count + supervisor.count == environment.options.concurrency, "each job has one slot")
     return finished
   }
 

@@ -26,8 +26,6 @@ final class ResidentRunner: CommandRunner {
   private let log: AttemptLog
   private var unassigned: UnassignedTasks
   private var restartBackoff: RestartBackoff = RestartBackoff()
-  /// The number of processes so far, by which the command can tell its processes apart.
-  private var processCount: Int = 0
   private var hasReportedMissingResult: Bool = false
   private var hasReportedStrayLine: Bool = false
 
@@ -103,12 +101,8 @@ final class ResidentRunner: CommandRunner {
 
   /// Starts a process; if that fails, all unassigned tasks end with the reason.
   private func startProcess() -> TaskProcess? {
-    processCount += 1
-    let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
     do throws(RunResult) {
-      let process = TaskProcess(try pool.command.startResident(queue: onlyQueue, number: processCount))
-      pool.supervisor.add(process)
-      return process
+      return try pool.start(workingOn: [])
     } catch {
       unassigned.end(with: error)
       return nil

@@ -19,7 +19,8 @@ extension Work {
             """, apply: OptionValue.queue { $0.work.additionalQueues.append($1) }),
         .value(
           "jobs", short: "j", valueName: "n", common: true, default: "1",
-          summary: "Number of tasks to run in parallel", details: "At most 10000.",
+          summary: "Number of tasks to run in parallel",
+          details: "At most 10000. Each running command has a different WORKQ_SLOT, from 1 to <n>.",
           apply: OptionValue.integer(in: 1...10_000) { $0.work.worker.concurrency = $1 }),
         .value(
           "prefetch", aliases: ["prefetch-count"], valueName: "n",

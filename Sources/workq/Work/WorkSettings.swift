@@ -10,6 +10,12 @@ struct WorkSettings: Equatable {
   /// The limit for a queue's name in bytes, because AMQP sends the name as a short string.
   private static let maxQueueNameLength: Int = 255
 
+  /// The placeholders of GNU parallel for which a command has a variable instead.
+  private static let parallelPlaceholders: KeyValuePairs<String, String> = [
+    "{%}": "for the number of the job, read $WORKQ_SLOT in the command",
+    "{#}": "for an id of the task, read $WORKQ_MESSAGE_ID in the command",
+  ]
+
   /// The worker's options, as far as the command line sets them directly.
   var worker: Worker.Options = Worker.Options()
   /// The command's options, as far as the command line sets them directly.
@@ -140,11 +146,22 @@ struct WorkSettings: Equatable {
     if work.command.replacesPlaceholders, !command.contains(where: { Placeholders.occur(in: $0) }) {
       warnings.append("--replace has no effect: no argument contains {}")
     }
+    if work.command.replacesPlaceholders {
+      for (placeholder, advice) in parallelPlaceholders
+      where command.contains(where: { has(placeholder, in: $0) }) {
+        warnings.append("--replace leaves '\(placeholder)' as it is (\(advice))")
+      }
+    }
     if let prefetch = work.prefetch, prefetch > 0, Int(prefetch) < work.worker.concurrency {
       warnings.append(
         "--prefetch \(prefetch) lets only \(prefetch) of \(work.worker.concurrency) jobs run at a time")
     }
     return warnings
+  }
+
+  /// Returns whether an argument has a placeholder that is not part of a shell's parameter, such as `${#}`.
+  private static func has(_ placeholder: String, in argument: String) -> Bool {
+    argument.replacing("$\(placeholder)", with: "").contains(placeholder)
   }
 
   /// Refuses the options that cannot be combined with `--retry-by broker`.
@@ -178,7 +195,9 @@ struct WorkSettings: Equatable {
     if !command.contains(where: { Placeholders.occur(in: $0) }),
       let unsupported = command.lazy.compactMap({ $0.firstMatch(of: #/\{([#%]|[0-9]+)\}/#) }).first
     {
-      throw UsageError("--replace does not know '\(unsupported.0)'", advice: "use {}, {/}, {//}, {.} or {/.}")
+      let advice = parallelPlaceholders.first { $0.key == unsupported.0 }?.value
+      throw UsageError(
+        "--replace does not know '\(unsupported.0)'", advice: advice ?? "use {}, {/}, {//}, {.} or {/.}")
     }
     for (index, word) in command.enumerated() {
       let name = FilePath(bytes: word.octets).lastComponent
