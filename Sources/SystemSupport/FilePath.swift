@@ -31,6 +31,14 @@ package struct FilePath: Hashable, Sendable, CustomStringConvertible, Expressibl
     String(decoding: bytes.split(separator: UInt8(ascii: "/")).last ?? [], as: UTF8.self)
   }
 
+  /// The parent directory according to the path's text, or nil for "/" and ".".
+  package var parent: FilePath? {
+    let slash = UInt8(ascii: "/")
+    guard self != ".", let nameEnd = bytes.lastIndex(where: { $0 != slash }) else { return nil }
+    guard let separator = bytes[...nameEnd].lastIndex(of: slash) else { return "." }
+    return separator == 0 ? "/" : FilePath(bytes: Array(bytes[..<separator]))
+  }
+
   /// The bytes with a terminating NUL, for system calls.
   package var cString: [CChar] { bytes.map(CChar.init(bitPattern:)) + [0] }
 

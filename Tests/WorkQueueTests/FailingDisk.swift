@@ -91,7 +91,7 @@ final class FailingDisk {
   }
 
   private func recordChange(_ path: String, undo: @escaping () throws -> Void) {
-    let directory = Disk.parent(of: FilePath(path))?.description ?? "."
+    let directory = FilePath(path).parent?.description ?? "."
     changes.append(Change(directory: directory, undo: undo))
   }
 

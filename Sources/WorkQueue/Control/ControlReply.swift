@@ -152,6 +152,8 @@ package struct ControlTaskInfo: Equatable, Sendable {
   package var isRedelivered: Bool = false
   /// The progress that the task's command has reported last.
   package var progress: String?
+  /// The path of the file that gets the command's output (`--output-dir`).
+  package var outputFile: String?
   /// The beginning of the task's body, as text.
   package var bodyPrefix: String = ""
   /// The `BodyExcerpt` of a body that fills `bodyPrefix`; always nil up to workq 2.0.
@@ -168,6 +170,7 @@ package struct ControlTaskInfo: Equatable, Sendable {
     attempt = values["attempt"]?.intValue ?? 1
     isRedelivered = values["redelivered"] == .boolean(true)
     progress = values["progress"]?.text
+    outputFile = values["output_file"]?.text
     bodyPrefix = values["body"]?.text ?? ""
     bodyExcerpt = values["excerpt"]?.text
   }
@@ -176,7 +179,7 @@ package struct ControlTaskInfo: Equatable, Sendable {
     JSONValue(omittingNil: [
       "id": messageID, "pid": commandPID, "state": state.rawValue, "milliseconds": elapsed.milliseconds,
       "attempt": attempt, "redelivered": isRedelivered, "progress": progress, "body": bodyPrefix,
-      "excerpt": bodyExcerpt,
+      "excerpt": bodyExcerpt, "output_file": outputFile,
     ])
   }
 }

@@ -151,6 +151,7 @@ extension ControlTaskInfo {
     attempt = task.attempt > 0 ? task.attempt : task.delivery.attempt
     isRedelivered = task.history.wasDeliveredBefore
     progress = task.progress
+    outputFile = task.outputFile?.description
     bodyPrefix = String(decoding: message.body.prefix(Self.maxBodyPartLength), as: UTF8.self)
     if message.body.count >= Self.maxBodyPartLength {
       let excerpt = BodyExcerpt.make(of: message.body, maxBytesPerEnd: Self.maxBodyPartLength)

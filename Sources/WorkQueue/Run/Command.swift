@@ -36,13 +36,16 @@ package final class Command {
   private let environment: [UInt8]
   private let programName: [UInt8]
   private let spawner: Spawner
+  private let reportWriteError: OutputFile.ErrorHandler
   /// Whether the program existed when this object was created.
   private let wasProgramFound: Bool
   /// Whether any process has been started successfully.
   private var hasStarted: Bool = false
 
-  init(_ options: Options) {
+  /// Prepares a command; `reportWriteError` is needed only for `OutputMode.files`.
+  init(_ options: Options, reportWriteError: @escaping OutputFile.ErrorHandler = { _, _ in }) {
     self.options = options
+    self.reportWriteError = reportWriteError
     let words: [[UInt8]] =
       switch options.program {
       case .arguments(let words): words
@@ -85,7 +88,8 @@ package final class Command {
     if options.program == .shell { arguments += body + [0] }
     return try spawn(
       arguments: arguments, variables: TaskEnvironment(task).bytes,
-      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, setup: setup)
+      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, setup: setup,
+      outputFile: makeOutputFile(taskName: OutputFileName.taskName(forBody: body)))
   }
 
   /// Starts a process for several tasks of one queue; `number` is the prefix of its tagged output.
@@ -108,10 +112,12 @@ package final class Command {
     if options.passesBodyAsArgument {
       for body in bodies { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
     }
+    let outputFile = try makeOutputFile(
+      taskName: bodies.count == 1 ? OutputFileName.taskName(forBody: bodies[0]) : "batch")
     let variables = "WORKQ_QUEUE=\(tasks[0].queueName)\0WORKQ_BATCH=\(tasks.count)\0"
     return try spawn(
       arguments: arguments, variables: Array(variables.utf8), input: .file(input), number: number,
-      setup: setup)
+      setup: setup, outputFile: outputFile)
   }
 
   /// Starts a process that reads any number of tasks from a pipe; `number` is the prefix of its tagged output.
@@ -119,12 +125,23 @@ package final class Command {
   /// `queue` is nil if the process gets tasks of several queues.
   func startResident(queue: String?, number: Int, setup: Setup) throws(RunResult) -> ChildProcess {
     let variables = queue.map { Array("WORKQ_QUEUE=\($0)\0".utf8) } ?? []
-    return try spawn(arguments: arguments, variables: variables, input: .pipe, number: number, setup: setup)
+    return try spawn(
+      arguments: arguments, variables: variables, input: .pipe, number: number, setup: setup, outputFile: nil)
+  }
+
+  /// Creates the file for the output of a process; nil unless the mode is `OutputMode.files`.
+  private func makeOutputFile(taskName: @autoclosure () -> String?) throws(RunResult) -> OutputFile? {
+    guard case .files(let directory) = options.outputMode else { return nil }
+    do throws(SystemError) {
+      return try OutputFile(in: directory, taskName: taskName(), reportWriteError: reportWriteError)
+    } catch {
+      throw .unrunnable("cannot create a file in '\(directory)': \(error.description)", isTemporary: true)
+    }
   }
 
   /// Creates the descriptors of a process and starts it, with `variables` added to the shared environment.
   private func spawn(
-    arguments: [UInt8], variables: [UInt8], input: Input, number: Int, setup: Setup
+    arguments: [UInt8], variables: [UInt8], input: Input, number: Int, setup: Setup, outputFile: OutputFile?
   ) throws(RunResult) -> ChildProcess {
     do throws(SystemError) {
       let stdin: Int32
@@ -141,7 +158,7 @@ package final class Command {
       let resultChannel = try ResultChannel(pipes: pipes)
       let output = try CommandOutput(
         options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory, pipes: pipes,
-        capturesStdout: setup.capturesStdout)
+        capturesStdout: setup.capturesStdout, file: outputFile)
 
       var variables = environment + variables
       if let slot = setup.slot { variables += "WORKQ_SLOT=\(slot)\0".utf8 }

@@ -4,7 +4,8 @@ internal import SystemSupport
 /// The stdout and stderr of one process, which workq reads and forwards to its own outputs.
 ///
 /// Depending on the `OutputMode`, the output is streamed while the command runs, or buffered until the command has
-/// exited. In both cases, `drain(byteBudget:into:)` forwards what remains after the exit.
+/// exited. In both cases, `drain(byteBudget:into:)` forwards what remains after the exit. With a `file`, nothing is
+/// forwarded.
 final class CommandOutput {
   /// Receives the output that is forwarded.
   typealias Sink = (OutputStream, ArraySlice<UInt8>) -> Void
@@ -58,6 +59,8 @@ final class CommandOutput {
   /// The size of one read whose bytes need not be written to workq's own output at once.
   private static let readSize: Int = 65_536
 
+  /// The file that gets all output, in the mode `files`.
+  let file: OutputFile?
   private let mode: OutputMode
   private let pipes: PipeSupply
   private let relay: OutputRelay = .standard
@@ -66,7 +69,7 @@ final class CommandOutput {
   /// The command's stdout if it is captured for `capturedStdout(upTo:)`, and so is never forwarded.
   private let stdoutBuffer: CommandOutputBuffer?
   private var isCollectionFinished: Bool = false
-  /// The last bytes of stderr that were forwarded, mixed with stdout if `OutputRelay` merges the two.
+  /// The last bytes of stderr that were forwarded, mixed with stdout if one channel has both.
   private(set) var stderrTail: [UInt8] = []
 
   /// Opens the channels for one process; `number` is the prefix of tagged lines.
@@ -74,16 +77,22 @@ final class CommandOutput {
   /// With `capturesStdout`, stdout is not forwarded in any mode, but collected for `capturedStdout(upTo:)`.
   init(
     _ mode: OutputMode, number: Int, temporaryDirectory: String, pipes: PipeSupply,
-    capturesStdout: Bool = false
+    capturesStdout: Bool = false, file: OutputFile? = nil
   ) throws(SystemError) {
+    self.file = file
     self.mode = mode
     self.pipes = pipes
     stdoutBuffer = capturesStdout ? CommandOutputBuffer(temporaryDirectory: temporaryDirectory) : nil
     // Fail before the command starts. Otherwise it would do its work, and its output would be lost.
-    let mayNeedDisk = capturesStdout || !isStreamed
+    let mayNeedDisk = capturesStdout || (!isStreamed && file == nil)
     if mayNeedDisk, Files.isDiskFull(temporaryDirectory) { throw SystemError(code: ENOSPC) }
     if capturesStdout {
       sources.append(Source(stream: .stdout, ends: try pipes.take(), buffer: stdoutBuffer))
+    }
+    if file != nil {
+      // One channel for both outputs keeps the order of the writes.
+      sources.append(Source(stream: capturesStdout ? .stderr : .stdout, ends: try pipes.take()))
+      return
     }
     if mode == .passthrough {
       if let ends = try relay.openChannel(pipes: pipes) {
@@ -114,14 +123,12 @@ final class CommandOutput {
   /// The descriptors that become the command's stdout and stderr; workq's own where there is no channel.
   var writeEnds: (stdout: Int32, stderr: Int32) {
     let stdout = sources.first { $0.stream == .stdout }
-    // The stream of this source is `stdout` if `OutputRelay` merges both outputs into one channel.
+    // The stream of this source is `stdout` if both outputs share one channel.
     let stderr = sources.last { !isCapturedStdout($0.buffer) }
     return (stdout?.ends.write ?? STDOUT_FILENO, stderr?.ends.write ?? STDERR_FILENO)
   }
 
   var readEnds: [Int32] { sources.map(\.ends.read) }
-  /// Whether any output is buffered for the task, so that what arrives after `finishCollecting()` is lost.
-  var isBuffered: Bool { sources.contains { $0.buffer != nil } }
   /// Whether buffered output was lost because it could not be written to the disk.
   var isTruncated: Bool { sources.contains { $0.buffer?.isTruncated == true } }
   /// Whether `drain(byteBudget:into:)` cannot continue until workq's own output is writable.
@@ -164,6 +171,7 @@ final class CommandOutput {
 
   /// Reads a bounded part of what the command has written, and buffers or forwards it.
   func readAvailable(into sink: Sink) {
+    if let file { return read(into: file, upTo: Self.maxBytesPerTurn) }
     for index in sources.indices.reversed() {
       if sources[index].buffer != nil {
         sources[index].readIntoBuffer()
@@ -174,12 +182,28 @@ final class CommandOutput {
     }
   }
 
+  /// Moves what is readable to the file, up to a number of bytes for each channel; a captured stdout is also buffered.
+  private func read(into file: OutputFile, upTo maxCount: Int) {
+    for source in sources {
+      for _ in 0..<maxCount / Self.readSize {
+        let bytes = Files.read(Self.readSize, from: source.ends.read)
+        file.append(bytes)
+        if let buffer = source.buffer { buffer.append(bytes) } else { appendToStderrTail(bytes) }
+        if bytes.count < Self.readSize { break }
+      }
+    }
+  }
+
   // MARK: After the command has exited
 
-  /// Moves what the command has left in its pipes into the buffers; later output is not buffered.
+  /// Moves what the command has left in its pipes into the buffers or the file; later output is not collected.
   func finishCollecting() {
     guard !isCollectionFinished else { return }
-    for source in sources { source.readIntoBuffer(upTo: Self.maxPipeCapacity) }
+    if let file {
+      read(into: file, upTo: Self.maxPipeCapacity)
+    } else {
+      for source in sources { source.readIntoBuffer(upTo: Self.maxPipeCapacity) }
+    }
     isCollectionFinished = true
   }
 
@@ -195,7 +219,7 @@ final class CommandOutput {
   func drain(byteBudget: inout Int, into sink: Sink) -> ForwardResult {
     finishCollecting()
     while !sources.isEmpty {
-      if isCapturedStdout(sources[0].buffer) {
+      if file != nil || isCapturedStdout(sources[0].buffer) {
         closeFirstSource()
         continue
       }
@@ -224,7 +248,8 @@ final class CommandOutput {
   ///
   /// Processes that outlive the command, such as daemons with a session of their own, may still write to the channel,
   /// and would die of SIGPIPE without a reader. cat(1) reads until the last writer has ended, even after workq's exit.
-  /// It copies a streamed channel to workq's stderr, and a buffered channel to `/dev/null`.
+  /// It copies to the `file` if there is one, and else a streamed channel to workq's stderr, and a buffered channel to
+  /// `/dev/null`.
   private func closeFirstSource() {
     let source = sources.removeFirst()
     close(source.ends.write)
@@ -237,7 +262,7 @@ final class CommandOutput {
     defer { close(nullDevice) }
     // Clear O_NONBLOCK, so that cat(1) waits for more output.
     _ = fcntl(source.ends.read, F_SETFL, 0)
-    let destination = source.buffer == nil ? STDERR_FILENO : nullDevice
+    let destination = file?.descriptor ?? (source.buffer == nil ? STDERR_FILENO : nullDevice)
     let name = Array("cat".utf8)
     _ = try? Spawner(programName: name).spawn(
       name + [0], environment: [], descriptors: [source.ends.read, destination, nullDevice])

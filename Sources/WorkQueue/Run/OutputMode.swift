@@ -1,5 +1,7 @@
+package import SystemSupport
+
 /// How the output of parallel commands is kept apart.
-package enum OutputMode: Sendable {
+package enum OutputMode: Equatable, Sendable {
   /// The command's output goes to workq's stdout and stderr at once; see `OutputRelay`.
   case passthrough
   /// Each line is printed at once, prefixed with the task's number.
@@ -8,6 +10,8 @@ package enum OutputMode: Sendable {
   case grouped
   /// A task's output is handed over unchanged when the task has ended, and the receiver prints only stderr.
   case captured
+  /// The output of each process goes to an `OutputFile` in this directory at once, and is not printed.
+  case files(in: FilePath)
 }
 
 /// One of a command's two outputs, whose raw value is the descriptor of workq's corresponding output.

@@ -113,16 +113,8 @@ struct Disk {
   ///
   /// Directories that exist are not changed.
   func makeDirectories(_ path: FilePath) throws(FileError) {
-    if let parent = Self.parent(of: path), try !exists(parent) { try makeDirectories(parent) }
+    if let parent = path.parent, try !exists(parent) { try makeDirectories(parent) }
     _ = try attempt(.makeDirectory, on: path, allowingErrno: EEXIST) { unsafe mkdir(path.cString, 0o700) }
-  }
-
-  /// Returns the parent directory according to the path's text, or nil for "/" and ".".
-  static func parent(of path: FilePath) -> FilePath? {
-    let slash = UInt8(ascii: "/")
-    guard path != ".", let nameEnd = path.bytes.lastIndex(where: { $0 != slash }) else { return nil }
-    guard let separator = path.bytes[...nameEnd].lastIndex(of: slash) else { return "." }
-    return separator == 0 ? "/" : FilePath(bytes: Array(path.bytes[..<separator]))
   }
 
   /// Throws unless files can be listed, created and removed in the directory.

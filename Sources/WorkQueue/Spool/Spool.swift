@@ -42,7 +42,7 @@ package struct Spool: ~Copyable {
 
   private static func syncAncestors(of directory: FilePath, on disk: Disk) throws(FileError) {
     var path = directory
-    while let parent = Disk.parent(of: path) {
+    while let parent = path.parent {
       do throws(FileError) {
         try disk.sync(directory: parent)
       } catch let error where error.code == EACCES || error.code == EINVAL {

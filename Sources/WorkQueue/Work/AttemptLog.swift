@@ -30,6 +30,7 @@ final class AttemptLog {
   /// Records that a process has got a task, which is the task's start unless an earlier process has had it.
   func recordAssignment(of task: HeldTask, to process: TaskProcess) {
     task.commandPID = process.child.pid
+    if let file = process.child.output.file { task.outputFile = file.path }
     if !task.hasStarted { recordStart(of: task) }
   }
 

@@ -96,8 +96,8 @@ final class BatchRunner: CommandRunner {
       }
       return
     }
-    // No task publishes this output, so the user gets to see it.
-    if !output.isEmpty { environment.report(.output(.stdout, output[...])) }
+    // No task publishes this output, so the user gets to see it, unless it is in a file.
+    if !output.isEmpty, process.child.output.file == nil { environment.report(.output(.stdout, output[...])) }
     let ranAlone = process.keptResults.isEmpty && tasksWithoutLine.count == 1
     if runResult == .interrupted || ranAlone {
       for task in tasksWithoutLine {

@@ -42,6 +42,8 @@ package final class HeldTask {
   var hasSeenEarlyExit: Bool = false
   /// The process that works on the task.
   var commandPID: Int32?
+  /// The file in `--output-dir` of the last process that has worked on the task.
+  package internal(set) var outputFile: FilePath?
   /// The last progress that the command has reported on descriptor 3.
   package internal(set) var progress: String?
   /// Whether the worker has reported that the task runs for long.

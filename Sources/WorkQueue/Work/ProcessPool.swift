@@ -21,7 +21,7 @@ final class ProcessPool {
 
   init(command options: Command.Options, environment: WorkerEnvironment) {
     self.environment = environment
-    command = Command(options)
+    command = Command(options) { environment.report(.outputFileFailed($0, reason: $1.description)) }
     unusedSlots = (1...environment.options.concurrency).reversed()
     supervisor = CommandSupervisor(
       options, concurrency: environment.options.concurrency,

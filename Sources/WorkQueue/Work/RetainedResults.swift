@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 /// The newest results that the worker could not ack, because their channel had closed and the redelivery went
 /// elsewhere.
@@ -96,6 +97,7 @@ struct RetainedResult {
   private let taskNumber: Int
   private let attempt: Int
   private let wasStarted: Bool
+  private let outputFile: FilePath?
   private let runResult: RunResult
   private let decision: Decision
   private let duration: Duration
@@ -110,6 +112,7 @@ struct RetainedResult {
     taskNumber = result.task.number
     attempt = result.task.attempt
     wasStarted = result.task.hasStarted
+    outputFile = result.task.outputFile
     runResult = result.runResult
     decision = result.decision
     duration = result.duration
@@ -130,6 +133,7 @@ struct RetainedResult {
     assert(task.result == nil, "a redelivery has no result of its own")
     task.beginAttempt(number: taskNumber, attempt: attempt, at: task.deliveryTime)
     task.hasStarted = wasStarted
+    task.outputFile = outputFile
     let result = AttemptResult(
       of: task, runResult: runResult, duration: duration, stderr: stderr, output: output,
       batchOutput: batchOutput)

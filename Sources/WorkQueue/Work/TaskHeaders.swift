@@ -1,4 +1,5 @@
 package import AMQP
+internal import SystemSupport
 
 /// The headers that carry a task's history from one attempt to the next, and into the failed queue.
 ///
@@ -33,6 +34,8 @@ package enum TaskHeaders {
   package static let host: String = "x-workq-host"
   /// The last bytes of the command's stderr, if stderr passed through the worker.
   package static let stderr: String = "x-workq-stderr"
+  /// The path of the file on `host` that has the output of the last attempt (`--output-dir`).
+  package static let outputFile: String = "x-workq-output-file"
   /// How many milliseconds the caller of a retried call still waits when the retry is due.
   package static let callTimeout: String = "x-workq-call-timeout"
   /// Where `publish --wait` expects the task's completion; see `Completion`.
@@ -56,6 +59,12 @@ package enum TaskHeaders {
   /// Returns the last line that a failed task's command has written to stderr.
   package static func lastStderrLine(in headers: FieldTable?) -> Substring? {
     headers?[stderr]?.scalarText?.split(whereSeparator: \.isNewline).last
+  }
+
+  /// Returns where the output of a failed task's last attempt is, as HOST:PATH; nil if it is in no file.
+  package static func outputLocation(in headers: FieldTable?) -> String? {
+    guard let path = headers?[outputFile]?.scalarText else { return nil }
+    return headers?[host]?.scalarText.map { "\($0):\(path)" } ?? path
   }
 
   /// Returns whether RabbitMQ adds this header to a message, and would take it for the history of a copy that had it.
@@ -146,6 +155,7 @@ extension AttemptResult {
     if headers[TaskHeaders.firstFailure] == nil { headers[TaskHeaders.firstFailure] = .timestamp(time) }
     headers[TaskHeaders.lastFailure] = .timestamp(time)
     headers[TaskHeaders.host] = .text(host)
+    headers[TaskHeaders.outputFile] = task.outputFile.map { .text($0.description) }
     headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: stderr)
   }
 }

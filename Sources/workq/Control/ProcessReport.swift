@@ -196,7 +196,8 @@ struct ProcessReport: WatchReport {
       .time: WallClock.iso8601, .queue: queue, .host: worker.host, .pid: worker.pid,
       .commandPID: task.commandPID, .messageID: task.messageID, .state: task.state.rawValue,
       .seconds: task.elapsed, .attempt: task.attempt, .redelivered: task.isRedelivered,
-      .progress: task.progress, .bodyStart: TaskName.start(of: Array(task.bodyPrefix.utf8)),
+      .progress: task.progress, .outputFile: task.outputFile,
+      .bodyStart: TaskName.start(of: Array(task.bodyPrefix.utf8)),
     ]
   }
 }

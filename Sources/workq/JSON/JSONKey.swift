@@ -79,6 +79,8 @@ enum JSONKey: String, CaseIterable {
   case messageID = "message_id"
   /// Tasks that were moved.
   case moved
+  /// Path of the file with a command's output.
+  case outputFile = "output_file"
   /// Tasks that were parked.
   case parked
   /// Whether the broker stores the task on disk.

@@ -12,6 +12,8 @@ struct TaskList {
     /// The cells of all columns but the last.
     let cells: [Column: String]
     let preview: TaskPreview
+    /// The host and the path of the file with the output of the last attempt.
+    let outputLocation: String?
   }
 
   private enum Column: String, CaseIterable {
@@ -85,7 +87,9 @@ struct TaskList {
     let sectionTitle = section == lastSection ? nil : section.map { "\(Quoted.escaped($0)):" }
     lastSection = section
     let preview = TaskPreview(task, maxBodyWidth: width ?? Self.maxBodyWidth)
-    page.append(Row(sectionTitle: sectionTitle, cells: cells, preview: preview))
+    let outputLocation = TaskHeaders.outputLocation(in: properties.headers).map(Quoted.escaped)
+    page.append(
+      Row(sectionTitle: sectionTitle, cells: cells, preview: preview, outputLocation: outputLocation))
     if page.count == Self.pageSize { flush() }
   }
 
@@ -106,7 +110,14 @@ struct TaskList {
       if let title = row.sectionTitle { printLine(title) }
       let start = leadingCells { row.cells[$0] ?? "" }
       let preview = row.preview.text(width: width.map { max(0, $0 - start.displayWidth) })
-      printLine((start + preview).ellipsizedAtEnd(toWidth: width))
+      let line = (start + preview).ellipsizedAtEnd(toWidth: width)
+      // A path is only of use if it is whole, so at a terminal it gets a line of its own. A pipe gets one line for a task.
+      if width == nil {
+        printLine(line + (row.outputLocation.map { " (output: \($0))" } ?? ""))
+      } else {
+        printLine(line)
+        if let location = row.outputLocation { printLine("  output: \(location)") }
+      }
     }
     page = []
   }

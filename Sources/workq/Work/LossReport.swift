@@ -36,6 +36,8 @@ final class LossReport {
       unreportedKillCount += 1
       lastKillTitle = task?.title
       return takeKillWarningIfDue()
+    case .outputFileFailed(let path, let reason):
+      return "cannot write to '\(path)': \(reason); the command continues, but its output is incomplete"
     case .outputUndeliverable(let task, let queue, let reason, let isUnroutable):
       guard queue != lastUndeliverableQueue else { return nil }
       lastUndeliverableQueue = queue

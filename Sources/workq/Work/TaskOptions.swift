@@ -158,6 +158,14 @@ extension Work {
             ("passthrough", .passthrough), ("tagged", .tagged), ("grouped", .grouped),
           ]) { $0.work.outputMode = $1 }),
         .value(
+          "output-dir", valueName: "dir", complete: .directory,
+          summary: "Write the output of each attempt to a file in <dir>",
+          details: """
+            The file gets stdout and stderr as they come, so `tail -f` works. A missing <dir> is created. \
+            See MESSAGES AND OUTPUT in workq-work(1).
+            """, excludes: ["output": "", "resident": "workq cannot tell which task the output belongs to"],
+          apply: OptionValue.path { $0.work.outputDirectory = $1 }),
+        .value(
           "log", valueName: "format", complete: .values(["text", "json"]), default: "text",
           summary: "Format of the worker's own lines on stderr: text or json",
           details: "workq-json(7) lists the events.",

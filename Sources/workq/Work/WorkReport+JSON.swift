@@ -51,6 +51,8 @@ extension WorkReport {
       taskFields(of: task, merging: [.event: "unanswered", .to: queue, .error: reason])
     case .commandStopped(let task, let signal):
       taskFields(of: task, merging: [.event: "command_stopped", .signal: signal, .messageID: task.messageID])
+    case .outputFileFailed(let path, let reason):
+      [.event: "output_failed", .outputFile: path.description, .error: reason]
     case .unstoppable(let pid): [.event: "unstoppable", .pid: pid]
     case .killedBackgroundProcesses(let task?):
       taskFields(of: task, merging: [.event: "background_killed", .messageID: task.messageID])
@@ -119,7 +121,7 @@ extension WorkReport {
     var object: JSONObject = [
       .event: "started", .attempt: task.attempt, .messageID: task.messageID,
       .bodyStart: TaskName.start(of: task.delivery.message.body),
-      .redelivered: task.history.wasDeliveredBefore,
+      .redelivered: task.history.wasDeliveredBefore, .outputFile: task.outputFile?.description,
     ]
     if options.command == nil {
       object.setBytes(task.delivery.message.body, textKey: .body, base64Key: .bodyBase64)
@@ -130,7 +132,7 @@ extension WorkReport {
   private func resultFields(for task: HeldTask, result: AttemptResult) -> JSONObject {
     var object: JSONObject = [
       .attempt: task.attempt, .seconds: result.duration, .messageID: task.messageID,
-      .bodyStart: TaskName.start(of: task.delivery.message.body),
+      .bodyStart: TaskName.start(of: task.delivery.message.body), .outputFile: task.outputFile?.description,
     ]
     object[.event] =
       switch (result.isOrphaned, result.decision, result.runResult) {

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// Formats the lines about the start and the result of a task, such as "[17] resize cat.jpg: done in 0.8 s".
@@ -20,6 +21,7 @@ extension WorkReport {
     if let id = task.messageID { remarks.append("id \(Quoted.escaped(id))") }
     if task.attempt > 1 { remarks.append(attemptText(for: task)) }
     if task.history.wasDeliveredBefore { remarks.append("redelivered") }
+    if let file = task.outputFile { remarks.append("output: \(file)") }
     let suffix = remarks.isEmpty ? "" : " (\(remarks.joined(separator: ", ")))"
     return "\(task.title): started\(suffix)"
   }
@@ -40,7 +42,8 @@ extension WorkReport {
       let status = runResult == .exited(0) ? "" : " (\(runResult.description))"
       return "done in \(duration)\(status)\(orphanedSuffix(for: result) ?? "")"
     }
-    let consequence = orphanedSuffix(for: result) ?? "; \(decisionText(for: result))"
+    let consequence =
+      (orphanedSuffix(for: result) ?? "; \(decisionText(for: result))") + task.outputFileSuffix
     if runResult == .interrupted { return "stopped after \(duration)\(consequence)" }
     if runResult == .cancelled {
       return "cancelled\(task.hasStarted ? " after \(duration)" : "")\(consequence)"

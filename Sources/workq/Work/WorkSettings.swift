@@ -45,6 +45,8 @@ struct WorkSettings: Equatable {
   var batchFormat: TaskFormat = .lines
   /// The value of `--output`; the default depends on `--jobs`, `--resident` and `--json`.
   var outputMode: OutputMode?
+  /// The value of `--output-dir`.
+  var outputDirectory: FilePath?
   /// The file for metrics; nil if none are written.
   var metricsPath: FilePath?
   /// The worker's name in the metrics; the default consists of the names of the host and of the metrics file.
@@ -116,6 +118,7 @@ struct WorkSettings: Equatable {
       ("--timeout", command.timeout != nil),
       ("--kill-after", command.killAfter != defaultCommand.killAfter),
       ("--output", outputMode != nil),
+      ("--output-dir", outputDirectory != nil),
       ("--pass-url", passesURL),
       ("--on-exit", !policy.actionsByExitStatus.isEmpty),
       ("--on-failure", policy.failureAction != defaultPolicy.failureAction),
@@ -226,7 +229,7 @@ struct WorkSettings: Equatable {
     options.retryPolicy.maxDelay = max(options.retryPolicy.maxDelay, options.retryPolicy.initialDelay)
     try checkQueueNames(in: options)
     options.newQueueType = try settings.connection.newQueueType()
-    if runsTasksInShell || !settings.operands.isEmpty { options.command = commandOptions(settings) }
+    if runsTasksInShell || !settings.operands.isEmpty { options.command = try commandOptions(settings) }
     return options
   }
 
@@ -243,7 +246,7 @@ struct WorkSettings: Equatable {
     return requestedPrefetch == 0 ? maxPrefetch : min(requestedPrefetch, maxPrefetch)
   }
 
-  private func commandOptions(_ settings: Settings) -> Command.Options {
+  private func commandOptions(_ settings: Settings) throws(Failure) -> Command.Options {
     var command = command
     command.program = runsTasksInShell ? .shell : .arguments(settings.operands.map(\.octets))
     command.environment = passesURL ? Environment.all : settings.connection.environmentWithoutURL
@@ -260,11 +263,25 @@ struct WorkSettings: Equatable {
       // tagged.
       if isJSON, outputMode == nil || outputMode == .grouped { command.outputMode = .captured }
     }
+    if let outputDirectory {
+      command.outputMode = .files(in: try Self.prepare(outputDirectory: outputDirectory))
+    }
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
     // A command that opens stdin again by its path gets a file offset of its own, so workq would not see its reads.
     let reopensStdin = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/dev/fd/0") }
     command.detectsUnreadStdin = Console.stderrIsTerminal && !settings.output.isQuiet && !reopensStdin
     return command
+  }
+
+  /// Creates the directory of `--output-dir`, and returns its absolute path.
+  private static func prepare(outputDirectory: FilePath) throws(Failure) -> FilePath {
+    do throws(SystemError) {
+      return try OutputFile.prepareDirectory(outputDirectory)
+    } catch {
+      throw Failure(
+        .cannotCreate,
+        message: "cannot create files in '\(outputDirectory)': \(error.description) (check --output-dir)")
+    }
   }
 
   /// Refuses a queue that has two roles in the worker, and a failed queue whose name is too long.

@@ -11,6 +11,8 @@ extension HeldTask {
   var elapsedTime: Duration { .now - startTime }
   /// The progress that the command has reported, such as ", 40% page 12"; empty if it has reported none.
   var progressSuffix: String { progress.map { ", \($0)" } ?? "" }
+  /// The file of `--output-dir`, such as " (output: /srv/logs/NAME.log)"; empty if the task has none.
+  var outputFileSuffix: String { outputFile.map { " (output: \($0))" } ?? "" }
 }
 
 extension Worker.Options {

@@ -1,0 +1,64 @@
+internal import Glibc
+
+/// Names the files of `--output-dir`, such as `20261226T090500Z-cat.jpg-7c1e02af.log`.
+///
+/// The time sorts the files, and the random part keeps those of all workers and machines apart. Anybody who can list the
+/// directory sees the names, so a task is named only if it is a word, a path or a URL, and only by its last component.
+enum OutputFileName {
+  /// The limit for the part that names the task, in bytes, which keeps a name far below `NAME_MAX`.
+  private static let maxTaskNameSize: Int = 100
+  private static let maxPathSize: Int = 4096
+  private static let maxExtensionLength: Int = 5
+
+  /// Returns a new name for a file that is created now; `taskName` must be a safe part of a file's name.
+  static func make(taskName: String?) -> String {
+    // The leading 1, which is dropped, keeps the leading zeros.
+    let random = String(UInt64.random(in: 1 << 32..<2 << 32), radix: 16).dropFirst()
+    return [currentTime, taskName, "\(random).log"].compactMap(\.self).joined(separator: "-")
+  }
+
+  /// The time in the basic format of ISO 8601, in UTC, which has no colons for scp(1) and tar(1) to misread.
+  private static var currentTime: String {
+    var now = time(nil)
+    var parts = unsafe tm()
+    unsafe gmtime_r(&now, &parts)
+    var text = [CChar](repeating: 0, count: 32)
+    let length = unsafe strftime(&text, text.count, "%Y%m%dT%H%M%SZ", &parts)
+    return String(decoding: text.prefix(length).map(UInt8.init(bitPattern:)), as: UTF8.self)
+  }
+
+  /// Returns the part of a name that shows a task, in which characters that need quoting are "_"; nil if there is none.
+  static func taskName(forBody body: [UInt8]) -> String? {
+    guard body.count <= maxPathSize else { return nil }
+    let text = String(decoding: Placeholders.droppingTrailingNewline(body), as: UTF8.self)
+    guard !looksLikeCode(text), let component = path(in: text).split(separator: "/").last else { return nil }
+    // These characters may separate a password from its user or its key.
+    guard !component.contains(where: ":=".contains) else { return nil }
+    guard component.unicodeScalars.allSatisfy(isSafe) || hasExtension(component) else { return nil }
+    var name = String.UnicodeScalarView(component.unicodeScalars.map { isSafe($0) ? $0 : "_" })
+    while String(name).utf8.count > maxTaskNameSize { name.removeFirst() }
+    return String(name)
+  }
+
+  /// Returns whether a text has several lines, a JSON string, or a command's option.
+  private static func looksLikeCode(_ text: String) -> Bool {
+    text.contains { $0.isNewline || $0 == "\"" }
+      || text.split(separator: " ").dropFirst().contains { $0.first == "-" && $0 != "-" }
+  }
+
+  /// Returns the path of a URL, without its login, host, query and fragment, and any other text as it is.
+  private static func path(in text: String) -> Substring {
+    guard let separator = text.firstRange(of: "://") else { return text[...] }
+    return text[separator.upperBound...].prefix { $0 != "?" && $0 != "#" }.drop { $0 != "/" }
+  }
+
+  private static func hasExtension(_ name: Substring) -> Bool {
+    let parts = name.split(separator: ".")
+    guard parts.count > 1, let last = parts.last else { return false }
+    return last.count <= maxExtensionLength && last.allSatisfy { $0.isLetter || $0.isNumber }
+  }
+
+  private static func isSafe(_ scalar: Unicode.Scalar) -> Bool {
+    scalar.properties.isAlphabetic || "0123456789._+,@-".unicodeScalars.contains(scalar)
+  }
+}

@@ -1,0 +1,140 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// `workq work --output-dir`.
+@Suite(.live) struct OutputDirectoryTests {
+  private let queue = freshQueue("logs")
+  private let scratch: ScratchDirectory
+
+  init() throws { scratch = try ScratchDirectory() }
+
+  private var directory: String { "\(scratch.path)/new/logs" }
+
+  private func work(_ options: [String], script: String) -> Program {
+    worker(queue, ["--output-dir", directory] + options, script: script)
+  }
+
+  /// Returns the contents of the files by their paths.
+  private func files() throws -> [String: String] {
+    let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+    return try names.reduce(into: [:]) { files, name in
+      files["\(directory)/\(name)"] = try String(contentsOfFile: "\(directory)/\(name)", encoding: .utf8)
+    }
+  }
+
+  @Test func `a file has both outputs in order while its command runs, and after the worker is killed`()
+    throws
+  {
+    let gate = try NamedPipe()
+    defer { try? gate.write("\n\n") }
+    try publish(["/films/a.mkv", "/films/b.mkv"], to: queue)
+    let script = "cat; echo 1 >&2; echo 2 >/dev/stdout; echo 3 >/dev/stderr; printf 4; read x <'\(gate.path)'"
+    let worker = try work(["-j", "2", "--quiet"], script: script).start()
+    let expected: Set = ["/films/a.mkv1\n2\n3\n4", "/films/b.mkv1\n2\n3\n4"]
+    try waitUntil("both files are written") { try Set(files().values) == expected }
+    let path = try #require(try files().first { $0.value.contains("b.mkv") }?.key)
+    #expect(path.contains("Z-b.mkv-"))
+    try waitUntil("ps names the file") {
+      try Program.workq("ps", queue, "--json").run().output.contains(#""output_file":"\#(path)""#)
+    }
+    worker.signal(SIGKILL)
+    let result = try worker.end()
+    #expect(result.output + result.error == "")
+    try expect(Set(files().values), equals: expected)
+  }
+
+  @Test func `each attempt has a file, which the failure, the job log and the parked task name`() throws {
+    try publish(["shop"], to: queue)
+    let options = ["--drain", "--json", "--on-failure", "requeue", "--max-attempts", "2"]
+    let result = try work(options, script: "echo attempt $WORKQ_ATTEMPT; echo no space left >&2; exit 1")
+      .run()
+    let files = try files()
+    #expect(Set(files.values) == ["attempt 1\nno space left\n", "attempt 2\nno space left\n"])
+    for path in files.keys {
+      #expect(result.error.contains("(output: \(path))"), "\(result.error)")
+      #expect(result.outputLines.count { $0.contains(#""output_file":"\#(path)""#) } == 2, "\(result.output)")
+    }
+    #expect(!(result.output + result.error).contains("no space left"))
+
+    let lastPath = try #require(files.first { $0.value.hasPrefix("attempt 2") }?.key)
+    let host = try Program("/bin/uname", ["-n"]).succeed().outputLines[0]
+    let list = try Program.workq("failed", queue, "--list").succeed().outputLines
+    #expect(list.count == 2)
+    #expect(list[1].hasSuffix("'shop': no space left (output: \(host):\(lastPath))"), "\(list)")
+  }
+
+  @Test func `--then still gets stdout, and only stdout`() throws {
+    let next = freshQueue("next")
+    try publish(["a"], to: queue)
+    try work(["--drain", "--then", next], script: "head -c 200000 /dev/zero; echo note >&2").succeed()
+    try expect(drain(next).map(\.bytes.count), equals: [200_000])
+    try expect(files().values.map(\.utf8.count), equals: [200_005])
+  }
+
+  @Test func `a batch has one file, and so has each half that runs again`() throws {
+    try publish(["good", "bad"], to: queue)
+    let options = ["--count", "2", "--batch", "2", "--batch-wait", "1m", "--then", freshQueue("next")]
+    let result = try work(options, script: "tasks=$(cat); echo $tasks; case $tasks in *bad*) exit 65; esac")
+      .run()
+    #expect(result.output == "")
+    let names = try files().map { "\($0.key.split(separator: "-").dropLast().last ?? ""): \($0.value)" }
+    #expect(names.sorted() == ["bad: bad\n", "batch: good bad\n", "good: good\n"])
+  }
+
+  @Test func `a daemon's later output goes to the file of its task`() throws {
+    let gate = try NamedPipe()
+    try publish(["a"], to: queue)
+    let daemon = #"echo >"$1"; read x <"\#(gate.path)"; echo late"#
+    let ready = "\(scratch.path)/ready"
+    try work(["--drain"], script: "mkfifo \(ready); setsid sh -c '\(daemon)' sh \(ready) & read x <\(ready)")
+      .succeed()
+    try gate.write("\n")
+    try waitUntil("the daemon has written") { try Array(files().values) == ["late\n"] }
+  }
+
+  @Test func `no task starts while no file can be created, and a removed directory is created again`() throws
+  {
+    let worker = try work(["--count", "1"], script: "cat").start()
+    try waitUntil("the directory is created") { FileManager.default.fileExists(atPath: directory) }
+    try FileManager.default.removeItem(atPath: directory)
+    try "".write(toFile: directory, atomically: false, encoding: .utf8)
+    try publish(["a"], to: queue)
+    try worker.waitForError(
+      "cannot create a file in '\(directory)': Not a directory; its tasks stay in the queue")
+    try FileManager.default.removeItem(atPath: directory)
+    try expect(worker.end().status, equals: 0)
+    try expect(Array(files().values), equals: ["a"])
+  }
+
+  @Test(.enabled(if: SmallDisk.isPossible, "it needs a file system of its own"))
+  func `on a disk that fills up, the running task is done with a warning, and the next does not start`()
+    throws
+  {
+    let disk = try SmallDisk()
+    try publish(["a", "b"], to: queue)
+    let worker = try worker(
+      queue, ["--output-dir", disk.path, "--json"], script: "head -c 50000000 /dev/zero"
+    ).start()
+    try worker.waitForOutput("command_unavailable")
+    worker.signal(SIGTERM)
+    let result = try worker.end()
+    #expect(
+      result.error.ranges(of: "No space left on device; the command continues").count == 1, "\(result.error)")
+    #expect(result.outputLines.count { $0.contains(#""event":"done""#) } == 1)
+    #expect(result.outputLines.count { $0.contains(#""event":"output_failed""#) } == 1)
+    try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test(arguments: [
+    (["--output-dir", "/dev/null/logs"], 73), (["--output-dir", "/bin/sh"], 73),
+    (["--output-dir", "logs", "--resident"], 64), (["--output-dir", "logs", "--output", "tagged"], 64),
+  ])
+  func `refuses a directory that cannot be written, and options that contradict it`(
+    options: [String], status: Int
+  ) throws {
+    let result = try worker(queue, options, script: "cat").run()
+    #expect(Int(result.status) == status)
+    #expect(result.error.contains("--output-dir"), "\(result.error)")
+  }
+}

@@ -1,0 +1,34 @@
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+@Suite(.units) struct OutputFileNameTests {
+  @Test(arguments: [
+    ("shop", "shop"), ("/srv/films/beta.mkv\n", "beta.mkv"), ("../../escape", "escape"),
+    ("photos/2026/", "2026"),
+    ("my films/Amélie - Director's cut.mkv", "Amélie_-_Director_s_cut.mkv"), ("-rf", "-rf"), ("..", ".."),
+    ("a\u{1b}[2J\u{0}.txt", "a__2J_.txt"), ("https://me:secret@example.org/a/b.pdf?token=x/y#z", "b.pdf"),
+  ])
+  func `shows a word, or the last component of a path or URL`(body: String, name: String) {
+    #expect(OutputFileName.taskName(forBody: Array(body.utf8)) == name)
+  }
+
+  @Test(arguments: [
+    "", "/", "two words", "a\nb.txt", #"{"password":"a/secret.x"}"#, "mysql -psecret shop.sql",
+    "token=secret",
+    "me:secret@example.org", "https://me:secret@example.org", "https://example.org?next=/secret",
+  ])
+  func `shows no other task`(body: String) {
+    #expect(OutputFileName.taskName(forBody: Array(body.utf8)) == nil)
+  }
+
+  @Test func `a long name keeps its end, and each file gets another name`() throws {
+    let taskName = OutputFileName.taskName(forBody: Array((String(repeating: "é", count: 900) + ".mkv").utf8))
+    let names = Set((1...100).map { _ in OutputFileName.make(taskName: taskName) })
+    #expect(names.count == 100)
+    for name in names {
+      #expect(name.wholeMatch(of: /20\d{6}T\d{6}Z-é{48}\.mkv-[0-9a-f]{8}\.log/) != nil, "\(name)")
+    }
+  }
+}
