@@ -23,7 +23,8 @@ final class ChildProcess {
   var stdinDescriptor: Int32?
   /// The command's process group and the groups from `trackDescendants(in:)`, without those that were found empty.
   private var groups: [ProcessGroup]
-  private var isReaped: Bool = false
+  /// What the command has used; nil until it is reaped.
+  private(set) var usage: ResourceUsage?
 
   init(pid: pid_t, output: CommandOutput, resultChannel: ResultChannel, stdinPipe: TaskPipe?) {
     self.pid = pid
@@ -90,6 +91,8 @@ final class ChildProcess {
 
   // MARK: Exits
 
+  private var isReaped: Bool { usage != nil }
+
   /// Whether the command has exited, and is not reaped yet.
   var hasExited: Bool {
     var information = unsafe siginfo_t()
@@ -116,13 +119,7 @@ final class ChildProcess {
   ///
   /// - Returns: The status from wait(2).
   @discardableResult
-  static func reap(_ pid: pid_t) -> Int32 {
-    var status: Int32 = 0
-    while unsafe waitpid(pid, &status, 0) < 0 {
-      guard errno == EINTR else { break }
-    }
-    return status
-  }
+  static func reap(_ pid: pid_t) -> Int32 { csystem_reap(pid).status }
 
   /// Kills the groups, and then reaps the command.
   ///
@@ -138,7 +135,9 @@ final class ChildProcess {
   /// - Returns: The status from wait(2).
   func reapLeader() -> Int32 {
     assert(!isReaped, "a command is reaped once")
-    isReaped = true
-    return Self.reap(pid)
+    let exit = csystem_reap(pid)
+    usage = ResourceUsage(
+      cpuTime: .microseconds(exit.cpu_microseconds), maxResidentBytes: exit.max_resident_kibibytes * 1024)
+    return exit.status
   }
 }

@@ -4,6 +4,8 @@ package final class AttemptResult {
   package private(set) var runResult: RunResult
   /// How long the work ran; zero if it was not started.
   package let duration: Duration
+  /// What the process of the task or of its batch has used; nil if the attempt had no process of its own.
+  package let usage: ResourceUsage?
   /// The last bytes of the command's stderr.
   let stderr: [UInt8]
   /// The reason for the failure that the command has written to descriptor 3.
@@ -27,11 +29,12 @@ package final class AttemptResult {
   /// A result line from descriptor 3 replaces the exit status in `runResult`, and its reply replaces the output.
   init(
     of task: HeldTask, runResult: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
-    stderr: [UInt8] = [], output: [UInt8] = [], batchOutput: BatchOutput? = nil
+    usage: ResourceUsage? = nil, stderr: [UInt8] = [], output: [UInt8] = [], batchOutput: BatchOutput? = nil
   ) {
     self.task = task
     self.runResult = line.map { .exited($0.exitStatus) } ?? runResult
     self.duration = duration
+    self.usage = usage
     self.stderr = stderr
     self.output = line?.output ?? output
     self.batchOutput = batchOutput

@@ -80,11 +80,12 @@ final class BatchRunner: CommandRunner {
   func collectResults(of process: TaskProcess) {
     let runResult = process.result
     let duration = process.reapTime - process.startTime
+    let usage = process.child.usage
     let output = pool.collectOutput(of: process)
     let tasksWithoutLine = process.takeAll()
     unassigned.batches.recordFinishedRun(at: environment.timer.currentTime())
     for (task, line) in process.keptResults {
-      log.record(AttemptResult(of: task, runResult: runResult, line: line, duration: duration))
+      log.record(AttemptResult(of: task, runResult: runResult, line: line, duration: duration, usage: usage))
     }
 
     if pool.isSuccess(runResult), !tasksWithoutLine.isEmpty {
@@ -92,7 +93,8 @@ final class BatchRunner: CommandRunner {
       for task in tasksWithoutLine {
         log.record(
           AttemptResult(
-            of: task, runResult: runResult, duration: duration, output: output, batchOutput: batchOutput))
+            of: task, runResult: runResult, duration: duration, usage: usage, output: output,
+            batchOutput: batchOutput))
       }
       return
     }
@@ -103,7 +105,8 @@ final class BatchRunner: CommandRunner {
       for task in tasksWithoutLine {
         log.record(
           AttemptResult(
-            of: task, runResult: runResult, duration: duration, stderr: process.child.output.stderrTail))
+            of: task, runResult: runResult, duration: duration, usage: usage,
+            stderr: process.child.output.stderrTail))
       }
       return
     }

@@ -37,6 +37,8 @@ enum JSONKey: String, CaseIterable {
   case contentType = "content_type"
   /// Id that links the task to others.
   case correlationID = "correlation_id"
+  /// Processor time of a command.
+  case cpuSeconds = "cpu_seconds"
   /// Whether the queue was created.
   case created
   /// How long tasks wait in the queue.
@@ -73,6 +75,8 @@ enum JSONKey: String, CaseIterable {
   case lastTime = "last_time"
   /// Tasks that were not moved.
   case left
+  /// Peak memory of a command's largest process.
+  case maxRSSBytes = "max_rss_bytes"
   /// Text of a message.
   case message
   /// Id of the task.

@@ -134,6 +134,8 @@ extension WorkReport {
       .attempt: task.attempt, .seconds: result.duration, .messageID: task.messageID,
       .bodyStart: TaskName.start(of: task.delivery.message.body), .outputFile: task.outputFile?.description,
     ]
+    object[.cpuSeconds] = result.usage?.cpuTime
+    object[.maxRSSBytes] = result.usage?.maxResidentBytes
     object[.event] =
       switch (result.isOrphaned, result.decision, result.runResult) {
       case (true, _, _): "stale"

@@ -16,6 +16,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -603,8 +604,11 @@ int waitid(idtype_t type, id_t id, siginfo_t *information, int options) {
   return 0;
 }
 
-pid_t waitpid(pid_t pid, int *status, int options) {
-  if (!self) return REAL(pid_t, SYS_wait4, pid, status, options, NULL);
+pid_t waitpid(pid_t pid, int *status, int options) { return wait4(pid, status, options, NULL); }
+
+// A simulated command uses no resources.
+pid_t wait4(pid_t pid, int *status, int options, struct rusage *usage) {
+  if (!self) return REAL(pid_t, SYS_wait4, pid, status, options, usage);
   struct command *command = ended_command(pid);
   if (!command) return options & WNOHANG ? 0 : fail(ECHILD);
   int ended = command->pid;
