@@ -189,6 +189,20 @@ import Testing
     withExtendedLifetime(worker) {}
   }
 
+  @Test(arguments: [false, true])
+  func `shows at a terminal the tasks that fail meanwhile, and the time left`(isShared: Bool) throws {
+    try publish(["1", "2", "3"], to: queue)
+    let options = ["--retry-delay", "1h"] + (isShared ? ["--failed-queue", freshQueue("shared")] : [])
+    let worker = try worker(queue, options, script: "read x <'\(gate.path)'; exit $x").start()
+    let wait = try Program.workq("wait", queue).inTerminal().start()
+    try wait.waitForOutput("left: 2 waiting, 1 running")
+    #expect(!wait.output.contains("parked"))
+    try gate.write("65\n75\n")
+    try wait.waitForOutput("left: 1 running, 1 scheduled; \(isShared ? "up to " : "")1 parked; about ")
+    try gate.write("0\n")
+    withExtendedLifetime(worker) {}
+  }
+
   @Test func `exits with 69 at once if no broker is there`() throws {
     try expect(Program.workq("wait", "--url", "amqp://127.0.0.1:1").run().status, equals: 69)
   }

@@ -10,7 +10,7 @@ package struct ControlReply: Equatable, Sendable {
   private static let maxCount: Int = 1 << 32
   /// The most retry delays that are accepted from a reply, which is more than doubling can lead to.
   private static let maxRetryDelayCount: Int = 64
-  /// The most other queues that a reply names, which must fit into a frame beside the task list.
+  /// The most queues in each list of a reply, which must fit into a frame beside the task list.
   private static let maxOtherQueueCount: Int = 32
 
   package var host: String = ""
@@ -42,6 +42,8 @@ package struct ControlReply: Equatable, Sendable {
   package var retryDelays: [Duration] = []
   /// The queue in which the worker parks tasks; nil up to workq 2.0.
   package var failedQueue: String?
+  /// The retry queues and the failed queue that the worker has published tasks of the queue to; empty up to workq 2.1.
+  package var usedRelatedQueues: [String] = []
   /// The exclusive queue on which the worker receives requests, and which ends with its connection; nil up to 2.0.
   package var controlQueue: String?
   /// The number of running tasks, including orphaned tasks, whose connection was lost.
@@ -70,6 +72,7 @@ package struct ControlReply: Equatable, Sendable {
       retryDelays = list.prefix(Self.maxRetryDelayCount).compactMap(\.intValue).map { .milliseconds($0) }
     }
     failedQueue = values["failed_queue"]?.text
+    if case .array(let list)? = values["used_queues"] { usedRelatedQueues = list.compactMap(\.text) }
     controlQueue = values["control_queue"]?.text
     busyQueue = values["busy_queue"]?.text
     retriesByBroker = values["retry_by_broker"].map { $0 == .boolean(true) }
@@ -109,6 +112,7 @@ package struct ControlReply: Equatable, Sendable {
       "unfinished": unfinishedCount, "busy_queue": busyQueue, "retry_by_broker": retriesByBroker,
       "control_queue": controlQueue, "failed_queue": failedQueue, "serving": isServing,
       "other_queues": JSONValue.array(otherActiveQueues.prefix(Self.maxOtherQueueCount).map(\.json)),
+      "used_queues": JSONValue.array(usedRelatedQueues.prefix(Self.maxOtherQueueCount).map(\.json)),
       "retry_milliseconds": JSONValue.array(retryDelays.map(\.milliseconds.json)), "rest": isContinuation,
       "tasks": JSONValue.array(tasks),
     ])

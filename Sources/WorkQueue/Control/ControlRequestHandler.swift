@@ -130,6 +130,7 @@ struct ControlRequestHandler: ~Copyable {
     reply.busyQueue = tasks.all(.running).first { $0.queue !== queue }?.queue.name
     reply.retryDelays = environment.options.retryPolicy.backoffDelays
     reply.failedQueue = queue.failedQueue
+    reply.usedRelatedQueues = queue.usedRelatedQueues.sorted()
     reply.retriesByBroker = environment.options.retryPolicy.retriesByBroker
     return reply
   }

@@ -52,6 +52,8 @@ package final class QueueWaiter {
   private var slowdown: Backoff = QueueWaiter.initialSlowdown
   private var searchBackoff: Backoff = QueueWaiter.initialSearchBackoff
   private var nextSearchTime: Instant = .past
+  /// The queues that workers have named, and that have made a search due.
+  private var soughtQueues: Set<String> = []
   /// The result of the last complete count, which is empty before the first.
   package private(set) var workloads: [Workload] = []
 
@@ -168,6 +170,11 @@ package final class QueueWaiter {
   private func evaluateCount(
     of counter: WorkloadCounter, at time: Instant
   ) throws(AMQPError) -> IdleDetector.Verdict {
+    // A failed task may have created a retry queue or the failed queue, and the next search may be an hour away.
+    let usedQueues = Set(counter.workloads.flatMap(\.workers).flatMap(\.usedRelatedQueues))
+    let newQueues = usedQueues.subtracting(counter.knownQueues).subtracting(soughtQueues)
+    if !newQueues.isEmpty { nextSearchTime = .past }
+    soughtQueues.formUnion(newQueues)
     let verdict = detector.evaluate(IdleDetector.Count(counter, at: time, isSearch: false))
     guard verdict == .needsSearch || nextSearchTime.hasPassed else { return verdict }
     try counter.searchForQueues()

@@ -48,8 +48,9 @@ package struct Workload: Equatable {
   package var runningCount: Int { max(0, unfinishedCount - prefetchedCount) }
   /// The tasks in the retry queues and delay queues.
   package var scheduledCount: Int { readyCount(of: .retry) + readyCount(of: .delay) }
-  /// Whether a task is waiting, running or scheduled.
-  package var hasTasks: Bool { waitingCount + runningCount + scheduledCount > 0 }
+  /// The tasks that are waiting, running or scheduled.
+  package var remainingCount: Int { waitingCount + runningCount + scheduledCount }
+  package var hasTasks: Bool { remainingCount > 0 }
   /// Why one of the queues cannot be counted at present, if that is so.
   package var countError: AMQPError? { readings.lazy.compactMap(\.error).first }
 

@@ -184,6 +184,7 @@ final class CopyPublisher {
     let isInRegisteredQueue = publish.destination.retryDelay != nil || publish.destination == .failedQueue
     if isInRegisteredQueue {
       registryWriter.registerRelatedQueue(publish.routingKey, of: publish.task.queue.name)
+      publish.task.queue.usedRelatedQueues.insert(publish.routingKey)
     }
   }
 

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// Prints the events of `workq wait`.
@@ -7,6 +8,8 @@ final class WaitReport {
   private let console: Console
   /// The counts of each queue that `--json` has printed last.
   private var printedCounts: [String: [Int]] = [:]
+  /// The highest number of remaining tasks so far, and when it was first counted; the time left is estimated from there.
+  private var peak: (count: Int, time: Instant) = (0, .past)
 
   init(output: OutputSettings) {
     self.output = output
@@ -18,7 +21,9 @@ final class WaitReport {
     case .counted(let workloads):
       if output.isJSON { workloads.forEach(printIfChanged) }
       guard output.showsProgress else { return }
-      ProgressLine.draw(Self.progressText(for: workloads))
+      let timeLeft = estimateTimeLeft(
+        remainingCount: workloads.reduce(0) { $0 + $1.remainingCount }, at: .now)
+      ProgressLine.draw(Self.progressText(for: workloads, timeLeft: timeLeft))
     case .outage(let event):
       event.report(to: console)
     case .stalled(let stall):
@@ -49,12 +54,36 @@ final class WaitReport {
     ])
   }
 
-  /// Returns the text of the progress line, such as "left: 120 waiting, 4 running, 2 scheduled".
-  static func progressText(for workloads: [Workload]) -> String {
+  /// Records a count, and returns how long the remaining tasks take at the average rate so far; nil until one has ended.
+  ///
+  /// The rate of the last seconds would say nothing about tasks of an hour.
+  func estimateTimeLeft(remainingCount: Int, at now: Instant) -> Duration? {
+    if remainingCount > peak.count { peak = (count: remainingCount, time: now) }
+    let endedCount = peak.count - remainingCount
+    return endedCount > 0 ? (now - peak.time) * (Double(remainingCount) / Double(endedCount)) : nil
+  }
+
+  /// Returns the text of the progress line, such as "left: 120 waiting, 4 running, 2 scheduled; 3 parked; about 12 min".
+  static func progressText(for workloads: [Workload], timeLeft: Duration?) -> String {
     let busyWorkloads = workloads.filter(\.hasTasks)
     guard !busyWorkloads.isEmpty else { return "no task in sight; counting again" }
-    guard workloads.count > 1 else { return "left: \(counts(of: workloads[0]))" }
-    return busyWorkloads.map { "\(Quoted.escaped($0.workQueue)): \(counts(of: $0))" }.joined(separator: "; ")
+    let remainders = busyWorkloads.map {
+      "\(workloads.count > 1 ? Quoted.escaped($0.workQueue) : "left"): \(counts(of: $0))"
+    }
+    let otherParts = [parkedText(for: workloads), timeLeft.map { "about \($0.formatted)" }]
+    return (remainders + otherParts.compactMap(\.self)).joined(separator: "; ")
+  }
+
+  /// Returns a text such as "3 parked"; nil if the failed queues are empty.
+  private static func parkedText(for workloads: [Workload]) -> String? {
+    var countsByQueue: [String: Int] = [:]
+    for reading in workloads.flatMap(\.readings) where reading.member.role == .failed {
+      if let count = reading.status?.readyCount, count > 0 { countsByQueue[reading.member.name] = Int(count) }
+    }
+    guard !countsByQueue.isEmpty else { return nil }
+    // A failed queue with another name than `QUEUE.failed` may also have the tasks of other queues.
+    let isExact = Set(countsByQueue.keys).isSubset(of: workloads.map { "\($0.workQueue).failed" })
+    return "\(isExact ? "" : "up to ")\(NumberFormat.grouped(countsByQueue.values.reduce(0, +))) parked"
   }
 
   /// Returns the counts of a workload that are not zero, such as "120 waiting, 4 running".
