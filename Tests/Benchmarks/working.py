@@ -1,7 +1,9 @@
 """What `workq work` is measured at."""
 
 import contextlib
+import os
 import re
+import signal
 import statistics
 import time
 from pathlib import Path
@@ -22,6 +24,7 @@ def contests(scaled):
         "batch": lambda: batches(scaled(40_000)),
         "cat": lambda: cat(scaled(250)),
         "true": lambda: spawning(scaled(2_000)),
+        "beside-long": lambda: beside_long_task(scaled(2_000)),
         "jobs": lambda: jobs(scaled(32)),
         "awaited": lambda: awaited(scaled(100), scaled(2_000), scaled(20_000)),
         "urgent": lambda: urgent(scaled(40)),
@@ -253,6 +256,44 @@ def spawning(count):
             Claim("  … a task of the C limit that runs it − the same", "limit", "spawn", compare="difference"),
         ],
     )  # fmt: skip
+
+
+def beside_long_task(count: int) -> Contest:
+    """Short tasks beside a long one, whose hold puts each of their acks into a transaction (up to RabbitMQ 4.2)."""
+    alone, beside = Queue("alone"), Queue("beside")
+    program = BUILD / "task"
+
+    def rate(queue: Queue, pid: int) -> float:
+        os.kill(pid, signal.SIGSTOP)
+        run(limit("limit-publish", queue.name, 1000), stdin=lines(count, 16))
+        os.kill(pid, signal.SIGCONT)
+        return count / queue.has(0, consumers=1, timeout=120).seconds
+
+    def turn() -> dict[str, float]:
+        alone.empty()
+        beside.fill(1)
+        program.unlink(missing_ok=True)
+        program.write_text("#!/bin/sh\nexec sleep 1h\n")
+        program.chmod(0o755)
+        with (
+            running(workq("work", "-q", alone.name, "--", program)) as first,
+            running(workq("work", "-q", beside.name, "-j", 2, "--grace", 0, "--", program)) as second,
+        ):
+            time.sleep(32)  # until the long task is held
+            program.unlink()
+            program.symlink_to("/bin/true")
+            pairs = [(rate(alone, first), rate(beside, second)) for _ in range(5)]
+            time.sleep(1)  # for the last task to be acknowledged
+        alone.has(0)
+        beside.has(1)
+        return {name: statistics.median(rates) for name, rates in zip(("alone", "beside"), zip(*pairs))}
+
+    return Contest(
+        {"workq": turn},
+        [Claim("work -- true beside a long task / without one", "workq.beside", "workq.alone", at_least=0.8, unit="/s")],
+        times=0.3,
+        warms_up=False,
+    )
 
 
 def jobs(count):
