@@ -144,6 +144,26 @@ import Testing
     #expect(result.error.contains(" 1 \(outcome)"), "\(result.error)")
   }
 
+  @Test
+  func `a step in a group of its own is waited for, although a signal from outside has ended its script`()
+    throws
+  {
+    let pidFile = "\(directory.path)/pid"
+    let script = "echo $$ >'\(pidFile)'; timeout 1h \(train); true"
+    let (worker, stepGroup) = try startTraining(["--kill-after", "1h"], script: script)
+    let scriptPID = try #require(Int32(String(contentsOfFile: pidFile, encoding: .utf8).dropLast()))
+    worker.signal(SIGTERM)
+    try worker.wait(for: .finishing(1))
+    for group in [scriptPID, stepGroup] { kill(-group, SIGTERM) }
+    try worker.waitForOutput("saving")
+    try waitUntil("the script is reaped") { kill(scriptPID, 0) == -1 }
+    try worker.waitForState("1 running")
+    // timeout(1) passes its signal on, so the program may begin to save more than once.
+    try gate.write("\n\n\n")
+    try expect(worker.end().output.contains("saved"), equals: true)
+    try expectWaiting(in: queue, equals: 1)
+  }
+
   @Test func `a command that alone gets a stop signal has failed, when its other processes have ended`()
     throws
   {

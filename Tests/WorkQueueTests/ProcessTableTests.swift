@@ -20,6 +20,15 @@ import Testing
     #expect(table.groups(below: [99]) == [])
   }
 
+  @Test func `finds an orphan by its slot, with its descendants`() {
+    var orphan = entry(12, parent: 2, group: 12)
+    orphan.orphanSlot = 3
+    let table = ProcessTable([orphan, entry(13, parent: 12, group: 13), entry(20, parent: 2, group: 20)])
+    #expect(table.groups(below: [10], slot: 3) == [12, 13])
+    #expect(table.groups(below: [10], slot: 1) == [])
+    #expect(table.groups(below: [10]) == [])
+  }
+
   @Test(arguments: [("S", 1, false), ("Z", 1, true), ("Z", 4, false)])
   func `parses a status whose name looks like further fields`(state: String, threads: Int, isZombie: Bool) {
     let status = "17 (a) R 1 1 (b) \(state) 5 16 3 0 -1 4194304 82 0 0 0 0 0 0 0 20 0 \(threads) 0 7\n"

@@ -15,6 +15,8 @@ final class ChildProcess {
   }
 
   let pid: pid_t
+  /// The value of the command's `WORKQ_SLOT`, if it has one.
+  let slot: Int?
   let output: CommandOutput
   let resultChannel: ResultChannel
   /// The pipe to the stdin of a resident command; nil for other commands, whose stdin is a file.
@@ -26,8 +28,9 @@ final class ChildProcess {
   /// What the command has used; nil until it is reaped.
   private(set) var usage: ResourceUsage?
 
-  init(pid: pid_t, output: CommandOutput, resultChannel: ResultChannel, stdinPipe: TaskPipe?) {
+  init(pid: pid_t, slot: Int?, output: CommandOutput, resultChannel: ResultChannel, stdinPipe: TaskPipe?) {
     self.pid = pid
+    self.slot = slot
     self.output = output
     self.resultChannel = resultChannel
     self.stdinPipe = stdinPipe
@@ -57,7 +60,7 @@ final class ChildProcess {
 
   /// Adds the groups of the command's descendants, so that signals reach them even after their parents have ended.
   func trackDescendants(in table: ProcessTable) {
-    groups += table.groups(below: groups.map(\.id)).map(ProcessGroup.init(id:))
+    groups += table.groups(below: groups.map(\.id), slot: slot).map(ProcessGroup.init(id:))
   }
 
   /// Returns the entries of the processes that are left in the groups.

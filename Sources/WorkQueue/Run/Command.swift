@@ -27,6 +27,8 @@ package final class Command {
   private static let maxArgumentSize: Int = 131_072
   /// The bytes of `ARG_MAX` that are assumed to suffice for the variables and arguments of a short task.
   private static let shortTaskAllowance: Int = 4096
+  /// The bytes that `WORKQ_SLOT` takes in an environment at most.
+  private static let maxSlotEntrySize: Int = 32
 
   let options: Options
   let pipes: PipeSupply = PipeSupply()
@@ -160,13 +162,12 @@ package final class Command {
         options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory, pipes: pipes,
         capturesStdout: setup.capturesStdout, file: outputFile)
 
-      var variables = environment + variables
-      if let slot = setup.slot { variables += "WORKQ_SLOT=\(slot)\0".utf8 }
       let pid = try spawner.spawn(
-        arguments, environment: variables,
+        arguments, environment: makeEnvironment(adding: variables, slot: setup.slot),
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
-      let child = ChildProcess(pid: pid, output: output, resultChannel: resultChannel, stdinPipe: stdinPipe)
+      let child = ChildProcess(
+        pid: pid, slot: setup.slot, output: output, resultChannel: resultChannel, stdinPipe: stdinPipe)
 
       if options.detectsUnreadStdin, case .file(let bytes) = input, !bytes.isEmpty {
         let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)
@@ -176,6 +177,19 @@ package final class Command {
     } catch {
       throw runResult(forSpawnError: error)
     }
+  }
+
+  /// Returns the whole environment of a process, with a single allocation because this runs for each task.
+  private func makeEnvironment(adding variables: [UInt8], slot: Int?) -> [UInt8] {
+    var bytes: [UInt8] = []
+    bytes.reserveCapacity(environment.count + variables.count + Self.maxSlotEntrySize)
+    bytes += environment
+    bytes += variables
+    guard let slot else { return bytes }
+    bytes += TaskEnvironment.slotPrefix
+    bytes += String(slot).utf8
+    bytes.append(0)
+    return bytes
   }
 
   // MARK: Errors

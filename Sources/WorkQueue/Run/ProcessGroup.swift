@@ -31,6 +31,9 @@ package final class ProcessGroup {
     Self.liveIDs.withLock { _ = $0.remove(id) }
   }
 
+  /// Returns whether an object exists for the group with this id.
+  static func isKnown(_ id: pid_t) -> Bool { liveIDs.withLock { $0.contains(id) } }
+
   /// Sends SIGKILL to the groups of all commands and of their descendants.
   package static func killAll() {
     let ids = Array(liveIDs.withLock { $0 })

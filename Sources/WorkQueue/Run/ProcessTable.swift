@@ -12,15 +12,21 @@ struct ProcessTable {
     let group: pid_t
     /// Whether all threads of the process have exited.
     let isZombie: Bool
+    /// The `WORKQ_SLOT` of an orphan, which is a child of workq in a group that no command is known to have.
+    var orphanSlot: Int?
   }
 
   /// More bytes than /proc/PID/stat has up to the last field that is used.
   private static let maxStatusSize: Int = 1024
+  /// The most bytes of an environment that are searched for the slot.
+  private static let maxEnvironmentSize: Int = 1 << 20
 
   private let membersByGroup: [pid_t: [Entry]]
   private let childrenByParent: [pid_t: [Entry]]
+  private let orphans: [Entry]
 
   init(_ entries: [Entry]) {
+    orphans = entries.filter { $0.orphanSlot != nil }
     membersByGroup = Dictionary(grouping: entries, by: \.group)
     childrenByParent = Dictionary(grouping: entries, by: \.parent)
   }
@@ -35,17 +41,34 @@ struct ProcessTable {
     }
     let session = getsid(0)
     let ownGroup = getpgrp()
-    let entries = names.filter { pid_t($0).map(getsid) == session }.compactMap(readEntry(named:))
+    var entries = names.filter { pid_t($0).map(getsid) == session }.compactMap(readEntry(named:))
     // For kill(2), the groups 0 and 1 would mean the caller's group and all processes.
-    return ProcessTable(entries.filter { $0.group != ownGroup && $0.group > 1 })
+    entries.removeAll { $0.group == ownGroup || $0.group <= 1 }
+    let ownPID = getpid()
+    for (index, entry) in entries.enumerated()
+    where entry.parent == ownPID && !ProcessGroup.isKnown(entry.group) {
+      entries[index].orphanSlot = readSlot(of: entry.pid)
+    }
+    return ProcessTable(entries)
   }
 
-  /// Reads the entry of a process; nil if the process has ended meanwhile.
   private static func readEntry(named name: String) -> Entry? {
-    let file = unsafe open("/proc/\(name)/stat", O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { return nil }
+    Entry(status: readFile("/proc/\(name)/stat", maxSize: maxStatusSize))
+  }
+
+  private static func readSlot(of pid: pid_t) -> Int? {
+    let prefix = TaskEnvironment.slotPrefix
+    let variables = readFile("/proc/\(pid)/environ", maxSize: maxEnvironmentSize).split(separator: 0)
+    let value = variables.first { $0.starts(with: prefix) }?.dropFirst(prefix.count)
+    return value.flatMap { Int(String(decoding: $0, as: UTF8.self)) }
+  }
+
+  /// Reads a file of a process; the result is empty if the process has ended meanwhile, or belongs to another user.
+  private static func readFile(_ path: String, maxSize: Int) -> [UInt8] {
+    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return [] }
     defer { close(file) }
-    return Entry(status: Files.read(maxStatusSize, from: file))
+    return Files.read(maxSize, from: file)
   }
 
   /// Returns the processes of some groups.
@@ -53,10 +76,11 @@ struct ProcessTable {
 
   /// Returns the other groups in which the processes of some groups have descendants.
   ///
-  /// A process whose parent has ended is a child of workq, and so is found only if its group is.
-  func groups(below groups: [pid_t]) -> [pid_t] {
-    var knownGroups = Set(groups)
-    var unvisited = members(of: groups)
+  /// A process whose parent has ended is a child of workq, as happens to the step of a script when both get a signal from
+  /// outside. Only the `slot` in its environment still shows which command has started it.
+  func groups(below groups: [pid_t], slot: Int? = nil) -> [pid_t] {
+    var knownGroups = Set(groups + orphans.filter { $0.orphanSlot == slot }.map(\.group))
+    var unvisited = members(of: Array(knownGroups))
     while let process = unvisited.popLast() {
       for child in childrenByParent[process.pid] ?? [] {
         let isNewGroup = knownGroups.insert(child.group).inserted

@@ -56,7 +56,8 @@ final class ProcessPool {
       let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
       child = try command.startResident(queue: onlyQueue, number: startCount, setup: setup)
     }
-    let process = TaskProcess(child, slot: unusedSlots.removeLast())
+    unusedSlots.removeLast()
+    let process = TaskProcess(child)
     process.add(tasks, isBatch: !runsOneTaskPerProcess)
     if !tasks.isEmpty, let timeout = command.options.timeout {
       process.setDeadline(process.timeLimitStart + timeout)
@@ -146,7 +147,7 @@ final class ProcessPool {
   func takeFinished() -> [TaskProcess] {
     let finished = supervisor.drainAndTakeFinished()
     for process in finished {
-      unusedSlots.append(process.slot)
+      if let slot = process.child.slot { unusedSlots.append(slot) }
       // A failed command is reported anyway, and its task does not count as done.
       guard process.wasKilled, process.sparesBackgroundProcesses, isSuccess(effectiveResult(of: process))
       else { continue }

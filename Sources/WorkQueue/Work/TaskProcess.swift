@@ -11,8 +11,6 @@ final class TaskProcess: CommandRun {
     let offset: UInt64
   }
 
-  /// The value of the process's `WORKQ_SLOT`.
-  let slot: Int
   /// The unfinished tasks by their offsets, which is the oldest first.
   private var unfinishedTasks: TagWindow<UnfinishedTask> = TagWindow()
   /// The result lines that take effect when the process has exited; a resident command's lines take effect at once
@@ -30,11 +28,6 @@ final class TaskProcess: CommandRun {
   private(set) var resultCount: Int = 0
   /// When the current time limit began: when the oldest task became the oldest, or the process ran out of tasks.
   private(set) var timeLimitStart: Instant = .now
-
-  init(_ child: ChildProcess, slot: Int) {
-    self.slot = slot
-    super.init(child)
-  }
 
   var unfinishedCount: Int { unfinishedTasks.count }
   var oldestTask: HeldTask? { unfinishedTasks.first?.element.task }
