@@ -64,7 +64,7 @@ import Testing
     try waitUntil("the tasks are there") {
       try exists(queue, at: broker) && waiting(in: queue, at: broker) == 200
     }
-    let completionQueue = try #require(broker.queues().first { $0.hasPrefix("\(queue).worker.") })
+    let completionQueue = try #require(try broker.completionQueue(of: queue))
     try broker.suspend(classicQueue: completionQueue)
     let worker = try TestSupport.worker(queue, ["--quiet"], script: "cat; echo").at(broker).start()
     // At one second for each task, this would exceed the time limit of two minutes.

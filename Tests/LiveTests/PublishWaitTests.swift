@@ -18,10 +18,7 @@ import Testing
     .start()
   }
 
-  /// Returns the name of the completion queue; call this only while no worker has a control queue.
-  private func completionQueue() throws -> String? {
-    try Broker.shared.queues().first { $0.hasPrefix("\(queue).worker.") }
-  }
+  private func completionQueue() throws -> String? { try Broker.shared.completionQueue(of: queue) }
 
   @Test(.everyVersion) func `returns when all tasks are done, and deletes its queue`() throws {
     let publish = try publish(20, "--json")

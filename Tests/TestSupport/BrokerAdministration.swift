@@ -192,6 +192,18 @@ extension Broker {
     return Set(names.matches(of: /<<"([^"]*)">>/).map { String($0.1) })
   }
 
+  /// Returns the completion queue of a `publish --wait`; exclusive queues of workers and publishers have such names, too.
+  public func completionQueue(of workQueue: String) throws -> String? {
+    let names = try evaluate(
+      """
+      [Name || Q <- rabbit_amqqueue:list(<<"/">>), amqqueue:get_exclusive_owner(Q) =:= none, \
+      {resource, _, _, Name} <- [amqqueue:get_name(Q)]]
+      """)
+    return names.matches(of: /<<"([^"]*)">>/).map { String($0.1) }.first {
+      $0.hasPrefix("\(workQueue).worker.")
+    }
+  }
+
   /// Returns the types of all queues in a virtual host, by queue name.
   ///
   /// The types come from the broker's metadata, so no queue has to respond.
