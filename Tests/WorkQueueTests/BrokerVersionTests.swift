@@ -16,4 +16,9 @@ import Testing
   func `reads no version from other brokers or malformed text`(description: String) {
     #expect(BrokerVersion(serverVersion: description) == nil)
   }
+
+  @Test(arguments: [("3.10.8", true), ("3.11.28", true), ("3.12.4", true), ("3.13.0", false)])
+  func `knows which versions keep nacking after a lost leader`(version: String, keepsNacking: Bool) {
+    #expect(BrokerVersion(serverVersion: "RabbitMQ \(version)")?.keepsNackingAfterLeaderLoss == keepsNacking)
+  }
 }

@@ -43,8 +43,10 @@ package struct BrokerVersion: Comparable, Sendable {
 
   /// Whether a quorum queue keeps nacking all messages of a channel whose first message found it without a leader.
   ///
-  /// See `ClusterTests`: `publish --retry-for succeeds when the quorum queue has a leader again`.
-  package var keepsNackingAfterLeaderLoss: Bool { self < BrokerVersion(major: 3, minor: 11) }
+  /// RabbitMQ does that up to 3.12.4 (`rabbit_fifo_client:enqueue`). The later patch releases of 3.12 are included, where
+  /// the remedy only costs a short wait. See `ClusterTests`: `publish --retry-for succeeds when the quorum queue has a
+  /// leader again`.
+  package var keepsNackingAfterLeaderLoss: Bool { self < BrokerVersion(major: 3, minor: 13) }
 
   /// Whether a new quorum queue accepts messages before it knows its `x-message-ttl`; see `NewDelayQueues`.
   var appliesQueueTTLLate: Bool { self < BrokerVersion(major: 4, minor: 1) }

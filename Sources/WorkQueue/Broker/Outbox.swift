@@ -15,8 +15,8 @@ internal import SystemSupport
 ///    broker closes the channel because of one of several messages, these are sent again singly to find that message.
 /// 4. An error of one queue becomes the result of the message for that queue. The owner gives that message up or
 ///    schedules a retry, and the messages for other queues pass it (`DestinationState`).
-/// 5. After a nack, the next message is sent on a new channel. RabbitMQ 3.10 nacks everything on a channel whose first
-///    message has found a quorum queue without a leader, even after a leader is elected (`ClusterTests`). Only RPC
+/// 5. After a nack, the next message is sent on a new channel. RabbitMQ up to 3.12.4 nacks everything on a channel whose
+///    first message has found a quorum queue without a leader, even after a leader is elected (`ClusterTests`). Only RPC
 ///    requests keep their channel, because their replies arrive on it.
 /// 6. Without confirms, a message counts as confirmed when the broker has read it.
 struct Outbox<Item: PendingPublish>: ~Copyable {
