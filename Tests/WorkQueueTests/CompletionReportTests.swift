@@ -11,7 +11,7 @@ import Testing
 
   /// Lets the worker run a task that ends at once, and for which `completionQueue` waits.
   private func finishTask(
-    _ id: String, completionQueue: String? = "q.worker.1", in worker: WorkerFixture? = nil
+    _ id: String, completionQueue: String? = "q.worker.1a2b3c4d", in worker: WorkerFixture? = nil
   ) {
     let worker = worker ?? self.worker
     let header = completionQueue.map { Completion.waiterHeader(taskNumber: 1, queue: $0) }
@@ -38,7 +38,7 @@ import Testing
     #expect(ackedCount == 1)
     finishTask("b")
     #expect(ackedCount == 2)
-    finishTask("c", completionQueue: "q.worker.2")
+    finishTask("c", completionQueue: "q.worker.2a2b3c4d")
     #expect(ackedCount == 2)
   }
 
@@ -47,7 +47,7 @@ import Testing
     worker.tasks.orphanTasks(of: worker.queues[0])
     worker.runTurn(after: .seconds(1))
     let headers: FieldTable = [
-      TaskHeaders.waiter: Completion.waiterHeader(taskNumber: 1, queue: "q.worker.1")
+      TaskHeaders.waiter: Completion.waiterHeader(taskNumber: 1, queue: "q.worker.1a2b3c4d")
     ]
     #expect(worker.deliver("a", headers: headers, isRedelivered: true) == .redeliveryOfOwnTask)
     #expect(ackedCount == 1)
@@ -66,8 +66,13 @@ import Testing
     #expect(worker.settler.completions.hasPendingCompletions)
   }
 
-  @Test func `a task cannot make the worker write to a queue of another kind`() {
-    finishTask("a", completionQueue: "payments")
+  @Test(arguments: [
+    "payments", "img.worker.high", "q.worker.0", "q.worker.0a2b3c4d", "q.worker.1A2B3C4D",
+    "q.worker.1a2b3c4d5",
+    "q.worker.1a2b3c4d.failed", ".worker.1a2b3c4d",
+  ])
+  func `a task cannot make the worker write to a queue of another kind`(queue: String) {
+    finishTask("a", completionQueue: queue)
     #expect(ackedCount == 1)
     #expect(!worker.settler.completions.hasPendingCompletions)
   }

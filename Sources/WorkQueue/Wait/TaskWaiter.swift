@@ -35,17 +35,14 @@ package final class TaskWaiter {
   private var readError: AMQPError?
 
   /// Makes a waiter for the tasks that are published to `workQueue`; `retryTimeout` is for `open()`.
-  ///
-  /// The name of the completion queue follows a pattern that the documented permissions of workers cover.
   package init(
     workQueue: String, brokers: BrokerList, options: Connection.Options, retryTimeout: Duration,
     report: @escaping (Event, AwaitedTasks) -> Void
   ) {
-    let eightHexDigits = String(UInt32.random(in: 0x1000_0000...(.max)), radix: 16)
     self.workQueue = workQueue
     self.report = report
     reader = CompletionReader(
-      queue: "\(workQueue).worker.\(eightHexDigits)", brokers: brokers, options: options,
+      queue: RandomQueueName.make(for: workQueue), brokers: brokers, options: options,
       retryTimeout: retryTimeout)
     search = LostTaskSearch(options: options)
   }
