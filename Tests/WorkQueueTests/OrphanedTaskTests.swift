@@ -77,4 +77,15 @@ import Testing
     #expect(queue.orphanCount == 1)
     #expect(tasks.prefetchedCount == 0)
   }
+
+  @Test func `finds each of many tasks that have no id`() throws {
+    let orphans = (0..<200).map { run(delivery(1, id: nil, body: "\($0)")) }
+    tasks.orphanTasks(of: queue)
+    for (index, orphan) in orphans.enumerated() {
+      let redelivery = delivery(2, id: nil, body: "\(index)")
+      try #require(tasks.orphan(matching: redelivery, from: queue) === orphan)
+      tasks.reattach(orphan, redelivery: redelivery)
+    }
+    #expect(queue.orphanCount == 0)
+  }
 }

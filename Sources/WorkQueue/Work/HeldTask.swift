@@ -27,6 +27,8 @@ package final class HeldTask {
   var countsAgainstPrefetch: Bool = true
   /// The publish that the task waits for, or waited for last; an earlier publish of the task is cancelled.
   var currentPublish: TaskPublish?
+  /// The key under which the table finds the task for its redelivery; nil unless the task is orphaned.
+  var orphanFingerprint: Int?
 
   // MARK: Changed by the scheduler and the runners
 

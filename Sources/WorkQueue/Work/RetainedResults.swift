@@ -45,7 +45,7 @@ struct RetainedResults {
 
   /// Retains an entry for the task of a delivery, and evicts the oldest entries beyond the limits.
   mutating func insert(_ entry: Entry, for delivery: Delivery, from queue: String) {
-    let fingerprint = Self.fingerprint(of: delivery, from: queue)
+    let fingerprint = delivery.fingerprint(in: queue)
     _ = removeEntry(fingerprint: fingerprint)
     lastSequenceNumber += 1
     entries.append((fingerprint, entry), tag: lastSequenceNumber)
@@ -62,7 +62,7 @@ struct RetainedResults {
   /// One run thus settles one delivery.
   mutating func removeEntry(for delivery: Delivery, from queue: String) -> Entry? {
     guard !entries.isEmpty, delivery.history.wasDeliveredBefore else { return nil }
-    return removeEntry(fingerprint: Self.fingerprint(of: delivery, from: queue))
+    return removeEntry(fingerprint: delivery.fingerprint(in: queue))
   }
 
   private mutating func removeEntry(fingerprint: Int) -> Entry? {
@@ -72,22 +72,6 @@ struct RetainedResults {
     byteCount -= entry.byteCount
     assert(byteCount >= 0, "no entry is removed twice")
     return entry
-  }
-
-  /// A hash of all that a command can see of a task, without the headers that change from one delivery to the next.
-  ///
-  /// `Hasher` is SipHash with a random key, so a publisher cannot construct two tasks with the same fingerprint.
-  private static func fingerprint(of delivery: Delivery, from queue: String) -> Int {
-    let message = delivery.replacement(in: queue, starts: 0)
-    var hasher = Hasher()
-    hasher.combine(queue)
-    message.hashBody(into: &hasher)
-    hasher.combine(message.properties.messageID)
-    hasher.combine(message.properties.timestamp)
-    // Headers that are too large to encode again are left out; the body, the id and the timestamp still identify the
-    // task.
-    hasher.combine((try? EncodedMessage(message, exchange: "", routingKey: ""))?.header)
-    return hasher.finalize()
   }
 }
 

@@ -28,6 +28,8 @@ final class TaskTable {
   /// A task that leaves that state is only removed when it reaches the front, so the first element is always
   /// prefetched.
   private var startOrder: Fifo<HeldTask> = Fifo()
+  /// The orphaned tasks by their fingerprints, in the order in which they were orphaned; no list is empty.
+  private var orphansByFingerprint: [Int: [HeldTask]] = [:]
   private(set) var prefetchedCount: Int = 0
   private(set) var runningCount: Int = 0
   private(set) var publishingCount: Int = 0
@@ -141,6 +143,7 @@ final class TaskTable {
       // A result may only settle a redelivery that is certainly the same task.
       let hasReusableResult = task.result != nil && task.delivery.isIdentifiable
       if task.state == .running || hasReusableResult {
+        indexOrphan(task)
         suspendPlan(ofOrphan: task)
       } else {
         if task.result != nil { queue.counts.increment(.orphaned) }
@@ -171,6 +174,7 @@ final class TaskTable {
   /// Records that a queue was deleted, so that its orphaned tasks will not be redelivered.
   func recordDeletion(of queue: TaskQueue) {
     for task in all({ $0.isOrphaned && $0.queue === queue }) {
+      unindexOrphan(task)
       update(task) { task.changeAckState(to: .queueDeleted) }
     }
   }
@@ -189,15 +193,17 @@ final class TaskTable {
   /// twice.
   func orphan(matching delivery: Delivery, from queue: TaskQueue) -> HeldTask? {
     guard queue.orphanCount > 0, delivery.history.wasDeliveredBefore else { return nil }
-    let messageID = delivery.message.properties.messageID
+    guard let candidates = orphansByFingerprint[delivery.fingerprint(in: queue.name)] else { return nil }
     let content = delivery.replacement(in: queue.name, starts: 0)
-    let equalOrphans = all { task in
-      task.isOrphaned && task.queue === queue && task.messageID == messageID
-        && task.delivery.replacement(in: queue.name, starts: 0) == content
+    let isIdentifiable = delivery.isIdentifiable
+    var match: HeldTask?
+    for task in candidates.reversed() where isIdentifiable || task.state == .running {
+      guard task.delivery.replacement(in: queue.name, starts: 0) == content else { continue }
+      if isIdentifiable { return task }
+      guard match == nil else { return nil }
+      match = task
     }
-    if delivery.isIdentifiable { return equalOrphans.last }
-    let runningOrphans = equalOrphans.filter { $0.state == .running }
-    return runningOrphans.count == 1 ? runningOrphans[0] : nil
+    return match
   }
 
   /// Attaches a redelivery to an orphaned task, which can then be acked again.
@@ -218,6 +224,22 @@ final class TaskTable {
   private func remove(_ task: HeldTask) {
     let removed = tasks.remove(UInt64(task.sequenceNumber))
     assert(removed === task, "a task is in the table under its sequence number")
+    if task.isOrphaned { unindexOrphan(task) }
+  }
+
+  private func indexOrphan(_ task: HeldTask) {
+    let fingerprint = task.delivery.fingerprint(in: task.queue.name)
+    task.orphanFingerprint = fingerprint
+    orphansByFingerprint[fingerprint, default: []].append(task)
+  }
+
+  private func unindexOrphan(_ task: HeldTask) {
+    // A task that is settled as soon as it is orphaned was never indexed.
+    guard let fingerprint = task.orphanFingerprint.take(),
+      var equalTasks = orphansByFingerprint.removeValue(forKey: fingerprint)
+    else { return }
+    equalTasks.removeAll { $0 === task }
+    if !equalTasks.isEmpty { orphansByFingerprint[fingerprint] = equalTasks }
   }
 
   /// Makes a change to a task's state or delivery, and keeps the counts right.
@@ -274,6 +296,9 @@ final class TaskTable {
     for queue in queues where all({ $0.isOrphaned && $0.queue === queue }).count != queue.orphanCount {
       return "the count of orphaned tasks is wrong"
     }
+    guard orphansByFingerprint.values.joined().count == all(\.isOrphaned).count else {
+      return "the index of orphaned tasks is wrong"
+    }
     return tasks.elements.first { !Self.isComplete($0) }.map { "a \($0.state) task lacks what it needs" }
   }
 
@@ -288,14 +313,5 @@ final class TaskTable {
     case .reporting: task.completionBatch != nil && task.plan != nil && task.ackState == .unacked
     case .awaitingRedelivery: task.result != nil && task.plan != nil && task.isOrphaned
     }
-  }
-}
-
-extension Delivery {
-  /// Whether the task can be told apart from other tasks with the same body and properties.
-  var isIdentifiable: Bool {
-    let properties = message.properties
-    let hasIDAndTimestamp = properties.messageID != nil && properties.timestamp != nil
-    return hasIDAndTimestamp || properties.headers?[TaskHeaders.identity] != nil
   }
 }

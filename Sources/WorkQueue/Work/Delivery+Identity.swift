@@ -1,0 +1,28 @@
+internal import AMQP
+
+// How a worker recognises the redelivery of a task that it has run.
+
+extension Delivery {
+  /// Whether the task can be told apart from other tasks with the same body and properties.
+  var isIdentifiable: Bool {
+    let properties = message.properties
+    let hasIDAndTimestamp = properties.messageID != nil && properties.timestamp != nil
+    return hasIDAndTimestamp || properties.headers?[TaskHeaders.identity] != nil
+  }
+
+  /// Returns a hash of all that a command can see of a task, without the headers that change from one delivery to the next.
+  ///
+  /// `Hasher` is SipHash with a random key, so a publisher cannot construct two tasks with the same fingerprint.
+  func fingerprint(in queue: String) -> Int {
+    let message = replacement(in: queue, starts: 0)
+    var hasher = Hasher()
+    hasher.combine(queue)
+    message.hashBody(into: &hasher)
+    hasher.combine(message.properties.messageID)
+    hasher.combine(message.properties.timestamp)
+    // Headers that are too large to encode again are left out; the body, the id and the timestamp still identify the
+    // task.
+    hasher.combine((try? EncodedMessage(message, exchange: "", routingKey: ""))?.header)
+    return hasher.finalize()
+  }
+}
