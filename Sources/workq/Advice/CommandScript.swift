@@ -51,11 +51,13 @@ struct CommandScript {
     let arguments = command.dropFirst()
     var interpreter = Self.basename(of: program)
     let text: [UInt8]
-    if Self.isInterpreter(interpreter), let letter = InlineCode.optionLetter(of: interpreter) {
-      let code = InlineCode.argumentsThroughCode(of: interpreter, optionLetter: letter, in: arguments)
+    if Self.isInterpreter(interpreter) {
+      let code = InlineCode(program: interpreter, arguments: arguments)?.arguments ?? []
       isInline = !code.isEmpty
       if let last = code.last {
-        text = last.octets
+        // Perl and Ruby join the values of several `-e`.
+        text =
+          InlineCode.posixShells.contains(interpreter) ? last.octets : code.joined(separator: "\n").octets
         trailingWords = Array(arguments.dropFirst(code.count))
       } else {
         let operands = arguments.drop { $0.hasPrefix("-") || $0 == "pipefail" }

@@ -204,15 +204,13 @@ struct WorkSettings: Equatable {
     }
     for (index, word) in command.enumerated() {
       let name = FilePath(bytes: word.octets).lastComponent
-      let isShell = InlineCode.shells.contains(name)
-      guard let letter = InlineCode.optionLetter(of: name) else { continue }
-      let code = InlineCode.argumentsThroughCode(of: name, optionLetter: letter, in: command[(index + 1)...])
-      guard !code.contains(where: { Placeholders.occur(in: $0) }) else {
-        let example = ": \(name) -c 'convert \"$1\" out/' \(name) {}"
-        throw UsageError(
-          "--replace would let \(name) -\(letter) run the task as code",
-          advice: "put {} after the code, where it is data\(isShell ? example : "")")
-      }
+      guard let code = InlineCode(program: name, arguments: command[(index + 1)...]),
+        code.arguments.contains(where: { Placeholders.occur(in: $0) })
+      else { continue }
+      let example = InlineCode.shells.contains(name) ? ": \(name) -c 'convert \"$1\" out/' \(name) {}" : ""
+      throw UsageError(
+        "--replace would let \(name) \(code.option) run the task as code",
+        advice: "put {} after the code, where it is data\(example)")
     }
   }
 

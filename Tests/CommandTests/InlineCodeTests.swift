@@ -1,0 +1,41 @@
+import TestSupport
+import Testing
+
+@testable import workq
+
+/// Tests that `work -I` refuses a placeholder in the code of an interpreter, whichever options come before.
+@Suite(.units) struct InlineCodeTests {
+  private func parse(_ command: String) throws {
+    _ = try CommandLines.settings(["work", "-I", "--"] + command.split(separator: " ").map(String.init))
+  }
+
+  @Test(arguments: [
+    ("perl -MJSON -e {}", "perl -e"), ("perl -MPOSIX -MList::Util -E {}", "perl -E"),
+    ("perl -I lib -e {}", "perl -e"),
+    ("perl -e 1; -e {}", "perl -e"), ("perl -i.orig -pe s/a/{}/", "perl -e"), ("perl -eprint({})", "perl -e"),
+    ("python3 -O -c {}", "python3 -c"), ("python3 -W ignore -c {}", "python3 -c"),
+    ("python3 -X utf8 -uc {}", "python3 -c"), ("python3 -Wonce -c {}", "python3 -c"),
+    ("ruby -rjson -e {}", "ruby -e"), ("ruby -r json -ne {}", "ruby -e"), ("node -p {}", "node -p"),
+    ("node --eval {}", "node --eval"), ("node -r dotenv --print={}", "node --print"),
+    ("node -pe {}", "node -e"),
+    ("php -d memory_limit=1G -r {}", "php -r"), ("bash -oc pipefail {}", "bash -c"),
+    ("bash -co pipefail {}", "bash -c"), ("bash -O extglob -c {}", "bash -c"),
+    ("bash -eou pipefail -c {}", "bash -c"), ("bash -oec pipefail {}", "bash -c"), ("perl -de {}", "perl -e"),
+    ("ruby -W0e {}", "ruby -e"),
+  ])
+  func `refuses a placeholder in code`(command: String, option: String) {
+    let failure = #expect(throws: Failure.self) { try parse(command) }
+    #expect(
+      failure?.message.contains("let \(option) run the task as code") == true, "\(failure?.message ?? "")")
+  }
+
+  @Test(arguments: [
+    "perl -MJSON -e 1 {}", "perl -Mdiagnostics x.pl {}", "perl -Mfeature {}", "perl -e 1 -- {}",
+    "python3 -O x.py -c {}", "python3 -W ignore -c 1 -c {}", "python3 -m pytest -c {}", "python3 -Wonce {}",
+    "ruby -rset {}", "ruby -rjson -e 1 {}", "node --eval 1 {}", "node x.js -p {}", "node --eval=1 {}",
+    "perl -d:Trace {}", "ruby -W:no-deprecated {}",
+  ])
+  func `accepts a placeholder in data`(command: String) {
+    #expect(throws: Never.self) { try parse(command) }
+  }
+}
