@@ -137,4 +137,18 @@ import Testing
       #expect(ShellScript(Array(String(repeating: opening, count: 20_000).utf8)).requiredArgument == nil)
     }
   }
+
+  @Test(arguments: [#"java -jar app.jar "$@""#, #"case "$1" in -h) echo usage; exit ;; esac; sendmail -t"#])
+  func `the advice keeps the stdin of a script that may read it, and --stdin silences it`(script: String)
+    throws
+  {
+    try expectReason([], ["sh", "-c", script], contains: "use --argument --stdin -- sh -c '...' sh)")
+    try expect(reason(["--stdin"], ["sh", "-c", script]), equals: nil)
+    try expect(reason(["--argument", "--stdin"], ["sh", "-c", script, "sh"]), equals: nil)
+  }
+
+  @Test func `the advice keeps the task away from the stdin of ffmpeg, unless that is its input`() throws {
+    try expectReason([], ["sh", "-c", #"ffmpeg -i "$1" out.mp4"#], contains: "use --argument -- sh")
+    try expectReason([], ["sh", "-c", #"ffmpeg -i pipe:0 "$@" out.mp4"#], contains: "use --argument --stdin")
+  }
 }

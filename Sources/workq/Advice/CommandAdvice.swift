@@ -49,22 +49,35 @@ struct CommandAdvice {
 
   // MARK: The task is on stdin
 
+  /// The warning for a script that uses arguments and gets none, unless `--stdin` says that the script reads its task.
+  ///
+  /// The script may be right, and pass its stdin to a program. `--argument` alone would leave that program without a task.
   private var missingArgumentWarning: String? {
-    guard let script, let argument = script.missingArgument else { return nil }
+    guard !work.command.alsoPassesBodyOnStdin, let script, let argument = script.missingArgument else {
+      return nil
+    }
+    let problem = "the script uses \(argument), but the task is on its stdin"
     let isShellCode = script.isInline && script.shellScript != nil
-    let remedy = isShellCode ? "use --argument -- sh -c '...' sh" : "use --argument"
-    return "the script uses \(argument), but the task is on its stdin (to pass it as an argument, \(remedy))"
+    let code = isShellCode ? " -- sh -c '...' sh" : ""
+    let readsKeystrokes = script.shellScript?.commands.contains { Self.readsKeystrokes($0.words) } == true
+    let options = readsKeystrokes ? "--argument" : "--argument --stdin"
+    return
+      "\(problem) (if the script reads it there, add --stdin; to pass it as an argument, use \(options)\(code))"
   }
 
   private var taskAsKeystrokesWarning: String? {
+    Self.readsKeystrokes(command) ? "ffmpeg reads the task on its stdin as keystrokes (add -nostdin)" : nil
+  }
+
+  /// Returns whether a command is an ffmpeg that takes its stdin for a keyboard.
+  private static func readsKeystrokes(_ command: [String]) -> Bool {
     let words = CommandScript.withoutLaunchers(command)
     guard words.first.map(CommandScript.basename(of:)) == "ffmpeg", !words.contains("-nostdin") else {
-      return nil
+      return false
     }
-    let readsMediaFromInput = zip(words, words.dropFirst()).contains { option, value in
+    return !zip(words, words.dropFirst()).contains { option, value in
       option == "-i" && ["-", "pipe:", "pipe:0", "fd:", "/dev/stdin"].contains(value)
     }
-    return readsMediaFromInput ? nil : "ffmpeg reads the task on its stdin as keystrokes (add -nostdin)"
   }
 
   private var unreplacedPlaceholderWarning: String? {

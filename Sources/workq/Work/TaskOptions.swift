@@ -74,7 +74,8 @@ extension Work {
             """
         ) { $0.work.command.replacesPlaceholders = true },
         .flag(
-          "stdin", summary: "With --argument or --replace: pass the task on stdin, too"
+          "stdin", summary: "With --argument or --replace: pass the task on stdin, too",
+          details: "Without them, it silences the warning about a script that uses `$1`."
         ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
           "shell", common: true, summary: "Run each task as a command, with `sh -c`",
