@@ -59,4 +59,29 @@ import Testing
     #expect(TaskWordAdvice.note(onUnquoted: ["rm photos"]) == nil)
     #expect(TaskWordAdvice.note(onUnquoted: ["rm", "photos"]) == nil)
   }
+
+  @Test(arguments: ["-DskcreVRcY", "-CAPalSW0QI", "-0CNBzthkZ4"])
+  func `an id that is read as an option gets the note in a script, too`(id: String) throws {
+    let settings = try settings("publish --quiet -q videos \(id)")
+    #expect(subjects(settings.unsuppressedWarnings) == ["\(id) is an option"])
+  }
+
+  @Test(arguments: [
+    "-qmail", "-qresize_images", "-qsendMailJobs", "-qMAIL_EU", "-D,", "-DENDOFTASK", "-D--------",
+    "-Ctext/plain",
+    "-Cprotobuf", "-qsendSMS", "-DskcreVRcY --", "-C APalSW0QI", "-C=APalSW0QI", "--content-type=APalSW0QI",
+    "-- -DskcreVRcY", "-Hkey=aBCdEF1",
+  ])
+  func `an ordinary attached value gets no note`(arguments: String) throws {
+    let settings = try settings("publish \(arguments)")
+    #expect(settings.unsuppressedWarnings + settings.warnings + settings.terminalNotes == [])
+  }
+
+  @Test func `an id that is read as a queue gets the note at a terminal, and when the queue is created`()
+    throws
+  {
+    let settings = try settings("publish -qw4W9WgXcQ")
+    #expect(subjects(settings.terminalNotes) == ["-qw4W9WgXcQ is an option"])
+    #expect(settings.unsuppressedWarnings == [])
+  }
 }

@@ -3,6 +3,9 @@ internal import SystemSupport
 
 /// Finds out whether a task that was typed as words differs from what the user meant to publish.
 enum TaskWordAdvice {
+  /// The length below which a value is taken for what it seems to be, such as the `msgpack` of `-Cmsgpack`.
+  private static let minIDLength: Int = 8
+
   /// Adds a message to the settings if workq has taken options out of the task's words.
   ///
   /// With `--quote`, the words are a command line, so any option after the first word may belong to it, and
@@ -21,6 +24,39 @@ enum TaskWordAdvice {
       settings.unsuppressedWarnings.append(warning)
     } else {
       settings.warnings.append(warning)
+    }
+  }
+
+  /// Adds a message to the settings for each id that was read as an option, so that its task is not published.
+  static func reportIDsReadAsOptions(_ settings: inout Settings) {
+    for id in settings.layout.idsReadAsOptions {
+      guard let message = message(about: [id.argument]) else { continue }
+      // A real queue can have such a name, too. A script gets a note for a terminal if the command creates its queue.
+      if id.option == "queue" {
+        settings.terminalNotes.append(message)
+      } else {
+        settings.unsuppressedWarnings.append(message)
+      }
+    }
+  }
+
+  /// Returns whether an option's attached value is probably the rest of a random id that begins with a dash.
+  ///
+  /// One in 64 ids in Base64 for URLs begins so, such as the video id `-DskcreVRcY`. Only the options that accept any
+  /// text need this check, because the others refuse such a value.
+  static func looksLikeID(_ value: String, asValueOf option: Option) -> Bool {
+    guard value.utf8.count >= minIDLength,
+      value.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-_".contains($0)) })
+    else { return false }
+    let hasLowercase = value.contains(where: \.isLowercase)
+    return switch option.longName {
+    // A MIME type has a slash, and a short form of it is in lowercase.
+    case "content-type": value.contains(where: \.isUppercase)
+    // A delimiter can be a word such as `ENDOFTASK`, or a row of dashes.
+    case "delimiter": hasLowercase
+    // A queue's name can be in camel case, where a capital letter begins a word.
+    case "queue": hasLowercase && zip(value, value.dropFirst()).contains { $0.isUppercase && !$1.isLowercase }
+    default: false
     }
   }
 

@@ -10,6 +10,13 @@ struct ArgumentLayout: Equatable {
     let isFollowedByWord: Bool
   }
 
+  /// An argument that was read as a short option with an attached value, although it looks like a random id.
+  struct MisreadID: Equatable {
+    let argument: String
+    /// The long name of the option.
+    let option: String
+  }
+
   private(set) var optionsBeforeFirstWord: [String] = []
   private(set) var optionsAfterFirstWord: [String] = []
   /// The options that have a word before them, and another word between them and `--`.
@@ -18,6 +25,7 @@ struct ArgumentLayout: Equatable {
   private(set) var detachedValues: [String: DetachedValue] = [:]
   /// The words that directly follow an option whose optional value was omitted, by the option's long name.
   private(set) var wordsAfterOmittedValues: [String: String] = [:]
+  private(set) var idsReadAsOptions: [MisreadID] = []
 
   /// Records the option that `scanner` has just returned.
   mutating func record(
@@ -28,6 +36,9 @@ struct ArgumentLayout: Equatable {
       if !optionsAfterFirstWord.contains(name) { optionsAfterFirstWord.append(name) }
     } else if !optionsBeforeFirstWord.contains(name) {
       optionsBeforeFirstWord.append(name)
+    }
+    if isShort, let value, scanner.hasAttachedValue, TaskWordAdvice.looksLikeID(value, asValueOf: option) {
+      idsReadAsOptions.append(MisreadID(argument: scanner.currentArgument, option: option.longName))
     }
     let nextWord = scanner.remainingArguments.first.flatMap { $0.hasPrefix("-") ? nil : $0 }
     switch option.argument {

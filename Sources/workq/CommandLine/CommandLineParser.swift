@@ -42,6 +42,8 @@ struct CommandLineParser {
     try Option.validateCombination(givenOptions)
     try subcommand.validate(&settings)
     if acceptsTaskWords { TaskWordAdvice.reportOptionsInTask(&settings) }
+    // Whoever writes `--` has put the task behind it.
+    if acceptsTaskWords, !scanner.isPastOptions { TaskWordAdvice.reportIDsReadAsOptions(&settings) }
     return .run(subcommand, settings)
   }
 

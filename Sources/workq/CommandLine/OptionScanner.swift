@@ -17,6 +17,8 @@ struct OptionScanner {
   /// The letters that are not scanned yet in an argument with several short options, such as `-lv`.
   private var remainingShortOptions: Substring = Substring()
   var hasRemainingShortOptions: Bool { !remainingShortOptions.isEmpty }
+  /// Whether the value of the last short option has followed its letter directly, as in `-j4`.
+  private(set) var hasAttachedValue: Bool = false
   /// Whether `--` was found.
   private(set) var isPastOptions: Bool = false
   /// The last argument's option if it lacks its required value, for which the completions then offer candidates.
@@ -69,6 +71,7 @@ struct OptionScanner {
       return .option(option, value: nil, isShort: true)
     }
     remainingShortOptions = ""
+    hasAttachedValue = attached?.hasPrefix("=") == false
     if let text = attached, text.utf8.first == UInt8(ascii: "="), option.longName != "delimiter" {
       attached = String(text.dropFirst())
     }
