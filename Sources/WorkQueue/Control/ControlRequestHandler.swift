@@ -153,7 +153,8 @@ extension ControlTaskInfo {
     isRedelivered = task.history.wasDeliveredBefore
     progress = task.progress
     outputFile = task.outputFile?.description
-    bodyPrefix = String(decoding: message.body.prefix(Self.maxBodyPartLength), as: UTF8.self)
+    let beginning = BodyExcerpt.beginning(of: message.body, maxBytes: Self.maxBodyPartLength)
+    bodyPrefix = String(decoding: beginning, as: UTF8.self)
     if message.body.count >= Self.maxBodyPartLength {
       let excerpt = BodyExcerpt.make(of: message.body, maxBytesPerEnd: Self.maxBodyPartLength)
       bodyExcerpt = String(decoding: excerpt, as: UTF8.self)

@@ -4,7 +4,7 @@ internal import Glibc
 ///
 /// The time sorts the files, and the random part keeps those of all workers and machines apart. Anybody who can list the
 /// directory sees the names, so a task is named only if it is a word, a path or a URL, and only by its last component.
-enum OutputFileName {
+package enum OutputFileName {
   /// The limit for the part that names the task, in bytes, which keeps a name far below `NAME_MAX`.
   private static let maxTaskNameSize: Int = 100
   private static let maxPathSize: Int = 4096
@@ -41,7 +41,7 @@ enum OutputFileName {
   }
 
   /// Returns whether a text has several lines, a JSON string, or a command's option.
-  private static func looksLikeCode(_ text: String) -> Bool {
+  package static func looksLikeCode(_ text: String) -> Bool {
     text.contains { $0.isNewline || $0 == "\"" }
       || text.split(separator: " ").dropFirst().contains { $0.first == "-" && $0 != "-" }
   }
@@ -52,7 +52,8 @@ enum OutputFileName {
     return text[separator.upperBound...].prefix { $0 != "?" && $0 != "#" }.drop { $0 != "/" }
   }
 
-  private static func hasExtension(_ name: Substring) -> Bool {
+  /// Returns whether a name ends like that of a file, such as "cat.jpg".
+  package static func hasExtension(_ name: Substring) -> Bool {
     let parts = name.split(separator: ".")
     guard parts.count > 1, let last = parts.last else { return false }
     return last.count <= maxExtensionLength && last.allSatisfy { $0.isLetter || $0.isNumber }

@@ -2,7 +2,7 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// Formats the body of a task for a message or a table, on one line and so that its end stays visible.
+/// Formats the body of a task for a message or a table, on one line.
 ///
 /// `BodyExcerpt` chooses the parts of the body, and this type fits them into a width.
 enum TaskName {
@@ -10,13 +10,49 @@ enum TaskName {
   static let logWidth: Int = 40
   private static let maxBytesPerScalar: Int = 4
 
-  /// Returns the body without a final newline and without quotation marks, unless it is not UTF-8.
-  static func plain(_ body: [UInt8], width: Int = logWidth) -> String {
+  /// Returns both ends of the body, without a final newline and without quotation marks, unless it is not UTF-8.
+  static func plain(_ body: [UInt8], width: Int) -> String {
+    plainText(of: body, width: width).ellipsizedKeepingEnd(toWidth: width)
+  }
+
+  /// Returns the beginning of the body, and its end only if that is a path or a URL.
+  ///
+  /// Paths and URLs differ at their end, but a JSON record or a command line often ends with a password.
+  static func forLog(_ body: [UInt8]) -> String {
+    let text = plainText(of: body, width: logWidth)
+    guard text.displayWidth > logWidth, let path = finalPathOrURL(in: text) else {
+      return text.ellipsizedAtEnd(toWidth: logWidth)
+    }
+    guard path.displayWidth < logWidth * 2 / 3 else { return text.ellipsizedKeepingEnd(toWidth: logWidth) }
+    return "\(text.prefix(fittingWidth: logWidth - 1 - path.displayWidth))…\(path)"
+  }
+
+  private static func plainText(of body: [UInt8], width: Int) -> String {
     let body = body.last == UInt8(ascii: "\n") ? Array(body.dropLast()) : body
     guard !body.isEmpty else { return "(empty)" }
     let bytes = excerpt(of: body, width: width)
-    let text = String(validating: bytes, as: UTF8.self).map(Quoted.escaped) ?? Quoted.bytes(bytes)
-    return text.ellipsizedKeepingEnd(toWidth: width)
+    return String(validating: bytes, as: UTF8.self).map(Quoted.escaped) ?? Quoted.bytes(bytes)
+  }
+
+  /// Returns the last word of a text if that word is a URL, a path, or the end of a path with spaces.
+  private static func finalPathOrURL(in text: String) -> String? {
+    func isRooted(_ text: some StringProtocol) -> Bool {
+      ["/", "./", "../", "~/"].contains(where: text.hasPrefix)
+    }
+    guard let word = text.split(separator: " ").last, let name = word.split(separator: "/").last else {
+      return nil
+    }
+    // These characters separate the fields of a record.
+    guard !word.contains(where: #""'{}\,;&|"#.contains) else { return nil }
+    // These characters separate a password from its key, but also occur in URLs and in the names of directories.
+    let isAbsolute = isRooted(word) || word.drop(while: \.isLetter).hasPrefix("://")
+    guard !(isAbsolute ? name : word).contains(where: ":=".contains) else { return nil }
+    if isAbsolute { return String(word) }
+    let hasExtension = OutputFileName.hasExtension(name)
+    let isPath =
+      word == text
+      ? hasExtension || name != word : hasExtension && isRooted(text) && !OutputFileName.looksLikeCode(text)
+    return isPath ? String(word) : nil
   }
 
   /// Returns the body in quotation marks, which count towards `width`.
@@ -30,8 +66,7 @@ enum TaskName {
 
   /// Returns the value of the key `body_start`, which is the first 40 characters, or nil if they are not UTF-8.
   static func start(of body: [UInt8]) -> String? {
-    let maxBytes = logWidth * maxBytesPerScalar
-    let bytes = body.count > maxBytes ? body.prefix(maxBytes).droppingIncompleteLastCharacter : body
+    let bytes = BodyExcerpt.beginning(of: body, maxBytes: logWidth * maxBytesPerScalar)
     return String(validating: bytes, as: UTF8.self).map { String($0.prefix(logWidth)) }
   }
 }

@@ -6,7 +6,7 @@ internal import WorkQueue
 
 extension HeldTask {
   /// The task's number and its shortened body, such as "[17] resize cat.jpg".
-  var title: String { "[\(number)] \(TaskName.plain(delivery.message.body))" }
+  var title: String { "[\(number)] \(TaskName.forLog(delivery.message.body))" }
   /// How long the task has been running.
   var elapsedTime: Duration { .now - startTime }
   /// The progress that the command has reported, such as ", 40% page 12"; empty if it has reported none.
