@@ -99,6 +99,15 @@ import Testing
     #expect(result.error == "")
   }
 
+  @Test func `stdout that passes through a process substitution is tagged, and stays on stdout`() throws {
+    try publish(["a"], to: queue)
+    let command = ["--", "bash", "-c", "exec > >(sleep 0.03; exec tee /dev/null); echo result"]
+    let result = try Program.workq(["work", queue, "--drain", "--quiet", "--output", "tagged"] + command)
+      .run()
+    #expect(result.output == "[1] result\n")
+    #expect(result.error == "")
+  }
+
   @Test func `output that a background process writes just after the command is part of the task's output`()
     throws
   {
