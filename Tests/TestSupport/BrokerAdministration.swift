@@ -102,6 +102,16 @@ extension Broker {
       """)
   }
 
+  /// Counts the connections to a virtual host on this node.
+  public func connectionCount(in vhost: String) throws -> Int? {
+    Int(
+      try evaluate(
+        """
+        length([C || C <- rabbit_networking:local_connections(),
+                     (catch rabbit_reader:info(C, [vhost])) == [{vhost, \(binary(vhost))}]])
+        """))
+  }
+
   /// Adds a user with permissions, which are regular expressions, in the default virtual host.
   ///
   /// An existing user of that name, for example from an earlier run of the same test, is replaced.

@@ -28,6 +28,9 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   /// The kernel buffers megabytes itself, so a larger buffer would only use memory.
   private static var maxUnsentBytes: Int { 1 << 20 }
 
+  /// How long `disconnectIfIdle(timer:)` keeps an unused connection, which is longer than the default delay of a retry.
+  private static var idleTimeout: Duration { .seconds(12) }
+
   let options: OutboxOptions
   let report: (OutboxEvent) -> Void
   var connector: ReconnectingConnection
@@ -57,6 +60,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   private var leaderElectionTimeout: Duration
   /// The value of `OutboxOptions.startTimeout` until a queue has accepted a message, and then nil.
   private var startTimeout: Duration?
+  /// Since when `disconnectIfIdle(timer:)` has found no message; `never` if one was added since.
+  private var idleSince: Instant = .never
 
   init(_ options: OutboxOptions, report: @escaping (OutboxEvent) -> Void) {
     self.options = options
@@ -143,6 +148,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   /// Adds a message, which the next `flush()` sends.
   mutating func add(_ publish: Item) {
     backlog.add(publish)
+    idleSince = .never
     nextFlushAt = .past
   }
 
@@ -386,6 +392,17 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   mutating func disconnect() {
     connector.connection?.close()
     connector.dropConnection()
+  }
+
+  /// Closes a connection that has not been needed for a while, because hosted brokers allow only a few connections.
+  ///
+  /// A blocked connection is kept, because the broker would not read its `connection.close`.
+  mutating func disconnectIfIdle(timer: LoopTimer) {
+    guard pendingCount == 0, isOpen, !isBlocked else { return }
+    idleSince = min(idleSince, timer.turnTime)
+    guard timer.isDueOrSchedule(idleSince + Self.idleTimeout) else { return }
+    connector.recordSuccess()
+    disconnect()
   }
 
   /// Drops the connection after an error, and keeps the unconfirmed messages for the next connection.

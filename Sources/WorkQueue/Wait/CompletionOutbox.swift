@@ -50,7 +50,7 @@ final class CompletionOutbox {
   private let currentTime: () -> Instant
   private var outbox: Outbox<BatchPublish>
   /// Whether a completion was ever added; until then, the owner's loop need not look at the outbox.
-  private var isInUse: Bool = false
+  private(set) var isInUse: Bool = false
   /// The batches without a result, oldest first, by the name of their queue; no list is empty.
   private var pendingBatches: [String: [Batch]] = [:]
   private var abandonedUntil: [String: Instant] = [:]
@@ -141,6 +141,11 @@ final class CompletionOutbox {
     } catch {
       _ = outbox.handleDisconnect(error)
     }
+  }
+
+  /// Closes the connection if no completion was added for a while.
+  func disconnectIfIdle(timer: LoopTimer) {
+    if pendingBatches.isEmpty { outbox.disconnectIfIdle(timer: timer) }
   }
 
   private func handleResult(of publish: BatchPublish, error: AMQPError?) {

@@ -140,6 +140,7 @@ final class CopyPublisher {
     } catch {
       handleDisconnect(error, emit: emit)
     }
+    outbox.disconnectIfIdle(timer: environment.timer)
     if let delayReport, outbox.pendingCount == 0 {
       self.delayReport = nil
       // Without a confirm, the delayed publishes were only cancelled.
