@@ -45,4 +45,17 @@ import Testing
     #expect(worker.output == "ab")
     #expect(!worker.error.contains("cannot"), "\(worker.error)")
   }
+
+  @Test func `a worker says that it cannot report a task, and reports it when a connection is free`() throws {
+    let gate = try NamedPipe()
+    let worker = try startListeningWorker(script: "echo running; read line <'\(gate.path)'")
+    let publish = try host.workq("publish", "-q", "q", "--wait", "a").start()
+    try worker.waitForOutput("running")
+    try limit("max-connections", to: 1)
+    try gate.write("end\n")
+    try worker.waitForError(
+      "cannot report finished tasks to 'publish --wait', which may count them as lost: NOT_ALLOWED")
+    try limit("max-connections", to: -1)
+    try expect(publish.end().status, equals: 0)
+  }
 }

@@ -20,7 +20,7 @@ package struct ControlRequest: Equatable, Sendable {
   private static let kindHeader: String = "x-workq-request"
   private static let argumentHeader: String = "x-workq-argument"
   /// The expiration of a request, which is short because a worker that is there replies at once.
-  private static let timeToLive: Duration = .seconds(10)
+  static let timeToLive: Duration = .seconds(10)
 
   /// An argument of `list` that matches no message ID, for a caller that needs only the state of the workers.
   static let unusedIDPrefix: String = "(counts only)"

@@ -27,6 +27,8 @@ package final class QueueRegistryWriter {
   private let options: Connection.Options
   /// The broker of the next attempt.
   package var brokerAddress: Address?
+  /// Gets the error of each attempt that has failed and is repeated.
+  var reportFailure: (AMQPError) -> Void = { _ in }
   /// The related queues that were registered since the last refusal, whether or not they are written yet.
   private var relatedQueueRecords: Set<RegistryRecord> = []
   /// The records for the next attempt.
@@ -151,6 +153,7 @@ package final class QueueRegistryWriter {
       ignoresRecordsUntil = .after(Self.delayAfterRefusal)
     }
     nextAttemptTime = hasPendingWork ? .after(backoff.nextDelay()) : .never
+    if hasPendingWork { reportFailure(error) }
   }
 
   private var currentFinishTimeout: Duration {

@@ -47,6 +47,8 @@ final class CompletionOutbox {
   /// The time is limited, because a publisher declares its queue again if the queue has vanished.
   private static let abandonDuration: Duration = .seconds(60)
 
+  /// Gets each error that ends the connection or an attempt to connect, and so delays completions.
+  var reportFailure: (AMQPError) -> Void = { _ in }
   private let currentTime: () -> Instant
   private var outbox: Outbox<BatchPublish>
   /// Whether a completion was ever added; until then, the owner's loop need not look at the outbox.
@@ -129,7 +131,7 @@ final class CompletionOutbox {
       try outbox.flush()
       connection?.flush()
     } catch {
-      _ = outbox.handleDisconnect(error)
+      handleDisconnect(error)
     }
   }
 
@@ -139,8 +141,13 @@ final class CompletionOutbox {
     do throws(AMQPError) {
       while let (publish, error) = try outbox.nextResult() { handleResult(of: publish, error: error) }
     } catch {
-      _ = outbox.handleDisconnect(error)
+      handleDisconnect(error)
     }
+  }
+
+  private func handleDisconnect(_ error: AMQPError) {
+    _ = outbox.handleDisconnect(error)
+    if hasPendingCompletions { reportFailure(error) }
   }
 
   /// Closes the connection if no completion was added for a while.

@@ -76,6 +76,8 @@ extension WorkReport {
       ]
     case .unreachable(let error, let retryDelay):
       [.event: "unreachable", .error: error.detail, .retryInSeconds: retryDelay]
+    case .sideJobRefused(let job, let error):
+      [.event: "refused", .error: "cannot \(Self.description(of: job)): \(error.detail)"]
     case .consumerCancelled(let queue): [.event: "cancelled", .queue: queue]
     case .channelClosed(let error, let runningCount, let limit):
       [.event: "channel_closed", .error: error.detail, .tasks: runningCount, .seconds: limit]

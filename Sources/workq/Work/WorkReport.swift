@@ -234,6 +234,8 @@ struct WorkReport {
       "\(error.fullDescription)\(retryDelay.map { "; trying again in \($0.formatted)" } ?? "")"
     case .reconnected(let serverVersion, let address):
       "connected again to \(serverVersion) at \(address.location)"
+    case .sideJobRefused(let job, let error):
+      "cannot \(Self.description(of: job)): \(error.detail); trying again"
     case .consumerCancelled(let queue):
       "consuming from '\(queue)' has ended: the queue was deleted or has moved to another node"
         // RabbitMQ 4.3 enforces the consumer timeout with `basic.cancel`.
@@ -325,6 +327,15 @@ struct WorkReport {
     case .exitingNow(let runningCount):
       "stopped now: \(NumberFormat.taskCount(runningCount)) \(options.acksAfterRun ? "requeued" : "lost (--no-ack)")"
     default: nil
+    }
+  }
+
+  /// Returns what a worker cannot do while the broker refuses the connection for a job.
+  static func description(of job: SideJob) -> String {
+    switch job {
+    case .completions: "report finished tasks to 'publish --wait', which may count them as lost"
+    case .controlReplies: "answer ps, cancel, pause and wait"
+    case .registry: "add to the list of queues"
     }
   }
 
