@@ -23,7 +23,10 @@ import Testing
 
   /// Starts a worker, and returns when the worker has a control queue and no other connection than that of its tasks.
   private func startListeningWorker(script: String) throws -> RunningProgram {
-    let worker = try worker("q", script: script).at(host.broker).start()
+    var program = worker("q", script: script).at(host.broker)
+    // The connection for the registry opens at the same moment as the control queue.
+    program.environment["WORKQ_QUEUE_LIST"] = "off"
+    let worker = try program.start()
     try waitUntil("the worker has a control queue") {
       try Broker.shared.queueTypes(in: host.name).keys.contains { $0.hasPrefix("q.worker.") }
     }
@@ -57,5 +60,38 @@ import Testing
       "cannot report finished tasks to 'publish --wait', which may count them as lost: NOT_ALLOWED")
     try limit("max-connections", to: -1)
     try expect(publish.end().status, equals: 0)
+  }
+
+  @Test(arguments: [false, true])
+  func `pause does not vouch for a worker that has no connection for its answer`(isForced: Bool) throws {
+    try publish(["a"], to: "q", at: host.broker)
+    let worker = try startListeningWorker(script: "echo running; exec sleep 600")
+    try worker.waitForOutput("running")
+    try limit("max-connections", to: 2)
+    let options = isForced ? ["--force"] : []
+    let result = try Program.workq(["pause", "q"] + options + ["--", "echo", "ran"]).at(host.broker).run()
+    #expect(result.status == (isForced ? 0 : 75))
+    #expect(result.output == (isForced ? "ran\n" : ""))
+    let consequence = isForced ? " (--force)" : ", and may still run tasks"
+    #expect(result.error.contains("1 consumer has not answered\(consequence)"), "\(result.error)")
+    try worker.waitForError("cannot answer ps, cancel, pause and wait: NOT_ALLOWED")
+  }
+
+  @Test func `pause runs its command after a consumer has exited without an answer`() throws {
+    let worker = try worker("q", ["--no-control"], script: "cat").at(host.broker).start()
+    try waitUntil("the worker consumes") { try consumers(of: "q", at: host.broker) == 1 }
+    let pause = try host.workq("pause", "q", "--", "echo", "ran").start()
+    try waitUntil("the first request is published") {
+      try exists("q.worker.0", at: host.broker) && waiting(in: "q.worker.0", at: host.broker) == 1
+    }
+    worker.signal(SIGKILL)
+    try expect(pause.end().output, equals: "ran\n")
+  }
+
+  @Test func `pause does not advise permissions at a limit of queues`() throws {
+    try limit("max-queues", to: 1)
+    let result = try host.workq("pause", "q", "--", "true").succeed()
+    #expect(result.error.contains("queue limit in vhost"), "\(result.error)")
+    #expect(!result.error.contains("permit"), "\(result.error)")
   }
 }

@@ -11,7 +11,9 @@ package struct PauseController: ~Copyable {
     /// The controller waits for tasks that are still running.
     case waitingForTasks(runningCount: Int, workerCount: Int)
     /// No task is running any more, and the command is about to start; the workers still serve `continuingQueues`.
-    case paused(workerCount: Int, continuingQueues: [String])
+    ///
+    /// `ignoredCount` consumers have not replied, and may be running tasks (`Options.ignoresUnresponsiveConsumers`).
+    case paused(workerCount: Int, ignoredCount: Int, continuingQueues: [String])
     /// The connection was lost, and the next attempt to connect follows after `retryDelay`.
     case connectionLost(AMQPError, retryDelay: Duration)
     /// The broker has refused the marker queue, so workers that start or reconnect during the pause may run tasks.
@@ -28,6 +30,8 @@ package struct PauseController: ~Copyable {
     case stopped(signal: Int32)
     /// This number of consumers of a queue do not reply to pause requests, and keep taking tasks.
     case unresponsiveConsumers(Int, queue: String)
+    /// This number of consumers have vanished without a reply, for which the broker may have refused them a connection.
+    case workersMayBeUnheard(Int, AMQPError)
     /// Tasks were still running when `Options.timeout` had passed.
     case timedOut(runningCount: Int)
   }
@@ -74,6 +78,8 @@ package struct PauseController: ~Copyable {
   /// Whether all workers have paused and finished their tasks.
   private var isPaused: Bool = false
   private var lastRunningCount: Int?
+  /// When the consumers that have vanished without a reply count as exited; nil until a connection was found free.
+  private var vanishedConsumersExitTime: Instant?
 
   package init(
     _ options: Options, on brokers: BrokerList, connectionOptions: Connection.Options,
@@ -156,7 +162,7 @@ package struct PauseController: ~Copyable {
     // After `connection.blocked`, the broker responds to no more queue requests, so the status is not awaited.
     guard connection.blockedReason != nil || queues.allSatisfy(\.hasCurrentStatus) else { return nil }
     if !isPaused {
-      if let reason = startCommandIfReady(on: connection) { return reason }
+      if let reason = try startCommandIfReady(on: connection) { return reason }
     }
     if connection.blockedReason != nil {
       // The next request needs a new connection. The blocked connection is kept until the reply timeout, because the
@@ -184,7 +190,7 @@ package struct PauseController: ~Copyable {
   /// Starts the command if no task is running any more, and no task can start.
   ///
   /// - Returns: The reason to exit, if the command will never start.
-  private mutating func startCommandIfReady(on connection: Connection) -> ExitReason? {
+  private mutating func startCommandIfReady(on connection: Connection) throws(AMQPError) -> ExitReason? {
     var isReady = true
     for index in queues.indices {
       let readiness = queues[index].updateReadiness(
@@ -199,17 +205,48 @@ package struct PauseController: ~Copyable {
     let runningCount = queues.reduce(0) { $0 + $1.workers.runningCount }
     let workerCount = Set(queues.flatMap(\.workers.replies).map(\.workerID)).count
     if isReady {
+      let vanishedCount = queues.reduce(0) { $0 + $1.vanishedConsumerCount }
+      var ignoredCount = 0
+      if options.ignoresUnresponsiveConsumers {
+        ignoredCount = queues.reduce(vanishedCount) { $0 + $1.workers.unresponsiveConsumerCount }
+      } else if vanishedCount > 0 {
+        guard let vanishedConsumersExitTime else {
+          return try probeForFreeConnection(beside: connection).map {
+            .workersMayBeUnheard(vanishedCount, $0)
+          }
+        }
+        guard vanishedConsumersExitTime.hasPassed else { return nil }
+      }
       isPaused = true
       let otherQueues = Set(queues.flatMap(\.workers.replies).flatMap(\.otherActiveQueues))
       report(
-        .paused(workerCount: workerCount, continuingQueues: otherQueues.subtracting(options.queues).sorted()))
+        .paused(
+          workerCount: workerCount, ignoredCount: ignoredCount,
+          continuingQueues: otherQueues.subtracting(options.queues).sorted()))
       return startCommand()
     }
+    vanishedConsumersExitTime = nil
     if runningCount > 0, runningCount != lastRunningCount {
       report(.waitingForTasks(runningCount: runningCount, workerCount: workerCount))
     }
     lastRunningCount = runningCount
     return exitReasonIfTimedOut(runningCount: runningCount)
+  }
+
+  /// Opens and closes a second connection, which shows whether a worker could have opened one for its reply.
+  ///
+  /// The connection may have become free only now, so the workers then get one more reply timeout.
+  ///
+  /// - Returns: The error if the broker has not accepted the connection.
+  private mutating func probeForFreeConnection(beside connection: Connection) throws(AMQPError) -> AMQPError?
+  {
+    do throws(AMQPError) {
+      try Connection.open(to: connection.pinnedAddress, options: connection.options).close()
+    } catch  where error.kind != .interrupted {
+      return error
+    }
+    vanishedConsumersExitTime = .after(queues[0].workers.replyTimeout(on: connection))
+    return nil
   }
 
   /// Returns what the controller is still waiting for, if `Options.timeout` has passed.

@@ -47,6 +47,8 @@ struct PausedQueue {
   /// The queue requests to which the broker has not responded yet.
   private var pendingRequests: [QueueRequest] = []
   private var firstRequest: FirstRequest?
+  /// The IDs of the workers that have replied while they were still consumers.
+  private var repliedConsumers: Set<String> = []
   /// Since when some consumers have not replied, which is normal for a moment if a worker has just started.
   private var unresponsiveSince: Instant?
 
@@ -59,6 +61,12 @@ struct PausedQueue {
   var hasFirstReplyTimeoutPassed: Bool {
     guard let firstRequest else { return false }
     return (firstRequest.sendTime + Self.firstReplyTimeout).hasPassed
+  }
+  /// The number of consumers from before the first request that are gone, and have never replied.
+  ///
+  /// Such a consumer has exited, or it is a worker that has paused, cannot reply, and may still be running tasks.
+  var vanishedConsumerCount: Int {
+    max(0, (firstRequest?.consumerCount ?? 0) - repliedConsumers.count - workers.unresponsiveConsumerCount)
   }
   /// Whether all responses to `requestStatus(on:)` have arrived, and the number of consumers is known.
   var hasCurrentStatus: Bool { pendingRequests.isEmpty && workers.consumerCount != nil }
@@ -87,7 +95,7 @@ struct PausedQueue {
       let isAboutThisQueue = reply.queue.map { $0 == workers.queue } ?? isOnlyQueue
       guard isAboutThisQueue else { return nil }
     }
-    _ = try workers.handle(event)
+    if let reply = try workers.handle(event), reply.isConsuming { repliedConsumers.insert(reply.workerID) }
     return nil
   }
 

@@ -54,6 +54,13 @@ struct Pause {
         let verb = queues.count == 1 ? "is" : "are"
         throw Failure(
           .temporaryFailure, message: "\(brokers.locations): \(names) \(verb) not paused in time: \(tasks)")
+      case .workersMayBeUnheard(let count, let error):
+        throw Failure(
+          .temporaryFailure,
+          message:
+            "\(brokers.locations): cannot pause \(names): \(Self.unansweredText(count)), and may still run tasks, "
+            + "because an answer needs a free connection: \(error.detail) (try again later; to ignore that, use --force)"
+        )
       case .unresponsiveConsumers(let count, let queue):
         let consumers = count == 1 ? "1 consumer does" : "\(count) consumers do"
         throw Failure(
@@ -76,7 +83,7 @@ struct Pause {
           .event: "waiting", .tasks: runningCount, .workers: workerCount, .time: WallClock.iso8601,
         ])
       }
-    case .paused(let workerCount, let continuingQueues):
+    case .paused(let workerCount, let ignoredCount, let continuingQueues):
       ProgressLine.remove()
       let nextStep =
         settings.control.pauseCommand.isEmpty ? "press Ctrl-C to end the pause" : "starting the command"
@@ -84,6 +91,9 @@ struct Pause {
       let tasks = continuingQueues.isEmpty ? "no task" : "no task of \(queueNames)"
       let state =
         switch workerCount {
+        case _ where ignoredCount > 0:
+          "\(workerCount == 1 ? "1 worker is" : "\(workerCount) workers are") paused, but "
+            + "\(Self.unansweredText(ignoredCount)) (--force)"
         case 0: "no workers are running for \(queueNames)"
         case 1: "1 worker is paused, and \(tasks) is running"
         default: "\(workerCount) workers are paused, and \(tasks) is running"
@@ -100,13 +110,18 @@ struct Pause {
         "connection lost: \(error.detail); connecting again in \(retryDelay.formatted); without contact, "
           + "the workers resume after 15 s")
     case .cannotPauseNewWorkers(let error):
-      console.warning(
-        "cannot pause workers that start from now on: \(error.detail) (permit to configure, write and read "
-          + "'QUEUE.worker.0', and to read 'amq.direct')")
+      let hint =
+        error.kind == .accessRefused
+        ? " (permit to configure, write and read 'QUEUE.worker.0', and to read 'amq.direct')" : ""
+      console.warning("cannot pause workers that start from now on: \(error.detail)\(hint)")
     case .resumeFailed(let error):
       console.warning(
         "cannot tell the workers that the pause is over: \(error.detail); they resume within 30 s")
     }
+  }
+
+  private static func unansweredText(_ count: Int) -> String {
+    count == 1 ? "1 consumer has not answered" : "\(count) consumers have not answered"
   }
 
   /// Reports that the pause has begun or ended, as a message or as a JSON event.
