@@ -94,4 +94,13 @@ import Testing
     #expect(result.error.contains("queue limit in vhost"), "\(result.error)")
     #expect(!result.error.contains("permit"), "\(result.error)")
   }
+
+  @Test(.everyVersion) func `a worker answers once the broker allows its control queue`() throws {
+    try limit("max-queues", to: 1)
+    let worker = try worker("q", script: "cat").at(host.broker).start()
+    try worker.waitForError("ps, cancel, pause and wait do not reach this worker: PRECONDITION_FAILED")
+    try limit("max-queues", to: -1)
+    try worker.waitForError("ps, cancel, pause and wait reach this worker now")
+    try waitUntil("the worker answers") { try host.workq("ps", "q").run().error.contains("1 worker on") }
+  }
 }

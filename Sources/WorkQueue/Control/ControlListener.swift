@@ -5,10 +5,12 @@ internal import SystemSupport
 /// tasks.
 ///
 /// 1. The control queue is declared when the worker has consumed for a second, so that short runs declare nothing.
-/// 2. If the broker refuses a step, the listener reports that once and stays disabled for the life of the process. An
-///    outage of the broker does not disable the listener.
+/// 2. If the broker refuses the control queue for now, as at a limit of queues, the listener tries again with back-off.
+/// 3. After any other refusal, the listener stays disabled for the life of the process. An outage of the broker does not
+///    disable the listener.
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
+  private static let maxRetryDelay: Duration = .seconds(30)
 
   private let workQueue: String
   private let report: (WorkerEvent) -> Void
@@ -21,6 +23,8 @@ struct ControlListener {
   private var pendingRequests: [QueueRequest] = []
   /// When to call `declareControlQueue(on:)`; `never` before the worker consumes, and after that call.
   private(set) var startTime: Instant = .never
+  /// The delays between the attempts since the control queue was refused; nil unless it was.
+  private var backoff: Backoff?
 
   init(workQueue: String, isEnabled: Bool, report: @escaping (WorkerEvent) -> Void) {
     self.workQueue = workQueue
@@ -64,8 +68,11 @@ struct ControlListener {
     guard let connection else { return }
     if case .failure(let error) = response {
       // After a timeout the request stays pending, because the broker may still respond by closing the connection.
-      if error.kind != .timedOut { disable(reason: error.detail) }
-      return
+      guard error.kind != .timedOut else { return }
+      guard case .declare = pendingRequests.first, error.isTransient else {
+        return disable(reason: error.detail)
+      }
+      return scheduleRetry(after: error)
     }
     pendingRequests.removeFirst()
     sendNextRequestOrListen(on: connection)
@@ -78,6 +85,7 @@ struct ControlListener {
         try connection.send(request)
       } else if let controlQueueName {
         try connection.listen(on: controlQueueName)
+        if backoff.take() != nil { report(.controlRestored(queue: workQueue)) }
       }
     } catch {
       // A name is too long, or the broker allows too few channels.
@@ -94,6 +102,13 @@ struct ControlListener {
     } else {
       reset(startingAt: .after(Self.startDelay))
     }
+  }
+
+  private mutating func scheduleRetry(after error: AMQPError) {
+    if backoff == nil { report(.controlDelayed(queue: workQueue, reason: error.detail)) }
+    var delays = backoff ?? Backoff(from: .seconds(2), to: Self.maxRetryDelay)
+    reset(startingAt: .after(delays.nextDelay()))
+    backoff = delays
   }
 
   private mutating func disable(reason: String) {

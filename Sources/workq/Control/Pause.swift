@@ -66,8 +66,8 @@ struct Pause {
         throw Failure(
           .tasksFailed,
           message:
-            "\(brokers.locations): cannot pause '\(queue)': \(consumers) not answer, such as another program "
-            + "or a worker with --no-control (to pause the others, use --force)")
+            "\(brokers.locations): cannot pause '\(queue)': \(consumers) not answer, \(QueueWorkers.causesOfSilence) "
+            + "(to pause the others, use --force)")
       }
     }
   }

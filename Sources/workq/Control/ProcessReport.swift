@@ -212,6 +212,11 @@ extension ControlTaskInfo {
 }
 
 extension QueueWorkers {
+  /// The usual reasons why a consumer does not reply for seconds.
+  static var causesOfSilence: String {
+    "such as another program, or a worker with --no-control or at a limit of the broker"
+  }
+
   /// The warning about consumers of the queue that have not replied, or nil if there are none.
   var unresponsiveConsumersWarning: String? {
     guard unresponsiveConsumerCount > 0 else { return nil }
@@ -219,6 +224,6 @@ extension QueueWorkers {
       unresponsiveConsumerCount == 1
       ? "1 consumer does not answer" : "\(unresponsiveConsumerCount) consumers do not answer"
     return "\(consumers) (another program, a worker that has just started, --no-control, "
-      + "or no permission for '\(queue).worker.*')"
+      + "a limit of the broker, or no permission for '\(queue).worker.*')"
   }
 }

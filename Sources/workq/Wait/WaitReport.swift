@@ -100,7 +100,7 @@ final class WaitReport {
     switch doubt {
     case .silentConsumers(let count, let queue):
       let subject = count == 1 ? "1 consumer of '\(queue)' does" : "\(count) consumers of '\(queue)' do"
-      return "\(subject) not answer, such as another program or a worker with --no-control"
+      return "\(subject) not answer, \(QueueWorkers.causesOfSilence)"
     case .unreadable(let error):
       return error.fullDescription
     }

@@ -101,6 +101,9 @@ extension WorkReport {
     case .resumedAfterFailures: [.event: "unpaused"]
     case .pausedByRequest(let queue, _): [.event: "fleet_paused", .queue: queue]
     case .resumedByRequest(let queue, _): [.event: "fleet_resumed", .queue: queue]
+    case .controlDelayed(let queue, let reason):
+      [.event: "control_unavailable", .queue: queue, .error: reason]
+    case .controlRestored(let queue): [.event: "control_available", .queue: queue]
     case .commandUnavailable(let reason, let retryDelay):
       [.event: "command_unavailable", .error: reason, .retryInSeconds: retryDelay]
     case .residentExitedEarly(let reason, let retryDelay):

@@ -319,6 +319,9 @@ struct WorkReport {
     case .resumedByRequest(let queue, isPauserLost: true):
       "lost contact with 'workq pause'; resuming '\(queue)'"
     case .resumedByRequest(let queue, _): "the pause is over; resuming '\(queue)'"
+    case .controlDelayed(_, let reason):
+      "ps, cancel, pause and wait do not reach this worker: \(reason); trying again within 30 s"
+    case .controlRestored: "ps, cancel, pause and wait reach this worker now"
     case .gracePeriodOver(let runningCount):
       options.acksAfterRun
         ? "the grace period has ended: stopping and requeueing \(NumberFormat.taskCount(runningCount))"
