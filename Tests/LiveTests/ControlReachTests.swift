@@ -62,12 +62,7 @@ import Testing
     #expect(waits.error.contains("no worker of '\(other)' has a task '\(id)'"), "\(waits.error)")
     let worker = try worker(queue, ["--also", other], script: "sleep 600").start()
     try waitUntil("it runs") { try Program.workq("ps", other).run().output.contains("cancel-") }
-    // Without a queue, `cancel` cannot count the workers, and waits only 300 ms for their answers.
-    var result = waits
-    try waitUntil("the worker answers in time") {
-      result = try Program.workq("cancel", id).run()
-      return !result.error.contains("no worker has a task")
-    }
+    let result = try Program.workq("cancel", id).run()
     #expect(result.output.hasPrefix("\(id): cancelled and parked"), "\(result.error)")
     #expect(worker.isRunning)
   }
@@ -133,5 +128,12 @@ import Testing
       try expect(Program.workq("ps", queue, "--worker", name).run().status, equals: status)
     }
     #expect(worker.isRunning)
+  }
+
+  @Test(arguments: [["ps", "--all-queues"], ["cancel", "some-id"]])
+  func `a request to all workers that the user may not send is an error`(arguments: [String]) throws {
+    let result = try Broker.shared.forUser(write: "^$") { try Program.workq(arguments).at($0).run() }
+    #expect(result.status == 77)
+    #expect(result.error.contains("cannot ask all workers: ACCESS_REFUSED"), "\(result.error)")
   }
 }

@@ -12,6 +12,8 @@ package struct QueueWorkers: Sendable {
   private static let lateReplyTimeout: Duration = .milliseconds(100)
   /// How long to wait for a further reply from the workers of all queues, whose number is unknown.
   private static let allQueuesReplyTimeout: Duration = .milliseconds(300)
+  /// How long to wait for a further reply from the workers of all queues, while none has the task that is sought.
+  private static let soughtTaskReplyTimeout: Duration = .seconds(3)
   /// The number of network round trips that are added to a reply timeout.
   private static let roundTripsPerReply: Int = 6
   private static let maxCollectDuration: Duration = .seconds(10)
@@ -155,7 +157,8 @@ package struct QueueWorkers: Sendable {
   /// If `queue` is nil, the workers of all queues are asked. The consumers of these queues are not counted, because an
   /// alarm or a missing permission would prevent the passive declares.
   ///
-  /// - Throws: `notFound` if the queue does not exist, or `unavailable` if an alarm makes the broker block the request.
+  /// - Throws: `notFound` if the queue does not exist, `accessRefused` if the user may not publish the request, or
+  ///   `unavailable` if an alarm makes the broker block the request.
   package static func collect(
     forQueue queue: String?, idPrefix: String = "", on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
@@ -171,23 +174,32 @@ package struct QueueWorkers: Sendable {
     let request = ControlRequest(.list, argument: idPrefix)
     try send(request, routingKeys: [ControlRequest.routingKey(forQueue: queue)], on: connection)
 
+    let seeksTask = queue == nil && !idPrefix.isEmpty && idPrefix != ControlRequest.unusedIDPrefix
     let fullTimeout = replyTimeout(
-      consumerCount: workersByQueue.values.first?.consumerCount ?? 0, on: connection)
+      consumerCount: workersByQueue.values.first?.consumerCount ?? 0,
+      usualTimeout: seeksTask ? soughtTaskReplyTimeout : defaultReplyTimeout, on: connection)
     let shortTimeout =
       queue == nil ? allQueuesReplyTimeout + connection.roundTripTime * roundTripsPerReply : lateReplyTimeout
     let deadline = Instant.after(maxCollectDuration)
     var nextReplyDeadline = Instant.after(fullTimeout)
     var isUnroutable = false
+    let operation = queue.map { "ask the workers of '\($0)'" } ?? "ask all workers"
     while !isUnroutable {
       let timeout = min(nextReplyDeadline, deadline).remaining ?? .zero
       guard let event = try connection.nextEvent(within: timeout) else { break }
       if case .returned = event { isUnroutable = true }
+      if case .channelClosed(let error, _) = event {
+        throw AMQPError(error.kind, operation: operation, detail: error.detail)
+      }
       // A late reply to an earlier request on this connection may be about another queue.
       guard let name = queueName(inReply: event) ?? queue, queue == nil || name == queue else { continue }
       let reply = try workersByQueue[name, default: QueueWorkers(queue: name)].handle(event)
       guard reply != nil else { continue }
       // A consumer that has not replied may be a slow worker or another program, so it gets the full timeout.
-      let isComplete = queue == nil || workersByQueue.values.allSatisfy(\.haveAllConsumersReplied)
+      let isComplete =
+        seeksTask
+        ? workersByQueue.values.contains { $0.replies.contains { !$0.tasks.isEmpty } }
+        : queue == nil || workersByQueue.values.allSatisfy(\.haveAllConsumersReplied)
       nextReplyDeadline = .after(isComplete ? shortTimeout : fullTimeout)
     }
 
@@ -195,7 +207,7 @@ package struct QueueWorkers: Sendable {
       workersByQueue.values.allSatisfy({ $0.replies.isEmpty && $0.unresponsiveConsumerCount > 0 })
     {
       throw AMQPError(
-        .unavailable, operation: queue.map { "ask the workers of '\($0)'" } ?? "ask all workers",
+        .unavailable, operation: operation,
         detail: "the broker blocks publishers (\(reason)), so workers get no requests")
     }
     return workersByQueue.values.sorted { $0.queue < $1.queue }

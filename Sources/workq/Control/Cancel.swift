@@ -74,7 +74,8 @@ struct Cancel {
     if let workers = candidates.first { return workers }
     throw Failure(
       .tasksFailed,
-      message: "\(connection.address.location): no worker has a task '\(Quoted.escaped(idPrefix))' "
+      message:
+        "\(connection.address.location): no worker that answers has a task '\(Quoted.escaped(idPrefix))' "
         + waitingTaskAdvice(queue: "QUEUE", hasFailedQueue: true))
   }
 

@@ -159,7 +159,8 @@ struct ProcessReport: WatchReport {
     let replies = workersByQueue.flatMap(\.replies)
     let workerCount = Set(replies.map(\.workerID)).count
     guard workerCount > 0 else {
-      guard let workers = workersByQueue.first else { return "no worker is running" }
+      // The consumers of all queues cannot be counted, so silent workers may be running.
+      guard let workers = workersByQueue.first else { return "no worker answers" }
       return workers.unresponsiveConsumerCount > 0
         ? "no worker answers" : "no worker takes tasks from '\(workers.queue)'"
     }
