@@ -23,6 +23,7 @@ enum Workq {
         for warning in settings.warnings { output.console.warning(warning) }
         for warning in settings.unsuppressedWarnings { output.console.alwaysWarn(warning) }
         settings.terminalNotes.forEach(output.console.terminalNote)
+        QueueRegistry.isEnabled = try ConnectionSettings.usesRegistry()
         try subcommand.run(settings)
       }
     } catch let failure as Failure {

@@ -50,9 +50,9 @@ import Testing
       of: user, configure: #"^team\."#, write: #"^(team\.|amq\.(default|direct)$)"#,
       read: #"^(team\.|amq\.direct$)"#, in: host.name)
     let url = host.broker.url.replacing("guest:guest@", with: "\(user):secret@")
-    // RabbitMQ 4.3 does not tell this user that there is no registry, so `wait` does not vouch for the queues in it.
-    let waitOptions = try Broker.shared.version >= RabbitMQVersion(4, 3) ? ["--force"] : []
-    try OrdinaryDay(at: host.broker.with(url: url), waitOptions: waitOptions).run()
+    // RabbitMQ 4.3 does not tell this user that there is no registry, so `wait` needs it turned off.
+    let usesRegistry = try Broker.shared.version < RabbitMQVersion(4, 3)
+    try OrdinaryDay(at: host.broker.with(url: url), usesRegistry: usesRegistry).run()
     let names = try Broker.shared.queueTypes(in: host.name).keys
     #expect(names.filter { !$0.hasPrefix("team.") } == [])
   }
@@ -74,14 +74,14 @@ private final class OrdinaryDay {
     """
 
   private let broker: Broker
-  private let waitOptions: [String]
+  private let usesRegistry: Bool
   private let queue = OrdinaryDay.queue
   private let directory = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString).path
   private var usedSubcommands: Set<String> = []
 
-  init(at broker: Broker, waitOptions: [String] = []) throws {
+  init(at broker: Broker, usesRegistry: Bool = true) throws {
     self.broker = broker
-    self.waitOptions = Self.retryDelay + waitOptions
+    self.usesRegistry = usesRegistry
     try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
   }
 
@@ -119,7 +119,7 @@ private final class OrdinaryDay {
 
   private func waitForTasks() throws {
     try succeed(["publish", "-q", queue, "--wait", "awaited"])
-    let wait = try workq(["wait", queue] + waitOptions).run()
+    let wait = try workq(["wait", queue] + Self.retryDelay).run()
     #expect(wait.status == 1, "a task is parked: \(wait.error)")
     let failed = try succeed(["failed", queue])
     #expect(failed.contains("exit status 65"), "\(failed)")
@@ -133,7 +133,7 @@ private final class OrdinaryDay {
     try succeed(["cancel", queue, "endless-task"])
     try succeed(["pause", queue, "--", "touch", "\(directory)/fixed"])
     try expect(succeed(["retry", queue]), equals: "\(queue).failed -> \(queue): 2 moved\n")
-    try succeed(["wait", queue] + waitOptions)
+    try succeed(["wait", queue] + Self.retryDelay)
   }
 
   private func call() throws {
@@ -156,7 +156,9 @@ private final class OrdinaryDay {
 
   private func workq(_ arguments: [String]) -> Program {
     usedSubcommands.insert(arguments[0])
-    return Program.workq(arguments).at(broker)
+    var program = Program.workq(arguments).at(broker)
+    if !usesRegistry { program.environment["WORKQ_QUEUE_LIST"] = "off" }
+    return program
   }
 
   /// Runs a subcommand that must exit with 0, and returns its stdout.

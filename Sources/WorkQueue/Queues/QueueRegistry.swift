@@ -31,6 +31,15 @@ package final class QueueRegistry {
     }
   }
 
+  /// Whether this process uses the registry; without it, readers find no registry, and writers drop their records.
+  ///
+  /// Some hosted brokers do not support streams. The program sets this once, before it runs a subcommand.
+  nonisolated(unsafe) private static var isEnabledStorage: Bool = true
+  package static var isEnabled: Bool {
+    get { unsafe isEnabledStorage }
+    set { unsafe isEnabledStorage = newValue }
+  }
+
   package static let streamName: String = "workq.queues"
   static let streamDeclaration: Queue = Queue(name: streamName, arguments: ["x-queue-type": .text("stream")])
   /// The number of records that the broker reads at once, which a busy broker must manage within the phase's timeout.
@@ -50,6 +59,7 @@ package final class QueueRegistry {
 
   /// Begins to connect; the caller passes the events of `connection` to `handle(_:)`.
   init(at brokerAddress: Address, options: Connection.Options) throws(AMQPError) {
+    assert(Self.isEnabled, "a registry that is turned off is neither read nor written")
     connection = try Connection(to: brokerAddress, options: options)
     idleDeadline = .after(options.connectTimeout)
   }
@@ -58,6 +68,7 @@ package final class QueueRegistry {
   package static func read(at brokerAddress: Address, options: Connection.Options) throws(AMQPError)
     -> Entries?
   {
+    guard isEnabled else { return nil }
     let registry = try QueueRegistry(at: brokerAddress, options: options)
     do throws(AMQPError) {
       while !registry.isComplete {

@@ -64,7 +64,7 @@ package final class QueueRegistryWriter {
   ///
   /// The records from before may be gone in both cases, so the related queues are registered again, too.
   func registerConsumedQueue(_ workQueue: String) {
-    guard ignoresRecordsUntil.hasPassed else { return }
+    guard acceptsRecords else { return }
     pendingRecords += relatedQueueRecords.filter { $0.workQueue == workQueue && !pendingRecords.contains($0) }
     if Self.needsOwnRecord(workQueue), !pendingConsumedQueues.contains(workQueue) {
       pendingConsumedQueues.append(workQueue)
@@ -76,7 +76,7 @@ package final class QueueRegistryWriter {
 
   /// Registers a delay queue or failed queue of a work queue, unless this writer has done that before.
   package func registerRelatedQueue(_ name: String, of workQueue: String) {
-    guard ignoresRecordsUntil.hasPassed else { return }
+    guard acceptsRecords else { return }
     let record = RegistryRecord.relatedQueue(name, workQueue: workQueue)
     let isNew = relatedQueueRecords.insert(record).inserted
     if isNew { enqueue(record) }
@@ -94,10 +94,11 @@ package final class QueueRegistryWriter {
       && NewQueueGuard.workQueue(of: queue) == queue && LegacyRegistryQueue(name: queue) == nil
   }
 
+  private var acceptsRecords: Bool { QueueRegistry.isEnabled && ignoresRecordsUntil.hasPassed }
   private var hasPendingWork: Bool { !pendingRecords.isEmpty || !pendingConsumedQueues.isEmpty }
 
   private func enqueue(_ record: RegistryRecord) {
-    guard ignoresRecordsUntil.hasPassed, !pendingRecords.contains(record) else { return }
+    guard acceptsRecords, !pendingRecords.contains(record) else { return }
     pendingRecords.append(record)
     nextAttemptTime = .past
   }

@@ -167,6 +167,16 @@ struct ConnectionSettings: Equatable {
     return type
   }
 
+  /// Returns whether WORKQ_QUEUE_LIST lets workq use the registry, which it does by default.
+  static func usesRegistry() throws(Failure) -> Bool {
+    let value = Environment["WORKQ_QUEUE_LIST"] ?? "on"
+    guard value == "on" || value == "off" else {
+      throw Failure(
+        .usage, message: "WORKQ_QUEUE_LIST: invalid value '\(Quoted.escaped(value))' (use on or off)")
+    }
+    return value == "on"
+  }
+
   /// Reads the addresses from the first source that has any, before options such as `--host` are applied.
   private func readAddresses(
     urlFile: inout SecretFile?, console: Console

@@ -9,9 +9,9 @@ struct QueueSelection {
   /// Whether the command is to act on all queues, but the broker has no registry.
   let lacksRegistry: Bool
 
-  /// Says that queues other than the default queue were not looked at, if the registry is missing.
+  /// Says that queues other than the default queue were not looked at, if the registry is missing, and not turned off.
   func reportMissingRegistry(to console: Console) {
-    guard lacksRegistry else { return }
+    guard lacksRegistry, QueueRegistry.isEnabled else { return }
     console.info(
       "looked only at '\(ConnectionSettings.defaultQueue)', because the broker has no list of queues "
         + "(for another queue, give its name)")
