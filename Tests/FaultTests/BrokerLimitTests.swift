@@ -103,4 +103,28 @@ import Testing
     try worker.waitForError("ps, cancel, pause and wait reach this worker now")
     try waitUntil("the worker answers") { try host.workq("ps", "q").run().error.contains("1 worker on") }
   }
+
+  /// The broker samples the unacked tasks of its channels, until the source is empty.
+  @Test(arguments: [["move", "q.failed", "q"], ["retry", "q"]])
+  func `moving a whole queue keeps at most 500 tasks unacked`(arguments: [String]) throws {
+    try publish((1...5000).map { "\($0)" }, to: "q.failed", at: host.broker)
+    let key = "{peak, <<\"\(host.name)\">>}"
+    try Broker.shared.evaluate(
+      """
+      {ok, Q} = rabbit_amqqueue:lookup({resource, <<"\(host.name)">>, queue, <<"q.failed">>}),
+      spawn(fun() -> (fun Sample(Peak) ->
+        case rabbit_amqqueue:info(Q, [messages, messages_unacknowledged]) of
+          [{_, 0}, _] -> persistent_term:put(\(key), Peak);
+          [_, {_, Unacked}] -> Sample(max(Peak, Unacked))
+        end end)(0) end), ok
+      """)
+    try expect(
+      Program.workq(arguments).at(host.broker).succeed().output, equals: "q.failed -> q: 5000 moved\n")
+    var peak: Int?
+    try waitUntil("the samples have ended") {
+      peak = Int(try Broker.shared.evaluate("persistent_term:get(\(key), none)"))
+      return peak != nil
+    }
+    #expect((1...500).contains(peak ?? 0), "\(peak ?? 0)")
+  }
 }

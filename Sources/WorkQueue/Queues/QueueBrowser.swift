@@ -26,6 +26,12 @@ package final class QueueBrowser {
 
   /// The limit for unconfirmed replacements, because their tasks are in the queue twice if the process is killed.
   private static let maxUnconfirmedReplacements: Int = 100
+  /// The prefetch of a move, and so the most tasks that are unacked while a whole queue is moved.
+  ///
+  /// CloudAMQP closes a connection with 1,000 unacked tasks, which leaves those with copies in both queues.
+  private static let movePrefetch: Int = 500
+  /// The limit for a move's unconfirmed copies, which is lower because the scan cancels a consumer that is full.
+  private static let maxUnconfirmedMoves: Int = movePrefetch - 1
   /// How long a browser that has finished waits for the confirms of its completions.
   private static let completionTimeout: Duration = .seconds(2)
   /// The results with which a shell reports that it cannot execute a command (126), or cannot find it (127).
@@ -63,6 +69,7 @@ package final class QueueBrowser {
     summary = Summary(initialReadyCount: readyCount)
     scan = QueueScan(
       queue: options.source, readyCount: readyCount, waitsForOtherConsumers: options.transformCommand != nil,
+      maxUsualPrefetch: options.target == nil ? QueueScan.defaultMaxUsualPrefetch : Self.movePrefetch,
       on: connection)
     // Copies are published to the node of the source connection, because that node is known to respond.
     var outboxOptions = OutboxOptions(
@@ -219,7 +226,8 @@ package final class QueueBrowser {
     guard !isAwaitingTestPublish, !scan.isFinished, transformer?.isBusy != true else { return false }
     // The next consumer starts only when all copies are confirmed.
     if scan.isIdle { return hasNoPendingWork }
-    return !isMove || outbox.hasRoom || !shouldVisitMore
+    guard isMove, shouldVisitMore else { return true }
+    return outbox.hasRoom && summary.unconfirmedCount < Self.maxUnconfirmedMoves
   }
 
   private func handleDelivery(_ task: Delivery, visit: (Delivery) -> Void) throws(AMQPError) {

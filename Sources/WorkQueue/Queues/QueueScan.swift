@@ -45,10 +45,8 @@ struct QueueScan {
 
   /// The prefetch of the first consumer, which is small because the size of the tasks is still unknown.
   private static let maxFirstPrefetch: Int = 10
-  /// The usual limit of a prefetch, which exceeds the number of copies that a move has in flight.
-  ///
-  /// Otherwise the tasks that only wait for the confirm of their copies would fill the consumer.
-  private static let maxUsualPrefetch: Int = 2000
+  /// The usual limit of a prefetch, unless the owner sets another.
+  static let defaultMaxUsualPrefetch: Int = 2000
   /// The usual limit for the bodies that one consumer prefetches, because the broker holds them all in memory.
   private static let maxPrefetchedBytes: Int = 64 << 20
   /// The number of consumers after which `minPrefetch` applies, which leaves room for more below the limit of 32.
@@ -67,6 +65,8 @@ struct QueueScan {
   private let queue: String
   /// Whether to wait for tasks that other consumers hold.
   private let waitsForOtherConsumers: Bool
+  /// The limit of a prefetch, which only `minPrefetch` exceeds.
+  private let maxUsualPrefetch: Int
   private var phase: Phase = .idle
   /// The number of tasks in the queue as far as it is known, including the tasks that were received.
   private var expectedCount: Int
@@ -88,7 +88,11 @@ struct QueueScan {
   /// How often the scan has checked whether the queue is empty since the most recent task.
   private var emptinessCheckCount: Int = 0
 
-  init(queue: String, readyCount: Int, waitsForOtherConsumers: Bool = false, on connection: Connection) {
+  init(
+    queue: String, readyCount: Int, waitsForOtherConsumers: Bool = false,
+    maxUsualPrefetch: Int = defaultMaxUsualPrefetch, on connection: Connection
+  ) {
+    self.maxUsualPrefetch = maxUsualPrefetch
     self.queue = queue
     self.expectedCount = readyCount
     self.waitsForOtherConsumers = waitsForOtherConsumers
@@ -279,7 +283,7 @@ struct QueueScan {
   private func prefetch(forTaskCount taskCount: Int) -> Int {
     guard receivedCount > 0 else { return min(taskCount, Self.maxFirstPrefetch) }
     let averageByteCount = max(1, receivedByteCount / receivedCount)
-    let usualLimit = min(Self.maxUsualPrefetch, Self.maxPrefetchedBytes / averageByteCount)
+    let usualLimit = min(maxUsualPrefetch, Self.maxPrefetchedBytes / averageByteCount)
     return min(taskCount, max(1, usualLimit, minPrefetch), Int(UInt16.max))
   }
 
