@@ -55,4 +55,19 @@ import Testing
     #expect(calendar.nextExpectedTime(dueBy: now + .seconds(110), now: now + .seconds(30)) != nil)
     #expect(calendar.nextExpectedTime(dueBy: now + .seconds(3800), now: now + .seconds(200)) == nil)
   }
+
+  @Test func `expects only the retries that were due during an outage for 200 s more`() {
+    let start = Instant.now
+    var calendar = RetryCalendar()
+    for (body, seconds) in [("old", 5), ("due", 30), ("later", 500)] {
+      calendar.add(failed(body, attempts: 1), after: .seconds(seconds), from: start)
+    }
+    let now = start + .seconds(60)
+    #expect(calendar.postponeRetries(dueSince: start + .seconds(20), now: now) == 1)
+    #expect(
+      calendar.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: now) == now + .seconds(200))
+    #expect(calendar.postponeRetries(dueSince: now, now: now + .seconds(100)) == 1, "after a second outage")
+    calendar.remove(failed("due", attempts: 1))
+    #expect(calendar.scheduledCount(after: now) == 1)
+  }
 }

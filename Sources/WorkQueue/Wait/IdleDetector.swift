@@ -35,6 +35,8 @@ struct IdleDetector {
     var hasAlarm: Bool = false
     /// Whether replies may be missing although no consumer is silent.
     var mayLackReplies: Bool = false
+    /// Whether the broker may hold due retries; see `HiddenRetries`.
+    var mayHideRetries: Bool = false
   }
 
   enum Verdict: Equatable {
@@ -73,7 +75,7 @@ struct IdleDetector {
   mutating func evaluate(_ count: Count) -> Verdict {
     let previousDoubts = doubts
     let isSettled = updateDoubts(from: count)
-    let isEmpty = count.workloads.allSatisfy { !$0.hasTasks && $0.countError == nil }
+    let isEmpty = !count.mayHideRetries && count.workloads.allSatisfy { !$0.hasTasks && $0.countError == nil }
     // If a consumer has just begun to reply, the earlier counts have not seen its tasks.
     if doubts != previousDoubts || firstEmptyCount?.queues != count.queues { firstEmptyCount = nil }
     guard isEmpty, isSettled else {

@@ -15,7 +15,7 @@ package final class LostTaskSearch {
     ///
     /// They are other programs, workers that get no control requests, or workers of earlier versions.
     case nonReportingConsumers(Int, queue: String)
-    /// No task was found, but the tasks may be where no count shows them, so the wait has no end but its time limit.
+    /// No task was found, but the tasks may be where no count shows them, so the wait continues.
     case inconclusive(BlindSpot)
     /// The search has failed with a permanent error, or twice in a row with a transient one.
     case failed(AMQPError)
@@ -29,6 +29,8 @@ package final class LostTaskSearch {
     case brokerRetries(queue: String)
     /// This queue can delay retries itself, and no worker says that it does not use `--retry-by broker`.
     case possibleBrokerRetries(queue: String)
+    /// The due retries that the broker may hold for some minutes after an outage; see `HiddenRetries`.
+    case hiddenRetries
   }
 
   /// The delays between the counts, from the last completion on.
@@ -58,6 +60,8 @@ package final class LostTaskSearch {
   private var hasLastCountFailed: Bool = false
   /// The queues of which a worker has used `--retry-by broker`; its retries stay in the queue when the worker exits.
   private var queuesWithBrokerRetries: Set<String> = []
+  /// When the broker was reached again after the last outage; `past` if there was none.
+  var lastOutageEnd: Instant = .past
 
   /// For each queue, the number of counts that have found consumers that publish no completions.
   private var nonReportingCounts: [String: Int] = [:]
@@ -175,6 +179,9 @@ package final class LostTaskSearch {
 
   private func findBlindSpot(using counter: WorkloadCounter) throws(AMQPError) -> BlindSpot? {
     if usesExchange { return .exchange }
+    let hasDelayQueues = counter.workloads.flatMap(\.readings).contains { $0.member.delay != nil }
+    let isOutageRecent = lastOutageEnd != .past && !(lastOutageEnd + HiddenRetries.maxDuration).hasPassed
+    if hasDelayQueues, isOutageRecent { return .hiddenRetries }
     for workload in counter.workloads where !workload.readings[0].isMissing {
       let queue = workload.workQueue
       if queuesWithBrokerRetries.contains(queue) { return .brokerRetries(queue: queue) }

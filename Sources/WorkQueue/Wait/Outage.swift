@@ -5,7 +5,8 @@ internal import SystemSupport
 package enum OutageEvent {
   /// The broker or a queue is unavailable for a reason that was not reported yet; the command keeps trying.
   case began(AMQPError)
-  case ended
+  /// The connection works again; without `wasUnreachable`, the first attempt to reconnect has succeeded.
+  case ended(wasUnreachable: Bool)
 }
 
 /// Schedules the reconnects of a command that may wait for hours, and reports each reason of an outage only once.
@@ -17,6 +18,8 @@ struct Outage {
   private(set) var nextAttemptAt: Instant = .past
   /// The last error since the connection has worked, or nil while it works.
   private(set) var lastError: AMQPError?
+  /// Whether an attempt to reconnect has failed, too, as it does during a restart of the broker.
+  private(set) var isBrokerUnreachable: Bool = false
   private var reportedDetails: Set<String> = []
 
   /// Records a failure, after which the next attempt is due in `retryDelay`, or earlier if that is long.
@@ -24,6 +27,7 @@ struct Outage {
   /// - Returns: The event to report, unless the failure only repeats an earlier one.
   mutating func recordFailure(_ error: AMQPError, retryDelay: Duration) -> OutageEvent? {
     nextAttemptAt = .after(min(retryDelay, Self.maxReconnectDelay))
+    isBrokerUnreachable = lastError != nil
     lastError = error
     let isNew = reportedDetails.insert(error.detail).inserted
     return isNew ? .began(error) : nil
@@ -34,7 +38,7 @@ struct Outage {
   /// - Returns: The event to report, if that ends an outage.
   mutating func recordSuccess() -> OutageEvent? {
     guard lastError != nil else { return nil }
-    self = Outage()
-    return .ended
+    defer { self = Outage() }
+    return .ended(wasUnreachable: isBrokerUnreachable)
   }
 }

@@ -17,6 +17,8 @@ package final class QueueWaiter {
     case uncountable(AMQPError)
     /// An alarm with this reason holds up the replies of workers, so the waiter keeps waiting.
     case alarm(reason: String)
+    /// No count shows a task, but the broker may hold due retries for this much longer, so the waiter keeps waiting.
+    case hiddenRetries(Duration)
     /// A worker of this queue uses `--retry-by broker`, whose retries no count includes.
     case brokerRetries(queue: String)
   }
@@ -49,6 +51,8 @@ package final class QueueWaiter {
   /// The counter on the current connection, if there is one.
   private var counter: WorkloadCounter?
   private var detector: IdleDetector = IdleDetector()
+  /// Nil if the wait may end although the broker may hold due retries.
+  private var hiddenRetries: HiddenRetries?
   private var slowdown: Backoff = QueueWaiter.initialSlowdown
   private var searchBackoff: Backoff = QueueWaiter.initialSearchBackoff
   private var nextSearchTime: Instant = .past
@@ -66,6 +70,7 @@ package final class QueueWaiter {
   /// `resolveFamilies` returns the family of each work queue, given the related queues that the registry lists.
   package init(
     workQueues: [String], brokers: BrokerList, options: Connection.Options, deadline: Instant,
+    awaitsHiddenRetries: Bool,
     resolveFamilies: @escaping (_ registry: QueueRegistry.Entries) -> [QueueFamily],
     report: @escaping (Event) -> Void
   ) {
@@ -75,6 +80,7 @@ package final class QueueWaiter {
     self.resolveFamilies = resolveFamilies
     self.deadline = deadline
     self.report = report
+    hiddenRetries = awaitsHiddenRetries ? HiddenRetries() : nil
     connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
   }
 
@@ -106,6 +112,7 @@ package final class QueueWaiter {
     detector = IdleDetector()
     stalledSince = [:]
     if let event = outage.recordFailure(error, retryDelay: retryDelay) { report(.outage(event)) }
+    if outage.isBrokerUnreachable { hiddenRetries?.recordOutage() }
     _ = sleep(until: outage.nextAttemptAt)
   }
 
@@ -136,6 +143,7 @@ package final class QueueWaiter {
     let haveRepliesArrived = sleep(until: replyDeadline)
     guard haveRepliesArrived else { return nil }
     try counter.finishCount()
+    hiddenRetries?.record(counter.workloads, at: requestTime)
     let verdict = try evaluateCount(of: counter, at: requestTime)
     workloads = counter.workloads
     report(.counted(workloads))
@@ -175,11 +183,22 @@ package final class QueueWaiter {
     let newQueues = usedQueues.subtracting(counter.knownQueues).subtracting(soughtQueues)
     if !newQueues.isEmpty { nextSearchTime = .past }
     soughtQueues.formUnion(newQueues)
-    let verdict = detector.evaluate(IdleDetector.Count(counter, at: time, isSearch: false))
+    let verdict = detector.evaluate(makeCount(of: counter, at: time, isSearch: false))
     guard verdict == .needsSearch || nextSearchTime.hasPassed else { return verdict }
     try counter.searchForQueues()
+    // An outage may begin before the next count has read the retry queues that the search has found.
+    hiddenRetries?.record(counter.workloads, at: time)
     if nextSearchTime.hasPassed { nextSearchTime = .after(searchBackoff.nextDelay()) }
-    return detector.evaluate(IdleDetector.Count(counter, at: time, isSearch: true))
+    return detector.evaluate(makeCount(of: counter, at: time, isSearch: true))
+  }
+
+  private func makeCount(of counter: WorkloadCounter, at time: Instant, isSearch: Bool) -> IdleDetector.Count
+  {
+    IdleDetector.Count(
+      time: time, workloads: counter.workloads, queues: counter.knownQueues, isSearch: isSearch,
+      searchError: counter.searchError, refusal: counter.survey.refusal,
+      hasAlarm: counter.survey.alarmReason != nil, mayLackReplies: counter.survey.mayLackReplies,
+      mayHideRetries: time < hiddenRetries?.endTime ?? .past)
   }
 
   /// Pauses if each count needs a new connection or meets an error, unless the end is near.
@@ -222,6 +241,9 @@ package final class QueueWaiter {
       if let alarmReason, mayLackReplies || hasSilentConsumers {
         reportOnce(.alarm(reason: alarmReason), key: "alarm")
       }
+      if let endTime = hiddenRetries?.endTime, !endTime.hasPassed {
+        reportOnce(.hiddenRetries(endTime - .now), key: "hidden retries \(endTime)")
+      }
       // Without tasks, the wait is about to end, and its last message names the doubts.
       return
     }
@@ -231,14 +253,5 @@ package final class QueueWaiter {
       case .unreadable(let error): reportOnce(.doubt(doubt), key: error.operation)
       }
     }
-  }
-}
-
-extension IdleDetector.Count {
-  fileprivate init(_ counter: WorkloadCounter, at time: Instant, isSearch: Bool) {
-    self.init(
-      time: time, workloads: counter.workloads, queues: counter.knownQueues, isSearch: isSearch,
-      searchError: counter.searchError, refusal: counter.survey.refusal,
-      hasAlarm: counter.survey.alarmReason != nil, mayLackReplies: counter.survey.mayLackReplies)
   }
 }

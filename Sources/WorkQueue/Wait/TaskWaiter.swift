@@ -101,6 +101,7 @@ package final class TaskWaiter {
     case .consuming:
       search.restart()
     case .outage(let event):
+      if case .ended(wasUnreachable: true) = event { search.lastOutageEnd = .now }
       report(.outage(event), tasks)
     case .queueVanished:
       report(.completionQueueVanished, tasks)

@@ -8,8 +8,8 @@ internal import SystemSupport
 /// 2. A session is the life of the channel on which delivery tags are valid. It ends with the connection, when the
 ///    broker closes the channel, and when the broker cancels the subscription because the queue was deleted or has
 ///    moved. The broker then redelivers the session's unacked tasks.
-/// 3. Only deliveries, control requests, the end of a session and a deleted queue are events. The rest is read from
-///    properties.
+/// 3. Only deliveries, control requests, the end of a session or of an outage, and a deleted queue are events. The rest
+///    is read from properties.
 final class Consumer: MonitoredConsumer {
   enum Event {
     case delivered(Delivery)
@@ -18,6 +18,8 @@ final class Consumer: MonitoredConsumer {
     case sessionEnded
     /// The queue is gone, and its tasks with it.
     case queueDeleted
+    /// The queue was found again, after at least one attempt to reconnect had failed.
+    case outageEnded
   }
 
   /// The state that starts afresh with each session.
@@ -57,6 +59,8 @@ final class Consumer: MonitoredConsumer {
   private(set) var isRefused: Bool = false
   /// Whether the queue was found missing since the last subscription, which is reported once.
   private var isQueueMissing: Bool = false
+  /// Whether an attempt to reconnect has failed since the queue was last found.
+  private var isInOutage: Bool = false
 
   init(
     queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, gates: Gates,
@@ -135,6 +139,7 @@ final class Consumer: MonitoredConsumer {
 
   /// Drops a connection that has failed, schedules the next attempt if there is one, and reports that.
   func handleDisconnect(_ error: AMQPError) -> ConnectionManager.Disconnect {
+    if wasConnected, !isConnected { isInOutage = true }
     let disconnect = connectionManager.scheduleReconnect(after: error)
     dropConnection(after: error)
     connectionManager.report(disconnect)
@@ -364,7 +369,9 @@ final class Consumer: MonitoredConsumer {
     }
     connectionManager.connector.handleQueueResponse(response)
     try subscribeIfFound()
-    return event
+    guard isInOutage, isConnected else { return event }
+    isInOutage = false
+    return .outageEnded
   }
 
   private func subscribeIfFound() throws(AMQPError) {

@@ -15,6 +15,8 @@ struct RetryCalendar {
 
   private var dueTimesByKey: [Int: [Instant]] = [:]
   private var count: Int = 0
+  /// The due time that the last outage has given to its retries, which a further outage postpones again.
+  private var postponedDueTime: Instant = .past
   /// When there are more retries than this, those that are no longer expected are removed.
   private var pruneThreshold: Int = minPruneThreshold
 
@@ -56,6 +58,20 @@ struct RetryCalendar {
     dueTimes.removeFirst()
     dueTimesByKey[key] = dueTimes.isEmpty ? nil : dueTimes
     count -= 1
+  }
+
+  /// Expects the retries that have become due since `lastContact` for `HiddenRetries.maxDuration` from now.
+  ///
+  /// - Returns: The number of these retries.
+  mutating func postponeRetries(dueSince lastContact: Instant, now: Instant) -> Int {
+    func isPostponed(_ dueTime: Instant) -> Bool {
+      dueTime + Self.drainGracePeriod > lastContact && (dueTime <= now || dueTime == postponedDueTime)
+    }
+    let postponedCount = allDueTimes.count(where: isPostponed)
+    let newDueTime = now + (HiddenRetries.maxDuration - Self.drainGracePeriod)
+    dueTimesByKey = dueTimesByKey.mapValues { $0.map { isPostponed($0) ? newDueTime : $0 } }
+    postponedDueTime = newDueTime
+    return postponedCount
   }
 
   /// Returns the number of retries that are due after `time`.

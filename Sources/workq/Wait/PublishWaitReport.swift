@@ -55,6 +55,8 @@ struct PublishWaitReport {
     switch blindSpot {
     case .exchange:
       "an exchange may have routed them to other queues"
+    case .hiddenRetries:
+      "RabbitMQ can hold retries and delayed tasks for 3 min after an outage"
     case .brokerRetries(let queue):
       "'\(queue)' may be delaying their retries, because a worker uses --retry-by broker"
     case .possibleBrokerRetries(let queue):

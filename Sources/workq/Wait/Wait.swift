@@ -6,7 +6,7 @@ internal import WorkQueue
 /// The options of `workq wait`.
 struct WaitSettings: Equatable {
   var timeout: Duration?
-  /// Whether the wait succeeds although consumers do not reply or the registry cannot be read (`--force`).
+  /// Whether the wait succeeds although tasks may be where no count shows them (`--force`).
   var ignoresDoubts: Bool = false
 }
 
@@ -31,6 +31,7 @@ struct Wait {
     DefaultQueueAdvice(settings, for: .wait).report(at: brokers, options: options)
     let waiter = QueueWaiter(
       workQueues: queues, brokers: brokers, options: options, deadline: deadline,
+      awaitsHiddenRetries: !settings.wait.ignoresDoubts,
       resolveFamilies: { [queues] registry in
         queues.map { settings.queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
       }, report: WaitReport(output: output).report)
@@ -176,7 +177,8 @@ extension Wait {
           apply: OptionValue.duration { $0.wait.timeout = $1 }),
         .flag(
           "force", short: "f", common: true, summary: "Ignore consumers that do not answer",
-          details: "A list of queues that cannot be read is ignored, too."
+          details:
+            "Also ignore a list of queues that cannot be read, and retries that RabbitMQ may hold after a restart."
         ) { $0.wait.ignoresDoubts = true },
       ])
   }

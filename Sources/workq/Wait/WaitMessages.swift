@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 // The messages that `publish --wait` and `workq wait` share.
@@ -24,6 +25,14 @@ extension Stall {
       return "a worker of '\(queue)' holds tasks that have ended, because the broker does not accept their "
         + "copies or output (the worker's log says why)"
     }
+  }
+}
+
+extension HiddenRetries {
+  /// Says why a command waits for this much longer, although no queue has a task.
+  static func message(waitingFor duration: Duration) -> String {
+    "retries were due during an outage, and RabbitMQ can hold these for 3 min where no queue shows them; "
+      + "waiting up to \(duration.formatted)"
   }
 }
 

@@ -36,6 +36,8 @@ final class WaitReport {
       console.warning(
         "the broker blocks publishers (\(ResourceAlarm.description(of: reason))), so not all workers can answer; "
           + "still waiting")
+    case .hiddenRetries(let duration):
+      console.warning("\(HiddenRetries.message(waitingFor: duration)) (to skip that, use --force)")
     case .brokerRetries(let queue):
       // The exit code may be 0 although a retry is still to run, so `--quiet` must not hide this.
       console.alwaysWarn(

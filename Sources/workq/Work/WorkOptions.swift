@@ -167,7 +167,9 @@ extension Work {
         ) { $0.work.worker.limits.drains = true },
         .flag(
           "wait-for-retries", common: true, summary: "With --drain: also run this worker's retries",
-          details: "If a retry is more than 10 s late, the worker exits without it.", needs: ["drain"]
+          details:
+            "If a retry is more than 10 s late, or 200 s after an outage, the worker exits without it.",
+          needs: ["drain"]
         ) { $0.work.worker.limits.waitsForRetries = true },
         .flag(
           "fail-on-retry", summary: "Exit with 1 if a task is left for a later retry",

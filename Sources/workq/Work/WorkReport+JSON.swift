@@ -76,6 +76,8 @@ extension WorkReport {
       ]
     case .unreachable(let error, let retryDelay):
       [.event: "unreachable", .error: error.detail, .retryInSeconds: retryDelay]
+    case .awaitingHiddenRetries(let count):
+      [.event: "late_retries", .tasks: count, .seconds: HiddenRetries.maxDuration]
     case .sideJobRefused(let job, let error):
       [.event: "refused", .error: "cannot \(Self.description(of: job)): \(error.detail)"]
     case .consumerCancelled(let queue): [.event: "cancelled", .queue: queue]

@@ -234,6 +234,7 @@ struct WorkReport {
       "\(error.fullDescription)\(retryDelay.map { "; trying again in \($0.formatted)" } ?? "")"
     case .reconnected(let serverVersion, let address):
       "connected again to \(serverVersion) at \(address.location)"
+    case .awaitingHiddenRetries: HiddenRetries.message(waitingFor: HiddenRetries.maxDuration)
     case .sideJobRefused(let job, let error):
       "cannot \(Self.description(of: job)): \(error.detail); trying again"
     case .consumerCancelled(let queue):

@@ -4,6 +4,8 @@ extension Checks {
   private static let maxTimeAfterLastTask = Time.seconds(3)
   /// How long `workq wait` may run after the last task and the last fault, which allows for two missed heartbeats.
   private static let maxTimeAfterFault = Time.seconds(90)
+  /// How long `workq wait` waits for the retries that a broker may hold after an outage.
+  private static let maxTimeForHiddenRetries = Time.seconds(200)
   /// How long `workq wait` waits for a consumer that does not reply.
   private static let maxSilence = Time.seconds(3)
   /// The number of packets, one after the other, that two searches for retry queues may need.
@@ -118,6 +120,8 @@ extension Checks {
     var limit = player.hasFaults ? Self.maxTimeAfterFault : Self.maxTimeAfterLastTask
     limit = limit + maxTime(ofPackets: Self.packetsOfSearches)
     if hasSilentWorker(during: program) { limit = limit + Self.maxSilence }
+    let hasRetryQueues = activeQueues(of: program.operands).contains { !program.operands.contains($0.name) }
+    if hasOutage, hasRetryQueues { limit = limit + Self.maxTimeForHiddenRetries }
     if idleTime > limit, !player.broker.isSlow {
       world.reportViolation("\(program.name) still waits \(idleTime.text) s after the last task")
     }
