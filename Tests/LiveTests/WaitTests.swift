@@ -206,4 +206,18 @@ import Testing
   @Test func `exits with 69 at once if no broker is there`() throws {
     try expect(Program.workq("wait", "--url", "amqp://127.0.0.1:1").run().status, equals: 69)
   }
+
+  @Test func `says which delays it has looked at if there is no list of queues`() throws {
+    let host = try OwnVirtualHost()
+    for name in ["q", "task_queue"] { try Peer.declare(name, "{}", at: host.broker) }
+    let waits = try [["q"], ["q", "--retry-delay", "90s"], ["q", "--quiet"], ["task_queue"]].map {
+      try Program.workq(["wait"] + $0).at(host.broker).start()
+    }
+    let results = try waits.map { try $0.end() }
+    #expect(results.map(\.status) == [0, 0, 0, 0])
+    #expect(results[0].error.contains("for those of --retry-delay 10s ("), "\(results[0].error)")
+    #expect(results[1].error.contains("for those of --retry-delay 90s ("), "\(results[1].error)")
+    #expect(results[2].error + results[3].error == "")
+    withExtendedLifetime(host) {}
+  }
 }

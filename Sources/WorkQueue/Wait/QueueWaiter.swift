@@ -25,7 +25,9 @@ package final class QueueWaiter {
 
   package enum ExitReason {
     /// No count shows a task, but tasks may be left if there are doubts.
-    case idle(doubts: [WaitDoubt])
+    ///
+    /// Without `hasReadRegistry`, retries with an unusual delay may be left, too.
+    case idle(doubts: [WaitDoubt], hasReadRegistry: Bool)
     case timedOut
     case stopped(signal: Int32)
     /// These work queues do not exist.
@@ -148,7 +150,9 @@ package final class QueueWaiter {
     workloads = counter.workloads
     report(.counted(workloads))
     reportBrokerRetries()
-    guard verdict != .idle else { return .idle(doubts: detector.doubts) }
+    guard verdict != .idle else {
+      return .idle(doubts: detector.doubts, hasReadRegistry: counter.hasReadRegistry)
+    }
     reportObstacles(alarmReason: counter.survey.alarmReason, mayLackReplies: counter.survey.mayLackReplies)
     slowDownIfCountsAreLogged(by: counter)
     return nil

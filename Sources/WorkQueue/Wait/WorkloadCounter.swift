@@ -22,6 +22,8 @@ final class WorkloadCounter {
   private var seenWorkers: SeenWorkers = SeenWorkers()
   /// Why the last search may have missed queues: the registry cannot be read, or a queue in it may not be inspected.
   private(set) var searchError: AMQPError?
+  /// Whether the last search has read a registry; without one, it has found only the queues whose names it has guessed.
+  private(set) var hasReadRegistry: Bool = false
 
   /// Creates a counter on an open connection, and opens a second connection for the requests to workers.
   init(
@@ -96,7 +98,9 @@ final class WorkloadCounter {
   /// Reads the registry, and then all queues that may belong to the work queues.
   func searchForQueues() throws(AMQPError) {
     searchError = nil
-    let registry = try readRegistry()
+    let entries = try readRegistry()
+    hasReadRegistry = entries != nil
+    let registry = entries ?? [:]
     var reader = QueueStatusReader(families: familiesToSearch(registry: registry), reportsAccessErrors: true)
     var permittedReadings = try reader.readFamilies(on: &connection)
 
@@ -131,16 +135,16 @@ final class WorkloadCounter {
     return resolveFamilies(relatedQueues)
   }
 
-  /// Returns the content of the registry, which is empty if the registry is missing, or if this sets `searchError`.
-  private func readRegistry() throws(AMQPError) -> QueueRegistry.Entries {
+  /// Returns the content of the registry, or nil if the registry is missing, or if this sets `searchError`.
+  private func readRegistry() throws(AMQPError) -> QueueRegistry.Entries? {
     do throws(AMQPError) {
-      return try QueueRegistry.read(at: connection.pinnedAddress, options: connection.options) ?? [:]
+      return try QueueRegistry.read(at: connection.pinnedAddress, options: connection.options)
     } catch {
       guard error.kind != .interrupted, !connection.options.deadline.hasPassed else { throw error }
       // The broker refuses a consumer without a permission, whether or not the stream exists.
-      if error.kind == .accessRefused, try isRegistryKnownToBeMissing() { return [:] }
+      if error.kind == .accessRefused, try isRegistryKnownToBeMissing() { return nil }
       searchError = AMQPError(error.kind, operation: "read the list of queues", detail: error.detail)
-      return [:]
+      return nil
     }
   }
 

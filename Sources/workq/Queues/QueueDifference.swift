@@ -44,7 +44,7 @@ struct QueueDifference: Equatable {
     if Self.durationArguments.contains(property),
       let milliseconds = Int64(currentValue.dropFirst().dropLast())
     {
-      value = "'\(Self.optionValue(forMilliseconds: milliseconds))'"
+      value = "'\(Duration.milliseconds(milliseconds).optionValue)'"
     } else {
       value = Quoted.escaped(currentValue)
     }
@@ -73,14 +73,5 @@ struct QueueDifference: Equatable {
       if second.property == deadLetterRoutingKey, second.currentValue == unsetValue { return first }
       return QueueDifference(property: second.property, currentValue: second.currentValue, declaration: probe)
     }
-  }
-
-  /// Writes a duration exactly, in the largest unit that divides it: "90s" for 90000.
-  private static func optionValue(forMilliseconds milliseconds: Int64) -> String {
-    let units: KeyValuePairs<String, Int64> = ["d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000]
-    for (suffix, length) in units where milliseconds >= length && milliseconds.isMultiple(of: length) {
-      return "\(milliseconds / length)\(suffix)"
-    }
-    return "\(milliseconds)ms"
   }
 }

@@ -12,6 +12,9 @@ struct QueueFamilySettings: Equatable {
   /// The value of `--failed-queue`, or nil for the work queue's name with ".failed".
   private(set) var failedQueue: String?
 
+  /// The workers' delay before the first retry.
+  var retryDelay: Duration { retryPolicy.initialDelay }
+
   /// Returns a work queue with the related queues that the options imply, and with the queues in the registry.
   func family(of queue: String, registeredNames: Set<String> = []) -> QueueFamily {
     var policy = retryPolicy

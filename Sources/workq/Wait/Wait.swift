@@ -37,8 +37,10 @@ struct Wait {
       }, report: WaitReport(output: output).report)
 
     switch try runUntilSignal(waiter, at: location) {
-    case .idle(let doubts):
-      try finish(waiter.workloads, doubts: settings.wait.ignoresDoubts ? [] : doubts, at: location)
+    case .idle(let allDoubts, let hasReadRegistry):
+      let doubts = settings.wait.ignoresDoubts ? [] : allDoubts
+      if doubts.isEmpty, !hasReadRegistry { reportGuessedDelays(of: queues) }
+      try finish(waiter.workloads, doubts: doubts, at: location)
     case .timedOut:
       throw Failure(.temporaryFailure, message: "\(location): after \(elapsed), \(remainder(of: waiter))")
     case .stopped(let signal):
@@ -76,6 +78,17 @@ struct Wait {
   }
 
   // MARK: The result
+
+  /// Says which retries a wait without the registry has seen.
+  ///
+  /// The default queue is left out, because it has no registry until a task fails.
+  private func reportGuessedDelays(of queues: [String]) {
+    guard QueueRegistry.isEnabled, queues != [ConnectionSettings.defaultQueue] else { return }
+    output.console.warning(
+      "without a list of queues, workq has looked only for the retries of running workers, and for those of "
+        + "--retry-delay \(settings.queueFamily.retryDelay.optionValue) (if workers have used another delay, give that)"
+    )
+  }
 
   /// Reports the end of the wait, and throws if tasks are parked or may be left.
   private func finish(_ workloads: [Workload], doubts: [WaitDoubt], at location: String) throws {
