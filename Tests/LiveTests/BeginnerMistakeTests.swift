@@ -186,7 +186,7 @@ import Testing
 
   @Test func `publish says that a priority has no effect in the queue that it creates`() throws {
     let result = try publish("--priority", "9", "x")
-    let advice = "workq purge --delete \(queue) && workq declare --max-priority 10 \(queue)"
+    let advice = "workq purge --delete \(queue) && workq declare --type classic --max-priority 10 \(queue)"
     #expect(result.error.contains(advice), "\(result.error)")
     try expect(publish("--priority", "9", "x").error, equals: "")
   }

@@ -248,7 +248,7 @@ import Testing
     try publish(1, "--wait").waitForError("'\(queue)' has no worker")
     let result = try publish(1, "--wait=3s").end()
     #expect(result.status == 75)
-    let rest = #/1 task not done after [\d.]+ s \(to wait again: workq wait /#
+    let rest = #/1 task not done after [\d.]+ s \(to wait again for '.*': workq wait /#
     #expect(result.error.contains(rest), "\(result.error)")
   }
 
@@ -300,7 +300,8 @@ import Testing
     let result = try publish.end()
     #expect(result.status == 128 + SIGINT)
     #expect(
-      result.error.contains("stopped by SIGINT: 3 tasks continue (to wait again: workq wait \(queue))"),
+      result.error.contains(
+        "stopped by SIGINT: 3 tasks continue (to wait again for '\(queue)': workq wait \(queue))"),
       "\(result.error)")
     try expectWaiting(in: queue, equals: 3)
   }

@@ -95,6 +95,16 @@ package final class LostTaskSearch {
     nextQueues.insert(queue)
   }
 
+  /// The work queues of the tasks, with those of `--then` last.
+  var workQueues: [String] {
+    Set(delayQueuesByWorkQueue.keys).subtracting(nextQueues).sorted() + nextQueues.sorted()
+  }
+
+  var delays: [Duration] {
+    Set(delayQueuesByWorkQueue.values.joined().compactMap { QueueFamily.Member(parsingName: $0).delay })
+      .sorted()
+  }
+
   func involvesQueues(otherThan queue: String) -> Bool {
     usesExchange || delayQueuesByWorkQueue.keys.contains { $0 != queue }
   }

@@ -51,6 +51,10 @@ package final class TaskWaiter {
   package var completionQueue: String { reader.queue }
   /// Why completions cannot be read at the moment, so that pending tasks may well be done.
   package var outageError: AMQPError? { reader.outageError }
+  /// The work queues that the tasks are known to have reached, including those of `--then`.
+  package var workQueues: [String] { search.workQueues }
+  /// The delays with which the tasks were published, in ascending order.
+  package var delays: [Duration] { search.delays }
   /// Whether the tasks may have passed through other work queues than `workQueue`.
   package var involvesOtherQueues: Bool { search.involvesQueues(otherThan: workQueue) }
 

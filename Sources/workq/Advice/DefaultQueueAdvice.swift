@@ -151,7 +151,7 @@ struct DefaultQueueAdvice {
     // A suggested `retry` without the user's filters would retry all tasks.
     let remedy =
       settings.move == MoveSettings()
-      ? "for them: workq \(reader.rawValue) \(operands.joined(separator: " "))"
+      ? "for them: \(settings.connection.suggestedCommand(reader.rawValue, operands.joined(separator: " ")))"
       : "for them, add \(operands[0]) to this command"
     return "without a queue, '\(reader.rawValue)' uses only '\(defaultQueue)', but \(Quoted.names(queues)) "
       + "\(queues.count == 1 ? "has" : "have") \(reader.subject) (\(remedy))"

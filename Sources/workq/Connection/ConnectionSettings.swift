@@ -145,6 +145,19 @@ struct ConnectionSettings: Equatable {
     !urls.isEmpty || urlFile != nil || host != nil || Self.urlVariables.contains { Environment[$0] != nil }
   }
 
+  /// Returns a command line for a message to suggest, with the options that choose the broker of this command.
+  ///
+  /// Without these options, the suggested command would act on a queue of the same name at another broker. A URL is not
+  /// repeated, because it may contain a password.
+  func suggestedCommand(_ subcommand: String, _ arguments: String...) -> String {
+    let options: KeyValuePairs<String, String?> = [
+      "--url": urls.isEmpty ? nil : "URL", "--url-file": urlFile?.description, "--host": host,
+      "--port": port.map { "\($0)" }, "--vhost": vhost,
+    ]
+    let words = options.compactMap { name, value in value.map { "\(name) \(Quoted.shellWord($0))" } }
+    return (["workq", subcommand] + words + arguments.filter { !$0.isEmpty }).joined(separator: " ")
+  }
+
   /// Returns the queue of `--queue` or WORKQ_QUEUE, or else the default queue.
   func queueName() throws -> String { try queueNames([])[0] }
 

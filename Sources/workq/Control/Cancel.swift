@@ -97,9 +97,9 @@ struct Cancel {
   private func waitingTaskAdvice(queue: String, hasFailedQueue: Bool) -> String {
     let id = typedID.isTooShort ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
     let failedQueue = Quoted.shellWord("\(queue).failed")
-    let move = "workq move --id \(id) \(Quoted.shellWord(queue)) \(failedQueue)"
-    return
-      "(to park a task that still waits: \(hasFailedQueue ? move : "workq declare \(failedQueue) && \(move)"))"
+    let move = settings.connection.suggestedCommand("move", "--id", id, Quoted.shellWord(queue), failedQueue)
+    let declare = settings.connection.suggestedCommand("declare", failedQueue)
+    return "(to park a task that still waits: \(hasFailedQueue ? move : "\(declare) && \(move)"))"
   }
 
   /// Prints what has become of the task on one worker, unless the task had ended before the request arrived.

@@ -100,8 +100,10 @@ struct Pause {
         }
       if !continuingQueues.isEmpty {
         let operands = (queues + continuingQueues).map(Quoted.shellWord).joined(separator: " ")
+        let command = settings.connection.suggestedCommand(
+          "pause", operands, settings.control.pauseCommand.isEmpty ? "" : "-- COMMAND")
         console.warning(
-          "the same workers continue with \(Quoted.names(continuingQueues)) (to pause all: workq pause \(operands))"
+          "the same workers continue with \(Quoted.names(continuingQueues)) (to pause all: \(command))"
         )
       }
       announce("\(state); \(nextStep)", jsonEvent: "paused", workerCount: workerCount)

@@ -305,9 +305,11 @@ struct Publish {
     }
     guard (publishSettings.properties.priority ?? 0) > 0 else { return }
     let name = Quoted.shellWord(queue)
+    let purge = settings.connection.suggestedCommand("purge", "--delete", name)
+    let declare = settings.connection.suggestedCommand("declare", "--type classic --max-priority 10", name)
     console.info(
-      "--priority has an effect only if '\(queue)' is a quorum queue or has priorities (to add them: workq "
-        + "purge --delete \(name) && workq declare --max-priority 10 \(name); then publish the task again)")
+      "--priority has an effect only if '\(queue)' is a quorum queue or has priorities (to add them: \(purge) && "
+        + "\(declare); then publish the task again)")
   }
 
   /// Prints an event of the outbox; `call` and `move` use this method, too.

@@ -116,7 +116,8 @@ struct Status {
       staleNames.count == 1
       ? "1 listed queue no longer exists" : "\(staleNames.count) listed queues no longer exist"
     let operands = staleNames.prefix(Self.maxSuggestedNames).map(Quoted.shellWord).joined(separator: " ")
-    console.terminalNote("\(subject) (to remove names from the list: workq purge --delete --all \(operands))")
+    let command = settings.connection.suggestedCommand("purge", "--delete --all", operands)
+    console.terminalNote("\(subject) (to remove names from the list: \(command))")
   }
 
   /// Prints the readings as a table, or as one JSON object for each queue.

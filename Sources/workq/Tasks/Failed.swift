@@ -126,7 +126,7 @@ struct Failed {
     let workers = try settings.askWorkersIfPermitted(of: status.name, on: &connection)
     guard workers?.replies.isEmpty != false else { return nil }
     return "; '\(status.name)' has no worker, and \(NumberFormat.taskCount(status.readyCount)) waiting, "
-      + "perhaps for a retry (to see them: workq peek \(Quoted.shellWord(status.name)))"
+      + "perhaps for a retry (to see them: \(settings.connection.suggestedCommand("peek", Quoted.shellWord(status.name))))"
   }
 
   /// Says which queues have no failed tasks.
@@ -153,7 +153,7 @@ struct Failed {
       parts.append("\(NumberFormat.taskCount(parkedCount)) parked in \(queues)")
     }
     if retryCount > 0 { parts.append("\(NumberFormat.taskCount(retryCount)) waiting for a retry") }
-    var command = ["workq", "retry"]
+    var command = [settings.connection.suggestedCommand("retry")]
     if settings.targetsAllQueues {
       command.append("--all-queues")
     } else {

@@ -101,6 +101,6 @@ extension Settings {
     return Failure(
       .configuration,
       message: "\(location): there is no queue '\(queue).failed' "
-        + "(for the tasks in '\(queue)': workq \(subcommand.rawValue) \(workQueue))")
+        + "(for the tasks in '\(queue)': \(connection.suggestedCommand(subcommand.rawValue, workQueue)))")
   }
 }

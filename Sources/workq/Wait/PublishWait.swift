@@ -52,7 +52,7 @@ struct PublishWait {
     let tasks = waiter.tasks
     if let signal = Signals.stopSignal {
       let verb = tasks.pendingCount == 1 ? "continues" : "continue"
-      let summary = "\(NumberFormat.taskCount(tasks.pendingCount)) \(verb) \(waitHint)"
+      let summary = "\(NumberFormat.taskCount(tasks.pendingCount)) \(verb)\(waitHint)"
       let prefix = publishFailure.map { "\($0.message); \(location)" } ?? location
       Publish.terminate(bySignal: signal, at: prefix, summary: summary, output: output)
     }
@@ -75,12 +75,21 @@ struct PublishWait {
     return combined(with: Failure(status, message: "\(location): \(parts.joined(separator: "; "))"))
   }
 
-  private var waitHint: String { "(to wait again: workq wait \(Quoted.shellWord(waiter.workQueue)))" }
+  /// The advice how to continue the wait, with a space before it; empty if only an exchange knows the tasks' queues.
+  ///
+  /// The sentence names the queues, because a later step of `--then` is unknown until a task has reached it.
+  private var waitHint: String {
+    let queues = waiter.workQueues
+    guard !queues.isEmpty else { return "" }
+    let arguments = queues.map(Quoted.shellWord) + waiter.delays.map { "--delay \($0.optionValue)" }
+    let command = settings.connection.suggestedCommand("wait", arguments.joined(separator: " "))
+    return " (to wait again for \(Quoted.names(queues)): \(command))"
+  }
 
   private func pendingSummary(of tasks: AwaitedTasks, elapsed: String) -> String {
     let count = NumberFormat.taskCount(tasks.pendingCount)
-    guard let error = waiter.outageError else { return "\(count) not done after \(elapsed) \(waitHint)" }
-    return "no result of \(count) after \(elapsed): \(error.fullDescription) \(waitHint)"
+    guard let error = waiter.outageError else { return "\(count) not done after \(elapsed)\(waitHint)" }
+    return "no result of \(count) after \(elapsed): \(error.fullDescription)\(waitHint)"
   }
 
   /// Says which tasks have failed and why, and points to `workq failed` if any task was parked.
@@ -92,8 +101,9 @@ struct PublishWait {
       tally.recordFailure(recordNumber: failure.taskNumber, error: error)
     }
     let isAnyParked = tasks.failures.contains { $0.status == .parked }
-    let queueOperand = waiter.involvesOtherQueues ? "" : " \(Quoted.shellWord(waiter.workQueue))"
-    let hint = isAnyParked ? "; for details: workq failed\(queueOperand)" : ""
+    let queueOperand = waiter.involvesOtherQueues ? "" : Quoted.shellWord(waiter.workQueue)
+    let hint =
+      isAnyParked ? "; for details: \(settings.connection.suggestedCommand("failed", queueOperand))" : ""
     guard isBatch else { return "the task has failed: \(tally.firstError?.detail ?? "")\(hint)" }
     let counts = "\(NumberFormat.grouped(tasks.failedCount)) of \(NumberFormat.taskCount(tasks.count))"
     return "\(counts) failed: \(tally.failureSummary)\(hint)"

@@ -108,9 +108,10 @@ struct Wait {
       }
       guard parkedCount > 0 else { continue }
       let option = settings.queueFamily.failedQueue.map { " --failed-queue \(Quoted.shellWord($0))" } ?? ""
+      let command = settings.connection.suggestedCommand("failed", Quoted.shellWord(queue) + option)
       parkedSummaries.append(
         "\(NumberFormat.taskCount(parkedCount)) of '\(queue)' \(parkedCount == 1 ? "is" : "are") parked "
-          + "(to see why: workq failed \(Quoted.shellWord(queue))\(option))")
+          + "(to see why: \(command))")
     }
     guard parkedSummaries.isEmpty else {
       throw Failure(.tasksFailed, message: "\(location): \(parkedSummaries.joined(separator: "; "))")
