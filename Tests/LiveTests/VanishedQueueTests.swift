@@ -67,4 +67,16 @@ import Testing
     #expect(result.error == "")
     #expect(result.status == 0)
   }
+
+  @Test func `a run fails when --rate deletes an auto-delete queue whose tasks it has not counted`() throws {
+    try Program.workq("declare", bulk, "--auto-delete").succeed()
+    let worker = try worker(bulk, ["--rate", "5/h", "--count", "2", "--quiet"], script: "cat").start()
+    try waitUntil("the worker consumes") { try consumers(of: bulk) == 1 }
+    try publish(["1"], to: bulk)
+    try worker.waitForError("queue '\(bulk)' has vanished, perhaps with tasks")
+    worker.signal(SIGTERM)
+    let result = try worker.end()
+    #expect(result.status == 1, "\(result.error)")
+    #expect(result.error.hasSuffix("workq: tasks may be lost with queue '\(bulk)'\n"), "\(result.error)")
+  }
 }

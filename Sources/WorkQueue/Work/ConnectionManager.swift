@@ -159,6 +159,7 @@ final class ConnectionManager {
     holdSchedule?.recordDelivery(at: environment.timer.turnTime)
     if let readyCount = status?.readyCount, readyCount > 0 { status?.readyCount = readyCount - 1 }
     if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
+    queue.hasDeliverySinceCount = true
   }
 
   /// Sends the queue's buffered acks, nacks and rejects, and holds the other deliveries if one of them is old.

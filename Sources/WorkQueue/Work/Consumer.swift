@@ -169,7 +169,7 @@ final class Consumer: MonitoredConsumer {
   private func resetSession() {
     // A subscribed worker sends no passive declares, so its count may be hours old, and other workers may have run the
     // tasks.
-    if isSubscribed { queue.lastSeenReadyCount = 0 }
+    if isSubscribed { queue.resetReadyCount(to: 0) }
     session = Session()
     subscription.reset()
     clogDetector = ClogDetector()

@@ -63,6 +63,8 @@ package struct TaskCounts: Equatable, Sendable {
   /// The retried tasks, by the reason for the failure before the retry.
   package private(set) var retryCountsByReason: [String: Int] = [:]
   /// The ready tasks that were deleted with their queue while the worker was not consuming it, by the queue's name.
+  ///
+  /// Zero stands for an unknown number.
   package internal(set) var vanishedByQueue: [String: Int] = [:]
 
   package init() {}

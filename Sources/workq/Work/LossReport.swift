@@ -29,9 +29,12 @@ final class LossReport {
   func record(_ event: WorkerEvent) -> String? {
     switch event {
     case .queueVanished(let queue, let taskCount):
+      let tasks =
+        taskCount > 0
+        ? "and had \(NumberFormat.taskCount(taskCount)) when last counted" : "perhaps with tasks"
       return
-        "queue '\(queue)' has vanished, and had \(NumberFormat.taskCount(taskCount)) when last counted: somebody "
-        + "deleted it, or the broker did while it was unused (declare it without --expires and --auto-delete)"
+        "queue '\(queue)' has vanished, \(tasks): somebody deleted it, or the broker did while it was unused "
+        + "(declare it without --expires and --auto-delete)"
     case .killedBackgroundProcesses(let task):
       unreportedKillCount += 1
       lastKillTitle = task?.title
