@@ -100,4 +100,17 @@ import Testing
     #expect(result.status == 64)
     #expect(result.error.contains(advice))
   }
+
+  @Test func `says that a task is parked only when the failed queue has accepted it`() throws {
+    let queue = freshQueue("full")
+    try Peer.declare("\(queue).failed", #"{"x-max-length":1,"x-overflow":"reject-publish"}"#)
+    try publish(["a", "b"], to: queue)
+    let worker = try worker(queue, script: "exit 65").start()
+    try waitUntil("the second failure is reported") {
+      worker.error.contains(/\[2\] b: .*exit status 65.*; not parked yet/)
+    }
+    #expect(worker.error.ranges(of: "parked in").count == 1, "\(worker.error)")
+    try Program.workq("purge", "--force", "\(queue).failed").succeed()
+    try worker.waitForError("[2] b: parked in '\(queue).failed'")
+  }
 }

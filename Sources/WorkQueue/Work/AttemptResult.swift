@@ -23,6 +23,10 @@ package final class AttemptResult {
   package private(set) var decision: Decision = .release
   /// Whether the task was the probe during a pause of `--pause-after`, whose failure uses no attempt.
   package private(set) var isProbe: Bool = false
+  /// Whether the message about this result is left to `WorkerEvent.deferredResult`; see `ParkingReporter`.
+  package internal(set) var isReportDeferred: Bool = false
+  /// Whether the failed queue has confirmed the task's copy.
+  package internal(set) var isParked: Bool = false
 
   /// Creates a result that is not decided yet.
   ///

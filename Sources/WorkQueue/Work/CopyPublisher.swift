@@ -57,7 +57,7 @@ final class CopyPublisher {
   private var brokerAddress: Address?
   private var delayReport: DelayReport?
   /// Whether a publish was ever added; until then, the loop need not look at the outbox.
-  private var isInUse: Bool = false
+  private(set) var isInUse: Bool = false
   /// Whether the event `fatal` was emitted.
   private(set) var hasFailed: Bool = false
   /// When the broker last confirmed a publish other than a reply.
@@ -132,7 +132,7 @@ final class CopyPublisher {
 
   /// Sends what can be sent, and emits an event for each publish that has ended; `emit` may add further publishes.
   func advance(emit: (Event) -> Void) {
-    guard isInUse, !hasFailed else { return }
+    guard !hasFailed else { return }
     do throws(AMQPError) {
       try outbox.flush()
       while let (publish, error) = try outbox.nextResult() { handleResponse(error, to: publish, emit: emit) }

@@ -77,7 +77,7 @@ extension WorkReport {
     case .retry where options.retryPolicy.isRetriedByBroker(result.task.history): "retried by the broker"
     case .retry(let delay): "retry in \(delay.formatted)"
     case .requeue: "requeued"
-    case .park: "parked in '\(result.task.queue.failedQueue)'"
+    case .park: result.isParked ? "parked in '\(result.task.queue.failedQueue)'" : "not parked yet"
     case .drop: "dropped"
     case .release: result.isLost ? "lost (--no-ack)" : "requeued"
     }

@@ -36,7 +36,7 @@ struct WorkReport {
       if result.decision != .ack, options.command?.outputMode == .passthrough {
         console.exitIfStdoutIsBroken()
       }
-    case .longTask:
+    case .longTask, .deferredResult, .parkedLate:
       break
     default:
       // Any other event means that no more lines about the tasks of a batch follow at once.
@@ -86,7 +86,7 @@ struct WorkReport {
     }
     switch event {
     // These lines stay in the buffer until the next `flushPoint` at the latest, because many may come at once.
-    case .attemptStarted, .attemptEnded: break
+    case .attemptStarted, .attemptEnded, .deferredResult, .parkedLate: break
     default: console.flush()
     }
   }
@@ -127,7 +127,11 @@ struct WorkReport {
     case .attemptStarted(let task) where !isSimulated: console.debug(startText(for: task))
     case .attemptStarted(let task):
       if task.history.wasDeliveredBefore { console.debug("the next task is redelivered") }
-    case .attemptEnded(let task, let result): reportResult(of: task, result: result)
+    case .attemptEnded(let task, let result):
+      if !result.isReportDeferred { reportResult(of: task, result: result) }
+    case .deferredResult(let result): reportResult(of: result.task, result: result)
+    case .parkedLate(let task):
+      report(ResultMessage(text: "parked in '\(task.queue.failedQueue)'", isProblem: true), about: task)
     case .longTask(let task, let runTime):
       let text = "still running after \(runTime.formatted) (to limit the time of a task, use --timeout)"
       report(ResultMessage(text: text, isProblem: true), about: task)
