@@ -43,11 +43,11 @@ struct Declare {
         name, connection in
         switch try declareWithBindings(name, registryWriter: registryWriter, on: &connection) {
         case .existed(let status):
-          try warnIfExpiringQuorumQueue(name, on: connection, console: console)
+          try warnAboutLossesOfType(name, on: connection, console: console)
           warnIfConsumerTimeoutIsIgnored(forExistingQueue: name, on: connection, console: console)
           report(status, isNew: false, to: console)
         case .created(let status):
-          try warnIfExpiringQuorumQueue(name, on: connection, console: console)
+          try warnAboutLossesOfType(name, on: connection, console: console)
           report(status, isNew: true, to: console)
         case .missing:
           missingNames.append(name)
@@ -103,21 +103,22 @@ struct Declare {
     return try connection.status(ofQueue: name).map { .created($0) } ?? .missing
   }
 
-  /// Warns if the options give `x-expires` to a quorum queue.
+  /// Warns about the options that lose tasks in only one type of queue, which may be the virtual host's default type.
   ///
   /// A delay queue gets no warning, because it ignores the options.
-  private func warnIfExpiringQuorumQueue(
-    _ name: String, on connection: Connection, console: Console
-  ) throws(AMQPError) {
-    guard let arguments = queueSettings.declaration(named: name)?.arguments else { return }
-    guard arguments["x-expires"] != nil, DelayQueue(name: name) == nil else { return }
-    let isQuorum: Bool
-    if let type = arguments["x-queue-type"]?.text {
-      isQuorum = type == "quorum"
-    } else {
-      isQuorum = try detectQuorumType(ofQueue: name, on: connection)
+  private func warnAboutLossesOfType(_ name: String, on connection: Connection, console: Console)
+    throws(AMQPError)
+  {
+    guard let queue = queueSettings.declaration(named: name), DelayQueue(name: name) == nil else { return }
+    let classicWarning = DeclareAdvice.restartWarning(ifClassic: queue)
+    let quorumWarning = queue.arguments["x-expires"].map { _ in
+      DeclareAdvice.expiryWarning(forQuorumQueue: name)
     }
-    if isQuorum { console.warning(DeclareAdvice.expiryWarning(forQuorumQueue: name)) }
+    guard classicWarning != nil || quorumWarning != nil else { return }
+    var type = queue.arguments["x-queue-type"]?.text
+    if type == nil { type = try detectQuorumType(ofQueue: name, on: connection) ? "quorum" : "classic" }
+    if type == "classic", let classicWarning { console.warning(classicWarning) }
+    if type == "quorum", let quorumWarning { console.warning(quorumWarning) }
   }
 
   private func warnIfConsumerTimeoutIsIgnored(

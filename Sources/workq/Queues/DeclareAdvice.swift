@@ -22,6 +22,18 @@ enum DeclareAdvice {
       + "--type classic)"
   }
 
+  /// Returns the warning that applies if a queue with a length limit and `reject-publish` is a classic queue.
+  static func restartWarning(ifClassic queue: Queue) -> String? {
+    let arguments = queue.arguments
+    let hasLengthLimit = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
+    guard hasLengthLimit, arguments["x-overflow"]?.text == "reject-publish",
+      arguments["x-dead-letter-exchange"] == nil
+    else { return nil }
+    return
+      "despite reject-publish, the classic queue '\(queue.name)' drops its oldest tasks if it is full when the "
+      + "broker restarts while tasks run (to keep them, create it with --type quorum or --dead-letter)"
+  }
+
   /// Returns a warning if the declaration of an existing queue has a consumer timeout that only a policy could set.
   static func consumerTimeoutWarning(forExisting queue: Queue, in vhost: String, on version: BrokerVersion)
     -> String?
@@ -54,13 +66,6 @@ enum DeclareAdvice {
     }
     let arguments = queue.arguments
     guard arguments["x-dead-letter-exchange"] == nil else { return warnings }
-    let hasLengthLimit = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
-    let mayBeClassic = (arguments["x-queue-type"]?.text ?? "classic") == "classic"
-    if mayBeClassic, hasLengthLimit, arguments["x-overflow"]?.text == "reject-publish" {
-      warnings.append(
-        "despite reject-publish, a full classic queue drops its oldest tasks when the broker restarts while "
-          + "tasks run (to keep them, add --type quorum or --dead-letter)")
-    }
     // Workers replace a task with a fresh copy before it can reach a higher limit.
     let lowestSafeLimit = Int64(DeliveryHistory.suspiciousDeliveryCount)
     if case .int64(let limit) = arguments["x-delivery-limit"], (0..<lowestSafeLimit).contains(limit) {
@@ -103,9 +108,18 @@ extension Failure {
       return
     }
     let option = QueueSettings.option(for: property).map { " (\($0))" } ?? ""
+    let hint = Self.typesByProperty[property].map { " (use --type \($0))" } ?? ""
     self.init(
       .configuration,
       message: "\(location): \(error.fullDescription): queues of this type do not support "
-        + "\(property)\(option), or not this value")
+        + "\(property)\(option), or not this value\(hint)")
+  }
+
+  /// The properties that only one type of queue supports, by their names in the broker's refusal.
+  private static var typesByProperty: [String: String] {
+    [
+      "x-max-priority": "classic", "auto-delete": "classic", "non-durable": "classic",
+      "x-delivery-limit": "quorum",
+    ]
   }
 }
