@@ -336,4 +336,12 @@ import Testing
     let result = try publish.end()
     #expect(result.output.contains("all 3 tasks are done, after"), "\(result.output)")
   }
+
+  @Test func `a missing permission to publish ends the command at once`() throws {
+    let result = try Broker.shared.forUser(write: "^$") {
+      try Program.workq("publish", "-q", queue, "--wait", "a").at($0).run()
+    }
+    #expect(result.status == 77)
+    #expect(result.error.ranges(of: "ACCESS_REFUSED").count == 1, "\(result.error)")
+  }
 }

@@ -37,6 +37,8 @@ package struct OutboxOptions {
   package var blockedTimeout: Duration = .zero
   /// How long to retry a broker that is unreachable or accepts no message, or nil for no limit.
   package var retryTimeout: Duration?
+  /// Whether `retryTimeout` also applies to a missing permission, which only a person can grant.
+  package var retriesDeniedPermissions: Bool = true
   /// A limit for `retryTimeout` and for the wait during an alarm, which applies until a queue has accepted a message.
   package var startTimeout: Duration?
   /// The minimum time for which nacked messages are retried, until the first message has been accepted.

@@ -226,7 +226,7 @@ package struct Publisher: ~Copyable {
       outbox.reinsert(task)
       throw error
     }
-    guard let error, error.kind.isRecoverable, source.retriesTransientFailures else {
+    guard let error, isWorthRetrying(error), source.retriesTransientFailures else {
       source.handleResult(of: task, error: error)
       return
     }
@@ -242,6 +242,11 @@ package struct Publisher: ~Copyable {
   }
 
   // MARK: Errors
+
+  private func isWorthRetrying(_ error: AMQPError) -> Bool {
+    if !options.retriesDeniedPermissions, case .permissionDenied = error.reason { return false }
+    return error.kind.isRecoverable
+  }
 
   /// The most likely reason why the broker has not confirmed a task yet.
   private var unconfirmedError: AMQPError {
@@ -298,7 +303,7 @@ package struct Publisher: ~Copyable {
     guard Signals.stopSignal == nil else { throw error }
     let inDoubtCount = outbox.inDoubtCount
     lastError = error
-    guard error.kind.isRecoverable else { throw error }
+    guard isWorthRetrying(error) else { throw error }
     guard let delay = outbox.handleDisconnect(error) else { throw error }
     assert(outbox.unconfirmedCount == 0, "no task can be in flight without a connection")
     report(.disconnected(error, unconfirmedCount: inDoubtCount, retryDelay: delay))

@@ -278,6 +278,9 @@ struct Publish {
     options.newQueueType = try settings.connection.newQueueType()
     options.leavesHeadroom = true
     options.retryTimeout = publishSettings.retryTimeout
+    // The retries that --wait implies are for an outage, which ends by itself.
+    options.retriesDeniedPermissions =
+      publishSettings.completionWait == .disabled || publishSettings.explicitRetryTimeout != nil
     // The limit of --wait never cuts a list short, but it holds for a broker that has not accepted the first task.
     options.startTimeout = publishSettings.completionWait.timeout
     // With a spool, a task that the broker nacks or blocks is stored there, so these longer waits are not needed.
