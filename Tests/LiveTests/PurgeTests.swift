@@ -246,4 +246,24 @@ import Testing
     #expect(refused.status == 78)
     #expect(refused.error.contains("queue.purge not supported by stream queues"))
   }
+
+  @Test func `purge --all of a missing queue asks to remove tasks, and not to delete queues`() throws {
+    let queue = freshQueue()
+    try publish(["a"], to: "\(queue).failed")
+    let purge = try Program.workq("purge", "--all", queue).inTerminal().start()
+    try purge.waitForOutput("Remove the tasks of '\(queue).failed' (1 task) at ")
+    try purge.type("y\n")
+    try expect(purge.end().status, equals: 0)
+    try expect(waiting(in: "\(queue).failed"), equals: 0)
+  }
+
+  @Test func `purge --all names the failed queue that it leaves to other queues`() throws {
+    let queue = try queue(1)
+    let shared = freshQueue("shared")
+    _ = try worker(queue, ["--drain", "--failed-queue", shared], script: "exit 65").run()
+    let result = try Program.workq("purge", "--all", "--force", queue).succeed()
+    #expect(
+      result.error.contains("not purged, because other queues may use it: '\(shared)' (1 task)"),
+      "\(result.error)")
+  }
 }

@@ -20,6 +20,7 @@ struct PurgeSettings: Equatable {
 struct Purge {
   let settings: Settings
   private var purgeSettings: PurgeSettings { settings.purge }
+  private var verb: String { purgeSettings.deletesQueue ? "delete" : "purge" }
 
   func run() throws {
     let names = try settings.resolveQueueNames()
@@ -112,7 +113,6 @@ struct Purge {
       let hasStaleName = purgeSettings.deletesQueue && registry[name] != nil
       if purgeSettings.includesRelatedQueues, readings.count > 1 || hasStaleName { continue }
       let advice = hasStaleName ? " (to remove its name from the list of queues, add --all)" : ""
-      let verb = purgeSettings.deletesQueue ? "delete" : "purge"
       throw AMQPError(
         .notFound, operation: "\(verb) queue '\(name)'", detail: "there is no such queue\(advice)")
     }
@@ -194,10 +194,10 @@ struct Purge {
     if !purgeSettings.deletesQueue { try purgeOrDelete(queue, on: connection, console: console) }
 
     let sharedQueues = related.filter { !belongsExclusively($0.member, to: name) }
-    if purgeSettings.deletesQueue, purgeSettings.includesRelatedQueues, !sharedQueues.isEmpty {
+    if purgeSettings.includesRelatedQueues, !sharedQueues.isEmpty {
       console.warning(
-        "not deleted, because other queues may use it: \(Self.describe(sharedQueues)) "
-          + "(to delete it, too, use --failed-queue)")
+        "not \(verb)d, because other queues may use it: \(Self.describe(sharedQueues)) "
+          + "(to \(verb) it, too, use --failed-queue)")
     }
     return true
   }
@@ -240,7 +240,12 @@ struct Purge {
       try purgeSettings.deletesQueue
       ? deleteQueue(name, on: connection) : sendRemoval(.purge(name), on: connection)
     report(queue, removedCount: removedCount, to: console)
+    warnIfConsumed(queue, console: console)
+  }
+
+  private func warnIfConsumed(_ queue: QueueReading, console: Console) {
     guard let consumerCount = queue.status?.consumerCount, consumerCount > 0 else { return }
+    let name = queue.member.name
     let holders = consumerCount == 1 ? "its consumer has" : "its \(consumerCount) consumers have"
     console.warning(
       purgeSettings.deletesQueue
@@ -258,6 +263,7 @@ struct Purge {
       let removedCount = try sendRemoval(
         purgeSettings.deletesQueue ? .delete(name) : .purge(name), on: connection)
       report(queue, removedCount: removedCount, to: console)
+      warnIfConsumed(queue, console: console)
     }
     if let failure { throw failure }
   }
@@ -305,14 +311,16 @@ struct Purge {
       purgeSettings.deletesQueue
       ? related : related.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
     guard !remaining.isEmpty else { return }
-    let participle = purgeSettings.deletesQueue ? "deleted" : "purged"
-    console.warning("not \(participle): \(Self.describe(remaining)) (to include them, use --all)")
+    console.warning("not \(verb)d: \(Self.describe(remaining)) (to include them, use --all)")
   }
 
   private func confirmationPrompt(for queue: QueueReading, related: [QueueReading], location: String)
     -> String
   {
-    if queue.isMissing { return "Delete \(Self.describe(related)) at \(location)?" }
+    if queue.isMissing {
+      return
+        "\(purgeSettings.deletesQueue ? "Delete" : "Remove the tasks of") \(Self.describe(related)) at \(location)?"
+    }
     let name = queue.member.name
     let tasks =
       switch queue.status?.readyCount {
