@@ -23,6 +23,8 @@ import Testing
     let atTerminal = try Program.workq("failed").at(broker).inTerminal().run().output
     #expect(atTerminal.contains("looking only at 'task_queue'"), "\(atTerminal)")
     try Program.workq("publish", "-q", "meanwhile", "task").at(broker).succeed()
+    let retry = try Program.workq("retry", "--now", "--quiet", "meanwhile").at(broker).succeed()
+    #expect(retry.error.contains("only queues with the usual names are found"), "\(retry.error)")
     try expectWaitToExplainThatItCannotSearch(at: broker)
 
     try repair(broker)

@@ -113,6 +113,8 @@ extension QueueBrowser {
   package struct Summary: Equatable, Sendable {
     /// The number of ready tasks in the source at the start.
     package internal(set) var initialReadyCount: Int
+    /// The number of the source's consumers at the start of `browse(_:on:visit:)`, whose tasks are not visited.
+    package internal(set) var otherConsumerCount: Int = 0
     package internal(set) var visitedCount: Int = 0
     /// The number of tasks whose copies the target has confirmed.
     package internal(set) var movedCount: Int = 0

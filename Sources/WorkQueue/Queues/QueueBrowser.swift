@@ -103,6 +103,7 @@ package final class QueueBrowser {
     while true {
       let status = try options.waitForSourceStatus(on: connection)
       let browser = QueueBrowser(options, on: connection, readyCount: Int(status.readyCount))
+      browser.summary.otherConsumerCount = Int(status.consumerCount)
       let exitReason = try browser.run(visit: visit)
       switch exitReason {
       case .stopped(let signal), .killed(let signal): Signals.die(by: signal)

@@ -53,6 +53,8 @@ package struct QueueFamily: Equatable, Sendable {
   package let workQueue: String
   /// The queues that are always looked up.
   package private(set) var members: [Member]
+  /// The names of the related queues that are known to have existed, as from the registry; the others are guesses.
+  package private(set) var knownNames: Set<String>
   /// The retry queues for each delay, in the order of the attempts.
   ///
   /// The queues for a delay are looked up only if a queue for the previous delay exists.
@@ -62,6 +64,7 @@ package struct QueueFamily: Equatable, Sendable {
   package init(workQueue: String, relatedNames: some Sequence<String>) {
     self.workQueue = workQueue
     members = [Member(name: workQueue, role: .work)] + Self.members(named: relatedNames)
+    knownNames = Set(members.dropFirst().map(\.name))
   }
 
   /// Creates the family of a work queue from the names in the registry and the names that follow from the delays.
@@ -71,9 +74,10 @@ package struct QueueFamily: Equatable, Sendable {
     workQueue: String, retryDelays: [Duration] = [], delays: [Duration] = [], failedQueue: String? = nil,
     registeredNames: Set<String> = [], now: Int
   ) {
-    let knownNames = registeredNames.union([failedQueue ?? "\(workQueue).failed"]).sorted()
+    let names = registeredNames.union([failedQueue ?? "\(workQueue).failed"]).sorted()
     let delayQueueNames = delays.flatMap { Self.delayQueueNames(of: workQueue, delay: $0, now: now) }
-    self.init(workQueue: workQueue, relatedNames: knownNames + delayQueueNames)
+    self.init(workQueue: workQueue, relatedNames: names + delayQueueNames)
+    knownNames = registeredNames
     retryQueuesByDelay = retryDelays.map { delay in
       let retryQueue = DelayQueue.retry(of: workQueue, after: delay)
       return Self.members(named: [retryQueue.name, retryQueue.legacyName])

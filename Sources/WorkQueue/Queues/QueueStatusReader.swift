@@ -19,8 +19,10 @@ package struct QueueStatusReader {
 
   /// Creates a reader for some families.
   ///
-  /// Unless `reportsAccessErrors` is set, a delay or failed queue counts as missing if the user has no permission for
-  /// it. Without `verifiesEmptyQueues`, a quorum queue that has no leader looks empty; see
+  /// Unless `reportsAccessErrors` is set, a delay or failed queue counts as missing if its name is a guess and the user has
+  /// no permission for it: RabbitMQ 4.3 refuses such a passive declare whether or not the queue exists.
+  ///
+  /// Without `verifiesEmptyQueues`, a quorum queue that has no leader looks empty; see
   /// `Connection.verifiedStatus(ofQueue:response:on:)`.
   package init(families: [QueueFamily], reportsAccessErrors: Bool = false, verifiesEmptyQueues: Bool = true) {
     self.families = families
@@ -104,6 +106,10 @@ package struct QueueStatusReader {
     }
   }
 
+  private func isKnown(_ member: QueueFamily.Member) -> Bool {
+    families.contains { $0.knownNames.contains(member.name) }
+  }
+
   private func read(
     _ member: QueueFamily.Member, response: QueueResponse?, on connection: inout Connection
   ) throws(AMQPError) -> QueueReading {
@@ -115,7 +121,7 @@ package struct QueueStatusReader {
       return QueueReading(member: member, status: status)
     } catch {
       switch error.kind {
-      case .accessRefused where member.role != .work && !reportsAccessErrors:
+      case .accessRefused where member.role != .work && !reportsAccessErrors && !isKnown(member):
         return QueueReading(member: member, status: nil)
       case .unavailable, .locked, .accessRefused:
         // The error concerns only this queue, and the readings of the other queues are still of interest.

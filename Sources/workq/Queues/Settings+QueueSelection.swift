@@ -82,7 +82,14 @@ extension Settings {
       let text = "cannot read the list of queues: \(error.detail); \(consequence)"
       // It is normal for a user who may not read the registry to name the queues, so that case needs no message.
       let isExpected = error.kind == .accessRefused && !targetsAllQueues && !purge.deletesQueue
-      if isExpected { console.debug(text) } else { console.info(text) }
+      if isExpected {
+        console.debug(text)
+      } else if error.isTransient, move.includesRetries || purge.includesRelatedQueues {
+        // The exit code may be 0 although tasks are left, so `--quiet` must not hide this.
+        console.alwaysWarn(text)
+      } else {
+        console.info(text)
+      }
       return [:]
     }
   }

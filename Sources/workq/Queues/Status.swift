@@ -63,6 +63,9 @@ struct Status {
       if settings.targetsAllQueues, !settings.hasScriptingOptions {
         reportStaleNames(among: allReadings, registry: selection.registry, to: console)
       }
+      if settings.selectsAllQueues, thresholds.hasThresholds {
+        try checkHiddenQueues(among: allReadings, selection: selection)
+      }
       try check(readings, selection: selection, on: &connection)
     }
   }
@@ -131,6 +134,20 @@ struct Status {
     if Console.stderrIsTerminal { console.info(StatusScreen.footnote) }
   }
 
+  /// Throws a refusal that leaves the thresholds of `--all-queues` unchecked for all listed queues, or for a failed queue.
+  ///
+  /// Other refusals are normal, because the registry also has the queues of other users.
+  private func checkHiddenQueues(among readings: [QueueReading], selection: QueueSelection) throws(AMQPError)
+  {
+    let countedNames = Set(readings.filter { $0.status != nil }.map(\.member.name))
+    let neededNames =
+      countedNames.isEmpty
+      ? Set(selection.registry.keys)
+      : Set(selection.families.filter { countedNames.contains($0.workQueue) }.flatMap(\.knownNames))
+    let hidden = readings.first { settings.shouldHide($0) && neededNames.contains($0.member.name) }
+    if let error = hidden?.error { throw error }
+  }
+
   /// Throws a failure if a queue is missing, cannot be counted, or violates a threshold.
   private func check(_ readings: [QueueReading], selection: QueueSelection, on connection: inout Connection)
     throws
@@ -141,7 +158,11 @@ struct Status {
       throw Failure(.configuration, message: "\(location): no such queue: \(missing.joined(separator: ", "))")
     }
     let thresholdCheck = ThresholdCheck(settings: settings, selection: selection)
-    if let error = readings.filter(thresholdCheck.applies).compactMap(\.error).first {
+    // Some users may inspect only the work queue. Without thresholds, "unknown" in the table is enough for the others.
+    let neededReadings = readings.filter {
+      thresholds.hasThresholds || $0.member.role == .work || $0.error?.kind != .accessRefused
+    }
+    if let error = neededReadings.filter(thresholdCheck.applies).compactMap(\.error).first {
       throw Failure(error, at: location)
     }
     let violations = try readings.flatMap { try thresholdCheck.violations(of: $0, on: &connection) }
@@ -220,6 +241,7 @@ extension Status {
           apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.minConsumerCount = $1 }),
         .value(
           "max-failed", valueName: "n", common: true, summary: "Exit with 75 if more tasks are parked",
+          details: "For a named queue, this checks only `QUEUE.failed`, or the queue of --failed-queue.",
           apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.maxParkedCount = $1 }),
       ])
   }

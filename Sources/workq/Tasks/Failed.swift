@@ -42,7 +42,8 @@ struct Failed {
       }
       let failure = try browseSources(withRole: .failed)
       // A failure of a retry queue is only a warning, because some users are permitted to read only the failed queue.
-      if let retryFailure = try browseSources(withRole: .retry) { console.warning(retryFailure.message) }
+      let retryFailure = try browseSources(withRole: .retry)
+      if let retryFailure { console.warning(retryFailure.message) }
       if !settings.listsTasks {
         let summaries = families.compactMap { family in
           summariesByWorkQueue[family.workQueue].map { (family.workQueue, $0) }
@@ -56,7 +57,7 @@ struct Failed {
       if failure == nil || !parkedCounts.isEmpty {
         let result =
           parkedCounts.isEmpty && retryCount == 0
-          ? noFailuresText(for: families, search: search)
+          ? noFailuresText(for: families, search: search, hasSeenRetries: retryFailure == nil)
           : retryAdvice(for: families, parkedCounts: parkedCounts, retryCount: retryCount)
         console.info(result + (hint ?? ""))
       }
@@ -94,6 +95,8 @@ struct Failed {
       output.console.warning(
         "saw only \(result.visitedCount) of \(result.initialReadyCount) tasks in '\(member.name)': "
           + "somebody else reads it, too")
+    } else if member.role == .failed, result.otherConsumerCount > 0 {
+      output.console.warning("somebody else reads '\(member.name)', too, and may hold more of its tasks")
     }
     if otherCount > 0, !settings.targetsAllQueues {
       output.console.info("'\(member.name)' also has \(NumberFormat.taskCount(otherCount)) from other queues")
@@ -130,7 +133,9 @@ struct Failed {
   }
 
   /// Says which queues have no failed tasks.
-  private func noFailuresText(for families: [QueueFamily], search: FailedTaskSearch) -> String {
+  private func noFailuresText(for families: [QueueFamily], search: FailedTaskSearch, hasSeenRetries: Bool)
+    -> String
+  {
     var names = families.count == 1 ? [families[0].workQueue] : search.existingWorkQueues
     if settings.hasOnlyFailedQueueName, families.count == 1,
       let failedQueue = settings.queueFamily.failedQueue
@@ -138,7 +143,8 @@ struct Failed {
       names = [failedQueue]
     }
     guard !names.isEmpty else { return "no queue was found" }
-    return "no failed tasks in \(names.count == 1 ? Quoted.names(names) : "\(names.count) queues")"
+    return
+      "no \(hasSeenRetries ? "failed" : "parked") tasks in \(names.count == 1 ? Quoted.names(names) : "\(names.count) queues")"
   }
 
   /// Says how many tasks have failed, and which command retries them.

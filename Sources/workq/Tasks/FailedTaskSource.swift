@@ -75,8 +75,9 @@ extension Settings {
         let member = reading.member
         guard reading.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
         guard !shouldHide(reading) else { continue }
-        // A forbidden retry queue is skipped, because some users are permitted to read only the failed queue.
-        if reading.error?.kind == .accessRefused, member.role != .failed { continue }
+        // A forbidden retry queue whose name is a guess may not exist at all.
+        let isGuessed = member.role == .retry && !family.knownNames.contains(member.name)
+        if reading.error?.kind == .accessRefused, isGuessed { continue }
         // A task that does not name its work queue is included only in queues that certainly belong to this family. Any
         // other dead-letter queue may be a work queue, too, and have tasks of its own.
         filter.includesUnknownOrigin =
