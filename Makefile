@@ -89,7 +89,7 @@ test-version: deps-test build-tests release ## run the tests that depend on the 
 	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/run 'rabbitmq-$(RABBITMQ)' $(if $(NAME),--filter '$(NAME)')
 
 test-all: export WHOLE = 1
-test-all: ## run all of these, and test the package and every RabbitMQ, in half an hour (as root, with micromamba; ALL=1)
+test-all: ## run all of these, and test the package and every RabbitMQ, in 40 minutes (as root, with micromamba; ALL=1)
 	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES)
 	@Tests/all
 

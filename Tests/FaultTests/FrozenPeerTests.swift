@@ -179,7 +179,7 @@ import Testing
     }
   }
 
-  @Test(arguments: failovers)
+  @Test(.long, arguments: failovers)
   func `fails over to the next host when the first stops responding`(command: Command, wire: Wire) throws {
     // A purge or a move is not repeated automatically once it has removed or moved tasks.
     let stopsHalfway = ["purge", "move"].contains(command.arguments[0])

@@ -63,7 +63,7 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
 extension Trait where Self == TestPool {
   /// The pool for suites that start no program.
   public static var units: Self { TestPool(.units, limit: 300) }
-  /// The pool for suites that start programs, in which three tests per core run at the same time.
+  /// The pool for suites that start programs, in which three or four tests per core run at the same time.
   public static var live: Self { TestPool(.live, limit: 1800) }
   /// The pool for tests that would fail while others are running; they run one at a time, after all other tests.
   ///

@@ -7,10 +7,12 @@ final class Turns: @unchecked Sendable {
   static let shared = Turns()
   /// The maximum number of concurrent tests of each kind.
   ///
-  /// `.units` tests never block, so one runs per processor. `.live` tests mostly block, so more of them can run.
+  /// `.units` tests never block, so one runs per processor. `.live` tests mostly block, so more of them can run. In a
+  /// repetition on another version, many of them hold their turn while they wait for a `DisposableBroker`.
   static let widths: [Kind: Int] = {
     let processors = ProcessInfo.processInfo.activeProcessorCount
-    return [.units: processors, .live: TestEnvironment.count("PLACES", 3 * processors), .alone: 1]
+    let liveWidth = (TestEnvironment.isRepetition ? 4 : 3) * processors
+    return [.units: processors, .live: TestEnvironment.count("PLACES", liveWidth), .alone: 1]
   }()
 
   private let lock = NSLock()
