@@ -1,4 +1,5 @@
 package import AMQP
+internal import Synchronization
 internal import SystemSupport
 
 /// Reads the registry, which lists the work queues, each with the delay queues and failed queues that workers have used.
@@ -34,11 +35,11 @@ package final class QueueRegistry {
   /// Whether this process uses the registry; without it, readers find no registry, and writers drop their records.
   ///
   /// Some hosted brokers do not support streams. The program sets this once, before it runs a subcommand.
-  nonisolated(unsafe) private static var isEnabledStorage: Bool = true
   package static var isEnabled: Bool {
-    get { unsafe isEnabledStorage }
-    set { unsafe isEnabledStorage = newValue }
+    get { isEnabledStorage.load(ordering: .relaxed) }
+    set { isEnabledStorage.store(newValue, ordering: .relaxed) }
   }
+  private static let isEnabledStorage: Atomic<Bool> = Atomic(true)
 
   package static let streamName: String = "workq.queues"
   static let streamDeclaration: Queue = Queue(name: streamName, arguments: ["x-queue-type": .text("stream")])
