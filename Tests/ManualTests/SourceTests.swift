@@ -86,7 +86,7 @@ import Testing
       }
     }
     #expect(types.contains("WorkerEnvironment"))
-    for (file, text) in try Self.sources("WorkQueue/Run") {
+    for (file, text) in try Self.sources("WorkQueue/Processes") {
       let code = text.replacing(#/(?m)//.*$/#, with: "")
       let names = Set(code.matches(of: /\b[A-Z]\w+/).map { $0.0 })
       #expect(names.intersection(types) == [], "\(file)")
