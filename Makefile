@@ -44,8 +44,8 @@ VERSION := $(shell sed -n 's/.*current = "\(.*\)"/\1/p' Sources/workq/Version.sw
 ARCHIVE = workq-$(VERSION)-linux-$(shell uname -m)
 PACKAGE = workq_$(VERSION)_$(shell dpkg --print-architecture 2>/dev/null).deb
 MAN_PAGES = $(notdir $(wildcard man/*.[1-9]))
-SCRIPTS = Tests/run Tests/all Tests/size Tests/Demo/demo Tests/Demo/recording .ci/run \
-  $(addprefix Tests/TestSupport/,broker run-with-broker make-broker certificates install-packages) \
+SCRIPTS = $(addprefix Tests/Scripts/,run all size make-broker install-packages) Tests/Demo/demo Tests/Demo/recording .ci/run \
+  $(addprefix Tests/TestSupport/,broker run-with-broker certificates) \
   $(addprefix packaging/,build-archive build-deb directories try-packages try-page)
 
 .DEFAULT_GOAL = help
@@ -74,24 +74,24 @@ broker: deps release ## start a private RabbitMQ, and print the WORKQ_URL to set
 	  exec tail --pid=$$make -f /dev/null' || [ $$? = 130 ]
 
 test: ## check the sources, and run the tests on a private broker, in 5 minutes (STRICT=1, SANITIZE=)
-	@missing=$$(Tests/TestSupport/install-packages --missing $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)) && \
+	@missing=$$(Tests/Scripts/install-packages --missing $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)) && \
 	echo "This takes 5 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')." && \
 	[ -z "$$missing" ] || echo "First, it installs these packages, which takes a minute: $$missing."
 	@$(MAKE) --no-print-directory deps-test
 	@lint=0 tests=0; $(MAKE) --no-print-directory lint || lint=1; $(MAKE) --no-print-directory build-tests || exit 1; \
-	Tests/run live --skip '^FaultTests[.]' || tests=1; \
+	Tests/Scripts/run live --skip '^FaultTests[.]' || tests=1; \
 	[ $$lint = 0 ] || echo "'make lint' has failed: see its messages above the tests"; exit $$((lint | tests))
 
 test-faults: deps-test build-tests release ## test the release build with faults of brokers, clusters and networks, in 4 minutes
-	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/run faults --filter '^FaultTests[.]'
+	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/Scripts/run faults --filter '^FaultTests[.]'
 
 test-version: deps-test build-tests release ## run the tests that depend on the version on one RabbitMQ (RABBITMQ=3.13; NAME=, ALL=1)
-	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/run 'rabbitmq-$(RABBITMQ)' $(if $(NAME),--filter '$(NAME)')
+	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/Scripts/run 'rabbitmq-$(RABBITMQ)' $(if $(NAME),--filter '$(NAME)')
 
 test-all: export WHOLE = 1
 test-all: ## run all of these, and test the package and every RabbitMQ, in 40 minutes (as root, with micromamba; ALL=1)
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES)
-	@Tests/all
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES)
+	@Tests/Scripts/all
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)
 	@for product in workq simulate SimulatedCalls; do \
@@ -104,7 +104,7 @@ test-unit: build-tests ## run the tests that need no broker
 
 test-one: build-tests ## run only the tests whose suite or name matches NAME, with a broker
 	@test -n '$(NAME)' || { echo "no test named (for example: make test-one NAME='WorkTests/.*dot')"; exit 1; }
-	@Tests/run one --filter '$(NAME)'
+	@Tests/Scripts/run one --filter '$(NAME)'
 
 test-package: packages ## install, run and remove the package and the archive in a fresh system
 	packaging/try-packages $(PACKAGES)/$(PACKAGE) $(PACKAGES)/$(ARCHIVE) $(PACKAGES)
@@ -120,7 +120,7 @@ record-help: build-tests
 # One test writes the pages, because tests run beside each other.
 man: build-tests
 	RECORD=1 swift test --skip-build $(TEST_FLAGS) --filter ManualTests.GeneratedFileTests
-	Tests/write-manual
+	Tests/Scripts/write-manual
 
 completions: build-tests
 	$(BUILD)/debug/workq --generate-completion-script bash >completions/workq.bash
@@ -147,23 +147,23 @@ release: deps-build ## build .build/release/workq, for use
 	exit $${PIPESTATUS[0]}
 
 deps-build:
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES)
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES)
 
 deps: ## install the packages for building and the demo (Debian, Ubuntu)
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES)
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES)
 
 deps-test: ## install the packages for building, the demo and the tests
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)
-	@Tests/TestSupport/unpack-package prometheus .build/prometheus
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)
+	@Tests/Scripts/unpack-package prometheus .build/prometheus
 
 deps-package: ## install the packages for building and packaging
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(PACKAGE_PACKAGES)
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(PACKAGE_PACKAGES)
 
 deps-recording: ## install the packages for the demo and its recording
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) tmux bsdutils termtosvg
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) tmux bsdutils termtosvg
 
 deps-bench: ## install the packages for the demo and the benchmark
-	@Tests/TestSupport/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(BENCH_PACKAGES)
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(BENCH_PACKAGES)
 
 format: ## format the sources
 	swift format -i --parallel -r Sources Tests Package.swift
@@ -171,14 +171,14 @@ format: ## format the sources
 lint: ## check sources, scripts and man pages, and say how to correct them
 	@cures=; check() { "$${@:2}" || cures+="  $$1"$$'\n'; }; \
 	check 'make format, and change what it leaves' swift format lint --strict --parallel -r Sources Tests Package.swift; \
-	check 'change the lines that Tests/lint names' Tests/lint; \
+	check 'change the lines that Tests/Scripts/lint names' Tests/Scripts/lint; \
 	for script in $(SCRIPTS); do check "correct $$script" bash -n $$script; done; \
 	for page in $(wildcard man/*.[1-9]); do check "correct $$page, then make record" mandoc -Tlint -W warning $$page; done; \
-	check 'make record' Tests/write-manual --check; \
+	check 'make record' Tests/Scripts/write-manual --check; \
 	[ -z "$$cures" ] || { printf '\nto correct this:\n%s' "$$cures"; exit 1; }
 
 size: ## count the lines of code in each folder of Sources
-	@Tests/size
+	@Tests/Scripts/size
 
 install: ## install the release build below PREFIX (and DESTDIR)
 	@test -x $(RELEASE) || { echo "nothing to install yet (run: make release)"; exit 1; }

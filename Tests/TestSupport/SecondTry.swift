@@ -6,7 +6,7 @@ import Testing
 /// A live test that fails while other tests are running is run once more, alone. The issues of both runs are written to
 /// a report.
 final class SecondTry: Sendable {
-  /// The directory for the reports, which `Tests/run` sets; nil if a failed test must not be run again.
+  /// The directory for the reports, which `Tests/Scripts/run` sets; nil if a failed test must not be run again.
   static let directory = ProcessInfo.processInfo.environment["WORKQ_TEST_RETRIES"]
 
   private let test: Test
