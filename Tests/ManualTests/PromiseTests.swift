@@ -17,8 +17,8 @@ import Testing
   /// The source of the file that declares a suite; nil if there is no such suite.
   private static func source(ofSuite name: Substring) throws -> String? {
     let directory = "\(TestEnvironment.repository)/Tests"
-    let targets = try FileManager.default.contentsOfDirectory(atPath: directory)
-    let sources = targets.compactMap { try? text("Tests/\($0)/\(name).swift") }
+    let paths = try FileManager.default.subpathsOfDirectory(atPath: directory)
+    let sources = try paths.filter { $0.hasSuffix("/\(name).swift") }.map { try text("Tests/\($0)") }
     return sources.first { $0.contains("struct \(name)") || $0.contains("class \(name)") }
   }
 
