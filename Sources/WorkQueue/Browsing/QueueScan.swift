@@ -343,7 +343,7 @@ struct QueueScan {
     if BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true {
       try connection.closeChannel()
     } else {
-      let lastUnackedTag = unacked.slots.last { $0.element != nil }?.tag
+      let lastUnackedTag = unacked.entries.last { $0.element != nil }?.tag
       for tag in [lastUnackedTag, extraTask?.tag.number].compactMap(\.self) {
         connection.settle(.init(session: session, number: tag), as: .nackRequeue, multiple: true)
       }

@@ -146,10 +146,10 @@ struct ConfirmWindow<Item: PendingPublish> {
 
   /// Removes and returns the messages for a destination whose confirms are overdue.
   mutating func removeAll(for destination: DestinationState) -> [Item] {
-    let slots = publishes.slots.filter { $0.element?.destinationState === destination }
+    let entries = publishes.entries.filter { $0.element?.destinationState === destination }
     var removed: [Item] = []
-    for slot in slots {
-      guard let publish = publishes.remove(slot.tag) else { continue }
+    for entry in entries {
+      guard let publish = publishes.remove(entry.tag) else { continue }
       subtractWeight(of: publish)
       removed.append(publish)
     }

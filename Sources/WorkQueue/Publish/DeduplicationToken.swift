@@ -13,8 +13,8 @@ package struct DeduplicationToken: Equatable, Sendable {
   package static let maxPeriod: Duration = DelayQueue.maxDelay - expiryMargin
   /// The numbers of the alternative pairs of queues.
   ///
-  /// The next slot is used if a queue is unavailable, for example because its node is down.
-  package static let slots: ClosedRange<Int> = 1...3
+  /// The next pair is used if a queue is unavailable, for example because its node is down.
+  package static let pairNumbers: ClosedRange<Int> = 1...3
   /// By how much the `x-expires` of the token's queue exceeds the period, so that the queue outlives the token.
   private static let expiryMargin: Duration = .seconds(3600)
 
@@ -32,8 +32,8 @@ package struct DeduplicationToken: Equatable, Sendable {
   ///
   /// The queue is classic whatever the virtual host's default is, because only for a classic queue does `queue.declare`
   /// renew `x-expires` and respond with an exact count.
-  func tokenQueue(slot: Int) -> Queue {
-    var queue = Queue(name: "\(queueNamePrefix).\(slot)")
+  func tokenQueue(pair: Int) -> Queue {
+    var queue = Queue(name: "\(queueNamePrefix).\(pair)")
     queue.arguments = [
       "x-queue-type": .text("classic"), "x-expires": .int64((period + Self.expiryMargin).milliseconds),
     ]
@@ -41,8 +41,8 @@ package struct DeduplicationToken: Equatable, Sendable {
   }
 
   /// Returns the declaration of the exclusive queue that serves as the lock, because only one connection can own it.
-  func lockQueue(slot: Int) -> Queue {
-    var queue = Queue(name: "\(queueNamePrefix).\(slot).lock", arguments: ["x-queue-type": .text("classic")])
+  func lockQueue(pair: Int) -> Queue {
+    var queue = Queue(name: "\(queueNamePrefix).\(pair).lock", arguments: ["x-queue-type": .text("classic")])
     queue.isExclusive = true
     queue.isDurable = false
     return queue

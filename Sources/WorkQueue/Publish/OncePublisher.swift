@@ -27,9 +27,9 @@ package struct OncePublisher: ~Copyable {
 
   /// What to do after an error.
   enum Recovery: Equatable {
-    /// Repeat the steps with the queues of the next slot.
-    case tryNextSlot
-    /// Repeat the steps from the first slot, as long as there is time for retries.
+    /// Repeat the steps with the queues of the next pair.
+    case tryNextPair
+    /// Repeat the steps from the first pair, as long as there is time for retries.
     case restart
     case fail
 
@@ -37,13 +37,13 @@ package struct OncePublisher: ~Copyable {
     ///
     /// A task that may have been sent is sent again only if `isRetryEnabled`, which means that the user has asked for
     /// it.
-    init(after error: AMQPError, ownsLock: Bool, slot: Int, isRetryEnabled: Bool) {
-      let isErrorOfSlot = !ownsLock && error.isTransientAfterLogin && error.kind != .connectionLost
-      if isErrorOfSlot, slot < DeduplicationToken.slots.upperBound {
-        self = .tryNextSlot
+    init(after error: AMQPError, ownsLock: Bool, pair: Int, isRetryEnabled: Bool) {
+      let isErrorOfPair = !ownsLock && error.isTransientAfterLogin && error.kind != .connectionLost
+      if isErrorOfPair, pair < DeduplicationToken.pairNumbers.upperBound {
+        self = .tryNextPair
         return
       }
-      let mayRestart = isRetryEnabled || (!ownsLock && !isErrorOfSlot)
+      let mayRestart = isRetryEnabled || (!ownsLock && !isErrorOfPair)
       self = error.kind.isRecoverable && mayRestart ? .restart : .fail
     }
   }
@@ -93,22 +93,22 @@ package struct OncePublisher: ~Copyable {
   /// - Throws: The error because of which the task is not known to be published.
   mutating func publish(_ task: PublishTask) throws(AMQPError) -> PublishResult {
     let retryTimeout = outbox.options.retryTimeout
-    var slot = DeduplicationToken.slots.lowerBound
+    var pair = DeduplicationToken.pairNumbers.lowerBound
     while true {
       var ownsLock = false
       do throws(AMQPError) {
         let connection = try outbox.openConnection()
         report(.connected(serverVersion: connection.serverVersion, address: connection.address))
         defer { connection.close() }
-        let lock = try acquireLockUnlessPublished(slot: slot, on: connection)
-        guard lock == .acquired else { return .skipped(tokenQueue: token.tokenQueue(slot: slot).name) }
+        let lock = try acquireLockUnlessPublished(pair: pair, on: connection)
+        guard lock == .acquired else { return .skipped(tokenQueue: token.tokenQueue(pair: pair).name) }
         ownsLock = true
         if let error = try publishAndWaitForConfirm(task, on: connection) { return .failed(error) }
-        let tokenError = publishToken(slot: slot, for: task, on: connection)
+        let tokenError = publishToken(pair: pair, for: task, on: connection)
         return .published(tokenError: tokenError?.detail)
       } catch {
         let recovery = Recovery(
-          after: error, ownsLock: ownsLock, slot: slot, isRetryEnabled: retryTimeout != .zero)
+          after: error, ownsLock: ownsLock, pair: pair, isRetryEnabled: retryTimeout != .zero)
         // A task that was sent during an alarm arrives when the alarm ends, so a retry would duplicate it.
         let wasSentInAlarm = ownsLock && error.kind == .timedOut && outbox.isBlocked
         guard recovery != .fail, !wasSentInAlarm else { throw error }
@@ -119,13 +119,13 @@ package struct OncePublisher: ~Copyable {
         let retryDelay = outbox.handleRequestFailure(error)
         // The outbox must forget the task, because the task may be sent again only after the lock is taken again.
         _ = outbox.shutDownNow()
-        if recovery == .tryNextSlot {
-          // The queues of this slot do not respond, are on a node that is down, or stay locked.
-          slot += 1
+        if recovery == .tryNextPair {
+          // The queues of this pair do not respond, are on a node that is down, or stay locked.
+          pair += 1
           logVerbose("\(error.fullDescription); trying again with other queues")
         } else {
           guard let retryDelay else { throw error }
-          slot = DeduplicationToken.slots.lowerBound
+          pair = DeduplicationToken.pairNumbers.lowerBound
           report(.disconnected(error, unconfirmedCount: 0, retryDelay: retryDelay))
           EventLoop.wait(until: outbox.nextConnectionAttempt)
         }
@@ -137,10 +137,10 @@ package struct OncePublisher: ~Copyable {
 
   /// Waits until this connection has the lock, or the token exists.
   private func acquireLockUnlessPublished(
-    slot: Int, on connection: Connection
+    pair: Int, on connection: Connection
   ) throws(AMQPError) -> LockResult {
-    let tokenQueue = token.tokenQueue(slot: slot)
-    let lockQueue = token.lockQueue(slot: slot)
+    let tokenQueue = token.tokenQueue(pair: pair)
+    let lockQueue = token.lockQueue(pair: pair)
     var backoff = Backoff(from: .milliseconds(60), to: .seconds(1))
     var deadline: Instant?
     while true {
@@ -195,10 +195,10 @@ package struct OncePublisher: ~Copyable {
 
   /// Publishes the token for a task, and returns the error if that fails.
   private mutating func publishToken(
-    slot: Int, for task: PublishTask, on connection: Connection
+    pair: Int, for task: PublishTask, on connection: Connection
   ) -> AMQPError? {
     let message = token.message(for: task.envelope.message)
-    let envelope = Envelope(message, routingKey: token.tokenQueue(slot: slot).name)
+    let envelope = Envelope(message, routingKey: token.tokenQueue(pair: pair).name)
     do throws(AMQPError) {
       return try publishAndWaitForConfirm(PublishTask(number: 0, envelope: envelope), on: connection)
     } catch {

@@ -3,10 +3,10 @@
 /// This type is in the module that uses it, because generic code is not specialised across modules. The unspecialised
 /// code costs a worker a quarter of its CPU time.
 struct Fifo<Element> {
-  /// The number of empty slots that may stay at the front of a queue that still has elements, however few.
+  /// The number of empty entries that may stay at the front of a queue that still has elements, however few.
   private static var compactionThreshold: Int { 1024 }
 
-  /// The elements from `head` on, preceded by the empty slots of popped elements.
+  /// The elements from `head` on, preceded by the empty entries of popped elements.
   private var elements: [Element?]
   private var head: Int = 0
 
@@ -36,10 +36,10 @@ struct Fifo<Element> {
 
   mutating func popFirst() -> Element? {
     guard head < elements.count else { return nil }
-    // The slot is emptied, because it would otherwise keep a message body in memory.
+    // The entry is emptied, because it would otherwise keep a message body in memory.
     guard let element = elements[head].take() else { return nil }
     head += 1
-    // Reusing the empty slots costs less than growing the array.
+    // Reusing the empty entries costs less than growing the array.
     if isEmpty || (head > Self.compactionThreshold && head > elements.count / 2) {
       elements.removeFirst(head)
       head = 0

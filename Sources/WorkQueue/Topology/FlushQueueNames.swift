@@ -17,24 +17,24 @@ struct FlushQueueNames {
   }
 
   /// The number of flushes that can run at the same time in a virtual host.
-  static let slotCount: Int = 16
+  static let nameCount: Int = 16
 
   private let workQueue: String
-  private var slot: Int
-  private var remainingSlotCount: Int = slotCount - 1
+  private var number: Int
+  private var remainingNameCount: Int = nameCount - 1
   private var pattern: NamePattern = .shared
 
-  init(workQueue: String, firstSlot: Int = .random(in: 0..<slotCount)) {
+  init(workQueue: String, firstNumber: Int = .random(in: 0..<nameCount)) {
     self.workQueue = workQueue
-    slot = firstSlot
+    number = firstNumber
   }
 
   /// The name to try now.
   var current: String {
     switch pattern {
-    case .shared: "workq.flush.\(slot)"
-    case .retryQueue: "\(workQueue).retry.0\(slot)ms"
-    case .legacyRetryQueue: "\(workQueue).retry.0\(slot)"
+    case .shared: "workq.flush.\(number)"
+    case .retryQueue: "\(workQueue).retry.0\(number)ms"
+    case .legacyRetryQueue: "\(workQueue).retry.0\(number)"
     }
   }
 
@@ -48,9 +48,9 @@ struct FlushQueueNames {
     }
     // Another client has the queue (406), or is deleting the queue (404, 541).
     let isCollision = error.mismatch != nil || error.kind == .notFound || error.reason == .internalError
-    guard isCollision, remainingSlotCount > 0 else { return false }
-    remainingSlotCount -= 1
-    slot = (slot + 1) % Self.slotCount
+    guard isCollision, remainingNameCount > 0 else { return false }
+    remainingNameCount -= 1
+    number = (number + 1) % Self.nameCount
     return true
   }
 }

@@ -51,7 +51,7 @@ final class TaskTable {
   /// Whether all that is left to do is to wait for publisher confirms.
   var isOnlyPublishing: Bool { prefetchedCount == 0 && runningCount == 0 && publishingCount > 0 }
   /// Whether the worker may read more deliveries; it can always read one task, however large.
-  var hasRoom: Bool { prefetchedBytes < Self.maxPrefetchedBytes }
+  var isBelowByteLimit: Bool { prefetchedBytes < Self.maxPrefetchedBytes }
   /// Whether the running tasks take so much memory that resident commands must not get more tasks.
   var areRunningTasksLarge: Bool { runningBytes >= Self.maxRunningBytes }
   /// When the oldest held task was delivered; `never` if there is none.
@@ -73,7 +73,7 @@ final class TaskTable {
     tasks.elements.first { $0.ackState == .unacked && $0.queue === queue }
   }
 
-  /// Returns the tasks that use up a prefetch slot although they only wait for a publish; nil selects all queues.
+  /// Returns the tasks that count against the prefetch although they only wait for a publish; nil selects all queues.
   func tasksBlockingPrefetch(of queue: TaskQueue? = nil) -> [HeldTask] {
     guard publishingCount + unpublishableCount > 0 else { return [] }
     return all { task in
@@ -126,8 +126,8 @@ final class TaskTable {
     task.result = nil
   }
 
-  /// Lets other tasks have the prefetch slots of tasks that only wait for a publish.
-  func releasePrefetchSlots(of blockedTasks: [HeldTask]) {
+  /// Stops counting tasks that only wait for a publish against the prefetch, so that other tasks can be delivered.
+  func exemptFromPrefetch(_ blockedTasks: [HeldTask]) {
     for task in blockedTasks { task.countsAgainstPrefetch = false }
   }
 

@@ -347,7 +347,7 @@ struct WorkReport {
     }
   }
 
-  /// The warning that an unacked task without a copy keeps its prefetch slot; see `ClogDetector`.
+  /// The warning that an unacked task without a copy counts against the prefetch; see `ClogDetector`.
   private var blockedJobSuffix: String {
     options.acksAfterRun ? "; a job is blocked for each such task while other tasks run" : ""
   }

@@ -316,7 +316,7 @@ import Testing
     let queue = try queueWithRetryQueue(in: host)
     // The reconnect is the fourth connection, because the third is for the queue registry.
     proxy.freeze(4, after: 0, .frame)
-    // A task whose retry is not published occupies one of two prefetch slots. The last task is delivered when
+    // A task whose retry is not published takes half of the prefetch of two. The last task is delivered when
     // the task before it is acknowledged.
     let worker = try worker(
       queue, ["--heartbeat", "3s", "--connect-timeout", "1h", "--retry-delay", "1h", "--prefetch", "2"],
@@ -324,7 +324,7 @@ import Testing
     ).at(Broker.shared.with(url: proxy.url(of: host.broker))).start()
     try worker.wait(for: .consuming)
     try publish(["fail"], to: queue, at: host.broker)
-    // Once the retry is scheduled, the original task is acked and no longer occupies a prefetch slot.
+    // Once the retry is scheduled, the original task is acked and no longer counts against the prefetch.
     try worker.waitForState("1 scheduled for retry")
     proxy.cut(only: 2)
     try publish(["fail"], to: queue, at: host.broker)

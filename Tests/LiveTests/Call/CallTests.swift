@@ -259,7 +259,7 @@ import Testing
     )
     .start()
     try worker.wait(for: .retrying)
-    // In contrast, tasks that cannot be parked give up their prefetch slots after a second, so other tasks run.
+    // In contrast, tasks that cannot be parked stop counting against the prefetch after a second, so other tasks run.
     let parking = freshQueue()
     try publish((1...20).map(String.init), to: parking)
     let options = ["--failed-queue", full, "--on-failure", "park", "--prefetch", "2", "-j", "2"]

@@ -62,7 +62,7 @@ import Testing
   {
     let queue = try queue(1)
     let gate = try NamedPipe()
-    // With a free prefetch slot, a stopping worker cancels its consumer before its running task ends.
+    // With room in its prefetch, a stopping worker cancels its consumer before its running task ends.
     let worker = try worker(queue, ["--prefetch", "2"], script: "head -c 1 '\(gate.path)'").start()
     try waitUntil("it answers") {
       try Program.workq("ps", queue).run().error.contains("1 worker on 1 host, 1 task running")

@@ -208,7 +208,7 @@ import Testing
     }
     #expect(confirmed == nil)
     #expect(window.count == 1)
-    #expect(window.publishes.slots.count <= 2048)
+    #expect(window.publishes.entries.count <= 2048)
     #expect(window.removeAll().map(\.number) == [0])
   }
 

@@ -13,8 +13,8 @@ import Testing
   @Test func `names the queues by queue, period and a hash of the body`() {
     // printf body:report | sha256sum
     let stem = "nightly.once.43200000ms.b1a4bae689c7a71ccf4e967197b70223"
-    #expect(token.tokenQueue(slot: 1).name == "\(stem).1")
-    #expect(token.lockQueue(slot: 2).name == "\(stem).2.lock")
+    #expect(token.tokenQueue(pair: 1).name == "\(stem).1")
+    #expect(token.lockQueue(pair: 2).name == "\(stem).2.lock")
   }
 
   @Test func `tells apart queues, periods, bodies, and keys from bodies`() {
@@ -25,7 +25,7 @@ import Testing
       DeduplicationToken(queue: "nightly", period: .seconds(43_200), key: Array("report".utf8), body: []),
       DeduplicationToken(queue: "nightly", period: .seconds(43_200), key: nil, body: []), token,
     ]
-    #expect(Set(others.map { $0.tokenQueue(slot: 1).name }).count == others.count)
+    #expect(Set(others.map { $0.tokenQueue(pair: 1).name }).count == others.count)
   }
 
   @Test func `the token is gone before the next run of a schedule with the same period, its queue later`() {
@@ -35,9 +35,9 @@ import Testing
     #expect(message.properties.expiration == "38880000")
     #expect(message.properties.deliveryMode == .persistent)
     #expect(message.properties.messageID == "7c1e")
-    #expect(token.tokenQueue(slot: 1).arguments["x-expires"] == .int64(46_800_000))
+    #expect(token.tokenQueue(pair: 1).arguments["x-expires"] == .int64(46_800_000))
     let longest = DeduplicationToken(queue: "q", period: DeduplicationToken.maxPeriod, key: nil, body: [])
-    #expect(longest.tokenQueue(slot: 1).arguments["x-expires"] == .int64(DelayQueue.maxDelay.milliseconds))
+    #expect(longest.tokenQueue(pair: 1).arguments["x-expires"] == .int64(DelayQueue.maxDelay.milliseconds))
   }
 }
 
@@ -45,7 +45,7 @@ import Testing
   @Test(
     arguments: [
       // Before the task is sent, the publisher tries other queues or another connection.
-      (.timedOut, false, 1, false, .tryNextSlot), (.unavailable, false, 2, false, .tryNextSlot),
+      (.timedOut, false, 1, false, .tryNextPair), (.unavailable, false, 2, false, .tryNextPair),
       (.locked, false, 3, false, .fail), (.locked, false, 3, true, .restart),
       (.connectionLost, false, 3, false, .restart),
       (.accessRefused, false, 1, false, .restart), (.preconditionFailed, false, 1, true, .fail),
@@ -55,11 +55,11 @@ import Testing
       (.unsupported, true, 1, true, .fail),
     ] as [(AMQPError.Kind, Bool, Int, Bool, OncePublisher.Recovery)])
   func `after an error uses other queues, begins again, or fails`(
-    kind: AMQPError.Kind, ownsLock: Bool, slot: Int, isRetryEnabled: Bool, expected: OncePublisher.Recovery
+    kind: AMQPError.Kind, ownsLock: Bool, pair: Int, isRetryEnabled: Bool, expected: OncePublisher.Recovery
   ) {
     let error = AMQPError(kind, operation: "declare queue 'q'", detail: "")
     let recovery = OncePublisher.Recovery(
-      after: error, ownsLock: ownsLock, slot: slot, isRetryEnabled: isRetryEnabled)
+      after: error, ownsLock: ownsLock, pair: pair, isRetryEnabled: isRetryEnabled)
     #expect(recovery == expected)
   }
 }

@@ -16,7 +16,7 @@ import Testing
   @Test func `tries each name of a fixed set once while other clients have them`() {
     let crash = AMQPError(replyCode: 541, replyText: "INTERNAL_ERROR", operation: "")
     for collision in [taken, crash] {
-      var names = FlushQueueNames(workQueue: "mail", firstSlot: 3)
+      var names = FlushQueueNames(workQueue: "mail", firstNumber: 3)
       var tried = [names.current]
       while names.advance(after: collision) { tried.append(names.current) }
       #expect(tried.sorted() == (0..<16).map { "workq.flush.\($0)" }.sorted())
@@ -24,7 +24,7 @@ import Testing
   }
 
   @Test func `falls back to a name that the permission for retry queues covers, and is no retry queue`() {
-    var names = FlushQueueNames(workQueue: "mail", firstSlot: 3)
+    var names = FlushQueueNames(workQueue: "mail", firstNumber: 3)
     expect(names.advance(after: forbidden), equals: true)
     #expect(names.current == "mail.retry.03ms")
     #expect(DelayQueue(name: names.current) == nil)

@@ -37,13 +37,13 @@ import Testing
   @Test func `there is room until 64 MiB of tasks wait, and again when some do not`() {
     let jobs = (1...3).map { job($0, bytes: 24 << 20) }
     for job in jobs { held.add(job) }
-    #expect(!held.hasRoom)
+    #expect(!held.isBelowByteLimit)
     held.move(jobs[1], to: .publishing)
-    #expect(held.hasRoom)
+    #expect(held.isBelowByteLimit)
     held.move(jobs[1], to: .prefetched)
-    #expect(!held.hasRoom)
+    #expect(!held.isBelowByteLimit)
     held.settle(jobs[0], as: .nackRequeue)
-    #expect(held.hasRoom)
+    #expect(held.isBelowByteLimit)
   }
 
   @Test func `tasks start in the order of delivery, and one that waits again after all others`() {
@@ -60,7 +60,7 @@ import Testing
   }
 
   @Test func `the number of empty tasks is limited`() {
-    while held.hasRoom, held.prefetchedCount < 1_000_000 { held.add(job()) }
+    while held.isBelowByteLimit, held.prefetchedCount < 1_000_000 { held.add(job()) }
     #expect(held.prefetchedCount < 200_000)
   }
 

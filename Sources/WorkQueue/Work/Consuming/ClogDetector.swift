@@ -14,12 +14,12 @@ struct ClogDetector {
   /// Since when at least half of the prefetch has been clogged.
   private var cloggedSince: Instant?
 
-  /// Takes note of the tasks that use a prefetch slot while they wait for a publish.
+  /// Takes note of the tasks that count against the prefetch while they wait for a publish.
   ///
   /// `prefetch` is the subscription's prefetch count, where zero means no limit. `lastConfirmTime` is when the broker
   /// last confirmed a publish of this worker.
   ///
-  /// - Returns: The tasks that should give up their slots now, or none if the subscription can stay.
+  /// - Returns: The tasks that should no longer count against the prefetch, or none if the subscription can stay.
   mutating func observe(
     _ blockingTasks: [HeldTask], prefetch: UInt16, lastConfirmTime: Instant, timer: LoopTimer
   )

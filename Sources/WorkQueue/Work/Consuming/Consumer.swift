@@ -238,7 +238,7 @@ final class Consumer: MonitoredConsumer {
       lastConfirmTime: lastConfirmTime, timer: environment.timer)
     guard !cloggingTasks.isEmpty else { return }
     guard tasks.count(.running, of: queue) + tasks.count(.prefetched, of: queue) == 0 else { return }
-    tasks.releasePrefetchSlots(of: cloggingTasks)
+    tasks.exemptFromPrefetch(cloggingTasks)
     try subscription.cancel(on: connection)
   }
 

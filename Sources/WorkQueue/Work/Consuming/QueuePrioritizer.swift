@@ -6,15 +6,14 @@ internal import SystemSupport
 /// an idle worker could run the others. AMQP has no priority among queues, so the prioritizer subscribes and cancels as
 /// needed:
 ///
-/// 1. While the scheduler has free slots, passive declares find the first queue with ready tasks, which may fill these
-///    slots.
+/// 1. While the scheduler has room, passive declares find the first queue with ready tasks, which may fill that room.
 /// 2. If all queues are empty, each may deliver one task. The first delivery ends this phase.
 /// 3. A subscription that has received its tasks stays, so that the broker still counts the worker as a consumer. It is
-///    cancelled before one of these tasks is acked, because the broker would fill the free prefetch slot from the same
+///    cancelled before one of these tasks is acked, because the broker would then deliver another task of the same
 ///    queue.
 final class QueuePrioritizer<Source: MonitoredConsumer> {
   private enum Phase {
-    /// No queue may deliver, because there is no free slot or no usable queue.
+    /// No queue may deliver, because there is no room or no usable queue.
     case undecided
     /// No queue may deliver until the passive declares have their responses, or until the deadline.
     case counting(deadline: Instant)
@@ -60,26 +59,26 @@ final class QueuePrioritizer<Source: MonitoredConsumer> {
   /// Keeps the current decision, or works towards a new one.
   ///
   /// - Parameters:
-  ///   - freeSlots: How many more tasks the scheduler can take.
+  ///   - room: How many more tasks the scheduler can take.
   ///   - wantsTasks: False while `--drain` needs all subscriptions cancelled for its last count.
-  func update(freeSlots: Int, wantsTasks: Bool) {
+  func update(room: Int, wantsTasks: Bool) {
     // Nothing is consumed before the first queue was reached, because its tasks come before all others.
     let mayConsume = wantsTasks && consumers[0].wasConnected
     let usable = consumers.filter { mayConsume && isUsable($0) }
 
-    // The subscription that has filled the last slot stays, while those of the other empty queues are cancelled.
-    if case .idle = phase, freeSlots <= 0, let winner = consumers.first(where: { $0.receivedCount > 0 }) {
+    // The subscription that has used up the room stays, while those of the other empty queues are cancelled.
+    if case .idle = phase, room <= 0, let winner = consumers.first(where: { $0.receivedCount > 0 }) {
       enter(.taking(winner, prefetch: 1))
     }
-    if isDecisionOutdated(usable: usable, freeSlots: freeSlots) { revokeDecision() }
+    if isDecisionOutdated(usable: usable, room: room) { revokeDecision() }
 
     switch phase {
     case .undecided:
-      if freeSlots > 0, !usable.isEmpty { requestCounts(of: usable) }
+      if room > 0, !usable.isEmpty { requestCounts(of: usable) }
     case .counting(let deadline):
-      // Deliveries to a subscription that is being cancelled may still arrive, and would need the slots.
+      // Deliveries to a subscription that is being cancelled may still arrive, and would need the room.
       guard consumers.allSatisfy(\.isUnsubscribed) else { return }
-      decide(among: usable, freeSlots: freeSlots, hasTimedOut: timer.isDueOrSchedule(deadline))
+      decide(among: usable, room: room, hasTimedOut: timer.isDueOrSchedule(deadline))
     case .taking, .idle:
       break
     }
@@ -94,18 +93,18 @@ final class QueuePrioritizer<Source: MonitoredConsumer> {
       && timer.isDueOrSchedule(consumer.lastActivityTime + Self.deliveryTimeout)
   }
 
-  private func isDecisionOutdated(usable: [Source], freeSlots: Int) -> Bool {
+  private func isDecisionOutdated(usable: [Source], room: Int) -> Bool {
     switch phase {
     case .undecided:
       return false
     case .counting:
-      // The counts would be old by the time that a slot is free.
-      return freeSlots <= 0
+      // The counts would be old by the time that there is room.
+      return room <= 0
     case .taking(let chosen, _):
       let isAboutToAck = consumers.contains { $0.isSubscribed && !$0.queue.pendingAcks.isEmpty }
       let isOverdue = isDeliveryOverdue(from: chosen)
-      let leavesSlotsEmpty = chosen.hasFilledPrefetch && freeSlots > 0
-      return isAboutToAck || isOverdue || leavesSlotsEmpty || !usable.includes(chosen)
+      let leavesRoomUnused = chosen.hasFilledPrefetch && room > 0
+      return isAboutToAck || isOverdue || leavesRoomUnused || !usable.includes(chosen)
     case .idle(let emptyQueues):
       return consumers.contains { $0.receivedCount > 0 || usable.includes($0) != emptyQueues.includes($0) }
     }
@@ -131,15 +130,15 @@ final class QueuePrioritizer<Source: MonitoredConsumer> {
   }
 
   /// Chooses the first queue with ready tasks, as soon as the queues before it are known to be empty.
-  private func decide(among usable: [Source], freeSlots: Int, hasTimedOut: Bool) {
-    assert(freeSlots > 0, "counting is abandoned when no slot is free")
+  private func decide(among usable: [Source], room: Int, hasTimedOut: Bool) {
+    assert(room > 0, "counting is abandoned when there is no room")
     for consumer in usable {
       guard counted.includes(consumer) else { return requestCounts(of: usable) }
       if hasTimedOut, consumer.isStatusPending { skipped.append(consumer) }
       if skipped.includes(consumer) { continue }
       guard !consumer.isStatusPending else { return }
       if consumer.readyCount > 0 {
-        return enter(.taking(consumer, prefetch: UInt16(clamping: min(freeSlots, consumer.readyCount))))
+        return enter(.taking(consumer, prefetch: UInt16(clamping: min(room, consumer.readyCount))))
       }
     }
     skipped = []

@@ -25,14 +25,16 @@ final class BatchRunner: CommandRunner {
   }
 
   /// How many more tasks fit into the batches that could start now.
-  private var idleSlots: Int { unassigned.batches.batchSize * pool.freeSlots - unassigned.batches.count }
+  private var roomInNextBatches: Int {
+    unassigned.batches.batchSize * pool.freeSlots - unassigned.batches.count
+  }
 
   /// One more batch than there are processes, so that the next batch fills while all processes work.
   var capacity: Int {
     let isOutOfMemory = pool.freeSlots <= 0 && unassigned.batches.isFull
-    return isOutOfMemory ? 0 : idleSlots + unassigned.batches.batchSize
+    return isOutOfMemory ? 0 : roomInNextBatches + unassigned.batches.batchSize
   }
-  var hasIdleSlot: Bool { idleSlots > 0 }
+  var canStartAtOnce: Bool { roomInNextBatches > 0 }
   var nextDeadline: Instant {
     min(pool.nextDeadline, pool.freeSlots > 0 ? unassigned.batches.nextDeadline : .never)
   }

@@ -14,7 +14,7 @@ final class PerTaskRunner: CommandRunner {
   }
 
   var capacity: Int { pool.freeSlots }
-  var hasIdleSlot: Bool { pool.freeSlots > 0 }
+  var canStartAtOnce: Bool { pool.freeSlots > 0 }
   var nextDeadline: Instant { pool.nextDeadline }
 
   func start(_ task: HeldTask) {

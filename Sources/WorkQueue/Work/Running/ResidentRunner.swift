@@ -47,7 +47,7 @@ final class ResidentRunner: CommandRunner {
     if isBacklogFull || tasks.areRunningTasksLarge { return 0 }
     return environment.options.concurrency * limits.window - tasks.runningCount
   }
-  var hasIdleSlot: Bool { tasks.runningCount < environment.options.concurrency }
+  var canStartAtOnce: Bool { tasks.runningCount < environment.options.concurrency }
   var nextDeadline: Instant {
     let nextStart =
       pool.freeSlots > 0 ? max(unassigned.batches.nextDeadline, restartBackoff.nextStartTime) : .never

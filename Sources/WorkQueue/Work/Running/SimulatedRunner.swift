@@ -24,7 +24,7 @@ final class SimulatedRunner: TaskRunner {
   }
 
   var capacity: Int { concurrency - running.count }
-  var hasIdleSlot: Bool { capacity > 0 }
+  var canStartAtOnce: Bool { capacity > 0 }
   var nextDeadline: Instant { running.reduce(.never) { min($0, $1.deadline) } }
 
   func start(_ task: HeldTask) {

@@ -8,7 +8,7 @@ protocol TaskRunner: AnyObject {
   /// How many more tasks the runner accepts, including tasks that would wait behind others.
   var capacity: Int { get }
   /// Whether another task would start at once.
-  var hasIdleSlot: Bool { get }
+  var canStartAtOnce: Bool { get }
   /// When `advance(to:)` or `dispatch()` has something to do, unless a descriptor or a signal wakes the loop earlier.
   var nextDeadline: Instant { get }
 

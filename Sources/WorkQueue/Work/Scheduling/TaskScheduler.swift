@@ -61,14 +61,14 @@ final class TaskScheduler {
   ///
   /// Such a worker takes tasks only while one could start at once, so that no task waits here that an idle worker could
   /// run.
-  var freeSlots: Int {
-    guard runner.hasIdleSlot, gates.isAnyOpen else { return 0 }
-    let usedPrefetchSlots =
+  var room: Int {
+    guard runner.canStartAtOnce, gates.isAnyOpen else { return 0 }
+    let usedPrefetch =
       tasks.prefetchedCount + tasks.runningCount + tasks.reportingCount + tasks.tasksBlockingPrefetch().count
-    let freePrefetchSlots = Int(environment.options.prefetch) - usedPrefetchSlots
+    let freePrefetch = Int(environment.options.prefetch) - usedPrefetch
     let possibleStarts = min(runner.capacity, remainingStarts) - tasks.prefetchedCount
-    let slots = min(freePrefetchSlots, possibleStarts)
-    return environment.options.rate == nil ? slots : min(slots, 1)
+    let taskCount = min(freePrefetch, possibleStarts)
+    return environment.options.rate == nil ? taskCount : min(taskCount, 1)
   }
 
   /// Takes a delivery; a task for which the worker has no room is released at once.
@@ -81,10 +81,10 @@ final class TaskScheduler {
     let hadRetainedResult = settler.settleFromRetainedResult(delivery, from: queue)
     if hadRetainedResult { return .redeliveryOfOwnTask }
 
-    let hasSlot = !environment.hasMultipleQueues || freeSlots > 0
+    let hasRoom = !environment.hasMultipleQueues || room > 0
     let task = HeldTask(delivery, from: queue, at: environment.timer.currentTime())
     tasks.add(task)
-    guard hasSlot, gates.gate(of: queue).admitsDeliveries else {
+    guard hasRoom, gates.gate(of: queue).admitsDeliveries else {
       settler.release(task)
       return .newTask
     }

@@ -101,7 +101,7 @@ import Testing
     let worker = try worker(queue, ["--on-failure", "park"], script: script).start()
     try worker.waitForError("cannot retry or park 1 task")
     try worker.wait(for: .retrying)
-    // The tasks that cannot be parked give up their prefetch slots, so the good task runs.
+    // The tasks that cannot be parked stop counting against the prefetch, so the good task runs.
     try worker.waitForOutput("good\n")
     #expect(worker.error.ranges(of: "cannot retry").count == 1)
     worker.signal(SIGTERM)

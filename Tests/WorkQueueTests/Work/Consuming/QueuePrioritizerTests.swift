@@ -19,9 +19,9 @@ import Testing
 
   /// Runs a turn, and returns what the urgent queue and the bulk queue may deliver.
   @discardableResult
-  private func turn(freeSlots: Int = 4, after duration: Duration = .zero) -> [Demand] {
+  private func turn(room: Int = 4, after duration: Duration = .zero) -> [Demand] {
     worker.advanceTime(by: duration)
-    prioritizer.update(freeSlots: freeSlots, wantsTasks: true)
+    prioritizer.update(room: room, wantsTasks: true)
     return [urgent, bulk].map(prioritizer.demand)
   }
 
@@ -44,7 +44,7 @@ import Testing
       (9, 9, [.upTo(4), .nothing]), (2, 9, [.upTo(2), .nothing]), (0, 9, [.nothing, .upTo(4)]),
       (0, 0, [.upTo(1), .upTo(1)]),
     ] as [(UInt32, UInt32, [Demand])])
-  func `the first queue with tasks fills the free slots, and empty queues may deliver one task each`(
+  func `the first queue with tasks fills the room, and empty queues may deliver one task each`(
     urgentCount: UInt32, bulkCount: UInt32, demands: [Demand]
   ) {
     #expect(decide(urgent: urgentCount, bulk: bulkCount) == demands)
@@ -54,13 +54,13 @@ import Testing
     worker.advanceTime(by: .zero)
     repeat {
       worker.timer.beginPass()
-      prioritizer.update(freeSlots: 1, wantsTasks: true)
+      prioritizer.update(room: 1, wantsTasks: true)
     } while worker.timer.finishPass()
     #expect(worker.timer.nextWakeUp == worker.timer.turnTime + .seconds(3))
   }
 
-  @Test func `no queue is counted or consumed without a free slot`() {
-    #expect(turn(freeSlots: 0) == [.nothing, .nothing])
+  @Test func `no queue is counted or consumed without room`() {
+    #expect(turn(room: 0) == [.nothing, .nothing])
     #expect(!urgent.isStatusPending)
   }
 
@@ -94,9 +94,9 @@ import Testing
     decide(urgent: 0, bulk: 9)
     subscribe(bulk)
     bulk.hasFilledPrefetch = true
-    #expect(turn(freeSlots: 0, after: .seconds(60)) == [.nothing, .upTo(4)])
+    #expect(turn(room: 0, after: .seconds(60)) == [.nothing, .upTo(4)])
     bulk.queue.pendingAcks.add(Delivery().tag, as: .ack, isResult: false)
-    #expect(turn(freeSlots: 0) == [.nothing, .nothing])
+    #expect(turn(room: 0) == [.nothing, .nothing])
   }
 
   @Test func `the first delivery to an idle worker cancels the subscriptions of the other queues`() {
@@ -105,7 +105,7 @@ import Testing
     subscribe(bulk)
     bulk.receivedCount = 1
     bulk.hasFilledPrefetch = true
-    #expect(turn(freeSlots: 0) == [.nothing, .upTo(1)])
+    #expect(turn(room: 0) == [.nothing, .upTo(1)])
   }
 
   @Test func `a paused queue is neither counted nor consumed`() {

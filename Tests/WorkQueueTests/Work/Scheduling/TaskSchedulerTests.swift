@@ -119,10 +119,10 @@ import Testing
       options.queues = ["q", "other"]
       options.prefetch = 10
     }
-    #expect(worker.scheduler.freeSlots == 1)
+    #expect(worker.scheduler.room == 1)
     worker.deliver("a.", from: 1)
     worker.runTurn()
-    #expect(worker.scheduler.freeSlots == 0)
+    #expect(worker.scheduler.room == 0)
     worker.deliver("b.")
     #expect(takeDispositions(from: worker) == ["requeue 2"])
   }
