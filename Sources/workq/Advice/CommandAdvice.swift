@@ -109,8 +109,8 @@ struct CommandAdvice {
     guard let script, script.isInline, let shell = script.shellScript else { return nil }
     guard shell.requiredArgument != nil, !shell.usesArgumentZero else { return nil }
     let words = script.trailingWords
-    let isOnlyWordPlaceholder = words.count == 1 && Placeholders.occur(in: words[0])
-    let isTaskFirst = work.command.passesBodyAsArgument ? words.isEmpty : isOnlyWordPlaceholder
+    let isTaskInOnlyWord = words.count == 1 && Placeholders.insertsTask(into: words[0])
+    let isTaskFirst = work.command.passesBodyAsArgument ? words.isEmpty : isTaskInOnlyWord
     guard isTaskFirst else { return nil }
     let example = work.command.passesBodyAsArgument ? "... -c '...' sh" : "... -c '...' sh {}"
     return "the code gets the task as $0: to have it as $1, add a word after the code (\(example))"

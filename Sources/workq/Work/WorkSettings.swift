@@ -190,10 +190,10 @@ struct WorkSettings: Equatable {
         + "when the queue delivers a retry")
   }
 
-  /// Refuses a placeholder in code, such as the argument of `sh -c`, because a task could then inject commands.
+  /// Refuses a command that gets its task in code, such as the argument of `sh -c`, where a task could inject commands.
   ///
-  /// Placeholders in the arguments after the code are safe, because these arguments are data. A command whose only
-  /// placeholders are unsupported, such as `{#}` or `{1}`, is refused, too.
+  /// The arguments after the code are safe, because they are data. A command whose only placeholders are unsupported,
+  /// such as `{#}` or `{1}`, is refused, too.
   private static func checkPlaceholders(_ command: [String]) throws(UsageError) {
     if !command.contains(where: { Placeholders.occur(in: $0) }),
       let unsupported = command.lazy.compactMap({ $0.firstMatch(of: #/\{([#%]|[0-9]+)\}/#) }).first
@@ -205,7 +205,7 @@ struct WorkSettings: Equatable {
     for (index, word) in command.enumerated() {
       let name = FilePath(bytes: word.octets).lastComponent
       guard let code = InlineCode(program: name, arguments: command[(index + 1)...]),
-        code.arguments.contains(where: { Placeholders.occur(in: $0) })
+        code.arguments.contains(where: { Placeholders.insertsTask(into: $0) })
       else { continue }
       let example = InlineCode.shells.contains(name) ? ": \(name) -c 'convert \"$1\" out/' \(name) {}" : ""
       throw UsageError(

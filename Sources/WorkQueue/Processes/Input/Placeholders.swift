@@ -26,10 +26,15 @@ package enum Placeholders {
     Substitution(directoryPlaceholder) { directory(of: $0) },
   ]
 
-  /// Returns whether an argument contains a placeholder.
+  /// Returns whether an argument contains a placeholder, so that `--replace` changes it.
   package static func occur(in argument: String) -> Bool {
     substitutions.contains { argument.utf8.contains($0.placeholder) }
   }
+
+  /// Returns whether an argument gets the task or a part of it, which is text that any publisher can choose.
+  ///
+  /// Every placeholder stands for the task. A placeholder for anything else would have to be left out here.
+  package static func insertsTask(into argument: String) -> Bool { occur(in: argument) }
 
   /// Returns a command's arguments for a task with this body; the first argument, the program, is not expanded.
   ///
