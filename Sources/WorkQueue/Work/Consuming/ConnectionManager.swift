@@ -1,7 +1,7 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The connection on which one queue is consumed: its acks, holds and passive declares, its reconnects, and its close.
+/// The connection on which one queue is consumed: its reconnects, the queue's setup, its acks and holds, and its close.
 ///
 /// `Consumer` owns it, and keeps the subscription that runs over it.
 final class ConnectionManager {
@@ -32,7 +32,7 @@ final class ConnectionManager {
   private let shutdown: Shutdown
   private let sourceBroker: SourceBroker
   private let registryWriter: QueueRegistryWriter
-  var connector: ReconnectingConnection
+  private var connector: ReconnectingConnection
 
   /// When the queue was found on the current connection; nil before.
   private var connectedSince: Instant?
@@ -82,6 +82,8 @@ final class ConnectionManager {
 
   /// The AMQP connection, even before the log-in is complete.
   var connection: Connection? { connector.connection }
+  /// The AMQP connection once the log-in is complete.
+  var openConnection: Connection? { connector.isOpen ? connection : nil }
   /// Whether the queue was found on the current connection.
   var isConnected: Bool { connectedSince != nil }
   /// How the worker keeps the consumer timeout of the current connection's broker from taking its tasks.
@@ -90,6 +92,30 @@ final class ConnectionManager {
   }
 
   // MARK: Connecting
+
+  /// The earliest time of the next attempt to connect, or to find the queue.
+  var nextAttemptTime: Instant { connector.nextAttemptAt }
+
+  /// Returns when the connections need attention at the latest; `mayConnect` includes the next attempt to connect.
+  func nextDeadline(mayConnect: Bool) -> Instant {
+    let deadline = connection?.nextDeadline ?? (mayConnect ? nextAttemptTime : .never)
+    return min(deadline, connector.newQueues?.nextDeadline ?? .never)
+  }
+
+  /// Begins to connect if there is no connection and an attempt is due.
+  func connectIfDue() throws(AMQPError) {
+    if connection == nil, nextAttemptTime <= environment.timer.turnTime { try connector.connect() }
+  }
+
+  /// Returns whether the next broker may do better: the queue is not found yet, and the error is no final refusal.
+  func mayFailOver(after error: AMQPError) -> Bool {
+    !isConnected && (!connector.isOpen || error.kind.isRecoverable)
+  }
+
+  /// Begins to connect to the next broker.
+  ///
+  /// - Throws: Why no broker accepts the connection.
+  func failOver(after error: AMQPError) throws(AMQPError) { try connector.startNextAttempt(after: error) }
 
   /// Records that the queue was found on the current connection.
   func didFindQueue() {
@@ -135,6 +161,37 @@ final class ConnectionManager {
     isAnnounced = true
     sourceBroker.recordAnnouncement()
     connector.retryTimeout = environment.options.reconnectTimeout
+  }
+
+  // MARK: Finding the queue
+
+  /// The request of the queue's setup that awaits its response; nil while no setup runs.
+  var pendingSetupRequest: QueueRequest? { connector.knownQueues.pendingRequest }
+  /// Whether the last setup has found or created the queue; nil while that setup awaits a response.
+  var setupResult: KnownQueues.LookupResult? { connector.knownQueues.cachedResult(for: queue.setupTarget) }
+  /// Whether the worker has just created the queue, and the broker may not have written it to disk yet.
+  var awaitsDefinitionFlush: Bool { connector.isUnflushed(queue.name) }
+  /// The further connection over which a `DefinitionFlush` runs; nil at all other times.
+  var definitionFlushConnection: Connection? { connector.newQueues?.connection }
+
+  /// Begins to check that the queue exists, and to create it if it does not.
+  func startSetup() {
+    connector.knownQueues.forget(queue.setupTarget)
+    connector.startQueueSetup(queue.setupTarget)
+  }
+
+  /// Takes the response to `pendingSetupRequest`, and sends the setup's next request if there is one.
+  func continueSetup(with response: QueueResponse) { connector.handleQueueResponse(response) }
+
+  /// Schedules another setup on the current connection, even if the time for reconnecting is up.
+  ///
+  /// - Returns: The time until that setup.
+  func scheduleSetupRetry() -> Duration? { connector.scheduleRetry(respectsTimeout: false) }
+
+  /// Continues the flush of a new queue's definition, if one is running.
+  func advanceDefinitionFlush() {
+    let hasFlushedQueue = connector.newQueues?.advance() == true
+    if hasFlushedQueue { environment.timer.setNeedsAnotherPass() }
   }
 
   // MARK: Acks and the queue's status
@@ -185,6 +242,9 @@ final class ConnectionManager {
   }
 
   // MARK: Disconnecting
+
+  /// Closes the socket without `connection.close`.
+  func dropConnection() { connector.dropConnection() }
 
   /// Forgets the state that belongs to the current connection.
   func reset() {
@@ -274,7 +334,7 @@ final class ConnectionManager {
         hasQueueProcessedAcks = connection.waitUntilQueueAppliesAcks(queue: queue.name, by: deadline)
       }
       guard hasQueueProcessedAcks else { return false }
-      guard isStatusPending || connector.knownQueues.pendingRequest != nil else {
+      guard isStatusPending || pendingSetupRequest != nil else {
         return connection.close(within: deadline.remaining ?? .zero)
       }
       // `connection.close-ok` would wait for the pending queue method, which takes half a minute if the queue's node is

@@ -91,7 +91,7 @@ final class Consumer: MonitoredConsumer {
   var address: Address? { isConnected ? connection?.address : nil }
   var isConnected: Bool { connectionManager.isConnected }
   var wasConnected: Bool { connectionManager.wasConnected }
-  var awaitsDefinitionFlush: Bool { connectionManager.connector.isUnflushed(queue.name) }
+  var awaitsDefinitionFlush: Bool { connectionManager.awaitsDefinitionFlush }
   var awaitsRedeliveries: Bool {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
@@ -108,31 +108,19 @@ final class Consumer: MonitoredConsumer {
 
   // MARK: The connection
 
-  /// Returns when `nextEvent(mayConnect:)` must be called at the latest.
-  func nextDeadline(mayConnect: Bool) -> Instant {
-    let deadline =
-      connection?.nextDeadline ?? (mayConnect ? connectionManager.connector.nextAttemptAt : .never)
-    return min(deadline, connectionManager.connector.newQueues?.nextDeadline ?? .never)
-  }
-
   /// Connects if an attempt is due, and returns the next event that has arrived.
   ///
   /// - Throws: Why the connection was lost, or why no broker lets the worker consume.
   func nextEvent(mayConnect: Bool) throws(AMQPError) -> Event? {
-    if mayConnect, connection == nil, connectionManager.connector.nextAttemptAt <= environment.timer.turnTime
-    {
-      try connectionManager.connector.connect()
-    }
+    if mayConnect { try connectionManager.connectIfDue() }
     while true {
       do throws(AMQPError) {
         guard let connectionEvent = try connection?.nextEvent(within: .zero) else { return nil }
         if let event = try handle(connectionEvent) { return event }
       } catch {
-        // Until the queue is found, the next broker may do better, unless this broker has given a final refusal.
-        let mayFailOver = !isConnected && (!connectionManager.connector.isOpen || error.kind.isRecoverable)
-        guard mayFailOver else { throw error }
+        guard connectionManager.mayFailOver(after: error) else { throw error }
         resetConnectionState()
-        try connectionManager.connector.startNextAttempt(after: error)
+        try connectionManager.failOver(after: error)
       }
     }
   }
@@ -148,7 +136,7 @@ final class Consumer: MonitoredConsumer {
 
   /// Closes the socket without `connection.close`; the broker requeues the unacked tasks.
   func dropConnection(after error: AMQPError? = nil) {
-    connectionManager.connector.dropConnection()
+    connectionManager.dropConnection()
     listener.handleDisconnect(error)
     resetConnectionState()
   }
@@ -182,9 +170,8 @@ final class Consumer: MonitoredConsumer {
   /// `lastConfirmTime` is when the broker last confirmed a copy or an output of this worker.
   func reconcile(demand: Demand, lastConfirmTime: Instant) throws(AMQPError) {
     self.demand = demand
-    let hasFlushedQueue = connectionManager.connector.newQueues?.advance() == true
-    if hasFlushedQueue { environment.timer.setNeedsAnotherPass() }
-    let openConnection = connectionManager.connector.isOpen ? connection : nil
+    connectionManager.advanceDefinitionFlush()
+    let openConnection = connectionManager.openConnection
     try queue.pauses.checkMarkerIfDue(timer: environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
     if session.redeliveryDeadline == .never {
@@ -199,11 +186,11 @@ final class Consumer: MonitoredConsumer {
     case .inactive:
       // The queue is looked for even without demand, because that establishes the connection.
       let needsQueue = demand != .nothing || !isConnected
-      guard needsQueue, queue.pauses.hasCheckedMarker,
-        connectionManager.connector.knownQueues.pendingRequest == nil
-      else { break }
+      guard needsQueue, queue.pauses.hasCheckedMarker, connectionManager.pendingSetupRequest == nil else {
+        break
+      }
       if session.hasFoundQueue { return try subscribe() }
-      if environment.timer.isDueOrSchedule(connectionManager.connector.nextAttemptAt) { try findQueue() }
+      if environment.timer.isDueOrSchedule(connectionManager.nextAttemptTime) { try findQueue() }
     case .active where demand == .nothing && !postponesCancel:
       try subscription.cancel(on: connection)
     case .active:
@@ -333,7 +320,7 @@ final class Consumer: MonitoredConsumer {
   ) throws(AMQPError) -> Event? {
     switch request {
     // This may also be an equal passive declare for the queue's status, whose response says the same.
-    case connectionManager.connector.knownQueues.pendingRequest:
+    case connectionManager.pendingSetupRequest:
       return try handleSetupResponse(response)
     case _ where listener.isAwaitingResponse(to: request):
       listener.handleResponse(response, on: connection)
@@ -350,10 +337,8 @@ final class Consumer: MonitoredConsumer {
 
   // MARK: Finding the queue
 
-  /// Begins to check that the queue exists, and to create it if it does not.
   private func findQueue() throws(AMQPError) {
-    connectionManager.connector.knownQueues.forget(queue.setupTarget)
-    connectionManager.connector.startQueueSetup(queue.setupTarget)
+    connectionManager.startSetup()
     try subscribeIfFound()
   }
 
@@ -367,7 +352,7 @@ final class Consumer: MonitoredConsumer {
       isQueueMissing = true
       event = .queueDeleted
     }
-    connectionManager.connector.handleQueueResponse(response)
+    connectionManager.continueSetup(with: response)
     try subscribeIfFound()
     guard isInOutage, isConnected else { return event }
     isInOutage = false
@@ -375,7 +360,7 @@ final class Consumer: MonitoredConsumer {
   }
 
   private func subscribeIfFound() throws(AMQPError) {
-    switch connectionManager.connector.knownQueues.cachedResult(for: queue.setupTarget) {
+    switch connectionManager.setupResult {
     case nil:
       break  // The setup awaits another response.
     case .success:
@@ -392,7 +377,7 @@ final class Consumer: MonitoredConsumer {
       }
       // Orphaned tasks are still running, and their results count if the queue comes back. So keep trying on this
       // connection.
-      let delay = connectionManager.connector.scheduleRetry(respectsTimeout: false)
+      let delay = connectionManager.scheduleSetupRetry()
       if !isInterruptionReported { reportInterruption(.unreachable(error, retryDelay: delay)) }
     }
   }
