@@ -16,16 +16,13 @@ enum PauseMarkerQueue {
   /// The pausing process repeats its request every second.
   static let timeToLive: Duration = .seconds(15)
 
-  /// Returns the name of a work queue's marker queue, which the documented permissions of workers allow.
-  static func name(for workQueue: String) -> String { "\(workQueue).worker.0" }
-
   static func declaration(for workQueue: String) -> Queue {
     Queue(
-      name: name(for: workQueue),
+      name: RelatedQueueNames(of: workQueue).pauseMarker,
       arguments: ["x-queue-type": .text("classic"), "x-expires": .int64(timeToLive.milliseconds)])
   }
 
   static func deleteIfEmptyRequest(for workQueue: String) -> QueueRequest {
-    .delete(name(for: workQueue), ifEmpty: true)
+    .delete(RelatedQueueNames(of: workQueue).pauseMarker, ifEmpty: true)
   }
 }

@@ -134,7 +134,7 @@ struct PauseTracker {
     switch (request, response) {
     case (.delete, .failure(let error)) where error.kind == .preconditionFailed:
       // The marker queue contains a message, or its node is down. A passive declare tells the two cases apart.
-      try connection?.send(.declarePassive(PauseMarkerQueue.name(for: workQueue)))
+      try connection?.send(.declarePassive(RelatedQueueNames(of: workQueue).pauseMarker))
       return nil
     case (.declare, .success(let status)):
       isPaused = status.readyCount > 0

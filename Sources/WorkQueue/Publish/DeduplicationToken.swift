@@ -19,13 +19,16 @@ package struct DeduplicationToken: Equatable, Sendable {
   private static let expiryMargin: Duration = .seconds(3600)
 
   package let period: Duration
-  private let queueNamePrefix: String
+  private let names: RelatedQueueNames
+  /// The digest of the key or the body.
+  private let digest: String
 
   /// Makes the token for a task, which is identified by `key` if there is one, and otherwise by `body`.
   package init(queue: String, period: Duration, key: [UInt8]?, body: [UInt8]) {
     let identity = key.map { Array("key:".utf8) + $0 } ?? Array("body:".utf8) + body
     self.period = period
-    queueNamePrefix = "\(queue).once.\(period.milliseconds)ms.\(identity.digest)"
+    names = RelatedQueueNames(of: queue)
+    digest = identity.digest
   }
 
   /// Returns the declaration of the queue that holds the token.
@@ -33,7 +36,8 @@ package struct DeduplicationToken: Equatable, Sendable {
   /// The queue is classic whatever the virtual host's default is, because only for a classic queue does `queue.declare`
   /// renew `x-expires` and respond with an exact count.
   func tokenQueue(pair: Int) -> Queue {
-    var queue = Queue(name: "\(queueNamePrefix).\(pair)")
+    var queue = Queue(
+      name: names.tokenQueue(periodMilliseconds: period.milliseconds, digest: digest, pair: pair))
     queue.arguments = [
       "x-queue-type": .text("classic"), "x-expires": .int64((period + Self.expiryMargin).milliseconds),
     ]
@@ -42,7 +46,8 @@ package struct DeduplicationToken: Equatable, Sendable {
 
   /// Returns the declaration of the exclusive queue that serves as the lock, because only one connection can own it.
   func lockQueue(pair: Int) -> Queue {
-    var queue = Queue(name: "\(queueNamePrefix).\(pair).lock", arguments: ["x-queue-type": .text("classic")])
+    let name = names.lockQueue(periodMilliseconds: period.milliseconds, digest: digest, pair: pair)
+    var queue = Queue(name: name, arguments: ["x-queue-type": .text("classic")])
     queue.isExclusive = true
     queue.isDurable = false
     return queue

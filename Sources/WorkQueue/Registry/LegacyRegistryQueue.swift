@@ -23,7 +23,7 @@ struct LegacyRegistryQueue {
 
   /// Parses a queue's name, or returns nil if that is not the name of a legacy registry queue.
   init?(name: String) {
-    guard let separator = name.ranges(of: ".worker.0").last else { return nil }
+    guard let separator = name.ranges(of: RelatedQueueNames.legacyRegistrySeparator).last else { return nil }
     var remainder = name[separator.upperBound...]
     func takeHexNumber(digitCount: Int) -> Int64? {
       defer { remainder = remainder.dropFirst(digitCount) }
@@ -43,7 +43,8 @@ struct LegacyRegistryQueue {
     workQueue = String(name[..<separator.lowerBound])
     self.policy = policy
     failedQueue =
-      failedQueueBytes.isEmpty ? "\(workQueue).failed" : String(decoding: failedQueueBytes, as: UTF8.self)
+      failedQueueBytes.isEmpty
+      ? RelatedQueueNames(of: workQueue).failedQueue : String(decoding: failedQueueBytes, as: UTF8.self)
   }
 
   /// The retry queues and the failed queue that workers may have used, by the routing key that is bound if they have.

@@ -91,7 +91,7 @@ package final class QueueRegistryWriter {
   /// queues that workq uses itself.
   private static func needsOwnRecord(_ queue: String) -> Bool {
     queue != QueueFamily.defaultWorkQueue && queue != QueueRegistry.streamName
-      && NewQueueGuard.workQueue(of: queue) == queue && LegacyRegistryQueue(name: queue) == nil
+      && RelatedQueueNames.workQueue(of: queue) == queue && LegacyRegistryQueue(name: queue) == nil
   }
 
   private var acceptsRecords: Bool { QueueRegistry.isEnabled && ignoresRecordsUntil.hasPassed }

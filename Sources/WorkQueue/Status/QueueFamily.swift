@@ -74,7 +74,7 @@ package struct QueueFamily: Equatable, Sendable {
     workQueue: String, retryDelays: [Duration] = [], delays: [Duration] = [], failedQueue: String? = nil,
     registeredNames: Set<String> = [], now: Int
   ) {
-    let names = registeredNames.union([failedQueue ?? "\(workQueue).failed"]).sorted()
+    let names = registeredNames.union([failedQueue ?? RelatedQueueNames(of: workQueue).failedQueue]).sorted()
     let delayQueueNames = delays.flatMap { Self.delayQueueNames(of: workQueue, delay: $0, now: now) }
     self.init(workQueue: workQueue, relatedNames: names + delayQueueNames)
     knownNames = registeredNames
@@ -113,7 +113,7 @@ package struct QueueFamily: Equatable, Sendable {
     return entries.sorted { $0.key < $1.key }.map { workQueue, relatedNames in
       var family = QueueFamily(workQueue: workQueue, relatedNames: relatedNames)
       if guessesFailedQueues, !family.members.contains(where: { $0.role == .failed }) {
-        family.members += members(named: ["\(workQueue).failed"])
+        family.members += members(named: [RelatedQueueNames(of: workQueue).failedQueue])
       }
       return family
     }

@@ -88,12 +88,13 @@ package struct DelayQueue: Hashable, Sendable {
   static func isDelayQueueName(_ name: String) -> Bool { DelayQueue(name: name) != nil }
 
   package var name: String {
-    let week = week.map { ".\($0)" } ?? ""
-    return "\(workQueue).\(purpose.rawValue).\(delayMilliseconds)ms\(week)"
+    RelatedQueueNames(of: workQueue).delayQueue(for: purpose, milliseconds: delayMilliseconds, week: week)
   }
 
   /// The name of workq 1.0's queue for the same delay.
-  package var legacyName: String { "\(workQueue).\(purpose.rawValue).\(legacyDelayMilliseconds)" }
+  package var legacyName: String {
+    RelatedQueueNames(of: workQueue).legacyDelayQueue(for: purpose, milliseconds: legacyDelayMilliseconds)
+  }
 
   /// The declaration as a quorum queue; a broker without quorum queues gets its `asClassic` variant.
   package var declaration: Queue {

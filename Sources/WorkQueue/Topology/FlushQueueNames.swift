@@ -10,7 +10,7 @@ struct FlushQueueNames {
   /// them.
   private enum NamePattern: Int {
     case shared
-    /// A worker's permission for its retry queues covers this pattern. No real retry delay has a leading zero.
+    /// A worker's permission for its retry queues covers this pattern.
     case retryQueue
     /// The permission for the retry queues of workq 1.0, which have no unit in their names, covers this pattern.
     case legacyRetryQueue
@@ -19,13 +19,13 @@ struct FlushQueueNames {
   /// The number of flushes that can run at the same time in a virtual host.
   static let nameCount: Int = 16
 
-  private let workQueue: String
+  private let relatedNames: RelatedQueueNames
   private var number: Int
   private var remainingNameCount: Int = nameCount - 1
   private var pattern: NamePattern = .shared
 
   init(workQueue: String, firstNumber: Int = .random(in: 0..<nameCount)) {
-    self.workQueue = workQueue
+    relatedNames = RelatedQueueNames(of: workQueue)
     number = firstNumber
   }
 
@@ -33,8 +33,8 @@ struct FlushQueueNames {
   var current: String {
     switch pattern {
     case .shared: "workq.flush.\(number)"
-    case .retryQueue: "\(workQueue).retry.0\(number)ms"
-    case .legacyRetryQueue: "\(workQueue).retry.0\(number)"
+    case .retryQueue: relatedNames.flushQueue(number: number)
+    case .legacyRetryQueue: relatedNames.legacyFlushQueue(number: number)
     }
   }
 

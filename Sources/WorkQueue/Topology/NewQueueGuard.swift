@@ -49,7 +49,7 @@ package final class NewQueueGuard {
     var queues = nextBatch.take()?.queues ?? []
     queues.insert(queue)
     nextBatch = Batch(
-      queues: queues, workQueue: Self.workQueue(of: queue), address: connection.pinnedAddress,
+      queues: queues, workQueue: RelatedQueueNames.workQueue(of: queue), address: connection.pinnedAddress,
       options: connection.options, deadline: .after(Self.maxBufferTime))
   }
 
@@ -83,14 +83,5 @@ package final class NewQueueGuard {
       loop.wait(until: flush.nextDeadline)
       advance()
     }
-  }
-
-  /// Returns the work queue to which a delay queue or failed queue belongs by its name, and any other queue itself.
-  static func workQueue(of queue: String) -> String {
-    if let delayQueue = DelayQueue(name: queue) ?? DelayQueue(legacyName: queue) {
-      return delayQueue.workQueue
-    }
-    let suffix = ".failed"
-    return queue.hasSuffix(suffix) ? String(queue.dropLast(suffix.count)) : queue
   }
 }

@@ -5,7 +5,7 @@ extension Queue {
   static func makeExclusive(forWorkQueue workQueue: String) -> Queue {
     // The type is explicit because the virtual host may have another default type.
     var queue = Queue(
-      name: RandomQueueName.make(for: workQueue), arguments: ["x-queue-type": .text("classic")])
+      name: RelatedQueueNames(of: workQueue).makeRandomName(), arguments: ["x-queue-type": .text("classic")])
     queue.isDurable = false
     queue.isExclusive = true
     return queue

@@ -98,7 +98,7 @@ final class CompletionOutbox {
   @discardableResult
   func add(_ completions: [Completion], to queue: String) -> Batch? {
     // The queue's name comes from a task. Somebody who may publish tasks must not make workq write to any queue.
-    guard RandomQueueName.matches(queue) else { return nil }
+    guard RelatedQueueNames.isRandomName(queue) else { return nil }
     if let time = abandonedUntil[queue], currentTime() < time { return nil }
     isInUse = true
     let batch = openBatch(for: queue)

@@ -42,7 +42,7 @@ package final class TaskWaiter {
     self.workQueue = workQueue
     self.report = report
     reader = CompletionReader(
-      queue: RandomQueueName.make(for: workQueue), brokers: brokers, options: options,
+      queue: RelatedQueueNames(of: workQueue).makeRandomName(), brokers: brokers, options: options,
       retryTimeout: retryTimeout)
     search = LostTaskSearch(options: options)
   }

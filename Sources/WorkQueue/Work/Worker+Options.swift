@@ -69,7 +69,9 @@ extension Worker {
     package init() {}
 
     /// Returns the name of the queue in which the tasks of a work queue are parked.
-    package func failedQueue(of queue: String) -> String { failedQueue ?? "\(queue).failed" }
+    package func failedQueue(of queue: String) -> String {
+      failedQueue ?? RelatedQueueNames(of: queue).failedQueue
+    }
 
     /// Returns how the worker keeps the consumer timeout from taking tasks; nil if it does not, or cannot.
     ///

@@ -85,7 +85,8 @@ struct Cancel {
     let note = workers.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
     // A connection that an alarm has blocked would not get the response. Any error only lengthens the advice.
     let hasFailedQueue =
-      connection.blockedReason != nil || (try? connection.status(ofQueue: "\(workers.queue).failed")) != nil
+      connection.blockedReason != nil
+      || (try? connection.status(ofQueue: RelatedQueueNames(of: workers.queue).failedQueue)) != nil
     throw Failure(
       .tasksFailed,
       message: "\(connection.address.location): no worker of '\(workers.queue)' has a task "
@@ -96,7 +97,7 @@ struct Cancel {
   /// Returns the advice for a task that no worker has because it still waits in its queue.
   private func waitingTaskAdvice(queue: String, hasFailedQueue: Bool) -> String {
     let id = typedID.isTooShort ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
-    let failedQueue = Quoted.shellWord("\(queue).failed")
+    let failedQueue = Quoted.shellWord(RelatedQueueNames(of: queue).failedQueue)
     let move = settings.connection.suggestedCommand("move", "--id", id, Quoted.shellWord(queue), failedQueue)
     let declare = settings.connection.suggestedCommand("declare", failedQueue)
     return "(to park a task that still waits: \(hasFailedQueue ? move : "\(declare) && \(move)"))"

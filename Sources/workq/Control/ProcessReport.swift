@@ -225,6 +225,6 @@ extension QueueWorkers {
       unresponsiveConsumerCount == 1
       ? "1 consumer does not answer" : "\(unresponsiveConsumerCount) consumers do not answer"
     return "\(consumers) (another program, a worker that has just started, --no-control, "
-      + "a limit of the broker, or no permission for '\(queue).worker.*')"
+      + "a limit of the broker, or no permission for '\(RelatedQueueNames(of: queue).workerPrefix)*')"
   }
 }

@@ -44,7 +44,8 @@ struct JSONRecord {
     // under `delivery`. In any other queue it is a new task.
     var originalRoutingKey: JSONValue?
     if case .object(let delivery) = values["delivery"] { originalRoutingKey = delivery["routing_key"] }
-    if !template.routingKey.hasSuffix(".failed"), originalRoutingKey != .text(template.routingKey) {
+    let goesToFailedQueue = RelatedQueueNames.isFailedQueue(template.routingKey)
+    if !goesToFailedQueue, originalRoutingKey != .text(template.routingKey) {
       template.properties.headers?.entries.removeAll { TaskHeaders.isFailureHeader($0.name) }
     }
     try validate(template)

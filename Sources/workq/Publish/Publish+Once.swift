@@ -30,7 +30,8 @@ extension Publish {
     } catch {
       // The ACCESS_REFUSED of RabbitMQ 3.10 does not say which permission is missing, whereas 4.0 names it
       // (`rabbit_access_control`). See `OnceTests`, "names the missing permission, and publishes nothing".
-      let isOnceQueueForbidden = error.kind == .accessRefused && error.operation.contains("'\(queue).once.")
+      let oncePrefix = RelatedQueueNames(of: queue).oncePrefix
+      let isOnceQueueForbidden = error.kind == .accessRefused && error.operation.contains("'\(oncePrefix)")
       let advice = isOnceQueueForbidden ? "; --once-per needs permission to configure it" : ""
       source.handleResult(
         of: task, error: AMQPError(error.kind, operation: error.operation, detail: error.detail + advice))

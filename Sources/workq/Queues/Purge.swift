@@ -99,7 +99,7 @@ struct Purge {
   /// The registry does not prove that, because anybody can add to it, and work queues can share a failed queue.
   private func belongsExclusively(_ member: QueueFamily.Member, to queue: String) -> Bool {
     member.role == .failed
-      ? ["\(queue).failed", settings.queueFamily.failedQueue].contains(member.name)
+      ? [RelatedQueueNames(of: queue).failedQueue, settings.queueFamily.failedQueue].contains(member.name)
       : member.name.hasPrefix("\(queue).")
   }
 

@@ -8,7 +8,7 @@ struct QueueSettings: Equatable {
     /// The name that the user has given, or nil for each queue's own failed queue.
     var name: String?
 
-    func queue(for queue: String) -> String { name ?? "\(queue).failed" }
+    func queue(for queue: String) -> String { name ?? RelatedQueueNames(of: queue).failedQueue }
   }
 
   private static let defaultMaxRetryDelayMilliseconds: Int64 = 3_600_000

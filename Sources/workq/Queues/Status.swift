@@ -112,7 +112,8 @@ struct Status {
   ) {
     let queuesWithTasks = Set(readings.filter(\.mayHoldTasks).map(\.member.name))
     let staleNames = readings.filter(\.isMissing).map(\.member.name).filter { name in
-      registry[name]?.union(["\(name).failed"]).isDisjoint(with: queuesWithTasks) == true
+      let relatedNames = registry[name]?.union([RelatedQueueNames(of: name).failedQueue])
+      return relatedNames?.isDisjoint(with: queuesWithTasks) == true
     }
     guard !staleNames.isEmpty else { return }
     let subject =

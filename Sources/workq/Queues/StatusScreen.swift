@@ -79,7 +79,7 @@ struct StatusScreen: WatchReport {
         let tasks =
           status.readyCount == 1 ? "1 task is" : "\(NumberFormat.grouped(status.readyCount)) tasks are"
         let command =
-          if let workQueue, reading.member.name == "\(workQueue).failed" {
+          if let workQueue, reading.member.name == RelatedQueueNames(of: workQueue).failedQueue {
             "failed \(Quoted.shellWord(workQueue))"
           } else {
             "peek \(Quoted.shellWord(reading.member.name))"

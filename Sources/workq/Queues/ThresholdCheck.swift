@@ -48,7 +48,7 @@ struct ThresholdCheck {
     let readyCount = status.readyCount
     let isWorkQueue = workQueues.contains(status.name)
     let isFailedQueue =
-      failedQueues.contains(status.name) || status.name.hasSuffix(".failed")
+      failedQueues.contains(status.name) || RelatedQueueNames.isFailedQueue(status.name)
       || status.name == settings.queueFamily.failedQueue
     let taskNoun = readyCount == 1 ? "task" : "tasks"
     var violations: [String] = []

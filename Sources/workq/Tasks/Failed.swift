@@ -107,7 +107,7 @@ struct Failed {
   private func printSummaries(_ summaries: [(queue: String, summary: FailureSummary)], to console: Console) {
     if output.isJSON {
       for (queue, summary) in summaries {
-        let failedQueue = settings.queueFamily.failedQueue ?? "\(queue).failed"
+        let failedQueue = settings.queueFamily.failedQueue ?? RelatedQueueNames(of: queue).failedQueue
         summary.jsonObjects(failedQueue: failedQueue).forEach(console.print)
       }
     } else {

@@ -54,7 +54,7 @@ extension Settings {
     for (family, readings) in zip(families, readingsByFamily) {
       let hasNoRelatedQueues = readings.count == 1
       if !targetsAllQueues, !hasOnlyFailedQueueName, hasNoRelatedQueues,
-        readings[0].isMissing || family.workQueue.hasSuffix(".failed")
+        readings[0].isMissing || RelatedQueueNames.isFailedQueue(family.workQueue)
       {
         throw missingQueueFailure(family.workQueue, at: connection.address.location, subcommand: subcommand)
       }
@@ -80,9 +80,8 @@ extension Settings {
         if reading.error?.kind == .accessRefused, isGuessed { continue }
         // A task that does not name its work queue is included only in queues that certainly belong to this family. Any
         // other dead-letter queue may be a work queue, too, and have tasks of its own.
-        filter.includesUnknownOrigin =
-          member.role == .retry
-          || [queueFamily.failedQueue, "\(family.workQueue).failed"].contains(member.name)
+        let failedQueues = [queueFamily.failedQueue, RelatedQueueNames(of: family.workQueue).failedQueue]
+        filter.includesUnknownOrigin = member.role == .retry || failedQueues.contains(member.name)
         search.sources.append(
           FailedTaskSource(workQueue: family.workQueue, member: member, error: reading.error, filter: filter))
       }
@@ -93,15 +92,15 @@ extension Settings {
   private func missingQueueFailure(
     _ queue: String, at location: String, subcommand: FailedTaskSource.Reader
   ) -> Failure {
-    guard queue.hasSuffix(".failed") else {
+    let failedQueue = RelatedQueueNames(of: queue).failedQueue
+    guard let workQueue = RelatedQueueNames.workQueue(ofFailedQueue: queue) else {
       return Failure(
         .configuration,
-        message: "\(location): there is no queue '\(queue)', and no '\(queue).failed' (check the name)")
+        message: "\(location): there is no queue '\(queue)', and no '\(failedQueue)' (check the name)")
     }
-    let workQueue = Quoted.shellWord(String(queue.dropLast(".failed".count)))
+    let suggestion = connection.suggestedCommand(subcommand.rawValue, Quoted.shellWord(workQueue))
     return Failure(
       .configuration,
-      message: "\(location): there is no queue '\(queue).failed' "
-        + "(for the tasks in '\(queue)': \(connection.suggestedCommand(subcommand.rawValue, workQueue)))")
+      message: "\(location): there is no queue '\(failedQueue)' (for the tasks in '\(queue)': \(suggestion))")
   }
 }

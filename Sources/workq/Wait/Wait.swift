@@ -127,7 +127,7 @@ struct Wait {
     for reading in workload.readings where reading.member.role == .failed {
       let readyCount = Int(reading.status?.readyCount ?? 0)
       let name = reading.member.name
-      if readyCount == 0 || name == "\(workload.workQueue).failed" {
+      if readyCount == 0 || name == RelatedQueueNames(of: workload.workQueue).failedQueue {
         parkedCount += readyCount
       } else {
         parkedCount += try countTasks(from: workload.workQueue, inSharedQueue: name, readyCount: readyCount)

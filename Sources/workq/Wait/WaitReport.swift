@@ -84,7 +84,8 @@ final class WaitReport {
     }
     guard !countsByQueue.isEmpty else { return nil }
     // A failed queue with another name than `QUEUE.failed` may also have the tasks of other queues.
-    let isExact = Set(countsByQueue.keys).isSubset(of: workloads.map { "\($0.workQueue).failed" })
+    let ownFailedQueues = workloads.map { RelatedQueueNames(of: $0.workQueue).failedQueue }
+    let isExact = Set(countsByQueue.keys).isSubset(of: ownFailedQueues)
     return "\(isExact ? "" : "up to ")\(NumberFormat.grouped(countsByQueue.values.reduce(0, +))) parked"
   }
 

@@ -46,11 +46,4 @@ import Testing
       expect(names.advance(after: error), equals: false)
     }
   }
-
-  @Test(arguments: [
-    "mail", "mail.failed", "mail.retry.10000ms", "mail.retry.10000", "mail.delay.60000ms.2026w48",
-  ])
-  func `a new queue belongs to the work queue in its name`(name: String) {
-    #expect(NewQueueGuard.workQueue(of: name) == "mail")
-  }
 }

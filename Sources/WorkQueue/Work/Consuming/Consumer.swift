@@ -327,7 +327,7 @@ final class Consumer: MonitoredConsumer {
     case .declarePassive(queue.name):
       return try handleStatusResponse(response)
     case PauseMarkerQueue.deleteIfEmptyRequest(for: queue.name),
-      .declarePassive(PauseMarkerQueue.name(for: queue.name)):
+      .declarePassive(RelatedQueueNames(of: queue.name).pauseMarker):
       try queue.pauses.handleResponse(to: request, response: response, on: connection).map(environment.report)
     default:
       break
