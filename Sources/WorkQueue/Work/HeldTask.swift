@@ -79,6 +79,8 @@ package final class HeldTask {
   package var messageID: String? { delivery.message.properties.messageID }
   /// Whether the task's channel has closed, so that the broker redelivers a task that this worker still holds.
   var isOrphaned: Bool { ackState == .orphaned }
+  /// Whether the task's current or last publish is its output for the queue of `--then`.
+  var isPublishingToNextQueue: Bool { currentPublish?.destination == .nextQueue }
   var isCancelled: Bool { !cancellers.isEmpty }
   /// When the attempt ended; meaningful only while there is a `result`.
   var endTime: Instant { startTime + (result?.duration ?? .zero) }

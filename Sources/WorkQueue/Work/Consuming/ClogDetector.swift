@@ -31,7 +31,7 @@ struct ClogDetector {
     }
     // A full queue of `--then` is meant to slow the worker down, because every further task would wait for that queue,
     // too.
-    let candidates = blockingTasks.filter { $0.currentPublish?.destination != .nextQueue }
+    let candidates = blockingTasks.filter { !$0.isPublishingToNextQueue }
     let isClogged = prefetch > 0 && 2 * candidates.count >= prefetch
     guard isClogged, candidates.reduce(0, { $0 + $1.estimatedByteCount }) < Self.maxCloggingBytes else {
       cloggedSince = nil

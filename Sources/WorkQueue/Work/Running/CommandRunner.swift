@@ -40,6 +40,18 @@ extension CommandRunner {
     for process in pool.takeFinished() { collectResults(of: process) }
   }
 
+  /// Whether a process of the command is left, including a resident process without tasks.
+  var hasProcesses: Bool { !pool.isEmpty }
+
+  /// Returns the oldest unfinished task of a process; nil if it has none, or is not one of the runner's processes.
+  func oldestTask(ofProcess pid: Int32) -> HeldTask? { pool.supervisor.member(withPID: pid)?.oldestTask }
+
+  /// Does the work for past and future processes that should not delay an ack or a start.
+  func tidyUp() { pool.tidyUp() }
+
+  /// Gives up on processes that have survived SIGKILL: they belong to another user, or hang in a file system.
+  func abandonProcesses() { pool.abandonProcesses() }
+
   /// Terminates all commands, by SIGTERM and later SIGKILL, so that their tasks are requeued like the unstarted ones.
   func interrupt() {
     stopAccepting(releasingUnstarted: true)

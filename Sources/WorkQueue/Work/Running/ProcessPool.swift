@@ -41,6 +41,8 @@ final class ProcessPool {
 
   /// Starts a process for one task or a batch, with its `--timeout`, or without tasks a resident process.
   ///
+  /// All three runners start their processes here.
+  ///
   /// - Throws: The result of the tasks, if the process cannot be started.
   func start(workingOn tasks: [HeldTask], capturesStdout: Bool = false) throws(RunResult) -> TaskProcess {
     assert(freeSlots > 0, "no more processes run than --jobs allows")
@@ -106,6 +108,12 @@ final class ProcessPool {
     let invalidLine = InvalidLine(reason: reason, blamedTask: process.oldestTaskIfRead)
     terminate(process, with: .noResult(reason), blaming: invalidLine.blamedTask)
     return invalidLine
+  }
+
+  /// Reports a process that cannot be stopped, and detaches the output of all processes that are left.
+  func abandonProcesses() {
+    if let pid = supervisor.unstoppableGroup { environment.report(.leftRunning(pid: pid)) }
+    supervisor.detachOutput()
   }
 
   // MARK: Exited processes

@@ -20,7 +20,6 @@ final class TaskScheduler {
   private let shutdown: Shutdown
   private let throttle: Throttle
   private let gates: Gates
-  private let sourceBroker: SourceBroker
   private let settler: Settler
   /// The results that the runner has recorded, and that are not settled yet.
   private let log: AttemptLog
@@ -36,13 +35,12 @@ final class TaskScheduler {
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, throttle: Throttle,
-    sourceBroker: SourceBroker, settler: Settler
+    settler: Settler
   ) {
     self.environment = environment
     self.tasks = tasks
     self.shutdown = shutdown
     self.throttle = throttle
-    self.sourceBroker = sourceBroker
     self.settler = settler
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     log = AttemptLog(environment: environment, tasks: tasks)
@@ -90,7 +88,7 @@ final class TaskScheduler {
     }
     // A task that has to wait here could reach the delivery limit by a lost connection, so a copy resets its count now.
     if isNearDeliveryLimit(task.history), tasks.nextToStart() !== task || !mayStart(task) {
-      settler.follow(settler.planner.planRun(of: task, recording: task.history.recordedStarts), for: task)
+      settler.replace(task, recording: task.history.recordedStarts)
     }
     return .newTask
   }
@@ -109,8 +107,7 @@ final class TaskScheduler {
     // instead.
     let task = HeldTask(redelivery, from: orphan.queue, at: environment.timer.currentTime())
     tasks.add(task)
-    settler.follow(
-      settler.planner.planRun(of: task, recording: max(1, task.history.recordedStarts)), for: task)
+    settler.replace(task, recording: max(1, task.history.recordedStarts))
   }
 
   /// Requeues the tasks of a queue that its gate does not let wait in the worker.
@@ -170,7 +167,7 @@ final class TaskScheduler {
       run(task, plan: plan)
     }
     runner.dispatch()
-    commandRunner?.pool.tidyUp()
+    commandRunner?.tidyUp()
     if remainingStarts <= 0, !shutdown.isUnderway { shutdown.begin(.limitReached) }
   }
 
@@ -178,7 +175,7 @@ final class TaskScheduler {
   private func mayStartPossiblePoison(_ task: HeldTask) -> Bool {
     // A crash now would leave both the copies and their unacked originals, so that one poison message would become
     // many.
-    guard settler.publishesBeforeRun.isEmpty else { return false }
+    guard !settler.hasPublishBeforeRun else { return false }
     return !poisonDetector.mustRunIsolated(task)
       || environment.timer.isDueOrSchedule(poisonDetector.nextIsolatedRunTime)
   }
@@ -192,7 +189,7 @@ final class TaskScheduler {
         startsToRecord = poisonDetector.recordStart(of: task.history, runningCount: tasks.runningCount)
       }
     }
-    return settler.planner.planRun(of: task, recording: startsToRecord)
+    return settler.planRun(of: task, recording: startsToRecord)
   }
 
   /// Begins an attempt, and gives the task to the runner unless the plan ends it without a run.
@@ -226,7 +223,7 @@ final class TaskScheduler {
 
   var nextDeadline: Instant { log.hasResults ? .past : runner.nextDeadline }
   /// Whether a process of the command is left, including a resident process without tasks.
-  var hasProcesses: Bool { commandRunner?.pool.isEmpty == false }
+  var hasProcesses: Bool { commandRunner?.hasProcesses == true }
 
   func watch(on loop: inout EventLoop) { commandRunner?.watch(on: &loop) }
 
@@ -244,7 +241,7 @@ final class TaskScheduler {
         let wasCommand = commandRunner?.reap(pid: pid) ?? false
         if !wasCommand { ChildProcess.reap(pid) }
       case .stopped(let pid, let signal):
-        guard let task = commandRunner?.pool.supervisor.member(withPID: pid)?.oldestTask else { continue }
+        guard let task = commandRunner?.oldestTask(ofProcess: pid) else { continue }
         environment.report(.commandStopped(task, signal: signal))
       }
     }
@@ -363,7 +360,10 @@ final class TaskScheduler {
         guard hasProcesses else { return }
       }
       let hasNewSignal = receiveStopSignal()
-      if hasKilled, deadline.hasPassed { return abandonProcesses() }
+      if hasKilled, deadline.hasPassed {
+        commandRunner?.abandonProcesses()
+        return
+      }
       if !hasKilled, hasNewSignal || deadline.hasPassed {
         ProcessGroup.killAll()
         hasKilled = true
@@ -376,13 +376,6 @@ final class TaskScheduler {
       reapChildren()
       advance()
     }
-  }
-
-  /// Gives up on processes that have survived SIGKILL: they belong to another user, or hang in a file system.
-  private func abandonProcesses() {
-    guard let runs = commandRunner?.pool.supervisor else { return }
-    if let pid = runs.unstoppableGroup { environment.report(.leftRunning(pid: pid)) }
-    runs.detachOutput()
   }
 
   /// Stops prefetched and running tasks for `workq cancel`; they are parked, unless they succeed before the signal

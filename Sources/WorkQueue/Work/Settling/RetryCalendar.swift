@@ -22,19 +22,9 @@ struct RetryCalendar {
 
   private var allDueTimes: some Sequence<Instant> { dueTimesByKey.values.lazy.joined() }
 
-  /// Returns a hash that identifies one copy of a task; the message id is not enough, because it is optional and may
-  /// repeat.
-  static func key(for message: Message) -> Int {
-    var hasher = Hasher()
-    hasher.combine(message.properties.messageID)
-    hasher.combine(message.properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0)
-    message.hashBody(into: &hasher)
-    return hasher.finalize()
-  }
-
   /// Records that the broker has confirmed a copy that waits for `delay`.
   mutating func add(_ copy: Message, after delay: Duration, from now: Instant = .now) {
-    dueTimesByKey[Self.key(for: copy), default: []].append(now + delay)
+    dueTimesByKey[copy.attemptKey, default: []].append(now + delay)
     count += 1
     if count > pruneThreshold { prune(at: now) }
   }
@@ -53,7 +43,7 @@ struct RetryCalendar {
     guard count > 0 else { return }
     let message = startingTask()
     guard message.properties.headers?[TaskHeaders.attempts] != nil else { return }
-    let key = Self.key(for: message)
+    let key = message.attemptKey
     guard var dueTimes = dueTimesByKey[key] else { return }
     dueTimes.removeFirst()
     dueTimesByKey[key] = dueTimes.isEmpty ? nil : dueTimes

@@ -85,6 +85,16 @@ final class Settler {
 
   // MARK: Following plans
 
+  /// Returns the plan for a task that is about to start; `starts` is given for a possible poison message.
+  func planRun(of task: HeldTask, recording starts: Int?) -> Plan {
+    planner.planRun(of: task, recording: starts)
+  }
+
+  /// Replaces a task that has not started by a copy with this number of recorded starts, unless it is to be parked.
+  func replace(_ task: HeldTask, recording starts: Int) {
+    follow(planRun(of: task, recording: starts), for: task)
+  }
+
   /// Records that an attempt begins, so that the task no longer counts as a scheduled retry.
   func recordAttempt(of task: HeldTask) { retryCalendar.remove(task.message) }
 
@@ -326,15 +336,18 @@ final class Settler {
     case .anonymous:
       task.needsIdentity = true
       // The recorded starts are cleared, because the task has run to its end without crashing this worker.
-      follow(planner.planRun(of: task, recording: 0), for: task)
+      replace(task, recording: 0)
     }
     return true
   }
 
   // MARK: Publishing
 
+  /// Whether the run of a task waits for a publish.
+  var hasPublishBeforeRun: Bool { !publishesBeforeRun.isEmpty }
+
   /// The unconfirmed publishes that come before a run, which are the only ones with a time limit.
-  var publishesBeforeRun: [TaskPublish] {
+  private var publishesBeforeRun: [TaskPublish] {
     guard tasks.publishingCount > 0 else { return [] }
     return tasks.all(.publishing).compactMap(\.currentPublish).filter(\.destination.isBeforeRun)
   }

@@ -1,6 +1,6 @@
 internal import AMQP
 
-// How a worker recognises the redelivery of a task that it has run.
+// How a task is recognised when it comes back, as a redelivery or as a retry.
 
 extension Delivery {
   /// Whether the task can be told apart from other tasks with the same body and properties.
@@ -23,6 +23,17 @@ extension Delivery {
     // Headers that are too large to encode again are left out; the body, the id and the timestamp still identify the
     // task.
     hasher.combine((try? EncodedMessage(message, exchange: "", routingKey: ""))?.header)
+    return hasher.finalize()
+  }
+}
+
+extension Message {
+  /// A hash that identifies one copy of a task; the message id is not enough, because it is optional and may repeat.
+  var attemptKey: Int {
+    var hasher = Hasher()
+    hasher.combine(properties.messageID)
+    hasher.combine(properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0)
+    hashBody(into: &hasher)
     return hasher.finalize()
   }
 }
