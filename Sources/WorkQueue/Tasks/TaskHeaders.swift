@@ -4,7 +4,7 @@ internal import SystemSupport
 /// The headers that carry a task's history from one attempt to the next, and into the failed queue.
 ///
 /// `workq retry` and `--then` remove the headers with `prefix`, except as `isFailureHeader(_:)` and
-/// `forwardsHeader(named:)` in OutputRouting.swift say. A new header that must survive them needs an exception in both
+/// `forwardsHeader(named:)` in OutputMessages.swift say. A new header that must survive them needs an exception in both
 /// places.
 package enum TaskHeaders {
   static let prefix: String = "x-workq-"
@@ -103,15 +103,6 @@ extension Delivery {
     )
   }
 
-  /// Returns a copy of the task whose headers describe a failure on `host`, at `time` in seconds since 1970.
-  func copy(after failure: AttemptResult, on host: String, at time: UInt64) -> Message {
-    let queue = failure.task.queue.name
-    return republished(in: queue) { headers in
-      failure.record(in: &headers, host: host, time: time)
-      headers[TaskHeaders.queue] = .text(queue)
-    }
-  }
-
   /// Returns the copy that replaces the task at the tail of its queue without a run, with this number of recorded
   /// starts.
   func replacement(in queue: String, starts: Int) -> Message {
@@ -122,7 +113,7 @@ extension Delivery {
 
   /// Returns the message with its origin, without what the broker would misread, and with the headers that `change`
   /// sets.
-  private func republished(in queue: String, _ change: (inout FieldTable) -> Void) -> Message {
+  func republished(in queue: String, _ change: (inout FieldTable) -> Void) -> Message {
     var copy = message
     // RabbitMQ refuses a `user_id` other than the publishing user's.
     copy.properties.userID = nil
@@ -138,38 +129,6 @@ extension Delivery {
     change(&headers)
     copy.properties.headers = headers
     return copy
-  }
-}
-
-extension AttemptResult {
-  /// Sets the headers that describe this failure.
-  fileprivate func record(in headers: inout FieldTable, host: String, time: UInt64) {
-    // The recorded starts are evidence of crashes, which only a parked poison message keeps.
-    let isPoison = if case .workersDied = runResult { true } else { false }
-    if !isPoison { headers[TaskHeaders.starts] = nil }
-    headers[TaskHeaders.attempts] = .int64(Int64(attemptCount))
-    // A task without attempts left was not run, so the headers of its last real failure stay.
-    if case .attemptsExceeded = runResult, headers[TaskHeaders.reason] != nil { return }
-    headers[TaskHeaders.reason] = .text(failureReason)
-    runResult.record(in: &headers)
-    if headers[TaskHeaders.firstFailure] == nil { headers[TaskHeaders.firstFailure] = .timestamp(time) }
-    headers[TaskHeaders.lastFailure] = .timestamp(time)
-    headers[TaskHeaders.host] = .text(host)
-    headers[TaskHeaders.outputFile] = task.outputFile.map { .text($0.description) }
-    headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: stderr)
-  }
-}
-
-extension RunResult {
-  /// Sets the header for the command's exit status or signal, and removes those of an earlier attempt.
-  func record(in headers: inout FieldTable) {
-    headers[TaskHeaders.exitStatus] = nil
-    headers[TaskHeaders.signal] = nil
-    switch self {
-    case .exited(let status): headers[TaskHeaders.exitStatus] = .int64(Int64(status))
-    case .signalled(let signal): headers[TaskHeaders.signal] = .int64(Int64(signal))
-    default: break
-    }
   }
 }
 
