@@ -1,6 +1,11 @@
 internal import Glibc
 
 /// A file's path, which may contain any bytes except NUL and need not be UTF-8.
+///
+/// This module does not use swift-system, whose `FilePath` normalises the slashes in what the user typed. That package
+/// would replace only about 100 lines, and would be the first that a build has to fetch. With version 1.8.1, a stripped
+/// static program that opens, writes and closes one file is also 274 kB larger than with Glibc alone. It runs 249,000
+/// instructions instead of 128,000, where all of `workq --version` takes 245,000 (callgrind, Swift 6.3.1, x86-64).
 package struct FilePath: Hashable, Sendable, CustomStringConvertible, ExpressibleByStringLiteral {
   package let bytes: [UInt8]
 

@@ -3,6 +3,9 @@ internal import Glibc
 internal import WorkQueue
 
 /// The entry point, which runs a command line and turns any error into a message and an exit code.
+///
+/// `OptionScanner` splits the arguments by the subcommand's table of options, and each option changes a value in
+/// `Settings`. The subcommand runs with these settings, and throws a `Failure` with its `ExitStatus`.
 enum Workq {
   static func main() {
     StandardStreams.reserveDescriptors()

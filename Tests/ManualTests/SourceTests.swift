@@ -16,6 +16,13 @@ import Testing
     }
   }
 
+  /// The names of the types that a source file declares at its top level.
+  private static func declaredTypes(in text: String) -> [Substring] {
+    text.matches(of: #/(?m)^(?:(?:package|final|indirect) )*(?:class|struct|enum|protocol) (\w+)/#).map {
+      $0.1
+    }
+  }
+
   @Test func `workq(1) explains exactly the environment variables that the program reads`() throws {
     // OpenSSL and the search for the command read these variables.
     var names: Set<String> = ["SSL_CERT_FILE", "SSL_CERT_DIR", "PATH"]
@@ -67,6 +74,19 @@ import Testing
     }
   }
 
+  @Test func `the page on the design names only types that exist, and every folder of the sources`() throws {
+    let directory = "\(TestEnvironment.repository)/Sources"
+    let page = try String(contentsOfFile: "\(directory)/README.md", encoding: .utf8)
+    let folders = try FileManager.default.subpathsOfDirectory(atPath: directory).filter { !$0.contains(".") }
+    let folderNames = Set(folders.compactMap { $0.split(separator: "/").last })
+    #expect(folderNames.subtracting(page.matches(of: /\w+/).map { $0.0 }) == [])
+
+    let types = try Self.sources("").values.flatMap(Self.declaredTypes)
+    let namedTypes = Set(page.matches(of: /`([A-Z][a-z]\w+)`/).map { $0.1 })
+    #expect(namedTypes.contains("Settler"))
+    #expect(namedTypes.subtracting(types).subtracting(folderNames) == [])
+  }
+
   @Test func `the tests and stories that comments cite as evidence exist`() throws {
     let tests = try #require(FileManager.default.enumerator(atPath: "\(TestEnvironment.repository)/Tests"))
     let files = Set(tests.compactMap { ($0 as? String)?.split(separator: "/").last.map(String.init) })
@@ -80,11 +100,7 @@ import Testing
   }
 
   @Test func `how a command runs knows nothing of the worker`() throws {
-    let types = try Self.sources("WorkQueue/Work").values.flatMap { text in
-      text.matches(of: #/(?m)^(?:(?:package|final|indirect) )*(?:class|struct|enum|protocol) (\w+)/#).map {
-        $0.1
-      }
-    }
+    let types = try Self.sources("WorkQueue/Work").values.flatMap(Self.declaredTypes)
     #expect(types.contains("WorkerEnvironment"))
     for (file, text) in try Self.sources("WorkQueue/Processes") {
       let code = text.replacing(#/(?m)//.*$/#, with: "")

@@ -4,6 +4,8 @@ internal import AMQP
 ///
 /// Up to RabbitMQ 4.2, the broker closes the channel when a delivery exceeds the limit. From 4.3 on, a consumer of a
 /// quorum queue can request its own limit, and a classic queue has none. See `TimeLimitTests`.
+///
+/// A worker that requests no limit assumes `brokerDefault`, until a timeout has shown it another limit.
 struct ConsumerTimeout {
   /// How a worker keeps the limit from taking a task away.
   enum Remedy {

@@ -5,6 +5,9 @@ internal import SystemSupport
 ///
 /// The whole request is in the headers, because a broker with a memory or disk alarm still routes a message that has no
 /// body. Workers ignore requests of a kind that they do not know.
+///
+/// In a worker, `ControlListener` receives the request, `ControlRequestHandler` carries it out, and `ControlResponder`
+/// replies. The sender collects the replies in `QueueWorkers`.
 package struct ControlRequest: Equatable, Sendable {
   package enum Kind: String, Sendable {
     /// List the tasks whose message IDs begin with the argument.

@@ -19,6 +19,9 @@ internal import SystemSupport
 ///    first message has found a quorum queue without a leader, even after a leader is elected (`ClusterTests`). Only RPC
 ///    requests keep their channel, because their replies arrive on it.
 /// 6. Without confirms, a message counts as confirmed when the broker has read it.
+///
+/// `Backlog` keeps the messages without a result, and `ConfirmWindow` finds the message of a confirm or a return.
+/// `PublishRouter` knows which queues a message needs, and `QueueSetup` declares a missing one.
 struct Outbox<Item: PendingPublish>: ~Copyable {
   /// A message, and the reason why no queue has accepted it; the error is nil if a queue has.
   typealias PublishResult = (publish: Item, error: AMQPError?)

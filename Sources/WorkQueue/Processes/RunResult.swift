@@ -3,6 +3,9 @@ internal import Glibc
 /// How an attempt at a task has ended.
 ///
 /// This is an `Error` because the result of an attempt whose command cannot be started is thrown.
+///
+/// A new case needs a description, which messages, JSON events and headers use, and an action in `RetryPolicy`. The
+/// switch in `isInconclusive` has a default, so the compiler does not ask for it.
 package enum RunResult: Error, Equatable {
   /// The work was only simulated, which always succeeds.
   case simulated

@@ -5,6 +5,8 @@ package import AMQP
 /// The probe declares the queue without properties, and the broker's refusal names the first property that differs.
 /// RabbitMQ 3.10 to 4.3 compare the properties of temporary queues before all others, except that the dead-letter
 /// arguments of a quorum queue come before `x-expires` (`rabbit_amqqueue:assert_equivalence`; `QueueListingTests`).
+///
+/// The probe needs the permission to configure the queue, and misses an expiry that a policy sets.
 enum QueueLifetimeProbe {
   private static let propertiesOfTemporaryQueues: [String] = ["durable", "auto_delete", "x-expires"]
   /// An argument that only streams have.

@@ -7,6 +7,9 @@ internal import SystemSupport
 /// The registry exists because AMQP cannot list queues, and users do not know all names. It is a stream, so that
 /// reading removes nothing, policies do not harm it, and it survives the loss of a node. It is read over a connection
 /// of its own, because a stream without a majority of its replicas never responds.
+///
+/// Each subcommand adds the work queues that it creates, and a worker adds the queues that it consumes, retries to and
+/// parks in (`QueueRegistryWriter`). `status`, `failed`, `retry` and `wait` read the registry to choose their queues.
 package final class QueueRegistry {
   /// The names of the delay queues and failed queues of each work queue, which are none before its first failure.
   package typealias Entries = [String: Set<String>]

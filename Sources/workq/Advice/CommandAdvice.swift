@@ -1,6 +1,9 @@
 internal import WorkQueue
 
 /// Finds out whether a worker's command would succeed without seeing its tasks, which would lose them.
+///
+/// `CommandScript` finds the command's script, and `ShellScript` says how that script expects its input. Whether
+/// `while read` misses a task depends on the task's last byte, so `NewlineGuard` gives that warning in the worker.
 struct CommandAdvice {
   /// The warning before the first task that has no newline at its end, if `skipsUnterminatedLine` is true.
   static let unterminatedLineWarning: String =

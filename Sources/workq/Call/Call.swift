@@ -10,6 +10,9 @@ struct CallSettings: Equatable {
 }
 
 /// `workq call`: sends tasks to a queue, and prints the replies of its workers.
+///
+/// It uses the reader and the publisher of `publish`. A `CallTracker` turns each task into a request, matches the replies
+/// and applies the timeout, and `CallReport` prints the tracker's events.
 struct Call {
   private static let stdoutBufferSize: Int = 65_536
   /// The time by which the timeouts for the broker exceed `--timeout`, so that a call's own timeout expires first.

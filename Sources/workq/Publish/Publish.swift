@@ -4,6 +4,10 @@ internal import SystemSupport
 internal import WorkQueue
 
 /// `workq publish`: sends tasks to a queue or an exchange.
+///
+/// The settings give the broker (`ConnectionSettings`), the properties of all tasks (`TaskTemplate`) and the input.
+/// `PublishInput` reads the tasks with a `TaskReader`, and a `Publisher` sends them. With `--spool`, a `SpooledPublish`
+/// stands between the two, `--once-per` uses a `OncePublisher` instead, and `--wait` continues in `PublishWait`.
 struct Publish {
   /// A process that a signal has ended has this exit code in a shell, plus the signal's number.
   private static let signalExitCodeBase: Int32 = 128

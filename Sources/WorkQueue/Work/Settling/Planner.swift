@@ -4,7 +4,7 @@ internal import SystemSupport
 /// Decides what becomes of a task, and which steps bring that about.
 ///
 /// The planner changes nothing and reads no clock: its callers pass the time, which is monotonic and so cannot be
-/// compared with the timestamp in a header. How a task ends is described by one type for each stage:
+/// compared with the timestamp in a header. Five types describe how a task ends, in this order:
 ///
 /// 1. `RunResult` is what happened to the attempt, such as an exit status.
 /// 2. `RetryPolicy.Action` is what the user has configured for that, such as `--on-exit 3=park`.
@@ -12,6 +12,10 @@ internal import SystemSupport
 /// 4. `Plan` has the steps. Its last step names a `Delivery.Disposition`, which is the AMQP method for the original,
 ///    and a `TaskCounts.Counter`, under which the task is counted.
 /// 5. `Completion.Status` is what `publish --wait` is told, if the task will not run again.
+///
+/// A task whose command must not run gets `Plan.endWithoutRun` from `planRun(of:recording:)`. A task that is published
+/// before its run keeps its plan, so a check that depends on the time belongs in `TaskScheduler.startTasks` instead. With
+/// `--reply`, a caller that still waits gets a reply for every task that has ended for good, whatever the reason.
 struct Planner {
   /// The planner's judgement of a finished attempt.
   struct Verdict: Equatable {

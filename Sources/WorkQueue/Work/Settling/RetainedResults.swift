@@ -9,8 +9,8 @@ internal import SystemSupport
 /// a result, because a worker never learns that another worker has acked the task. So the results are limited in number
 /// and size, and the tasks' bodies are not retained.
 ///
-/// A retained result is not a task that the worker holds: it does not appear in `ps`, and does not delay the worker's
-/// exit.
+/// A result comes here when its task has awaited the redelivery for a minute. A retained result is not a task that the
+/// worker holds: it does not appear in `ps`, and does not delay the worker's exit.
 struct RetainedResults {
   /// What the worker remembers about a task that it has run.
   enum Entry {
