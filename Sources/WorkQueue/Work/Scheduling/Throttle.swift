@@ -175,7 +175,7 @@ package final class Throttle {
     // Without its headers, a task has the same hash at every attempt.
     var task = message()
     task.properties.headers = nil
-    let isNewTask = failedTaskHashes.insert(task.attemptKey).inserted
+    let isNewTask = failedTaskHashes.insert(task.copyHash).inserted
     // Two equal tasks have one hash, but each has a first attempt.
     if isNewTask || isFirstAttempt { consecutiveFailures += 1 }
 

@@ -24,7 +24,7 @@ struct RetryCalendar {
 
   /// Records that the broker has confirmed a copy that waits for `delay`.
   mutating func add(_ copy: Message, after delay: Duration, from now: Instant = .now) {
-    dueTimesByKey[copy.attemptKey, default: []].append(now + delay)
+    dueTimesByKey[copy.copyHash, default: []].append(now + delay)
     count += 1
     if count > pruneThreshold { prune(at: now) }
   }
@@ -43,7 +43,7 @@ struct RetryCalendar {
     guard count > 0 else { return }
     let message = startingTask()
     guard message.properties.headers?[TaskHeaders.attempts] != nil else { return }
-    let key = message.attemptKey
+    let key = message.copyHash
     guard var dueTimes = dueTimesByKey[key] else { return }
     dueTimes.removeFirst()
     dueTimesByKey[key] = dueTimes.isEmpty ? nil : dueTimes

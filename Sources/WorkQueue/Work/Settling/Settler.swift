@@ -90,7 +90,7 @@ final class Settler {
     planner.planRun(of: task, recording: starts)
   }
 
-  /// Replaces a task that has not started by a copy with this number of recorded starts, unless it is to be parked.
+  /// Replaces a task that has not started by a copy with this number of recorded starts, unless it is a poison message.
   func replace(_ task: HeldTask, recording starts: Int) {
     follow(planRun(of: task, recording: starts), for: task)
   }

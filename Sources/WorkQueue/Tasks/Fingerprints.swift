@@ -29,7 +29,7 @@ extension Delivery {
 
 extension Message {
   /// A hash that identifies one copy of a task; the message id is not enough, because it is optional and may repeat.
-  var attemptKey: Int {
+  var copyHash: Int {
     var hasher = Hasher()
     hasher.combine(properties.messageID)
     hasher.combine(properties.headers?.count(forHeader: TaskHeaders.attempts) ?? 0)
