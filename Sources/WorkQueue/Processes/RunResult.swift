@@ -4,8 +4,8 @@ internal import Glibc
 ///
 /// This is an `Error` because the result of an attempt whose command cannot be started is thrown.
 ///
-/// A new case needs a description, which messages, JSON events and headers use, and an action in `RetryPolicy`. The
-/// switch in `isInconclusive` has a default, so the compiler does not ask for it.
+/// The compiler names the switches that need a new case. Messages, JSON events and headers use its description. Only
+/// FailureHeaders.swift must be checked by hand, if a task that was not run should keep the headers of its last failure.
 package enum RunResult: Error, Equatable {
   /// The work was only simulated, which always succeeds.
   case simulated
@@ -50,7 +50,9 @@ package enum RunResult: Error, Equatable {
   var isInconclusive: Bool {
     switch self {
     case .interrupted, .cancelled, .unrunnable: true
-    default: false
+    case .simulated, .exited, .signalled, .timedOut, .noResult, .invalidTask, .attemptsExceeded, .workersDied,
+      .callerGone:
+      false
     }
   }
 
