@@ -7,7 +7,7 @@ import Testing
 
 @testable import WorkQueue
 
-@Suite(.units) struct PlanTests {
+@Suite(.units) struct PlannerTests {
   private func job(_ message: Message = Message(body: []), isRedelivered: Bool = false) -> HeldTask {
     HeldTask(Delivery(message, isRedelivered: isRedelivered), from: TaskQueue("q"), at: .now)
   }
