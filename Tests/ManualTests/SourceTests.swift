@@ -100,7 +100,9 @@ import Testing
   }
 
   @Test func `how a command runs knows nothing of the worker`() throws {
-    let types = try Self.sources("WorkQueue/Work").values.flatMap(Self.declaredTypes)
+    let texts = try ["Work", "Tasks", "Broker"].flatMap { try Self.sources("WorkQueue/\($0)").values }
+    // A command gets its task's trace in the environment.
+    let types = Set(texts.flatMap(Self.declaredTypes)).subtracting(["TraceContext"]).union(["LoopTimer"])
     #expect(types.contains("WorkerEnvironment"))
     for (file, text) in try Self.sources("WorkQueue/Processes") {
       let code = text.replacing(#/(?m)//.*$/#, with: "")
