@@ -7,8 +7,8 @@ internal import SystemSupport
 /// The methods that start a process throw the `RunResult` of its tasks: `invalidTask` if a task cannot be passed to the
 /// command, and `unrunnable` if the command cannot be run at all.
 ///
-/// A process gets the body in an unnamed file and the properties in its environment (`TaskEnvironment`). `Spawner` starts
-/// it in a process group of its own, and a `CommandSupervisor` watches it from then on.
+/// The process for a single task gets the body in an unnamed file, and the properties in its environment
+/// (`TaskEnvironment`). `Spawner` starts each process in a group of its own, and a `CommandSupervisor` then watches it.
 package final class Command {
   /// How one process differs from the command's other processes, apart from its tasks.
   struct Setup {

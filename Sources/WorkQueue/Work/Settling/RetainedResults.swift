@@ -9,8 +9,8 @@ internal import SystemSupport
 /// a result, because a worker never learns that another worker has acked the task. So the results are limited in number
 /// and size, and the tasks' bodies are not retained.
 ///
-/// A result comes here when its task has awaited the redelivery for a minute. A retained result is not a task that the
-/// worker holds: it does not appear in `ps`, and does not delay the worker's exit.
+/// The settler retains a result when its task stops awaiting the redelivery, which is after a minute or at a shutdown. A
+/// retained result is not a task that the worker holds: it does not appear in `ps`, and does not delay the worker's exit.
 struct RetainedResults {
   /// What the worker remembers about a task that it has run.
   enum Entry {
@@ -112,7 +112,7 @@ struct RetainedResult {
     output.count / (batchOutput?.taskCount ?? 1) + stderr.count + (reason?.utf8.count ?? 0)
   }
 
-  /// Gives the job of a redelivery this result, as if the attempt had run for that job.
+  /// Gives the task of a redelivery this result, as if the attempt had run for that task.
   func restore(to task: HeldTask) {
     assert(task.result == nil, "a redelivery has no result of its own")
     task.beginAttempt(number: taskNumber, attempt: attempt, at: task.deliveryTime)
