@@ -49,6 +49,12 @@ import Testing
   /// The fail-over cases, which usually omit TLS, because fail-over does not depend on why the first host was lost.
   static let failovers = loops.map { ($0, Wire.plain) } + (TestEnvironment.runsAll ? secure : [])
 
+  /// The broker of the runs without TLS.
+  ///
+  /// The runs of a test create dozens of quorum queues at once. On the shared broker, the retry queue of another test
+  /// would wait behind them for up to half a minute.
+  private static let plainBroker = Result { try Broker.start() }
+
   /// One run of a command, with its own proxy and its own queues: Q has three tasks, and R exists if it is named.
   private final class Run {
     let proxy: FaultProxy
@@ -70,7 +76,7 @@ import Testing
 
     /// Makes the runs for these points, with all their queues.
     static func make(_ command: Command, _ wire: Wire, at points: [String]) throws -> [Run] {
-      let broker = try wire == .plain ? Broker.shared : TLSBroker.shared.get()
+      let broker = try wire == .plain ? plainBroker.get() : TLSBroker.shared.get()
       let queues = points.map { _ in freshQueue("frozen") }
       try Peer.fill(queues, with: ["a", "b", "c"], at: broker)
       if command.arguments.contains("R") { try Peer.fill(queues.map { "\($0)-2" }, with: [], at: broker) }
