@@ -15,15 +15,18 @@ import Testing
     let gate = try NamedPipe()
     try publish(["slow"], to: urgent)
     let worker = try Peer.keepInUse(bulk, type: "quorum", expiresAfter: 5) {
-      try publish(["1", "2", "3"], to: bulk)
       let options = ["--also", bulk, "--drain", "--quiet"]
       let worker = try TestSupport.worker(urgent, options, script: "echo running; read y <'\(gate.path)'")
         .start()
       try worker.waitForOutput("running")
-      // Each queue has its own connection, and the worker answers on it only after it has counted the queue.
-      try waitUntil("the worker has counted the tasks") {
+      // Each queue has its own connection, and the worker answers on it only after it has found the queue.
+      try waitUntil("the worker has found the queue") {
         try Program.workq("ps", bulk, "--worker", "\(worker.pid)").run().status == 0
       }
+      // The tasks come only now, because a worker passes over a queue that is slow to deliver, and a running task would
+      // keep this queue from expiring. The worker counts them within a second.
+      try waitUntil("only the peer consumes") { try consumers(of: bulk) == 1 }
+      try publish(["1", "2", "3"], to: bulk)
       return worker
     }
     try worker.waitForError("\(warning) 3 tasks")
