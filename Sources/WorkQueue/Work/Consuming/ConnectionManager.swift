@@ -3,7 +3,8 @@ internal import SystemSupport
 
 /// The connection on which one queue is consumed: its reconnects, the queue's setup, its acks and holds, and its close.
 ///
-/// `Consumer` owns it, and keeps the subscription that runs over it.
+/// `Consumer` owns it, and keeps the subscription that runs over it. The small members that the loop calls in every turn
+/// are inlined, because the calls would show in the benchmark's count of instructions.
 final class ConnectionManager {
   /// What follows a lost connection or a failed attempt to connect.
   struct Disconnect {
@@ -83,7 +84,7 @@ final class ConnectionManager {
   /// The AMQP connection, even before the log-in is complete.
   var connection: Connection? { connector.connection }
   /// The AMQP connection once the log-in is complete.
-  var openConnection: Connection? { connector.isOpen ? connection : nil }
+  @inline(__always) var openConnection: Connection? { connector.isOpen ? connection : nil }
   /// Whether the queue was found on the current connection.
   var isConnected: Bool { connectedSince != nil }
   /// How the worker keeps the consumer timeout of the current connection's broker from taking its tasks.
@@ -97,13 +98,13 @@ final class ConnectionManager {
   var nextAttemptTime: Instant { connector.nextAttemptAt }
 
   /// Returns when the connections need attention at the latest; `mayConnect` includes the next attempt to connect.
-  func nextDeadline(mayConnect: Bool) -> Instant {
+  @inline(__always) func nextDeadline(mayConnect: Bool) -> Instant {
     let deadline = connection?.nextDeadline ?? (mayConnect ? nextAttemptTime : .never)
     return min(deadline, connector.newQueues?.nextDeadline ?? .never)
   }
 
   /// Begins to connect if there is no connection and an attempt is due.
-  func connectIfDue() throws(AMQPError) {
+  @inline(__always) func connectIfDue() throws(AMQPError) {
     if connection == nil, nextAttemptTime <= environment.timer.turnTime { try connector.connect() }
   }
 
@@ -172,7 +173,7 @@ final class ConnectionManager {
   /// Whether the worker has just created the queue, and the broker may not have written it to disk yet.
   var awaitsDefinitionFlush: Bool { connector.isUnflushed(queue.name) }
   /// The further connection over which a `DefinitionFlush` runs; nil at all other times.
-  var definitionFlushConnection: Connection? { connector.newQueues?.connection }
+  @inline(__always) var definitionFlushConnection: Connection? { connector.newQueues?.connection }
 
   /// Begins to check that the queue exists, and to create it if it does not.
   func startSetup() {
@@ -189,7 +190,7 @@ final class ConnectionManager {
   func scheduleSetupRetry() -> Duration? { connector.scheduleRetry(respectsTimeout: false) }
 
   /// Continues the flush of a new queue's definition, if one is running.
-  func advanceDefinitionFlush() {
+  @inline(__always) func advanceDefinitionFlush() {
     let hasFlushedQueue = connector.newQueues?.advance() == true
     if hasFlushedQueue { environment.timer.setNeedsAnotherPass() }
   }

@@ -86,7 +86,9 @@ final class Settler {
   // MARK: Following plans
 
   /// Returns the plan for a task that is about to start; `starts` is given for a possible poison message.
-  func planRun(of task: HeldTask, recording starts: Int?) -> Plan {
+  ///
+  /// This is inlined, because every task passes through it.
+  @inline(__always) func planRun(of task: HeldTask, recording starts: Int?) -> Plan {
     planner.planRun(of: task, recording: starts)
   }
 
