@@ -56,7 +56,7 @@ public final class FaultProxy: @unchecked Sendable {
   private var isOver = false
   /// The pending corruption that `spoil(inAnswer:after:bits:)` requested.
   private var damage: (isInAnswer: Bool, bytesToGo: Int, bits: UInt8)?
-  private var replacement: (bytes: [UInt8], others: [UInt8])?
+  private var replacements: [(bytes: [UInt8], others: [UInt8], remainingCount: Int)] = []
   /// All connections so far; connection N is at index N - 1.
   private var links: [Link] = []
   /// The numbers of the connections on which data from the broker is discarded.
@@ -92,12 +92,12 @@ public final class FaultProxy: @unchecked Sendable {
     lock.withLock { damage = (inAnswer, bytes, bits) }
   }
 
-  /// Replaces a byte sequence in all further data from the broker with another sequence of the same length.
+  /// Replaces a byte sequence in further data from the broker with another sequence of the same length, up to `times` times.
   ///
   /// A sequence that spans two chunks is not replaced.
-  public func replaceInAnswers(_ bytes: [UInt8], by others: [UInt8]) {
+  public func replaceInAnswers(_ bytes: [UInt8], by others: [UInt8], times: Int = .max) {
     precondition(bytes.count == others.count)
-    lock.withLock { replacement = (bytes, others) }
+    lock.withLock { replacements.append((bytes, others, times)) }
   }
 
   /// Discards all further data from the broker on the connection with this number.
@@ -345,9 +345,13 @@ public final class FaultProxy: @unchecked Sendable {
   }
 
   private func replaceBytes(of buffer: inout [UInt8], _ count: Int) {
-    guard let replacement = lock.withLock({ replacement }) else { return }
-    for range in buffer[..<count].ranges(of: replacement.bytes) {
-      buffer.replaceSubrange(range, with: replacement.others)
+    lock.withLock {
+      for (index, replacement) in replacements.enumerated() {
+        for range in buffer[..<count].ranges(of: replacement.bytes).prefix(replacement.remainingCount) {
+          buffer.replaceSubrange(range, with: replacement.others)
+          replacements[index].remainingCount -= 1
+        }
+      }
     }
   }
 

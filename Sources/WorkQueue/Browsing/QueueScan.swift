@@ -42,6 +42,8 @@ struct QueueScan {
   private static let maxChecksForOtherConsumers: Int = 5
   /// The number of checks after which `basic.get` is sent although the broker reports ready tasks.
   private static let maxChecksBeforeGet: Int = 10
+  /// How long to repeat a passive declare whose status lacks the scan's own consumer.
+  private static let recountTimeout: Duration = .seconds(5)
 
   /// The prefetch of the first consumer, which is small because the size of the tasks is still unknown.
   private static let maxFirstPrefetch: Int = 10
@@ -227,8 +229,21 @@ struct QueueScan {
     return expectedCount
   }
 
+  /// Returns the number of ready tasks, which is 0 if the queue does not exist.
+  ///
+  /// RabbitMQ 3.10 to 4.3 reports no tasks and no consumers for a quorum queue whose leader does not respond in time.
+  /// While the scan has a consumer, such a status is false however promptly it arrives, and would end the scan early.
+  /// So the passive declare is repeated (`MoveTests`, "does not believe a second report of an empty queue").
+  ///
+  /// - Throws: `unavailable` if the broker does not count the scan's consumer within `recountTimeout`.
   private func fetchReadyCount() throws(AMQPError) -> Int {
-    Int(try fetchStatus()?.readyCount ?? 0)
+    let deadline = Instant.after(Self.recountTimeout)
+    while let status = try fetchStatus() {
+      let isFalseStatus = phase == .receiving && status.readyCount == 0 && status.consumerCount == 0
+      if !isFalseStatus { return Int(status.readyCount) }
+      if deadline.hasPassed { throw makeError(.unavailable, reason: "the broker cannot count its tasks") }
+    }
+    return 0
   }
 
   /// Declares the queue passively, and returns nil if it does not exist.

@@ -65,6 +65,29 @@ import Testing
     try expect(bodies(target), equals: ["0", "1"])
   }
 
+  /// The second false status answers the count after the first delivery, when the broker has a task and a consumer.
+  @Test(arguments: [1, Int.max])
+  func `does not believe a second report of an empty queue`(times: Int) throws {
+    let (source, target) = try queues(2, "--type", "quorum")
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    func declareOk(tasks: UInt8, consumers: UInt8) -> [UInt8] {
+      [0, 50, 0, 11, UInt8(source.utf8.count)] + source.utf8 + [0, 0, 0, tasks, 0, 0, 0, consumers]
+    }
+    let empty = declareOk(tasks: 0, consumers: 0)
+    proxy.replaceInAnswers(declareOk(tasks: 2, consumers: 0), by: empty)
+    proxy.replaceInAnswers(declareOk(tasks: 1, consumers: 1), by: empty, times: times)
+    let move = try Program.workq("move", source, target).at(.shared.with(url: proxy.url(of: .shared))).run()
+    if times == 1 {
+      #expect(move.status == 0, "\(move.error)")
+      try expect(bodies(target), equals: ["0", "1"])
+    } else {
+      #expect(move.status == 75, "\(move.error)")
+      #expect(move.error.contains("the broker cannot count its tasks"), "\(move.error)")
+      try waitUntil("both tasks are back") { try waiting(in: source) == 2 }
+    }
+  }
+
   @Test func `moves tasks to a stream, and refuses a stream or single active consumer as source`() throws {
     let (source, stream) = try queues(3, target: ["--type", "stream"])
     #expect(try Program.workq("move", source, stream).run().output.hasSuffix("3 moved\n"))
