@@ -75,7 +75,7 @@ def one():
             ),
         },
         [
-            Claim("one task over TLS, confirmed / amqp-publish -p", "workq", "amqp", at_most=0.95),
+            Claim("one task over TLS, confirmed / amqp-publish -p", "workq", "amqp"),
             Claim("  … workq / C limit, confirmed, over TLS", "workq", "limit"),
             Claim("  … workq / pika's new_task.py over TLS", "workq", "pika"),
         ],

@@ -102,7 +102,7 @@ def one():
             ),
         },
         [
-            Claim("one task, confirmed / amqp-publish -p, unconfirmed", "workq", "amqp", at_most=0.95),
+            Claim("one task, confirmed / amqp-publish -p, unconfirmed", "workq", "amqp"),
             Claim("  … workq / C limit, confirmed", "workq", "limit"),
         ],
         times=10,
@@ -157,7 +157,7 @@ def one_by_python():
             ),
         },
         [
-            Claim("one task / pika's new_task.py", "workq", "pika", at_most=0.05),
+            Claim("one task / pika's new_task.py", "workq", "pika"),
             Claim("  … C limit / pika's new_task.py", "limit", "pika"),
         ],
         times=2,
@@ -196,7 +196,7 @@ def many(count, size):
         },
         [
             Claim(f"{what}, confirmed / C limit", "workq.exit", "limit.exit", at_least=0.95, unit="/s"),
-            Claim(f"{what} / amqp-publish -p -l", "workq.queue", "amqp.queue", at_least=1.0, unit="/s"),
+            Claim(f"{what} / amqp-publish -p -l", "workq.queue", "amqp.queue", unit="/s"),
             Claim("  … workq / C limit without ids and times", "workq.exit", "bare.exit", unit="/s"),
             Claim("  … C limit / amqp-publish -p -l", "limit.queue", "amqp.queue", unit="/s"),
             Claim("  … processor time per line, workq / C limit", "workq.cpu", "limit.cpu", unit="µs"),

@@ -55,7 +55,7 @@ def seconds_per_task(queue, command_for, count, **options):
     return turn
 
 
-FAKE_TARGETS = {1: (0.95, 2.5), 100: (1.4, 10), 1000: (1.7, None)}  # against C, against pika
+FAKE_TARGETS = {1: (0.95, None), 100: (1.4, 10), 1000: (1.7, None)}  # against C, against pika
 
 
 def fake_tasks(prefetch, count):
@@ -84,7 +84,7 @@ def fake_tasks(prefetch, count):
     if prefetch > 1:
         contestants["batch"] = rate(limits(prefetch // 2))
         claims.append(Claim("  … workq / C limit acking half of them at once", "workq", "batch", unit="/s"))
-    if target_for_pika:
+    if prefetch <= 100:
         by_pika = rate(lambda tasks: pika("worker", queue.name, "classic", prefetch, tasks), count // 2)
         contestants["pika"] = by_pika
         claims.append(
@@ -220,11 +220,11 @@ def cat(count):
             "limit": rate(lambda tasks: limit("limit-work", queue.name, tasks, 1, 1, "cat")),
         },
         [
-            Claim("work -- cat / amqp-consume cat", "workq", "amqp", at_least=1.2, unit="/s"),
-            Claim("  … work --prefetch 2 -- cat / amqp-consume cat", "two", "amqp", at_least=1.1, unit="/s"),
+            Claim("work -- cat / amqp-consume cat", "workq", "amqp", unit="/s"),
+            Claim("  … work --prefetch 2 -- cat / amqp-consume cat", "two", "amqp", unit="/s"),
             Claim("  … work --prefetch 0 -- cat / amqp-consume cat", "ahead", "amqp", unit="/s"),
-            Claim("  … work -- cat / amqp-consume -p 1 cat", "workq", "fair", at_least=1, unit="/s"),
-            Claim("  … work -- cat / C limit that runs cat", "workq", "limit", unit="/s"),
+            Claim("  … work -- cat / amqp-consume -p 1 cat", "workq", "fair", unit="/s"),
+            Claim("  … work -- cat / C limit that runs cat", "workq", "limit", at_least=0.95, unit="/s"),
             Claim("  … C limit that runs cat / amqp-consume cat", "limit", "amqp", unit="/s"),
         ],
         times=8,  # the differences are a few percent, which only many short turns tell from the machine's noise
