@@ -131,7 +131,8 @@ extension Publish {
           apply: OptionValue.duration { $0.publish.properties.expiration = "\($1.roundedMilliseconds)" }),
         .value(
           "delay", valueName: "duration", common: true, summary: "Deliver the task only after this delay",
-          details: "The task waits in the broker. The maximum is 10 years. Cannot be used with --exchange.",
+          details:
+            "The broker keeps the task until then. The maximum is 10 years. Cannot be used with --exchange.",
           apply: OptionValue.duration(atMost: DelayQueue.maxDelay) { $0.publish.delay = $1 }),
         textPropertyOption(.contentType, short: "C", valueName: "type", summary: "MIME type of the body"),
         textPropertyOption(

@@ -158,7 +158,7 @@ struct Failed {
       let queues = names.count > Self.maxNamedQueues ? "\(names.count) queues" : names.joined(separator: ", ")
       parts.append("\(NumberFormat.taskCount(parkedCount)) parked in \(queues)")
     }
-    if retryCount > 0 { parts.append("\(NumberFormat.taskCount(retryCount)) waiting for a retry") }
+    if retryCount > 0 { parts.append("\(NumberFormat.taskCount(retryCount)) scheduled for retry") }
     var command = [settings.connection.suggestedCommand("retry")]
     if settings.targetsAllQueues {
       command.append("--all-queues")
@@ -186,7 +186,7 @@ extension Failed {
       description: """
         workq counts the tasks in the failed queue by reason. For each reason it prints the times of the \
         first and the last failure, and up to three different last lines of stderr, each with its latest \
-        task. Failed tasks that wait for a retry are shown, too.
+        task. Failed tasks that are scheduled for retry are shown, too.
         To read the tasks, workq receives them all, and requeues them in the same order. For 100,000 tasks, \
         this takes some seconds. Up to RabbitMQ 4.2, the user must also be permitted to publish; see \
         workq-peek(1).

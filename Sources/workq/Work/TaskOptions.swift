@@ -26,7 +26,7 @@ extension Work {
           "prefetch", aliases: ["prefetch-count"], valueName: "n",
           summary: "Maximum unacknowledged tasks; 0 means no limit",
           details: """
-            The default is --jobs, times --window or --batch, so that no task waits at a busy worker (fair \
+            The default is --jobs, times --window or --batch, so that a busy worker gets no more (fair \
             dispatch). With 0, all workers get tasks in turn (round-robin dispatch). With --no-ack and \
             one queue, the default is ten times as high.
             """,

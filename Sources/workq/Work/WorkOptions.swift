@@ -7,13 +7,13 @@ extension Work {
       name: "work", summary: "Run a command for each task of a queue", operands: .workerCommand,
       examples: """
         $ workq work -- ./resize            run a command, with the task on stdin
-        $ workq work -j 8 --timeout 5m -- ./resize
-                                            eight at a time, each for up to five minutes
+        $ workq work -j 8 -- ./resize       eight tasks at a time
         $ workq work --shell                each task is a command line
         $ workq work --argument -- ./fetch  the task is the command's last argument
         $ workq work -I -- convert {} small-{/}
                                             the task is a path in its arguments
-        $ workq work --drain -- ./resize    for cron: exit once all tasks have been run
+        $ workq work --drain --wait-for-retries -- ./resize
+                                            for cron: run all tasks, then exit
         $ workq work                        simulate work, and remove the tasks
         """,
       description: """
@@ -140,9 +140,9 @@ extension Work {
           apply: OptionValue.integer(in: 1...1_000_000) { $0.work.worker.failuresBeforePause = $1 }),
         .value(
           "retry-by", valueName: "how", complete: .values(["copy", "broker"]), default: "copy",
-          summary: "How tasks wait for a retry: copy or broker",
+          summary: "How a retry is delayed: copy or broker",
           details: """
-            With `copy`, workq publishes a copy of the task to a waiting queue. With `broker`, the queue \
+            With `copy`, workq publishes a copy of the task to a retry queue. With `broker`, the queue \
             itself delays the task; this needs a quorum queue of RabbitMQ 4.3. See RETRIES BY THE BROKER in \
             workq-queues(7).
             """,

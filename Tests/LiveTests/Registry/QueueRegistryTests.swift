@@ -40,7 +40,7 @@ import Testing
     for part in [
       "fetch         1  exit status 3 ", "mail          2  exit status 3 ",
       "pictures      3  exit status 3 (retry within 3 min)", "'http://a': why",
-      "3 tasks parked in 'fetch.failed', 'trouble', 3 tasks waiting for a retry ",
+      "3 tasks parked in 'fetch.failed', 'trouble', 3 tasks scheduled for retry ",
       "(to retry them: workq retry --all-queues)",
     ] { #expect(seen.contains(part), "\(seen)") }
     let back = try night.run("retry", "--all-queues")
@@ -64,7 +64,7 @@ import Testing
       equals: "fetch.failed -> fetch: 1 moved\ntrouble -> mail: 1 moved\n")
     try #expect(
       night.run("failed", "pictures").error.contains(
-        "3 tasks waiting for a retry (to retry them: workq retry pictures --now)")
+        "3 tasks scheduled for retry (to retry them: workq retry pictures --now)")
     )
     try expect(
       night.run("retry", "pictures", "--now").output, equals: "pictures.retry.180000ms -> pictures: 3 moved\n"
@@ -140,7 +140,7 @@ import Testing
     try Program.workq("publish", "-q", "new", "task").at(broker).succeed()
     _ = try worker("new", ["--drain"], script: "exit 1").at(broker).run()
     let look = try Program.workq("failed", "--all-queues").at(broker).run()
-    #expect(look.error.contains("1 task parked in 'bad', 1 task waiting for a retry"), "\(look.error)")
+    #expect(look.error.contains("1 task parked in 'bad', 1 task scheduled for retry"), "\(look.error)")
   }
 
   /// The user has the permissions that earlier versions documented, which do not cover the queue registry.

@@ -71,7 +71,7 @@ import Testing
     #expect(result.output.contains("    1  exit status 3 (retry within 1 h)  "), "\(result.output)")
     #expect(result.output.contains("'task': no such file"))
     #expect(
-      result.error.contains("workq: 1 task waiting for a retry (to retry it: workq retry \(queue) --now)"),
+      result.error.contains("workq: 1 task scheduled for retry (to retry it: workq retry \(queue) --now)"),
       "\(result.error)")
     // An empty failed queue hides no retry.
     try Program.workq("declare", "\(queue).failed").succeed()

@@ -1,4 +1,4 @@
-# Retries return through a waiting queue, and those with a long delay stay in one.
+# Retries return through a retry queue, and those with a long delay stay in one.
 RabbitMQ 3.10.8
 0 queue c classic
 0 queue q quorum
