@@ -27,6 +27,26 @@ import Testing
   }
 
   @Test(arguments: Crontab.all)
+  func `a crontab's worker fails with a line for cron to mail if its task always fails`(crontab: Crontab)
+    throws
+  {
+    let home = FileManager.default.temporaryDirectory.appending(path: "workq-cron-\(UUID().uuidString)")
+    defer { try? FileManager.default.removeItem(at: home) }
+    // The worker's command cannot write its report, because that is a directory.
+    try FileManager.default.createDirectory(
+      at: home.appending(path: "report"), withIntermediateDirectories: true)
+    let host = try VirtualHost.take()
+    let publish = try #require(crontab.jobs.first)
+    try crontab.program(publish, home: home.path, broker: host.url).succeed()
+    // The default delays add up to 150 seconds.
+    let work = try #require(crontab.jobs.last).replacing(" --drain", with: " --drain --retry-delay 10ms")
+    let result = try crontab.program(work, home: home.path, broker: host.url).run()
+    try host.giveBack()
+    #expect(result.status == 1, "\(result.error)")
+    #expect(result.error.contains("1 parked in"), "\(result.error)")
+  }
+
+  @Test(arguments: Crontab.all)
   func `crontab jobs with --spool keep their tasks while the broker is unreachable`(crontab: Crontab) throws {
     let home = FileManager.default.temporaryDirectory.appending(path: "workq-cron-\(UUID().uuidString)")
     defer { try? FileManager.default.removeItem(at: home) }

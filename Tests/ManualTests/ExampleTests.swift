@@ -46,6 +46,23 @@ import Testing
     }
   }
 
+  /// A reader who types the visible commands must get the same result, but has the default retries.
+  @Test func `no example changes the retries where the reader cannot see it`() {
+    for example in Example.all {
+      #expect(!example.preparation.contains(/--(max-attempts|on-failure|on-exit|retry-)/), "\(example.place)")
+    }
+  }
+
+  /// With `--drain` alone, a worker exits with 0 although every task has failed once.
+  @Test func `no recipe, and no line for cron in the help, exits with 0 after a failed task`() throws {
+    let recipes = Example.all.filter { $0.place.hasPrefix("docs/recipes.md:") }.flatMap(\.steps).map(
+      \.command)
+    let help = try Program.workq("work", "-h").succeed().outputLines.filter { $0.hasPrefix("$ ") }
+    let lines = (recipes + help).flatMap { $0.split(separator: "\n") }.filter { $0.contains(" --drain") }
+    try #require(lines.count > 10)
+    for line in lines { #expect(line.contains(#/--wait-for-retries|--max-attempts 1 /#), "\(line)") }
+  }
+
   @Test func `every man page, and README, has an example that is marked to be run`() {
     for page in ManualPage.all {
       #expect(Example.inPages.contains { $0.place.hasPrefix("\(page.name):") }, "\(page.name)")
