@@ -1,4 +1,4 @@
-"""What comes out: a table to read, results.json to compare with, results.svg and targets.svg to look at."""
+"""What comes out: a table to read, results.json to compare with, speed.svg and targets.svg to look at."""
 
 import json
 import os
@@ -92,15 +92,15 @@ def processor():
     return "unknown"
 
 
-def write(results, directory):
+def write(results, directory, picture):
     directory.mkdir(parents=True, exist_ok=True)
     text = json.dumps(results, indent=2, ensure_ascii=False)
     (directory / "results.json").write_text(text + "\n", encoding="utf-8")
-    draw_bars(results, directory / "results.svg")
+    draw_bars(results, picture)
     draw_targets(results, directory / "targets.svg")
 
 
-# The picture at the top of README.md: a title, and for each bar its name and where its figure is: a row of results.json, by the
+# The picture of docs/speed.md: a title, and for each bar its name and where its figure is: a row of results.json, by the
 # beginning of what it says, and a side of the row.
 GROUPS = [
     (

@@ -1,4 +1,4 @@
-# Draws results.svg, to be read at 400 pixels, too. The program bench sets: data, image, about, machine, and title_0 to
+# Draws speed.svg, to be read at 400 pixels, too. The program bench sets: data, image, about, machine, and title_0 to
 # title_4. The file has a block of bars for each title: name, value, color, label.
 set encoding utf8
 width = 800

@@ -5,6 +5,7 @@ import Testing
 /// The figures of a benchmark, for the texts that show them.
 struct BenchmarkFigures: Decodable {
   struct Row: Decodable {
+    let key: String
     let what: String
     let unit: String
     let compare: String
@@ -41,6 +42,21 @@ struct BenchmarkFigures: Decodable {
     ("or in Python ", "  … in Python / "),
   ]
 
+  /// The rows for users: the job, the other program, and the key and a part of the name of the benchmark's row.
+  private static let comparisons = [
+    ("publish one task", "C limit", "one", "workq / C limit"),
+    ("", "`amqp-publish`", "one", "/ amqp-publish"),
+    ("", "pika", "pika", "one task / pika"),
+    ("publish 100,000 lines", "C limit", "lines-16", "confirmed / C limit"),
+    ("", "`amqp-publish -l`", "lines-16", "bytes / amqp-publish"),
+    ("receive, prefetch 1", "C limit", "tasks-1", "prefetch 1 / C limit"),
+    ("", "pika", "tasks-1", "prefetch 1 / pika"),
+    ("receive, prefetch 100", "C limit, one acknowledgement for 50", "tasks-100", "half of them"),
+    ("", "pika", "tasks-100", "prefetch 100 / pika"),
+    ("run `cat` for each task", "C limit", "cat", "work -- cat / C limit"),
+    ("", "`amqp-consume -p 1`", "cat", "amqp-consume -p 1"),
+  ]
+
   /// Returns the figures of the last complete benchmark run.
   static func last() throws -> BenchmarkFigures {
     let path = "\(TestEnvironment.repository)/Tests/Benchmarks/results/results.json"
@@ -62,24 +78,53 @@ struct BenchmarkFigures: Decodable {
     return text
   }
 
-  /// Returns all rows as a Markdown table, preceded by the conditions of the measurement.
-  func table() throws -> [String] {
+  /// Returns two lines that say when and where the figures were measured.
+  private func conditions() throws -> String {
     let programs = try ["RabbitMQ", "rabbitmq-c", "amqp-tools", "pika"].map { name in
       "\(name) \(try #require(versions[name]).prefix { $0 != "-" })"
     }
+    return "Medians of \(rounds) rounds on \(date.prefix(10)), on \(processors) with \(machine.kernel),\n"
+      + "\(programs.joined(separator: ", "))."
+  }
+
+  /// Returns all rows as a Markdown table, preceded by the conditions of the measurement.
+  func table() throws -> [String] {
     let met = rows.count { $0.verdict == "met" }
     let missed = rows.count { $0.verdict == "missed" }
-    return [
-      "Medians of \(rounds) rounds on \(date.prefix(10)), on \(processors) with \(machine.kernel),",
-      "\(programs.joined(separator: ", ")). Of \(met + missed) targets, \(met) are met and \(missed) missed.",
+    let summary = "\(try conditions()) Of \(met + missed) targets, \(met) are met and \(missed) missed."
+    return summary.components(separatedBy: "\n") + [
       "",
       "| what | first | second | result | quartiles | target | |",
       "|---|--:|--:|--:|--:|--:|---|",
     ] + rows.map { "| \(Self.cells(of: $0).joined(separator: " | ")) |" }
   }
 
+  /// Returns the rows for users as a Markdown table, followed by the conditions of the measurement.
+  func comparisonTable() throws -> [String] {
+    let lines = try Self.comparisons.map { job, other, key, name in
+      let row = try #require(rows.first { $0.key == key && $0.what.contains(name) }, "no row '\(name)'")
+      let theirs = try #require(row.theirs)
+      let speed = row.unit == "ms" ? theirs / row.ours : row.ours / theirs
+      let figures = [row.ours, theirs].map { value in
+        (value >= 100 ? Self.number(value) : String(format: "%.1f", value)) + Self.unit(of: row)
+      }
+      let ratio = String(format: speed >= 10 ? "%.0f×" : "%.2f×", speed)
+      return
+        "| \(job) | \(other) | \(figures.joined(separator: " | ")) | \(speed < 1 ? "**\(ratio)**" : ratio) |"
+    }
+    let header = [
+      "| job | beside | workq | the other | workq's speed (**behind**) |", "|---|---|--:|--:|--:|",
+    ]
+    return try header + lines + [""] + conditions().components(separatedBy: "\n")
+  }
+
+  /// Returns a row's unit as it follows a number.
+  private static func unit(of row: Row) -> String {
+    row.unit.isEmpty || row.unit.hasPrefix("/") ? row.unit : " \(row.unit)"
+  }
+
   private static func cells(of row: Row) -> [String] {
-    let unit = row.unit.isEmpty || row.unit.hasPrefix("/") ? row.unit : " \(row.unit)"
+    let unit = unit(of: row)
     let suffix = row.compare == "ratio" ? "×" : unit
     let sides = row.theirs.map { [number(row.ours) + unit, number($0) + unit] } ?? ["", ""]
     let target = row.atMost.map { "≤ \(limit($0))" } ?? row.atLeast.map { "≥ \(limit($0))" }

@@ -11,7 +11,7 @@ struct GeneratedFile: Sendable {
   /// Computes the lines that the file should have from its current lines.
   let updated: @Sendable ([String]) throws -> [String]
 
-  static let all = ManualPage.all.map { page($0.name) } + [figures, benchmarks]
+  static let all = ManualPage.all.map { page($0.name) } + [figures, speed, benchmarks]
 
   /// Returns a man page, whose generated parts are the program's version and the texts from the option tables.
   private static func page(_ name: String) -> GeneratedFile {
@@ -34,11 +34,20 @@ struct GeneratedFile: Sendable {
     try BenchmarkFigures.last().inserted(into: lines.joined(separator: "\n")).components(separatedBy: "\n")
   }
 
-  /// The benchmarks page, which lists all rows of the last complete run of `make bench`.
-  private static let benchmarks = GeneratedFile(path: "Tests/Benchmarks/README.md") { lines in
-    let start = try #require(lines.firstIndex { $0.hasPrefix("<!-- results:") })
-    let end = try #require(lines.firstIndex(of: "<!-- results end -->"))
-    let table = try BenchmarkFigures.last().table()
-    return Array(lines[...start]) + table + [""] + lines[end...]
+  /// The page for users, which has some rows of the last complete run of `make bench`.
+  private static let speed = results(in: "docs/speed.md") { try $0.comparisonTable() }
+
+  /// The benchmarks page, which has all rows of that run.
+  private static let benchmarks = results(in: "Tests/Benchmarks/README.md") { try $0.table() }
+
+  /// Returns a page that has a table of results between two marks.
+  private static func results(
+    in path: String, table: @escaping @Sendable (BenchmarkFigures) throws -> [String]
+  ) -> GeneratedFile {
+    GeneratedFile(path: path) { lines in
+      let start = try #require(lines.firstIndex { $0.hasPrefix("<!-- results:") })
+      let end = try #require(lines.firstIndex(of: "<!-- results end -->"))
+      return try Array(lines[...start]) + table(.last()) + [""] + lines[end...]
+    }
   }
 }

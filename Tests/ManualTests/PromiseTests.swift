@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Compares Tests/Reliability.md with the promises of README.md, and with the tests that it names.
+/// Compares docs/promises.md with the promises of README.md, and with the tests that it names.
 @Suite(.units) struct PromiseTests {
   private static func text(_ path: String) throws -> String {
     try String(contentsOfFile: "\(TestEnvironment.repository)/\(path)", encoding: .utf8)
@@ -25,8 +25,8 @@ import Testing
   @Test func `each promise of the README has a heading with tests that exist`() throws {
     let promises = try Self.section("What you can rely on", of: "README.md")
       .matches(of: #/\n- \*\*([^*]+?)\.?\*\*/#).map { String($0.1) }
-    let proofs = try Self.section("Promises and their tests", of: "Tests/Reliability.md")
-      .components(separatedBy: "\n### ").dropFirst().map { $0.components(separatedBy: "\n") }
+    let proofs = try Self.text("docs/promises.md")
+      .components(separatedBy: "\n## ").dropFirst().map { $0.components(separatedBy: "\n") }
     try #require(!promises.isEmpty)
     #expect(proofs.map { $0[0] } == promises)
     for proof in proofs {

@@ -40,15 +40,17 @@ import Testing
     try expect(server.queueTypes(in: "company")[OrdinaryDay.queue], equals: "quorum")
   }
 
-  /// The user has the two exchanges that the manual asks for, but neither the registry nor `workq.flush.*`.
+  /// The user has the permissions of docs/hosted-brokers.md, which cover neither the registry nor `workq.flush.*`.
   @Test func `a day passes for a user who may use one prefix of names`() throws {
     let host = try OwnVirtualHost()
     let user = freshQueue("user")
     try Broker.shared.addUser(user, password: "secret", configure: "^$", write: "^$", read: "^$")
     defer { try? Broker.shared.deleteUser(user) }
+    let page = try String(
+      contentsOfFile: "\(TestEnvironment.repository)/docs/hosted-brokers.md", encoding: .utf8)
+    let shown = try #require(page.firstMatch(of: /set_permissions team '([^']*)' '([^']*)' '([^']*)'/))
     try Broker.shared.setPermissions(
-      of: user, configure: #"^team\."#, write: #"^(team\.|amq\.(default|direct)$)"#,
-      read: #"^(team\.|amq\.direct$)"#, in: host.name)
+      of: user, configure: String(shown.1), write: String(shown.2), read: String(shown.3), in: host.name)
     let url = host.broker.url.replacing("guest:guest@", with: "\(user):secret@")
     // RabbitMQ 4.3 does not tell this user that there is no registry, so `wait` needs it turned off.
     let usesRegistry = try Broker.shared.version < RabbitMQVersion(4, 3)

@@ -57,9 +57,10 @@ import Testing
     _ = try worker.end()
   }
 
-  /// Runs the command that the manual gives for the broker's metadata store, with the broker's own `rabbitmqctl`.
+  /// Runs the command that the page on troubleshooting gives for the broker's metadata store, with the broker's own `rabbitmqctl`.
   private func repair(_ broker: Broker) throws {
-    let page = try String(contentsOfFile: "\(TestEnvironment.repository)/man/workq-queues.7", encoding: .utf8)
+    let page = try String(
+      contentsOfFile: "\(TestEnvironment.repository)/docs/troubleshooting.md", encoding: .utf8)
     let usesKhepri = try broker.evaluate("rabbit_feature_flags:is_enabled(khepri_db)") == "true"
     let pattern =
       usesKhepri

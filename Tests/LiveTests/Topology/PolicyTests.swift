@@ -58,14 +58,14 @@ import Testing
   }
 }
 
-/// The policy of workq-queues(7).
+/// The policy of docs/hosted-brokers.md.
 private struct ManualPolicy {
   let pattern: String
   let definition: String
 
   init() throws {
-    let page = try String(contentsOfFile: "\(TestEnvironment.repository)/man/workq-queues.7", encoding: .utf8)
-      .replacing("\\e", with: "\\")
+    let page = try String(
+      contentsOfFile: "\(TestEnvironment.repository)/docs/hosted-brokers.md", encoding: .utf8)
     let found = try #require(page.firstMatch(of: /set_policy workq \\\n *'([^']*)' \\\n *'([^']*)'/))
     pattern = String(found.1)
     definition = String(found.2)
