@@ -57,7 +57,7 @@ import Testing
     _ = try worker.end()
   }
 
-  /// Runs the command that the page on troubleshooting gives for the broker's metadata store, with the broker's own `rabbitmqctl`.
+  /// Runs the documented repair for the broker's metadata store, with the broker's own `rabbitmqctl`.
   private func repair(_ broker: Broker) throws {
     let page = try String(
       contentsOfFile: "\(TestEnvironment.repository)/docs/troubleshooting.md", encoding: .utf8)
