@@ -154,6 +154,7 @@ import Testing
           script.isStopped.wait()
           script.wasEarly.store(client.hasInput, ordering: .sequentiallyConsistent)
           client.send(frame.channel, [60, 21], text("c"))
+        case [50, 10]: client.send(frame.channel, [50, 11], text("q") + number(UInt64(1)))
         case [60, 70]: client.send(frame.channel, [60, 72], text(""))
         case [60, 30]: client.send(frame.channel, [60, 31], text("c"))
         default: break
@@ -175,5 +176,39 @@ import Testing
     }
     let wasEarly = script.wasEarly.load(ordering: .sequentiallyConsistent)
     #expect(!wasEarly)
+  }
+
+  /// The queue has two tasks, and the first is on its way to the consumer.
+  ///
+  /// A `basic.get` would take the second task, so the count after the first delivery would miss it.
+  @Test func `a scan that starts with a false zero counts again instead of sending a get`() throws {
+    final class Script: Sendable { let checks = Mutex<[String]>([]) }
+    let script = Script()
+    let broker = try FakeBroker { client in
+      while let frame = client.read() {
+        switch frame.method {
+        case [20, 10]: client.send(frame.channel, [20, 11], long(""))
+        case [60, 10]: client.send(frame.channel, [60, 11])
+        case [60, 20]: client.send(frame.channel, [60, 21], text("c"))
+        case [60, 70]: script.checks.withLock { $0.append("get") }
+        case [50, 10]:
+          script.checks.withLock { $0.append("declare") }
+          client.send(frame.channel, [50, 11], text("q") + number(UInt64(1) << 32 | 1))
+        default: break
+        }
+      }
+    }
+    defer { broker.stop() }
+    let connection = try Connection.open(to: broker.address, options: Connection.Options())
+    var scan = QueueScan(queue: "q", readyCount: 0, on: connection)
+    while script.checks.withLock({ $0.isEmpty }) {
+      _ = try scan.receiveNext(upTo: 1)
+      var loop = EventLoop()
+      loop.watch(connection)
+      loop.wait(until: .after(.milliseconds(50)))
+    }
+    let firstCheck = script.checks.withLock { $0.first }
+    #expect(firstCheck == "declare")
+    #expect(scan.nextDeadline != .past, "the scan waits for the delivery")
   }
 }
