@@ -171,7 +171,7 @@ struct QueueScan {
     lastActivityTime = .now
     emptinessCheckCount += 1
     // The first count may have been a false zero. A `basic.get` would then take a task that the count after the first
-    // delivery misses (`MoveTests`, "moves all tasks when the broker first reports an empty queue").
+    // delivery misses (`QueueScanTests`).
     if expectedCount == 0, try refreshExpectedCount() > 0 { return }
     if receivedCount > 0, emptinessCheckCount < Self.maxChecksBeforeGet {
       // A slow broker may still have tasks for the consumer, and a task from `basic.get` would overtake these tasks.
