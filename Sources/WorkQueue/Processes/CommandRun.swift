@@ -12,6 +12,21 @@ internal import SystemSupport
 /// - after any other exit status: after `backgroundGracePeriod`;
 /// - after any other signal: at once.
 class CommandRun {
+  /// A time by which the owner of a run expects something from the command.
+  struct TimeLimit {
+    enum Kind {
+      /// The command must have finished its oldest task (`--timeout`).
+      case timeout
+      /// A resident command without `--timeout` should have written a result line, or the user is warned.
+      case missingResult
+      /// A resident command that has no task and no stdin any more must have exited.
+      case exit
+    }
+
+    let kind: Kind
+    let time: Instant
+  }
+
   /// The time for processes that end by themselves just after their command.
   ///
   /// Examples are the `tee` of `exec > >(tee log)`, and the helpers of Python's multiprocessing.
@@ -21,11 +36,10 @@ class CommandRun {
 
   let child: ChildProcess
   let startTime: Instant = .now
-  /// When the supervisor must next act on this run.
-  ///
-  /// At first this is the time limit from `setDeadline(_:)`. Once the command is terminated or reaped, it is the time of
-  /// the next check of its processes.
-  private(set) var deadline: Instant = .never
+  /// The limit from `setTimeLimit(_:)`; nil once it has passed, or the command is terminated or reaped.
+  private var timeLimit: TimeLimit?
+  /// When the supervisor next checks the processes; `never` until the command is terminated or reaped.
+  private(set) var nextCheckTime: Instant = .never
   /// Whether the supervisor has terminated the command, in which case `result` is the reason for that.
   private(set) var isTerminating: Bool = false
   /// Whether the command has ended by a stop signal that workq has not sent.
@@ -51,10 +65,12 @@ class CommandRun {
   /// Whether the command has exited by itself, with an exit status.
   var hasExitStatus: Bool { if case .exited = result { true } else { false } }
   var hasBeenReaped: Bool { reapTime != .never }
+  /// When the supervisor must next act on this run.
+  var nextDeadline: Instant { min(timeLimit?.time ?? .never, nextCheckTime) }
 
-  /// Sets the time at which `CommandSupervisor.processDeadlines(at:)` returns this run, unless it is ending.
-  func setDeadline(_ timeLimit: Instant) {
-    if !isTerminating, !hasBeenReaped { deadline = timeLimit }
+  /// Sets the limit at which `CommandSupervisor.processDeadlines(at:)` returns this run, unless the run is ending.
+  func setTimeLimit(_ limit: TimeLimit?) {
+    if !isTerminating, !hasBeenReaped { timeLimit = limit }
   }
 
   /// Keeps the run from finishing for a moment, and makes it `interrupted` if workq has a stop signal by then.
@@ -72,21 +88,30 @@ class CommandRun {
 
   // MARK: For the supervisor
 
+  /// Removes the time limit if it has passed, and returns its kind.
+  func takeTimeLimit(passedAt now: Instant) -> TimeLimit.Kind? {
+    guard let limit = timeLimit, limit.time <= now else { return nil }
+    timeLimit = nil
+    return limit.kind
+  }
+
   /// Makes `result` final, and schedules SIGKILL unless the command has been reaped, which has scheduled it.
   func recordTermination(result: RunResult, killAfter: Duration) {
     assert(!isTerminating, "a command is terminated once")
     isTerminating = true
     self.result = result
+    timeLimit = nil
     guard !hasBeenReaped else { return }
     killTime = .after(killAfter)
-    deadline = .past
+    nextCheckTime = .past
   }
 
   /// Reaps the command, which has exited, and takes `result` from its status unless the command was terminated.
   func reap(killAfter: Duration) {
     let status = child.reapLeader()
     reapTime = .now
-    deadline = .past
+    timeLimit = nil
+    nextCheckTime = .past
     guard !isTerminating else { return }
     result = RunResult(waitStatus: status)
     wasStoppedFromOutside = result.isStopSignal
@@ -115,7 +140,7 @@ class CommandRun {
   /// Schedules the next check of the processes, which is earlier if SIGKILL or the end of a wait is due before.
   func scheduleCheck(after interval: Duration, from now: Instant) {
     // The time for SIGKILL may have passed while no process was left that this user may signal.
-    deadline = min(now + interval, killTime > now ? killTime : .never, stopSignalDeadline ?? .never)
+    nextCheckTime = min(now + interval, killTime > now ? killTime : .never, stopSignalDeadline ?? .never)
   }
 
   /// Collects the last output, and fails a run that has ended by itself if any output was lost.

@@ -67,8 +67,8 @@ final class CommandSupervisor<Member: CommandRun> {
   /// The latest time for the next calls of `processDeadlines(at:)` and `drainAndTakeFinished()`.
   var nextDeadline: Instant {
     if let first = draining.first, !first.child.output.isDrainBlocked { return .past }
-    let nextCheck = lingering.reduce(Instant.never) { min($0, $1.deadline) }
-    return running.reduce(nextCheck) { min($0, $1.deadline) }
+    let nextCheck = lingering.reduce(Instant.never) { min($0, $1.nextDeadline) }
+    return running.reduce(nextCheck) { min($0, $1.nextDeadline) }
   }
 
   /// The newest process group of a running command that was passed to `reportUnstoppable`.
@@ -83,20 +83,17 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Checks the processes of the commands that are ending; call this in each turn, after reaping all children.
   ///
-  /// - Returns: The other commands that have reached the time limit of `CommandRun.setDeadline(_:)`, which is cleared.
-  func processDeadlines(at now: Instant) -> [Member] {
+  /// - Returns: The other commands that have reached their time limit, which is cleared.
+  func processDeadlines(at now: Instant) -> [(run: Member, limit: CommandRun.TimeLimit.Kind)] {
     lingering.removeAll { run in
       let progress = checkProcesses(of: run, at: now)
       if progress == .ended { beginDraining(run) }
       return progress == .ended
     }
-    var overdueRuns: [Member] = []
-    for run in running where run.deadline <= now || run.hasBeenReaped {
-      guard run.isTerminating else {
-        run.setDeadline(.never)
-        overdueRuns.append(run)
-        continue
-      }
+    var overdueRuns: [(run: Member, limit: CommandRun.TimeLimit.Kind)] = []
+    for run in running {
+      if let limit = run.takeTimeLimit(passedAt: now) { overdueRuns.append((run, limit)) }
+      guard run.nextCheckTime <= now || run.hasBeenReaped else { continue }
       let progress = checkProcesses(of: run, at: now)
       guard progress == .ended else { continue }
       removeFromRunning(run)
@@ -156,7 +153,7 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Kills the processes of an ending command if their time is up, and schedules the next check unless they are gone.
   private func checkProcesses(of run: Member, at now: Instant) -> Progress {
-    let isCheckDue = run.deadline <= now
+    let isCheckDue = run.nextCheckTime <= now
     run.checkStopSignal(at: now)
     let areProcessesGone: Bool
     switch run.child.removeEmptyGroups() {

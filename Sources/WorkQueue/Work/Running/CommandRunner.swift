@@ -16,7 +16,7 @@ protocol CommandRunner: TaskRunner {
   /// read(2).
   func readResultLines(of process: TaskProcess, maxReads: Int)
   /// Acts on a process whose time limit has passed.
-  func handleTimeLimit(of process: TaskProcess)
+  func handleTimeLimit(_ limit: TaskProcess.TimeLimit.Kind, of process: TaskProcess)
   /// Records the results of a process that has exited and whose output is complete, or starts its tasks again.
   func collectResults(of process: TaskProcess)
   /// Asks processes that wait for more tasks to exit.
@@ -31,12 +31,15 @@ extension CommandRunner {
 
   func read(_ ready: DescriptorSet) { readResultsAndOutput(ready) }
 
-  func handleTimeLimit(of process: TaskProcess) { pool.terminateForTimeout(process) }
+  func handleTimeLimit(_ limit: TaskProcess.TimeLimit.Kind, of process: TaskProcess) {
+    assert(limit == .timeout, "only a resident command has other limits")
+    pool.terminateForTimeout(process)
+  }
 
   func closeIdleProcesses() {}
 
   func advance(to now: Instant) {
-    for process in pool.supervisor.processDeadlines(at: now) { handleTimeLimit(of: process) }
+    for (process, limit) in pool.supervisor.processDeadlines(at: now) { handleTimeLimit(limit, of: process) }
     for process in pool.takeFinished() { collectResults(of: process) }
   }
 

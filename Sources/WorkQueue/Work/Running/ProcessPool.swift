@@ -62,7 +62,7 @@ final class ProcessPool {
     let process = TaskProcess(child)
     process.add(tasks, isBatch: !runsOneTaskPerProcess)
     if !tasks.isEmpty, let timeout = command.options.timeout {
-      process.setDeadline(process.timeLimitStart + timeout)
+      process.setTimeLimit(TaskProcess.TimeLimit(kind: .timeout, time: process.timeLimitStart + timeout))
     }
     supervisor.add(process)
     return process

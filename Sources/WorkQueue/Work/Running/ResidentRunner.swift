@@ -114,20 +114,32 @@ final class ResidentRunner: CommandRunner {
   /// Sets the time by which a process must finish its oldest task or, without tasks and without stdin, exit.
   private func updateTimeLimit(of process: TaskProcess) {
     let options = pool.command.options
-    let timeForTask = options.timeout ?? (hasReportedMissingResult ? nil : Self.missingResultWarningDelay)
-    let timeForExit = process.isStdinClosed ? options.killAfter : nil
-    let limit = process.unfinishedCount > 0 ? timeForTask : timeForExit
-    process.setDeadline(limit.map { process.timeLimitStart + $0 } ?? .never)
+    func setLimit(_ kind: TaskProcess.TimeLimit.Kind, after duration: Duration) {
+      process.setTimeLimit(TaskProcess.TimeLimit(kind: kind, time: process.timeLimitStart + duration))
+    }
+    let hasTask = process.unfinishedCount > 0
+    if hasTask, let timeout = options.timeout {
+      setLimit(.timeout, after: timeout)
+    } else if hasTask, !hasReportedMissingResult {
+      setLimit(.missingResult, after: Self.missingResultWarningDelay)
+    } else if !hasTask, process.isStdinClosed {
+      setLimit(.exit, after: options.killAfter)
+    } else {
+      process.setTimeLimit(nil)
+    }
   }
 
-  func handleTimeLimit(of process: TaskProcess) {
-    guard let task = process.oldestTask else {
-      return pool.supervisor.terminate(process, result: .noResult("it closed its stdin, but did not exit"))
+  func handleTimeLimit(_ limit: TaskProcess.TimeLimit.Kind, of process: TaskProcess) {
+    switch limit {
+    case .timeout:
+      pool.terminateForTimeout(process)
+    case .missingResult:
+      guard !hasReportedMissingResult, let task = process.oldestTask else { return }
+      hasReportedMissingResult = true
+      environment.report(.resultOverdue(task, after: Self.missingResultWarningDelay))
+    case .exit:
+      pool.supervisor.terminate(process, result: .noResult("it closed its stdin, but did not exit"))
     }
-    guard pool.command.options.timeout == nil else { return pool.terminateForTimeout(process) }
-    guard !hasReportedMissingResult else { return }
-    hasReportedMissingResult = true
-    environment.report(.resultOverdue(task, after: Self.missingResultWarningDelay))
   }
 
   // MARK: Input and output
