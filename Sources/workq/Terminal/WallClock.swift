@@ -36,16 +36,20 @@ enum WallClock {
     let form = #/(\d{4})-(\d\d)-(\d\d)[T ](\d\d):(\d\d):(\d\d)(?:\.\d+)?(?:Z|([+-])(\d\d):?(\d\d))/#
     guard let match = text.wholeMatch(of: form.asciiOnlyDigits()) else { return nil }
     func number(_ digits: Substring?) -> Int32 { digits.flatMap { Int32($0) } ?? 0 }
-    var parts = unsafe tm()
     let (_, year, month, day, hour, minute, second, offsetSign, offsetHours, offsetMinutes) = match.output
+    var parts = unsafe tm()
     unsafe parts.tm_year = number(year) - baseYear
     unsafe parts.tm_mon = number(month) - 1
     unsafe parts.tm_mday = number(day)
-    unsafe parts.tm_hour = number(hour)
-    unsafe parts.tm_min = number(minute)
-    unsafe parts.tm_sec = number(second)
+    let midnight = unsafe timegm(&parts)
+    // timegm(3) moves a date that does not exist into another month.
+    guard unsafe parts.tm_mon == number(month) - 1 else { return nil }
+    // ISO 8601 has the leap second 60, and 24:00:00 for the end of a day.
+    let secondsOfDay = Int(number(hour) * 3600 + number(minute) * 60 + number(second))
+    guard number(minute) < 60, number(second) <= 60, secondsOfDay <= 24 * 3600 else { return nil }
+    guard number(offsetHours) < 24, number(offsetMinutes) < 60 else { return nil }
     let offsetSeconds = Int(number(offsetHours) * 3600 + number(offsetMinutes) * 60)
-    let localSeconds = unsafe timegm(&parts)
+    let localSeconds = midnight + secondsOfDay
     return UInt64(exactly: offsetSign == "-" ? localSeconds + offsetSeconds : localSeconds - offsetSeconds)
   }
 

@@ -358,4 +358,19 @@ import WorkQueue
     #expect(accepted[2] > 0)
     #expect(accepted[3] > 0)
   }
+
+  @Test(arguments: [
+    "2026-13-45T25:61:61Z", "2026-13-01T00:00:00Z", "2026-00-01T00:00:00Z", "2026-02-29T00:00:00Z",
+    "2026-11-00T00:00:00Z", "2026-11-30T24:00:01Z", "2026-11-30T09:60:00Z", "2026-11-30T09:05:61Z",
+    "2026-11-30T09:05:00+24:00", "2026-11-30T09:05:00+01:60",
+  ])
+  func `a time that does not exist is refused`(time: String) {
+    #expect(throws: (any Error).self) { try envelope(#"{"body": "x", "timestamp": "\#(time)"}"#) }
+  }
+
+  @Test(arguments: ["2028-02-29T24:00:00Z", "2028-02-29T23:59:60Z", "2028-03-01T00:00:00Z"])
+  func `a leap day, a leap second and the end of a day are times`(time: String) throws {
+    let envelope = try envelope(#"{"body": "x", "timestamp": "\#(time)"}"#)
+    #expect(envelope.message.properties.timestamp == 1_835_481_600)
+  }
 }
