@@ -204,7 +204,6 @@ package final class Command {
     }
     let hint =
       switch error.code {
-      case ENOEXEC: "a script needs a first line like #!/bin/sh"
       case E2BIG: "the worker's environment is too long"
       case ENOSPC: "in TMPDIR, for its output"
       default: ProgramPath.hint(for: programName, error: error)

@@ -21,6 +21,11 @@ package enum ProgramPath {
   /// For `ENOENT`, the advice names a missing interpreter, or the directory against which a relative path was resolved.
   package static func hint(for name: [UInt8], error: SystemError) -> String? {
     if error.code == EACCES { return "is it a program? a script needs: chmod +x" }
+    if error.code == ENOEXEC {
+      let isBinary = (try? find(name)).map(readBeginning(of:))?.contains(0) == true
+      return isBinary
+        ? "is it a program for another processor or system?" : "a script needs a first line like #!/bin/sh"
+    }
     guard error.code == ENOENT else { return nil }
     if let path = try? find(name) {
       return missingInterpreter(of: path).map { interpreter in
@@ -71,12 +76,17 @@ package enum ProgramPath {
     return unsafe Array(UnsafeRawBufferPointer(start: value, count: strlen(value)))
   }
 
+  /// Returns the first bytes of a file; nothing if the file cannot be read.
+  private static func readBeginning(of path: [CChar]) -> [UInt8] {
+    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return [] }
+    defer { close(file) }
+    return Files.read(maxShebangLength, from: file)
+  }
+
   /// Returns the interpreter that a script's `#!` line names, if that interpreter does not exist.
   private static func missingInterpreter(of path: [CChar]) -> [UInt8]? {
-    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { return nil }
-    defer { close(file) }
-    let firstLine = Files.read(maxShebangLength, from: file).prefix { $0 != UInt8(ascii: "\n") }
+    let firstLine = readBeginning(of: path).prefix { $0 != UInt8(ascii: "\n") }
     let shebang = "#!".utf8
     guard firstLine.starts(with: shebang) else { return nil }
     let blanks = " \t".utf8

@@ -292,6 +292,18 @@ import Testing
     let status = try? String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)
     return status.map { !$0.contains("State:\tZ") } ?? false
   }
+
+  @Test func `a binary for another processor is not taken for a script`() throws {
+    var binary = try Data(contentsOf: URL(filePath: "/bin/true"))
+    // These two bytes of an ELF header name the processor.
+    binary.replaceSubrange(18..<20, with: [0xff, 0x7f])
+    let file = try TemporaryFile("")
+    try binary.write(to: URL(filePath: file.path))
+    chmod(file.path, 0o755)
+    let failure = #expect(throws: RunResult.self) { try Command(options(file.path)).start(makeTask()) }
+    let reason = "Exec format error (is it a program for another processor or system?)"
+    #expect(failure == .unrunnable("cannot run '\(file.path)': \(reason)", isTemporary: false))
+  }
 }
 
 extension ChildProcess {
