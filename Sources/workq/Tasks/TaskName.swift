@@ -36,22 +36,20 @@ enum TaskName {
 
   /// Returns the last word of a text if that word is a URL, a path, or the end of a path with spaces.
   private static func finalPathOrURL(in text: String) -> String? {
-    func isRooted(_ text: some StringProtocol) -> Bool {
-      ["/", "./", "../", "~/"].contains(where: text.hasPrefix)
-    }
     guard let word = text.split(separator: " ").last, let name = word.split(separator: "/").last else {
       return nil
     }
     // These characters separate the fields of a record.
     guard !word.contains(where: #""'{}\,;&|"#.contains) else { return nil }
     // These characters separate a password from its key, but also occur in URLs and in the names of directories.
-    let isAbsolute = isRooted(word) || word.drop(while: \.isLetter).hasPrefix("://")
+    let isAbsolute = OutputFileName.isRooted(word) || word.drop(while: \.isLetter).hasPrefix("://")
     guard !(isAbsolute ? name : word).contains(where: ":=".contains) else { return nil }
     if isAbsolute { return String(word) }
     let hasExtension = OutputFileName.hasExtension(name)
     let isPath =
       word == text
-      ? hasExtension || name != word : hasExtension && isRooted(text) && !OutputFileName.looksLikeCode(text)
+      ? hasExtension || name != word
+      : hasExtension && OutputFileName.isRooted(text) && !OutputFileName.looksLikeCode(text)
     return isPath ? String(word) : nil
   }
 

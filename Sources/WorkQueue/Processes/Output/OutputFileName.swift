@@ -31,10 +31,7 @@ package enum OutputFileName {
   static func taskName(forBody body: [UInt8]) -> String? {
     guard body.count <= maxPathSize else { return nil }
     let text = String(decoding: Placeholders.droppingTrailingNewline(body), as: UTF8.self)
-    guard !looksLikeCode(text), let component = path(in: text).split(separator: "/").last else { return nil }
-    // These characters may separate a password from its user or its key.
-    guard !component.contains(where: ":=".contains) else { return nil }
-    guard component.unicodeScalars.allSatisfy(isSafe) || hasExtension(component) else { return nil }
+    guard !looksLikeCode(text), let component = lastComponent(of: text) else { return nil }
     var name = String.UnicodeScalarView(component.unicodeScalars.map { isSafe($0) ? $0 : "_" })
     while String(name).utf8.count > maxTaskNameSize { name.removeFirst() }
     return String(name)
@@ -46,10 +43,33 @@ package enum OutputFileName {
       || text.split(separator: " ").dropFirst().contains { $0.first == "-" && $0 != "-" }
   }
 
+  /// Returns a word, or the last component of a path or URL; nil if the text may be a record or a command line.
+  private static func lastComponent(of text: String) -> Substring? {
+    guard let path = path(in: text), let component = path.split(separator: "/").last else { return nil }
+    // These characters separate a password from its user, its key or the next field.
+    func hasSeparator(_ text: Substring) -> Bool { text.contains { $0.isWhitespace || ":=;&|".contains($0) } }
+    guard !hasSeparator(component) else { return nil }
+    guard component.unicodeScalars.allSatisfy(isSafe) || hasExtension(component) else { return nil }
+    // The directories of a path may have such characters, but the slash could also be part of a password.
+    guard isRooted(path) else { return hasSeparator(path) || path.contains(",") ? nil : component }
+    return path.contains(where: \.isWhitespace) && !hasExtension(component) ? nil : component
+  }
+
   /// Returns the path of a URL, without its login, host, query and fragment, and any other text as it is.
-  private static func path(in text: String) -> Substring {
+  ///
+  /// The result is nil if a text with a URL has several words, or if the URL may have a password with a slash.
+  private static func path(in text: String) -> Substring? {
     guard let separator = text.firstRange(of: "://") else { return text[...] }
-    return text[separator.upperBound...].prefix { $0 != "?" && $0 != "#" }.drop { $0 != "/" }
+    guard !text.contains(where: \.isWhitespace) else { return nil }
+    let authority = text[separator.upperBound...].prefix { !"/?#".contains($0) }
+    let rest = text[authority.endIndex...]
+    guard !(authority.contains(":") && rest.contains("@")) else { return nil }
+    return rest.prefix { $0 != "?" && $0 != "#" }
+  }
+
+  /// Returns whether a text begins like an absolute path, or like a path in the current or the home directory.
+  package static func isRooted(_ text: some StringProtocol) -> Bool {
+    ["/", "./", "../", "~/"].contains(where: text.hasPrefix)
   }
 
   /// Returns whether a name ends like that of a file, such as "cat.jpg".

@@ -7,7 +7,9 @@ import Testing
   @Test(arguments: [
     ("shop", "shop"), ("/srv/films/beta.mkv\n", "beta.mkv"), ("../../escape", "escape"),
     ("photos/2026/", "2026"),
-    ("my films/Amélie - Director's cut.mkv", "Amélie_-_Director_s_cut.mkv"), ("-rf", "-rf"), ("..", ".."),
+    ("/my films/Amélie-Director's-cut.mkv", "Amélie-Director_s-cut.mkv"),
+    ("/data/year=2026/a,b.csv", "a,b.csv"), ("https://example.org/logo@2x.png", "logo@2x.png"),
+    ("-rf", "-rf"), ("..", ".."),
     ("a\u{1b}[2J\u{0}.txt", "a__2J_.txt"), ("https://me:secret@example.org/a/b.pdf?token=x/y#z", "b.pdf"),
   ])
   func `shows a word, or the last component of a path or URL`(body: String, name: String) {
@@ -18,6 +20,12 @@ import Testing
     "", "/", "two words", "a\nb.txt", #"{"password":"a/secret.x"}"#, "mysql -psecret shop.sql",
     "token=secret",
     "me:secret@example.org", "https://me:secret@example.org", "https://example.org?next=/secret",
+    "login alice s3cret host.com", "./login alice s3cret host.com", "login alice s3/cret",
+    "/bin/login alice s3/cret",
+    "alice:s3/cret", "password=s3/cret", "alice,s3cret,host.com", "alice;s3cret;host.com",
+    "alice\ts3cret\thost.com",
+    "https://me:s3/cret@example.org", "https://me:s3/cr?et@example.org",
+    "https://example.org/login alice s3/cr.et",
   ])
   func `shows no other task`(body: String) {
     #expect(OutputFileName.taskName(forBody: Array(body.utf8)) == nil)
