@@ -25,6 +25,10 @@ package final class Connection {
     package var deadline: Instant = .never
     /// Receives the lines for `--verbose`.
     package var logVerbose: (String) -> Void = { _ in }
+    /// Returns an address with its current credentials, for each new connection.
+    ///
+    /// Further connections are opened to the address of an earlier one, whose password may have changed since.
+    package var refreshLogin: (Address) -> Address = { $0 }
 
     package init() {}
   }
@@ -38,6 +42,7 @@ package final class Connection {
   /// The version of rabbitmq-c.
   package static var libraryVersion: String { unsafe String(cString: amqp_version()) }
 
+  /// The address that the connection was opened to, whose credentials `Options.refreshLogin` may have replaced.
   package let address: Address
   /// `address`, pinned to the IP address that has accepted the connection.
   ///
@@ -124,10 +129,11 @@ package final class Connection {
     to address: Address, options: Options, isPipelined: Bool = false
   ) throws(AMQPError) {
     let deadline = Instant.after(address.connectTimeout ?? options.connectTimeout)
-    let transport = try Transport(to: address, by: deadline)
+    let currentAddress = options.refreshLogin(address)
+    let transport = try Transport(to: currentAddress, by: deadline)
     self.init(
-      to: address, options: options, transport: transport, connectDeadline: deadline, isPipelined: isPipelined
-    )
+      to: address, options: options, transport: transport, connectDeadline: deadline,
+      login: Login(to: currentAddress, options: options, isPipelined: isPipelined))
     try login.begin(using: &writer)
     flush()
   }
@@ -138,13 +144,13 @@ package final class Connection {
   /// yet.
   private init(
     to address: Address, options: Options, transport: consuming Transport, connectDeadline: Instant,
-    isPipelined: Bool
+    login: consuming Login
   ) {
     self.address = address
     self.options = options
     self.connectDeadline = connectDeadline
     self.transport = transport
-    login = Login(to: address, options: options, isPipelined: isPipelined)
+    self.login = login
     taskChannel = Channel(number: 1, rpcTimeout: options.rpcTimeout)
     freeChannels = ArraySlice(
       (2...Channel.maxNumber).map { Channel(number: $0, rpcTimeout: options.rpcTimeout) })

@@ -47,13 +47,16 @@ package struct Address: Equatable, Sendable {
   /// Whether there is a password other than that of the default user, guest.
   package var hasSecretPassword: Bool { !password.isEmpty && (username, password) != ("guest", "guest") }
 
-  /// Returns `other`, which may have new credentials, pinned to the IP address that this address is pinned to.
+  /// Returns this address with the credentials and certificates of `other`.
   ///
   /// The result is nil if `other` has another host, port or virtual host.
-  package func with(loginOf other: Address) -> Address? {
+  func with(loginOf other: Address) -> Address? {
     guard (host, port, vhost) == (other.host, other.port, other.vhost) else { return nil }
-    var address = other
-    address.pinnedEndpoint = pinnedEndpoint
+    var address = self
+    address.username = other.username
+    address.password = other.password
+    address.mechanism = other.mechanism
+    address.tls = other.tls
     return address
   }
 

@@ -20,5 +20,14 @@ package final class BrokerList {
     return addresses
   }
 
+  /// Reloads the addresses, and returns `address` with the credentials that the list now has for its broker.
+  ///
+  /// An address whose broker is no longer listed stays as it is.
+  package func refreshingLogin(of address: Address) -> Address {
+    let candidates = refresh().compactMap(address.with(loginOf:))
+    // A list may name one broker twice, so that a second password is tried after the first.
+    return candidates.contains(address) ? address : candidates.first ?? address
+  }
+
   package var locations: String { addresses.locations }
 }

@@ -22,9 +22,8 @@ final class SourceBroker {
   /// copy published there would never reach this worker's queue.
   var publishingTargets: BrokerList {
     BrokerList(configuredBrokers.addresses) { [self] in
-      let currentAddresses = configuredBrokers.refresh()
-      guard let address else { return currentAddresses }
-      return [currentAddresses.lazy.compactMap { address.with(loginOf: $0) }.first ?? address]
+      guard let address else { return configuredBrokers.refresh() }
+      return [configuredBrokers.refreshingLogin(of: address)]
     }
   }
 

@@ -65,7 +65,7 @@ struct Call {
   private func outboxOptions(for brokers: BrokerList, console: Console) -> OutboxOptions {
     var options = OutboxOptions(
       brokers: brokers,
-      connectionOptions: settings.connection.connectionOptions(for: "call", console: console))
+      connectionOptions: settings.connection.connectionOptions(for: "call", to: brokers, console: console))
     options.receivesReplies = true
     // Retries stop after nine tenths of the timeout, so that the last attempt leaves time for a reply.
     options.retryTimeout = min(settings.publish.retryTimeout, settings.call.timeout * 9 / 10)

@@ -119,12 +119,14 @@ struct ConnectionSettings: Equatable {
   }
 
   /// Returns the options for a new connection, whose name at the broker contains the subcommand `purpose`.
-  func connectionOptions(for purpose: String, console: Console) -> Connection.Options {
+  func connectionOptions(for purpose: String, to brokers: BrokerList, console: Console) -> Connection.Options
+  {
     var options = Connection.Options()
     options.name = "workq \(purpose) (\(Self.hostAndPID))"
     options.connectTimeout = connectTimeout
     options.heartbeat = heartbeat
     options.logVerbose = { console.debug($0) }
+    options.refreshLogin = brokers.refreshingLogin(of:)
     return options
   }
 

@@ -49,7 +49,7 @@ extension Settings {
   ) throws {
     let console = output.console
     let brokers = try connection.resolveBrokers(console: console)
-    var options = connection.connectionOptions(for: purpose, console: console)
+    var options = connection.connectionOptions(for: purpose, to: brokers, console: console)
     options.deadline = deadline
     var connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
     // An error from a broker that was reached says more than a later failure to connect to the other brokers.

@@ -26,7 +26,7 @@ struct Pause {
     options.environment = Environment.all
     options.ignoresUnresponsiveConsumers = settings.control.ignoresUnresponsiveConsumers
     options.timeout = settings.control.pauseTimeout
-    let connectionOptions = settings.connection.connectionOptions(for: "pause", console: console)
+    let connectionOptions = settings.connection.connectionOptions(for: "pause", to: brokers, console: console)
     DefaultQueueAdvice(settings, for: .pause).report(at: brokers, options: connectionOptions)
     try settings.withBrokerLocationInErrors(brokers) {
       var controller = PauseController(options, on: brokers, connectionOptions: connectionOptions) {

@@ -276,7 +276,7 @@ struct Publish {
   private func outboxOptions(for brokers: BrokerList) throws -> OutboxOptions {
     var options = OutboxOptions(
       brokers: brokers,
-      connectionOptions: settings.connection.connectionOptions(for: "publish", console: console))
+      connectionOptions: settings.connection.connectionOptions(for: "publish", to: brokers, console: console))
     options.connectionOptions.rpcTimeout = publishSettings.confirmTimeout
     options.missingQueuePolicy = publishSettings.declaresMissingQueue ? .create : .resendIfExists
     options.newQueueType = try settings.connection.newQueueType()

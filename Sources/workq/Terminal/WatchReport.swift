@@ -40,7 +40,8 @@ extension Settings {
     defer { terminal.leaveAlternateScreen() }
     try withBrokerLocationInErrors(brokers) {
       var monitor = PeriodicMonitor(
-        every: interval, on: brokers, options: connection.connectionOptions(for: purpose, console: console),
+        every: interval, on: brokers,
+        options: connection.connectionOptions(for: purpose, to: brokers, console: console),
         read: poll
       ) { event in
         switch event {

@@ -26,7 +26,7 @@ struct Wait {
     let console = output.console
     let brokers = try settings.connection.resolveBrokers(console: console)
     let location = brokers.locations
-    var options = settings.connection.connectionOptions(for: "wait", console: console)
+    var options = settings.connection.connectionOptions(for: "wait", to: brokers, console: console)
     options.deadline = deadline
     DefaultQueueAdvice(settings, for: .wait).report(at: brokers, options: options)
     let waiter = QueueWaiter(
