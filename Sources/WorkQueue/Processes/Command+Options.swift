@@ -33,8 +33,10 @@ extension Command {
     package var detectsUnreadStdin: Bool = false
     /// The command's environment without the task's variables, as `NAME=VALUE`.
     package var environment: [[UInt8]] = []
-    /// The host, port and virtual host of the worker's broker; nil if `environment` has the broker's URL.
+    /// The host, port and virtual host of the worker's broker; nil if the command gets the broker's URL.
     package var brokerLocation: String?
+    /// Whether each process gets the URL of the worker's broker as `WORKQ_URL`, which `environment` must not have.
+    package var needsBrokerURL: Bool = false
     package var outputMode: OutputMode = .passthrough
     /// The directory for output that is buffered until a task ends.
     package var temporaryDirectory: String = "/tmp"

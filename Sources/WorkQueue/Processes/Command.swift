@@ -14,6 +14,8 @@ package final class Command {
   struct Setup {
     /// The value of `WORKQ_SLOT`; nil leaves the variable out.
     var slot: Int?
+    /// The value of `WORKQ_URL`; nil leaves the environment as it is.
+    var brokerURL: String?
     /// Whether stdout is not printed, but collected for `CommandOutput.capturedStdout(upTo:)`.
     var capturesStdout: Bool = false
   }
@@ -166,7 +168,7 @@ package final class Command {
         capturesStdout: setup.capturesStdout, file: outputFile)
 
       let pid = try spawner.spawn(
-        arguments, environment: makeEnvironment(adding: variables, slot: setup.slot),
+        arguments, environment: makeEnvironment(adding: variables, setup: setup),
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
       let child = ChildProcess(
@@ -183,12 +185,13 @@ package final class Command {
   }
 
   /// Returns the whole environment of a process, with a single allocation because this runs for each task.
-  private func makeEnvironment(adding variables: [UInt8], slot: Int?) -> [UInt8] {
+  private func makeEnvironment(adding variables: [UInt8], setup: Setup) -> [UInt8] {
     var bytes: [UInt8] = []
     bytes.reserveCapacity(environment.count + variables.count + Self.maxSlotEntrySize)
     bytes += environment
     bytes += variables
-    guard let slot else { return bytes }
+    if let url = setup.brokerURL { bytes += "WORKQ_URL=\(url)\0".utf8 }
+    guard let slot = setup.slot else { return bytes }
     bytes += TaskEnvironment.slotPrefix
     bytes += String(slot).utf8
     bytes.append(0)

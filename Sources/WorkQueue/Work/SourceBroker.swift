@@ -7,6 +7,8 @@ final class SourceBroker {
   private let configuredBrokers: BrokerList
   /// The broker of the consumer that was selected last; nil before the first connection.
   private(set) var address: Address?
+  /// The configured brokers when that consumer was selected; a file may name others by now.
+  private var nodes: [Address] = []
   private(set) var version: BrokerVersion?
   /// How long the broker lets the worker hold an unacked task.
   private(set) var consumerTimeout: ConsumerTimeout = ConsumerTimeout()
@@ -27,9 +29,15 @@ final class SourceBroker {
     }
   }
 
+  /// The URLs of this broker and of the other nodes of its cluster, with the current password (`--pass-url`).
+  var secretURL: String {
+    nodes.map { configuredBrokers.refreshingLogin(of: $0).secretURL }.joined(separator: ",")
+  }
+
   /// Makes the broker of a consumer's connection the one to publish to.
   func select(address: Address?, version: BrokerVersion?) {
     self.address = address
+    nodes = configuredBrokers.addresses
     self.version = version
   }
 

@@ -147,6 +147,13 @@ struct ConnectionSettings: Equatable {
     !urls.isEmpty || urlFile != nil || host != nil || Self.urlVariables.contains { Environment[$0] != nil }
   }
 
+  /// Whether an option replaces the URL of the environment, or a part of that URL.
+  var overridesURL: Bool {
+    let files = [urlFile, passwordFile, caFile, certificateFile, keyFile]
+    let hasPart = host != nil || port != nil || vhost != nil || username != nil
+    return !urls.isEmpty || hasPart || skipsPeerVerification || files.contains { $0 != nil }
+  }
+
   /// Returns a command line for a message to suggest, with the options that choose the broker of this command.
   ///
   /// Without these options, the suggested command would act on a queue of the same name at another broker. A URL is not

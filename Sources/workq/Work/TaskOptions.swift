@@ -129,7 +129,8 @@ extension Work {
           "pass-url", summary: "Pass the broker's URL to the command",
           details: """
             By default, the command's environment has neither WORKQ_URL nor the variable that workq read the \
-            URL from.
+            URL from. If options such as --vhost or --password-file choose the broker, WORKQ_URL has the \
+            result, with the password.
             """
         ) { $0.work.passesURL = true },
         .flag(

@@ -248,6 +248,9 @@ struct WorkSettings: Equatable {
     var command = command
     command.program = runsTasksInShell ? .shell : .arguments(settings.operands.map(\.octets))
     command.environment = passesURL ? Environment.all : settings.connection.environmentWithoutURL
+    // A URL that the worker uses as it is stays in its variable, where other programs may read it, too.
+    command.needsBrokerURL = passesURL && settings.connection.overridesURL
+    if command.needsBrokerURL { command.environment.removeAll { $0.starts(with: "WORKQ_URL=".utf8) } }
     let isJSON = settings.output.isJSON
     let isParallel = worker.concurrency > 1
     if let residentFormat {

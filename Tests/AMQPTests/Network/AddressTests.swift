@@ -229,4 +229,19 @@ import Testing
     }
     #expect(accepted > 50)
   }
+
+  @Test(arguments: [
+    "amqp://guest:guest@localhost:5672/%2f", "amqp://a%40b:p%2f%3a%2c%25%3f%23%20%c3%a9@host:1/v%2fh",
+    "amqp://me:@[fe80::1%25eth0]:5672/jobs?heartbeat=0&connection_timeout=1500",
+    "amqps://guest:guest@h:5671/v?auth_mechanism=external&cacertfile=/a%26b&certfile=/c&keyfile=/k"
+      + "&verify=verify_none&server_name_indication=mq",
+  ])
+  func `writes the URL that it has read`(url: String) throws {
+    try expect(Address(url: url).secretURL, equals: url)
+  }
+
+  @Test func `writes the path of a certificate so that it holds in another directory`() throws {
+    let address = try Address(url: Address(url: "amqps://h?cacertfile=ca.pem").secretURL)
+    #expect(address.tls?.caFile == FilePath.currentDirectory.map { $0 + "/ca.pem" })
+  }
 }

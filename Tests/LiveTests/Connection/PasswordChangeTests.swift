@@ -54,4 +54,13 @@ import Testing
     let result = try wait.end()
     #expect(result.status == 0, "\(result.error)")
   }
+
+  @Test func `--pass-url passes the password that the file has when the command starts`() throws {
+    let worker = try worker(queue, login + ["--pass-url"], script: "echo $WORKQ_URL").start()
+    try publish(["a"], to: queue)
+    try worker.waitForOutput("\(user):old@")
+    try changePasswordInFile()
+    try publish(["b"], to: queue)
+    try worker.waitForOutput("\(user):new@")
+  }
 }

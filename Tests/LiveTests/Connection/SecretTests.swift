@@ -270,6 +270,21 @@ import Testing
     }
   }
 
+  @Test(arguments: ["--vhost", "--url", "--url-file"])
+  func `with --pass-url, a follow-up task goes to the broker that an option has chosen`(option: String) throws
+  {
+    let host = try OwnVirtualHost()
+    try publish(["a"], to: queue, at: host.broker)
+    let urls = "\(host.broker.url),\(host.broker.url.replacing("127.0.0.1", with: "localhost"))"
+    let file = try TemporaryFile(urls)
+    let value = try #require(["--vhost": host.name, "--url": urls, "--url-file": file.path][option])
+    let script = "echo $WORKQ_URL; '\(TestEnvironment.binary)' publish -q next b"
+    var program = worker(queue, ["--drain", "--pass-url", option, value], script: script)
+    program.environment["WORKQ_URL"] = Broker.shared.url
+    try expect(program.succeed().outputLines, equals: [option == "--vhost" ? host.broker.url : urls])
+    try expectWaiting(in: "next", at: host.broker, equals: 1)
+  }
+
   // MARK: Files and messages
 
   @Test func `neither the spool nor a parked task contains the password`() throws {

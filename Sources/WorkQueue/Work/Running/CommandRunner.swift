@@ -81,8 +81,10 @@ extension CommandRunner {
 
 extension Command.Options {
   /// Creates the runner for the command's mode.
-  func makeRunner(environment: WorkerEnvironment, tasks: TaskTable, log: AttemptLog) -> any CommandRunner {
-    let pool = ProcessPool(command: self, environment: environment)
+  func makeRunner(
+    environment: WorkerEnvironment, tasks: TaskTable, sourceBroker: SourceBroker, log: AttemptLog
+  ) -> any CommandRunner {
+    let pool = ProcessPool(command: self, environment: environment, sourceBroker: sourceBroker)
     switch mode {
     case .perTask:
       return PerTaskRunner(pool: pool, outputRouting: environment.options.outputRouting, log: log)

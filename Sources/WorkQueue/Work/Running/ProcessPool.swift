@@ -12,6 +12,8 @@ final class ProcessPool {
   let command: Command
   let supervisor: CommandSupervisor<TaskProcess>
   private let environment: WorkerEnvironment
+  /// The broker whose URL the commands get; nil unless `Command.Options.needsBrokerURL`.
+  private let passedBroker: SourceBroker?
   /// The values of `WORKQ_SLOT` that no command has, one for each free job; the last one is used next.
   private var unusedSlots: [Int]
   /// The number of starts so far, by which tagged output tells batches and resident processes apart.
@@ -19,8 +21,9 @@ final class ProcessPool {
   private var hasReportedUnreadInput: Bool = false
   private var hasReportedEmptyOutput: Bool = false
 
-  init(command options: Command.Options, environment: WorkerEnvironment) {
+  init(command options: Command.Options, environment: WorkerEnvironment, sourceBroker: SourceBroker) {
     self.environment = environment
+    passedBroker = options.needsBrokerURL ? sourceBroker : nil
     command = Command(options) { environment.report(.outputFileFailed($0, reason: $1.description)) }
     unusedSlots = (1...environment.options.concurrency).reversed()
     supervisor = CommandSupervisor(
@@ -47,7 +50,8 @@ final class ProcessPool {
   func start(workingOn tasks: [HeldTask], capturesStdout: Bool = false) throws(RunResult) -> TaskProcess {
     assert(freeSlots > 0, "no more processes run than --jobs allows")
     startCount += 1
-    let setup = Command.Setup(slot: unusedSlots.last, capturesStdout: capturesStdout)
+    let setup = Command.Setup(
+      slot: unusedSlots.last, brokerURL: passedBroker?.secretURL, capturesStdout: capturesStdout)
     let child: ChildProcess
     switch command.options.mode {
     case .perTask:

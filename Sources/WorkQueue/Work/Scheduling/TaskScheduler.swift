@@ -35,7 +35,7 @@ final class TaskScheduler {
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, throttle: Throttle,
-    settler: Settler
+    sourceBroker: SourceBroker, settler: Settler
   ) {
     self.environment = environment
     self.tasks = tasks
@@ -45,7 +45,8 @@ final class TaskScheduler {
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     log = AttemptLog(environment: environment, tasks: tasks)
     let options = environment.options
-    commandRunner = options.command?.makeRunner(environment: environment, tasks: tasks, log: log)
+    commandRunner = options.command?.makeRunner(
+      environment: environment, tasks: tasks, sourceBroker: sourceBroker, log: log)
     runner =
       commandRunner
       ?? SimulatedRunner(concurrency: options.concurrency, timePerDot: options.timePerDot, log: log)
