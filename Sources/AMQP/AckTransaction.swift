@@ -12,7 +12,9 @@ internal import CRabbitMQ
 /// 2. One `basic.ack` with the tag 0 and `multiple` holds all deliveries. Naming a tag that is held already would make
 ///    the broker close the channel.
 /// 3. A channel cannot leave transaction mode, so the mode lasts until the session ends. It begins with the first hold.
-/// 4. Nothing waits for the responses to the `tx` methods, because the broker handles a channel's methods in order.
+/// 4. The broker handles a channel's methods in order, so a round is safe without the responses to earlier rounds. But
+///    each rollback sorts all unacked deliveries of the channel. A caller that sends rounds faster than the broker
+///    finishes them makes its acks fall behind without bound, and should wait while `hasPendingCommit`.
 struct AckTransaction {
   private enum State {
     /// The channel is not in transaction mode.
@@ -27,11 +29,17 @@ struct AckTransaction {
 
   private let channel: amqp_channel_t
   private var state: State = .unused
+  private var pendingCommitCount: Int = 0
 
   init(channel: amqp_channel_t) { self.channel = channel }
 
   /// Whether the channel is in transaction mode.
   var isSelected: Bool { state != .unused }
+  /// Whether a `tx.commit` awaits its `tx.commit-ok`.
+  var hasPendingCommit: Bool { pendingCommitCount > 0 }
+
+  /// Records `tx.commit-ok`.
+  mutating func didCommit() { pendingCommitCount = max(0, pendingCommitCount - 1) }
 
   /// Makes settlements take effect, and with `holdsRest` holds all other deliveries of the channel.
   ///
@@ -72,6 +80,7 @@ struct AckTransaction {
     precondition(state == .settling, "a commit without a rollback would ack the tasks that are running")
     append(AMQP_TX_COMMIT_METHOD, amqp_tx_commit_t(), to: &writer)
     state = .empty
+    pendingCommitCount += 1
   }
 
   private mutating func hold(to writer: inout FrameWriter) {

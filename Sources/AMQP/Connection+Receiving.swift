@@ -135,7 +135,8 @@ extension Connection {
       taskChannel.recordResponse()
       return .consumerCancelled
     case AMQP_CHANNEL_OPEN_OK_METHOD, AMQP_CONFIRM_SELECT_OK_METHOD: break
-    case AMQP_TX_SELECT_OK_METHOD, AMQP_TX_ROLLBACK_OK_METHOD, AMQP_TX_COMMIT_OK_METHOD: break
+    case AMQP_TX_SELECT_OK_METHOD, AMQP_TX_ROLLBACK_OK_METHOD: break
+    case AMQP_TX_COMMIT_OK_METHOD: taskChannel.transaction.didCommit()
     default: throw unsafe AMQPError.unexpected(method.name)
     }
     return nil

@@ -124,4 +124,6 @@ extension Connection {
 
   /// Whether `settle(_:holdsRest:)` has held deliveries in this session, which rules out publishing.
   package var isInTransactionMode: Bool { taskChannel.transaction.isSelected }
+  /// Whether the broker has yet to confirm settlements that were sent in transaction mode.
+  package var hasPendingCommit: Bool { taskChannel.transaction.hasPendingCommit }
 }

@@ -49,6 +49,17 @@ import Testing
     try expect(write([settlement(5)], holdsRest: false), equals: ["rollback", "ack 5", "commit"])
   }
 
+  @Test func `each round is pending until its own commit is confirmed`() throws {
+    _ = try write([settlement(1)], holdsRest: true)
+    #expect(!transaction.hasPendingCommit)
+    _ = try write([settlement(2)], holdsRest: true)
+    _ = try write([settlement(3)], holdsRest: true)
+    transaction.didCommit()
+    #expect(transaction.hasPendingCommit)
+    transaction.didCommit()
+    #expect(!transaction.hasPendingCommit)
+  }
+
   @Test func `a hold is renewed without a round`() throws {
     _ = try write([], holdsRest: true)
     try expect(write([], holdsRest: true), equals: ["ack 0"])

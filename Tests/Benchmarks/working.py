@@ -7,6 +7,7 @@ import signal
 import statistics
 import time
 from pathlib import Path
+from typing import Callable
 
 from contest import Claim, Contest
 from publishing import far_broker
@@ -25,6 +26,7 @@ def contests(scaled):
         "cat": lambda: cat(scaled(250)),
         "true": lambda: spawning(scaled(2_000)),
         "beside-long": lambda: beside_long_task(scaled(2_000)),
+        "large-prefetch": lambda: large_prefetch(50_000),
         "jobs": lambda: jobs(scaled(32)),
         "awaited": lambda: awaited(scaled(100), scaled(2_000), scaled(20_000)),
         "urgent": lambda: urgent(scaled(40)),
@@ -292,6 +294,45 @@ def beside_long_task(count: int) -> Contest:
         {"workq": turn},
         [Claim("work -- true beside a long task / without one", "workq.beside", "workq.alone", at_least=0.8, unit="/s")],
         times=0.3,
+        warms_up=False,
+    )
+
+
+MILLISECOND_HELPER = """import os, sys, time
+time.sleep(31)  # until the tasks are held
+for line in sys.stdin: time.sleep(0.001); os.write(1, b"."); os.write(3, b"0\\n")"""
+
+
+def large_prefetch(count: int) -> Contest:
+    """Tasks of 1 ms among many held ones, all of which the broker sorts for each round of acks (up to RabbitMQ 4.2).
+
+    The count is not scaled, because the tasks must outlast the measurement."""
+    queue = Queue("large-prefetch")
+    output = BUILD / "output"
+
+    def rate(prefetch: int, *options: str) -> Callable[[], float]:
+        helper = ["--resident=lines", "--", "python3", "-c", MILLISECOND_HELPER]
+
+        def turn() -> float:
+            queue.fill(count)
+            with running(workq("work", "-q", queue.name, "--prefetch", prefetch, *options, *helper), stdout=output):
+                time.sleep(33)
+                done_before = output.stat().st_size
+                time.sleep(15)
+                done = output.stat().st_size - done_before
+            queue.has(count - output.stat().st_size)
+            return done / 15
+
+        return turn
+
+    obeying = "--obey-consumer-timeout"
+    return Contest(
+        {"many": rate(10_000), "many-obeying": rate(10_000, obeying), "all": rate(0), "all-obeying": rate(0, obeying)},
+        [
+            Claim(f"held tasks of 1 ms, prefetch 10,000 / with {obeying}", "many", "many-obeying", at_least=0.7, unit="/s"),
+            Claim("  … prefetch 0", "all", "all-obeying", at_least=0.7, unit="/s"),
+        ],
+        times=0.1,
         warms_up=False,
     )
 

@@ -145,7 +145,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
         timer.turnTime + (isThrottled ? Self.throttledCountInterval : Self.countInterval)
       return
     }
-    let mayMissRequeuedTask = timer.currentTime() < requeueDeadline
+    // In transaction mode, a nack stays in the buffer until the broker has committed the previous round.
+    let hasBufferedSettlements = consumers.contains { !$0.queue.pendingAcks.isEmpty }
+    let mayMissRequeuedTask = hasBufferedSettlements || timer.currentTime() < requeueDeadline
     let missesOwnConsumer =
       idlePeriod.expectsSubscriptions && consumers.contains { $0.status?.consumerCount == 0 }
     if mayMissRequeuedTask || (missesOwnConsumer && idlePeriod.doubtCount < Self.maxDoubts) {

@@ -47,6 +47,38 @@ import Testing
       try expect(drain(task.queue, at: broker).map(\.text), equals: [])
     }
   }
+
+  @Test(.long, .everyVersion) func `acks wait for the previous commit, and a drain waits for the last one`()
+    throws
+  {
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue("rounds")
+    let gate = try NamedPipe()
+    try publish(["long"] + (1...100).map { "short\($0)" }, to: queue, at: broker)
+    let script = "read task; if [ $task = long ]; then read x <'\(gate.path)'; fi"
+    let worker = try worker(queue, ["-v", "--drain", "--prefetch", "0"], script: script).at(broker).start()
+    try broker.waitForHolds(1)
+    let channel = try broker.evaluate(
+      """
+      [C] = [C || C <- rabbit_channel:list_local(), [{_, N}] <- [catch rabbit_channel:info(C, [acks_uncommitted])], N > 0],
+      sys:suspend(C), pid_to_list(C)
+      """)
+    let startTime = ContinuousClock.now
+    try gate.write("\n")
+    try worker.wait(for: .done("short100"))
+    let commitCount = try broker.evaluate(
+      """
+      C = list_to_pid(\(channel)), {messages, Messages} = process_info(C, messages), sys:resume(C),
+      length([M || M = {_, {method, {'tx.commit'}, _, _}} <- Messages])
+      """)
+    // Without a response, the worker sends a round every five seconds.
+    let maxCount = 1 + Int((.now - startTime) / .seconds(5))
+    #expect((1...maxCount).contains(try #require(Int(commitCount))))
+    let result = try worker.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.error.ranges(of: ": started").count == 101)
+    try expect(drain(queue, at: broker).map(\.text), equals: [])
+  }
 }
 
 extension Trait where Self == ConditionTrait {

@@ -26,6 +26,10 @@ final class ConnectionManager {
   /// How long the broker may take to process the last acks before the worker reports that it is waiting.
   private static let quietCloseTimeout: Duration = .seconds(1)
   private static let closeTimeout: Duration = .seconds(30)
+  /// How long settlements are collected while `tx.commit-ok` is missing.
+  ///
+  /// A worker that has no room for more tasks does not read, and the response may lie behind many deliveries.
+  private static let maxCommitWait: Duration = .seconds(5)
 
   private let queue: TaskQueue
   private let environment: WorkerEnvironment
@@ -43,6 +47,8 @@ final class ConnectionManager {
   private var readCountAtLastAck: Int?
   /// Nil unless long tasks need a transaction on the current connection.
   private var holdSchedule: HoldSchedule?
+  /// When an ack or nack was last sent.
+  private var lastAckTime: Instant = .past
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
   private(set) var status: Queue.Status?
   private(set) var isStatusPending: Bool = false
@@ -224,14 +230,24 @@ final class ConnectionManager {
   func flushAcks() {
     let hasAcks = !queue.pendingAcks.isEmpty
     let isHoldCheckDue = environment.timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
-    guard hasAcks || isHoldCheckDue, let connection else { return }
+    guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
     let oldestTask = tasks.oldestUnacked(of: queue)
     // In transaction mode, acks end the hold, so each flush decides anew.
     let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
     let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
     queue.pendingAcks.flush(
       to: connection, oldestUnsettledTag: oldestTask?.delivery.tag.number, holdsRest: holdsRest)
-    if hasAcks { readCountAtLastAck = connection.readCount }
+    guard hasAcks else { return }
+    readCountAtLastAck = connection.readCount
+    lastAckTime = environment.timer.turnTime
+  }
+
+  /// Returns whether settlements stay in the buffer, so that one round of the transaction is in flight at a time.
+  ///
+  /// A stopping worker has only its running tasks left to settle, and closes the connection behind their rounds.
+  private func mustAwaitCommit(on connection: Connection) -> Bool {
+    guard connection.hasPendingCommit, !shutdown.isUnderway else { return false }
+    return !environment.timer.isDueOrSchedule(lastAckTime + Self.maxCommitWait)
   }
 
   /// Returns whether to hold the deliveries now.

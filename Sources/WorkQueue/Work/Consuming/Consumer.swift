@@ -101,6 +101,10 @@ final class Consumer: MonitoredConsumer {
   var receivedCount: Int { subscription.receivedCount }
   var hasFilledPrefetch: Bool { subscription.hasFilledPrefetch }
   var status: Queue.Status? { connectionManager.status }
+  /// Whether a barrier is buffered behind acks, or awaits its response.
+  @inline(__always) var hasPendingBarrier: Bool {
+    connection?.hasPendingBarrier == true || (queue.pendingAcks.needsBarrier && !queue.pendingAcks.isEmpty)
+  }
   var isStatusPending: Bool { connectionManager.isStatusPending }
 
   /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
