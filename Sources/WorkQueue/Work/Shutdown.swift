@@ -1,3 +1,4 @@
+internal import AMQP
 internal import SystemSupport
 
 /// Whether and why the worker is shutting down, and how long it still waits.
@@ -25,6 +26,10 @@ final class Shutdown {
   private(set) var startTime: Instant?
   /// Whether a signal has asked the worker to stop, so that the next signal stops the worker at once.
   private(set) var hasSignal: Bool = false
+  /// A failure that stops the worker once no command runs, unless it is withdrawn before; no task starts meanwhile.
+  ///
+  /// Unlike a shutdown, this lets a worker with a task of days reconnect, and return to work if the failure ends.
+  var pendingFailure: AMQPError? { didSet { timer.setNeedsAnotherPass() } }
   /// The reasons that the loop has yet to act on: at most the first reason and the first signal.
   private var unhandledReasons: [StopReason] = []
   private var graceDeadline: Instant = .never

@@ -279,6 +279,9 @@ struct WorkReport {
         + "\(NumberFormat.taskCount(taskCount)): \(error.operation): \(error.detail); "
         + (options.acksAfterRun ? "the broker keeps the originals\(blockedJobSuffix); " : "")
         + "trying again in \(retryDelay.formatted)"
+    case .loginRefused(let error, let runningCount):
+      "\(error.fullDescription); taking no new tasks, and exiting after \(runningCount) running "
+        + "\(runningCount == 1 ? "task" : "tasks") unless the login works again"
     case .publishingResumed:
       options.outputRouting == OutputRouting()
         ? "failed tasks can be retried and parked again"

@@ -63,4 +63,57 @@ import Testing
     try publish(["b"], to: queue)
     try worker.waitForOutput("\(user):new@")
   }
+
+  /// Starts a worker with the task "long", and changes the password only at the broker before a second task ends.
+  private func startRefusedWorker(_ options: [String]) throws -> (RunningProgram, next: String) {
+    let next = try emptyQueue("next")
+    try publish(["long"], to: queue)
+    let options = ["-v", "-j", "3", "--grace", "0", "--then", next] + login + options
+    let worker = try worker(queue, options, script: script).start()
+    try worker.waitForStart(of: 1)
+    try changePasswordAtBroker()
+    try publish(["short"], to: queue)
+    try worker.waitForError("taking no new tasks, and exiting after 1 running task", within: 180)
+    try waitUntil("the worker has cancelled its consumer") { try consumers(of: queue) == 0 }
+    try publish(["later"], to: queue)
+    return (worker, next)
+  }
+
+  @Test(.long, arguments: [[], ["--max-time", "1h"]])
+  func `a worker that cannot log in for its outputs exits with 77 when its command has ended`(
+    options: [String]
+  ) throws {
+    let (worker, _) = try startRefusedWorker(options)
+    try gate.write("\n")
+    let result = try worker.end()
+    #expect(result.status == 77, "\(result.error)")
+    #expect(result.error.contains("long: done"), "\(result.error)")
+    #expect(!worker.hasStarted(3))
+    try expectWaiting(in: queue, equals: 3)
+  }
+
+  @Test(.long) func `a worker takes tasks again when its login works before its command has ended`() throws {
+    let (worker, next) = try startRefusedWorker(["--max-time", "1h"])
+    try changePasswordInFile()
+    try worker.wait(for: .done("later"))
+    try gate.write("\n")
+    try expectWaiting(in: next, equals: 3)
+    worker.signal(SIGTERM)
+    try expect(worker.end().status, equals: 0)
+  }
+
+  @Test func `a refused answer does not keep a worker from its tasks`() throws {
+    let worker = try worker(queue, login + ["--max-time", "1h"], script: script).start()
+    try publish(["a"], to: queue)
+    try worker.waitForOutput("a")
+    try changePasswordAtBroker()
+    try waitUntil("the answer is refused") {
+      _ = try Program.workq("ps", queue).run()
+      return worker.error.contains("cannot answer ps")
+    }
+    try publish(["b"], to: queue)
+    try worker.waitForOutput("b")
+    worker.signal(SIGTERM)
+    try expect(worker.end().status, equals: 0)
+  }
 }

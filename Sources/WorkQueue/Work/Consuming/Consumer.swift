@@ -205,13 +205,14 @@ final class Consumer: MonitoredConsumer {
     requestStatusIfDue()
   }
 
-  /// Whether to postpone `basic.cancel` during a shutdown.
+  /// Whether to postpone `basic.cancel` during a shutdown, or before the shutdown for a pending failure.
   ///
   /// Cancelling promotes the next consumer of a queue with a single active consumer, which would start a task while
   /// this worker's task is still running. Staying subscribed is safe while the prefetch is used up and no ack is
   /// buffered, because the broker cannot deliver anything. See single-active-consumer.story.
   private var postponesCancel: Bool {
-    guard shutdown.isUnderway, queue.pendingAcks.isEmpty, subscription.prefetch > 0 else { return false }
+    let isStopping = shutdown.isUnderway || shutdown.pendingFailure != nil
+    guard isStopping, queue.pendingAcks.isEmpty, subscription.prefetch > 0 else { return false }
     // Unpublishable tasks stay unacked until the exit, so there is no ack to wait for.
     guard !tasks.isIdle else { return false }
     return tasks.all { $0.ackState == .unacked && $0.queue === queue }.count >= subscription.prefetch

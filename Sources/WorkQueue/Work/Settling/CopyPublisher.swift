@@ -44,6 +44,8 @@ final class CopyPublisher {
 
   /// How long the broker may take to confirm a publish.
   private static let confirmTimeout: Duration = .seconds(30)
+  /// How long the broker may refuse the log-in before a service gives up; a new password takes a moment to reach its file.
+  private static let maxLoginRefusalDuration: Duration = .seconds(60)
   /// A delay with the same reason is reported again when it holds up this many times as many tasks.
   private static let repeatedReportFactor: Int = 10
 
@@ -60,6 +62,10 @@ final class CopyPublisher {
   private(set) var isInUse: Bool = false
   /// Whether the event `fatal` was emitted.
   private(set) var hasFailed: Bool = false
+  /// Since when the broker has refused the log-in for the pending publishes; nil if it has not.
+  private var loginRefusedSince: Instant?
+  /// The broker's refusal of the log-in, while that has lasted so long that only a restart with a new password may help.
+  private(set) var lastingLoginRefusal: AMQPError?
   /// When the broker last confirmed a publish other than a reply.
   private(set) var lastConfirmTime: Instant
 
@@ -141,6 +147,10 @@ final class CopyPublisher {
       handleDisconnect(error, emit: emit)
     }
     outbox.disconnectIfIdle(timer: environment.timer)
+    if outbox.isOpen || outbox.pendingCount == 0 {
+      loginRefusedSince = nil
+      lastingLoginRefusal = nil
+    }
     if let delayReport, outbox.pendingCount == 0 {
       self.delayReport = nil
       // Without a confirm, the delayed publishes were only cancelled.
@@ -222,7 +232,21 @@ final class CopyPublisher {
     }
 
     guard outbox.pendingCount > 0, tasks.publishingCount > 0 else { return }
-    if isFatal(error) { fail(with: error, emit: emit) } else { reportDelay(error, retryDelay: delay) }
+    if !wasOpen, error.kind == .accessRefused {
+      recordLoginRefusal(error)
+    } else if isFatal(error) {
+      return fail(with: error, emit: emit)
+    }
+    reportDelay(error, retryDelay: delay)
+  }
+
+  private func recordLoginRefusal(_ error: AMQPError) {
+    let now = environment.timer.currentTime()
+    let since = loginRefusedSince ?? now
+    loginRefusedSince = since
+    // A bounded run does not wait until somebody corrects the password, except while it waits for its commands anyway.
+    let isLasting = environment.options.limits.isBounded || now - since >= Self.maxLoginRefusalDuration
+    if isLasting { lastingLoginRefusal = error }
   }
 
   /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a

@@ -361,10 +361,26 @@ final class Settler {
     publisher.advance(emit: handle)
     parkingReporter.reportOverdueResults()
     if hadFailed { return releaseUnpublished() }
+    if publisher.lastingLoginRefusal != nil || shutdown.pendingFailure != nil { applyLoginRefusal() }
     for publish in publishesBeforeRun where environment.timer.isDueOrSchedule(publish.confirmDeadline) {
       let reason = "the broker did not confirm the copy in time"
       handleFailure(CopyPublisher.Failure(branch: .late, reason: reason), of: publish)
     }
+  }
+
+  /// Lets no task start while the broker keeps refusing the publisher's log-in, and stops the worker once none runs.
+  ///
+  /// A password in the environment cannot change, but a supervisor starts the next worker with the new one.
+  private func applyLoginRefusal() {
+    let refusal = publisher.lastingLoginRefusal
+    if refusal != shutdown.pendingFailure {
+      let isNews = shutdown.pendingFailure == nil && tasks.runningCount > 0
+      shutdown.pendingFailure = refusal
+      if isNews, let refusal { environment.report(.loginRefused(refusal, runningCount: tasks.runningCount)) }
+    }
+    guard let refusal, tasks.runningCount == 0, tasks.publishingCount > 0 else { return }
+    shutdown.begin(.failure(refusal))
+    releaseUnpublished()
   }
 
   private func begin(_ publish: TaskPublish) {
