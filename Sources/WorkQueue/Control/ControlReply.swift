@@ -19,8 +19,13 @@ package struct ControlReply: Equatable, Sendable {
   package var instanceID: Int = 0
   /// The work queue that the reply is about; workers of earlier versions do not send it.
   package var queue: String?
-  /// Whether the broker counts the worker as a consumer of the queue.
+  /// Whether the worker has an active subscription to the queue.
   package var isConsuming: Bool = false
+  /// The number of the worker's cancelled subscriptions that have unsettled deliveries; a guess up to workq 2.2.
+  ///
+  /// A quorum queue counts these as consumers, and a classic queue does not (RabbitMQ 3.10 to 4.3; see
+  /// `query_stat` in `rabbit_fifo`, and `CancelledConsumerTests`).
+  var cancelledConsumerCount: Int = 0
   /// Whether the worker will run the queue's tasks when it has time, even if it is no consumer now; false up to 2.0.
   package var isServing: Bool = false
   /// The worker's other queues that are not paused; empty up to workq 2.0.
@@ -82,6 +87,8 @@ package struct ControlReply: Equatable, Sendable {
     if case .array(let list)? = values["other_queues"] { otherActiveQueues = list.compactMap(\.text) }
     isPaused = values["paused"] == .boolean(true)
     runningCount = Self.clampedCount(values["running"])
+    cancelledConsumerCount =
+      values["cancelled_consumers"].map(Self.clampedCount) ?? (!isConsuming && runningCount > 0 ? 1 : 0)
     prefetchedCount = Self.clampedCount(values["waiting"])
     if case .array(let list)? = values["tasks"] { tasks = list.compactMap { ControlTaskInfo(json: $0) } }
   }
@@ -111,6 +118,7 @@ package struct ControlReply: Equatable, Sendable {
       "paused": isPaused, "ends": pendingCompletionCount, "running": runningCount, "waiting": prefetchedCount,
       "unfinished": unfinishedCount, "busy_queue": busyQueue, "retry_by_broker": retriesByBroker,
       "control_queue": controlQueue, "failed_queue": failedQueue, "serving": isServing,
+      "cancelled_consumers": cancelledConsumerCount,
       "other_queues": JSONValue.array(otherActiveQueues.prefix(Self.maxOtherQueueCount).map(\.json)),
       "used_queues": JSONValue.array(usedRelatedQueues.prefix(Self.maxOtherQueueCount).map(\.json)),
       "retry_milliseconds": JSONValue.array(retryDelays.map(\.milliseconds.json)), "rest": isContinuation,

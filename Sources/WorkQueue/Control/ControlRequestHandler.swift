@@ -110,6 +110,13 @@ struct ControlRequestHandler: ~Copyable {
     }
   }
 
+  /// Returns the number of cancelled subscriptions to a queue whose deliveries are not all settled.
+  private func cancelledConsumerCount(of queue: TaskQueue) -> Int {
+    var numbers = Set(tasks.all { $0.queue === queue && $0.ackState == .unacked }.map(\.subscriptionNumber))
+    if queue.isConsumed { numbers.remove(queue.subscriptionNumber) }
+    return numbers.count
+  }
+
   /// Returns a reply that describes this worker's state for a queue, without a task list.
   private func makeReply(for queue: TaskQueue) -> ControlReply {
     var reply = ControlReply()
@@ -118,6 +125,7 @@ struct ControlRequestHandler: ~Copyable {
     reply.instanceID = instanceID
     reply.queue = queue.name
     reply.isConsuming = queue.isConsumed
+    reply.cancelledConsumerCount = cancelledConsumerCount(of: queue)
     reply.isServing = gates.isServing(queue)
     reply.isPaused = queue.isPaused
     reply.otherActiveQueues = environment.queues.filter { $0 !== queue && !$0.isPaused }.map(\.name)

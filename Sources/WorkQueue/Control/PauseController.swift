@@ -193,6 +193,7 @@ package struct PauseController: ~Copyable {
   private mutating func startCommandIfReady(on connection: Connection) throws(AMQPError) -> ExitReason? {
     var isReady = true
     for index in queues.indices {
+      try queues[index].workers.detectTypeIfNeeded(on: connection)
       let readiness = queues[index].updateReadiness(
         on: connection, ignoringUnresponsiveConsumers: options.ignoresUnresponsiveConsumers)
       switch readiness {

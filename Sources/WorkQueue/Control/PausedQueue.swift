@@ -49,6 +49,8 @@ struct PausedQueue {
   private var firstRequest: FirstRequest?
   /// The IDs of the workers that have replied while they were still consumers.
   private var repliedConsumers: Set<String> = []
+  /// The number of cancelled consumers in the first reply of each worker, by the worker's ID.
+  private var firstCancelledCounts: [String: Int] = [:]
   /// Since when some consumers have not replied, which is normal for a moment if a worker has just started.
   private var unresponsiveSince: Instant?
 
@@ -66,7 +68,12 @@ struct PausedQueue {
   ///
   /// Such a consumer has exited, or it is a worker that has paused, cannot reply, and may still be running tasks.
   var vanishedConsumerCount: Int {
-    max(0, (firstRequest?.consumerCount ?? 0) - repliedConsumers.count - workers.unresponsiveConsumerCount)
+    max(0, firstActiveConsumerCount - repliedConsumers.count - workers.unresponsiveConsumerCount)
+  }
+  /// The number of consumers from before the first request, without those that are known to have been cancelled by then.
+  private var firstActiveConsumerCount: Int {
+    let cancelledCount = workers.queueType == .quorum ? firstCancelledCounts.values.reduce(0, +) : 0
+    return (firstRequest?.consumerCount ?? 0) - cancelledCount
   }
   /// Whether all responses to `requestStatus(on:)` have arrived, and the number of consumers is known.
   var hasCurrentStatus: Bool { pendingRequests.isEmpty && workers.consumerCount != nil }
@@ -95,7 +102,11 @@ struct PausedQueue {
       let isAboutThisQueue = reply.queue.map { $0 == workers.queue } ?? isOnlyQueue
       guard isAboutThisQueue else { return nil }
     }
-    if let reply = try workers.handle(event), reply.isConsuming { repliedConsumers.insert(reply.workerID) }
+    guard let reply = try workers.handle(event) else { return nil }
+    if reply.isConsuming { repliedConsumers.insert(reply.workerID) }
+    if firstCancelledCounts[reply.workerID] == nil {
+      firstCancelledCounts[reply.workerID] = reply.cancelledConsumerCount
+    }
     return nil
   }
 
@@ -108,10 +119,14 @@ struct PausedQueue {
     // Every consumer from before the first request must be accounted for. The reply timeout must also have passed,
     // because a worker that another process has paused is not a consumer, but may still be running tasks.
     let hasReplyTimeoutPassed = (firstRequest.sendTime + workers.replyTimeout(on: connection)).hasPassed
-    let areConsumersAccountedFor = workers.replies.count + unresponsiveCount >= firstRequest.consumerCount
+    let areConsumersAccountedFor = workers.replies.count + unresponsiveCount >= firstActiveConsumerCount
     let areAllWorkersKnown = hasFirstReplyTimeoutPassed || (areConsumersAccountedFor && hasReplyTimeoutPassed)
     // Paused workers cancel their consumers within a moment.
-    let toleratedConsumerCount = ignoringUnresponsiveConsumers ? unresponsiveCount : 0
+    var toleratedConsumerCount = ignoringUnresponsiveConsumers ? unresponsiveCount : 0
+    // The replies are older than the count, so a consumer that was unresponsive may only seem to be a cancelled one.
+    if ignoringUnresponsiveConsumers || unresponsiveSince == nil {
+      toleratedConsumerCount += workers.cancelledConsumerCount
+    }
     let areConsumersGone = (workers.consumerCount ?? 0) <= toleratedConsumerCount
     if workers.runningCount == 0, areAllWorkersKnown, markerState != .bound, areConsumersGone {
       return .ready

@@ -3,6 +3,15 @@ internal import SystemSupport
 
 /// The workers of one queue, as `workq ps`, `cancel` and `pause` know them from their replies to control requests.
 package struct QueueWorkers: Sendable {
+  /// The type of a queue, which decides whether the broker's count includes `ControlReply.cancelledConsumerCount`.
+  package enum QueueType: Sendable {
+    case unchecked
+    case classic
+    case quorum
+    /// The user may not read the queue, or the broker's error text is cut off by a long name.
+    case undetectable
+  }
+
   /// How long to wait for a further reply, which includes the time that a worker needs to open a connection for it.
   static let defaultReplyTimeout: Duration = .seconds(1)
   /// How long to wait for a further reply if the queue has more than `manyConsumersThreshold` consumers.
@@ -23,6 +32,7 @@ package struct QueueWorkers: Sendable {
   package private(set) var replies: [ControlReply] = []
   /// The number of the queue's consumers according to the broker, if it is known.
   package private(set) var consumerCount: Int?
+  package private(set) var queueType: QueueType = .unchecked
   /// Whether the broker has sent `basic.return` for the last request, which means that no worker is listening.
   private var wasRequestUnroutable: Bool = false
   /// Whether the connection was lost, so that no reply can arrive until the next connection is open.
@@ -38,7 +48,16 @@ package struct QueueWorkers: Sendable {
 
   /// The number of the queue's consumers that have not replied.
   package var unresponsiveConsumerCount: Int {
-    max(0, (consumerCount ?? 0) - replies.count { $0.isConsuming })
+    max(0, (consumerCount ?? 0) - replies.count { $0.isConsuming } - cancelledConsumerCount)
+  }
+  /// How many of the broker's `consumerCount` are cancelled consumers of the workers that have replied.
+  var cancelledConsumerCount: Int {
+    switch queueType {
+    case .unchecked, .classic: 0
+    case .quorum: replies.reduce(0) { $0 + $1.cancelledConsumerCount }
+    // This may hide another program's consumer, but only while `pause` waits for a running task anyway.
+    case .undetectable: replies.reduce(0) { $0 + min($1.cancelledConsumerCount, $1.runningCount) }
+    }
   }
   /// The number of running tasks in all workers that have replied.
   package var runningCount: Int { replies.reduce(0) { $0 + $1.runningCount } }
@@ -58,6 +77,22 @@ package struct QueueWorkers: Sendable {
   /// Returns the host and PID in a pauser's ID, without the random suffix that tells processes with equal names apart.
   package static func displayName(ofPauser pauserID: String) -> String {
     String(pauserID.prefix { $0 != " " })
+  }
+
+  /// Finds out the queue's type, if that decides whether all consumers have replied.
+  ///
+  /// The broker logs an error for the question, and closes the channel on which further replies would arrive.
+  mutating func detectTypeIfNeeded(on connection: Connection) throws(AMQPError) {
+    guard queueType == .unchecked, unresponsiveConsumerCount > 0, connection.blockedReason == nil else {
+      return
+    }
+    guard replies.contains(where: { $0.cancelledConsumerCount > 0 }) else { return }
+    do throws(AMQPError) {
+      let type = try connection.detectType(ofQueue: queue)
+      queueType = type.map { $0 == "quorum" ? .quorum : .classic } ?? .undetectable
+    } catch  where error.kind.isQueueMisconfiguration {
+      queueType = .undetectable
+    }
   }
 
   // MARK: Requests and replies
@@ -155,12 +190,14 @@ package struct QueueWorkers: Sendable {
   /// Asks workers for their tasks whose message IDs begin with `idPrefix`, and returns the replies by queue.
   ///
   /// If `queue` is nil, the workers of all queues are asked. The consumers of these queues are not counted, because an
-  /// alarm or a missing permission would prevent the passive declares.
+  /// alarm or a missing permission would prevent the passive declares. A caller that repeats the question passes the
+  /// `queueType` of the last result, which spares the broker's log.
   ///
   /// - Throws: `notFound` if the queue does not exist, `accessRefused` if the user may not publish the request, or
   ///   `unavailable` if an alarm makes the broker block the request.
   package static func collect(
-    forQueue queue: String?, idPrefix: String = "", on connection: inout Connection
+    forQueue queue: String?, idPrefix: String = "", queueType: QueueType = .unchecked,
+    on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
     try reconnectIfBlocked(&connection)
     var workersByQueue: [String: QueueWorkers] = [:]
@@ -170,6 +207,7 @@ package struct QueueWorkers: Sendable {
           .notFound, operation: "ask the workers of '\(queue)'", detail: "there is no such queue")
       }
       workersByQueue[queue, default: QueueWorkers(queue: queue)].consumerCount = Int(status.consumerCount)
+      workersByQueue[queue]?.queueType = queueType
     }
     let request = ControlRequest(.list, argument: idPrefix)
     try send(request, routingKeys: [ControlRequest.routingKey(forQueue: queue)], on: connection)
@@ -210,10 +248,11 @@ package struct QueueWorkers: Sendable {
         .unavailable, operation: operation,
         detail: "the broker blocks publishers (\(reason)), so workers get no requests")
     }
+    if let queue { try workersByQueue[queue]?.detectTypeIfNeeded(on: connection) }
     return workersByQueue.values.sorted { $0.queue < $1.queue }
   }
 
-  /// Asks workers for their state, without their tasks; see `collect(forQueue:idPrefix:on:)`.
+  /// Asks workers for their state, without their tasks; see `collect(forQueue:idPrefix:queueType:on:)`.
   package static func collectStates(
     forQueue queue: String?, on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {

@@ -25,7 +25,10 @@ package struct Workload: Equatable {
     var silentCounts: [String: Int] = [:]
     for reading in readings {
       let name = reading.member.name
-      let replyingCount = repliesByQueue[name]?.count(where: \.isConsuming) ?? 0
+      // On a classic queue, a cancelled consumer hides a silent one, but only while its tasks keep the workload busy.
+      let replyingCount = (repliesByQueue[name] ?? []).reduce(0) {
+        $0 + ($1.isConsuming ? 1 : 0) + $1.cancelledConsumerCount
+      }
       let silentCount = max(
         Int(reading.status?.consumerCount ?? 0) - replyingCount, silentWorkerCounts[name] ?? 0)
       if silentCount > 0 { silentCounts[name] = silentCount }

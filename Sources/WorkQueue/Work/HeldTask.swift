@@ -16,6 +16,8 @@ package final class HeldTask {
   package private(set) var history: DeliveryHistory
   /// When `delivery` arrived, which is about when the broker's consumer timeout began to run.
   private(set) var deliveryTime: Instant
+  /// The `TaskQueue.subscriptionNumber` of the subscription that has received `delivery`.
+  private(set) var subscriptionNumber: Int
 
   // MARK: Changed by the task table
 
@@ -73,6 +75,7 @@ package final class HeldTask {
     estimatedByteCount = delivery.message.body.count + Self.estimatedOverhead
     history = delivery.history
     deliveryTime = now
+    subscriptionNumber = queue.subscriptionNumber
     startTime = now
   }
 
@@ -114,6 +117,7 @@ package final class HeldTask {
     delivery = redelivery
     history = redelivery.history
     deliveryTime = now
+    subscriptionNumber = queue.subscriptionNumber
     countsAgainstPrefetch = true
   }
 }

@@ -9,8 +9,11 @@ struct ProcessList {
     let report = ProcessReport(showsQueues: settings.targetsAllQueues)
     let queue = try settings.targetsAllQueues ? nil : settings.connection.queueNames(settings.operands)[0]
     if let interval = settings.watchInterval {
+      var queueType = QueueWorkers.QueueType.unchecked
       try settings.watch(for: "ps", every: interval, report: report) { (connection) throws(AMQPError) in
-        try collectWorkers(forQueue: queue, on: &connection)
+        let workersByQueue = try collectWorkers(forQueue: queue, queueType: queueType, on: &connection)
+        queueType = workersByQueue.first?.queueType ?? .unchecked
+        return workersByQueue
       }
       return
     }
@@ -28,9 +31,9 @@ struct ProcessList {
 
   /// Asks the workers of one queue, or of all queues if `queue` is nil, and keeps the replies that `--worker` selects.
   private func collectWorkers(
-    forQueue queue: String?, on connection: inout Connection
+    forQueue queue: String?, queueType: QueueWorkers.QueueType = .unchecked, on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
-    var workersByQueue = try QueueWorkers.collect(forQueue: queue, on: &connection)
+    var workersByQueue = try QueueWorkers.collect(forQueue: queue, queueType: queueType, on: &connection)
     if let filter = settings.control.workerFilter {
       for index in workersByQueue.indices {
         workersByQueue[index].keepReplies { $0.matches(workerFilter: filter) }

@@ -46,7 +46,12 @@ final class Consumer: MonitoredConsumer {
   private let sourceBroker: SourceBroker
   private var listener: ControlListener
   private var session: Session = Session()
-  private var subscription: Subscription { didSet { queue.isConsumed = isSubscribed } }
+  private var subscription: Subscription {
+    didSet {
+      queue.isConsumed = isSubscribed
+      queue.subscriptionNumber = subscription.count
+    }
+  }
   private var clogDetector: ClogDetector = ClogDetector()
   /// False once the queue has refused `x-consumer-timeout` on this connection, as classic queues of 4.3 do.
   private var acceptsConsumerTimeout: Bool = true

@@ -21,7 +21,7 @@ struct Subscription {
   /// The number of deliveries to the current subscription.
   private(set) var receivedCount: Int = 0
   /// The number of subscriptions so far; each gets a new consumer tag, because the broker may still know the last tag.
-  private var count: Int = 0
+  private(set) var count: Int = 0
 
   init(queue: String, baseTag: String, priority: Int32) {
     self.queue = queue

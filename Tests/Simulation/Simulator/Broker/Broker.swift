@@ -125,7 +125,8 @@ final class Broker {
     guard !isNoWait else { return }
     let queue = queues[name]
     sendDeclareOk(
-      for: name, readyCount: queue?.ready.count ?? 0, consumerCount: queue?.consumers.count ?? 0, on: channel)
+      for: name, readyCount: queue?.ready.count ?? 0, consumerCount: queue?.reportedConsumerCount ?? 0,
+      on: channel)
   }
 
   /// Returns the error with which `queue.declare` fails, or nil if it succeeds.

@@ -40,10 +40,11 @@ extension BrokerChannel {
     }
   }
 
-  /// Returns the error with which RabbitMQ 4.3 refuses a consumer argument that the queue's type does not support.
+  /// Returns the error with which RabbitMQ refuses a consumer argument that the queue's type does not support.
   private func consumerArgumentError(in arguments: [String: String], for queue: BrokerQueue) -> BrokerError? {
-    guard !queue.isStream, broker.version >= Broker.Version(4, 3) else { return nil }
-    let unsupported = queue.isQuorum ? ["x-stream-offset"] : ["x-consumer-timeout", "x-stream-offset"]
+    guard !queue.isStream else { return nil }
+    let refusesTimeout = !queue.isQuorum && broker.version >= Broker.Version(4, 3)
+    let unsupported = refusesTimeout ? ["x-consumer-timeout", "x-stream-offset"] : ["x-stream-offset"]
     guard let argument = unsupported.first(where: { arguments[$0] != nil }) else { return nil }
     let type = queue.isQuorum ? "rabbit_quorum_queue" : "rabbit_classic_queue"
     return BrokerError(

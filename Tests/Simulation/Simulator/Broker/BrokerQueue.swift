@@ -197,6 +197,12 @@ final class BrokerQueue {
 
   func remove(_ consumer: BrokerConsumer) { consumers.removeAll { $0 === consumer } }
 
+  /// The count of `queue.declare-ok`, in which a quorum queue includes cancelled consumers with unsettled deliveries.
+  var reportedConsumerCount: Int {
+    let holders = isQuorum ? unacked.values.compactMap(\.consumer) : []
+    return Set((consumers + holders).map(ObjectIdentifier.init)).count
+  }
+
   /// Whether the queue has a single active consumer, which is its oldest consumer.
   ///
   /// The next consumer becomes active as soon as the active consumer is cancelled, even if that still has deliveries.
