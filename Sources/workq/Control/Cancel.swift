@@ -17,12 +17,17 @@ struct Cancel {
           "the task was redelivered: its earlier command may still run on a worker that has lost its connection"
         )
       }
+      let orphanHolders = workers.replies.filter {
+        $0.tasks.contains { $0.messageID == id && $0.state == .orphaned }
+      }
       hasSentCancel = true
       let (replies, isComplete) = try workers.cancelTask(
         id: id, on: &connection, within: settings.control.cancelTimeout)
       for reply in replies { report(id: id, reply: reply, queue: workers.queue, to: console) }
       guard isComplete else { throw timeoutFailure(id: id, on: connection) }
-      try checkFinalStates(in: replies, id: id, location: connection.address.location)
+      try checkFinalStates(
+        in: replies, orphanHolders: Set(orphanHolders.map(\.workerID)), id: id,
+        location: connection.address.location, console: console)
     }
   }
 
@@ -39,7 +44,11 @@ struct Cancel {
   }
 
   /// Throws a failure if the task had ended before the request arrived, or if it will run again.
-  private func checkFinalStates(in replies: [ControlReply], id: String, location: String) throws(Failure) {
+  ///
+  /// `orphanHolders` has the IDs of the workers whose run of the task was orphaned before the request.
+  private func checkFinalStates(
+    in replies: [ControlReply], orphanHolders: Set<String>, id: String, location: String, console: Console
+  ) throws(Failure) {
     let states = Set(replies.flatMap(\.tasks).map(\.state))
     if states.isEmpty {
       throw Failure(
@@ -48,11 +57,16 @@ struct Cancel {
     }
     // A run that reports a redelivery does not count if another run was parked or done, because that other run was the
     // redelivery of the same task.
-    if states == [.redelivered] {
+    guard states == [.redelivered] else { return }
+    // Stopping its command is all that a worker can do for an orphaned task, however often it is asked.
+    guard replies.allSatisfy({ $0.tasks.isEmpty || orphanHolders.contains($0.workerID) }) else {
       throw Failure(
         .temporaryFailure,
         message: "\(location): the command was stopped, but the task is redelivered (cancel it again)")
     }
+    console.alwaysWarn(
+      "the task is not parked: its worker had lost its connection, so the task is back in its queue, or another "
+        + "consumer has got it")
   }
 
   /// Asks for the workers of the named queue, or else finds the only queue whose workers have a matching task.

@@ -396,4 +396,30 @@ import Testing
     try publish(["a"], to: queue)
     try worker.waitForOutput("a")
   }
+
+  @Test(arguments: [true, false]) func `cancel of an orphaned task succeeds when its command has ended`(
+    isOtherAWorker: Bool
+  ) throws {
+    let script = "read x; read y <'\(gate.path)'"
+    let proxy = try FaultProxy(to: Broker.shared)
+    defer { proxy.stop() }
+    let first = try worker(queue, ["-v"], script: script).at(Broker.shared.with(url: proxy.url(of: .shared)))
+      .start()
+    try Program.workq("publish", "-q", queue, "--message-id", "video", "a").succeed()
+    try first.waitForStart(of: 1)
+    let options = ["-v", "--worker-priority", "5"] + (isOtherAWorker ? [] : ["--no-control"])
+    let other = try worker(queue, options, script: script).start()
+    defer { try? gate.write("\n") }
+    try other.wait(for: .consuming)
+    proxy.cut()
+    try other.waitForStart(of: 1)
+    let states = isOtherAWorker ? ["running", "stale"] : ["stale"]
+    try waitUntil("ps shows the runs") { try ps().compactMap { $0["state"] as? String }.sorted() == states }
+
+    let result = try Program.workq("cancel", queue, "video").run()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.output.contains("video: stopped; the broker redelivers it"), "\(result.output)")
+    #expect(result.error.contains("the task is not parked") == !isOtherAWorker, "\(result.error)")
+    try expect(exists("\(queue).failed"), equals: isOtherAWorker)
+  }
 }

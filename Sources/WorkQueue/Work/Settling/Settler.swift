@@ -175,9 +175,13 @@ final class Settler {
   }
 
   /// Removes and returns the results of the cancelled tasks whose plans have come to an end.
+  ///
+  /// That includes an orphaned task, because its redelivery may have gone to another worker.
   func takeSettledCancellations() -> [AttemptResult] {
     guard !cancelledResults.isEmpty else { return [] }
-    func isFinal(_ result: AttemptResult) -> Bool { [.settled, .unpublishable].contains(result.task.state) }
+    func isFinal(_ result: AttemptResult) -> Bool {
+      [.settled, .unpublishable, .awaitingRedelivery].contains(result.task.state)
+    }
     let finalResults = cancelledResults.filter(isFinal)
     cancelledResults.removeAll(where: isFinal)
     return finalResults
