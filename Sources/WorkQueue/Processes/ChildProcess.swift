@@ -17,6 +17,8 @@ final class ChildProcess {
   let pid: pid_t
   /// The value of the command's `WORKQ_SLOT`, if it has one.
   let slot: Int?
+  /// The value of `WORKQ_START_ID`, which the command's descendants inherit, and no other start of a command has.
+  let startID: Int
   let output: CommandOutput
   let resultChannel: ResultChannel
   /// The pipe to the stdin of a resident command; nil for other commands, whose stdin is a file.
@@ -28,9 +30,13 @@ final class ChildProcess {
   /// What the command has used; nil until it is reaped.
   private(set) var usage: ResourceUsage?
 
-  init(pid: pid_t, slot: Int?, output: CommandOutput, resultChannel: ResultChannel, stdinPipe: TaskPipe?) {
+  init(
+    pid: pid_t, slot: Int?, startID: Int, output: CommandOutput, resultChannel: ResultChannel,
+    stdinPipe: TaskPipe?
+  ) {
     self.pid = pid
     self.slot = slot
+    self.startID = startID
     self.output = output
     self.resultChannel = resultChannel
     self.stdinPipe = stdinPipe
@@ -60,7 +66,7 @@ final class ChildProcess {
 
   /// Adds the groups of the command's descendants, so that signals reach them even after their parents have ended.
   func trackDescendants(in table: ProcessTable) {
-    groups += table.groups(below: groups.map(\.id), slot: slot).map(ProcessGroup.init(id:))
+    groups += table.groups(below: groups.map(\.id), startID: startID).map(ProcessGroup.init(id:))
   }
 
   /// Returns the entries of the processes that are left in the groups.

@@ -32,8 +32,8 @@ package final class Command {
   private static let maxArgumentSize: Int = 131_072
   /// The bytes of `ARG_MAX` that are assumed to suffice for the variables and arguments of a short task.
   private static let shortTaskAllowance: Int = 4096
-  /// The bytes that `WORKQ_SLOT` takes in an environment at most.
-  private static let maxSlotEntrySize: Int = 32
+  /// The bytes that `WORKQ_SLOT` and `WORKQ_START_ID` take in an environment at most.
+  private static let maxProcessVariablesSize: Int = 64
 
   let options: Options
   let pipes: PipeSupply = PipeSupply()
@@ -48,6 +48,8 @@ package final class Command {
   private let wasProgramFound: Bool
   /// Whether any process has been started successfully.
   private var hasStarted: Bool = false
+  /// The `ChildProcess.startID` of the newest process; it begins at random, to differ from those of a nested workq.
+  private var lastStartID: Int = .random(in: 0..<1 << 48)
 
   /// Prepares a command; `reportWriteError` is needed only for `OutputMode.files`.
   init(_ options: Options, reportWriteError: @escaping OutputFile.ErrorHandler = { _, _ in }) {
@@ -167,12 +169,14 @@ package final class Command {
         options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory, pipes: pipes,
         capturesStdout: setup.capturesStdout, file: outputFile)
 
+      lastStartID += 1
       let pid = try spawner.spawn(
         arguments, environment: makeEnvironment(adding: variables, setup: setup),
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
       let child = ChildProcess(
-        pid: pid, slot: setup.slot, output: output, resultChannel: resultChannel, stdinPipe: stdinPipe)
+        pid: pid, slot: setup.slot, startID: lastStartID, output: output, resultChannel: resultChannel,
+        stdinPipe: stdinPipe)
 
       if options.detectsUnreadStdin, case .file(let bytes) = input, !bytes.isEmpty {
         let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)
@@ -187,9 +191,12 @@ package final class Command {
   /// Returns the whole environment of a process, with a single allocation because this runs for each task.
   private func makeEnvironment(adding variables: [UInt8], setup: Setup) -> [UInt8] {
     var bytes: [UInt8] = []
-    bytes.reserveCapacity(environment.count + variables.count + Self.maxSlotEntrySize)
+    bytes.reserveCapacity(environment.count + variables.count + Self.maxProcessVariablesSize)
     bytes += environment
     bytes += variables
+    bytes += TaskEnvironment.startIDPrefix
+    bytes += String(lastStartID).utf8
+    bytes.append(0)
     if let url = setup.brokerURL { bytes += "WORKQ_URL=\(url)\0".utf8 }
     guard let slot = setup.slot else { return bytes }
     bytes += TaskEnvironment.slotPrefix

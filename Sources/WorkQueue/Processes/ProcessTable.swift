@@ -12,13 +12,13 @@ struct ProcessTable {
     let group: pid_t
     /// Whether all threads of the process have exited.
     let isZombie: Bool
-    /// The `WORKQ_SLOT` of an orphan, which is a child of workq in a group that no command is known to have.
-    var orphanSlot: Int?
+    /// The `WORKQ_START_ID` of an orphan, which is a child of workq in a group that no command is known to have.
+    var orphanStartID: Int?
   }
 
   /// More bytes than /proc/PID/stat has up to the last field that is used.
   private static let maxStatusSize: Int = 1024
-  /// The most bytes of an environment that are searched for the slot.
+  /// The most bytes of an environment that are searched for the start ID.
   private static let maxEnvironmentSize: Int = 1 << 20
 
   private let membersByGroup: [pid_t: [Entry]]
@@ -26,7 +26,7 @@ struct ProcessTable {
   private let orphans: [Entry]
 
   init(_ entries: [Entry]) {
-    orphans = entries.filter { $0.orphanSlot != nil }
+    orphans = entries.filter { $0.orphanStartID != nil }
     membersByGroup = Dictionary(grouping: entries, by: \.group)
     childrenByParent = Dictionary(grouping: entries, by: \.parent)
   }
@@ -47,7 +47,7 @@ struct ProcessTable {
     let ownPID = getpid()
     for (index, entry) in entries.enumerated()
     where entry.parent == ownPID && !ProcessGroup.isKnown(entry.group) {
-      entries[index].orphanSlot = readSlot(of: entry.pid)
+      entries[index].orphanStartID = readStartID(of: entry.pid)
     }
     return ProcessTable(entries)
   }
@@ -56,8 +56,8 @@ struct ProcessTable {
     Entry(status: readFile("/proc/\(name)/stat", maxSize: maxStatusSize))
   }
 
-  private static func readSlot(of pid: pid_t) -> Int? {
-    let prefix = TaskEnvironment.slotPrefix
+  private static func readStartID(of pid: pid_t) -> Int? {
+    let prefix = TaskEnvironment.startIDPrefix
     let variables = readFile("/proc/\(pid)/environ", maxSize: maxEnvironmentSize).split(separator: 0)
     let value = variables.first { $0.starts(with: prefix) }?.dropFirst(prefix.count)
     return value.flatMap { Int(String(decoding: $0, as: UTF8.self)) }
@@ -77,9 +77,9 @@ struct ProcessTable {
   /// Returns the other groups in which the processes of some groups have descendants.
   ///
   /// A process whose parent has ended is a child of workq, as happens to the step of a script when both get a signal from
-  /// outside. Only the `slot` in its environment still shows which command has started it.
-  func groups(below groups: [pid_t], slot: Int? = nil) -> [pid_t] {
-    var knownGroups = Set(groups + orphans.filter { $0.orphanSlot == slot }.map(\.group))
+  /// outside. Only the `startID` in its environment still shows which command has started it.
+  func groups(below groups: [pid_t], startID: Int? = nil) -> [pid_t] {
+    var knownGroups = Set(groups + orphans.filter { $0.orphanStartID == startID }.map(\.group))
     var unvisited = members(of: Array(knownGroups))
     while let process = unvisited.popLast() {
       for child in childrenByParent[process.pid] ?? [] {

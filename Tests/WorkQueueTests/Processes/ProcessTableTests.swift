@@ -20,12 +20,12 @@ import Testing
     #expect(table.groups(below: [99]) == [])
   }
 
-  @Test func `finds an orphan by its slot, with its descendants`() {
+  @Test func `finds an orphan by its start ID, with its descendants`() {
     var orphan = entry(12, parent: 2, group: 12)
-    orphan.orphanSlot = 3
+    orphan.orphanStartID = 3
     let table = ProcessTable([orphan, entry(13, parent: 12, group: 13), entry(20, parent: 2, group: 20)])
-    #expect(table.groups(below: [10], slot: 3) == [12, 13])
-    #expect(table.groups(below: [10], slot: 1) == [])
+    #expect(table.groups(below: [10], startID: 3) == [12, 13])
+    #expect(table.groups(below: [10], startID: 1) == [])
     #expect(table.groups(below: [10]) == [])
   }
 

@@ -19,11 +19,14 @@ package struct TaskEnvironment {
     + propertyVariables.map(\.name) + [TraceContext.parentVariable, TraceContext.stateVariable]
   /// The names of the variables that describe a process rather than a task.
   static let processVariableNames: [String] = [
-    "WORKQ_RESULT_FD", "WORKQ_BATCH", slotVariableName, brokerVariableName,
+    "WORKQ_RESULT_FD", "WORKQ_BATCH", slotVariableName, startIDVariableName, brokerVariableName,
   ]
   private static let slotVariableName: String = "WORKQ_SLOT"
   /// What precedes the number of a slot in an environment.
   static let slotPrefix: [UInt8] = Array("\(slotVariableName)=".utf8)
+  private static let startIDVariableName: String = "WORKQ_START_ID"
+  /// What precedes `ChildProcess.startID` in an environment.
+  static let startIDPrefix: [UInt8] = Array("\(startIDVariableName)=".utf8)
   /// The variable that names the worker's broker if the command does not get the broker's URL.
   package static let brokerVariableName: String = "WORKQ_BROKER"
 

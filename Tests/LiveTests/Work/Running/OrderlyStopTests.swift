@@ -176,4 +176,22 @@ import Testing
     #expect(result.error.contains("failed: killed by SIGTERM"), "\(result.error)")
     try expectWaiting(in: "\(queue).failed", equals: 1)
   }
+
+  // MARK: What a command has left
+
+  @Test func `a stop spares what an earlier task of the same slot has left`() throws {
+    try publish(["hang"], to: queue)
+    // timeout(1) moves to a process group of its own, which a command that ends by itself leaves running.
+    let script = """
+      read task; [ $task = model ] || exec sleep 600
+      timeout 600 sleep 600 >/dev/null 2>&1 3>&- &
+      until [ $(ps -o pgid= -p $!) = $! ]; do sleep 0.1; done; echo $!
+      """
+    let options = ["--count", "2", "--timeout", "5s", "--max-attempts", "1"]
+    let result = try worker(queue, options, script: script).run()
+    let group = try #require(result.outputLines.first.flatMap { Int32($0) })
+    defer { kill(-group, SIGKILL) }
+    #expect(result.error.contains("hang: attempt 1 of 1 failed: timed out"), "\(result.error)")
+    #expect(isAlive("\(group)"))
+  }
 }
