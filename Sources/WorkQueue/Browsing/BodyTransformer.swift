@@ -24,7 +24,7 @@ final class BodyTransformer {
     self.report = report
     supervisor = CommandSupervisor(
       options, concurrency: 1, outputSink: { report(.output($0, $1)) },
-      reportUnstoppable: { report(.unstoppable(pid: $0)) })
+      reportUnstoppable: { report(.unstoppable($0)) })
     ProcessGroup.becomeSubreaper()
   }
 
@@ -60,8 +60,9 @@ final class BodyTransformer {
     guard let task = currentTask else { return nil }
     supervisor.readOutput(readyDescriptors)
     reapChildren()
-    _ = supervisor.processDeadlines(at: .now)
+    _ = supervisor.processDeadlines(at: .now) { $0.result == .exited(0) }
     let finishedRun = supervisor.drainAndTakeFinished().first
+    _ = supervisor.takeVanished(at: .now)
     let failureToStart = startFailure.take()
     guard let runResult = failureToStart ?? finishedRun?.result else { return nil }
     currentTask = nil

@@ -142,8 +142,8 @@ extension QueueBrowser {
     case output(OutputStream, ArraySlice<UInt8>)
     /// A signal has suspended the transform command, such as SIGTTIN or SIGTTOU when the command uses the terminal.
     case commandStopped(signal: Int32)
-    /// The process group of the transform command contains a process of another user, which cannot be signalled.
-    case unstoppable(pid: Int32)
+    /// A process of the transform command cannot be ended.
+    case unstoppable(UnstoppableProcess)
     /// An event of the connection that publishes the copies.
     case outbox(OutboxEvent)
     /// A signal has arrived, and the browser waits for this number of unconfirmed copies.

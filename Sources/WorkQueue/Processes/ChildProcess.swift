@@ -29,6 +29,8 @@ final class ChildProcess {
   private var groups: [ProcessGroup]
   /// What the command has used; nil until it is reaped.
   private(set) var usage: ResourceUsage?
+  /// Whether SIGKILL has failed to end a process, so that reaping the command could block for ever.
+  var isAbandoned: Bool = false
 
   init(
     pid: pid_t, slot: Int?, startID: Int, output: CommandOutput, resultChannel: ResultChannel,
@@ -45,7 +47,7 @@ final class ChildProcess {
 
   deinit {
     if let stdinDescriptor { close(stdinDescriptor) }
-    if !isReaped { killGroupAndReap() }
+    if !isReaped, !isAbandoned { killGroupAndReap() }
   }
 
   // MARK: Input and output

@@ -11,6 +11,8 @@ internal import SystemSupport
 /// - after workq's SIGTERM, or after a stop signal from somebody else: after `--kill-after`;
 /// - after any other exit status: after `backgroundGracePeriod`;
 /// - after any other signal: at once.
+///
+/// Only after a stop signal from somebody else is there time for workq to stop these processes; see `requestStop()`.
 class CommandRun {
   /// A time by which the owner of a run expects something from the command.
   struct TimeLimit {
@@ -36,7 +38,9 @@ class CommandRun {
 
   let child: ChildProcess
   let startTime: Instant = .now
-  /// The limit from `setTimeLimit(_:)`; nil once it has passed, or the command is terminated or reaped.
+  /// The limit from `setTimeLimit(_:)`; nil once it has passed, or the command is terminated.
+  ///
+  /// Only the timeout outlasts the command's exit, because it also applies to the processes that the command has left.
   private var timeLimit: TimeLimit?
   /// When the supervisor next checks the processes; `never` until the command is terminated or reaped.
   private(set) var nextCheckTime: Instant = .never
@@ -50,7 +54,16 @@ class CommandRun {
   private(set) var reapTime: Instant = .never
   /// When the remaining processes get SIGKILL; `never` while the command runs undisturbed, and after SIGKILL.
   private(set) var killTime: Instant = .never
-  private(set) var wasKilled: Bool = false
+  /// When the remaining processes got SIGKILL; `never` before that.
+  private(set) var killSentTime: Instant = .never
+  /// Whether `requestStop()` was called.
+  private var isStopRequested: Bool = false
+  /// Whether the processes that the command has left have had a stop signal, from workq or together with workq.
+  private var areLeftoversSignalled: Bool = false
+  /// Whether the supervisor has reported that SIGKILL does not end one of the processes.
+  var isUnkillable: Bool = false
+  /// When the supervisor stopped waiting for an unkillable process; `never` if it has not.
+  private var abandonTime: Instant = .never
   /// Until when a stop signal to workq makes the run `interrupted`; nil unless the run waits for such a signal.
   private(set) var stopSignalDeadline: Instant?
   /// The process group that the supervisor has reported because this user may not signal its processes.
@@ -65,6 +78,10 @@ class CommandRun {
   /// Whether the command has exited by itself, with an exit status.
   var hasExitStatus: Bool { if case .exited = result { true } else { false } }
   var hasBeenReaped: Bool { reapTime != .never }
+  var wasKilled: Bool { killSentTime != .never }
+  var isAbandoned: Bool { abandonTime != .never }
+  /// How long the command has run; meaningful once it is reaped or abandoned.
+  var duration: Duration { min(reapTime, abandonTime) - startTime }
   /// When the supervisor must next act on this run.
   var nextDeadline: Instant { min(timeLimit?.time ?? .never, nextCheckTime) }
 
@@ -110,7 +127,7 @@ class CommandRun {
   func reap(killAfter: Duration) {
     let status = child.reapLeader()
     reapTime = .now
-    timeLimit = nil
+    if timeLimit?.kind != .timeout { timeLimit = nil }
     nextCheckTime = .past
     guard !isTerminating else { return }
     result = RunResult(waitStatus: status)
@@ -122,17 +139,41 @@ class CommandRun {
     }
   }
 
+  /// Asks for SIGTERM to the processes that a command has left at its exit; the command's own result stays.
+  func requestStop() {
+    isStopRequested = true
+    if hasBeenReaped { nextCheckTime = .past }
+  }
+
+  /// Returns true once, if the processes that the command has left must get SIGTERM now.
+  ///
+  /// A second stop signal could end a program that is saving its work.
+  func takeStopRequest() -> Bool {
+    guard isStopRequested, wasStoppedFromOutside, !areLeftoversSignalled else { return false }
+    areLeftoversSignalled = true
+    return true
+  }
+
   /// Sends SIGKILL to the processes that are left.
   func kill() {
     child.kill()
-    wasKilled = true
+    killSentTime = .now
     killTime = .never
   }
 
-  /// Ends the wait of `awaitStopSignal()` if the signal has arrived, or its time is up.
+  /// Lets the run finish although SIGKILL has not ended all its processes.
+  func abandon() {
+    abandonTime = .now
+    child.isAbandoned = true
+  }
+
+  /// Notices a stop of workq together with the command, and ends the wait of `awaitStopSignal()` if that is over.
   func checkStopSignal(at now: Instant) {
-    guard let stopSignalDeadline else { return }
+    guard wasStoppedFromOutside else { return }
     let hasSignal = Signals.stopSignal != nil
+    let isInTime = stopSignalDeadline != nil || now <= reapTime + Self.stopSignalDelay
+    if hasSignal, isInTime { areLeftoversSignalled = true }
+    guard let stopSignalDeadline else { return }
     if hasSignal { result = .interrupted }
     if hasSignal || stopSignalDeadline <= now { self.stopSignalDeadline = nil }
   }

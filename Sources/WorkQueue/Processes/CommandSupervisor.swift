@@ -3,15 +3,17 @@ internal import SystemSupport
 
 /// Watches running commands, terminates them on request, reaps them, and forwards their output.
 ///
-/// A run passes through up to three lists:
+/// A run passes through up to four lists:
 ///
 /// 1. It is `running` until the command exits by itself or, once it is terminated, until all its processes are gone.
 /// 2. It is `lingering` from an exit by itself until its other processes are gone, which may still write output.
 /// 3. It is `draining` until its output has been forwarded, and then `drainAndTakeFinished()` returns it.
+/// 4. It is `abandoned` if it was returned although SIGKILL has not ended one of its processes, until that one is gone.
 ///
 /// So a task is neither settled nor followed by the next one while a process of its command is left. `CommandRun` says
 /// how long these processes have. Processes of another user, which workq may not signal, are waited for only if the
-/// command was terminated, because the task would otherwise run again beside them.
+/// command was terminated, because the task would otherwise run again beside them. An unkillable process is waited
+/// for unless the command has succeeded, or the owner is stopping.
 ///
 /// The owner must be a subreaper (`ProcessGroup.becomeSubreaper()`), and must reap all its children.
 final class CommandSupervisor<Member: CommandRun> {
@@ -20,6 +22,8 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// How often the processes of an ending command are checked, because not every exit sends workq a SIGCHLD.
   private static var checkInterval: Duration { .milliseconds(250) }
+  /// How often an abandoned command is checked, which may stay for days.
+  private static var abandonedCheckInterval: Duration { .seconds(5) }
   /// How long after a command's exit the supervisor begins to check whether only zombies are left.
   private static var zombieCheckDelay: Duration { .seconds(1) }
   /// How long stops share one `ProcessTable`, so that stopping many commands does not take quadratic time.
@@ -36,8 +40,7 @@ final class CommandSupervisor<Member: CommandRun> {
   private let finishesOneAtATime: Bool
   /// Receives the forwarded output of all commands.
   private let outputSink: CommandOutput.Sink
-  /// Receives the id of a process group that has a process that this user may not signal.
-  private let reportUnstoppable: (pid_t) -> Void
+  private let reportUnstoppable: (UnstoppableProcess) -> Void
   /// Watches the commands whose descriptors are all being read, so that silent commands add nothing to a turn's wait.
   private let pollGroup: PollGroup = PollGroup()
   /// The running commands in the order of their starts, including terminated commands whose groups are not empty.
@@ -46,6 +49,10 @@ final class CommandSupervisor<Member: CommandRun> {
   private var lingering: [Member] = []
   /// The commands that have ended, whose remaining output is forwarded for one command after the other.
   private var draining: [Member] = []
+  /// The commands that have finished, and still have an unkillable process.
+  private(set) var abandoned: [Member] = []
+  /// Whether the owner is about to exit, so that no command waits for an unkillable process.
+  var isStopping: Bool = false
   /// Whether `interruptAll()` was called, after which output that cannot be forwarded at once is discarded.
   private(set) var isInterrupted: Bool = false
   private var cachedProcessTable: (table: ProcessTable, expiry: Instant)?
@@ -53,7 +60,7 @@ final class CommandSupervisor<Member: CommandRun> {
   /// Creates a supervisor, and raises the limit on open descriptors for `concurrency` commands at a time.
   init(
     _ options: Command.Options, concurrency: Int, outputSink: @escaping CommandOutput.Sink,
-    reportUnstoppable: @escaping (pid_t) -> Void
+    reportUnstoppable: @escaping (UnstoppableProcess) -> Void
   ) {
     killAfter = options.killAfter
     finishesOneAtATime = options.outputMode == .captured
@@ -62,13 +69,17 @@ final class CommandSupervisor<Member: CommandRun> {
     Files.raiseDescriptorLimit(toHold: Self.descriptorsPerCommand * concurrency)
   }
 
+  /// The number of commands that `drainAndTakeFinished()` has yet to return.
   var count: Int { running.count + lingering.count + draining.count }
 
   /// The latest time for the next calls of `processDeadlines(at:)` and `drainAndTakeFinished()`.
   var nextDeadline: Instant {
     if let first = draining.first, !first.child.output.isDrainBlocked { return .past }
-    let nextCheck = lingering.reduce(Instant.never) { min($0, $1.nextDeadline) }
-    return running.reduce(nextCheck) { min($0, $1.nextDeadline) }
+    var deadline = Instant.never
+    for run in running { deadline = min(deadline, run.nextDeadline) }
+    for run in lingering { deadline = min(deadline, run.nextDeadline) }
+    for run in abandoned { deadline = min(deadline, run.nextCheckTime) }
+    return deadline
   }
 
   /// The newest process group of a running command that was passed to `reportUnstoppable`.
@@ -83,23 +94,37 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Checks the processes of the commands that are ending; call this in each turn, after reaping all children.
   ///
-  /// - Returns: The other commands that have reached their time limit, which is cleared.
-  func processDeadlines(at now: Instant) -> [(run: Member, limit: CommandRun.TimeLimit.Kind)] {
-    lingering.removeAll { run in
-      let progress = checkProcesses(of: run, at: now)
-      if progress == .ended { beginDraining(run) }
-      return progress == .ended
-    }
+  /// - Parameter isSuccess: Whether a command has succeeded, so that its task need not wait for an unkillable process.
+  /// - Returns: The commands that have reached their time limit, which is cleared.
+  func processDeadlines(at now: Instant, isSuccess: (Member) -> Bool) -> [(
+    run: Member, limit: CommandRun.TimeLimit.Kind
+  )] {
     var overdueRuns: [(run: Member, limit: CommandRun.TimeLimit.Kind)] = []
+    /// Moves a run to `draining` if nothing is left to wait for, and returns whether it has done so.
+    func drainIfEnded(_ run: Member) -> Bool {
+      if checkProcesses(of: run, at: now) == .ending {
+        guard run.isUnkillable, isStopping || isSuccess(run) else { return false }
+        run.abandon()
+      }
+      beginDraining(run)
+      return true
+    }
+    lingering.removeAll(where: drainIfEnded)
+    for run in lingering {
+      if let limit = run.takeTimeLimit(passedAt: now) { overdueRuns.append((run, limit)) }
+    }
     for run in running {
       if let limit = run.takeTimeLimit(passedAt: now) { overdueRuns.append((run, limit)) }
       guard run.nextCheckTime <= now || run.hasBeenReaped else { continue }
-      let progress = checkProcesses(of: run, at: now)
-      guard progress == .ended else { continue }
-      removeFromRunning(run)
-      beginDraining(run)
+      let hasEnded = drainIfEnded(run)
+      if hasEnded { removeFromRunning(run) }
     }
     return overdueRuns
+  }
+
+  /// Terminates a command with a result or, if the command has exited by itself, stops the processes that it has left.
+  func stop(_ run: Member, result: RunResult) {
+    if run.hasBeenReaped || run.child.hasExited { run.requestStop() } else { terminate(run, result: result) }
   }
 
   /// Sends SIGTERM to a command's processes and schedules SIGKILL, unless the command is already terminating.
@@ -109,24 +134,29 @@ final class CommandSupervisor<Member: CommandRun> {
     guard !run.isTerminating else { return }
     run.recordTermination(result: result, killAfter: killAfter)
     guard !run.hasBeenReaped else { return }
-    // The search comes first, because the signal ends the parents by which descendants are found.
-    run.child.trackDescendants(in: readProcessTable())
-    run.child.terminate()
+    sendTermination(to: run)
     // The end of stdin also reaches processes of another user. While a task is only partly written, the pipe stays open,
     // because a resident command could take that part for a whole task.
     if run.child.stdinPipe?.hasUnsent == false { run.child.stdinPipe?.close() }
   }
 
-  /// Terminates the first matching command because its task was cancelled, unless the command has already exited.
+  /// Stops the first matching command, because its task was cancelled.
   func cancel(where predicate: (Member) -> Bool) {
-    guard let run = running.first(where: predicate), !run.child.hasExited else { return }
-    terminate(run, result: .cancelled)
+    guard let run = (running + lingering).first(where: predicate) else { return }
+    stop(run, result: .cancelled)
   }
 
-  /// Terminates all commands, because their tasks are requeued.
+  /// Stops all commands, because their tasks are requeued.
   func interruptAll() {
+    isStopping = true
     isInterrupted = true
-    for run in running { terminate(run) }
+    for run in running + lingering { stop(run, result: .interrupted) }
+  }
+
+  private func sendTermination(to run: Member) {
+    // The search comes first, because the signal ends the parents by which descendants are found.
+    run.child.trackDescendants(in: readProcessTable())
+    run.child.terminate()
   }
 
   private func readProcessTable() -> ProcessTable {
@@ -160,14 +190,18 @@ final class CommandSupervisor<Member: CommandRun> {
     case .empty:
       areProcessesGone = true
     case .hasOwnProcesses:
+      let mustStop = run.takeStopRequest()
+      if mustStop { sendTermination(to: run) }
       if run.killTime <= now { kill(run) }
       areProcessesGone = isCheckDue && hasOnlyZombies(run, at: now)
+      if isCheckDue, !areProcessesGone { reportIfUnkillable(run, at: now) }
     case .hasOnlyForeignProcesses(let group):
       if run.isTerminating { handleUnstoppable(group, of: run) }
       areProcessesGone = !run.isTerminating
     }
-    guard areProcessesGone, run.hasBeenReaped, run.stopSignalDeadline == nil else {
-      if isCheckDue { run.scheduleCheck(after: Self.checkInterval, from: now) }
+    guard areProcessesGone, run.hasBeenReaped || run.isAbandoned, run.stopSignalDeadline == nil else {
+      let interval = run.isAbandoned ? Self.abandonedCheckInterval : Self.checkInterval
+      if isCheckDue { run.scheduleCheck(after: interval, from: now) }
       return .ending
     }
     return .ended
@@ -188,7 +222,9 @@ final class CommandSupervisor<Member: CommandRun> {
   ///
   /// A killed process with much memory may take seconds to become a zombie. If /proc shows nothing, SIGKILL must suffice.
   private func hasOnlyZombies(_ run: Member, at now: Instant) -> Bool {
-    guard run.hasBeenReaped, run.reapTime + Self.zombieCheckDelay <= now else { return false }
+    guard run.isAbandoned || (run.hasBeenReaped && run.reapTime + Self.zombieCheckDelay <= now) else {
+      return false
+    }
     let processes = run.child.processes(in: readProcessTable())
     return processes.isEmpty ? run.wasKilled : processes.allSatisfy(\.isZombie)
   }
@@ -198,7 +234,15 @@ final class CommandSupervisor<Member: CommandRun> {
     if run.hasBeenReaped { run.child.stdinPipe?.close() }
     guard run.unstoppableGroup == nil else { return }
     run.unstoppableGroup = group
-    reportUnstoppable(group)
+    reportUnstoppable(.foreign(group: group))
+  }
+
+  private func reportIfUnkillable(_ run: Member, at now: Instant) {
+    guard run.wasKilled, !run.isUnkillable, now - run.killSentTime >= UnstoppableProcess.maxKillDuration
+    else { return }
+    run.isUnkillable = true
+    let process = run.child.processes(in: readProcessTable()).first { !$0.isZombie }
+    reportUnstoppable(.unkillable(pid: process?.pid ?? run.child.pid, name: process?.name))
   }
 
   private func removeFromRunning(_ run: Member) {
@@ -223,13 +267,25 @@ final class CommandSupervisor<Member: CommandRun> {
       finishedCount += 1
       if finishesOneAtATime { break }
     }
-    defer { draining.removeFirst(finishedCount) }
-    return Array(draining.prefix(finishedCount))
+    let finishedRuns = Array(draining.prefix(finishedCount))
+    draining.removeFirst(finishedCount)
+    for run in finishedRuns where run.isAbandoned { abandoned.append(run) }
+    return finishedRuns
   }
 
-  /// Hands the output of the running commands to cat(1), so that they can keep writing after workq has exited.
-  func detachOutput() {
-    for run in running { run.child.output.detach() }
+  /// Removes and returns the abandoned commands whose processes are gone.
+  func takeVanished(at now: Instant) -> [Member] {
+    let vanishedRuns = abandoned.filter { checkProcesses(of: $0, at: now) == .ended }
+    abandoned.removeAll { run in vanishedRuns.contains { $0 === run } }
+    return vanishedRuns
+  }
+
+  /// Gives up the running commands, and hands their output to cat(1), so that they can write after workq has exited.
+  func detachRunning() {
+    for run in running {
+      run.abandon()
+      run.child.output.detach()
+    }
   }
 
   // MARK: Input and output

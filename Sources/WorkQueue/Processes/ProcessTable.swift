@@ -8,6 +8,8 @@ internal import SystemSupport
 struct ProcessTable {
   struct Entry: Equatable {
     let pid: pid_t
+    /// The beginning of the program's name.
+    let name: String
     let parent: pid_t
     let group: pid_t
     /// Whether all threads of the process have exited.
@@ -98,6 +100,7 @@ extension ProcessTable.Entry {
   init?(status: [UInt8]) {
     let space = UInt8(ascii: " ")
     guard let nameEnd = status.lastIndex(of: UInt8(ascii: ")")) else { return nil }
+    let name = status[..<nameEnd].drop { $0 != UInt8(ascii: "(") }.dropFirst()
     let laterFields = status[(nameEnd + 1)...].split(separator: space)
     func field(_ number: Int) -> String {
       String(decoding: laterFields.dropFirst(number - 3).first ?? [], as: UTF8.self)
@@ -105,6 +108,8 @@ extension ProcessTable.Entry {
     guard let pid = pid_t(String(decoding: status.prefix { $0 != space }, as: UTF8.self)),
       let parent = pid_t(field(4)), let group = pid_t(field(5)), let threadCount = Int(field(20))
     else { return nil }
-    self.init(pid: pid, parent: parent, group: group, isZombie: field(3) == "Z" && threadCount <= 1)
+    self.init(
+      pid: pid, name: String(decoding: name, as: UTF8.self), parent: parent, group: group,
+      isZombie: field(3) == "Z" && threadCount <= 1)
   }
 }

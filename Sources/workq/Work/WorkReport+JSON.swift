@@ -53,7 +53,8 @@ extension WorkReport {
       taskFields(of: task, merging: [.event: "command_stopped", .signal: signal, .messageID: task.messageID])
     case .outputFileFailed(let path, let reason):
       [.event: "output_failed", .outputFile: path.description, .error: reason]
-    case .unstoppable(let pid): [.event: "unstoppable", .pid: pid]
+    case .unstoppable(.foreign(let group)): [.event: "unstoppable", .pid: group]
+    case .unstoppable(.unkillable(let pid, _)): [.event: "unkillable", .pid: pid]
     case .killedBackgroundProcesses(let task?):
       taskFields(of: task, merging: [.event: "background_killed", .messageID: task.messageID])
     case .killedBackgroundProcesses(nil): [.event: "background_killed"]

@@ -299,9 +299,12 @@ struct WorkReport {
         + "worker (set --timeout, or use a command that asks no questions)"
     case .commandStopped(let task, _):
       "the command of task \(task.number) was suspended by a signal (to continue it, send SIGCONT)"
-    case .unstoppable(let pid):
-      "cannot stop a process in group \(pid): it belongs to another user; its task runs until the process "
-        + "exits (to limit that time, use: sudo timeout 1h COMMAND)"
+    case .unstoppable(let process):
+      switch process {
+      case .foreign:
+        "\(process.message); its task runs until the process exits (to limit that time, use: sudo timeout 1h COMMAND)"
+      case .unkillable: "\(process.message); it keeps its job until it ends"
+      }
     case .leftRunning(let pid): "process group \(pid) is still running; its task will also start again"
     case .resultOverdue(let task, let duration):
       "no result for task \(task.number) after \(duration.formatted): does the command write a line to "

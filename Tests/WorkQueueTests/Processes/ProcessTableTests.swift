@@ -5,7 +5,7 @@ import Testing
 
 @Suite(.units) struct ProcessTableTests {
   private func entry(_ pid: Int32, parent: Int32, group: Int32) -> ProcessTable.Entry {
-    ProcessTable.Entry(pid: pid, parent: parent, group: group, isZombie: false)
+    ProcessTable.Entry(pid: pid, name: "sh", parent: parent, group: group, isZombie: false)
   }
 
   @Test func `finds the groups of descendants at any depth, and no other groups`() {
@@ -32,7 +32,7 @@ import Testing
   @Test(arguments: [("S", 1, false), ("Z", 1, true), ("Z", 4, false)])
   func `parses a status whose name looks like further fields`(state: String, threads: Int, isZombie: Bool) {
     let status = "17 (a) R 1 1 (b) \(state) 5 16 3 0 -1 4194304 82 0 0 0 0 0 0 0 20 0 \(threads) 0 7\n"
-    let expected = ProcessTable.Entry(pid: 17, parent: 5, group: 16, isZombie: isZombie)
+    let expected = ProcessTable.Entry(pid: 17, name: "a) R 1 1 (b", parent: 5, group: 16, isZombie: isZombie)
     #expect(ProcessTable.Entry(status: Array(status.utf8)) == expected)
     #expect(ProcessTable.Entry(status: Array(status.utf8.prefix(30))) == nil)
   }

@@ -81,7 +81,7 @@ final class BatchRunner: CommandRunner {
 
   func collectResults(of process: TaskProcess) {
     let runResult = process.result
-    let duration = process.reapTime - process.startTime
+    let duration = process.duration
     let usage = process.child.usage
     let output = pool.collectOutput(of: process)
     let tasksWithoutLine = process.takeAll()

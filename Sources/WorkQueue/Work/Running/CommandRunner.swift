@@ -39,8 +39,9 @@ extension CommandRunner {
   func closeIdleProcesses() {}
 
   func advance(to now: Instant) {
-    for (process, limit) in pool.supervisor.processDeadlines(at: now) { handleTimeLimit(limit, of: process) }
-    for process in pool.takeFinished() { collectResults(of: process) }
+    let overdueProcesses = pool.supervisor.processDeadlines(at: now, isSuccess: pool.hasSucceeded)
+    for (process, limit) in overdueProcesses { handleTimeLimit(limit, of: process) }
+    for process in pool.takeFinished(at: now) { collectResults(of: process) }
   }
 
   /// Whether a process of the command is left, including a resident process without tasks.
@@ -51,6 +52,9 @@ extension CommandRunner {
 
   /// Does the work for past and future processes that should not delay an ack or a start.
   func tidyUp() { pool.tidyUp() }
+
+  /// Lets no task wait for an unkillable process from now on, because the worker is about to exit.
+  func beginShutdown() { pool.supervisor.isStopping = true }
 
   /// Gives up on processes that have survived SIGKILL: they belong to another user, or hang in a file system.
   func abandonProcesses() { pool.abandonProcesses() }

@@ -42,7 +42,7 @@ final class PerTaskRunner: CommandRunner {
     for task in tasks {
       log.record(
         AttemptResult(
-          of: task, runResult: process.result, line: line, duration: process.reapTime - process.startTime,
+          of: task, runResult: process.result, line: line, duration: process.duration,
           usage: process.child.usage, stderr: process.child.output.stderrTail, output: output))
     }
   }

@@ -29,12 +29,12 @@ final class ProcessPool {
     supervisor = CommandSupervisor(
       options, concurrency: environment.options.concurrency,
       outputSink: { environment.report(.output($0, $1)) },
-      reportUnstoppable: { environment.report(.unstoppable(pid: $0)) })
+      reportUnstoppable: { environment.report(.unstoppable($0)) })
   }
 
   /// How many more processes may run (`--jobs`).
   var freeSlots: Int { unusedSlots.count }
-  /// Whether all processes have exited, including those that a command has left in the background.
+  /// Whether no process is left to wait for, including those that a command has left in the background.
   var isEmpty: Bool { supervisor.count == 0 }
   var nextDeadline: Instant { supervisor.nextDeadline }
 
@@ -78,15 +78,11 @@ final class ProcessPool {
     if freeSlots > 0 { command.pipes.restock() }
   }
 
-  /// Terminates a process whose oldest task has exceeded `--timeout`.
+  /// Stops a process whose oldest task has exceeded `--timeout`, or what the process has left.
   func terminateForTimeout(_ process: TaskProcess) {
     guard let timeout = command.options.timeout else { return }
-    terminate(process, with: .timedOut(timeout), blaming: process.oldestTask)
-  }
-
-  private func terminate(_ process: TaskProcess, with runResult: RunResult, blaming task: HeldTask?) {
-    if !process.isTerminating { process.blamedTask = task }
-    supervisor.terminate(process, result: runResult)
+    supervisor.stop(process, result: .timedOut(timeout))
+    if process.isTerminating { process.blamedTask = process.oldestTask }
   }
 
   /// Reads lines from a process's descriptor 3, and terminates the process if a line is invalid.
@@ -110,14 +106,15 @@ final class ProcessPool {
     let wasKilled = isReaped && !process.hasExitStatus
     guard let reason, !wasKilled else { return nil }
     let invalidLine = InvalidLine(reason: reason, blamedTask: process.oldestTaskIfRead)
-    terminate(process, with: .noResult(reason), blaming: invalidLine.blamedTask)
+    if !process.isTerminating { process.blamedTask = invalidLine.blamedTask }
+    supervisor.terminate(process, result: .noResult(reason))
     return invalidLine
   }
 
   /// Reports a process that cannot be stopped, and detaches the output of all processes that are left.
   func abandonProcesses() {
     if let pid = supervisor.unstoppableGroup { environment.report(.leftRunning(pid: pid)) }
-    supervisor.detachOutput()
+    supervisor.detachRunning()
   }
 
   // MARK: Exited processes
@@ -155,17 +152,27 @@ final class ProcessPool {
     if runResult.isStopSignal, !isSuccess(runResult) { process.awaitStopSignal() }
   }
 
-  /// Removes and returns the commands whose processes are gone and whose output is complete.
-  func takeFinished() -> [TaskProcess] {
+  /// Returns whether a command has succeeded, by its exit status or by the result line of its single task.
+  func hasSucceeded(_ process: TaskProcess) -> Bool { isSuccess(effectiveResult(of: process)) }
+
+  /// Removes and returns the commands whose processes are gone or abandoned, and whose output is complete.
+  ///
+  /// An abandoned command keeps its slot, because its last process may still have a GPU, a port or a lock.
+  func takeFinished(at now: Instant) -> [TaskProcess] {
+    if !supervisor.abandoned.isEmpty {
+      unusedSlots += supervisor.takeVanished(at: now).compactMap(\.child.slot)
+    }
     let finished = supervisor.drainAndTakeFinished()
     for process in finished {
-      if let slot = process.child.slot { unusedSlots.append(slot) }
+      if let slot = process.child.slot, !process.isAbandoned { unusedSlots.append(slot) }
       // A failed command is reported anyway, and its task does not count as done.
-      guard process.wasKilled, process.sparesBackgroundProcesses, isSuccess(effectiveResult(of: process))
+      guard process.wasKilled, process.sparesBackgroundProcesses, hasSucceeded(process)
       else { continue }
       environment.report(.killedBackgroundProcesses(process.oldestTask ?? process.keptResults.first?.task))
     }
-    assert(unusedSlots.count + supervisor.count == environment.options.concurrency, "each job has one slot")
+    assert(
+      unusedSlots.count + supervisor.count + supervisor.abandoned.count == environment.options.concurrency,
+      "each job has one slot")
     return finished
   }
 

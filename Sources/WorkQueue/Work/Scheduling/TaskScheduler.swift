@@ -332,6 +332,7 @@ final class TaskScheduler {
     let unfinishedCount = tasks.prefetchedCount + tasks.runningCount
     // The tasks that a runner has accepted were counted for `--count`, so at a limit they still run.
     runner.stopAccepting(releasingUnstarted: reason != .limitReached)
+    commandRunner?.beginShutdown()
     processResults()
     releasePrefetched()
     let releasedCount = unfinishedCount - tasks.prefetchedCount - tasks.runningCount

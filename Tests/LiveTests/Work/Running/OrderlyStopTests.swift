@@ -194,4 +194,49 @@ import Testing
     #expect(result.error.contains("hang: attempt 1 of 1 failed: timed out"), "\(result.error)")
     #expect(isAlive("\(group)"))
   }
+
+  @Test(arguments: Stop.allCases, modes)
+  func `a stop reaches what a command has left at its exit`(stop: Stop, mode: [String]) throws {
+    // The script ends when `train` has set its trap, which it does before it prints its first line. A resident
+    // command is started once more.
+    let script = """
+      read task; cd '\(directory.path)'; [ ! -e pid ] || exit 1
+      \(train) >>log & until [ -s log ]; do sleep 0.1; done
+      echo $$ >pid; exit 143
+      """
+    let limit = stop == .timeout ? ["--timeout", "5s"] : ["--grace", "2s"]
+    let options = ["--count", "1", "--max-attempts", "1", "--kill-after", "1h"] + limit + mode
+    let worker = try worker(queue, options, script: script).start()
+    func contents(_ name: String) -> String {
+      (try? String(contentsOfFile: "\(directory.path)/\(name)", encoding: .utf8)) ?? ""
+    }
+    try waitUntil("the script is reaped") { Int32(contents("pid").dropLast()).map { kill($0, 0) } == -1 }
+    // After this second, the worker's signal no longer counts as part of the script's.
+    let reapTime = ContinuousClock.now
+    try waitUntil("a second has passed") { .now - reapTime > .seconds(1.5) }
+    if stop == .grace { worker.signal(SIGTERM) }
+    if stop == .cancel {
+      try waitUntil("ps shows the task") { try Program.workq("ps", queue).run().output.contains("model") }
+    }
+    let canceller =
+      stop == .cancel ? try Program.workq("cancel", queue, "model", "--timeout", "2m").start() : nil
+    try waitUntil("the program has got TERM") { contents("log").contains("saving") }
+    try gate.write("\n")
+    _ = try worker.end()
+    #expect(contents("log").hasSuffix("saved\n"))
+    if let canceller { try expect(canceller.end().status, equals: 0) }
+  }
+
+  @Test func `what is left after a signal to all processes gets no further TERM`() throws {
+    let program = #"trap "echo TERM" TERM; echo training in $PPID; until [ -e end ]; do sleep 0.1; done"#
+    let script = "cd '\(directory.path)'; sh -c '\(program)'; true"
+    let (worker, group) = try startTraining(["--grace", "2s", "--kill-after", "1h"], script: script)
+    kill(-group, SIGTERM)
+    worker.signal(SIGTERM)
+    try worker.waitForError("the grace period has ended")
+    try worker.waitForState("1 running")
+    try "".write(toFile: "\(directory.path)/end", atomically: false, encoding: .utf8)
+    try expect(worker.end().outputLines.dropFirst(), equals: ["TERM"])
+    try expectWaiting(in: queue, equals: 1)
+  }
 }

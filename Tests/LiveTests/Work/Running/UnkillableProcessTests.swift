@@ -1,0 +1,59 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Commands with a process that SIGKILL does not end, because it writes to a frozen file system.
+@Suite(.live, .enabled(if: FreezableDisk.isPossible, "it needs a file system of its own"))
+final class UnkillableProcessTests {
+  private let queue = freshQueue("unkillable")
+  private let disk: FreezableDisk
+
+  init() throws {
+    disk = try FreezableDisk()
+    try disk.freeze()
+    try publish(["stuck", "next"], to: queue)
+  }
+
+  @Test func `a successful task is acked, and the next one waits for the job`() throws {
+    let script = """
+      read task; [ $task = stuck ] || exit 0
+      touch \(disk.path)/file &
+      until grep -q '(touch) D' /proc/$!/stat; do sleep 0.1; done
+      """
+    let worker = try worker(queue, ["-v", "--drain"], script: script).start()
+    try worker.waitForError("(touch) has not ended 10 s after KILL")
+    // With a prefetch of 1, the broker delivers the next task only after the ack.
+    try expectWaiting(in: queue, equals: 0)
+    try worker.waitForState("0 running")
+    #expect(!worker.hasStarted(2))
+    try disk.thaw()
+    let result = try worker.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.error.contains(": 2 done"), "\(result.error)")
+  }
+
+  @Test(arguments: [[], ["--batch", "1"], ["--resident=lines"]])
+  func `a task that has timed out is settled only when the worker stops`(mode: [String]) throws {
+    let options = ["-v", "--timeout", "5s", "--kill-after", "1s", "--max-attempts", "1"] + mode
+    let worker = try worker(queue, options, script: "read task; exec touch \(disk.path)/file").start()
+    try worker.waitForError("(touch) has not ended 10 s after KILL")
+    try worker.waitForState("1 running")
+    worker.signal(SIGTERM)
+    let result = try worker.end()
+    #expect(result.status == 0, "\(result.error)")
+    try expectWaiting(in: "\(queue).failed", equals: 1)
+  }
+
+  @Test func `a second signal ends the worker`() throws {
+    let worker = try worker(queue, script: "echo $$; exec touch \(disk.path)/file").start()
+    try worker.waitForOutput("\n")
+    try waitUntil("the command is stuck") {
+      try String(contentsOfFile: "/proc/\(worker.output.dropLast())/stat", encoding: .utf8).contains(
+        "(touch) D")
+    }
+    worker.signal(SIGTERM)
+    try worker.wait(for: .finishing(1))
+    worker.signal(SIGTERM)
+    try expect(worker.end().status, equals: 143)
+  }
+}
