@@ -18,6 +18,8 @@ package final class Command {
     var brokerURL: String?
     /// Whether stdout is not printed, but collected for `CommandOutput.capturedStdout(upTo:)`.
     var capturesStdout: Bool = false
+    /// The file that gets all output, in `OutputMode.files`.
+    var outputFile: OutputFile?
   }
 
   /// What a new process finds on its stdin.
@@ -43,7 +45,6 @@ package final class Command {
   private let environment: [UInt8]
   private let programName: [UInt8]
   private let spawner: Spawner
-  private let reportWriteError: OutputFile.ErrorHandler
   /// Whether the program existed when this object was created.
   private let wasProgramFound: Bool
   /// Whether any process has been started successfully.
@@ -51,10 +52,8 @@ package final class Command {
   /// The `ChildProcess.startID` of the newest process; it begins at random, to differ from those of a nested workq.
   private var lastStartID: Int = .random(in: 0..<1 << 48)
 
-  /// Prepares a command; `reportWriteError` is needed only for `OutputMode.files`.
-  init(_ options: Options, reportWriteError: @escaping OutputFile.ErrorHandler = { _, _ in }) {
+  init(_ options: Options) {
     self.options = options
-    self.reportWriteError = reportWriteError
     let words: [[UInt8]] =
       switch options.program {
       case .arguments(let words): words
@@ -97,8 +96,7 @@ package final class Command {
     if options.program == .shell { arguments += body + [0] }
     return try spawn(
       arguments: arguments, variables: TaskEnvironment(task).bytes,
-      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, setup: setup,
-      outputFile: makeOutputFile(taskName: OutputFileName.taskName(forBody: body)))
+      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, setup: setup)
   }
 
   /// Starts a process for several tasks of one queue; `number` is the prefix of its tagged output.
@@ -121,12 +119,10 @@ package final class Command {
     if options.passesBodyAsArgument {
       for body in bodies { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
     }
-    let outputFile = try makeOutputFile(
-      taskName: bodies.count == 1 ? OutputFileName.taskName(forBody: bodies[0]) : "batch")
     let variables = "WORKQ_QUEUE=\(tasks[0].queueName)\0WORKQ_BATCH=\(tasks.count)\0"
     return try spawn(
       arguments: arguments, variables: Array(variables.utf8), input: .file(input), number: number,
-      setup: setup, outputFile: outputFile)
+      setup: setup)
   }
 
   /// Starts a process that reads any number of tasks from a pipe; `number` is the prefix of its tagged output.
@@ -135,22 +131,12 @@ package final class Command {
   func startResident(queue: String?, number: Int, setup: Setup) throws(RunResult) -> ChildProcess {
     let variables = queue.map { Array("WORKQ_QUEUE=\($0)\0".utf8) } ?? []
     return try spawn(
-      arguments: arguments, variables: variables, input: .pipe, number: number, setup: setup, outputFile: nil)
-  }
-
-  /// Creates the file for the output of a process; nil unless the mode is `OutputMode.files`.
-  private func makeOutputFile(taskName: @autoclosure () -> String?) throws(RunResult) -> OutputFile? {
-    guard case .files(let directory) = options.outputMode else { return nil }
-    do throws(SystemError) {
-      return try OutputFile(in: directory, taskName: taskName(), reportWriteError: reportWriteError)
-    } catch {
-      throw .unrunnable("cannot create a file in '\(directory)': \(error.description)", isTemporary: true)
-    }
+      arguments: arguments, variables: variables, input: .pipe, number: number, setup: setup)
   }
 
   /// Creates the descriptors of a process and starts it, with `variables` added to the shared environment.
   private func spawn(
-    arguments: [UInt8], variables: [UInt8], input: Input, number: Int, setup: Setup, outputFile: OutputFile?
+    arguments: [UInt8], variables: [UInt8], input: Input, number: Int, setup: Setup
   ) throws(RunResult) -> ChildProcess {
     do throws(SystemError) {
       let stdin: Int32
@@ -167,7 +153,7 @@ package final class Command {
       let resultChannel = try ResultChannel(pipes: pipes)
       let output = try CommandOutput(
         options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory, pipes: pipes,
-        capturesStdout: setup.capturesStdout, file: outputFile)
+        capturesStdout: setup.capturesStdout, file: setup.outputFile)
 
       lastStartID += 1
       let pid = try spawner.spawn(

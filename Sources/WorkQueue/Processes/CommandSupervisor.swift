@@ -74,7 +74,7 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// The latest time for the next calls of `processDeadlines(at:)` and `drainAndTakeFinished()`.
   var nextDeadline: Instant {
-    if let first = draining.first, !first.child.output.isDrainBlocked { return .past }
+    if let first = draining.first, !first.child.output.isDrainBlocked, !mustAwaitFile(first) { return .past }
     var deadline = Instant.never
     for run in running { deadline = min(deadline, run.nextDeadline) }
     for run in lingering { deadline = min(deadline, run.nextDeadline) }
@@ -257,6 +257,7 @@ final class CommandSupervisor<Member: CommandRun> {
     var byteBudget = CommandOutput.maxBytesPerTurn
     var finishedCount = 0
     for run in draining {
+      if mustAwaitFile(run) { break }
       if isInterrupted { byteBudget = CommandOutput.maxBytesPerTurn }
       let forwardResult = run.child.output.drain(byteBudget: &byteBudget, into: outputSink)
       if forwardResult == .incomplete {
@@ -272,6 +273,9 @@ final class CommandSupervisor<Member: CommandRun> {
     for run in finishedRuns where run.isAbandoned { abandoned.append(run) }
     return finishedRuns
   }
+
+  /// Returns whether a command's file is still being written; whoever learns of the task's end expects a complete file.
+  private func mustAwaitFile(_ run: Member) -> Bool { run.child.output.awaitsFile && !isInterrupted }
 
   /// Removes and returns the abandoned commands whose processes are gone.
   func takeVanished(at now: Instant) -> [Member] {

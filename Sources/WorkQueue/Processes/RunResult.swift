@@ -14,6 +14,8 @@ package enum RunResult: Error, Equatable {
   case signalled(Int32)
   /// workq has terminated the command after this time limit.
   case timedOut(Duration)
+  /// workq has terminated the command after its time limit, but a stalled output file may have blocked the command.
+  case timedOutInStall
   /// The command has given no usable result, for example because its result line is missing or malformed.
   case noResult(String)
   /// The command was stopped because the worker had to exit, by workq or by a signal to both.
@@ -49,7 +51,7 @@ package enum RunResult: Error, Equatable {
   /// Whether the result does not show if the command works, because workq has stopped the command or could not run it.
   var isInconclusive: Bool {
     switch self {
-    case .interrupted, .cancelled, .unrunnable: true
+    case .interrupted, .timedOutInStall, .cancelled, .unrunnable: true
     case .simulated, .exited, .signalled, .timedOut, .noResult, .invalidTask, .attemptsExceeded, .workersDied,
       .callerGone:
       false
@@ -76,6 +78,7 @@ package enum RunResult: Error, Equatable {
     case .exited(let status): "exit status \(status)"
     case .signalled(let signal): "killed by \(Signals.name(of: signal))"
     case .timedOut(let timeout): "timed out after \(Self.formattedTimeout(timeout))"
+    case .timedOutInStall: "timed out, but its output file had stalled"
     case .interrupted: "stopped because the worker exits"
     case .cancelled: "cancelled"
     case .noResult(let reason), .invalidTask(let reason), .unrunnable(let reason, _): reason

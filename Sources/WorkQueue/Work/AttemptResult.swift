@@ -55,7 +55,8 @@ package final class AttemptResult {
     case .attemptsExceeded(let times): times
     case .workersDied(let starts): task.attempt - 1 + starts
     case .cancelled where !task.hasStarted: task.attempt - 1
-    case .simulated, .exited, .signalled, .timedOut, .noResult, .interrupted, .cancelled, .invalidTask,
+    case .simulated, .exited, .signalled, .timedOut, .timedOutInStall, .noResult, .interrupted, .cancelled,
+      .invalidTask,
       .callerGone, .unrunnable:
       includingThisOne ? task.attempt : task.attempt - 1
     }

@@ -41,6 +41,8 @@ final class LossReport {
       return takeKillWarningIfDue()
     case .outputFileFailed(let path, let reason):
       return "cannot write to '\(path)': \(reason); the command continues, but its output is incomplete"
+    case .outputAbandoned(let path):
+      return "exiting while '\(path)' stalls, so that output is incomplete"
     case .outputUndeliverable(let task, let queue, let reason, let isUnroutable):
       guard queue != lastUndeliverableQueue else { return nil }
       lastUndeliverableQueue = queue

@@ -1,11 +1,7 @@
-internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
 /// Writes a worker's metrics to a file for the textfile collector of Prometheus's node exporter (text format 0.0.4).
-///
-/// The file is replaced with rename(2), so a reader never sees a partly written file. A lock file beside it prevents
-/// two workers from writing the same file.
 final class MetricsFile: WorkerObserver {
   /// One line of a metric.
   private struct Sample {
@@ -25,56 +21,39 @@ final class MetricsFile: WorkerObserver {
     case counter, gauge, histogram
   }
 
-  /// The mode of new files, which everybody may read.
-  private static let fileMode: mode_t = 0o644
-
   /// How often the file is written.
   let progressInterval: Duration = .seconds(15)
+  var fileThread: FileThread? { thread }
 
+  /// Makes all system calls for the file, so that a stalled mount delays no task.
+  private let thread: FileThread = FileThread()
   private let path: FilePath
   private let workerName: String
+  /// Nil until the file is locked.
+  private var lockedFile: LockedMetricsFile?
   private var nextWriteTime: Instant = .now
   private var reconnectCount: Int = 0
-  private var lastWriteFailed: Bool = false
+  /// Why the last write has failed; nil if it has succeeded.
+  private var lastFailure: Failure?
+  /// False during the first write, whose failure is thrown instead.
+  private var warnsOfFailures: Bool = false
 
-  /// Locks the file, and writes metrics that are all zero.
+  /// Locks the file, and writes metrics that are all zero; if that stalls, the worker starts all the same.
   ///
   /// - Throws: A failure with exit status 73 if the file cannot be written, or another worker has locked it.
   init(path: FilePath, queues: [String], workerName: String) throws(Failure) {
-    let resolvedPath = try Self.createAndResolve(path)
-    self.path = resolvedPath
+    self.path = path
     self.workerName = workerName
-    let lockPath = resolvedPath + ".lock"
-    // The descriptor is never closed, so that the lock lasts until the process exits.
-    let lock = unsafe open(lockPath.cString, O_CREAT | O_RDWR | O_CLOEXEC, Self.fileMode)
-    guard lock >= 0 else { throw Self.writeFailure(path: lockPath, errorNumber: errno) }
-    guard flock(lock, LOCK_EX | LOCK_NB) == 0 else {
-      throw Self.writeFailure(
-        path: resolvedPath, reason: "another worker writes to it (use a different file for each worker)")
+    thread.reportStall = { path, isStalled in
+      let state =
+        isStalled ? "stalls: until its file system responds, the metrics are out of date" : "no longer stalls"
+      Console().warning("'\(Quoted.escaped("\(path)"))' \(state)")
     }
-    try write(queues.map { WorkerState.QueueState(taskQueue: TaskQueue($0)) }, isConnected: false)
-  }
-
-  /// Creates the file if it is missing, and returns its path with all symbolic links resolved.
-  ///
-  /// rename(2) would replace a symbolic link or a device itself. So a link is resolved, and a device is refused.
-  private static func createAndResolve(_ path: FilePath) throws(Failure) -> FilePath {
-    var status = stat()
-    let hasStatus = unsafe stat(path.cString, &status) == 0
-    if hasStatus, status.st_mode & S_IFMT != S_IFREG {
-      throw writeFailure(path: path, reason: "it is not a regular file")
-    }
-    let isNew = unsafe access(path.cString, F_OK) != 0
-    let descriptor = unsafe open(path.cString, O_CREAT | O_WRONLY | O_CLOEXEC, fileMode)
-    guard descriptor >= 0 else { throw writeFailure(path: path, errorNumber: errno) }
-    // The node exporter runs as another user, and must be able to read the file whatever the umask is.
-    if isNew { fchmod(descriptor, fileMode) }
-    close(descriptor)
-    guard let target = unsafe realpath(path.cString, nil) else {
-      throw writeFailure(path: path, errorNumber: errno)
-    }
-    defer { unsafe free(target) }
-    return FilePath(unsafe String(cString: target))
+    let states = queues.map { WorkerState.QueueState(taskQueue: TaskQueue($0)) }
+    write(Array(text(for: states, isConnected: false).utf8))
+    thread.waitUnlessStalled()
+    if let lastFailure { throw lastFailure }
+    warnsOfFailures = true
   }
 
   func handle(_ event: WorkerEvent) {
@@ -85,54 +64,36 @@ final class MetricsFile: WorkerObserver {
       guard nextWriteTime.hasPassed else { return }
       nextWriteTime = .after(progressInterval)
       update(state)
-    case .stopped(let state): update(state)
+    case .stopped(let state):
+      thread.waitUnlessStalled()
+      update(state)
+      thread.waitUnlessStalled()
     default: break
     }
   }
 
-  /// Writes the file, and warns only about the first of consecutive failures, as on a full disk.
+  /// Begins to write the file, unless the previous write is still under way.
   private func update(_ state: WorkerState) {
-    do throws(Failure) {
-      try write(state.queues, isConnected: state.brokerAddress != nil)
-      lastWriteFailed = false
-    } catch {
-      if !lastWriteFailed { Console().warning(error.message) }
-      lastWriteFailed = true
+    guard thread.isIdle else { return }
+    write(Array(text(for: state.queues, isConnected: state.brokerAddress != nil).utf8))
+  }
+
+  private func write(_ bytes: [UInt8]) {
+    thread.submit(on: path) { [path, lockedFile] () -> (LockedMetricsFile?, Failure?) in
+      var file = lockedFile
+      do throws(Failure) {
+        if file == nil { file = try LockedMetricsFile(path) }
+        try file?.replaceContents(with: bytes)
+        return (file, nil)
+      } catch {
+        return (file, error)
+      }
+    } completion: { [self] file, failure in
+      lockedFile = file
+      // Only the first of consecutive failures, as on a full disk, is reported.
+      if let failure, lastFailure == nil, warnsOfFailures { Console().warning(failure.message) }
+      lastFailure = failure
     }
-  }
-
-  private func write(_ queues: [WorkerState.QueueState], isConnected: Bool) throws(Failure) {
-    let temporaryPath = path + ".new"
-    let descriptor = unsafe open(
-      temporaryPath.cString, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, Self.fileMode)
-    guard descriptor >= 0 else { throw Self.writeFailure(path: temporaryPath, errorNumber: errno) }
-    copyPermissions(to: descriptor)
-    let bytes = Array(text(for: queues, isConnected: isConnected).utf8)
-    let errorNumber = StandardStreams.writeAll(bytes, to: descriptor)
-    close(descriptor)
-    if let errorNumber { throw Self.writeFailure(path: temporaryPath, errorNumber: errorNumber) }
-    guard unsafe rename(temporaryPath.cString, path.cString) == 0 else {
-      throw Self.writeFailure(path: path, errorNumber: errno)
-    }
-  }
-
-  /// Gives a new file the group and mode of the current file, so that the current readers keep their access.
-  ///
-  /// Errors are ignored, because this user may not be allowed to set the group.
-  private func copyPermissions(to descriptor: Int32) {
-    var status = stat()
-    guard unsafe stat(path.cString, &status) == 0 else { return }
-    let unchangedOwner = uid_t.max
-    _ = fchown(descriptor, unchangedOwner, status.st_gid)
-    _ = fchmod(descriptor, status.st_mode & 0o777)
-  }
-
-  private static func writeFailure(path: FilePath, errorNumber: Int32) -> Failure {
-    writeFailure(path: path, reason: SystemError(code: errorNumber).description)
-  }
-
-  private static func writeFailure(path: FilePath, reason: String) -> Failure {
-    Failure(.cannotCreate, message: "cannot write metrics to '\(Quoted.escaped("\(path)"))': \(reason)")
   }
 
   // MARK: Format

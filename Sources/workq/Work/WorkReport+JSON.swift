@@ -53,6 +53,14 @@ extension WorkReport {
       taskFields(of: task, merging: [.event: "command_stopped", .signal: signal, .messageID: task.messageID])
     case .outputFileFailed(let path, let reason):
       [.event: "output_failed", .outputFile: path.description, .error: reason]
+    case .outputStalled(let path, isStalled: true): [.event: "output_stalled", .outputFile: path.description]
+    case .outputStalled(let path, isStalled: false):
+      [.event: "output_resumed", .outputFile: path.description]
+    case .outputAbandoned(let path):
+      [
+        .event: "output_failed", .outputFile: path.description,
+        .error: "the worker exits while the file stalls",
+      ]
     case .unstoppable(.foreign(let group)): [.event: "unstoppable", .pid: group]
     case .unstoppable(.unkillable(let pid, _)): [.event: "unkillable", .pid: pid]
     case .killedBackgroundProcesses(let task?):
@@ -150,7 +158,7 @@ extension WorkReport {
       switch (result.isOrphaned, result.decision, result.runResult) {
       case (true, _, _): "stale"
       case (_, .ack, _): "done"
-      case (_, _, .interrupted): "interrupted"
+      case (_, _, .interrupted), (_, _, .timedOutInStall): "interrupted"
       default: "failed"
       }
     switch result.runResult {

@@ -45,6 +45,7 @@ extension WorkReport {
     let consequence =
       (orphanedSuffix(for: result) ?? "; \(decisionText(for: result))") + task.outputFileSuffix
     if runResult == .interrupted { return "stopped after \(duration)\(consequence)" }
+    if runResult == .timedOutInStall { return "\(runResult.description)\(consequence)" }
     if runResult == .cancelled {
       return "cancelled\(task.hasStarted ? " after \(duration)" : "")\(consequence)"
     }

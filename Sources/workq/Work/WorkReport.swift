@@ -305,6 +305,9 @@ struct WorkReport {
         "\(process.message); its task runs until the process exits (to limit that time, use: sudo timeout 1h COMMAND)"
       case .unkillable: "\(process.message); it keeps its job until it ends"
       }
+    case .outputStalled(let path, isStalled: true):
+      "'\(path)' stalls: until its file system responds, no task starts, and commands block if they write much"
+    case .outputStalled(let path, isStalled: false): "'\(path)' no longer stalls"
     case .leftRunning(let pid): "process group \(pid) is still running; its task will also start again"
     case .resultOverdue(let task, let duration):
       "no result for task \(task.number) after \(duration.formatted): does the command write a line to "

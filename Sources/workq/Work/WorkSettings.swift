@@ -277,7 +277,7 @@ struct WorkSettings: Equatable {
   /// Creates the directory of `--output-dir`, and returns its absolute path.
   private static func prepare(outputDirectory: FilePath) throws(Failure) -> FilePath {
     do throws(SystemError) {
-      return try OutputFile.prepareDirectory(outputDirectory)
+      return try OutputDirectory.prepare(outputDirectory)
     } catch {
       throw Failure(
         .cannotCreate,

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdarg.h>
@@ -417,6 +418,12 @@ int eventfd(unsigned int count, int flags) {
   int number = descriptor_open(self, DESCRIPTOR_COUNTER, stream, stream);
   descriptor_at(self, number)->blocks = false;
   return number;
+}
+
+// A second thread would make a run depend on the real scheduler, so the program is left to its fallback.
+int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*function)(void *), void *argument) {
+  (void)thread, (void)attributes, (void)function, (void)argument;
+  return EPERM;
 }
 
 int pipe2(int ends[2], int flags) {

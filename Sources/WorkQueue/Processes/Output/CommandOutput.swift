@@ -133,8 +133,10 @@ final class CommandOutput {
   var isTruncated: Bool { sources.contains { $0.buffer?.isTruncated == true } }
   /// Whether `drain(byteBudget:into:)` cannot continue until workq's own output is writable.
   var isDrainBlocked: Bool { sources.first?.isBlocked == true }
-  /// Whether any channel is not read until workq's own output is writable.
-  var isAnySourceBlocked: Bool { sources.contains(where: \.isBlocked) }
+  /// Whether any channel is not read until workq's own output, or the file, accepts more.
+  var isAnySourceBlocked: Bool { file?.isFull == true || sources.contains(where: \.isBlocked) }
+  /// Whether the file should be complete in a moment, which is worth waiting for after `finishCollecting()`.
+  var awaitsFile: Bool { file?.isClosedOrStalled == false }
 
   /// Whether output is forwarded while the command runs.
   private var isStreamed: Bool { mode == .tagged || mode == .passthrough }
@@ -154,6 +156,7 @@ final class CommandOutput {
   ///
   /// After `finishCollecting()`, the loop only waits for the output on which `drain(byteBudget:into:)` is blocked.
   func watch(on loop: inout EventLoop) {
+    guard file?.isFull != true else { return }
     for source in isCollectionFinished ? sources.prefix(1) : sources[...] {
       if source.isBlocked {
         loop.watch(source.stream.rawValue, forReading: false, forWriting: true)
@@ -201,6 +204,7 @@ final class CommandOutput {
     guard !isCollectionFinished else { return }
     if let file {
       read(into: file, upTo: Self.maxPipeCapacity)
+      file.close()
     } else {
       for source in sources { source.readIntoBuffer(upTo: Self.maxPipeCapacity) }
     }
@@ -248,8 +252,8 @@ final class CommandOutput {
   ///
   /// Processes that outlive the command, such as daemons with a session of their own, may still write to the channel,
   /// and would die of SIGPIPE without a reader. cat(1) reads until the last writer has ended, even after workq's exit.
-  /// It copies to the `file` if there is one, and else a streamed channel to workq's stderr, and a buffered channel to
-  /// `/dev/null`.
+  /// It copies a streamed channel to workq's stderr, and a buffered channel to `/dev/null`. For a `file`, tee(1) does the
+  /// same and opens the file itself, which could block workq.
   private func closeFirstSource() {
     let source = sources.removeFirst()
     close(source.ends.write)
@@ -262,10 +266,10 @@ final class CommandOutput {
     defer { close(nullDevice) }
     // Clear O_NONBLOCK, so that cat(1) waits for more output.
     _ = fcntl(source.ends.read, F_SETFL, 0)
-    let destination = file?.descriptor ?? (source.buffer == nil ? STDERR_FILENO : nullDevice)
-    let name = Array("cat".utf8)
-    _ = try? Spawner(programName: name).spawn(
-      name + [0], environment: [], descriptors: [source.ends.read, destination, nullDevice])
+    let destination = file == nil && source.buffer == nil ? STDERR_FILENO : nullDevice
+    let words = file.map { [Array("tee".utf8), Array("-a".utf8), $0.path.bytes] } ?? [Array("cat".utf8)]
+    _ = try? Spawner(programName: words[0]).spawn(
+      words.flatMap { $0 + [0] }, environment: [], descriptors: [source.ends.read, destination, nullDevice])
   }
 
   // MARK: Forwarding

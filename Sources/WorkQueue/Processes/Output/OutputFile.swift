@@ -1,69 +1,99 @@
 internal import Glibc
-package import SystemSupport
+internal import SystemSupport
 
-/// The file in `--output-dir` to which workq appends the output of one process; workq never deletes it.
+/// The file in `--output-dir` to which workq appends the output of one process; workq never deletes a file that was used.
 ///
 /// The command writes to a pipe and not to the file, because a script that opens `/dev/stdout` again would empty a file.
-package final class OutputFile {
+/// No method blocks: the system calls are jobs of a `FileThread`.
+final class OutputFile {
   typealias ErrorHandler = (FilePath, SystemError) -> Void
 
+  /// While this many bytes are unwritten, the command's pipes are not read, so that the command blocks.
+  private static let maxUnwrittenCount: Int = 1 << 18
+
   let path: FilePath
-  let descriptor: Int32
+  /// The descriptor in the table of `thread`.
+  private let descriptor: Int32
+  private let thread: FileThread
   /// Receives the first write error; nil after that.
   private var reportWriteError: ErrorHandler?
+  /// The bytes that wait until the thread has written the earlier ones.
+  private var buffer: [UInt8] = []
+  /// The number of bytes in `buffer` and in the thread's jobs.
+  private var unwrittenCount: Int = 0
+  /// Whether bytes that are written by now had to wait for a stall.
+  private var hasEarlierStall: Bool = false
+  private(set) var isClosed: Bool = false
 
-  /// Creates a directory with its parents, and checks that files can be created in it.
-  ///
-  /// - Returns: The absolute path, by which people who have another working directory find the files.
-  package static func prepareDirectory(_ directory: FilePath) throws(SystemError) -> FilePath {
-    try makeDirectories(directory)
-    // The suffix makes the check fail for a regular file.
-    guard unsafe access((directory + "/.").cString, W_OK | X_OK) == 0,
-      let resolved = unsafe realpath(directory.cString, nil)
-    else { throw SystemError(code: errno) }
-    defer { unsafe free(resolved) }
-    return unsafe FilePath(
-      bytes: UnsafeBufferPointer(start: resolved, count: strlen(resolved)).map(UInt8.init(bitPattern:)))
-  }
-
-  private static func makeDirectories(_ directory: FilePath) throws(SystemError) {
-    if unsafe access(directory.cString, F_OK) == 0 { return }
-    guard errno == ENOENT, !directory.bytes.isEmpty else { throw SystemError(code: errno) }
-    if let parent = directory.parent { try makeDirectories(parent) }
-    guard unsafe mkdir(directory.cString, 0o777) == 0 || errno == EEXIST else {
-      throw SystemError(code: errno)
-    }
-  }
-
-  /// Creates a file with a new name, and the directory again if a clean-up has removed it.
-  init(in directory: FilePath, taskName: String?, reportWriteError: @escaping ErrorHandler)
-    throws(SystemError)
-  {
-    try Self.makeDirectories(directory)
-    // An empty file often fits on a full disk, but the command would do its work, and its output would be lost.
-    if Files.isDiskFull(directory.description) { throw SystemError(code: ENOSPC) }
-    let path = directory + "/\(OutputFileName.make(taskName: taskName))"
-    let descriptor = unsafe open(path.cString, O_WRONLY | O_CREAT | O_EXCL | O_APPEND | O_CLOEXEC, 0o666)
-    guard descriptor >= 0 else { throw SystemError(code: errno) }
+  init(path: FilePath, descriptor: Int32, thread: FileThread, reportWriteError: @escaping ErrorHandler) {
     self.path = path
     self.descriptor = descriptor
+    self.thread = thread
     self.reportWriteError = reportWriteError
   }
 
-  deinit { close(descriptor) }
+  var hasUnwrittenOutput: Bool { unwrittenCount > 0 }
+  /// Whether the caller should append nothing for now.
+  var isFull: Bool { unwrittenCount >= Self.maxUnwrittenCount }
+  /// Whether output has had to wait for a stall at any time, which may have blocked the command.
+  var hasStalled: Bool { hasEarlierStall || (hasUnwrittenOutput && thread.stalledPath != nil) }
+  /// Whether the file is closed, or is not worth waiting for because the thread has stalled.
+  var isClosedOrStalled: Bool { isClosed || thread.stalledPath != nil }
 
   /// Appends as many of the bytes as the file accepts; after an error, later bytes are tried all the same.
   func append(_ bytes: [UInt8]) {
+    let isWriting = unwrittenCount > buffer.count
+    buffer += bytes
+    unwrittenCount += bytes.count
+    if !isWriting { writeBuffer() }
+  }
+
+  /// Writes the rest, and closes the file.
+  func close() {
+    writeBuffer()
+    thread.submit(on: path) { [descriptor] in
+      // NFS may report only now that the server has refused a write.
+      Glibc.close(descriptor) == 0 ? nil : SystemError(code: errno)
+    } completion: { [self] error in
+      isClosed = true
+      if let error { reportWriteError.take()?(path, error) }
+    }
+  }
+
+  /// Closes and deletes a file whose process was not started; if that fails, only an empty file stays.
+  func remove() {
+    thread.submit(on: path) { [descriptor, path] in
+      Glibc.close(descriptor)
+      unsafe unlink(path.cString)
+    } completion: { [self] in
+      isClosed = true
+    }
+  }
+
+  private func writeBuffer() {
+    guard !buffer.isEmpty else { return }
+    let bytes = exchange(&buffer, with: [])
+    let startTime = Instant.now
+    thread.submit(on: path) { [descriptor] in
+      Self.write(bytes, to: descriptor)
+    } completion: { [self] error in
+      unwrittenCount -= bytes.count
+      if thread.lastStallEndTime >= startTime { hasEarlierStall = true }
+      if let error { reportWriteError.take()?(path, error) }
+      writeBuffer()
+    }
+  }
+
+  private static func write(_ bytes: [UInt8], to descriptor: Int32) -> SystemError? {
     var unwritten = bytes[...]
     while !unwritten.isEmpty {
-      let count = unsafe unwritten.withUnsafeBytes { unsafe write(descriptor, $0.baseAddress, $0.count) }
-      if count < 0 && errno == EINTR { continue }
-      guard count >= 0 else {
-        let error = SystemError(code: errno)
-        reportWriteError.take()?(path, error)
-        return
+      let count = unsafe unwritten.withUnsafeBytes {
+        unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
       }
+      if count < 0 && errno == EINTR { continue }
+      guard count >= 0 else { return SystemError(code: errno) }
       unwritten = unwritten.dropFirst(count)
     }
+    return nil
   }
 }

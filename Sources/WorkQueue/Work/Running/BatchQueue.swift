@@ -75,6 +75,12 @@ struct BatchQueue {
     entries = Fifo(allEntries.map { Entry(task: $0.task, batchSize: $0.batchSize, fillDeadline: .past) })
   }
 
+  /// Returns the tasks that `popBatch(at:)` would remove.
+  func peekBatch(at now: Instant) -> [HeldTask] {
+    var copy = self
+    return copy.popBatch(at: now) ?? []
+  }
+
   /// Removes and returns the first batch if it may start.
   mutating func popBatch(at now: Instant) -> [HeldTask]? {
     guard nextDeadline <= now, let first = entries.first else { return nil }

@@ -36,7 +36,8 @@ final class BatchRunner: CommandRunner {
   }
   var canStartAtOnce: Bool { roomInNextBatches > 0 }
   var nextDeadline: Instant {
-    min(pool.nextDeadline, pool.freeSlots > 0 ? unassigned.batches.nextDeadline : .never)
+    let canStart = pool.freeSlots > 0 && pool.outputDirectory?.isCreatingFile != true
+    return min(pool.nextDeadline, canStart ? unassigned.batches.nextDeadline : .never)
   }
 
   // MARK: Starting
@@ -58,7 +59,11 @@ final class BatchRunner: CommandRunner {
 
   func dispatch() {
     let now = environment.timer.currentTime()
-    while pool.freeSlots > 0, let batch = unassigned.batches.popBatch(at: now) { run(batch) }
+    while pool.freeSlots > 0, unassigned.batches.nextDeadline <= now {
+      let isPrepared = pool.prepareStart(workingOn: unassigned.batches.peekBatch(at: now))
+      guard isPrepared, let batch = unassigned.batches.popBatch(at: now) else { return }
+      run(batch)
+    }
   }
 
   private func run(_ batch: [HeldTask]) {
@@ -103,7 +108,7 @@ final class BatchRunner: CommandRunner {
     // No task publishes this output, so the user gets to see it, unless it is in a file.
     if !output.isEmpty, process.child.output.file == nil { environment.report(.output(.stdout, output[...])) }
     let ranAlone = process.keptResults.isEmpty && tasksWithoutLine.count == 1
-    if runResult == .interrupted || ranAlone {
+    if runResult == .interrupted || runResult == .timedOutInStall || ranAlone {
       for task in tasksWithoutLine {
         log.record(
           AttemptResult(

@@ -8,6 +8,8 @@ internal import SystemSupport
 protocol CommandRunner: TaskRunner {
   var pool: ProcessPool { get }
 
+  /// Prepares the start of a task, and returns whether `start(_:)` may follow; if not, ask again in each pass.
+  func prepareStart(of task: HeldTask) -> Bool
   /// Adds the descriptors that the runner reads or writes to the loop's next wait.
   func watch(on loop: inout EventLoop)
   /// Reads a bounded amount from each of the runner's descriptors that is ready.
@@ -27,7 +29,12 @@ extension CommandRunner {
   /// How many calls of read(2) suffice to empty the result pipe of a process that has exited.
   private static var finalReadCount: Int { 16 }
 
-  func watch(on loop: inout EventLoop) { pool.supervisor.watch(on: &loop) }
+  func prepareStart(of task: HeldTask) -> Bool { true }
+
+  func watch(on loop: inout EventLoop) {
+    pool.supervisor.watch(on: &loop)
+    pool.outputDirectory?.thread.watch(on: &loop)
+  }
 
   func read(_ ready: DescriptorSet) { readResultsAndOutput(ready) }
 
@@ -39,13 +46,19 @@ extension CommandRunner {
   func closeIdleProcesses() {}
 
   func advance(to now: Instant) {
+    pool.outputDirectory?.thread.poll()
     let overdueProcesses = pool.supervisor.processDeadlines(at: now, isSuccess: pool.hasSucceeded)
     for (process, limit) in overdueProcesses { handleTimeLimit(limit, of: process) }
     for process in pool.takeFinished(at: now) { collectResults(of: process) }
   }
 
-  /// Whether a process of the command is left, including a resident process without tasks.
+  /// Whether a process of the command is left, including a resident process without tasks, or output of a process.
   var hasProcesses: Bool { !pool.isEmpty }
+  /// Whether no process can start, because a file of `--output-dir` stalls.
+  var isOutputStalled: Bool { pool.outputDirectory?.thread.stalledPath != nil }
+
+  /// Reports the files whose output is lost, because the worker exits now.
+  func reportIncompleteFiles() { pool.reportIncompleteFiles() }
 
   /// Returns the oldest unfinished task of a process; nil if it has none, or is not one of the runner's processes.
   func oldestTask(ofProcess pid: Int32) -> HeldTask? { pool.supervisor.member(withPID: pid)?.oldestTask }
@@ -63,6 +76,7 @@ extension CommandRunner {
   func interrupt() {
     stopAccepting(releasingUnstarted: true)
     pool.supervisor.interruptAll()
+    pool.outputDirectory?.discardNextFile()
   }
 
   /// Reads what the processes have written to descriptor 3, stdout and stderr.

@@ -17,6 +17,8 @@ final class PerTaskRunner: CommandRunner {
   var canStartAtOnce: Bool { pool.freeSlots > 0 }
   var nextDeadline: Instant { pool.nextDeadline }
 
+  func prepareStart(of task: HeldTask) -> Bool { pool.prepareStart(workingOn: [task]) }
+
   func start(_ task: HeldTask) {
     do throws(RunResult) {
       let process = try pool.start(

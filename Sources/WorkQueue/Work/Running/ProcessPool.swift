@@ -1,3 +1,4 @@
+internal import AMQP
 internal import SystemSupport
 
 /// The processes of a command runner, and what all modes do alike: time limits, result lines and background processes.
@@ -11,6 +12,8 @@ final class ProcessPool {
 
   let command: Command
   let supervisor: CommandSupervisor<TaskProcess>
+  /// Nil without `--output-dir`.
+  let outputDirectory: OutputDirectory?
   private let environment: WorkerEnvironment
   /// The broker whose URL the commands get; nil unless `Command.Options.needsBrokerURL`.
   private let passedBroker: SourceBroker?
@@ -24,7 +27,15 @@ final class ProcessPool {
   init(command options: Command.Options, environment: WorkerEnvironment, sourceBroker: SourceBroker) {
     self.environment = environment
     passedBroker = options.needsBrokerURL ? sourceBroker : nil
-    command = Command(options) { environment.report(.outputFileFailed($0, reason: $1.description)) }
+    command = Command(options)
+    if case .files(let path) = options.outputMode {
+      outputDirectory = OutputDirectory(path) {
+        environment.report(.outputFileFailed($0, reason: $1.description))
+      }
+      outputDirectory?.thread.reportStall = { environment.report(.outputStalled($0, isStalled: $1)) }
+    } else {
+      outputDirectory = nil
+    }
     unusedSlots = (1...environment.options.concurrency).reversed()
     supervisor = CommandSupervisor(
       options, concurrency: environment.options.concurrency,
@@ -34,13 +45,29 @@ final class ProcessPool {
 
   /// How many more processes may run (`--jobs`).
   var freeSlots: Int { unusedSlots.count }
-  /// Whether no process is left to wait for, including those that a command has left in the background.
-  var isEmpty: Bool { supervisor.count == 0 }
-  var nextDeadline: Instant { supervisor.nextDeadline }
+  /// Whether nothing is left to wait for: no process, even in the background, and no output that is not in its file.
+  var isEmpty: Bool { supervisor.count == 0 && !mustAwaitFiles }
+  var nextDeadline: Instant { min(supervisor.nextDeadline, outputDirectory?.thread.nextDeadline ?? .never) }
 
+  /// Whether the worker must stay for its files; only `--grace` or a second signal gives up stalled output.
+  private var mustAwaitFiles: Bool {
+    guard let outputDirectory, !outputDirectory.thread.isIdle else { return false }
+    guard outputDirectory.thread.stalledPath != nil else { return true }
+    return !supervisor.isInterrupted && !outputDirectory.incompleteFiles.isEmpty
+  }
   private var runsOneTaskPerProcess: Bool { command.options.mode == .perTask }
 
   // MARK: Running processes
+
+  /// Begins to create the output file of the process for one task or a batch; `tasks` is read only if there is a file.
+  ///
+  /// - Returns: Whether `start(workingOn:capturesStdout:)` may be called; if not, ask again in each pass.
+  func prepareStart(workingOn tasks: @autoclosure () -> [HeldTask]) -> Bool {
+    guard let outputDirectory else { return true }
+    let tasks = tasks()
+    let taskName = tasks.count == 1 ? OutputFileName.taskName(forBody: tasks[0].message.body) : "batch"
+    return outputDirectory.prepareFile(taskName: taskName)
+  }
 
   /// Starts a process for one task or a batch, with its `--timeout`, or without tasks a resident process.
   ///
@@ -51,16 +78,14 @@ final class ProcessPool {
     assert(freeSlots > 0, "no more processes run than --jobs allows")
     startCount += 1
     let setup = Command.Setup(
-      slot: unusedSlots.last, brokerURL: passedBroker?.secretURL, capturesStdout: capturesStdout)
+      slot: unusedSlots.last, brokerURL: passedBroker?.secretURL, capturesStdout: capturesStdout,
+      outputFile: try outputDirectory?.takeFile())
     let child: ChildProcess
-    switch command.options.mode {
-    case .perTask:
-      child = try command.start(tasks[0], setup: setup)
-    case .batch(let format, _, _):
-      child = try command.startBatch(tasks, format: format, number: startCount, setup: setup)
-    case .resident:
-      let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
-      child = try command.startResident(queue: onlyQueue, number: startCount, setup: setup)
+    do throws(RunResult) {
+      child = try spawn(for: tasks, setup: setup)
+    } catch {
+      setup.outputFile?.remove()
+      throw error
     }
     unusedSlots.removeLast()
     let process = TaskProcess(child)
@@ -72,16 +97,31 @@ final class ProcessPool {
     return process
   }
 
+  private func spawn(for tasks: [HeldTask], setup: Command.Setup) throws(RunResult) -> ChildProcess {
+    switch command.options.mode {
+    case .perTask:
+      return try command.start(tasks[0], setup: setup)
+    case .batch(let format, _, _):
+      return try command.startBatch(tasks, format: format, number: startCount, setup: setup)
+    case .resident:
+      let onlyQueue = environment.hasMultipleQueues ? nil : environment.queues[0].name
+      return try command.startResident(queue: onlyQueue, number: startCount, setup: setup)
+    }
+  }
+
   /// Does the work for past and future processes that should not delay an ack or a start.
   func tidyUp() {
     command.pipes.closeUsedPipes()
     if freeSlots > 0 { command.pipes.restock() }
+    outputDirectory?.discardUnwantedFile()
   }
 
   /// Stops a process whose oldest task has exceeded `--timeout`, or what the process has left.
   func terminateForTimeout(_ process: TaskProcess) {
     guard let timeout = command.options.timeout else { return }
-    supervisor.stop(process, result: .timedOut(timeout))
+    // With `--no-ack`, a task that is released is lost, so it must fail and be retried.
+    let isExcused = process.child.output.file?.hasStalled == true && environment.options.acksAfterRun
+    supervisor.stop(process, result: isExcused ? .timedOutInStall : .timedOut(timeout))
     if process.isTerminating { process.blamedTask = process.oldestTask }
   }
 
@@ -115,6 +155,11 @@ final class ProcessPool {
   func abandonProcesses() {
     if let pid = supervisor.unstoppableGroup { environment.report(.leftRunning(pid: pid)) }
     supervisor.detachRunning()
+  }
+
+  /// Reports the files whose output is lost, because the worker exits now.
+  func reportIncompleteFiles() {
+    for path in outputDirectory?.incompleteFiles ?? [] { environment.report(.outputAbandoned(path)) }
   }
 
   // MARK: Exited processes

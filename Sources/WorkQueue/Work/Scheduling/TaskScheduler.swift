@@ -88,7 +88,10 @@ final class TaskScheduler {
       return .newTask
     }
     // A task that has to wait here could reach the delivery limit by a lost connection, so a copy resets its count now.
-    if isNearDeliveryLimit(task.history), tasks.nextToStart() !== task || !mayStart(task) {
+    var mustWait: Bool {
+      tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
+    }
+    if isNearDeliveryLimit(task.history), mustWait {
       settler.replace(task, recording: task.history.recordedStarts)
     }
     return .newTask
@@ -157,6 +160,7 @@ final class TaskScheduler {
       newlineGuard.inspect(
         body: task.message.body, now: environment.timer.turnTime, report: environment.report)
       guard environment.timer.isDueOrSchedule(newlineGuard.earliestStart) else { break }
+      guard commandRunner?.prepareStart(of: task) != false else { break }
       // A task that was published before its run comes back with the rest of its plan, and is not planned again.
       let plan = task.plan ?? makePlan(for: task)
       if plan.publishes {
@@ -223,7 +227,7 @@ final class TaskScheduler {
   // MARK: Running tasks
 
   var nextDeadline: Instant { log.hasResults ? .past : runner.nextDeadline }
-  /// Whether a process of the command is left, including a resident process without tasks.
+  /// Whether a process of the command is left, including a resident process without tasks, or output of a process.
   var hasProcesses: Bool { commandRunner?.hasProcesses == true }
 
   func watch(on loop: inout EventLoop) { commandRunner?.watch(on: &loop) }
@@ -263,7 +267,7 @@ final class TaskScheduler {
   private func process(_ result: AttemptResult) {
     let task = result.task
     switch result.runResult {
-    case .interrupted:
+    case .interrupted, .timedOutInStall:
       abortedCount += 1
     case .unrunnable(let reason, let isTemporary):
       abortedCount += 1
@@ -348,6 +352,9 @@ final class TaskScheduler {
 
   /// Asks resident processes to exit, once no task is left for them.
   func closeIdleProcesses() { commandRunner?.closeIdleProcesses() }
+
+  /// Reports the files of `--output-dir` whose output is lost, because the worker exits now.
+  func reportIncompleteFiles() { commandRunner?.reportIncompleteFiles() }
 
   /// Interrupts all tasks, and blocks until the commands have exited.
   ///

@@ -137,4 +137,27 @@ import Testing
     #expect(Int(result.status) == status)
     #expect(result.error.contains("--output-dir"), "\(result.error)")
   }
+
+  @Test(arguments: [[], ["--batch", "1"]])
+  func `a command that cannot be started leaves no file`(mode: [String]) throws {
+    try publish(["a"], to: queue)
+    let options = ["--drain", "--output-dir", directory] + mode
+    try expect(Program.workq(["work", "-q", queue] + options + ["--", "/no/such"]).run().status, equals: 78)
+    try expect(files(), equals: [:])
+  }
+
+  @Test func `a task that is parked without a run leaves no file`() throws {
+    try Program.workq("publish", "-q", queue, "-H", "x-workq-attempts:=9", "old").succeed()
+    try expect(work(["--drain"], script: "true").run().status, equals: 1)
+    try expect(files(), equals: [:])
+  }
+
+  @Test(.disabled(if: TestEnvironment.isSanitized, "a sanitizer has threads of its own"))
+  func `only a worker with such a file has a second thread, whose files no command inherits`() throws {
+    try publish(["a", "b"], to: queue)
+    let script = "ls /proc/$PPID/task | wc -l; ls -l /proc/$PPID/fd | grep -c '[.]log$'; true"
+    try expect(worker(queue, ["--count", "1"], script: script).succeed().output, equals: "1\n0\n")
+    try work(["--count", "1"], script: script).succeed()
+    try expect(Array(files().values), equals: ["2\n0\n"])
+  }
 }
