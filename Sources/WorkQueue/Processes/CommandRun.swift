@@ -85,7 +85,7 @@ class CommandRun {
   /// When the supervisor must next act on this run.
   var nextDeadline: Instant { min(timeLimit?.time ?? .never, nextCheckTime) }
 
-  /// Sets the limit at which `CommandSupervisor.processDeadlines(at:)` returns this run, unless the run is ending.
+  /// Sets the limit at which `CommandSupervisor.processDeadlines(at:isSuccess:)` returns this run, unless the run is ending.
   func setTimeLimit(_ limit: TimeLimit?) {
     if !isTerminating, !hasBeenReaped { timeLimit = limit }
   }

@@ -72,7 +72,7 @@ final class CommandSupervisor<Member: CommandRun> {
   /// The number of commands that `drainAndTakeFinished()` has yet to return.
   var count: Int { running.count + lingering.count + draining.count }
 
-  /// The latest time for the next calls of `processDeadlines(at:)` and `drainAndTakeFinished()`.
+  /// The latest time for the next calls of `processDeadlines(at:isSuccess:)` and `drainAndTakeFinished()`.
   var nextDeadline: Instant {
     if let first = draining.first, !first.child.output.isDrainBlocked, !mustAwaitFile(first) { return .past }
     var deadline = Instant.never
@@ -94,7 +94,8 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Checks the processes of the commands that are ending; call this in each turn, after reaping all children.
   ///
-  /// - Parameter isSuccess: Whether a command has succeeded, so that its task need not wait for an unkillable process.
+  /// A command for which `isSuccess` is true does not wait for an unkillable process.
+  ///
   /// - Returns: The commands that have reached their time limit, which is cleared.
   func processDeadlines(at now: Instant, isSuccess: (Member) -> Bool) -> [(
     run: Member, limit: CommandRun.TimeLimit.Kind

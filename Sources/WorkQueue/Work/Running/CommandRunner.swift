@@ -54,6 +54,8 @@ extension CommandRunner {
 
   /// Whether a process of the command is left, including a resident process without tasks, or output of a process.
   var hasProcesses: Bool { !pool.isEmpty }
+  /// Whether every job is kept by the unkillable process of a command that has finished.
+  var areAllJobsLost: Bool { pool.areAllJobsLost }
   /// Whether no process can start, because a file of `--output-dir` stalls.
   var isOutputStalled: Bool { pool.outputDirectory?.thread.stalledPath != nil }
 

@@ -45,6 +45,8 @@ final class ProcessPool {
 
   /// How many more processes may run (`--jobs`).
   var freeSlots: Int { unusedSlots.count }
+  /// Whether every job is kept by the unkillable process of a command that has finished.
+  var areAllJobsLost: Bool { unusedSlots.isEmpty && supervisor.count == 0 }
   /// Whether nothing is left to wait for: no process, even in the background, and no output that is not in its file.
   var isEmpty: Bool { supervisor.count == 0 && !mustAwaitFiles }
   var nextDeadline: Instant { min(supervisor.nextDeadline, outputDirectory?.thread.nextDeadline ?? .never) }

@@ -255,6 +255,11 @@ final class TaskScheduler {
   /// Applies the time limits of running tasks, and settles the tasks that have finished.
   func advance() {
     runner.advance(to: environment.timer.currentTime())
+    if let areAllJobsLost = commandRunner?.areAllJobsLost {
+      if areAllJobsLost != throttle.areAllJobsLost { throttle.areAllJobsLost = areAllJobsLost }
+      // The gate does not do this at a limit such as `--count`, where accepted tasks still run.
+      if areAllJobsLost { runner.releaseUnstarted(of: nil) }
+    }
     processResults()
   }
 

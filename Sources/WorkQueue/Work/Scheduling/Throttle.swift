@@ -1,13 +1,14 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Holds back the starts of tasks from all queues, for three reasons.
+/// Holds back the starts of tasks from all queues, for four reasons.
 ///
 /// 1. `--rate` limits the starts in a period.
 /// 2. `--pause-after` is a circuit breaker. After that many failures in a row, no task starts until a delay has passed.
 ///    Then one task, the probe, runs alone: its success ends the pause, and its failure doubles the delay.
 /// 3. During an outage the command cannot be run at all, for example because fork(2) fails. Starts are retried with
 ///    back-off.
+/// 4. Every job is kept by a process that SIGKILL does not end, which may last for days.
 ///
 /// Only the scheduler changes the throttle.
 package final class Throttle {
@@ -73,8 +74,10 @@ package final class Throttle {
   private var consecutiveFailures: Int = 0
   /// The hashes of these tasks, so that one task that fails again and again does not cause a pause.
   private var failedTaskHashes: Set<Int> = []
-  private var pause: Pause? { didSet { isFailing = pause != nil || outage != nil } }
-  private var outage: Outage? { didSet { isFailing = pause != nil || outage != nil } }
+  private var pause: Pause? { didSet { updateIsFailing() } }
+  private var outage: Outage? { didSet { updateIsFailing() } }
+  /// Whether unkillable processes keep all jobs, so that other workers should get the tasks.
+  var areAllJobsLost: Bool = false { didSet { updateIsFailing() } }
   /// Whether the command keeps failing (`--pause-after`), or cannot be run at all.
   ///
   /// This is stored, because the worker asks for the gate several times for each task.
@@ -92,6 +95,7 @@ package final class Throttle {
 
   var gate: Gate {
     guard isFailing || rate != nil else { return .open }
+    if areAllJobsLost { return .requeuesUnstarted }
     if let outage, !timer.isDueOrSchedule(outage.retryTime) { return .requeuesUnstarted }
     if let pause, !timer.isDueOrSchedule(pause.probeTime) { return .requeuesUnstarted }
     // The probe may be waiting for its batch, and must not be requeued.
@@ -112,6 +116,8 @@ package final class Throttle {
     }
     if isFailing { pause?.probeNumber = taskNumber }
   }
+
+  private func updateIsFailing() { isFailing = pause != nil || outage != nil || areAllJobsLost }
 
   // MARK: Outages
 

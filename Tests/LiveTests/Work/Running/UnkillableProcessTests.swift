@@ -11,25 +11,38 @@ final class UnkillableProcessTests {
   init() throws {
     disk = try FreezableDisk()
     try disk.freeze()
+    try Program.workq("declare", queue, "--type", "quorum").succeed()
     try publish(["stuck", "next"], to: queue)
   }
 
-  @Test func `a successful task is acked, and the next one waits for the job`() throws {
-    let script = """
-      read task; [ $task = stuck ] || exit 0
-      touch \(disk.path)/file &
-      until grep -q '(touch) D' /proc/$!/stat; do sleep 0.1; done
-      """
-    let worker = try worker(queue, ["-v", "--drain"], script: script).start()
+  private var scriptThatLeavesAProcess: String {
+    """
+    read task; [ $task = stuck ] || exit 0
+    touch \(disk.path)/file &
+    until grep -q '(touch) D' /proc/$!/stat; do sleep 0.1; done
+    """
+  }
+
+  @Test func `a successful task is acked, and the next one waits in the queue until the job is free`() throws
+  {
+    let worker = try worker(queue, ["-v", "--drain"], script: scriptThatLeavesAProcess).start()
     try worker.waitForError("(touch) has not ended 10 s after KILL")
-    // With a prefetch of 1, the broker delivers the next task only after the ack.
-    try expectWaiting(in: queue, equals: 0)
-    try worker.waitForState("0 running")
+    try worker.wait(for: .done("stuck"))
+    // The quorum queue would count the cancelled consumer for as long as a delivery is unacked.
+    try waitUntil("the worker holds no task") { try consumers(of: queue) == 0 }
+    try expectWaiting(in: queue, equals: 1)
     #expect(!worker.hasStarted(2))
     try disk.thaw()
     let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.contains(": 2 done"), "\(result.error)")
+  }
+
+  @Test func `a worker at its limit does not wait for a job for its last batch`() throws {
+    let options = ["--count", "2", "--batch", "1", "--prefetch", "2"]
+    let result = try worker(queue, options, script: scriptThatLeavesAProcess).run()
+    #expect(result.error.contains(": 1 done, 1 requeued"), "\(result.error)")
+    try expectWaiting(in: queue, equals: 1)
   }
 
   @Test(arguments: [[], ["--batch", "1"], ["--resident=lines"]])
