@@ -61,7 +61,17 @@ final class StalledFileTests {
     try worker.waitForError("timed out, but its output file had stalled; requeued")
     try expectWaiting(in: queue, equals: 1)
     try disk.thaw()
-    try expect(worker.end().status, equals: 0)
+    try expect(worker.end().status, equals: 75)
+  }
+
+  @Test(arguments: [(10, Int32(1)), (10_000_000, 75)])
+  func `an earlier stall excuses a timeout only if it has blocked the command`(byteCount: Int, status: Int32)
+    throws
+  {
+    let options = ["--timeout", "20s", "--max-attempts", "1", "--count", "1"]
+    let worker = try startAndFreeze(options, script: "head -c \(byteCount) /dev/zero; sleep 600")
+    try disk.thaw()
+    try expect(worker.end().status, equals: status)
   }
 
   @Test func `a finished task is acked, and the exit waits for its output`() throws {

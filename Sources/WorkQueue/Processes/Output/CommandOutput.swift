@@ -252,8 +252,8 @@ final class CommandOutput {
   ///
   /// Processes that outlive the command, such as daemons with a session of their own, may still write to the channel,
   /// and would die of SIGPIPE without a reader. cat(1) reads until the last writer has ended, even after workq's exit.
-  /// It copies a streamed channel to workq's stderr, and a buffered channel to `/dev/null`. For a `file`, tee(1) does the
-  /// same and opens the file itself, which could block workq.
+  /// It copies a streamed channel to workq's stderr, and a buffered channel to `/dev/null`. For a `file`, tee(1) takes the
+  /// place of cat(1), because tee(1) opens the file itself, and opening it here could block.
   private func closeFirstSource() {
     let source = sources.removeFirst()
     close(source.ends.write)

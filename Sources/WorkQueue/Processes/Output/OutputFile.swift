@@ -21,7 +21,7 @@ final class OutputFile {
   private var buffer: [UInt8] = []
   /// The number of bytes in `buffer` and in the thread's jobs.
   private var unwrittenCount: Int = 0
-  /// Whether bytes that are written by now had to wait for a stall.
+  /// Whether the file was full at the end of a stall.
   private var hasEarlierStall: Bool = false
   private(set) var isClosed: Bool = false
 
@@ -35,7 +35,7 @@ final class OutputFile {
   var hasUnwrittenOutput: Bool { unwrittenCount > 0 }
   /// Whether the caller should append nothing for now.
   var isFull: Bool { unwrittenCount >= Self.maxUnwrittenCount }
-  /// Whether output has had to wait for a stall at any time, which may have blocked the command.
+  /// Whether output waits for a stall now, or an earlier stall has held up so much output that the command blocked.
   var hasStalled: Bool { hasEarlierStall || (hasUnwrittenOutput && thread.stalledPath != nil) }
   /// Whether the file is closed, or is not worth waiting for because the thread has stalled.
   var isClosedOrStalled: Bool { isClosed || thread.stalledPath != nil }
@@ -77,8 +77,8 @@ final class OutputFile {
     thread.submit(on: path) { [descriptor] in
       Self.write(bytes, to: descriptor)
     } completion: { [self] error in
+      if isFull, thread.lastStallEndTime >= startTime { hasEarlierStall = true }
       unwrittenCount -= bytes.count
-      if thread.lastStallEndTime >= startTime { hasEarlierStall = true }
       if let error { reportWriteError.take()?(path, error) }
       writeBuffer()
     }

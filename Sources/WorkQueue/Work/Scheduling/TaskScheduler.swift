@@ -32,6 +32,8 @@ final class TaskScheduler {
   private var begunCount: Int = 0
   /// The number of these attempts that do not count for `--count`, because their tasks were requeued without a result.
   private var abortedCount: Int = 0
+  /// Whether a task has timed out in a stall when a limit was reached, so that this run cannot try the task again.
+  private var hasStalledTaskAtLimit: Bool = false
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, throttle: Throttle,
@@ -261,6 +263,11 @@ final class TaskScheduler {
       if areAllJobsLost { runner.releaseUnstarted(of: nil) }
     }
     processResults()
+    // The other tasks finish first, because a worker that has failed no longer reconnects for them.
+    if hasStalledTaskAtLimit, tasks.runningCount == 0 {
+      hasStalledTaskAtLimit = false
+      shutdown.begin(.unrunnable("the command \(RunResult.timedOutInStall.description)", isTemporary: true))
+    }
   }
 
   // MARK: Results
@@ -272,8 +279,11 @@ final class TaskScheduler {
   private func process(_ result: AttemptResult) {
     let task = result.task
     switch result.runResult {
-    case .interrupted, .timedOutInStall:
+    case .interrupted:
       abortedCount += 1
+    case .timedOutInStall:
+      abortedCount += 1
+      if shutdown.reason == .limitReached { hasStalledTaskAtLimit = true }
     case .unrunnable(let reason, let isTemporary):
       abortedCount += 1
       handleUnrunnableCommand(reason, isTemporary: isTemporary, isSpawnFailure: !task.hasStarted)
