@@ -4,19 +4,22 @@
 package final class BrokerList {
   /// The addresses at the last call of `refresh()`.
   package private(set) var addresses: [Address]
-  private let reload: () -> [Address]?
+  private let reload: (() -> [Address]?)?
 
   /// Creates a list that `reload` keeps up to date.
   ///
   /// `reload` returns the current addresses. If it cannot find them out, it returns nil, and the list stays as it is.
-  package init(_ addresses: [Address], reload: @escaping () -> [Address]? = { nil }) {
+  package init(_ addresses: [Address], reload: (() -> [Address]?)? = nil) {
     self.addresses = addresses
     self.reload = reload
   }
 
+  /// Whether the addresses, or their credentials, can change while the process runs.
+  package var canChange: Bool { reload != nil }
+
   /// Reloads the addresses, and returns them.
   package func refresh() -> [Address] {
-    if let current = reload() { addresses = current }
+    if let current = reload?() { addresses = current }
     return addresses
   }
 

@@ -116,4 +116,12 @@ import Testing
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
   }
+
+  @Test(.long) func `with --no-ack, a worker keeps its outputs until its file has the new password`() throws {
+    let (worker, next) = try startRefusedWorker(["--no-ack"])
+    try gate.write("\n")
+    try worker.wait(for: .done("long"))
+    try changePasswordInFile()
+    try waitUntil("all outputs are published") { try waiting(in: next) == 3 }
+  }
 }

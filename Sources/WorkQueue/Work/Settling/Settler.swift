@@ -383,6 +383,9 @@ final class Settler {
       if isNews, let refusal { environment.report(.loginRefused(refusal, runningCount: tasks.runningCount)) }
     }
     guard let refusal, tasks.runningCount == 0, tasks.publishingCount > 0 else { return }
+    // With `--no-ack`, the exit loses the tasks that wait for their copies, so a service waits for its file to change.
+    let options = environment.options
+    guard options.acksAfterRun || options.limits.isBounded || !environment.brokers.canChange else { return }
     shutdown.begin(.failure(refusal))
     releaseUnpublished()
   }
