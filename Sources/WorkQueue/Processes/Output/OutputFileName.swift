@@ -47,11 +47,15 @@ package enum OutputFileName {
   private static func lastComponent(of text: String) -> Substring? {
     guard let path = path(in: text), let component = path.split(separator: "/").last else { return nil }
     // These characters separate a password from its user, its key or the next field.
-    func hasSeparator(_ text: Substring) -> Bool { text.contains { $0.isWhitespace || ":=;&|".contains($0) } }
+    func hasSeparator(_ text: Substring) -> Bool {
+      text.contains { $0.isWhitespace || ":=,;&|".contains($0) }
+    }
     guard !hasSeparator(component) else { return nil }
     guard component.unicodeScalars.allSatisfy(isSafe) || hasExtension(component) else { return nil }
     // The directories of a path may have such characters, but the slash could also be part of a password.
-    guard isRooted(path) else { return hasSeparator(path) || path.contains(",") ? nil : component }
+    guard isRooted(path) else {
+      return hasSeparator(path) || (component != path && component.contains("@")) ? nil : component
+    }
     return path.contains(where: \.isWhitespace) && !hasExtension(component) ? nil : component
   }
 
@@ -80,6 +84,6 @@ package enum OutputFileName {
   }
 
   private static func isSafe(_ scalar: Unicode.Scalar) -> Bool {
-    scalar.properties.isAlphabetic || "0123456789._+,@-".unicodeScalars.contains(scalar)
+    scalar.properties.isAlphabetic || "0123456789._+@-".unicodeScalars.contains(scalar)
   }
 }

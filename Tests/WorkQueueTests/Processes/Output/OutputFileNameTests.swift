@@ -8,7 +8,7 @@ import Testing
     ("shop", "shop"), ("/srv/films/beta.mkv\n", "beta.mkv"), ("../../escape", "escape"),
     ("photos/2026/", "2026"),
     ("/my films/Amélie-Director's-cut.mkv", "Amélie-Director_s-cut.mkv"),
-    ("/data/year=2026/a,b.csv", "a,b.csv"), ("https://example.org/logo@2x.png", "logo@2x.png"),
+    ("/data/year=2026/a.csv", "a.csv"), ("https://example.org/logo@2x.png", "logo@2x.png"),
     ("-rf", "-rf"), ("..", ".."),
     ("a\u{1b}[2J\u{0}.txt", "a__2J_.txt"), ("https://me:secret@example.org/a/b.pdf?token=x/y#z", "b.pdf"),
   ])
@@ -22,7 +22,8 @@ import Testing
     "me:secret@example.org", "https://me:secret@example.org", "https://example.org?next=/secret",
     "login alice s3cret host.com", "./login alice s3cret host.com", "login alice s3/cret",
     "/bin/login alice s3/cret",
-    "alice:s3/cret", "password=s3/cret", "alice,s3cret,host.com", "alice;s3cret;host.com",
+    "alice:s3/cret", "/data/in.csv,alice,s3cret", "scott/s3cret@db", "password=s3/cret",
+    "alice,s3cret,host.com", "alice;s3cret;host.com",
     "alice\ts3cret\thost.com",
     "https://me:s3/cret@example.org", "https://me:s3/cr?et@example.org",
     "https://example.org/login alice s3/cr.et",
