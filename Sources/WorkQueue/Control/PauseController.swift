@@ -193,7 +193,8 @@ package struct PauseController: ~Copyable {
   private mutating func startCommandIfReady(on connection: Connection) throws(AMQPError) -> ExitReason? {
     var isReady = true
     for index in queues.indices {
-      try queues[index].workers.detectTypeIfNeeded(on: connection)
+      // Just before the next request, no reply is on its way that the closed channel would lose.
+      if isRequestDue { try queues[index].workers.detectTypeIfNeeded(on: connection) }
       let readiness = queues[index].updateReadiness(
         on: connection, ignoringUnresponsiveConsumers: options.ignoresUnresponsiveConsumers)
       switch readiness {
