@@ -241,6 +241,11 @@ package struct ReconnectingConnection: ~Copyable {
   /// Makes the next attempt due at once.
   mutating func retryImmediately() { retries.nextAttemptAt = .now }
 
+  /// Brings the next attempt forward if its delay is longer than this.
+  mutating func limitRetryDelay(to delay: Duration) {
+    retries.nextAttemptAt = min(nextAttemptAt, .after(delay))
+  }
+
   // MARK: Queues
 
   /// Begins the setup of a queue, and sends its first request.

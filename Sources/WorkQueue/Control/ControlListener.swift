@@ -4,7 +4,8 @@ internal import SystemSupport
 /// Receives control requests for a worker, through an exclusive queue on the connection that carries the worker's
 /// tasks.
 ///
-/// 1. The control queue is declared when the worker has consumed for a second, so that short runs declare nothing.
+/// 1. The control queue is declared when the worker has consumed for a second, so that short runs declare nothing. After
+///    a reconnect it is declared at once, because claims are urgent then.
 /// 2. If the broker refuses the control queue for now, as at a limit of queues, the listener tries again with back-off.
 /// 3. After any other refusal, the listener stays disabled for the life of the process. An outage of the broker does not
 ///    disable the listener.
@@ -32,8 +33,16 @@ struct ControlListener {
     self.isEnabled = isEnabled
   }
 
+  var state: Listening.State {
+    guard isEnabled else { return .disabled }
+    guard let controlQueueName else { return startTime == .never ? .disconnected : .starting }
+    return pendingRequests.isEmpty ? .active(controlQueue: controlQueueName) : .starting
+  }
+
   /// Sets `startTime`; call this when the worker consumes for the first time on a connection.
-  mutating func scheduleStart() { if isEnabled { startTime = .after(Self.startDelay) } }
+  mutating func scheduleStart(isReconnect: Bool) {
+    if isEnabled { startTime = isReconnect ? .past : .after(Self.startDelay) }
+  }
 
   /// Forgets the control queue, which the broker deletes together with the connection.
   mutating func handleDisconnect(_ error: AMQPError?) {

@@ -55,6 +55,10 @@ package struct ControlReply: Equatable, Sendable {
   package var runningCount: Int = 0
   /// The number of tasks that the worker has received, but not started.
   package var prefetchedCount: Int = 0
+  /// The number of deliveries that the worker keeps for other workers, or that await a claim; zero up to workq 2.2.
+  ///
+  /// These are in `pendingCompletionCount` and `unfinishedCount`, but not in `tasks`.
+  package var keptCount: Int = 0
   package var tasks: [ControlTaskInfo] = []
   /// Whether `tasks` continues the task list of the worker's previous message.
   package var isContinuation: Bool = false
@@ -90,6 +94,7 @@ package struct ControlReply: Equatable, Sendable {
     cancelledConsumerCount =
       values["cancelled_consumers"].map(Self.clampedCount) ?? (!isConsuming && runningCount > 0 ? 1 : 0)
     prefetchedCount = Self.clampedCount(values["waiting"])
+    keptCount = Self.clampedCount(values["kept"])
     if case .array(let list)? = values["tasks"] { tasks = list.compactMap { ControlTaskInfo(json: $0) } }
   }
 
@@ -118,7 +123,7 @@ package struct ControlReply: Equatable, Sendable {
       "paused": isPaused, "ends": pendingCompletionCount, "running": runningCount, "waiting": prefetchedCount,
       "unfinished": unfinishedCount, "busy_queue": busyQueue, "retry_by_broker": retriesByBroker,
       "control_queue": controlQueue, "failed_queue": failedQueue, "serving": isServing,
-      "cancelled_consumers": cancelledConsumerCount,
+      "cancelled_consumers": cancelledConsumerCount, "kept": keptCount,
       "other_queues": JSONValue.array(otherActiveQueues.prefix(Self.maxOtherQueueCount).map(\.json)),
       "used_queues": JSONValue.array(usedRelatedQueues.prefix(Self.maxOtherQueueCount).map(\.json)),
       "retry_milliseconds": JSONValue.array(retryDelays.map(\.milliseconds.json)), "rest": isContinuation,
@@ -139,7 +144,7 @@ package struct ControlTaskInfo: Equatable, Sendable {
     /// The task was received, but has not started.
     case prefetched = "waiting"
     case running
-    /// The task is running, but the connection that delivered it was lost, so the broker redelivers it.
+    /// The task is running, but the connection that delivered it was lost, and no worker keeps its redelivery.
     case orphaned = "stale"
     /// The worker has begun to stop the task because of the cancel request to which it replies.
     case stopping

@@ -21,20 +21,20 @@ struct ControlRequestHandler: ~Copyable {
   private let scheduler: TaskScheduler
   private let completions: CompletionOutbox
   private let instanceID: Int = .random(in: 1...ControlRequestHandler.maxInstanceID)
-  var responder: ControlResponder
+  let responder: ControlResponder
   /// The pausing processes, keyed by the ID of the process followed by the name of the queue.
   private var pausers: [String: Pauser] = [:]
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, gates: Gates, scheduler: TaskScheduler,
-    completions: CompletionOutbox
+    completions: CompletionOutbox, responder: ControlResponder
   ) {
     self.environment = environment
     self.tasks = tasks
     self.gates = gates
     self.scheduler = scheduler
     self.completions = completions
-    responder = ControlResponder(connectionOptions: environment.connectionOptions)
+    self.responder = responder
   }
 
   /// Carries out a request and queues the reply; a message that is not a valid request is ignored.
@@ -72,7 +72,7 @@ struct ControlRequestHandler: ~Copyable {
   /// Sends a last reply to each pausing process, and closes the responder; call this when no task is running any more.
   ///
   /// Without that reply, `workq pause` would wait a long time for the tasks of a worker that has already exited.
-  mutating func close() {
+  func close() {
     for pauser in pausers.values where pauser.queue.isPaused {
       responder.enqueue(makeReply(for: pauser.queue), to: pauser.caller, at: pauser.brokerAddress)
     }
@@ -81,7 +81,7 @@ struct ControlRequestHandler: ~Copyable {
   }
 
   /// Replies to the callers of `workq cancel` with what became of their tasks, and publishes all queued replies.
-  mutating func sendReplies(about cancellations: [AttemptResult]) {
+  func sendReplies(about cancellations: [AttemptResult]) {
     for result in cancellations {
       var reply = makeReply(for: result.task.queue)
       var taskInfo = ControlTaskInfo(result.task)
@@ -96,9 +96,8 @@ struct ControlRequestHandler: ~Copyable {
 
   /// Returns what became of a cancelled task.
   private static func finalState(after result: AttemptResult) -> ControlTaskInfo.State {
-    if result.isOrphaned || result.decision == .release || result.task.state == .unpublishable {
-      return .redelivered
-    }
+    let isHeld = result.task.state == .unpublishable || result.task.plan == .hold
+    if result.isOrphaned || result.decision == .release || isHeld { return .redelivered }
     return result.decision == .ack ? .done : .parked
   }
 
@@ -131,10 +130,12 @@ struct ControlRequestHandler: ~Copyable {
     reply.otherActiveQueues = environment.queues.filter { $0 !== queue && !$0.isPaused }.map(\.name)
     reply.runningCount = tasks.count(.running, of: queue)
     reply.prefetchedCount = tasks.count(.prefetched, of: queue)
-    let heldCount = tasks.all { $0.queue === queue }.count
-    reply.pendingCompletionCount = heldCount + (completions.hasPendingCompletions ? 1 : 0)
-    // The broker has requeued the tasks that await their redelivery, so they are in a queue or in another worker.
-    reply.unfinishedCount = heldCount - tasks.count(.awaitingRedelivery, of: queue)
+    let heldTasks = tasks.all { $0.queue === queue }
+    reply.keptCount = heldTasks.count { $0.state == .kept || $0.state == .awaitingClaim }
+    reply.pendingCompletionCount = heldTasks.count + (completions.hasPendingCompletions ? 1 : 0)
+    // The broker has requeued the tasks that await their redelivery, so they are in a queue or in another worker. A kept
+    // task is counted by its keeper.
+    reply.unfinishedCount = heldTasks.count { $0.state != .awaitingRedelivery && !$0.isKeptElsewhere }
     reply.busyQueue = tasks.all(.running).first { $0.queue !== queue }?.queue.name
     reply.retryDelays = environment.options.retryPolicy.backoffDelays
     reply.failedQueue = queue.failedQueue
@@ -154,7 +155,7 @@ extension ControlTaskInfo {
       state = .prefetched
       elapsed = .now - task.deliveryTime
     } else {
-      state = task.isOrphaned ? .orphaned : .running
+      state = task.isOrphaned && !task.isKeptElsewhere ? .orphaned : .running
       elapsed = .now - task.startTime
     }
     attempt = task.attempt > 0 ? task.attempt : task.delivery.attempt

@@ -1,28 +1,33 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Publishes a worker's control replies over a connection that is opened on demand, and closed when it is idle.
+/// Publishes a worker's control replies and claims over a connection that is opened on demand, and closed when it is idle.
 ///
 /// The connection that carries the tasks never publishes, because a broker with an alarm stops reading from connections
 /// that publish, and would no longer read the acks. Such a broker still routes one reply from each connection, because
 /// a reply has no body.
 ///
 /// If the connection cannot be opened, as at a limit of connections, the responder keeps trying while it has replies.
-struct ControlResponder: ~Copyable {
+final class ControlResponder {
   private struct UnsentReply {
     let message: Message
-    /// The direct reply-to token of the process that has sent the request.
-    let caller: String
+    var exchange: String = ""
+    let routingKey: String
+    var isAboutClaims: Bool = false
     let expiry: Instant = .after(ControlRequest.timeToLive)
   }
 
   private static let idleTimeout: Duration = .seconds(10)
+  /// The same after a message about claims, so that the connection lasts until the claims are renewed.
+  private static let idleTimeoutAfterClaims: Duration = Claim.renewalInterval * 2
+  /// How long a refusal counts as recent.
+  private static let refusalLifetime: Duration = .seconds(600)
   /// How long to wait for `connection.close-ok`.
   private static let closeTimeout: Duration = .seconds(1)
   /// The time between two attempts to connect, which can go on for as long as `workq wait` runs.
   private static let retryInterval: Duration = .seconds(2)
-  /// The same during a pause, because `workq pause` waits for only a second after it has found a free connection.
-  private static let retryIntervalWhilePaused: Duration = .milliseconds(400)
+  /// The same for claims, and during a pause: `workq pause` waits for only a second after it has found a free connection.
+  private static let urgentRetryInterval: Duration = .milliseconds(400)
 
   /// Gets each error that keeps replies from being published.
   var reportFailure: (AMQPError) -> Void = { _ in }
@@ -35,6 +40,10 @@ struct ControlResponder: ~Copyable {
   private var nextAttemptTime: Instant = .never
   /// When to send `connection.close` or, if the connection is already closing, when to stop waiting for the response.
   private var closeDeadline: Instant = .never
+  /// How long the connection stays open after the last message.
+  private var currentIdleTimeout: Duration = ControlResponder.idleTimeout
+  /// When the broker's last refusal of the log-in or of a publish stops being recent.
+  private var refusalExpiry: Instant = .past
 
   init(connectionOptions: Connection.Options) {
     var options = connectionOptions
@@ -45,32 +54,53 @@ struct ControlResponder: ~Copyable {
   /// When to call `poll()` if no event arrives before.
   var nextDeadline: Instant { min(closeDeadline, connection?.nextDeadline ?? nextAttemptTime) }
 
+  /// Whether a permission or the password seems to be wrong, so that claims would only fill the broker's log.
+  var wasRefusedRecently: Bool { !refusalExpiry.hasPassed }
+  var hasUnsentClaims: Bool { unsentReplies.contains(where: \.isAboutClaims) }
+
   /// Queues a reply for a caller; `brokerAddress` is the broker that has delivered the caller's request.
-  mutating func enqueue(_ reply: ControlReply, to caller: String, at brokerAddress: Address) {
-    unsentReplies += reply.messages.map { UnsentReply(message: $0, caller: caller) }
+  func enqueue(_ reply: ControlReply, to caller: String, at brokerAddress: Address) {
+    unsentReplies += reply.messages.map { UnsentReply(message: $0, routingKey: caller) }
+    prepareConnection(to: brokerAddress, idleTimeout: Self.idleTimeout, isUrgent: reply.isPaused)
+  }
+
+  /// Queues a runner's or a keeper's message about claims.
+  func enqueue(_ claims: ClaimMessage, exchange: String, routingKey: String, at brokerAddress: Address) {
+    unsentReplies += claims.messages.map {
+      UnsentReply(message: $0, exchange: exchange, routingKey: routingKey, isAboutClaims: true)
+    }
+    prepareConnection(to: brokerAddress, idleTimeout: Self.idleTimeoutAfterClaims, isUrgent: true)
+  }
+
+  private func prepareConnection(to brokerAddress: Address, idleTimeout: Duration, isUrgent: Bool) {
     self.brokerAddress = brokerAddress
+    currentIdleTimeout = idleTimeout
     let isUnusable = connection?.isClosing == true || connection?.blockedReason != nil
     if isUnusable || connection?.address != brokerAddress {
       dropConnection()
       if nextAttemptTime == .never { nextAttemptTime = .past }
-      if reply.isPaused { nextAttemptTime = min(nextAttemptTime, .after(Self.retryIntervalWhilePaused)) }
+      if isUrgent { nextAttemptTime = min(nextAttemptTime, .after(Self.urgentRetryInterval)) }
     } else {
-      closeDeadline = .after(Self.idleTimeout)
+      closeDeadline = .after(idleTimeout)
     }
   }
 
   /// Connects if an attempt is due, publishes the queued replies, and closes the connection after `idleTimeout`.
-  mutating func poll() {
+  func poll() {
     if nextAttemptTime != .never, nextAttemptTime.hasPassed { connect() }
     guard let connection else { return }
     do throws(AMQPError) {
-      while try connection.nextEvent(within: .zero) != nil {}
+      while let event = try connection.nextEvent(within: .zero) {
+        if case .channelClosed(let error, _) = event { recordIfRefusal(error) }
+      }
       if connection.isOpen, !unsentReplies.isEmpty {
         for reply in unsentReplies {
-          _ = try connection.publish(reply.message, routingKey: reply.caller, confirms: false)
+          _ = try connection.publish(
+            reply.message, exchange: reply.exchange, routingKey: reply.routingKey, confirms: false)
         }
         unsentReplies = []
         connection.flush()
+        closeDeadline = .after(currentIdleTimeout)
       }
       guard closeDeadline.hasPassed else { return }
       if connection.isClosing || !connection.isOpen {
@@ -86,14 +116,14 @@ struct ControlResponder: ~Copyable {
   }
 
   /// Closes the connection, and discards the replies that are still queued.
-  mutating func close() {
+  func close() {
     connection?.close()
     dropConnection()
     unsentReplies = []
     nextAttemptTime = .never
   }
 
-  private mutating func connect() {
+  private func connect() {
     nextAttemptTime = .never
     unsentReplies.removeAll(where: \.expiry.hasPassed)
     guard let brokerAddress, !unsentReplies.isEmpty else { return }
@@ -105,15 +135,20 @@ struct ControlResponder: ~Copyable {
     }
   }
 
-  private mutating func scheduleRetry(after error: AMQPError) {
+  private func scheduleRetry(after error: AMQPError) {
     dropConnection()
     guard !unsentReplies.isEmpty else { return }
     reportFailure(error)
+    recordIfRefusal(error)
     // A refused log-in is not repeated, because directory services lock accounts after a few failures.
     if error.isTransient { nextAttemptTime = .after(Self.retryInterval) } else { unsentReplies = [] }
   }
 
-  private mutating func dropConnection() {
+  private func recordIfRefusal(_ error: AMQPError) {
+    if error.kind == .accessRefused { refusalExpiry = .after(Self.refusalLifetime) }
+  }
+
+  private func dropConnection() {
     connection = nil
     closeDeadline = .never
   }

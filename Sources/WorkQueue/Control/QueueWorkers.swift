@@ -60,7 +60,11 @@ package struct QueueWorkers: Sendable {
     }
   }
   /// The number of running tasks in all workers that have replied.
-  package var runningCount: Int { replies.reduce(0) { $0 + $1.runningCount } }
+  ///
+  /// It is at least the number of kept deliveries, whose runners may be unable to reply.
+  package var runningCount: Int {
+    max(replies.reduce(0) { $0 + $1.runningCount }, replies.reduce(0) { $0 + $1.keptCount })
+  }
   /// The number of consumers, plus the workers that are no consumers only because they have no time at the moment.
   package var servingCount: Int {
     unresponsiveConsumerCount + replies.count { $0.isConsuming || $0.isServing }

@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 
 // How a task is recognised when it comes back, as a redelivery or as a retry.
 
@@ -24,6 +25,16 @@ extension Delivery {
     // task.
     hasher.combine((try? EncodedMessage(message, exchange: "", routingKey: ""))?.header)
     return hasher.finalize()
+  }
+
+  /// Returns a SHA-256 hash by which all workers recognise the task; nil if the task cannot be told from equal tasks.
+  func claimDigest(in queue: String) -> String? {
+    guard isIdentifiable else { return nil }
+    var message = replacement(in: queue, starts: 0)
+    // RabbitMQ sorts the headers when it adds one of its own.
+    message.properties.headers?.entries.sort { $0.name < $1.name }
+    guard let encoded = try? EncodedMessage(message, exchange: "", routingKey: queue) else { return nil }
+    return (encoded.method + encoded.header + message.body.digest.utf8).digest
   }
 }
 

@@ -81,7 +81,8 @@ package struct Workload: Equatable {
 
   /// Why the tasks make no progress, or nil if they do or if the reason is unknown.
   var stall: Stall? {
-    guard silentConsumerCounts[workQueue] == nil, workers.allSatisfy({ $0.runningCount == 0 }) else {
+    guard silentConsumerCounts[workQueue] == nil, workers.allSatisfy({ $0.runningCount + $0.keptCount == 0 })
+    else {
       return nil
     }
     let hasReadyTasks = readyCount(of: .work) > 0

@@ -64,8 +64,8 @@ package final class AttemptResult {
 
   /// Whether the task is lost: it was acked at its start (`--no-ack`), and then interrupted.
   package var isLost: Bool { decision == .release && task.ackState == .ackedAtStart && duration > .zero }
-  /// Whether the task's channel has closed, so that the broker redelivers the task whatever this result is.
-  package var isOrphaned: Bool { task.isOrphaned }
+  /// Whether the task's channel has closed and no keeper is known, so that the task may run again whatever this result is.
+  package var isOrphaned: Bool { task.isOrphaned && !task.isKeptElsewhere }
   /// Why the attempt failed: in the command's words if it gave a reason, otherwise in the worker's.
   var failureReason: String { reportedReason ?? runResult.description }
 

@@ -77,7 +77,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   ///
   /// `retries` are the retries that this worker has scheduled. Until `requeueDeadline`, a task that it has requeued may
   /// be missing from the ready count.
-  func evaluate(retries: @autoclosure () -> RetryCalendar, requeueDeadline: Instant) -> Verdict {
+  func evaluate(retries: @autoclosure () -> RetryCalendar, requeueDeadline: @autoclosure () -> Instant)
+    -> Verdict
+  {
     guard limits.isBounded else { return .keepRunning }
     if timer.isDueOrSchedule(deadline) { return .limitReached }
     guard limits.stopsWhenIdle else { return .keepRunning }
@@ -93,7 +95,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout {
       if timer.isDueOrSchedule(readySince + timeout) { return .limitReached }
     }
-    return limits.drains ? advanceDrain(retries: retries(), requeueDeadline: requeueDeadline) : .keepRunning
+    return limits.drains ? advanceDrain(retries: retries(), requeueDeadline: requeueDeadline()) : .keepRunning
   }
 
   private func updateIdlePeriod() {

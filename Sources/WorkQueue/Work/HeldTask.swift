@@ -64,6 +64,13 @@ package final class HeldTask {
   /// Whether the task's replacement gets the header `TaskHeaders.identity`; see `RetainedResults.Entry.anonymous`.
   var needsIdentity: Bool = false
 
+  // MARK: Changed by claims
+
+  /// This worker's claim to the task, while the task is orphaned.
+  var claim: Claim?
+  /// The hash by which claims name the task; nil if the task cannot be claimed.
+  private(set) lazy var claimDigest: String? = delivery.claimDigest(in: queue.name)
+
   // MARK: Changed by control requests
 
   /// The reply queue and the broker of each `workq cancel` that waits for the task to stop.

@@ -11,6 +11,8 @@ final class Shutdown {
     case confirms
     /// The redeliveries of orphaned tasks.
     case redeliveries
+    /// The connection for the last messages about claims.
+    case claims
     /// `basic.cancel-ok`, which follows all deliveries that are still on their way.
     case cancelOk
   }

@@ -6,6 +6,10 @@ enum TaskState: CaseIterable {
   case new
   /// The task waits for a runner that has room, and for its gate to open.
   case prefetched
+  /// The task is a redelivery that waits a moment for the claim of a worker that may still be running it.
+  case awaitingClaim
+  /// Another worker has claimed the task, and this worker keeps its delivery; see `DeliveryKeeper`.
+  case kept
   /// A runner has the task: in a process, or in a batch that is still filling.
   case running
   /// A copy of the task, or its output, waits for a publisher confirm before the task's plan continues.
@@ -14,7 +18,7 @@ enum TaskState: CaseIterable {
   case unpublishable
   /// The task has ended for good, and its ack waits for the confirm of its completion for `publish --wait`.
   case reporting
-  /// The attempt is over, but the task's channel has closed, so only a redelivery can be acked.
+  /// The attempt is over, but the task's channel has closed, so only a redelivery can be acked, here or by a keeper.
   case awaitingRedelivery
   /// The worker no longer holds the task: its ack, nack or reject is buffered, or its delivery tag is void.
   case settled
@@ -29,6 +33,12 @@ enum TaskState: CaseIterable {
       return true
     // A redelivery can get a plan at once: to be parked without a run, or the plan of a retained result.
     case (.prefetched, .prefetched), (.prefetched, .unpublishable):
+      return true
+    case (.prefetched, .awaitingClaim), (.prefetched, .kept), (.awaitingClaim, .kept):
+      return true
+    // A task that nobody claims is prefetched again. A task that is put back into its queue may need a replacement.
+    case (.awaitingClaim, .prefetched), (.awaitingClaim, .publishing), (.awaitingClaim, .settled),
+      (.kept, .prefetched), (.kept, .publishing), (.kept, .settled):
       return true
     case (.running, .publishing), (.running, .awaitingRedelivery), (.running, .settled):
       return true
@@ -64,9 +74,6 @@ package enum AckState: Equatable, Sendable {
   case ackedAtStart
   /// The delivery's channel has closed, so its tag is void and the broker redelivers the task.
   case orphaned
-
-  /// Whether the result of the task's attempt decides what becomes of the task.
-  package var isResultEffective: Bool { self != .queueDeleted && self != .orphaned }
 
   /// Returns whether a delivery in this state may move to `next`.
   func allowsTransition(to next: AckState) -> Bool {

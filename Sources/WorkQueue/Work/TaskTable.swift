@@ -30,6 +30,7 @@ final class TaskTable {
   private var startOrder: Fifo<HeldTask> = Fifo()
   /// The orphaned tasks by their fingerprints, in the order in which they were orphaned; no list is empty.
   private var orphansByFingerprint: [Int: [HeldTask]] = [:]
+  /// The tasks that are prefetched or await a claim.
   private(set) var prefetchedCount: Int = 0
   private(set) var runningCount: Int = 0
   private(set) var publishingCount: Int = 0
@@ -46,7 +47,8 @@ final class TaskTable {
 
   /// Whether no task is prefetched, running, publishing or reporting.
   ///
-  /// Tasks that are unpublishable or await their redelivery do not count, because the worker can do nothing for them.
+  /// Tasks that are kept, are unpublishable or await their redelivery do not count, because the worker can do nothing for
+  /// them.
   var isIdle: Bool { prefetchedCount + runningCount + publishingCount + reportingCount == 0 }
   /// Whether all that is left to do is to wait for publisher confirms.
   var isOnlyPublishing: Bool { prefetchedCount == 0 && runningCount == 0 && publishingCount > 0 }
@@ -166,7 +168,7 @@ final class TaskTable {
       if publish.sentAt == .never || isPublisherDiscarded { awaitRedelivery(of: task, plan: plan) }
     case .reporting:
       if let plan = task.plan { awaitRedelivery(of: task, plan: plan) }
-    case .new, .prefetched, .running, .awaitingRedelivery, .settled:
+    case .new, .prefetched, .awaitingClaim, .kept, .running, .awaitingRedelivery, .settled:
       break
     }
   }
@@ -254,7 +256,7 @@ final class TaskTable {
     switch task.state {
     case .new, .settled:
       return
-    case .prefetched:
+    case .prefetched, .awaitingClaim:
       prefetchedCount += delta
       prefetchedBytes += delta * task.estimatedByteCount
     case .running:
@@ -266,7 +268,7 @@ final class TaskTable {
       unpublishableCount += delta
     case .reporting:
       reportingCount += delta
-    case .awaitingRedelivery:
+    case .kept, .awaitingRedelivery:
       break
     }
     if task.isOrphaned { task.queue.orphanCount += delta }
@@ -287,7 +289,8 @@ final class TaskTable {
   private func firstInconsistency(of queues: [TaskQueue]) -> String? {
     guard tasks.count <= Self.maxCheckedTasks else { return nil }
     let counts: [(TaskState, Int)] = [
-      (.prefetched, prefetchedCount), (.running, runningCount), (.publishing, publishingCount),
+      (.prefetched, prefetchedCount - all(.awaitingClaim).count), (.running, runningCount),
+      (.publishing, publishingCount),
       (.unpublishable, unpublishableCount), (.reporting, reportingCount),
     ]
     for (state, count) in counts where all(state).count != count {
@@ -307,10 +310,11 @@ final class TaskTable {
     switch task.state {
     case .new, .settled: false
     case .prefetched: true
+    case .awaitingClaim, .kept: task.ackState == .unacked && task.result == nil
     case .running: task.number > 0
     case .publishing: task.currentPublish != nil && task.plan?.publishes == true
     case .unpublishable: task.result != nil && !task.isOrphaned
-    case .reporting: task.completionBatch != nil && task.plan != nil && task.ackState == .unacked
+    case .reporting: task.completionBatch != nil && task.plan != nil && task.ackState != .ackedAtStart
     case .awaitingRedelivery: task.result != nil && task.plan != nil && task.isOrphaned
     }
   }

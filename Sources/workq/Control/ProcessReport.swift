@@ -170,7 +170,7 @@ struct ProcessReport: WatchReport {
     let prefetchedCount = replies.reduce(0) { $0 + $1.prefetchedCount }
     // `pendingCompletionCount` includes all tasks that a worker holds, so the rest have finished but are not settled.
     let finishedCount = replies.reduce(0) {
-      $0 + max(0, ($1.pendingCompletionCount ?? 0) - $1.runningCount - $1.prefetchedCount)
+      $0 + max(0, ($1.pendingCompletionCount ?? 0) - $1.runningCount - $1.prefetchedCount - $1.keptCount)
     }
     let workerNoun = workerCount == 1 ? "worker" : "workers"
     let hostNoun = hostCount == 1 ? "host" : "hosts"

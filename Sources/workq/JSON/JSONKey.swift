@@ -119,6 +119,8 @@ enum JSONKey: String, CaseIterable {
   case routingKey = "routing_key"
   /// Tasks that are running.
   case running
+  /// Host name of the machine on which a kept task runs.
+  case runningOn = "running_on"
   /// Object: one of the tasks.
   case sample
   /// Array: up to three tasks that differ in the last line of stderr.

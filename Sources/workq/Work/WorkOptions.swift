@@ -207,7 +207,7 @@ extension Work {
         .flag(
           "no-reconnect", summary: "Exit with 69 when the connection is lost", excludes: ["retry-for": ""]
         ) { $0.work.worker.reconnectTimeout = .zero },
-        .flag("no-control", summary: "Ignore requests from `ps`, `cancel` and `pause`") {
+        .flag("no-control", summary: "Ignore `ps`, `cancel`, `pause` and other workers' claims") {
           $0.work.worker.acceptsControlRequests = false
         },
         .value(

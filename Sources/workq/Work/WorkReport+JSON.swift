@@ -41,7 +41,12 @@ extension WorkReport {
       taskFields(of: task, merging: resultFields(for: task, result: result))
     case .reattached(let task, _):
       taskFields(of: task, merging: [.event: "joined", .messageID: task.messageID])
-    case .possibleDuplicate(let task): taskFields(of: task, merging: [.event: "duplicated"])
+    case .runsElsewhere(let task, let host):
+      taskFields(of: task, merging: [.event: "kept", .messageID: task.messageID, .runningOn: host])
+    case .noLongerRunsElsewhere(let task):
+      taskFields(of: task, merging: [.event: "unclaimed", .messageID: task.messageID])
+    case .possibleDuplicate(let task), .keeperLost(let task):
+      taskFields(of: task, merging: [.event: "duplicated"])
     case .replaced(let task, _): [.event: "replaced", .queue: task.queue.name]
     case .replacementFailed(let task, let reason):
       taskFields(of: task, merging: [.event: "not_replaced", .error: reason])

@@ -67,7 +67,8 @@ extension WorkReport {
   private func orphanedSuffix(for result: AttemptResult) -> String? {
     switch result.task.ackState {
     case .unacked, .ackedAtStart: nil
-    case .orphaned: "; connection lost before the task was acknowledged; it may run again"
+    case .orphaned:
+      result.isOrphaned ? "; connection lost before the task was acknowledged; it may run again" : nil
     case .queueDeleted: "; the queue was deleted, and the task with it"
     }
   }

@@ -174,7 +174,7 @@ struct WorkReport {
     // The worker reports separately that the command cannot be run.
     case .unrunnable where !console.isVerbose: break
     default:
-      let isProblem = result.decision != .ack || !task.ackState.isResultEffective
+      let isProblem = result.decision != .ack || result.isOrphaned || task.ackState == .queueDeleted
       // Successes are only counted unless `--verbose` is given, because there may be thousands in a second.
       guard isProblem || console.isVerbose else { return }
       report(ResultMessage(text: resultText(for: result), isProblem: isProblem), about: task)
@@ -265,6 +265,11 @@ struct WorkReport {
       "waiting up to \(timeout.formatted) for the broker to confirm the last results; press Ctrl-C again to "
         + "stop now"
     // Events of tasks and their command.
+    case .runsElsewhere(let task, let host):
+      "\(TaskName.forLog(task.delivery.message.body)): running elsewhere (on \(Quoted.escaped(host))), so it is not started here"
+    case .noLongerRunsElsewhere(let task):
+      "\(TaskName.forLog(task.delivery.message.body)): no longer known to run elsewhere, so it starts again"
+    case .keeperLost(let task): "\(task.title): no worker keeps its redelivery any more; it may run again"
     case .possibleDuplicate(let task) where task.number > 0:
       "task \(task.number) may run twice: the original and a copy may both be queued"
     case .possibleDuplicate: "a task may run twice: the original and a copy may both be queued"

@@ -47,9 +47,12 @@ final class WorkerFixture {
     settler = Settler(
       environment: environment, tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker,
       registryWriter: registryWriter)
+    let sender = ClaimSender(
+      environment: environment, responder: ControlResponder(connectionOptions: .init()))
+    let keeper = DeliveryKeeper(environment: environment, tasks: tasks, settler: settler, sender: sender)
     scheduler = TaskScheduler(
       environment: environment, tasks: tasks, shutdown: shutdown, throttle: throttle,
-      sourceBroker: sourceBroker, settler: settler)
+      sourceBroker: sourceBroker, settler: settler, keeper: keeper)
     ageMonitor = TaskAgeMonitor(
       environment: environment, tasks: tasks, sourceBroker: sourceBroker, settler: settler)
   }

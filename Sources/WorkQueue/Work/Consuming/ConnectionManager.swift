@@ -30,6 +30,8 @@ final class ConnectionManager {
   ///
   /// A worker that has no room for more tasks does not read, and the response may lie behind many deliveries.
   private static let maxCommitWait: Duration = .seconds(5)
+  /// The longest time between two attempts while tasks are claimed, because their redeliveries wait only for a `ClaimWait`.
+  private static let maxRetryDelayWithClaims: Duration = .seconds(1)
 
   private let queue: TaskQueue
   private let environment: WorkerEnvironment
@@ -193,7 +195,16 @@ final class ConnectionManager {
   /// Schedules another setup on the current connection, even if the time for reconnecting is up.
   ///
   /// - Returns: The time until that setup.
-  func scheduleSetupRetry() -> Duration? { connector.scheduleRetry(respectsTimeout: false) }
+  func scheduleSetupRetry() -> Duration? {
+    connector.scheduleRetry(respectsTimeout: false).map(shortenRetryForClaims)
+  }
+
+  /// Brings the scheduled attempt forward if tasks are claimed, and returns its delay.
+  private func shortenRetryForClaims(_ delay: Duration) -> Duration {
+    guard queue.claimCount > 0 else { return delay }
+    connector.limitRetryDelay(to: Self.maxRetryDelayWithClaims)
+    return min(delay, Self.maxRetryDelayWithClaims)
+  }
 
   /// Continues the flush of a new queue's definition, if one is running.
   @inline(__always) func advanceDefinitionFlush() {
@@ -291,6 +302,8 @@ final class ConnectionManager {
     if delay == nil, needsRedeliveries, connector.retryTimeout != .zero {
       delay = connector.scheduleRetry(respectsTimeout: false)
     }
+    // A refused log-in keeps its back-off, because directory services lock accounts after a few failures.
+    if error.isTransient, !isAnnounced { delay = delay.map(shortenRetryForClaims) }
     // Reconnect at once, before the broker gives this worker's orphaned tasks to an idle worker.
     if delay != nil, isAnnounced, wasStable {
       connector.retryImmediately()

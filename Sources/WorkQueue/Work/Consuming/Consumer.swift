@@ -13,7 +13,7 @@ internal import SystemSupport
 final class Consumer: MonitoredConsumer {
   enum Event {
     case delivered(Delivery)
-    /// A control request from `ps`, `cancel` or `pause`.
+    /// A control request from `ps`, `cancel` or `pause`, or another worker's message about claims.
     case controlRequest(Delivery)
     case sessionEnded
     /// The queue is gone, and its tasks with it.
@@ -44,7 +44,9 @@ final class Consumer: MonitoredConsumer {
   private let shutdown: Shutdown
   private let gates: Gates
   private let sourceBroker: SourceBroker
-  private var listener: ControlListener
+  private var listener: ControlListener {
+    didSet { queue.listening.enter(listener.state, on: connection?.address, at: environment.timer.turnTime) }
+  }
   private var session: Session = Session()
   private var subscription: Subscription {
     didSet {
@@ -183,7 +185,8 @@ final class Consumer: MonitoredConsumer {
     let openConnection = connectionManager.openConnection
     try queue.pauses.checkMarkerIfDue(timer: environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
-    if session.redeliveryDeadline == .never {
+    if session.redeliveryDeadline == .never || queue.mayHaveClaimedTaskReady {
+      queue.mayHaveClaimedTaskReady = false
       session.redeliveryDeadline = environment.timer.turnTime + Self.redeliveryTimeoutAfterConnect
       environment.timer.setNeedsAnotherPass()
     }
@@ -396,9 +399,9 @@ final class Consumer: MonitoredConsumer {
     session.hasFoundQueue = true
     queue.hasUnreportedResults = false
     guard !isConnected else { return }
+    listener.scheduleStart(isReconnect: wasConnected)
     connectionManager.didFindQueue()
     queue.pauses.renewAfterConnect()
-    listener.scheduleStart()
     environment.timer.setNeedsAnotherPass()
   }
 

@@ -71,7 +71,9 @@ struct TaskAgeMonitor {
         environment.report(.nearConsumerTimeout(task, limit: timeout.limit))
       case .publishing, .unpublishable:
         if canTimeOut, age >= timeout.maxPublishWait { settler.requeueOriginal(of: task) }
-      case .new, .reporting, .awaitingRedelivery, .settled:
+      case .kept:
+        if canTimeOut, age >= timeout.maxPublishWait { settler.release(task) }
+      case .new, .awaitingClaim, .reporting, .awaitingRedelivery, .settled:
         break
       }
     }

@@ -10,8 +10,12 @@ final class TaskScheduler {
     case newTask
     /// The redelivery of a task that this worker is running or has run, which does not start again.
     case redeliveryOfOwnTask
+    /// The redelivery of a task that another worker runs, or may run.
+    case redeliveryOfOtherTask
   }
 
+  /// A worker that has run a task for this long, or has started none for this long, expects redeliveries to be claimed.
+  private static let longTaskAge: Duration = .seconds(30)
   /// How long commands may take to exit after a second signal before they are killed, and again after that.
   private static let exitTimeout: Duration = .seconds(1)
 
@@ -21,6 +25,7 @@ final class TaskScheduler {
   private let throttle: Throttle
   private let gates: Gates
   private let settler: Settler
+  private let keeper: DeliveryKeeper
   /// The results that the runner has recorded, and that are not settled yet.
   private let log: AttemptLog
   private let runner: any TaskRunner
@@ -28,6 +33,8 @@ final class TaskScheduler {
   private let commandRunner: (any CommandRunner)?
   private var poisonDetector: PoisonDetector
   private var newlineGuard: NewlineGuard
+  /// When the last attempt began; before the first attempt, when the worker started.
+  private var lastAttemptTime: Instant
   /// The number of attempts that have begun, which is the number of the newest task.
   private var begunCount: Int = 0
   /// The number of these attempts that do not count for `--count`, because their tasks were requeued without a result.
@@ -37,13 +44,15 @@ final class TaskScheduler {
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, throttle: Throttle,
-    sourceBroker: SourceBroker, settler: Settler
+    sourceBroker: SourceBroker, settler: Settler, keeper: DeliveryKeeper
   ) {
     self.environment = environment
     self.tasks = tasks
     self.shutdown = shutdown
     self.throttle = throttle
     self.settler = settler
+    self.keeper = keeper
+    lastAttemptTime = environment.timer.currentTime()
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     log = AttemptLog(environment: environment, tasks: tasks)
     let options = environment.options
@@ -62,12 +71,14 @@ final class TaskScheduler {
   ///
   /// Such a worker takes tasks only while one could start at once, so that no task waits here that an idle worker could
   /// run.
-  var room: Int {
+  var room: Int { room(prefetchedCount: tasks.prefetchedCount) }
+
+  private func room(prefetchedCount: Int) -> Int {
     guard runner.canStartAtOnce, gates.isAnyOpen else { return 0 }
     let usedPrefetch =
-      tasks.prefetchedCount + tasks.runningCount + tasks.reportingCount + tasks.tasksBlockingPrefetch().count
+      prefetchedCount + tasks.runningCount + tasks.reportingCount + tasks.tasksBlockingPrefetch().count
     let freePrefetch = Int(environment.options.prefetch) - usedPrefetch
-    let possibleStarts = min(runner.capacity, remainingStarts) - tasks.prefetchedCount
+    let possibleStarts = min(runner.capacity, remainingStarts) - prefetchedCount
     let taskCount = min(freePrefetch, possibleStarts)
     return environment.options.rate == nil ? taskCount : min(taskCount, 1)
   }
@@ -82,13 +93,35 @@ final class TaskScheduler {
     let hadRetainedResult = settler.settleFromRetainedResult(delivery, from: queue)
     if hadRetainedResult { return .redeliveryOfOwnTask }
 
-    let hasRoom = !environment.hasMultipleQueues || room > 0
     let task = HeldTask(delivery, from: queue, at: environment.timer.currentTime())
     tasks.add(task)
-    guard hasRoom, gates.gate(of: queue).admitsDeliveries else {
-      settler.release(task)
+    guard task.history.wasDeliveredBefore, keeper.intercept(task, expectsLongTasks: expectsLongTasks) else {
+      admit(task)
       return .newTask
     }
+    // The copy has the same digest and the same recorded starts, so it is kept in its turn.
+    if isNearDeliveryLimit(task.history) { settler.replace(task, recording: task.history.recordedStarts) }
+    return .redeliveryOfOtherTask
+  }
+
+  /// Lets the redeliveries start that no worker has claimed, or whose claims are over.
+  func admitUnclaimedTasks() {
+    for task in keeper.takeUnclaimedTasks() {
+      tasks.move(task, to: .prefetched)
+      admit(task)
+    }
+  }
+
+  private func expectsLongTasks() -> Bool {
+    let now = environment.timer.turnTime
+    return now - lastAttemptTime >= Self.longTaskAge
+      || tasks.all(.running).contains { now - $0.startTime >= Self.longTaskAge }
+  }
+
+  /// Lets a task that has just become prefetched wait for its start, or releases it if the worker has no room.
+  private func admit(_ task: HeldTask) {
+    let hasRoom = !environment.hasMultipleQueues || room(prefetchedCount: tasks.prefetchedCount - 1) > 0
+    guard hasRoom, gates.gate(of: task.queue).admitsDeliveries else { return settler.release(task) }
     // A task that has to wait here could reach the delivery limit by a lost connection, so a copy resets its count now.
     var mustWait: Bool {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
@@ -96,7 +129,6 @@ final class TaskScheduler {
     if isNearDeliveryLimit(task.history), mustWait {
       settler.replace(task, recording: task.history.recordedStarts)
     }
-    return .newTask
   }
 
   /// Returns whether a quorum queue may drop a task after a few more requeues; `--retry-by broker` relies on the count.
@@ -221,7 +253,8 @@ final class TaskScheduler {
   private func beginAttempt(of task: HeldTask) {
     begunCount += 1
     let attempt = environment.options.retryPolicy.attempt(of: task.delivery)
-    task.beginAttempt(number: begunCount, attempt: attempt, at: environment.timer.currentTime())
+    lastAttemptTime = environment.timer.currentTime()
+    task.beginAttempt(number: begunCount, attempt: attempt, at: lastAttemptTime)
     tasks.move(task, to: .running)
     settler.recordAttempt(of: task)
   }
@@ -412,7 +445,8 @@ final class TaskScheduler {
         log.recordWithoutRun(.cancelled, for: task)
       case .running:
         runner.cancel(task)
-      case .new, .publishing, .unpublishable, .reporting, .awaitingRedelivery, .settled:
+      case .new, .awaitingClaim, .kept, .publishing, .unpublishable, .reporting, .awaitingRedelivery,
+        .settled:
         break
       }
     }

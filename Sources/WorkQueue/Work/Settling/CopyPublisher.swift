@@ -203,7 +203,7 @@ final class CopyPublisher {
   private func retry(_ publish: TaskPublish, after error: AMQPError, emit: (Event) -> Void) {
     guard publish.isAwaited else { return }
     if isFatal(error) { return fail(with: error, emit: emit) }
-    if publish.task.isOrphaned { return emit(.orphaned(publish)) }
+    if publish.task.lacksDelivery { return emit(.orphaned(publish)) }
     // The file with the URL may name a user with more permissions by now.
     if error.kind == .accessRefused, outbox.unconfirmedCount == 0 {
       outbox.connector.dropConnectionIfBrokersChanged()
@@ -217,7 +217,7 @@ final class CopyPublisher {
   func handleDisconnect(_ error: AMQPError, emit: (Event) -> Void) {
     let wasOpen = outbox.isOpen
     let delay = outbox.handleDisconnect(error)
-    let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.isOrphaned }
+    let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.lacksDelivery }
     for publish in orphanedPublishes { emit(.orphaned(publish)) }
 
     // A malformed direct reply-to token crashes RabbitMQ's channel, and would do so again. Dropping the valid replies

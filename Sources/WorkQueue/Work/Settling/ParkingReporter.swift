@@ -32,7 +32,7 @@ struct ParkingReporter {
   mutating func reportOverdueResults() {
     while let result = results.first {
       if result.isReportDeferred {
-        let isWaiting = result.task.state == .publishing
+        let isWaiting = result.task.state == .publishing || result.task.isAwaitingKeeper
         guard !isWaiting || environment.timer.isDueOrSchedule(result.task.endTime + Self.maxDelay) else {
           return
         }

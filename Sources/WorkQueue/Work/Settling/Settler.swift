@@ -8,12 +8,13 @@ internal import SystemSupport
 /// 2. A task for which `publish --wait` waits is acked only after the broker has confirmed its completion, so that a
 ///    killed worker has reported each task that will not run again. `CompletionOutbox` limits that wait.
 /// 3. A task is settled in the session that delivered it, or not at all. An orphaned task's plan waits for the
-///    redelivery.
+///    redelivery, or for a keeper that has the redelivery (`Claimant`).
 /// 4. Every task that leaves the worker passes through `finish(_:with:countingAs:)`, unless the end of its session
 ///    discards it.
 final class Settler {
   /// How long the broker may take until it counts a requeued task as ready, or redelivers it.
   private static let requeueLatency: Duration = .seconds(1)
+  private static let maxRequeuedIDCount: Int = 10_000
   /// How long an exiting worker waits for the confirms of its last completions.
   private static let completionTimeout: Duration = .seconds(2)
 
@@ -29,6 +30,8 @@ final class Settler {
   private(set) var retryCalendar: RetryCalendar = RetryCalendar()
   /// Until when a task that this worker has requeued or replaced may be missing from its queue's ready count.
   private(set) var requeueDeadline: Instant = .past
+  /// The message ids of some of these tasks.
+  private var requeuedIDs: Set<String?> = []
   private var retainedResults: RetainedResults = RetainedResults()
   private var parkingReporter: ParkingReporter
   /// The results of cancelled tasks, until `takeSettledCancellations()` returns them.
@@ -126,7 +129,7 @@ final class Settler {
   /// Takes the first step of a plan.
   func follow(_ plan: Plan, for task: HeldTask) {
     // Another worker may have an orphaned task by now, and would publish a second copy.
-    if task.isOrphaned, let result = task.result, result.decision != .release {
+    if task.lacksDelivery, let result = task.result, result.decision != .release {
       if task.delivery.isIdentifiable {
         tasks.awaitRedelivery(of: task, plan: plan)
       } else {
@@ -144,6 +147,9 @@ final class Settler {
       guard mustAwaitConfirm else { return finish(task, with: disposition, countingAs: counter) }
       task.plan = plan
       tasks.move(task, to: .reporting)
+    case .hold where task.isOrphaned:
+      // A keeper cannot hold the task for this reason, so the claim is given up after a while.
+      tasks.awaitRedelivery(of: task, plan: plan)
     case .hold:
       tasks.move(task, to: .unpublishable)
     case .publish(let destination, let nextPlan, _, _):
@@ -170,8 +176,21 @@ final class Settler {
       task.currentPublish.flatMap { LastFailure(headers: $0.message.properties.headers).reason }
         ?? task.result?.failureReason
     }
-    if counter.isRequeuedAtOnce { requeueDeadline = environment.timer.currentTime() + Self.requeueLatency }
+    if counter.isRequeuedAtOnce { recordRequeue(of: task) }
+    if task.isOrphaned { task.claim?.recordSettlement(as: disposition) }
     tasks.settle(task, as: disposition, isResult: counter == .done)
+  }
+
+  private func recordRequeue(of task: HeldTask) {
+    let now = environment.timer.currentTime()
+    if now >= requeueDeadline || requeuedIDs.count >= Self.maxRequeuedIDCount { requeuedIDs = [] }
+    if !task.isOrphaned { requeuedIDs.insert(task.messageID) }
+    requeueDeadline = now + Self.requeueLatency
+  }
+
+  /// Returns whether a redelivery seems to be a task that this worker has put back into its queue a moment ago.
+  func hasJustRequeued(_ task: HeldTask) -> Bool {
+    environment.timer.turnTime < requeueDeadline && requeuedIDs.contains(task.messageID)
   }
 
   /// Removes and returns the results of the cancelled tasks whose plans have come to an end.
@@ -181,6 +200,7 @@ final class Settler {
     guard !cancelledResults.isEmpty else { return [] }
     func isFinal(_ result: AttemptResult) -> Bool {
       [.settled, .unpublishable, .awaitingRedelivery].contains(result.task.state)
+        && !result.task.isAwaitingKeeper
     }
     let finalResults = cancelledResults.filter(isFinal)
     cancelledResults.removeAll(where: isFinal)
@@ -202,7 +222,7 @@ final class Settler {
     if task.completionBatch == nil {
       task.completionBatch = completions.add(report.completions, to: report.queue)
     }
-    return task.ackState == .unacked && awaitsCompletionConfirm(task)
+    return (task.ackState == .unacked || task.isOrphaned) && awaitsCompletionConfirm(task)
   }
 
   private func awaitsCompletionConfirm(_ task: HeldTask) -> Bool {
@@ -220,9 +240,10 @@ final class Settler {
   }
 
   private func finishReporting(_ task: HeldTask) {
-    guard case .settle(let disposition, let counter) = task.plan else {
+    guard let plan = task.plan, case .settle(let disposition, let counter) = plan else {
       return assertionFailure("a reporting task is at the last step of its plan")
     }
+    if task.lacksDelivery { return tasks.awaitRedelivery(of: task, plan: plan) }
     finish(task, with: disposition, countingAs: counter)
   }
 
@@ -265,6 +286,7 @@ final class Settler {
     releaseUnpublished()
     for task in tasks.all(.unpublishable) { finish(task, with: .nackRequeue, countingAs: .unpublishable) }
     for task in tasks.all(.awaitingRedelivery) { finish(task, with: .nackRequeue, countingAs: .orphaned) }
+    for task in tasks.all(.awaitingClaim) + tasks.all(.kept) { requeueOriginal(of: task) }
     parkingReporter.reportOverdueResults()
   }
 
@@ -278,6 +300,14 @@ final class Settler {
     if hasEnded, let plan = task.plan { follow(plan, for: task) }
   }
 
+  /// Resumes the plan of an orphaned task, if its attempt is over and a keeper has answered since.
+  func resumePlanThroughKeeper(of task: HeldTask) {
+    guard task.state == .awaitingRedelivery, !task.lacksDelivery, let plan = task.plan, plan != .hold else {
+      return
+    }
+    follow(plan, for: task)
+  }
+
   /// Ends the tasks that await a redelivery from a queue that was deleted; a success still publishes its output.
   func settleTasksOfDeletedQueues() {
     for task in tasks.all(.awaitingRedelivery) where task.ackState == .queueDeleted {
@@ -288,11 +318,13 @@ final class Settler {
 
   /// Stops waiting for the redelivery of tasks that ended at least `age` ago, because other workers seem to have them.
   ///
-  /// The results are retained, in case a task is redelivered to this worker later.
+  /// The results are retained, in case a task is redelivered to this worker later. A claimed task first gives keepers time
+  /// to answer.
   func stopAwaitingRedeliveries(of queue: TaskQueue, after age: Duration = .zero) {
     guard queue.orphanCount > 0 else { return }
     for task in tasks.all(.awaitingRedelivery) where task.queue === queue {
-      guard environment.timer.isDueOrSchedule(task.endTime + age) else { continue }
+      let deadline = task.keeperSearchStart.map { $0 + max(age, Claim.answerTimeout) } ?? task.endTime + age
+      guard environment.timer.isDueOrSchedule(deadline) else { continue }
       if let result = task.result, isWorthRetaining(result), let plan = task.plan {
         let entry = RetainedResults.Entry.result(RetainedResult(result, plan: plan))
         retainedResults.insert(entry, for: task.delivery, from: queue.name)
@@ -473,7 +505,7 @@ final class Settler {
     for task in tasks(awaiting: publish) {
       guard let plan = task.plan else { continue }
       // Some tasks of a batch may have been redelivered already. The first of these publishes the shared output.
-      if task.isOrphaned { tasks.awaitRedelivery(of: task, plan: plan) } else { follow(plan, for: task) }
+      if task.lacksDelivery { tasks.awaitRedelivery(of: task, plan: plan) } else { follow(plan, for: task) }
     }
   }
 }

@@ -1,0 +1,44 @@
+/// The claims that a worker has heard for one queue, by the digests of their tasks.
+///
+/// All times are readings of `Listening.totalTime(at:)`, so a claim does not expire while its renewals cannot be heard.
+struct ClaimTable {
+  struct Entry {
+    let runnerID: String
+    let host: String
+    let replyQueue: String
+    /// Whether the runner's attempt is over, so that the runner is about to settle the task.
+    let hasEnded: Bool
+    let expiry: Duration
+  }
+
+  /// How long a claim lasts without a renewal, which is how long the death of a runner delays its task.
+  static let claimLifetime: Duration = .seconds(60)
+  private static let maxCount: Int = 10_000
+
+  private var entries: [String: Entry] = [:]
+  private var nextCleanUpTime: Duration = .zero
+
+  var isEmpty: Bool { entries.isEmpty }
+
+  func claim(to digest: String, at time: Duration) -> Entry? {
+    entries[digest].flatMap { time < $0.expiry ? $0 : nil }
+  }
+
+  /// Remembers or renews a claim, unless the table is full.
+  mutating func record(_ entry: Entry, for digest: String, at time: Duration) {
+    removeExpiredClaims(at: time)
+    if entries.count < Self.maxCount || entries[digest] != nil { entries[digest] = entry }
+  }
+
+  /// Forgets a claim, unless another runner has made it.
+  mutating func withdraw(_ digest: String, by runnerID: String) {
+    if entries[digest]?.runnerID == runnerID { entries[digest] = nil }
+  }
+
+  /// Removes the expired claims, if that was not done within the lifetime of a claim.
+  mutating func removeExpiredClaims(at time: Duration) {
+    guard time >= nextCleanUpTime else { return }
+    nextCleanUpTime = time + Self.claimLifetime
+    entries = entries.filter { time < $0.value.expiry }
+  }
+}

@@ -1,0 +1,116 @@
+internal import AMQP
+internal import SystemSupport
+
+/// The runner's side of claims: tells the other workers which orphaned tasks are here, and settles them through a keeper.
+///
+/// When a session ends, the broker may redeliver a running task to another worker. That worker's `DeliveryKeeper` keeps
+/// the delivery without starting the task, for as long as the claims are repeated.
+///
+/// 1. Each orphaned task that `isIdentifiable` is claimed, until it is redelivered here or leaves the worker.
+/// 2. The plan of an ended attempt waits until a keeper has answered a claim that was sent after the end. The runner then
+///    publishes outputs, copies and completions as usual, and only its last step goes to the keeper.
+/// 3. **That step is sent once, and names one delivery.** If the notice is lost, the claim lapses, and the task runs again.
+///    A second try could lose a task, because two messages can be alike, and one run would then ack both.
+final class Claimant {
+  private let environment: WorkerEnvironment
+  private let tasks: TaskTable
+  private let settler: Settler
+  private let sender: ClaimSender
+  /// The tasks that have a `claim`, including those whose claims have yet to be ended by `sendNotices()`.
+  private var claimedTasks: [HeldTask] = []
+
+  init(environment: WorkerEnvironment, tasks: TaskTable, settler: Settler, sender: ClaimSender) {
+    self.environment = environment
+    self.tasks = tasks
+    self.settler = settler
+    self.sender = sender
+  }
+
+  var hasClaims: Bool { !claimedTasks.isEmpty }
+
+  /// Until when the worker does not exit, because a keeper may still answer the claim to an ended attempt.
+  var answerDeadline: Instant {
+    let lastSearchStart = claimedTasks.lazy.filter { $0.state == .awaitingRedelivery }
+      .compactMap(\.keeperSearchStart).max()
+    return lastSearchStart.map { $0 + Claim.answerTimeout } ?? .past
+  }
+
+  /// Claims the tasks that the end of a queue's session has orphaned.
+  func claimOrphans(of queue: TaskQueue) {
+    guard queue.orphanCount > 0, sender.isEnabled(for: queue) else { return }
+    for task in tasks.all({ $0.queue === queue && $0.claim == nil && Self.isClaimable($0) }) {
+      guard let digest = task.claimDigest else { continue }
+      task.claim = Claim(digest: digest)
+      claimedTasks.append(task)
+      queue.claimCount += 1
+    }
+  }
+
+  private static func isClaimable(_ task: HeldTask) -> Bool {
+    task.isOrphaned && task.state != .settled && task.result?.decision != .release
+  }
+
+  /// Repeats the claims that are due, and ends those whose tasks are settled or redelivered here.
+  func sendNotices() {
+    for queue in environment.queues where queue.claimCount > 0 {
+      let isEnabled = sender.isEnabled(for: queue)
+      var notices: [ClaimMessage.Notice] = []
+      claimedTasks.removeAll { task in
+        guard task.queue === queue, let claim = task.claim else { return false }
+        let isOver = !isEnabled || !Self.isClaimable(task)
+        if let notice = isOver ? end(claim, to: task) : renew(claim, to: task) { notices.append(notice) }
+        return isOver
+      }
+      sender.broadcast(notices, about: queue)
+    }
+  }
+
+  private func renew(_ claim: Claim, to task: HeldTask) -> ClaimMessage.Notice? {
+    if task.result != nil, !claim.hasEnded {
+      claim.recordEnd(at: environment.timer.turnTime)
+      // A stopping or paused worker does not consume, and all other workers may be stopping or paused, too.
+      if !claim.wasKeptAtEnd { task.queue.mayHaveClaimedTaskReady = true }
+    }
+    return claim.takeNoticeIfDue(controlQueue: task.queue.listening.controlQueue, timer: environment.timer)
+  }
+
+  /// Returns the last notice about a claim; nil if no worker has heard of the claim.
+  private func end(_ claim: Claim, to task: HeldTask) -> ClaimMessage.Notice? {
+    task.queue.claimCount -= 1
+    assert(task.queue.claimCount >= 0, "a claim ends once")
+    if let settlement = claim.settlement {
+      // The task keeps its claim, which shows in reports that the result has taken effect.
+      return ClaimMessage.Notice(kind: settlement, digest: claim.digest, delivery: claim.keptDelivery)
+    }
+    task.claim = nil
+    if claim.wasKeptAtEnd, task.isOrphaned { environment.report(.keeperLost(task)) }
+    return claim.replyQueue == nil ? nil : ClaimMessage.Notice(kind: .withdrawn, digest: claim.digest)
+  }
+
+  /// Handles the answers of a keeper.
+  func handleAnswers(in message: ClaimMessage) {
+    let answers = message.notices.filter { [.keptWhileRunning, .keptAfterEnd, .returned].contains($0.kind) }
+    guard !answers.isEmpty else { return }
+    let tasksByDigest = Dictionary(grouping: claimedTasks, by: \.claim?.digest)
+    for notice in answers {
+      guard let delivery = notice.delivery else { continue }
+      let candidates = (tasksByDigest[notice.digest] ?? []).filter(Self.isClaimable)
+      let keptTask = candidates.first { $0.claim?.keptDelivery == delivery }
+      if notice.kind == .returned {
+        keptTask?.claim?.forgetKeeper(at: environment.timer.turnTime)
+        keptTask?.queue.mayHaveClaimedTaskReady = true
+      } else if let task = keptTask ?? candidates.first(where: { $0.claim?.isSearching == true }) {
+        recordKeeper(of: task, delivery: delivery, isAfterEnd: notice.kind == .keptAfterEnd)
+      }
+    }
+  }
+
+  private func recordKeeper(of task: HeldTask, delivery: String, isAfterEnd: Bool) {
+    guard let claim = task.claim else { return }
+    if claim.keptDelivery == nil {
+      environment.report(.reattached(task, hasEnded: task.result != nil && !claim.wasKeptAtEnd))
+    }
+    claim.recordAnswer(delivery: delivery, isAfterEnd: isAfterEnd)
+    settler.resumePlanThroughKeeper(of: task)
+  }
+}

@@ -1,0 +1,226 @@
+internal import AMQP
+internal import SystemSupport
+
+/// The keeper's side of claims: keeps the redeliveries of tasks that run in other workers, and settles them on request.
+///
+/// **This is the only place where a worker acks a task that it has neither run nor copied.** It does so only if the runner
+/// names a delivery that is still kept here; see `Claimant` for what the runner has done by then. In every other case the
+/// task is started or requeued, as any redelivery is.
+///
+/// A kept delivery takes no job. It stays during a pause, and during a stop until the worker's own tasks have ended,
+/// because all other workers may be paused or stopping, too, and the runner would find no keeper.
+final class DeliveryKeeper {
+  /// A task that is kept or awaits a claim, or that has just left one of these states.
+  private final class Entry {
+    let task: HeldTask
+    /// When the task's wait began; for a kept task, when the last claim that counts for this delivery was heard.
+    var since: Instant
+    /// The latest claim to the task; nil while the task awaits one.
+    var claim: ClaimTable.Entry?
+    /// When the claim lapses.
+    var expiry: Instant = .never
+    /// Until when even a stopping worker keeps the task, because its runner is about to settle it.
+    var settlementDeadline: Instant = .past
+
+    init(_ task: HeldTask, since: Instant) {
+      self.task = task
+      self.since = since
+    }
+  }
+
+  private let environment: WorkerEnvironment
+  private let timer: LoopTimer
+  private let tasks: TaskTable
+  private let settler: Settler
+  private let sender: ClaimSender
+  private var entries: [Entry] = []
+
+  init(environment: WorkerEnvironment, tasks: TaskTable, settler: Settler, sender: ClaimSender) {
+    self.environment = environment
+    timer = environment.timer
+    self.tasks = tasks
+    self.settler = settler
+    self.sender = sender
+  }
+
+  var hasTasks: Bool { !entries.isEmpty }
+
+  // MARK: Redeliveries
+
+  /// Takes over a prefetched redelivery if its task is claimed, or if a claim is worth waiting for.
+  ///
+  /// - Returns: Whether the task must not start.
+  func intercept(_ task: HeldTask, expectsLongTasks: () -> Bool) -> Bool {
+    assert(task.history.wasDeliveredBefore, "a first delivery has no runner, even if an equal task has one")
+    let queue = task.queue
+    guard sender.isEnabled(for: queue), task.delivery.isIdentifiable else { return false }
+    let now = timer.turnTime
+    let listeningTime = queue.listening.totalTime(at: now)
+    queue.heardClaims.removeExpiredClaims(at: listeningTime)
+    if !queue.heardClaims.isEmpty, let digest = task.claimDigest,
+      let claim = queue.heardClaims.claim(to: digest, at: listeningTime)
+    {
+      let entry = Entry(task, since: now)
+      entries.append(entry)
+      let answer = keep(entry, for: claim, digest: digest, until: now + (claim.expiry - listeningTime))
+      sender.answer([answer], about: queue, to: claim.replyQueue)
+      return true
+    }
+    guard !settler.hasJustRequeued(task),
+      let start = queue.claimWait.join(
+        at: now, listening: queue.listening, expectsLongTasks: expectsLongTasks)
+    else { return false }
+    entries.append(Entry(task, since: start))
+    tasks.move(task, to: .awaitingClaim)
+    return true
+  }
+
+  /// Keeps a task until a time, and returns the answer for its runner.
+  private func keep(_ entry: Entry, for claim: ClaimTable.Entry, digest: String, until expiry: Instant)
+    -> ClaimMessage.Notice
+  {
+    if entry.task.state != .kept {
+      tasks.move(entry.task, to: .kept)
+      environment.report(.runsElsewhere(entry.task, host: claim.host))
+    }
+    entry.claim = claim
+    entry.expiry = expiry
+    if claim.hasEnded, entry.settlementDeadline == .past {
+      entry.settlementDeadline = timer.turnTime + Claim.answerTimeout
+    }
+    return ClaimMessage.Notice(
+      kind: claim.hasEnded ? .keptAfterEnd : .keptWhileRunning, digest: digest, delivery: name(of: entry.task)
+    )
+  }
+
+  /// Returns the name of a task's delivery, which no other delivery to any worker has.
+  private func name(of task: HeldTask) -> String { "\(sender.workerID).\(task.sequenceNumber)" }
+
+  // MARK: Notices of runners
+
+  /// Handles the notices that a runner has sent to the workers of a queue.
+  func handleClaims(in message: ClaimMessage, for queue: TaskQueue) {
+    guard message.sender != sender.workerID, sender.isEnabled(for: queue) else { return }
+    addEntriesForPrefetchedTasks(claimedIn: message, of: queue)
+    let candidates = entries.filter { $0.task.queue === queue && Self.isWithheld($0.task) }
+    let entriesByDigest = Dictionary(grouping: candidates, by: \.task.claimDigest)
+    var answers: [ClaimMessage.Notice] = []
+    for notice in message.notices {
+      let matches = (entriesByDigest[notice.digest] ?? []).filter { Self.isWithheld($0.task) }
+      switch notice.kind {
+      case .running, .ended:
+        answers += recordClaim(notice, in: message, for: queue, matches: matches)
+      case .ack, .reject, .requeue, .withdrawn:
+        queue.heardClaims.withdraw(notice.digest, by: message.sender)
+        for entry in matches where entry.task.state == .kept {
+          endClaim(to: entry, by: notice, from: message.sender)
+        }
+      case .keptWhileRunning, .keptAfterEnd, .returned:
+        break
+      }
+    }
+    if let replyQueue = message.replyQueue { sender.answer(answers, about: queue, to: replyQueue) }
+  }
+
+  private static func isWithheld(_ task: HeldTask) -> Bool {
+    task.state == .awaitingClaim || task.state == .kept
+  }
+
+  /// Lets the prefetched redeliveries await a claim that the message is about to make.
+  ///
+  /// A claim that names a delivery has its keeper, so a task whose claim has lapsed here is not kept again.
+  private func addEntriesForPrefetchedTasks(claimedIn message: ClaimMessage, of queue: TaskQueue) {
+    let openClaims = message.notices.filter { [.running, .ended].contains($0.kind) && $0.delivery == nil }
+    guard !openClaims.isEmpty, tasks.prefetchedCount > 0 else { return }
+    let digests = Set(openClaims.map(\.digest))
+    for task in tasks.all(.prefetched) where task.queue === queue && task.history.wasDeliveredBefore {
+      guard let digest = task.claimDigest, digests.contains(digest) else { continue }
+      entries.removeAll { $0.task === task }
+      entries.append(Entry(task, since: timer.turnTime))
+      tasks.move(task, to: .awaitingClaim)
+    }
+  }
+
+  /// Remembers a claim, keeps the deliveries of its task, and returns the answers.
+  private func recordClaim(
+    _ notice: ClaimMessage.Notice, in message: ClaimMessage, for queue: TaskQueue, matches: [Entry]
+  ) -> [ClaimMessage.Notice] {
+    // Otherwise anybody who may publish claims could have this worker publish to a work queue.
+    guard let replyQueue = message.replyQueue,
+      replyQueue.hasPrefix(RelatedQueueNames(of: queue.name).workerPrefix)
+    else { return [] }
+    let now = timer.turnTime
+    let listeningTime = queue.listening.totalTime(at: now)
+    if queue.heardClaims.claim(to: notice.digest, at: listeningTime) == nil { queue.claimWait.recordNews() }
+    let claim = ClaimTable.Entry(
+      runnerID: message.sender, host: message.host, replyQueue: replyQueue, hasEnded: notice.kind == .ended,
+      expiry: listeningTime + ClaimTable.claimLifetime)
+    queue.heardClaims.record(claim, for: notice.digest, at: listeningTime)
+    return matches.map { entry in
+      // The runner may have chosen a delivery that is gone. If it stays with that choice, this one is an equal task.
+      let isChosen = notice.delivery == nil || notice.delivery == name(of: entry.task)
+      if isChosen || entry.claim == nil { entry.since = now }
+      return keep(entry, for: claim, digest: notice.digest, until: entry.since + ClaimTable.claimLifetime)
+    }
+  }
+
+  /// Settles a kept delivery if the runner's last notice names it, and otherwise lets the runner's claim lapse.
+  private func endClaim(to entry: Entry, by notice: ClaimMessage.Notice, from runnerID: String) {
+    assert(
+      entry.task.state == .kept && entry.task.claimDigest == notice.digest, "only a kept task is settled")
+    let disposition: Delivery.Disposition? =
+      switch notice.kind {
+      case .ack: .ack
+      case .reject: .reject
+      case .requeue: .rejectRequeue
+      default: nil
+      }
+    if let disposition, notice.delivery == name(of: entry.task) {
+      entry.claim = nil
+      tasks.settle(entry.task, as: disposition)
+    } else if entry.claim?.runnerID == runnerID {
+      entry.expiry = .past
+    }
+  }
+
+  // MARK: Rules
+
+  /// Returns the tasks whose wait is over or whose claim has lapsed; the caller must make them prefetched again.
+  func takeUnclaimedTasks() -> [HeldTask] {
+    var unclaimedTasks: [HeldTask] = []
+    entries.removeAll { entry in
+      let task = entry.task
+      guard Self.isWithheld(task) else {
+        // The runner is told about a replaced task when the copy is in the queue.
+        if task.state == .publishing { return false }
+        reportReturn(of: entry)
+        return true
+      }
+      let waitDeadline = ClaimWait.deadline(ofWaitSince: entry.since, listening: task.queue.listening)
+      guard timer.isDueOrSchedule(task.state == .kept ? entry.expiry : waitDeadline) else { return false }
+      if task.state == .kept { environment.report(.noLongerRunsElsewhere(task)) }
+      unclaimedTasks.append(task)
+      return true
+    }
+    return unclaimedTasks
+  }
+
+  /// Tells the runner that its task is back in the queue, unless the session has ended, which the runner finds out itself.
+  private func reportReturn(of entry: Entry) {
+    let task = entry.task
+    guard task.state == .settled, !task.isOrphaned, let claim = entry.claim, let digest = task.claimDigest
+    else {
+      return
+    }
+    let notice = ClaimMessage.Notice(kind: .returned, digest: digest, delivery: name(of: task))
+    sender.answer([notice], about: task.queue, to: claim.replyQueue)
+  }
+
+  /// Puts the tasks back into their queues because the worker exits, except those that their runners are about to settle.
+  func releaseTasks() {
+    for entry in entries where Self.isWithheld(entry.task) && timer.isDueOrSchedule(entry.settlementDeadline)
+    {
+      settler.release(entry.task)
+    }
+  }
+}
