@@ -244,6 +244,15 @@ final class Player {
     case .tasks(let tasks, let name): publish(tasks, to: name)
     case .areDone(let ids, let maxSuccesses):
       for id in ids { checkDone(task: id, maxSuccesses: maxSuccesses) }
+    case .haveStarted(let ids, let runCount):
+      for id in ids {
+        check(ledger.tasks[id]?.runs.count ?? 0, equals: runCount, as: "the runs of task \(id)")
+      }
+    case .hasMessages(let name, let count):
+      let actualCount = broker.queues[name].map { $0.ready.count + $0.unacked.count } ?? 0
+      check(actualCount, equals: count, as: "the tasks in \(name)")
+    case .hasSaid(let name, let text, let isExpected):
+      checkOutput(of: name, for: text, isExpected: isExpected)
     case .holdsUnpublishable(let id, let name, let runCount):
       checkHold(ofTask: id, by: name, expectedRunCount: runCount)
     case .hasExited(let name, let code): checkExit(of: name, expectedCode: code)
@@ -285,13 +294,14 @@ final class Player {
     }
   }
 
-  /// Enqueues tasks as another client would publish them, with an id but without a timestamp.
+  /// Enqueues tasks as another client would publish them, with an id, and with a timestamp if they are stamped.
   private func publish(_ tasks: Story.Tasks, to name: String) {
     guard let queue = broker.queues[name] else { return }
     for id in tasks.ids {
       let body = Array(tasks.body(of: id).utf8)
       let task = ledger.registerTask(withBody: body)
-      let properties = Properties(messageID: "id-\(id)")
+      task?.storyPublishCount += 1
+      let properties = Properties(messageID: "id-\(id)", isStamped: tasks.areStamped)
       queue.add(QueuedMessage(body: body, properties: properties, routingKey: name, task: task))
     }
   }
@@ -301,6 +311,18 @@ final class Player {
     let copyCount = ledger.tasks[id]?.copyCount ?? 0
     if !(1...maxSuccesses).contains(successCount) || copyCount > 0 {
       world.reportViolation("task \(id) was done \(successCount) times, and \(copyCount) queues have it")
+    }
+  }
+
+  private func check(_ count: Int, equals expectedCount: Int, as subject: String) {
+    if count != expectedCount { world.reportViolation("\(subject) are \(count) instead of \(expectedCount)") }
+  }
+
+  private func checkOutput(of name: String, for text: String, isExpected: Bool) {
+    let program = programs.last { $0.program.name == name }?.program
+    let output = program.map { String(decoding: $0.output + $0.errorOutput, as: UTF8.self) }
+    if output?.contains(text) != isExpected {
+      world.reportViolation("\(name) has \(isExpected ? "not " : "")said '\(text)'")
     }
   }
 

@@ -6,14 +6,15 @@ extension RandomStory {
     hasStartupFaults = random.roll(0.5)
     // No scenario has as many tasks.
     nextTaskID = 1000
-    switch random.nextInt(below: 12) {
+    switch random.nextInt(below: 15) {
     case 0...2: addCallers()
     case 3, 4: addBrowsers()
     case 5: addOncePerPublishers()
     case 6: addSpool()
     case 7, 8: addWaitingPublishers()
     case 9, 10: addQueueWaiters()
-    default: addSpecialWorker()
+    case 11: addSpecialWorker()
+    default: addFleet()
     }
   }
 

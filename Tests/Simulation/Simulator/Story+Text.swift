@@ -85,7 +85,12 @@ extension Story.Action {
       "\(isService ? "service" : "run") \(name): workq \(arguments.joined(separator: " "))"
         + (input.map { " < tasks \($0.description): \($0.behaviour.description)" } ?? "")
     case .tasks(let tasks, let queue):
-      "tasks \(tasks.description) for \(queue): \(tasks.behaviour.description)"
+      "\(tasks.areStamped ? "stamped " : "")tasks \(tasks.description) for \(queue): \(tasks.behaviour.description)"
+    case .haveStarted(let tasks, let runCount):
+      "tasks \(tasks.lowerBound)-\(tasks.upperBound) have started \(runCount == 1 ? "once" : "\(runCount) times")"
+    case .hasMessages(let queue, let count): "queue \(queue) has \(count) tasks"
+    case .hasSaid(let program, let text, let isExpected):
+      "\(program) has \(isExpected ? "" : "not ")said \(text)"
     case .areDone(let tasks, let maxSuccesses):
       "tasks \(tasks.lowerBound)-\(tasks.upperBound) are done "
         + (maxSuccesses == 1 ? "once" : "at most \(maxSuccesses) times")
@@ -135,9 +140,17 @@ extension Story.Action {
       self = .run(
         String(match.2), isService: match.1 == "service",
         arguments: match.3.split(separator: " ").map(String.init), input: input)
-    } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) for (\S+): (.*)/#) {
-      guard let tasks = tasks(match.1, match.2, match.4) else { return nil }
-      self = .tasks(tasks, queue: String(match.3))
+    } else if let match = text.wholeMatch(of: #/(stamped )?tasks (\d+)-(\d+) for (\S+): (.*)/#) {
+      guard var tasks = tasks(match.2, match.3, match.5) else { return nil }
+      tasks.areStamped = match.1 != nil
+      self = .tasks(tasks, queue: String(match.4))
+    } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) have started (?:once|(\d+) times)/#) {
+      guard let first = Int(match.1), let last = Int(match.2), first <= last else { return nil }
+      self = .haveStarted(first...last, runCount: match.3.flatMap { Int($0) } ?? 1)
+    } else if let match = text.wholeMatch(of: #/queue (\S+) has (\d+) tasks/#), let count = Int(match.2) {
+      self = .hasMessages(String(match.1), count: count)
+    } else if let match = text.wholeMatch(of: #/(\S+) has (not )?said (.*)/#) {
+      self = .hasSaid(String(match.1), text: String(match.3), isExpected: match.2 == nil)
     } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) are done (?:once|at most (\d+) times)/#) {
       guard let first = Int(match.1), let last = Int(match.2), first <= last else { return nil }
       self = .areDone(first...last, maxSuccesses: match.3.flatMap { Int($0) } ?? 1)

@@ -23,6 +23,12 @@ struct Story: Equatable {
     case signal(Int32, program: String)
     /// Checks that each of these tasks is in no queue, and has succeeded between one and `maxSuccesses` times.
     case areDone(ClosedRange<Int>, maxSuccesses: Int)
+    /// Checks how often each of these tasks has been started so far.
+    case haveStarted(ClosedRange<Int>, runCount: Int)
+    /// Checks the number of a queue's ready and unacked messages.
+    case hasMessages(String, count: Int)
+    /// Checks that the latest program with this name has written a text to stdout or stderr, or has not.
+    case hasSaid(String, text: String, isExpected: Bool)
     /// Checks that a worker has reported that it can neither retry nor park a task, and still has the task unacked.
     ///
     /// The task must have run `runCount` times in all.
@@ -65,7 +71,9 @@ struct Story: Equatable {
     /// Whether the action excuses that tasks run twice, or that a program fails.
     var isFault: Bool {
       switch self {
-      case .queue, .run, .tasks, .signal, .areDone, .holdsUnpublishable, .hasExited: false
+      case .queue, .run, .tasks, .signal, .areDone, .haveStarted, .hasMessages, .hasSaid, .holdsUnpublishable,
+        .hasExited:
+        false
       default: true
       }
     }
@@ -89,6 +97,8 @@ struct Story: Equatable {
     var first: Int
     var last: Int
     var behaviour: TaskBehaviour
+    /// Whether another client gives the tasks a timestamp, which lets workers claim them.
+    var areStamped: Bool = false
 
     var ids: ClosedRange<Int> { first...last }
     var count: Int { last - first + 1 }

@@ -114,7 +114,7 @@ extension BrokerChannel {
     connection.program.publishedCounts[key, default: 0] += 1
     countOncePerPublish(of: message)
     for queue in targets { queue.add(queue === firstTarget ? message : message.makeCopy()) }
-    confirm(tag, after: confirmDelay)
+    confirm(message, tag: tag, after: confirmDelay)
   }
 
   private func targetQueues(of message: QueuedMessage) -> [BrokerQueue] {
@@ -134,7 +134,7 @@ extension BrokerChannel {
       guard !queue.isDeleted else { return }
       countOncePerPublish(of: message)
       queue.add(message)
-      confirm(tag, after: confirmDelay)
+      confirm(message, tag: tag, after: confirmDelay)
     }
   }
 
@@ -169,6 +169,15 @@ extension BrokerChannel {
   // MARK: Confirms
 
   private var canConfirm: Bool { state == .open && connection.isOpenAtBroker }
+
+  /// Confirms a message that is in a queue, and records that in the ledger.
+  private func confirm(_ message: QueuedMessage, tag: UInt64, after delay: Time) {
+    let program = connection.program
+    if let task = message.task {
+      world.schedule(after: delay) { task.confirmedCopyPublishers.append(program) }
+    }
+    confirm(tag, after: delay)
+  }
 
   /// Adds a publisher confirm to the next batch after `delay`, if the client has asked for confirms.
   private func confirm(_ tag: UInt64, isAck: Bool = true, after delay: Time) {

@@ -31,13 +31,14 @@ struct Properties {
   /// Creates an empty set of properties.
   init() {}
 
-  /// Creates the properties of a persistent message with an id.
-  init(messageID: String) {
+  /// Creates the properties of a persistent message with an id, and perhaps a timestamp that never changes.
+  init(messageID: String, isStamped: Bool = false) {
     isTransient = false
     fields = [
       Field(bit: Bit.deliveryMode, bytes: [Self.persistentDeliveryMode]),
       Field(bit: Bit.messageID, bytes: Self.shortString(messageID)),
     ]
+    if isStamped { fields.append(Field(bit: Bit.timestamp, bytes: [0, 0, 0, 0, 0, 0, 0, 1])) }
   }
 
   /// Parses the flags and the property list of a content header.

@@ -7,7 +7,7 @@
 /// 5. The summary in a worker's last line has the right figures.
 ///
 /// The extensions in the other files whose names end with `Checks` have the rules for a worker's options, for
-/// publishers, for callers, for waits, and for the subcommands that browse or move tasks.
+/// publishers, for callers, for waits, for claims, and for the subcommands that browse or move tasks.
 final class Checks {
   /// Tasks that are available while no task runs are reported after this many minutes.
   private static let maxIdleMinutes = 20
@@ -48,6 +48,7 @@ final class Checks {
       recordAckAtStart(delivery)
       recordSimulatedRun(delivery)
       checkAck(delivery)
+      attributeAck(of: delivery)
     } else if disposition == .dropped {
       checkDropped(delivery)
     } else if disposition.requeues {
@@ -66,16 +67,17 @@ final class Checks {
   /// Checks that a worker does not requeue a task that is done.
   private func checkRequeue(_ delivery: UnackedDelivery) {
     guard let task = delivery.message.task else { return }
+    let hasTwins = task.storyPublishCount > 1
     // If another run did not succeed, the successful run may have been that of another copy.
     let runs = task.runs.filter { $0.startTime > delivery.deliveryTime }
-    guard let last = runs.last, !last.wasSignalled, task.copyCount == 1,
+    guard let last = runs.last, !last.wasSignalled, task.copyCount == 1 || hasTwins,
       runs.allSatisfy({ $0.result == .succeeded })
     else { return }
     let wasCancelled = delivery.queue.lastCancelTime.map { $0 >= delivery.deliveryTime } ?? false
     // A task is not done as long as its output may be waiting to be published.
     if wasCancelled || last.program.publishesOutput {
       task.allowRerun(forFaultAt: world.now)
-    } else {
+    } else if !hasTwins {
       world.reportViolation("task \(task.id) is done, and returns to its queue")
     }
   }
@@ -144,7 +146,8 @@ final class Checks {
       world.reportViolation("task \(task.id) is lost")
     }
     let deathCount = player.hasFaults ? player.programs.count(where: \.program.wasKilled) : 0
-    let publishCount = max(1, task.oncePerPublishCount, task.predecessor?.successCount ?? 0)
+    let publishCount = max(
+      1, task.storyPublishCount, task.oncePerPublishCount, task.predecessor?.successCount ?? 0)
     // At a second signal, a worker requeues a task whose copy is unconfirmed, and warns about the duplicate.
     let hurriedExitCount = player.programs.count { run in
       run.signalCount >= 2 && run.program.errorLines.contains { $0.contains("may run twice") }

@@ -58,6 +58,8 @@ final class TaskRun {
   fileprivate(set) var endTime = Time.never
   /// Whether the worker had sent the command a signal to stop, after which the worker may disregard a success.
   fileprivate(set) var wasSignalled = false
+  /// Whether an ack has been attributed to this run.
+  var isAcked: Bool = false
 
   init(in program: Program, at time: Time) {
     self.program = program
@@ -97,6 +99,10 @@ final class TaskRecord {
   var isRepeatedCall = false
   /// When the last copy of the task left the broker.
   private(set) var goneTime = Time.never
+  /// How often the story's other client has published the task.
+  var storyPublishCount: Int = 0
+  /// The publishers of the copies that the broker has confirmed, and to which no ack has been attributed.
+  var confirmedCopyPublishers: [Program] = []
   /// How often publishers with `--once-per` have published the task.
   var oncePerPublishCount = 0
   /// Why the task may be gone without a successful run.
@@ -119,6 +125,8 @@ final class TaskRecord {
 
   /// The body of the task that `--then` makes of this task's output, which has the same behaviour.
   var successorBody: String { "\(id + Self.successorOffset) \(behaviour.description)" }
+  /// The task that `--then` has made of this task's output.
+  var successor: TaskRecord? { ledger.tasks[id + Self.successorOffset] }
   /// The task whose output this task is.
   var predecessor: TaskRecord? { ledger.tasks[id - Self.successorOffset] }
   /// When a program other than a worker last put this task, or its predecessor, into a queue.

@@ -1,0 +1,12 @@
+# The task of a runner that dies starts again a minute after the last claim.
+RabbitMQ 3.10.8
+0 queue q quorum
+0 run runner: workq work -q q -- true
+1 stamped tasks 0-0 for q: 200
+2 service keeper: workq work -q q -- true
+40 cut runner, noticed after 0
+55 kill runner
+105 tasks 0-0 have started once
+112 tasks 0-0 have started 2 times
+112 keeper has said starts again
+113 signal TERM to keeper
