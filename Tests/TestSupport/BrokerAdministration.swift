@@ -102,6 +102,12 @@ extension Broker {
       """)
   }
 
+  /// Puts this node into maintenance mode, as `rabbitmq-upgrade drain` does, which closes all its connections.
+  public func drainForMaintenance() throws { try evaluate("ok = rabbit_maintenance:drain()") }
+
+  /// Ends the maintenance mode, as `rabbitmq-upgrade revive` does.
+  public func revive() throws { try evaluate("ok = rabbit_maintenance:revive()") }
+
   /// Counts the connections to a virtual host on this node.
   public func connectionCount(in vhost: String) throws -> Int? {
     Int(

@@ -1,0 +1,67 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Long tasks whose workers lose their connections; the stories `claimed-*` have many more cases.
+@Suite(.live) struct ClaimTests {
+  @Test(.long, .everyVersion, arguments: ["quorum", "classic"])
+  func `long tasks start once through closed connections and a restart of the broker`(type: String) throws {
+    let broker = try DisposableBroker.get()
+    let fleet = try LongTaskFleet(type: type, at: broker, urls: [broker.url])
+    try broker.closeConnections(in: "/")
+    try fleet.expectRecovery(after: "the closed connections")
+    try broker.stop()
+    try broker.restart()
+    try fleet.expectRecovery(after: "the restart")
+    try fleet.finish()
+  }
+
+  @Test func `a worker that may not publish claims tries once, and still answers ps`() throws {
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue("unclaimed")
+    let gate = try NamedPipe()
+    try publish(["long"], to: queue, at: broker)
+    try broker.addUser("unclaiming", password: "secret", write: "^(?!amq\\\\.direct$)")
+    let url = broker.url.replacing("guest:guest", with: "unclaiming:secret")
+    let runner = try worker(queue, ["-v"], script: "read x <'\(gate.path)'").at(broker.with(url: url)).start()
+    try runner.waitForError("long: started")
+    let other = try worker(queue, ["-v", "--worker-priority", "1"], script: "true").at(broker).start()
+    try waitUntil("both workers consume") { try consumers(of: queue, at: broker) == 2 }
+    try broker.evaluate(
+      """
+      [rabbit_networking:close_connection(C, "tests")
+       || C <- rabbit_networking:local_connections(), (catch rabbit_reader:info(C, [user])) == [{user, <<"unclaiming">>}]]
+      """)
+    try other.wait(for: .done("long"))
+    try waitUntil("the task has been stale for the time of several claims") {
+      let tasks = try Program.workq("ps", "--json", queue).at(broker).run().output
+      let refusals = try broker.logLines(with: "refused for user 'unclaiming'")
+      let seconds = tasks.firstMatch(of: /"seconds":([0-9.]+)/).flatMap { Double($0.1) } ?? 0
+      return tasks.contains(#""state":"stale""#) && !refusals.isEmpty && seconds > 8
+    }
+    // On a busy machine, a second claim may follow before the worker has read the refusal of the first.
+    try expect(broker.logLines(with: "refused for user 'unclaiming'").count <= 2, equals: true)
+    try gate.write("\n")
+  }
+}
+
+extension ClusterTests {
+  @Test(.everyVersion) func `long tasks start once through the maintenance and a restart of each node`()
+    throws
+  {
+    let cluster = try Cluster.get()
+    let fleet = try LongTaskFleet(
+      type: "quorum", at: cluster.nodes[0].with(url: cluster.urls(from: 0)), urls: (0..<3).map(cluster.urls))
+    for (number, node) in cluster.nodes.enumerated() {
+      try node.drainForMaintenance()
+      try fleet.expectRecovery(after: "the maintenance of node \(number + 1)")
+      try node.revive()
+    }
+    for (number, node) in cluster.nodes.enumerated() {
+      try node.stop()
+      try node.restart()
+      try fleet.expectRecovery(after: "the restart of node \(number + 1)")
+    }
+    try fleet.finish()
+  }
+}
