@@ -9,7 +9,7 @@ enum Suggestion {
     "consume": "work", "exec": "work", "run": "work", "start": "work", "worker": "work",
     "await": "wait", "join": "wait",
     "list": "status", "ls": "status", "ping": "status",
-    "errors": "failed", "logs": "failed", "requeue": "retry", "show": "peek",
+    "errors": "failed", "requeue": "retry", "show": "peek",
     "create": "declare", "delete": "purge --delete",
     "jobs": "ps", "top": "ps --watch", "kill": "cancel", "stop": "pause",
     "version": "--version",
@@ -29,6 +29,11 @@ enum Suggestion {
   /// Returns the error for an unknown subcommand, with a synonym or a similar name if there is any.
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.escaped(word))'"
+    if ["log", "logs"].contains(word.lowercased()) {
+      let advice =
+        "for a file with each task's output, use 'workq work --output-dir DIR'; for errors, 'workq failed'"
+      return UsageError(reason, advice: advice)
+    }
     if let synonym = subcommandSynonyms[word.lowercased()] {
       return UsageError(reason, advice: "use 'workq \(synonym)'")
     }

@@ -134,7 +134,7 @@ extension Work {
             """
         ) { $0.work.passesURL = true },
         .flag(
-          "fake", common: true, summary: "Simulate work: one second per dot in the task",
+          "fake", summary: "Simulate work: one second per dot in the task",
           details: "This is the default without a command."
         ) { $0.work.hasFakeOption = true },
         .value(
@@ -160,8 +160,8 @@ extension Work {
             ("passthrough", .passthrough), ("tagged", .tagged), ("grouped", .grouped),
           ]) { $0.work.outputMode = $1 }),
         .value(
-          "output-dir", valueName: "dir", complete: .directory,
-          summary: "Write the output of each attempt to a file in <dir>",
+          "output-dir", valueName: "dir", complete: .directory, common: true,
+          summary: "Write each attempt's output to a file in <dir>",
           details: """
             The file gets stdout and stderr as they come, so `tail -f` works. A missing <dir> is created. \
             See MESSAGES AND OUTPUT in workq-work(1).

@@ -3,18 +3,18 @@ package import SystemSupport
 
 /// The directory of `--output-dir`, whose files are created, written and closed by a `FileThread`.
 ///
-/// A process starts only when its file exists. The owner therefore asks `prepareFile(taskName:)` in each pass until the
+/// A process starts only when its file exists. The owner therefore asks `prepareFile(label:)` in each pass until the
 /// file is there, and then takes it. The thread does one job after the other, so no process starts while a file stalls.
 package final class OutputDirectory {
   /// The file for the next process.
   private final class NextFile {
-    let taskName: String?
+    let label: String?
     /// Nil while the file is being created.
     var result: Result<OutputFile, SystemError>?
     /// Whether the file was asked for since the last `discardUnwantedFile()`.
     var isWanted: Bool = true
 
-    init(taskName: String?) { self.taskName = taskName }
+    init(label: String?) { self.label = label }
   }
 
   let thread: FileThread = FileThread()
@@ -37,15 +37,15 @@ package final class OutputDirectory {
   /// Begins to create the file for the next process, unless that has begun.
   ///
   /// - Returns: Whether `takeFile()` has the file, or the reason why it cannot be created.
-  func prepareFile(taskName: String?) -> Bool {
-    if let nextFile, nextFile.taskName == taskName {
+  func prepareFile(label: String?) -> Bool {
+    if let nextFile, nextFile.label == label {
       nextFile.isWanted = true
       return nextFile.result != nil
     }
     discardNextFile()
-    let file = NextFile(taskName: taskName)
+    let file = NextFile(label: label)
     nextFile = file
-    let filePath = path + "/\(OutputFileName.make(taskName: taskName))"
+    let filePath = path + "/\(OutputFileName.make(label: label))"
     thread.submit(on: filePath) { [path] in
       Result { () throws(SystemError) in try Self.createFile(filePath, in: path) }
     } completion: { [self] result in
@@ -57,7 +57,7 @@ package final class OutputDirectory {
     return false
   }
 
-  /// Returns the file that `prepareFile(taskName:)` has created.
+  /// Returns the file that `prepareFile(label:)` has created.
   func takeFile() throws(RunResult) -> OutputFile {
     guard let result = nextFile.take()?.result else {
       preconditionFailure("a file is prepared before its process")

@@ -1,20 +1,23 @@
 internal import Glibc
 
-/// Names the files of `--output-dir`, such as `20261226T090500Z-cat.jpg-7c1e02af.log`.
+/// Names the files of `--output-dir`, as `TIME-NAME-ID-RANDOM.log`, with the name and the message ID of the task.
 ///
 /// The time sorts the files, and the random part keeps those of all workers and machines apart. Anybody who can list the
-/// directory sees the names, so a task is named only if it is a word, a path or a URL, and only by its last component.
+/// directory sees the names, so a task is named only if it is a word, a path or a URL, and only by its last component
+/// or its host.
 package enum OutputFileName {
   /// The limit for the part that names the task, in bytes, which keeps a name far below `NAME_MAX`.
   private static let maxTaskNameSize: Int = 100
+  /// The limit for the message ID, in bytes; a UUID fits, so that a pattern finds it whether it is abbreviated or not.
+  private static let maxIDSize: Int = 40
   private static let maxPathSize: Int = 4096
   private static let maxExtensionLength: Int = 5
 
-  /// Returns a new name for a file that is created now; `taskName` must be a safe part of a file's name.
-  static func make(taskName: String?) -> String {
+  /// Returns a new name for a file that is created now; `label` must be a safe part of a file's name.
+  static func make(label: String?) -> String {
     // The leading 1, which is dropped, keeps the leading zeros.
     let random = String(UInt64.random(in: 1 << 32..<2 << 32), radix: 16).dropFirst()
-    return [currentTime, taskName, "\(random).log"].compactMap(\.self).joined(separator: "-")
+    return [currentTime, label, "\(random).log"].compactMap(\.self).joined(separator: "-")
   }
 
   /// The time in the basic format of ISO 8601, in UTC, which has no colons for scp(1) and tar(1) to misread.
@@ -27,11 +30,23 @@ package enum OutputFileName {
     return String(decoding: text.prefix(length).map(UInt8.init(bitPattern:)), as: UTF8.self)
   }
 
+  /// Returns the part of a name that has the name and the message ID of a task; nil if neither can be shown.
+  static func label(body: [UInt8], messageID: String?) -> String? {
+    let parts = [taskName(forBody: body), messageID.flatMap(idPart)].compactMap(\.self)
+    return parts.isEmpty ? nil : parts.joined(separator: "-")
+  }
+
+  /// Returns the beginning of a message ID; nil if the ID has a character that is not portable in a file's name.
+  private static func idPart(of id: String) -> String? {
+    let isPortable = id.unicodeScalars.allSatisfy { $0.isASCII && isSafe($0) && $0 != "+" && $0 != "@" }
+    return isPortable && !id.isEmpty ? String(id.prefix(maxIDSize)) : nil
+  }
+
   /// Returns the part of a name that shows a task, in which characters that need quoting are "_"; nil if there is none.
   static func taskName(forBody body: [UInt8]) -> String? {
     guard body.count <= maxPathSize else { return nil }
     let text = String(decoding: Placeholders.droppingTrailingNewline(body), as: UTF8.self)
-    guard !looksLikeCode(text), let component = lastComponent(of: text) else { return nil }
+    guard !looksLikeCode(text), let component = lastComponent(of: text) ?? host(in: text) else { return nil }
     var name = String.UnicodeScalarView(component.unicodeScalars.map { isSafe($0) ? $0 : "_" })
     while String(name).utf8.count > maxTaskNameSize { name.removeFirst() }
     return String(name)
@@ -69,6 +84,16 @@ package enum OutputFileName {
     let rest = text[authority.endIndex...]
     guard !(authority.contains(":") && rest.contains("@")) else { return nil }
     return rest.prefix { $0 != "?" && $0 != "#" }
+  }
+
+  /// Returns the host of a URL, without its port; nil if the text may have a login or several fields.
+  private static func host(in text: String) -> Substring? {
+    guard let separator = text.firstRange(of: "://"), !text.contains(where: { $0 == "@" || $0.isWhitespace })
+    else { return nil }
+    let authority = text[separator.upperBound...].prefix { !"/?#".contains($0) }
+    let host = authority.prefix { $0 != ":" }
+    let hasValidPort = authority[host.endIndex...].dropFirst().allSatisfy(\.isNumber)
+    return hasValidPort && !host.isEmpty && host.unicodeScalars.allSatisfy(isSafe) ? host : nil
   }
 
   /// Returns whether a text begins like an absolute path, or like a path in the current or the home directory.

@@ -67,8 +67,9 @@ final class ProcessPool {
   func prepareStart(workingOn tasks: @autoclosure () -> [HeldTask]) -> Bool {
     guard let outputDirectory else { return true }
     let tasks = tasks()
-    let taskName = tasks.count == 1 ? OutputFileName.taskName(forBody: tasks[0].message.body) : "batch"
-    return outputDirectory.prepareFile(taskName: taskName)
+    guard tasks.count == 1 else { return outputDirectory.prepareFile(label: "batch") }
+    let label = OutputFileName.label(body: tasks[0].message.body, messageID: tasks[0].messageID)
+    return outputDirectory.prepareFile(label: label)
   }
 
   /// Starts a process for one task or a batch, with its `--timeout`, or without tasks a resident process.

@@ -45,13 +45,14 @@ import Testing
   }
 
   @Test func `each attempt has a file, which the failure, the job log and the parked task name`() throws {
-    try publish(["shop"], to: queue)
+    let id = try Program.workq("publish", "-q", queue, "--print-id", "shop").succeed().outputLines[0]
     let options = ["--drain", "--json", "--on-failure", "requeue", "--max-attempts", "2"]
     let result = try work(options, script: "echo attempt $WORKQ_ATTEMPT; echo no space left >&2; exit 1")
       .run()
     let files = try files()
     #expect(Set(files.values) == ["attempt 1\nno space left\n", "attempt 2\nno space left\n"])
     for path in files.keys {
+      #expect(path.contains("Z-shop-\(id)-"))
       #expect(result.error.contains("(output: \(path))"), "\(result.error)")
       #expect(result.outputLines.count { $0.contains(#""output_file":"\#(path)""#) } == 2, "\(result.output)")
     }
@@ -78,7 +79,7 @@ import Testing
     let result = try work(options, script: "tasks=$(cat); echo $tasks; case $tasks in *bad*) exit 65; esac")
       .run()
     #expect(result.output == "")
-    let names = try files().map { "\($0.key.split(separator: "-").dropLast().last ?? ""): \($0.value)" }
+    let names = try files().map { "\($0.key.firstMatch(of: /\dZ-([a-z]+)-/)?.1 ?? ""): \($0.value)" }
     #expect(names.sorted() == ["bad: bad\n", "batch: good bad\n", "good: good\n"])
   }
 
