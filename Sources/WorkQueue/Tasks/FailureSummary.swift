@@ -15,20 +15,20 @@ package struct FailureSummary {
     package internal(set) var firstFailureTime: UInt64?
     /// The latest time at which a task of the group has failed, in seconds since 1970.
     package internal(set) var lastFailureTime: UInt64?
-    /// Up to three tasks with different last lines of stderr, the most recent failure first; never empty.
+    /// Up to three tasks with different error lines, the most recent failure first; never empty.
     package internal(set) var samples: [Sample] = []
-    /// Whether some tasks have another last line of stderr than the samples.
-    package internal(set) var hasOtherStderrLines: Bool = false
+    /// Whether some tasks have another error line than the samples.
+    package internal(set) var hasOtherErrorLines: Bool = false
 
     fileprivate mutating func addSample(_ sample: Sample) {
       // A task without a time goes behind all others.
       let index = sample.time.flatMap { time in samples.firstIndex { ($0.time ?? 0) <= time } }
       samples.insert(sample, at: index ?? samples.endIndex)
-      let equalIndices = samples.indices.filter { samples[$0].stderrLine == sample.stderrLine }
+      let equalIndices = samples.indices.filter { samples[$0].errorLine == sample.errorLine }
       if equalIndices.count > 1 { samples.remove(at: equalIndices[1]) }
       if samples.count > FailureSummary.maxSampleCount {
         samples.removeLast()
-        hasOtherStderrLines = true
+        hasOtherErrorLines = true
       }
     }
   }
@@ -38,7 +38,7 @@ package struct FailureSummary {
     package let task: Delivery
     /// When the task has failed last, in seconds since 1970.
     fileprivate let time: UInt64?
-    fileprivate let stderrLine: Substring?
+    fileprivate let errorLine: String?
   }
 
   private struct GroupKey: Hashable {
@@ -65,8 +65,8 @@ package struct FailureSummary {
     }
     var group = groupsByKey.removeValue(forKey: key) ?? Group(queue: queue, failure: failure)
     group.taskCount += 1
-    let stderrLine = TaskHeaders.lastStderrLine(in: task.message.properties.headers)
-    group.addSample(Sample(task: task, time: failure.lastFailureTime, stderrLine: stderrLine))
+    let errorLine = TaskHeaders.errorLine(in: task.message.properties.headers)
+    group.addSample(Sample(task: task, time: failure.lastFailureTime, errorLine: errorLine))
     if let lastTime = failure.lastFailureTime {
       let firstTime = failure.firstFailureTime ?? lastTime
       group.firstFailureTime = min(group.firstFailureTime ?? firstTime, firstTime)

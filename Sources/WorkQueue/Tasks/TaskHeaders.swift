@@ -34,6 +34,8 @@ package enum TaskHeaders {
   package static let host: String = "x-workq-host"
   /// The last bytes of the command's stderr, if stderr passed through the worker.
   package static let stderr: String = "x-workq-stderr"
+  /// The line of stderr that `ErrorLine` has chosen, if that line cannot be found in the header `stderr`.
+  package static let errorLine: String = "x-workq-error-line"
   /// The path of the file on `host` that has the output of the last attempt (`--output-dir`).
   package static let outputFile: String = "x-workq-output-file"
   /// How many milliseconds the caller of a retried call still waits when the retry is due.
@@ -56,9 +58,14 @@ package enum TaskHeaders {
     output.isEmpty ? nil : .text(String(decoding: output, as: UTF8.self))
   }
 
-  /// Returns the last line that a failed task's command has written to stderr.
-  package static func lastStderrLine(in headers: FieldTable?) -> Substring? {
-    headers?[stderr]?.scalarText?.split(whereSeparator: \.isNewline).last
+  /// Returns the line of stderr that says why a task's command has failed; see `ErrorLine`.
+  package static func errorLine(in headers: FieldTable?) -> String? {
+    if let line = headers?[errorLine]?.scalarText { return line }
+    guard let text = headers?[stderr]?.scalarText else { return nil }
+    let tail = ArraySlice(text.utf8)
+    // A full tail begins within a line, and the rest of a frame would be taken for the error.
+    let wholeLines = tail.count < StderrExcerpt.maxTailSize ? tail : tail.drop { !ErrorLine.isLineEnd($0) }
+    return ErrorLine.find(in: wholeLines) ?? ErrorLine.lastLine(of: tail)
   }
 
   /// Returns where the output of a failed task's last attempt is, as HOST:PATH; nil if it is in no file.

@@ -6,8 +6,7 @@ package final class AttemptResult {
   package let duration: Duration
   /// What the process of the task or of its batch has used; nil if the attempt had no process of its own.
   package let usage: ResourceUsage?
-  /// The last bytes of the command's stderr.
-  let stderr: [UInt8]
+  let stderr: StderrExcerpt
   /// The reason for the failure that the command has written to descriptor 3.
   package internal(set) var reportedReason: String?
   /// The minimum delay before the next attempt that the command has requested on descriptor 3.
@@ -33,7 +32,8 @@ package final class AttemptResult {
   /// A result line from descriptor 3 replaces the exit status in `runResult`, and its reply replaces the output.
   init(
     of task: HeldTask, runResult: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
-    usage: ResourceUsage? = nil, stderr: [UInt8] = [], output: [UInt8] = [], batchOutput: BatchOutput? = nil
+    usage: ResourceUsage? = nil, stderr: StderrExcerpt = StderrExcerpt(), output: [UInt8] = [],
+    batchOutput: BatchOutput? = nil
   ) {
     self.task = task
     self.runResult = line.map { .exited($0.exitStatus) } ?? runResult

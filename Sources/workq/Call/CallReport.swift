@@ -43,7 +43,7 @@ final class CallReport {
   /// Prints the reply to a call, or a warning about its failure, after all earlier calls have been printed.
   func printReply(for call: PendingCall, result: PendingCall.Result) {
     if isBatch, let reason = result.failure {
-      let message = reason + result.lastLine
+      let message = FailureReason.withHint(reason) + result.errorSuffix
       console.warning(call.hasRecord ? "record \(call.number): \(message)" : message)
     }
     guard !settings.output.isJSON else { return }
@@ -104,7 +104,7 @@ final class CallReport {
       // The exit code is the status of the worker's command, but not 0, which is a failure with `--on-exit 0=park`.
       return Failure(
         .tasksFailed, exitCode: result.status == 0 ? 1 : result.status,
-        message: "\(location): the task failed: \(reason)\(result.lastLine)")
+        message: "\(location): the task failed: \(FailureReason.withHint(reason))\(result.errorSuffix)")
     case .refused(let cause):
       return Failure(cause.exitStatus, message: "\(location): \(reason)")
     case .timedOut:
@@ -139,11 +139,11 @@ extension PendingCall.Result {
     }
   }
 
-  /// The last line that the worker's command wrote to stderr, ready to be appended to `failure`.
-  var lastLine: String {
-    guard case .replied(let reply) = self, let line = TaskHeaders.lastStderrLine(in: reply.properties.headers)
+  /// The error line of the worker's command, ready to be appended to `failure`.
+  var errorSuffix: String {
+    guard case .replied(let reply) = self, let line = TaskHeaders.errorLine(in: reply.properties.headers)
     else { return "" }
-    return ": \(Quoted.escaped(String(line)))"
+    return ": \(Quoted.escaped(line))"
   }
 }
 

@@ -53,6 +53,8 @@ enum JSONKey: String, CaseIterable {
   case dropped
   /// Why something failed.
   case error
+  /// The line of stderr that says why the command has failed.
+  case errorLine = "error_line"
   /// What happened.
   case event
   /// Exchange that the task was published to.
@@ -123,7 +125,7 @@ enum JSONKey: String, CaseIterable {
   case runningOn = "running_on"
   /// Object: one of the tasks.
   case sample
-  /// Array: up to three tasks that differ in the last line of stderr.
+  /// Array: up to three tasks that differ in `error_line`.
   case samples
   /// Tasks that are now scheduled for retry.
   case scheduled

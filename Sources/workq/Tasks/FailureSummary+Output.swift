@@ -12,7 +12,7 @@ extension FailureSummary {
 
   /// Returns a table with a row for each reason, or no lines if no task has failed.
   ///
-  /// Below each row are its samples, each with a task's body and the last line of its command's stderr. If the
+  /// Below each row are its samples, each with a task's body and the error line of its command's stderr. If the
   /// table is wider than `width`, the FIRST column is left out. `width` is nil if stdout is not a terminal.
   static func lines(
     _ summaries: [(queue: String, summary: FailureSummary)], showsQueues: Bool = false, width: Int?
@@ -59,12 +59,12 @@ extension FailureSummary {
     let lines = group.samples.map { sample in
       TaskPreview(sample.task, maxBodyWidth: width ?? maxSampleBodyWidth).text(width: width)
     }
-    return group.hasOtherStderrLines ? lines + ["and other messages (to see all, add --list)"] : lines
+    return group.hasOtherErrorLines ? lines + ["and other messages (to see all, add --list)"] : lines
   }
 
   /// Returns the text of the REASON column, with the delay if the tasks wait for a retry.
   static func reasonText(of group: Group) -> String {
-    let reason = group.failure.reason.map(Quoted.escaped) ?? noReasonLabel
+    let reason = group.failure.reason.map(FailureReason.withHint).map(Quoted.escaped) ?? noReasonLabel
     guard let delay = group.queue.delay else { return reason }
     return "\(reason) (retry within \(delay.formatted))"
   }
@@ -97,6 +97,7 @@ extension FailureSummary {
     var object: JSONObject = [
       .messageID: properties.messageID, .attempt: LastFailure(headers: properties.headers).attemptCount,
       .stderr: properties.headers?[TaskHeaders.stderr]?.scalarText,
+      .errorLine: TaskHeaders.errorLine(in: properties.headers),
     ]
     object.setBytes(task.message.body, textKey: .body, base64Key: .bodyBase64)
     return object

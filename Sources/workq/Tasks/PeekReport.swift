@@ -14,6 +14,7 @@ enum PeekReport {
   private static let labelsByHeader: KeyValuePairs<String, String> = [
     TaskHeaders.attempts: "attempts",
     TaskHeaders.reason: "failed because",
+    TaskHeaders.errorLine: "error line",
     TaskHeaders.exitStatus: "exit status",
     TaskHeaders.signal: "signal",
     TaskHeaders.host: "on host",

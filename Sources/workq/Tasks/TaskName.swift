@@ -69,28 +69,26 @@ enum TaskName {
   }
 }
 
-/// The body of a task, with the last line that a failed command has written to stderr.
+/// The body of a task, with the line of stderr that says why its command has failed.
 struct TaskPreview {
   private static let separator: String = ": "
 
   private let body: String
-  private let stderrLine: String?
+  private let errorLine: String?
 
   /// Creates the preview of a task, with at most `maxBodyWidth` columns of its body.
   init(_ task: Delivery, maxBodyWidth: Int) {
     body = TaskName.quoted(task.message.body, width: maxBodyWidth)
-    stderrLine = TaskHeaders.lastStderrLine(in: task.message.properties.headers).map {
-      Quoted.escaped(String($0))
-    }
+    errorLine = TaskHeaders.errorLine(in: task.message.properties.headers).map(Quoted.escaped)
   }
 
   /// Returns the preview in `width` columns, of which a long body gets at least half; nil means no limit.
   func text(width: Int?) -> String {
     let width = width ?? .max
-    guard let stderrLine else { return body.ellipsizedKeepingEnd(toWidth: width) }
+    guard let errorLine else { return body.ellipsizedKeepingEnd(toWidth: width) }
     let room = max(0, width - Self.separator.count)
-    let shownBody = body.ellipsizedKeepingEnd(toWidth: max(room - room / 2, room - stderrLine.displayWidth))
+    let shownBody = body.ellipsizedKeepingEnd(toWidth: max(room - room / 2, room - errorLine.displayWidth))
     return shownBody + Self.separator
-      + stderrLine.ellipsizedInMiddle(toWidth: room - shownBody.displayWidth)
+      + errorLine.ellipsizedInMiddle(toWidth: room - shownBody.displayWidth)
   }
 }

@@ -49,8 +49,8 @@ extension WorkReport {
     if runResult == .cancelled {
       return "cancelled\(task.hasStarted ? " after \(duration)" : "")\(consequence)"
     }
-    let reason = Quoted.escaped(
-      result.reportedReason.map { "\($0) (\(runResult.description))" } ?? runResult.description)
+    let cause = FailureReason.withHint(runResult.description)
+    let reason = Quoted.escaped(result.reportedReason.map { "\($0) (\(cause))" } ?? cause)
     guard task.hasStarted else { return "not run: \(reason)\(consequence)" }
     // The description of a timeout already contains the duration.
     let durationSuffix = if case .timedOut = runResult { "" } else { ", after \(duration)" }

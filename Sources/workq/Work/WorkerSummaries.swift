@@ -41,14 +41,16 @@ extension TaskCounts {
     let count = failureCountsByReason.values.reduce(0, +)
     guard count > 0 else { return nil }
     let onlyReason = failureCountsByReason.count == 1 ? failureCountsByReason.keys.first : nil
-    let reasons = onlyReason.map(Quoted.escaped) ?? Self.formatReasonCounts(failureCountsByReason)
+    let reasons =
+      onlyReason.map(FailureReason.withHint).map(Quoted.escaped)
+      ?? Self.formatReasonCounts(failureCountsByReason)
     return "\(NumberFormat.taskCount(count)) failed: \(reasons)"
   }
 
   /// Lists reasons with the most frequent first, as in "exit status 2 (3), timed out after 5 min (1)".
   private static func formatReasonCounts(_ countsByReason: [String: Int]) -> String {
     countsByReason.sorted { $0.value != $1.value ? $0.value > $1.value : $0.key < $1.key }
-      .map { "\(Quoted.escaped($0.key)) (\($0.value))" }.joined(separator: ", ")
+      .map { "\(Quoted.escaped(FailureReason.withHint($0.key))) (\($0.value))" }.joined(separator: ", ")
   }
 
   /// Returns the line that a worker prints when it stops.

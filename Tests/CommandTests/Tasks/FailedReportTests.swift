@@ -40,7 +40,8 @@ import Testing
   }
 
   @Test func `prints a failure reason as a JSON object with its times, number of tasks and a sample`() {
-    let sample = #"{"attempt":0,"body":"cat.jpg","stderr":"warning\nno such file\n"}"#
+    let sample =
+      #"{"attempt":0,"body":"cat.jpg","error_line":"no such file","stderr":"warning\nno such file\n"}"#
     #expect(
       report().jsonObjects(failedQueue: "q.failed").map(\.serialized) == [
         #"{"error":"exit status 2","exit_status":2,"first_time":"2023-11-14T22:13:20Z","#

@@ -225,7 +225,7 @@ import Testing
     }
     try waitUntil("the command exits") { child.reapIfExited() != nil }
     try drain(child.output, sink)
-    #expect(child.output.stderrTail == Array("err\n".utf8))
+    #expect(child.output.stderrExcerpt.tail == Array("err\n".utf8))
     #expect(String(decoding: output, as: UTF8.self) == "[9] out\n[9] rest\n")
     #expect(String(decoding: error, as: UTF8.self) == "[9] err\n")
   }
@@ -263,7 +263,7 @@ import Testing
     let child = try Command(options).start(makeTask())
     try waitUntil("the command exits") { child.reapIfExited() != nil }
     try drain(child.output) { _, _ in }
-    let tail = child.output.stderrTail
+    let tail = child.output.stderrExcerpt.tail
     #expect(tail.count == 1024)
     #expect(tail.suffix(10) == Array("1999\n2000\n".utf8)[...])
   }

@@ -26,7 +26,7 @@ import Testing
     let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
     job.beginAttempt(number: 1, attempt: attempts, at: .now)
     let line = outcome == .exited(3) ? ResultLine(exitStatus: 3, reason: "why") : nil
-    let result = AttemptResult(of: job, runResult: outcome, line: line, stderr: stderr)
+    let result = AttemptResult(of: job, runResult: outcome, line: line, stderr: StderrExcerpt(tail: stderr))
     return delivery.copy(after: result, on: "here", at: 1_700_000_000 + seconds)
   }
 

@@ -52,8 +52,6 @@ final class CommandOutput {
   static let maxCapturedStdoutSize: Int = 16 << 20
   /// The limit for the bytes that are forwarded in one turn of the event loop, so that a flood delays nothing else.
   static let maxBytesPerTurn: Int = 1 << 18
-  /// The number of bytes at the end of stderr that are stored with a failed task.
-  private static let stderrTailSize: Int = 1024
   /// The capacity to which any command can enlarge its pipe, and so the limit for what it can leave there at its exit.
   private static let maxPipeCapacity: Int = 1 << 20
   /// The size of one read whose bytes need not be written to workq's own output at once.
@@ -69,8 +67,8 @@ final class CommandOutput {
   /// The command's stdout if it is captured for `capturedStdout(upTo:)`, and so is never forwarded.
   private let stdoutBuffer: CommandOutputBuffer?
   private var isCollectionFinished: Bool = false
-  /// The last bytes of stderr that were forwarded, mixed with stdout if one channel has both.
-  private(set) var stderrTail: [UInt8] = []
+  /// Gets the bytes of stderr that are forwarded, mixed with stdout if one channel has both.
+  private var stderrRecorder: StderrRecorder = StderrRecorder()
 
   /// Opens the channels for one process; `number` is the prefix of tagged lines.
   ///
@@ -128,6 +126,7 @@ final class CommandOutput {
     return (stdout?.ends.write ?? STDOUT_FILENO, stderr?.ends.write ?? STDERR_FILENO)
   }
 
+  var stderrExcerpt: StderrExcerpt { stderrRecorder.excerpt }
   var readEnds: [Int32] { sources.map(\.ends.read) }
   /// Whether buffered output was lost because it could not be written to the disk.
   var isTruncated: Bool { sources.contains { $0.buffer?.isTruncated == true } }
@@ -191,7 +190,7 @@ final class CommandOutput {
       for _ in 0..<maxCount / Self.readSize {
         let bytes = Files.read(Self.readSize, from: source.ends.read)
         file.append(bytes)
-        if let buffer = source.buffer { buffer.append(bytes) } else { appendToStderrTail(bytes) }
+        if let buffer = source.buffer { buffer.append(bytes) } else { stderrRecorder.append(bytes) }
         if bytes.count < Self.readSize { break }
       }
     }
@@ -294,17 +293,12 @@ final class CommandOutput {
           Files.read(chunkSize, from: readEnd)
         }
       guard !bytes.isEmpty else { return .complete }
-      if stream == .stderr || mode == .passthrough { appendToStderrTail(bytes) }
+      if stream == .stderr || mode == .passthrough { stderrRecorder.append(bytes) }
       byteBudget -= bytes.count
       offset += bytes.count
       let forwardedBytes = sources[index].lineTagger?.add(bytes[...]) ?? bytes
       if !forwardedBytes.isEmpty { sink(stream, forwardedBytes[...]) }
     }
     return .incomplete
-  }
-
-  private func appendToStderrTail(_ bytes: [UInt8]) {
-    stderrTail += bytes.suffix(Self.stderrTailSize)
-    stderrTail.removeFirst(max(0, stderrTail.count - Self.stderrTailSize))
   }
 }

@@ -46,7 +46,8 @@ final class AttemptLog {
 
   /// Records the result of an attempt that has lasted until now.
   func recordEndingNow(
-    _ runResult: RunResult, for task: HeldTask, line: ResultLine? = nil, stderr: [UInt8] = []
+    _ runResult: RunResult, for task: HeldTask, line: ResultLine? = nil,
+    stderr: StderrExcerpt = StderrExcerpt()
   ) {
     let duration = environment.timer.currentTime() - task.startTime
     record(AttemptResult(of: task, runResult: runResult, line: line, duration: duration, stderr: stderr))

@@ -113,7 +113,7 @@ final class BatchRunner: CommandRunner {
         log.record(
           AttemptResult(
             of: task, runResult: runResult, duration: duration, usage: usage,
-            stderr: process.child.output.stderrTail))
+            stderr: process.child.output.stderrExcerpt))
       }
       return
     }

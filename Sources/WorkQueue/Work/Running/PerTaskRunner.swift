@@ -45,7 +45,7 @@ final class PerTaskRunner: CommandRunner {
       log.record(
         AttemptResult(
           of: task, runResult: process.result, line: line, duration: process.duration,
-          usage: process.child.usage, stderr: process.child.output.stderrTail, output: output))
+          usage: process.child.usage, stderr: process.child.output.stderrExcerpt, output: output))
     }
   }
 }

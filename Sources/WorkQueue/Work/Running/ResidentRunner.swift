@@ -196,7 +196,7 @@ final class ResidentRunner: CommandRunner {
     }
     if let victim = process.blamedTask, victim === unfinishedTasks.first {
       log.recordEndingNow(
-        runResult, for: unfinishedTasks.removeFirst(), stderr: process.child.output.stderrTail)
+        runResult, for: unfinishedTasks.removeFirst(), stderr: process.child.output.stderrExcerpt)
     }
     guard !isInterrupted else {
       for task in unfinishedTasks { log.recordEndingNow(.interrupted, for: task) }

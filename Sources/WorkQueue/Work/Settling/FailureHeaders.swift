@@ -29,7 +29,18 @@ extension AttemptResult {
     headers[TaskHeaders.lastFailure] = .timestamp(time)
     headers[TaskHeaders.host] = .text(host)
     headers[TaskHeaders.outputFile] = task.outputFile.map { .text($0.description) }
-    headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: stderr)
+    stderr.record(in: &headers)
+  }
+}
+
+extension StderrExcerpt {
+  /// Sets the headers with the command's stderr, and removes those of an earlier attempt.
+  func record(in headers: inout FieldTable) {
+    headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: tail)
+    headers[TaskHeaders.errorLine] = nil
+    // Most tasks need no second header. A worker of workq 2.2 would keep that header through a later failure.
+    guard let errorLine, errorLine != TaskHeaders.errorLine(in: headers) else { return }
+    headers[TaskHeaders.errorLine] = .text(errorLine)
   }
 }
 

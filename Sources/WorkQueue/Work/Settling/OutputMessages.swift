@@ -24,7 +24,7 @@ extension HeldTask {
     result?.runResult.record(in: &headers)
     if let result, result.decision != .ack {
       headers[TaskHeaders.reason] = .text(result.failureReason)
-      headers[TaskHeaders.stderr] = TaskHeaders.fieldValue(forOutput: result.stderr)
+      result.stderr.record(in: &headers)
     }
     properties.headers = headers.entries.isEmpty ? nil : headers
     // The output of a whole batch is about other callers' tasks, too, so no caller gets it.

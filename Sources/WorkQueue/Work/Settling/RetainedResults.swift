@@ -86,7 +86,7 @@ struct RetainedResult {
   private let decision: Decision
   private let duration: Duration
   private let reason: String?
-  private let stderr: [UInt8]
+  private let stderr: StderrExcerpt
   private let output: [UInt8]
   private let batchOutput: BatchOutput?
   private let wasProbe: Bool
@@ -109,7 +109,7 @@ struct RetainedResult {
 
   /// The memory that this result takes, in which the tasks of a batch have equal shares of their one output.
   fileprivate var byteCount: Int {
-    output.count / (batchOutput?.taskCount ?? 1) + stderr.count + (reason?.utf8.count ?? 0)
+    output.count / (batchOutput?.taskCount ?? 1) + stderr.byteCount + (reason?.utf8.count ?? 0)
   }
 
   /// Gives the task of a redelivery this result, as if the attempt had run for that task.

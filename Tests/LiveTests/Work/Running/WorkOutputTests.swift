@@ -15,6 +15,18 @@ import Testing
     try SeenMessage.take(from: "\(queue).failed")?.headers["x-workq-stderr"] as? String
   }
 
+  @Test(arguments: [[], ["--output", "grouped"], ["--batch", "1"]])
+  func `failed and call show the error before a long stack trace`(options: [String]) throws {
+    try Program.workq("declare", queue).succeed()
+    let call = try Program.workq("call", "-q", queue, "--timeout", "2m", "a").start()
+    let script = "echo no such bucket >&2; seq -f '    at step %g' 200 >&2; exit 65"
+    _ = try TestSupport.worker(queue, ["--count", "1", "--reply"] + options, script: script).run()
+    try #expect(call.end().error.hasSuffix("exit status 65: no such bucket\n"))
+    try #expect(Program.workq("failed", queue).succeed().output.contains("'a': no such bucket\n"))
+    let json = try Program.workq("failed", queue, "--json").succeed().output
+    #expect(json.contains(#""error_line":"no such bucket""#), "\(json)")
+  }
+
   /// Writes alternately to stdout and stderr, then fails.
   private static let turns = "for i in 1 2 3 4 5 6 7 8 9; do echo o$i; echo e$i >&2; done; exit 3"
   private static let turnsInOrder = (1...9).map { "o\($0)\ne\($0)\n" }.joined()

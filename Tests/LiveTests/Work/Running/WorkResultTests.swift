@@ -61,7 +61,8 @@ import Testing
     let result = try worker(queue, options, script: script).run()
     #expect(result.status == 1)
     #expect(
-      result.error.contains("[1] signal: attempt 1 of 5 failed: killed by SIGKILL, "), "\(result.error)")
+      result.error.contains("[1] signal: attempt 1 of 5 failed: killed by SIGKILL (out of memory?), "),
+      "\(result.error)")
     #expect(
       result.error.contains("[2] timeout: attempt 1 of 5 failed: timed out after 2 s; "), "\(result.error)")
   }

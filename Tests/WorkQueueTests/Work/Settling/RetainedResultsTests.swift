@@ -86,7 +86,8 @@ import Testing
     let first = HeldTask(delivery("a"), from: TaskQueue("q"), at: .now)
     first.beginAttempt(number: 7, attempt: 3, at: .now)
     first.hasStarted = true
-    let failure = AttemptResult(of: first, runResult: .exited(2), stderr: Array("no space".utf8))
+    let stderr = StderrExcerpt(tail: Array("  at main".utf8), errorLine: "no space")
+    let failure = AttemptResult(of: first, runResult: .exited(2), stderr: stderr)
     failure.reportedReason = "disk full"
     failure.decide(.retry(after: .seconds(40)), isProbe: false)
     let second = HeldTask(delivery("a"), from: TaskQueue("q"), at: .now)
