@@ -8,6 +8,8 @@ package struct AwaitedTasks {
     /// One of `parked`, `dropped` and `lost`.
     package let status: Completion.Status
     package let reason: String
+    /// The excerpt of the task's body; nil except for a few tasks of each reason.
+    package var bodyExcerpt: [UInt8]?
   }
 
   private struct Entry {
@@ -64,11 +66,15 @@ package struct AwaitedTasks {
 
   /// The number of different reasons that are kept, so that their indices fit into a byte.
   private static let maxReasonCount: Int = 250
+  /// The number of bodies that are kept for each reason, so that their memory does not grow with the failures.
+  private static let maxExcerptsPerReason: Int = 3
 
   /// The entries by task number.
   private var entries: [Entry] = []
   /// The different reasons of failures, followed by one entry for all reasons beyond `maxReasonCount`.
   private var reasons: [String] = []
+  /// The excerpts of some failed tasks, by the index of the reason and then by the task's number.
+  private var excerpts: [UInt8: [Int: [UInt8]]] = [:]
   package private(set) var pendingCount: Int = 0
   package private(set) var doneCount: Int = 0
   package private(set) var failedCount: Int = 0
@@ -85,7 +91,9 @@ package struct AwaitedTasks {
     entries.indices.lazy.compactMap { number in
       let entry = entries[number]
       return entry.failureStatus.map {
-        Failure(taskNumber: number, status: $0, reason: reasons[Int(entry.reasonIndex)])
+        Failure(
+          taskNumber: number, status: $0, reason: reasons[Int(entry.reasonIndex)],
+          bodyExcerpt: excerpts[entry.reasonIndex]?[number])
       }
     }
   }
@@ -113,13 +121,27 @@ package struct AwaitedTasks {
     let oldState = entries[number].state
     entries[number].apply(completion.status)
     if entries[number].failureStatus == completion.status {
-      entries[number].reasonIndex = internReason(completion.reason)
+      recordDetails(of: completion)
+    } else if entries[number].failureStatus == nil {
+      removeExcerpt(of: number)
     }
     let newState = entries[number].state
     adjustCount(of: oldState, by: -1)
     adjustCount(of: newState, by: 1)
     return newState != oldState
   }
+
+  /// Replaces the reason and the excerpt of a task that has failed.
+  private mutating func recordDetails(of completion: Completion) {
+    let number = completion.taskNumber
+    removeExcerpt(of: number)
+    let reasonIndex = internReason(completion.reason)
+    entries[number].reasonIndex = reasonIndex
+    guard excerpts[reasonIndex, default: [:]].count < Self.maxExcerptsPerReason else { return }
+    excerpts[reasonIndex, default: [:]][number] = completion.bodyExcerpt
+  }
+
+  private mutating func removeExcerpt(of number: Int) { excerpts[entries[number].reasonIndex]?[number] = nil }
 
   private mutating func adjustCount(of state: Entry.State, by delta: Int) {
     switch state {

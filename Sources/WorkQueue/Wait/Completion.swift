@@ -1,9 +1,13 @@
 package import AMQP
+internal import SystemSupport
 
 /// What `publish --wait` learns about one of its tasks, which usually is how the task has ended for good.
 ///
 /// The header `TaskHeaders.waiter` of such a task has the task's number and the name of the publisher's completion
 /// queue. A message in that queue has one line for each completion, such as "done 17" or "parked 18 exit status 3".
+///
+/// The publisher keeps no bodies, so a failure is preceded by a line such as "body 18 Y2F0LmpwZw==", with an excerpt in
+/// Base64. Publishers up to workq 2.2 skip that line, and their workers do not send it.
 package struct Completion: Equatable, Sendable {
   /// The raw values go over the wire between workers and publishers of different versions, and must not change.
   package enum Status: String, Sendable {
@@ -23,35 +27,49 @@ package struct Completion: Equatable, Sendable {
     case retried
   }
 
+  /// How much of each end of a body a worker sends, which is more than the task's name in a log needs.
+  static let maxExcerptBytesPerEnd: Int = 200
+  private static let excerptKeyword: String = "body"
+
   /// The number that the publisher has given the task.
   package let taskNumber: Int
   package let status: Status
   /// Why the task was parked or dropped, or the queue that has its output; otherwise empty.
   package let reason: String
+  /// The `BodyExcerpt` of a task that was parked or dropped, if its worker has sent one.
+  package let bodyExcerpt: [UInt8]?
 
-  package init(taskNumber: Int, status: Status, reason: String = "") {
+  package init(taskNumber: Int, status: Status, reason: String = "", bodyExcerpt: [UInt8]? = nil) {
     self.taskNumber = taskNumber
     self.status = status
     self.reason = reason
+    self.bodyExcerpt = bodyExcerpt
   }
 
   /// Parses the completions in a message, and skips the lines that this version does not understand.
   package static func all(in message: Message) -> [Completion] {
-    message.body.split(separator: UInt8(ascii: "\n")).compactMap { line in
+    var completions: [Completion] = []
+    var excerptsByNumber: [Int: [UInt8]] = [:]
+    for line in message.body.split(separator: UInt8(ascii: "\n")) {
       let words = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 2)
-      guard words.count > 1, let status = Status(rawValue: String(words[0])), let number = Int(words[1])
-      else {
-        return nil
+      guard words.count > 1, let number = Int(words[1]) else { continue }
+      let text = words.count > 2 ? String(words[2]) : ""
+      if let status = Status(rawValue: String(words[0])) {
+        let excerpt = excerptsByNumber.removeValue(forKey: number)
+        completions.append(Completion(taskNumber: number, status: status, reason: text, bodyExcerpt: excerpt))
+      } else if words[0] == excerptKeyword {
+        excerptsByNumber[number] = Base64.decoded(text)
       }
-      return Completion(taskNumber: number, status: status, reason: words.count > 2 ? String(words[2]) : "")
     }
+    return completions
   }
 
-  /// The completion as a line of a message, including the newline.
-  package var encodedLine: String {
+  /// The completion as lines of a message, including the last newline.
+  package var encodedLines: String {
+    let excerptLine = bodyExcerpt.map { "\(Self.excerptKeyword) \(taskNumber) \(Base64.encoded($0))\n" } ?? ""
     let oneLineReason = reason.isEmpty ? "" : reason.split(whereSeparator: \.isNewline).joined(separator: " ")
     let suffix = oneLineReason.isEmpty ? "" : " \(oneLineReason)"
-    return "\(status.rawValue) \(taskNumber)\(suffix)\n"
+    return "\(excerptLine)\(status.rawValue) \(taskNumber)\(suffix)\n"
   }
 
   /// Returns the value of the header `TaskHeaders.waiter` for a task whose completion is to be sent to `queue`.

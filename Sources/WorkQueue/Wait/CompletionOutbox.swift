@@ -102,7 +102,7 @@ final class CompletionOutbox {
     if let time = abandonedUntil[queue], currentTime() < time { return nil }
     isInUse = true
     let batch = openBatch(for: queue)
-    for completion in completions { batch.lines += completion.encodedLine.utf8 }
+    for completion in completions { batch.lines += completion.encodedLines.utf8 }
     return batch
   }
 

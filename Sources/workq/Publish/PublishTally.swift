@@ -9,9 +9,12 @@ struct PublishTally {
     var count: Int = 0
     /// The numbers of the first records that have failed, in at most `maxRangesPerGroup` ranges.
     var recordRanges: [ClosedRange<Int>] = []
+    /// The names of some of the tasks, which are shown instead of the numbers.
+    var taskNames: [String] = []
 
-    mutating func add(recordNumber: Int) {
+    mutating func add(recordNumber: Int, taskName: String?) {
       count += 1
+      if let taskName { taskNames.append(taskName) }
       if let last = recordRanges.last, last.upperBound == recordNumber - 1 {
         recordRanges[recordRanges.count - 1] = last.lowerBound...recordNumber
       } else if recordRanges.count < PublishTally.maxRangesPerGroup {
@@ -19,8 +22,15 @@ struct PublishTally {
       }
     }
 
-    /// The records and their reason, such as "records 2, 5-6 (the queue is full)".
-    var summary: String {
+    /// The tasks and their reason, such as "records 2, 5-6 (the queue is full)" or "'a.csv' and 3 more (cancelled)".
+    var summary: String { "\(taskNames.isEmpty ? recordList : nameList) (\(error.detail))" }
+
+    private var nameList: String {
+      let more = count > taskNames.count ? " and \(count - taskNames.count) more" : ""
+      return taskNames.map { "'\($0)'" }.joined(separator: ", ") + more
+    }
+
+    private var recordList: String {
       // The ranges can be out of order, because a task that was retried fails later than the tasks behind it.
       let ranges = recordRanges.sorted { $0.lowerBound < $1.lowerBound }.map {
         $0.count == 1 ? "\($0.lowerBound)" : "\($0.lowerBound)-\($0.upperBound)"
@@ -28,7 +38,7 @@ struct PublishTally {
       let unlistedCount = count - recordRanges.reduce(0) { $0 + $1.count }
       let more = unlistedCount > 0 ? " and \(unlistedCount) more" : ""
       let noun = count == 1 ? "record" : "records"
-      return "\(noun) \(ranges.joined(separator: ", "))\(more) (\(error.detail))"
+      return "\(noun) \(ranges.joined(separator: ", "))\(more)"
     }
   }
 
@@ -47,21 +57,23 @@ struct PublishTally {
   /// The number of the first record that was not read, if the run has ended early.
   var firstUnreadRecordNumber: Int?
 
+  /// The number of failed tasks that `failureSummary` shows by their names.
+  var namedCount: Int { failureGroups.reduce(0) { $0 + $1.taskNames.count } }
   /// The error of the first record that has failed.
   var firstError: PublishError? { failureGroups.first?.error }
 
-  mutating func recordFailure(recordNumber: Int, error: AMQPError) {
-    recordFailure(recordNumber: recordNumber, error: .broker(error))
+  mutating func recordFailure(recordNumber: Int, error: AMQPError, taskName: String? = nil) {
+    recordFailure(recordNumber: recordNumber, error: .broker(error), taskName: taskName)
   }
 
-  mutating func recordFailure(recordNumber: Int, error: PublishError) {
+  mutating func recordFailure(recordNumber: Int, error: PublishError, taskName: String? = nil) {
     failedCount += 1
     let index = failureGroups.firstIndex { $0.error.hasSameReason(as: error) } ?? failureGroups.count
     if index == failureGroups.count {
       guard index < Self.maxFailureGroups else { return }
       failureGroups.append(FailureGroup(error: error))
     }
-    failureGroups[index].add(recordNumber: recordNumber)
+    failureGroups[index].add(recordNumber: recordNumber, taskName: taskName)
   }
 
   /// Records that an input cannot be read, unless an earlier input could not be read either.

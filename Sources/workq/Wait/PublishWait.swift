@@ -4,8 +4,13 @@ internal import WorkQueue
 
 /// Waits until workers have completed all published tasks, and reports their results (`publish --wait`).
 struct PublishWait {
+  /// How long the look for consumers may delay the exit after the time limit.
+  private static let consumerCheckTimeout: Duration = .seconds(2)
+
   let waiter: TaskWaiter
   private let settings: Settings
+  private let brokers: BrokerList
+  private let options: Connection.Options
   private let eventReport: PublishWaitReport
   private let startTime: Instant = .now
 
@@ -18,6 +23,8 @@ struct PublishWait {
   init(settings: Settings, queue: String, brokers: BrokerList, options: Connection.Options, console: Console)
   {
     self.settings = settings
+    self.brokers = brokers
+    self.options = options
     eventReport = PublishWaitReport(settings: settings, console: console, startTime: startTime)
     let retryTimeout = settings.publish.retryTimeout
     waiter = TaskWaiter(
@@ -88,24 +95,65 @@ struct PublishWait {
 
   private func pendingSummary(of tasks: AwaitedTasks, elapsed: String) -> String {
     let count = NumberFormat.taskCount(tasks.pendingCount)
-    guard let error = waiter.outageError else { return "\(count) not done after \(elapsed)\(waitHint)" }
-    return "no result of \(count) after \(elapsed): \(error.fullDescription)\(waitHint)"
+    if let error = waiter.outageError {
+      return "no result of \(count) after \(elapsed): \(error.fullDescription)\(waitHint)"
+    }
+    let queues = fetchQueuesWithoutConsumer()
+    let cause =
+      queues.isEmpty ? "" : ": \(Quoted.names(queues)) \(queues.count == 1 ? "has" : "have") no consumer"
+    return "\(count) not done after \(elapsed)\(cause)\(waitHint)"
   }
 
-  /// Says which tasks have failed and why, and points to `workq failed` if any task was parked.
+  /// Returns the work queues of the pending tasks that have no consumer; an error only leaves queues out.
+  private func fetchQueuesWithoutConsumer() -> [String] {
+    var options = options
+    options.deadline = .after(Self.consumerCheckTimeout)
+    var queues: [String] = []
+    do throws(AMQPError) {
+      var connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
+      let connection = try connector.open()
+      defer { connection.close() }
+      for queue in waiter.workQueues {
+        guard let status = try connection.status(ofQueue: queue), status.consumerCount == 0 else { continue }
+        // In a chain of `--then`, an empty queue is usually one that the tasks have left.
+        if status.readyCount > 0 || waiter.workQueues.count == 1 { queues.append(queue) }
+      }
+    } catch {
+      output.console.debug("cannot count the consumers: \(error.detail)")
+    }
+    return queues
+  }
+
+  /// Says which tasks have failed and why, and where the tasks are that it does not name.
   private func failureSummary(of tasks: AwaitedTasks) -> String {
     var tally = PublishTally()
     for failure in tasks.failures {
       let prefix = failure.status == .parked ? "" : "\(failure.status.rawValue): "
-      let error = AMQPError(.invalidMessage, operation: "work", detail: prefix + failure.reason)
-      tally.recordFailure(recordNumber: failure.taskNumber, error: error)
+      let reason = FailureReason.withHint(failure.reason)
+      let error = AMQPError(.invalidMessage, operation: "work", detail: prefix + reason)
+      tally.recordFailure(
+        recordNumber: failure.taskNumber, error: error, taskName: failure.bodyExcerpt.map(TaskName.forLog))
     }
-    let isAnyParked = tasks.failures.contains { $0.status == .parked }
-    let queueOperand = waiter.involvesOtherQueues ? "" : Quoted.shellWord(waiter.workQueue)
-    let hint =
-      isAnyParked ? "; for details: \(settings.connection.suggestedCommand("failed", queueOperand))" : ""
-    guard isBatch else { return "the task has failed: \(tally.firstError?.detail ?? "")\(hint)" }
+    let namesAll = tally.namedCount == tasks.failedCount
+    let hint = failureHint(for: tasks, namesAll: namesAll)
+    guard isBatch else {
+      return "the task has failed: \(namesAll ? tally.failureSummary : tally.firstError?.detail ?? "")\(hint)"
+    }
     let counts = "\(NumberFormat.grouped(tasks.failedCount)) of \(NumberFormat.taskCount(tasks.count))"
     return "\(counts) failed: \(tally.failureSummary)\(hint)"
+  }
+
+  /// Says where to find more about the parked and the dropped tasks, with a semicolon before each place.
+  private func failureHint(for tasks: AwaitedTasks, namesAll: Bool) -> String {
+    var hint = ""
+    if !namesAll, tasks.failures.contains(where: { $0.status == .dropped }) {
+      hint += "; the workers' logs name all dropped tasks"
+    }
+    if tasks.failures.contains(where: { $0.status == .parked }) {
+      let queueOperand = waiter.involvesOtherQueues ? "" : Quoted.shellWord(waiter.workQueue)
+      let command = settings.connection.suggestedCommand("failed", queueOperand)
+      hint += namesAll ? "; for details: \(command)" : "; to see all: \(command) --list"
+    }
+    return hint
   }
 }

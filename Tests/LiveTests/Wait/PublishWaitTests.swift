@@ -41,8 +41,43 @@ import Testing
     .end()
     let result = try publish.end()
     #expect(result.status == 1)
-    let failures = "2 of 10 tasks failed: record 3 (exit status 3); record 5 (dropped: exit status 4)"
+    let failures = "2 of 10 tasks failed: '3' (exit status 3); '5' (dropped: exit status 4)"
     #expect(result.error.contains("\(failures); for details: workq failed \(queue)"), "\(result.error)")
+  }
+
+  @Test func `names three tasks for each reason, and says where the others are`() throws {
+    let publish = try publish(9)
+    _ = try work(["--count", "9", "--on-exit", "4=drop"], "read n; exit $((n <= 5 ? 3 : 4))").end()
+    let failures =
+      "'1', '2', '3' and 2 more (exit status 3); '6', '7', '8' and 1 more (dropped: exit status 4); "
+      + "the workers' logs name all dropped tasks; to see all: workq failed \(queue) --list\n"
+    let result = try publish.end()
+    #expect(result.error.hasSuffix(failures), "\(result.error)")
+  }
+
+  @Test func `names a task like the worker, and both say that memory may have run out after a KILL`() throws {
+    let url = "https://me:secret@example.org/\(String(repeating: "long/", count: 200))cat.jpg?token=secret"
+    let publish = try Program.workq("publish", "--wait", "-q", queue, url).start()
+    let log = try worker(queue, ["--count", "1", "--max-attempts", "1"], script: "kill -KILL $$").run().error
+    let reason = "killed by SIGKILL (out of memory?)"
+    let name = try #require(log.firstMatch(of: #/\[1\] (.*cat\.jpg.*): attempt 1 of 1 failed/#), "\(log)").1
+    #expect(log.contains("attempt 1 of 1 failed: \(reason), after"), "\(log)")
+    let result = try publish.end()
+    #expect(result.error.contains("the task has failed: '\(name)' (\(reason))"), "\(result.error)")
+    #expect(!result.error.contains("secret"))
+    try #expect(Program.workq("failed", queue).succeed().output.contains(reason))
+    try #expect(Program.workq("failed", queue, "--json").succeed().output.contains(#""killed by SIGKILL""#))
+  }
+
+  @Test func `does not blame a missing consumer if a worker is busy at the limit`() throws {
+    let gate = try NamedPipe()
+    try TestSupport.publish(["first"], to: queue)
+    let worker = try work([], "echo started; read line <'\(gate.path)'")
+    try worker.waitForOutput("started")
+    let result = try publish(1, "--wait=3s").end()
+    #expect(result.error.contains(#/not done after [\d.]+ s \(to wait again/#), "\(result.error)")
+    worker.signal(SIGTERM)
+    try gate.write("\n\n")
   }
 
   @Test func `a parked task that comes back in time is done`() throws {
@@ -248,7 +283,7 @@ import Testing
     try publish(1, "--wait").waitForError("'\(queue)' has no worker")
     let result = try publish(1, "--wait=3s").end()
     #expect(result.status == 75)
-    let rest = #/1 task not done after [\d.]+ s \(to wait again for '.*': workq wait /#
+    let rest = #/1 task not done after [\d.]+ s: '.*' has no consumer \(to wait again for '.*': workq wait /#
     #expect(result.error.contains(rest), "\(result.error)")
   }
 
@@ -269,7 +304,7 @@ import Testing
     _ = try work(["--count", "1"], "false").end()
     let result = try publish.end()
     #expect(result.status == 3)
-    #expect(result.error.contains("record 1 (exit status 1)"), "\(result.error)")
+    #expect(result.error.contains("'1' (exit status 1)"), "\(result.error)")
   }
 
   @Test func `an empty list leaves no queue behind, and a limit needs no =`() throws {
@@ -317,7 +352,7 @@ import Testing
     let result = try publish.end()
     #expect(result.status == 1)
     #expect(
-      result.error.contains("1 of 3 tasks failed: record 2 (exit status 1); for details: workq failed\n"),
+      result.error.contains("1 of 3 tasks failed: '2' (exit status 1); for details: workq failed\n"),
       "\(result.error)")
   }
 

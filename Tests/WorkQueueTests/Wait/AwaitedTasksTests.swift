@@ -76,9 +76,29 @@ import Testing
       Completion(taskNumber: 18, status: .parked, reason: "exit status 3\nand more"),
       Completion(taskNumber: 19, status: .forwarded, reason: "next queue"),
     ]
-    let message = Message(body: Array((completions.map(\.encodedLine).joined() + "nonsense\n7\n").utf8))
+    let message = Message(body: Array((completions.map(\.encodedLines).joined() + "nonsense\n7\n").utf8))
     let reasons = Completion.all(in: message).map(\.reason)
     #expect(reasons == ["", "exit status 3 and more", "next queue"])
+  }
+
+  @Test(arguments: [[], [0xff, 0x0a, 0x20], Array("a.csv".utf8)])
+  func `a failure carries its body in a line that earlier versions skip`(body: [UInt8]) {
+    let completion = Completion(taskNumber: 18, status: .parked, reason: "exit status 3", bodyExcerpt: body)
+    #expect(completion.encodedLines.hasSuffix("\nparked 18 exit status 3\n"))
+    #expect(Completion.all(in: Message(body: Array(completion.encodedLines.utf8))) == [completion])
+  }
+
+  @Test func `keeps three bodies for each reason, and none of a task that was retried`() {
+    var tasks = AwaitedTasks()
+    func park(_ number: Int, _ reason: String) {
+      tasks.add(number)
+      tasks.record(Completion(taskNumber: number, status: .parked, reason: reason, bodyExcerpt: [65]))
+    }
+    for number in 1...100 { park(number, "common") }
+    park(101, "rare")
+    tasks.record(Completion(taskNumber: 2, status: .retried))
+    park(102, "common")
+    #expect(tasks.failures.filter { $0.bodyExcerpt != nil }.map(\.taskNumber) == [1, 3, 101, 102])
   }
 
   @Test func `a task names its number and the queue for its completion`() {

@@ -13,13 +13,20 @@ extension HeldTask {
     case .done:
       completions = completionsOfSuccess(taskNumber: number, nextQueue: nextQueue())
     case .parked:
-      completions = [Completion(taskNumber: number, status: .parked, reason: result?.failureReason ?? "")]
+      completions = [completionOfFailure(taskNumber: number, status: .parked)]
     case .dropped:
-      completions = [Completion(taskNumber: number, status: .dropped, reason: result?.failureReason ?? "")]
+      completions = [completionOfFailure(taskNumber: number, status: .dropped)]
     case .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
       return nil
     }
     return (completions, queue)
+  }
+
+  private func completionOfFailure(taskNumber: Int, status: Completion.Status) -> Completion {
+    let excerpt = BodyExcerpt.make(
+      of: delivery.message.body, maxBytesPerEnd: Completion.maxExcerptBytesPerEnd)
+    return Completion(
+      taskNumber: taskNumber, status: status, reason: result?.failureReason ?? "", bodyExcerpt: excerpt)
   }
 
   private func completionsOfSuccess(taskNumber: Int, nextQueue: String?) -> [Completion] {
