@@ -23,6 +23,8 @@ struct Settings: Equatable {
   var operands: [String] = []
   /// Where the options stood among the operands.
   var layout: ArgumentLayout = ArgumentLayout()
+  /// The values of `--queue` that a later value has replaced.
+  var replacedQueues: [String] = []
   /// Warnings about a command line that is run despite them.
   var warnings: [String] = []
   /// Warnings that are printed even with `--quiet`.

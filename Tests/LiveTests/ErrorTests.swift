@@ -117,7 +117,14 @@ import Testing
   @Test(arguments: [
     (["move", "a", "b", "c"], "move needs two queues (workq move FROM TO)"),
     (["move", "nightly"], "move needs two queues (workq move FROM TO)"),
-    (["retry", "a", "b"], "retry takes 1 queue, not 'a' and 'b' (see 'workq retry --help')"),
+    (
+      ["retry", "a", "b"], "retry takes 1 queue, not 'a' and 'b' (to choose tasks by their ids, write --id b)"
+    ),
+    (["failed", "a", "b"], "failed takes 1 queue, not 'a' and 'b' (see 'workq failed --help')"),
+    (
+      ["logs"],
+      "there is no subcommand 'logs' (for a file with each task's output, use 'workq work --output-dir "
+    ),
     (["failed", "--failed-queue", ""], "--failed-queue: a queue's name is empty"),
     (
       ["work", "./resize"],

@@ -62,7 +62,7 @@ struct DefaultQueueAdvice {
     let namesQueue = reader == .work ? settings.hasQueueSetting : settings.hasExplicitQueue
     guard !namesQueue, !targetsAllQueues, !console.isQuiet else { return false }
     return switch reader {
-    case .pause: true
+    case .pause, .ps: true
     // A worker that a script starts must not pay for further connections.
     case .work: Console.stderrIsTerminal && settings.work.additionalQueues.isEmpty
     default: !settings.hasScriptingOptions
@@ -109,7 +109,10 @@ struct DefaultQueueAdvice {
   ) throws(AMQPError) {
     if !isGivenDespiteOwnWork {
       let family = QueueFamily(workQueue: defaultQueue, relatedNames: registry?[defaultQueue] ?? [])
-      guard try workQueuesWithSubject(among: [family], on: &connection).isEmpty else { return }
+      guard try workQueuesWithSubject(among: [family], on: &connection).isEmpty else {
+        if reader == .ps { queues = try busyQueuesIfDefaultIsIdle(on: &connection) }
+        return
+      }
     }
     var entries = registry
     if entries == nil {
@@ -128,6 +131,13 @@ struct DefaultQueueAdvice {
     queues = Set(queues + answeringQueues).subtracting([defaultQueue]).sorted()
   }
 
+  /// Returns the queues whose tasks are running, unless the default queue is among them, and so `ps` shows a task.
+  private func busyQueuesIfDefaultIsIdle(on connection: inout Connection) throws(AMQPError) -> [String] {
+    let workersByQueue = try QueueWorkers.collectStates(forQueue: nil, on: &connection)
+    let queues = workersByQueue.filter { $0.runningCount > 0 }.map(\.queue)
+    return queues.contains(defaultQueue) ? [] : queues.sorted()
+  }
+
   private func workQueuesWithSubject(
     among families: [QueueFamily], on connection: inout Connection
   ) throws(AMQPError) -> [String] {
@@ -142,16 +152,19 @@ struct DefaultQueueAdvice {
     switch reader {
     case .status, .failed, .ps, .retry: if queues.count > 1 { operands = ["--all-queues"] }
     case .peek: operands = [operands[0]]
-    case .purge, .wait: break
+    case .wait: break
+    // A command that is pasted must not empty a queue that the user has not chosen.
+    case .purge: operands = ["QUEUE"]
     case .work: operands = [operands[0], "-- COMMAND"]
     // A command with only some of the queues would leave workers running.
     case .pause:
       operands = queues.map(Quoted.shellWord) + (settings.control.pauseCommand.isEmpty ? [] : ["-- COMMAND"])
     }
     // A suggested `retry` without the user's filters would retry all tasks.
+    let purpose = reader == .purge ? "for another queue" : "for them"
     let remedy =
       settings.move == MoveSettings()
-      ? "for them: \(settings.connection.suggestedCommand(reader.rawValue, operands.joined(separator: " ")))"
+      ? "\(purpose): \(settings.connection.suggestedCommand(reader.rawValue, operands.joined(separator: " ")))"
       : "for them, add \(operands[0]) to this command"
     return "without a queue, '\(reader.rawValue)' uses only '\(defaultQueue)', but \(Quoted.names(queues)) "
       + "\(queues.count == 1 ? "has" : "have") \(reader.subject) (\(remedy))"

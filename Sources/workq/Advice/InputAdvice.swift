@@ -1,4 +1,4 @@
-/// Finds out whether an input that is published as one task was meant as a list of tasks.
+/// Finds out whether an input was meant as a list of tasks, although it is published as one task or not read at all.
 enum InputAdvice {
   /// A line with more bytes than this is prose or data, and not a name in a list.
   private static let maxNameLength: Int = 200
@@ -21,5 +21,23 @@ enum InputAdvice {
     }
     return lineCount > 1
       ? "publishing \(lineCount) lines as one task (for one task per line, add --lines)" : nil
+  }
+
+  /// Warns if the only word of the task was probably meant as the queue, as in `workq publish sweep <runs.txt`.
+  ///
+  /// A `while read` loop has a file on stdin, too, but has read a part of it.
+  static func warnAboutUnreadFile(_ settings: Settings, subcommand: String) {
+    let namesDestination =
+      settings.hasQueueSetting || settings.publish.exchange != nil || settings.publish.routingKey != nil
+    guard !namesDestination, settings.operands.count == 1, let word = settings.operands.first,
+      !word.contains(where: \.isWhitespace), QueueName.validationError(for: word) == nil,
+      StandardStreams.stdinIsUnreadFile
+    else { return }
+    let command = settings.connection.suggestedCommand(
+      subcommand, "-q", Quoted.shellWord(word), "--lines <FILE")
+    // The exit code will be 0 although the file's tasks are missing, so `--quiet` must not hide this.
+    settings.output.console.alwaysWarn(
+      "'\(word)' is the task, for the queue '\(ConnectionSettings.defaultQueue)', and the file on stdin is not read "
+        + "(for one task per line: \(command))")
   }
 }

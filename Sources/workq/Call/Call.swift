@@ -27,6 +27,7 @@ struct Call {
     let console = settings.output.console
     let bufferedConsole = console.buffered(capacity: Self.stdoutBufferSize)
     let queue = try settings.connection.queueName()
+    InputAdvice.warnAboutUnreadFile(settings, subcommand: "call")
     let inputs = try input.loadInputs(taskWords: settings.operands, defaultBody: nil, console: console)
     try input.checkFilesAndSumSizes()
     let template = try TaskTemplate(settings: settings.publish, queue: queue, console: console)

@@ -41,6 +41,7 @@ struct CommandLineParser {
     try resolveOperands(of: subcommand)
     try Option.validateCombination(givenOptions)
     try subcommand.validate(&settings)
+    reportReplacedQueues(in: subcommand)
     if acceptsTaskWords { TaskWordAdvice.reportOptionsInTask(&settings) }
     // Whoever writes `--` has put the task behind it.
     if acceptsTaskWords, !scanner.isPastOptions { TaskWordAdvice.reportIDsReadAsOptions(&settings) }
@@ -115,7 +116,10 @@ struct CommandLineParser {
     switch subcommand.operands {
     case .list(let noun, let limit?) where words.count > limit:
       let given = words.map { "'\(Quoted.escaped($0))'" }.joined(separator: " and ")
-      throw UsageError("\(name) takes \(limit) \(noun), not \(given)")
+      let takesIDs = subcommand.options.contains { $0.longName == "id" }
+      let idOptions = words.dropFirst(limit).map { "--id \(Quoted.escaped(Quoted.shellWord($0)))" }
+      let advice = takesIDs ? "to choose tasks by their ids, write \(idOptions.joined(separator: " "))" : nil
+      throw UsageError("\(name) takes \(limit) \(noun), not \(given)", advice: advice)
     case .queueAndTaskID where words.count > 2:
       throw UsageError("\(name) takes a queue and the id of a task")
     case .sourceAndDestination where words.count != 2:
@@ -131,9 +135,26 @@ struct CommandLineParser {
     }
     guard let queue = queueOperand else { return }
     if let other = settings.connection.queue, other != queue {
-      throw UsageError("two queues were given, '\(Quoted.escaped(other))' and '\(Quoted.escaped(queue))'")
+      throw UsageError(
+        "two queues were given, '\(Quoted.escaped(other))' and '\(Quoted.escaped(queue))'",
+        advice: "to serve both, put --also before the second")
     }
     settings.connection.queue = queue
+  }
+
+  /// Adds a message to the settings if a later `--queue` has replaced another queue.
+  private mutating func reportReplacedQueues(in subcommand: Subcommand) {
+    guard let queue = settings.connection.queue else { return }
+    let otherQueues = settings.replacedQueues.filter {
+      $0 != queue && !settings.work.additionalQueues.contains($0)
+    }
+    guard let firstQueue = otherQueues.first else { return }
+    let message = "--queue was given twice; using the last one, '\(queue)'"
+    guard case .workerCommand = subcommand.operands else { return settings.terminalNotes.append(message) }
+    // A worker's log needs the message, too, because the tasks of the other queues would wait unnoticed.
+    let laterOptions = (otherQueues.dropFirst() + [queue]).map { " --also \(Quoted.shellWord($0))" }.joined()
+    settings.warnings.append(
+      "\(message) (to serve each queue: -q \(Quoted.shellWord(firstQueue))\(laterOptions))")
   }
 
   /// The advice for a usage error that has no advice of its own.

@@ -75,7 +75,7 @@ extension OptionGroup {
           summary: "Name of the queue", details: "Queues that are given as arguments take precedence."
         ) { (settings, value) in
           if let previous = settings.connection.queue, previous != value {
-            settings.terminalNotes.append("--queue was given twice; using the last one, '\(value)'")
+            settings.replacedQueues.append(previous)
           }
           settings.connection.queue = value
         },

@@ -60,7 +60,7 @@ extension ProcessList {
       examples: """
         $ workq ps                       all queues; in a pipe, only task_queue
         $ workq ps pictures --watch      every two seconds, until Ctrl-C
-        $ workq ps --json | jq -r 'select(.seconds > 600) | .message_id'
+        $ workq ps pictures --json | jq -r 'select(.seconds > 600) | .message_id'
         """,
       description: """
         workq asks the workers for their running tasks, and prints a line for each. To show its progress \

@@ -260,6 +260,7 @@ struct Publish {
     if let warning = try OptionalValueAdvice.warningAboutWait(settings, hasInput: hasInput) {
       console.warning(warning)
     }
+    InputAdvice.warnAboutUnreadFile(settings, subcommand: "publish")
     let usesDefaultQueue =
       publishSettings.exchange == nil && template.routingKey == ConnectionSettings.defaultQueue
     let inputs = try input.loadInputs(

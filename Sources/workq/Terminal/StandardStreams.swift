@@ -37,6 +37,11 @@ enum StandardStreams {
     return input.st_rdev != null.st_rdev || input.st_mode & S_IFMT != S_IFCHR
   }
 
+  /// Whether stdin is a regular file that is not empty, and that no program has begun to read.
+  static var stdinIsUnreadFile: Bool {
+    (remainingStdinSize ?? 0) > 0 && lseek(STDIN_FILENO, 0, SEEK_CUR) == 0
+  }
+
   /// Reads all of stdin, byte for byte.
   ///
   /// - Throws: A failure if stdin is empty or unreadable. Unless `allowsPartlyRead` is true, it is also a failure if

@@ -184,6 +184,11 @@ import Testing
     #expect(text.contains("--queue was given twice; using the last one, '\(queue)'"), "\(text)")
   }
 
+  @Test func `a worker with two of --queue names --also in its log`() throws {
+    let log = try Program.workq("work", "-q", "high", "-q", queue, "--drain", "--", "cat").succeed().error
+    #expect(log.contains("'\(queue)' (to serve each queue: -q high --also \(queue))"), "\(log)")
+  }
+
   @Test func `publish says that a priority has no effect in the queue that it creates`() throws {
     let result = try publish("--priority", "9", "x")
     let advice = "workq purge --delete \(queue) && workq declare --type classic --max-priority 10 \(queue)"

@@ -19,8 +19,8 @@ import Testing
       let name = arguments[0]
       let result = try Program.workq(arguments).at(host.broker).run()
       #expect(result.status == 0, "\(result.error)")
-      let advice =
-        "'\(name)' uses only 'task_queue', but 'mail' has \(subject) (for them: workq \(name) mail)"
+      let remedy = name == "purge" ? "for another queue: workq purge QUEUE" : "for them: workq \(name) mail"
+      let advice = "'\(name)' uses only 'task_queue', but 'mail' has \(subject) (\(remedy))"
       #expect(result.error.contains(advice), "\(result.error)")
     }
     try expect(waiting(in: "mail", at: host.broker), equals: 1)
@@ -37,6 +37,31 @@ import Testing
     for queue in ["task_queue", "mail"] { try publish(["task"], to: queue, at: host.broker) }
     try expect(host.workq("peek").succeed().error, equals: "")
     try #expect(host.workq("peek").inTerminal().succeed().output.contains("'mail' has waiting tasks"))
+  }
+
+  @Test func `ps names the queue whose tasks run, also with --json, unless it shows a task`() throws {
+    try host.workq("declare", "task_queue", "mail").succeed()
+    let advice = "'ps' uses only 'task_queue', but 'mail' has workers (for them: workq ps mail)"
+    func startWorker(of queue: String) throws -> RunningProgram {
+      let worker = try worker(queue, ["--verbose", "--grace", "0"], script: "exec sleep 600").at(host.broker)
+        .start()
+      try waitUntil("the worker answers") { try host.workq("ps", queue).run().error.contains("1 worker on") }
+      return worker
+    }
+    func psError() throws -> String { try host.workq("ps", "--json").succeed().error }
+    let mailWorker = try startWorker(of: "mail")
+    try waitUntil("ps names the only queue with workers") { try psError().contains(advice) }
+    let defaultWorker = try startWorker(of: "task_queue")
+    try waitUntil("ps is silent while all workers are idle") { try psError().isEmpty }
+    try publish(["a"], to: "mail", at: host.broker)
+    try waitUntil("ps names the busy queue") { try psError().contains(advice) }
+    try publish(["b"], to: "task_queue", at: host.broker)
+    try defaultWorker.waitForStart(of: 1)
+    try waitUntil("ps is silent while it shows a task") { try psError().isEmpty }
+    for worker in [mailWorker, defaultWorker] {
+      worker.signal(SIGTERM)
+      _ = try worker.end()
+    }
   }
 
   @Test func `pause names the workers that it does not pause, also if task_queue is missing`() throws {
