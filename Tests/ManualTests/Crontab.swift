@@ -13,7 +13,7 @@ struct Crontab: CustomTestStringConvertible, Sendable {
 
   static let all = Example.shown(marked: "cron").map(Crontab.init)
 
-  private init(_ block: Example.Block) {
+  init(_ block: Example.Block) {
     place = block.place
     for line in block.lines where !line.hasPrefix("#") {
       if let match = line.wholeMatch(of: #/(\w+)=(.*)/#) {

@@ -1,0 +1,74 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Runs the recipes' crontab for a list of files through good and bad nights; cron mails whatever a job prints.
+@Suite(.live) final class NightlyFilesTests {
+  private let home = FileManager.default.temporaryDirectory.appending(path: "workq-cron-\(UUID().uuidString)")
+  private let crontab: Crontab
+
+  init() throws {
+    crontab = try Crontab(#require(Example.shown(marked: "nightly").first))
+    try FileManager.default.createDirectory(
+      at: home.appending(path: "inbox"), withIntermediateDirectories: true)
+    for name in ["mon.csv", "tue 2.csv"] { try Data().write(to: home.appending(path: "inbox/\(name)")) }
+  }
+
+  deinit { try? FileManager.default.removeItem(at: home) }
+
+  /// Returns a virtual host with the queue, as an earlier worker would have left it.
+  private func takeHost() throws -> VirtualHost {
+    let host = try VirtualHost.take()
+    try Program.workq("declare", "--url", host.url, "inbox").succeed()
+    return host
+  }
+
+  /// Runs the job with a shorter time limit, and returns what cron would mail.
+  private func mail(at url: String, limit: String) throws -> String {
+    let job = try #require(crontab.jobs.first).replacing(/--wait=\w+/, with: "--wait=\(limit)")
+    let result = try crontab.program(job, home: home.path, broker: url).run()
+    let mail = result.output + result.error
+    #expect((result.status == 0) == mail.isEmpty, "\(result.status): \(mail)")
+    return mail
+  }
+
+  private func startWorker(at url: String, script: String) throws -> RunningProgram {
+    let options = ["--url", url, "--count", "2", "--argument"]
+    return try worker("inbox", options, script: script).start()
+  }
+
+  @Test func `a good night and a night without files are silent`() throws {
+    let host = try takeHost()
+    let worker = try startWorker(at: host.url, script: #"rm "$0""#)
+    try expect(mail(at: host.url, limit: "2m"), equals: "")
+    try expect(worker.end().status, equals: 0)
+    try expect(FileManager.default.contentsOfDirectory(atPath: "\(home.path)/inbox"), equals: [])
+    try expect(mail(at: host.url, limit: "2m"), equals: "")
+    try host.giveBack()
+  }
+
+  @Test func `the mail names the file that has failed`() throws {
+    let host = try takeHost()
+    let worker = try startWorker(at: host.url, script: #"[ "${0##*/}" = mon.csv ] || exit 65"#)
+    let mail = try mail(at: host.url, limit: "2m")
+    #expect(mail.contains(#/1 of 2 tasks failed: '.*2\.csv' \(exit status 65\)/#), "\(mail)")
+    _ = try worker.end()
+    try host.giveBack()
+  }
+
+  @Test func `each night without a worker has a mail, and the files are queued once`() throws {
+    let host = try takeHost()
+    let firstMail = try mail(at: host.url, limit: "5s")
+    #expect(firstMail.contains("2 tasks not done"), "\(firstMail)")
+    let secondMail = try mail(at: host.url, limit: "5s")
+    #expect(secondMail.contains("'inbox' has 2 waiting tasks"), "\(secondMail)")
+    let status = try Program.workq("declare", "--url", host.url, "inbox").succeed()
+    #expect(status.output == "inbox: 2 waiting, 0 consumers\n")
+    try host.giveBack()
+  }
+
+  @Test func `a night without a broker has a mail`() throws {
+    let mail = try mail(at: "amqp://127.0.0.1:1", limit: "1s")
+    #expect(mail.contains("cannot connect"), "\(mail)")
+  }
+}
