@@ -4,6 +4,12 @@ internal import AMQP
 ///
 /// The owner flushes the buffer once in each turn of its loop, so that one `basic.ack` can cover many deliveries.
 struct AckBuffer {
+  /// From this number on, nacks are sent as one `basic.nack` if possible.
+  ///
+  /// A classic queue sorts each requeued message into those before it. With 90,000 single nacks, RabbitMQ 3.10 did not
+  /// respond for a minute.
+  private static let minCombinedNackCount: Int = 100
+
   private var ackTags: [Delivery.Tag] = []
   /// The nacks and rejects.
   private var rejections: [Delivery.Settlement] = []
@@ -20,6 +26,7 @@ struct AckBuffer {
   var needsBarrier: Bool = false
 
   var isEmpty: Bool { ackTags.isEmpty && rejections.isEmpty }
+  var rejectionCount: Int { rejections.count }
 
   /// Buffers the ack, nack or reject of a delivery; `isResult` says that its task was counted as done.
   mutating func add(_ tag: Delivery.Tag, as disposition: Delivery.Disposition, isResult: Bool) {
@@ -34,9 +41,20 @@ struct AckBuffer {
   /// Empties the buffer, and returns the methods in the order in which they must be sent.
   ///
   /// One `basic.ack` covers all deliveries before `oldestUnsettledTag`, and later deliveries are acked singly. The
-  /// nacks and rejects come first, because otherwise that `basic.ack` would cover their deliveries, too.
+  /// nacks and rejects come first, because otherwise that `basic.ack` would cover their deliveries, too. If there are very
+  /// many nacks, one `basic.nack` covers the deliveries instead, and comes last.
   mutating func takeAll(oldestUnsettledTag: UInt64?) -> [Delivery.Settlement] {
     let limit = oldestUnsettledTag ?? .max
+    let settlements = combiningNacks(upTo: limit) ?? combiningAcks(upTo: limit)
+    flushedMethodCount += settlements.count
+    if resultCount > 0 { hasFlushedResults = true }
+    ackTags.removeAll(keepingCapacity: true)
+    rejections = []
+    resultCount = 0
+    return settlements
+  }
+
+  private func combiningAcks(upTo limit: UInt64) -> [Delivery.Settlement] {
     var settlements = rejections
     for tag in ackTags where tag.number > limit { settlements.append(Delivery.Settlement(tag, as: .ack)) }
     let coveredCount = ackTags.count + rejections.count - settlements.count
@@ -44,13 +62,21 @@ struct AckBuffer {
     if let lastCoveredTag {
       settlements.append(Delivery.Settlement(lastCoveredTag, as: .ack, multiple: coveredCount > 1))
     }
-
-    flushedMethodCount += settlements.count
-    if resultCount > 0 { hasFlushedResults = true }
-    ackTags.removeAll(keepingCapacity: true)
-    rejections = []
-    resultCount = 0
     return settlements
+  }
+
+  /// Returns the methods with one `basic.nack` for all nacks up to a tag; nil if these nacks are few.
+  private func combiningNacks(upTo limit: UInt64) -> [Delivery.Settlement]? {
+    guard rejections.count >= Self.minCombinedNackCount else { return nil }
+    func isCovered(_ rejection: Delivery.Settlement) -> Bool {
+      rejection.disposition == .nackRequeue && rejection.tag.number <= limit
+    }
+    let coveredTags = rejections.filter(isCovered).map(\.tag)
+    guard coveredTags.count >= Self.minCombinedNackCount,
+      let lastTag = coveredTags.max(by: { $0.number < $1.number })
+    else { return nil }
+    return ackTags.map { Delivery.Settlement($0, as: .ack) } + rejections.filter { !isCovered($0) }
+      + [Delivery.Settlement(lastTag, as: .nackRequeue, multiple: true)]
   }
 
   /// Writes all buffered methods to the connection, followed by a barrier if `needsBarrier` is set.

@@ -30,6 +30,9 @@ final class ConnectionManager {
   ///
   /// A worker that has no room for more tasks does not read, and the response may lie behind many deliveries.
   private static let maxCommitWait: Duration = .seconds(5)
+  /// This many nacks wait for the end of older tasks, because one `basic.nack` can then cover them all; see `AckBuffer`.
+  private static let minPostponedNackCount: Int = 5000
+  private static let maxNackDelay: Duration = .seconds(5)
   /// The longest time between two attempts while tasks are claimed, because their redeliveries wait only for a `ClaimWait`.
   private static let maxRetryDelayWithClaims: Duration = .seconds(1)
 
@@ -49,6 +52,8 @@ final class ConnectionManager {
   private var readCountAtLastAck: Int?
   /// Nil unless long tasks need a transaction on the current connection.
   private var holdSchedule: HoldSchedule?
+  /// Until when the buffered nacks wait for older tasks; `never` unless they do.
+  private var nackDeadline: Instant = .never
   /// When an ack or nack was last sent.
   private var lastAckTime: Instant = .past
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
@@ -243,6 +248,8 @@ final class ConnectionManager {
     let isHoldCheckDue = environment.timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
     guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
     let oldestTask = tasks.oldestUnacked(of: queue)
+    if oldestTask != nil, mustPostponeNacks() { return }
+    nackDeadline = .never
     // In transaction mode, acks end the hold, so each flush decides anew.
     let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
     let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
@@ -259,6 +266,12 @@ final class ConnectionManager {
   private func mustAwaitCommit(on connection: Connection) -> Bool {
     guard connection.hasPendingCommit, !shutdown.isUnderway else { return false }
     return !environment.timer.isDueOrSchedule(lastAckTime + Self.maxCommitWait)
+  }
+
+  private func mustPostponeNacks() -> Bool {
+    guard queue.pendingAcks.rejectionCount >= Self.minPostponedNackCount else { return false }
+    nackDeadline = min(nackDeadline, environment.timer.turnTime + Self.maxNackDelay)
+    return !environment.timer.isDueOrSchedule(nackDeadline)
   }
 
   /// Returns whether to hold the deliveries now.
@@ -280,6 +293,7 @@ final class ConnectionManager {
     isAnnounced = false
     readCountAtLastAck = nil
     holdSchedule = nil
+    nackDeadline = .never
     status = nil
     isStatusPending = false
   }
