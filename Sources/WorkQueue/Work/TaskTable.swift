@@ -32,6 +32,8 @@ final class TaskTable {
   private var orphansByFingerprint: [Int: [HeldTask]] = [:]
   /// The tasks that are prefetched or await a claim.
   private(set) var prefetchedCount: Int = 0
+  private(set) var awaitingClaimCount: Int = 0
+  private(set) var keptCount: Int = 0
   private(set) var runningCount: Int = 0
   private(set) var publishingCount: Int = 0
   private(set) var unpublishableCount: Int = 0
@@ -105,6 +107,12 @@ final class TaskTable {
     } else if startOrder.first === task {
       while let first = startOrder.first, first.state != .prefetched { _ = startOrder.popFirst() }
     }
+  }
+
+  /// Lets the prefetched tasks start in the order of their delivery, although some have become prefetched again.
+  func restoreStartOrder() {
+    startOrder = Fifo()
+    for task in all(.prefetched) { startOrder.append(task) }
   }
 
   /// Buffers the ack of a task that keeps running (`--no-ack`).
@@ -257,6 +265,7 @@ final class TaskTable {
     case .new, .settled:
       return
     case .prefetched, .awaitingClaim:
+      if task.state == .awaitingClaim { awaitingClaimCount += delta }
       prefetchedCount += delta
       prefetchedBytes += delta * task.estimatedByteCount
     case .running:
@@ -268,7 +277,9 @@ final class TaskTable {
       unpublishableCount += delta
     case .reporting:
       reportingCount += delta
-    case .kept, .awaitingRedelivery:
+    case .kept:
+      keptCount += delta
+    case .awaitingRedelivery:
       break
     }
     if task.isOrphaned { task.queue.orphanCount += delta }
@@ -289,7 +300,8 @@ final class TaskTable {
   private func firstInconsistency(of queues: [TaskQueue]) -> String? {
     guard tasks.count <= Self.maxCheckedTasks else { return nil }
     let counts: [(TaskState, Int)] = [
-      (.prefetched, prefetchedCount - all(.awaitingClaim).count), (.running, runningCount),
+      (.prefetched, prefetchedCount - awaitingClaimCount), (.awaitingClaim, awaitingClaimCount),
+      (.kept, keptCount), (.running, runningCount),
       (.publishing, publishingCount),
       (.unpublishable, unpublishableCount), (.reporting, reportingCount),
     ]

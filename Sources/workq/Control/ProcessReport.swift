@@ -177,6 +177,8 @@ struct ProcessReport: WatchReport {
     var parts = ["\(workerCount) \(workerNoun) on \(hostCount) \(hostNoun)"]
     if pausedCount > 0 { parts.append("\(pausedCount) paused") }
     parts.append(runningCount == 0 ? "no task running" : "\(NumberFormat.taskCount(runningCount)) running")
+    let surplusKeptCount = replies.reduce(0) { $0 + $1.keptCount } - runningCount
+    if surplusKeptCount > 0 { parts.append("\(surplusKeptCount) redelivered and possibly running") }
     if prefetchedCount > 0 { parts.append("\(prefetchedCount) prefetched") }
     if finishedCount > 0 { parts.append("\(finishedCount) ended and waiting for the broker") }
     return parts.joined(separator: ", ")

@@ -268,7 +268,7 @@ struct WorkReport {
     case .runsElsewhere(let task, let host):
       "\(TaskName.forLog(task.delivery.message.body)): running elsewhere (on \(Quoted.escaped(host))), so it is not started here"
     case .noLongerRunsElsewhere(let task):
-      "\(TaskName.forLog(task.delivery.message.body)): no longer known to run elsewhere, so it starts again"
+      "\(TaskName.forLog(task.delivery.message.body)): no longer known to run elsewhere; it will start again"
     case .keeperLost(let task): "\(task.title): no worker keeps its redelivery any more; it may run again"
     case .possibleDuplicate(let task) where task.number > 0:
       "task \(task.number) may run twice: the original and a copy may both be queued"

@@ -8,6 +8,6 @@ RabbitMQ 3.10.8
 100 alarm for 300
 2005 tasks 0-0 have started once
 2005 tasks 0-0 are done once
-2005 keeper has not said starts again
+2005 keeper has not said will start again
 2006 signal TERM to runner
 2006 signal TERM to keeper

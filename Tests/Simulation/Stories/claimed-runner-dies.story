@@ -6,7 +6,9 @@ RabbitMQ 3.10.8
 2 service keeper: workq work -q q -- true
 40 cut runner, noticed after 0
 55 kill runner
+60 run ps: workq ps q
+65 ps has said no task running, 1 redelivered and possibly running
 105 tasks 0-0 have started once
 112 tasks 0-0 have started 2 times
-112 keeper has said starts again
+112 keeper has said will start again
 113 signal TERM to keeper

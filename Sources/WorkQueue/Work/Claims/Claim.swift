@@ -3,12 +3,16 @@ internal import SystemSupport
 
 /// A runner's claim to one orphaned task: when to repeat the claim, and what keepers have answered.
 final class Claim {
-  /// The time between two claims that a keeper answers.
+  /// The time between two claims once the search for a keeper is over.
   static let renewalInterval: Duration = .seconds(10)
   /// How long a keeper may take to answer, and how long an exiting runner waits for an answer.
   static let answerTimeout: Duration = .seconds(5)
   /// The time between two claims while a keeper is sought, of which several fit into a `ClaimWait`.
   private static let searchInterval: Duration = .seconds(1)
+  /// The time between two claims if a keeper was found early in the search.
+  ///
+  /// The same outage may still hit that keeper, and the next keeper may have been disconnected during the first claim.
+  private static let repeatInterval: Duration = .seconds(3)
   /// How long a keeper is sought, which covers the longest back-off between a worker's attempts to reconnect.
   private static let searchDuration: Duration = .seconds(40)
 
@@ -60,8 +64,8 @@ final class Claim {
 
   private var nextSendTime: Instant {
     guard lastSendTime != .past else { return .past }
-    let isUrgent = isSearching && lastSendTime < searchDeadline
-    return lastSendTime + (isUrgent ? Self.searchInterval : Self.renewalInterval)
+    guard lastSendTime < searchDeadline else { return lastSendTime + Self.renewalInterval }
+    return lastSendTime + (isSearching ? Self.searchInterval : Self.repeatInterval)
   }
 
   /// Records that a keeper has a delivery of the task; `isAfterEnd` if the keeper knows that the attempt is over.

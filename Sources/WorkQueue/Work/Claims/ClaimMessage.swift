@@ -4,7 +4,7 @@ internal import SystemSupport
 /// A message between the runner of orphaned tasks and the workers that may keep their redeliveries.
 ///
 /// A runner publishes its notices to all workers of the queue, and a keeper answers to the runner's control queue. Like a
-/// `ControlRequest`, the message has no body, so that it gets through during an alarm. Workers up to workq 2.2 ignore it.
+/// `ControlRequest`, the message has no body, so that a connection gets one through during an alarm. Workers up to workq 2.2 ignore it.
 struct ClaimMessage: Equatable {
   /// What a worker says about one task.
   struct Notice: Equatable {

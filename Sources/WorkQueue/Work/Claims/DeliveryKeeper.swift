@@ -13,12 +13,12 @@ final class DeliveryKeeper {
   /// A task that is kept or awaits a claim, or that has just left one of these states.
   private final class Entry {
     let task: HeldTask
-    /// When the task's wait began; for a kept task, when the last claim that counts for this delivery was heard.
-    var since: Instant
+    /// When the task began to await a claim, or to be kept.
+    let since: Instant
     /// The latest claim to the task; nil while the task awaits one.
     var claim: ClaimTable.Entry?
     /// When the claim lapses.
-    var expiry: Instant = .never
+    var expiry: Instant = .past
     /// Until when even a stopping worker keeps the task, because its runner is about to settle it.
     var settlementDeadline: Instant = .past
 
@@ -159,8 +159,8 @@ final class DeliveryKeeper {
     return matches.map { entry in
       // The runner may have chosen a delivery that is gone. If it stays with that choice, this one is an equal task.
       let isChosen = notice.delivery == nil || notice.delivery == name(of: entry.task)
-      if isChosen || entry.claim == nil { entry.since = now }
-      return keep(entry, for: claim, digest: notice.digest, until: entry.since + ClaimTable.claimLifetime)
+      let expiry = (isChosen || entry.claim == nil ? now : entry.since) + ClaimTable.claimLifetime
+      return keep(entry, for: claim, digest: notice.digest, until: max(expiry, entry.expiry))
     }
   }
 
@@ -177,7 +177,7 @@ final class DeliveryKeeper {
       }
     if let disposition, notice.delivery == name(of: entry.task) {
       entry.claim = nil
-      tasks.settle(entry.task, as: disposition)
+      settler.settleKeptTask(entry.task, as: disposition)
     } else if entry.claim?.runnerID == runnerID {
       entry.expiry = .past
     }

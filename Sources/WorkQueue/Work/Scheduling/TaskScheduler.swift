@@ -106,7 +106,10 @@ final class TaskScheduler {
 
   /// Lets the redeliveries start that no worker has claimed, or whose claims are over.
   func admitUnclaimedTasks() {
-    for task in keeper.takeUnclaimedTasks() {
+    let unclaimedTasks = keeper.takeUnclaimedTasks()
+    guard !unclaimedTasks.isEmpty else { return }
+    defer { tasks.restoreStartOrder() }
+    for task in unclaimedTasks {
       tasks.move(task, to: .prefetched)
       admit(task)
     }
@@ -181,7 +184,8 @@ final class TaskScheduler {
   var needsMoreTasks: Bool { remainingStarts > tasks.prefetchedCount }
 
   private func mayStart(_ task: HeldTask) -> Bool {
-    remainingStarts > 0 && runner.capacity > 0 && gates.gate(of: task.queue) == .open
+    // A task that awaits a claim reserves its start, because a later task could take the job for days.
+    min(remainingStarts, runner.capacity) > tasks.awaitingClaimCount && gates.gate(of: task.queue) == .open
   }
 
   /// Starts the prefetched tasks that may start, and begins the shutdown when `--count` is reached.

@@ -65,7 +65,9 @@ struct Planner {
   func planRelease(of task: HeldTask, on brokerVersion: BrokerVersion?) -> Plan {
     let isAcked = task.ackState == .ackedAtStart
     let isUnacked = task.ackState == .unacked
-    let isRequeueRisky = task.history.mustNotBeRequeued || task.history.mustBeReplaced(on: brokerVersion)
+    // A kept task stays in its place if possible, because its runner may have ended before a copy is delivered.
+    let isCopyPreferred = task.state != .kept && task.history.mustBeReplaced(on: brokerVersion)
+    let isRequeueRisky = task.history.mustNotBeRequeued || isCopyPreferred
     let needsReplacement = isAcked || (isUnacked && isRequeueRisky && !policy.retriesByBroker)
     // A task that has a plan was published before its run, and a failed replacement must not be tried again and again.
     guard needsReplacement, task.plan == nil else {
