@@ -47,6 +47,16 @@ public struct Program {
     return program
   }
 
+  /// Returns this program as it runs for an ordinary user, even if the tests run as root.
+  public func unprivileged() -> Program {
+    guard geteuid() == 0 else { return self }
+    var program = self
+    program.path = "/usr/bin/setpriv"
+    program.arguments = ["--reuid=64998", "--regid=64998", "--clear-groups", path] + arguments
+    program.environment["HOME"] = "/nonexistent"
+    return program
+  }
+
   /// Runs the program until it exits, or kills it and throws after `limit` seconds.
   ///
   /// `input` becomes the program's stdin; nil means /dev/null.

@@ -270,6 +270,15 @@ import Testing
     }
   }
 
+  @Test func `a command cannot read its worker's environment, memory or directory`() throws {
+    try publish(["a"], to: queue)
+    let script = """
+      cd /proc/$PPID; for file in environ mem cwd/. stat; do true <$file && echo $file; done 2>/dev/null; true
+      """
+    let program = worker(queue, ["--count", "1"], script: script).unprivileged()
+    try expect(program.succeed().output, equals: "stat\n")
+  }
+
   @Test(arguments: ["--vhost", "--url", "--url-file"])
   func `with --pass-url, a follow-up task goes to the broker that an option has chosen`(option: String) throws
   {

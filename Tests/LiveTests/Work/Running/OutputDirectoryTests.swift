@@ -156,9 +156,19 @@ import Testing
   @Test(.disabled(if: TestEnvironment.isSanitized, "a sanitizer has threads of its own"))
   func `only a worker with such a file has a second thread, whose files no command inherits`() throws {
     try publish(["a", "b"], to: queue)
-    let script = "ls /proc/$PPID/task | wc -l; ls -l /proc/$PPID/fd | grep -c '[.]log$'; true"
+    let script = "ls /proc/$PPID/task | wc -l; ls -l /proc/$$/fd | grep -c '[.]log$'; true"
     try expect(worker(queue, ["--count", "1"], script: script).succeed().output, equals: "1\n0\n")
     try work(["--count", "1"], script: script).succeed()
     try expect(Array(files().values), equals: ["2\n0\n"])
+  }
+
+  /// Each start of a command copies the descriptors of the worker's first thread.
+  @Test(
+    .enabled(if: geteuid() == 0, "only root can list a worker's descriptors"),
+    .disabled(if: TestEnvironment.isSanitized, "ThreadSanitizer needs a single table of descriptors"))
+  func `only the second thread has such a file open`() throws {
+    try publish(["a"], to: queue)
+    try work(["--count", "1"], script: "ls -l /proc/$PPID/fd | grep -c '[.]log$'; true").succeed()
+    try expect(Array(files().values), equals: ["0\n"])
   }
 }
