@@ -200,6 +200,12 @@ struct Console {
     Self.writeOrExit(Array("\(priority)\(time)\(name) \(text)\n".utf8), to: STDERR_FILENO, startsLine: true)
   }
 
+  /// Returns advice such as "; press Ctrl-C to exit" for the end of a message; empty in the journal, whose reader has no
+  /// such key to press.
+  static func interruptHint(_ purpose: String) -> String {
+    stderrIsJournal ? "" : "; press Ctrl-C \(purpose)"
+  }
+
   /// Whether stderr is the journal's socket (`JOURNAL_STREAM` in systemd.exec(5)), which reads a priority before each
   /// line.
   private static let stderrIsJournal: Bool = {

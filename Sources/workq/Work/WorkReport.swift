@@ -122,7 +122,8 @@ struct WorkReport {
       if !isSimulated && !options.limits.isBounded {
         // The message names the working directory, because tasks may be paths that are relative to another directory.
         let directory = FilePath.currentDirectory.map { " in \($0)" } ?? ""
-        console.info("waiting for tasks from \(options.quotedQueueNames)\(directory); press Ctrl-C to exit")
+        let hint = Console.interruptHint("to exit")
+        console.info("waiting for tasks from \(options.quotedQueueNames)\(directory)\(hint)")
       }
     case .attemptStarted(let task) where !isSimulated: console.debug(startText(for: task))
     case .attemptStarted(let task):
@@ -198,7 +199,7 @@ struct WorkReport {
     var message = "stopping"
     if runningCount > 0 {
       let noun = runningCount == 1 ? "task" : "tasks"
-      message += ": finishing \(runningCount) running \(noun); press Ctrl-C again to stop now"
+      message += ": finishing \(runningCount) running \(noun)" + Console.interruptHint("again to stop now")
     }
     if releasedCount > 0 {
       message += "; requeued \(NumberFormat.taskCount(releasedCount)) that had not started"
@@ -262,8 +263,8 @@ struct WorkReport {
         + "after its consumer_timeout, usually \(brokerDefault.formatted) (raise that in rabbitmq.conf, or with "
         + "workq declare --consumer-timeout)"
     case .closing(let timeout):
-      "waiting up to \(timeout.formatted) for the broker to confirm the last results; press Ctrl-C again to "
-        + "stop now"
+      "waiting up to \(timeout.formatted) for the broker to confirm the last results"
+        + Console.interruptHint("again to stop now")
     // Events of tasks and their command.
     case .runsElsewhere(let task, let host):
       "\(TaskName.forLog(task.delivery.message.body)): running elsewhere (on \(Quoted.escaped(host))), so it is not started here"

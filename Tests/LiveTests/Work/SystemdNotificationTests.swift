@@ -114,6 +114,20 @@ import Testing
     try expect(running.end().status, equals: 0)
   }
 
+  @Test func `does not tell the reader of the journal to press Ctrl-C`() throws {
+    try publish(["a"], to: queue)
+    let script = """
+      JOURNAL_STREAM=$(stat -L -c %d:%i /proc/self/fd/2) exec "$0" work -q "$1" -- sh -c 'kill $PPID; read x <"$0"' "$2"
+      """
+    let gate = try NamedPipe()
+    let running = try shell(script, queue, gate.path).start()
+    try running.waitForError("<4>workq: stopping: finishing 1 running task\n")
+    try gate.write("\n")
+    let result = try running.end()
+    #expect(result.error.contains("<6>workq: waiting for tasks"), "\(result.error)")
+    #expect(!result.error.contains("Ctrl-C"), "\(result.error)")
+  }
+
   @Test func `prefixes messages with syslog priorities only when stderr is the journal`() throws {
     let file = FileManager.default.temporaryDirectory.appending(path: "workq-journal-\(UUID().uuidString)")
       .path
