@@ -15,6 +15,8 @@ final class StateReporter {
   private let startTime: Instant
   private var nextProgressTime: Instant = .past
   private var nextCountTime: Instant = .past
+  /// Whether the first connection has been reported, which does not wait for the interval.
+  private var hasReportedConnection: Bool = false
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, sourceBroker: SourceBroker, settler: Settler,
@@ -31,8 +33,11 @@ final class StateReporter {
 
   /// Reports the state at the options' interval, and asks the broker for the ready counts of a later report.
   func reportProgressIfDue() {
-    guard let progressInterval = environment.options.progressInterval, sourceBroker.hasBeenAnnounced else {
-      return
+    guard let progressInterval = environment.options.progressInterval else { return }
+    if sourceBroker.hasBeenAnnounced, !hasReportedConnection {
+      hasReportedConnection = true
+      nextProgressTime = .past
+      nextCountTime = .past
     }
     let isProgressDue = timer.advanceIfDue(&nextProgressTime, every: progressInterval)
     guard isProgressDue else { return }

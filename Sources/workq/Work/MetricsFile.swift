@@ -31,7 +31,7 @@ final class MetricsFile: WorkerObserver {
   private let workerName: String
   /// Nil until the file is locked.
   private var lockedFile: LockedMetricsFile?
-  private var nextWriteTime: Instant = .now
+  private var nextWriteTime: Instant
   private var reconnectCount: Int = 0
   /// Why the last write has failed; nil if it has succeeded.
   private var lastFailure: Failure?
@@ -44,6 +44,7 @@ final class MetricsFile: WorkerObserver {
   init(path: FilePath, queues: [String], workerName: String) throws(Failure) {
     self.path = path
     self.workerName = workerName
+    nextWriteTime = .after(progressInterval)
     thread.reportStall = { path, isStalled in
       let state =
         isStalled ? "stalls: until its file system responds, the metrics are out of date" : "no longer stalls"
@@ -58,6 +59,7 @@ final class MetricsFile: WorkerObserver {
 
   func handle(_ event: WorkerEvent) {
     switch event {
+    case .consuming: nextWriteTime = .past
     case .reconnected: reconnectCount += 1
     case .progress(let state):
       // The event comes more often than `progressInterval` if another observer has a shorter interval.

@@ -1,3 +1,4 @@
+internal import AMQP
 internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
@@ -7,6 +8,15 @@ internal import WorkQueue
 /// The keep-alives come from the worker's event loop. The notifier never waits for systemd, so a datagram is dropped if
 /// the socket is full. Readiness and status are then sent again with the next keep-alive.
 final class SystemdNotifier: WorkerObserver {
+  private enum Phase: Equatable {
+    /// The worker is trying its brokers for the first time, and systemd waits for the result.
+    case starting
+    /// No broker has worked yet, and the worker keeps trying. It counts as ready, so that it does not hold up a boot.
+    case waitingForBroker(reason: String)
+    /// The worker has begun to consume, although it may have lost its connection since.
+    case working
+  }
+
   /// The time that each extension of the start timeout allows for connecting, which is longer than an attempt takes.
   private static let connectAllowance: Duration = .seconds(60)
   /// How often the start timeout is extended until the worker is ready.
@@ -22,8 +32,7 @@ final class SystemdNotifier: WorkerObserver {
   private let descriptor: Int32
   private let hasWatchdog: Bool
   private var lastSentStatus: String?
-  /// Whether the worker has begun to consume, after which the start timeout is no longer extended.
-  private var isReady: Bool = false
+  private var phase: Phase = .starting
   /// Whether the socket has accepted `READY=1`, without which systemd kills the worker after the start timeout.
   private var hasSentReadiness: Bool = false
   private var nextTimeoutExtensionTime: Instant = .after(SystemdNotifier.timeoutExtensionInterval)
@@ -44,14 +53,16 @@ final class SystemdNotifier: WorkerObserver {
   func handle(_ event: WorkerEvent) {
     switch event {
     case .consuming:
-      isReady = true
-      hasSentReadiness = send("READY=1")
-    case .unreachable(_, let retryDelay?) where !isReady:
-      extendStartTimeout(by: retryDelay)
-    case .flushPoint where !isReady && nextTimeoutExtensionTime.hasPassed:
-      extendStartTimeout(by: .zero)
+      phase = .working
+      sendReadinessIfNeeded()
+    // Without a delay, the worker only moves on to the next broker of its list, and may exit after the last one.
+    case .unreachable(let error, let retryDelay?) where phase != .working && retryDelay > .zero:
+      phase = .waitingForBroker(reason: error.fullDescription.sanitized)
+      sendReadinessIfNeeded()
+    case .progress where phase == .starting:
+      if nextTimeoutExtensionTime.hasPassed { extendStartTimeout() }
     case .progress(let state):
-      if isReady, !hasSentReadiness { hasSentReadiness = send("READY=1") }
+      sendReadinessIfNeeded()
       sendStatusAndWatchdog(state)
     case .stopping(.signal, _, _):
       // systemd kills the worker some time after `STOPPING=1`. A worker that stops for another reason than a signal
@@ -62,17 +73,25 @@ final class SystemdNotifier: WorkerObserver {
     }
   }
 
-  /// Requests more time to start, because waiting for the broker can take longer than systemd's start timeout.
-  private func extendStartTimeout(by delay: Duration) {
+  private func sendReadinessIfNeeded() {
+    if !hasSentReadiness { hasSentReadiness = send("READY=1") }
+  }
+
+  /// Requests more time to start, because trying each broker once can take longer than systemd's start timeout.
+  private func extendStartTimeout() {
     nextTimeoutExtensionTime = .after(Self.timeoutExtensionInterval)
-    let microseconds = (delay + Self.connectAllowance).milliseconds * 1000
+    let microseconds = Self.connectAllowance.milliseconds * 1000
     send("EXTEND_TIMEOUT_USEC=\(microseconds)")
   }
 
   /// Sends a keep-alive if there is a watchdog, and the status if it has changed.
   private func sendStatusAndWatchdog(_ state: WorkerState) {
     var lines = hasWatchdog ? ["WATCHDOG=1"] : []
-    let status = Self.statusText(for: state)
+    let status =
+      switch phase {
+      case .waitingForBroker(let reason): "waiting for the broker: \(reason)"
+      case .starting, .working: Self.statusText(for: state)
+      }
     if status != lastSentStatus { lines.append("STATUS=\(status)") }
     guard !lines.isEmpty else { return }
     let wasSent = send(lines.joined(separator: "\n"))

@@ -30,6 +30,8 @@ final class WorkerProgressLine: WorkerObserver {
   let progressInterval: Duration = .milliseconds(250)
   /// Whether the worker has `--drain`, so that the line estimates when it will exit.
   private let drains: Bool
+  /// Whether the worker has reached a broker, before which there is nothing to show.
+  private var hasConnected: Bool = false
   /// Whether the worker takes no more tasks, so that waiting tasks are not shown.
   private var isStopping: Bool = false
   /// Samples of the number of tasks that have ended.
@@ -43,7 +45,8 @@ final class WorkerProgressLine: WorkerObserver {
 
   func handle(_ event: WorkerEvent) {
     switch event {
-    case .progress(let state):
+    case .consuming: hasConnected = true
+    case .progress(let state) where hasConnected:
       recordSample(state)
       ProgressLine.draw(text(for: state, columns: Terminal.size(of: STDERR_FILENO).columns))
     case .stopping: isStopping = true

@@ -94,6 +94,47 @@ import Testing
     #expect(socket.told.count { $0 == "READY=1" } == 1)
   }
 
+  /// The watchdog starts with `READY=1`, so the keep-alives must not wait for the connection.
+  @Test
+  func `a worker that keeps trying to connect is ready, says what it waits for, and feeds the watchdog`()
+    throws
+  {
+    let directory = try ScratchDirectory()
+    let socket = try ServiceSocket(at: "\(directory.path)/notify")
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    proxy.refuse(true)
+    let metrics = "\(directory.path)/work.prom"
+    var program = worker(queue, ["--retry-for", "1h", "--metrics", metrics], script: "true")
+    program.environment["AMQP_URL"] = proxy.url(of: .shared)
+    program.environment["NOTIFY_SOCKET"] = "\(directory.path)/notify"
+    program.environment["WATCHDOG_USEC"] = "200000"
+    let running = try program.start()
+    try waitUntil("the worker is ready") { socket.told.contains("READY=1") }
+    try waitUntil("the worker notifies the watchdog") { socket.told.count { $0 == "WATCHDOG=1" } >= 5 }
+    let status = try #require(socket.told.last { $0.hasPrefix("STATUS=") })
+    let reason = try #require(status.wholeMatch(of: /STATUS=waiting for the broker: (cannot .+)/)).1
+    try running.waitForError("workq: \(reason); trying again")
+    proxy.refuse(false)
+    try waitUntil("the status changes") { socket.told.contains { $0.hasPrefix("STATUS=connected to") } }
+    try waitUntil("the metrics show the connection") {
+      try String(contentsOfFile: metrics, encoding: .utf8).contains(/workq_connected\{.*\} 1/)
+    }
+    running.signal(SIGTERM)
+    try expect(running.end().status, equals: 0)
+    #expect(socket.told.count { $0 == "READY=1" } == 1)
+  }
+
+  @Test func `a worker that gives up after trying each broker once is never ready`() throws {
+    let directory = try ScratchDirectory()
+    let socket = try ServiceSocket(at: "\(directory.path)/notify")
+    var program = worker(queue, script: "true")
+    program.environment["AMQP_URL"] = "amqp://127.0.0.1:1,amqp://127.0.0.1:2"
+    program.environment["NOTIFY_SOCKET"] = "\(directory.path)/notify"
+    try expect(program.run().status, equals: 69)
+    #expect(!socket.told.contains("READY=1"))
+  }
+
   /// After `STOPPING=1`, systemd would kill the worker.
   @Test func `a worker that stops by itself does not tell systemd so while a task runs, but that it lives`()
     throws
