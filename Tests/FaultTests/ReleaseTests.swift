@@ -76,7 +76,7 @@ import Testing
     try #require(unpacked.status == 0, "\(unpacked.error)")
     for file in [
       "share/man/man1/workq-work.1", "share/zsh/site-functions/_workq", "share/doc/workq/README.md",
-      "share/doc/workq/LICENSE", "lib/systemd/system/workq@.service",
+      "share/doc/workq/LICENSE", "share/doc/workq/examples/alerts.yml", "lib/systemd/system/workq@.service",
     ] {
       #expect(FileManager.default.fileExists(atPath: "\(root.path)/\(file)"), "\(file)")
     }

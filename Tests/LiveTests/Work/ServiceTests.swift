@@ -5,7 +5,7 @@ import Testing
 /// The systemd unit: its verification by systemd, and the behavior of the worker that it starts.
 ///
 /// The tests run without systemd and send the signals of `KillMode=mixed` themselves: TERM to the worker, and
-/// KILL to all processes after the stop timeout.
+/// KILL to all processes after the stop timeout. `packaging/try-service` runs the unit under systemd.
 @Suite(.live) struct ServiceTests {
   private static let packaging = "\(TestEnvironment.repository)/packaging"
 
@@ -76,6 +76,11 @@ import Testing
     #expect(result.status == 0)
     #expect(result.output == "first begun\nended by itself\n")
     try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test func `the alert rules fire for a worker that is dead, is disconnected or parks tasks`() throws {
+    let promtool = "\(TestEnvironment.repository)/.build/prometheus/usr/bin/promtool"
+    try Program(promtool, ["test", "rules", "\(Self.packaging)/try-alerts.yml"]).succeed()
   }
 
   @Test func `the unit's stop timeout is longer than its grace period and kill delay`() throws {
