@@ -10,8 +10,8 @@ ZSH_DIR ?= $(PREFIX)/share/zsh/site-functions
 BUILD_PACKAGES = librabbitmq-dev libssl-dev pkg-config
 BROKER_PACKAGES = rabbitmq-server
 TEST_PACKAGES = amqp-tools openssl python3 python3-pika mandoc strace bsdutils procps binutils zsh fish tmux \
-  bash-completion nodejs systemd jq wget
-PACKAGE_PACKAGES = debhelper dpkg-dev fakeroot lintian mmdebstrap
+  bash-completion nodejs systemd jq wget shellcheck
+PACKAGE_PACKAGES = debhelper dpkg-dev fakeroot lintian mmdebstrap systemd-container
 BENCH_PACKAGES = amqp-tools gcc libc6-dev python3 python3-pika gnuplot-nox time valgrind strace
 
 # "address" or "thread": the tests, and the program that they run, are watched by that sanitizer, and built in a
@@ -47,6 +47,7 @@ MAN_PAGES = $(notdir $(wildcard man/*.[1-9]))
 SCRIPTS = $(addprefix Tests/Scripts/,run all size make-broker install-packages) Tests/Demo/demo Tests/Demo/recording .ci/run \
   $(addprefix Tests/TestSupport/,broker run-with-broker certificates) \
   $(addprefix packaging/,build-archive build-deb directories try-packages try-page)
+SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service
 
 .DEFAULT_GOAL = help
 .PHONY: help deps deps-build deps-test deps-package deps-recording deps-bench demo recording broker bench soak day build \
@@ -106,7 +107,7 @@ test-one: build-tests ## run only the tests whose suite or name matches NAME, wi
 	@test -n '$(NAME)' || { echo "no test named (for example: make test-one NAME='WorkTests/.*dot')"; exit 1; }
 	@Tests/Scripts/run one --filter '$(NAME)'
 
-test-package: packages ## install, run and remove the package and the archive in a fresh system
+test-package: packages ## install, run and remove the package and the archive in a fresh system, and test the unit under systemd
 	packaging/try-packages $(PACKAGES)/$(PACKAGE) $(PACKAGES)/$(ARCHIVE) $(PACKAGES)
 
 build-tests:
@@ -173,6 +174,7 @@ lint: ## check sources, scripts and man pages, and say how to correct them
 	check 'make format, and change what it leaves' swift format lint --strict --parallel -r Sources Tests Package.swift; \
 	check 'change the lines that Tests/Scripts/lint names' Tests/Scripts/lint; \
 	for script in $(SCRIPTS); do check "correct $$script" bash -n $$script; done; \
+	check 'change the lines that shellcheck names' shellcheck $(SHELLCHECKED_SCRIPTS); \
 	for page in $(wildcard man/*.[1-9]); do check "correct $$page, then make record" mandoc -Tlint -W warning $$page; done; \
 	check 'make record' Tests/Scripts/write-manual --check; \
 	[ -z "$$cures" ] || { printf '\nto correct this:\n%s' "$$cures"; exit 1; }
@@ -227,6 +229,7 @@ release-check: ## say whether this commit can be tagged as a release, or what is
 	! git rev-parse --quiet --verify 'refs/tags/v$(VERSION)' >/dev/null || missing 'the tag is there, so set the next version'; \
 	$(MAKE) --no-print-directory lint || missing 'see above'; \
 	$(MAKE) --no-print-directory test-package TAG='v$(VERSION)' || missing 'see above'; \
+	[ ! -e $(PACKAGES)/left-out ] || missing 'the unit was not tested under systemd'; \
 	echo "ready: git tag v$(VERSION) && git push origin v$(VERSION)"
 
 clean: ## remove what was built
