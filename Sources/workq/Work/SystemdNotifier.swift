@@ -30,6 +30,8 @@ final class SystemdNotifier: WorkerObserver {
   /// One second, or half of the watchdog's timeout if that is shorter.
   let progressInterval: Duration
   private let descriptor: Int32
+  /// The hosts, ports and virtual hosts of the configured brokers.
+  private let brokerLocations: String
   private let hasWatchdog: Bool
   private var lastSentStatus: String?
   private var phase: Phase = .starting
@@ -38,11 +40,12 @@ final class SystemdNotifier: WorkerObserver {
   private var nextTimeoutExtensionTime: Instant = .after(SystemdNotifier.timeoutExtensionInterval)
 
   /// Connects to the socket that `NOTIFY_SOCKET` names; fails if there is no such socket.
-  init?() {
+  init?(brokerLocations: String) {
     guard let path = Environment.path("NOTIFY_SOCKET")?.bytes else { return nil }
     guard path.count > 1, path.count < Self.socketPathSize else { return nil }
     guard let descriptor = Self.connect(to: path) else { return nil }
     self.descriptor = descriptor
+    self.brokerLocations = brokerLocations
     let isWatchedProcess = Environment["WATCHDOG_PID"].map { $0 == "\(getpid())" } ?? true
     let watchdogMicroseconds = isWatchedProcess ? Environment["WATCHDOG_USEC"].flatMap { Int64($0) } : nil
     hasWatchdog = watchdogMicroseconds != nil
@@ -57,7 +60,7 @@ final class SystemdNotifier: WorkerObserver {
       sendReadinessIfNeeded()
     // Without a delay, the worker only moves on to the next broker of its list, and may exit after the last one.
     case .unreachable(let error, let retryDelay?) where phase != .working && retryDelay > .zero:
-      phase = .waitingForBroker(reason: error.fullDescription.sanitized)
+      phase = .waitingForBroker(reason: error.fullDescription)
       sendReadinessIfNeeded()
     case .progress where phase == .starting:
       if nextTimeoutExtensionTime.hasPassed { extendStartTimeout() }
@@ -89,7 +92,7 @@ final class SystemdNotifier: WorkerObserver {
     var lines = hasWatchdog ? ["WATCHDOG=1"] : []
     let status =
       switch phase {
-      case .waitingForBroker(let reason): "waiting for the broker: \(reason)"
+      case .waitingForBroker(let reason): "waiting for \(brokerLocations): \(reason)".sanitized
       case .starting, .working: Self.statusText(for: state)
       }
     if status != lastSentStatus { lines.append("STATUS=\(status)") }

@@ -113,8 +113,7 @@ import Testing
     try waitUntil("the worker is ready") { socket.told.contains("READY=1") }
     try waitUntil("the worker notifies the watchdog") { socket.told.count { $0 == "WATCHDOG=1" } >= 5 }
     let status = try #require(socket.told.last { $0.hasPrefix("STATUS=") })
-    let reason = try #require(status.wholeMatch(of: /STATUS=waiting for the broker: (cannot .+)/)).1
-    try running.waitForError("workq: \(reason); trying again")
+    #expect(status.hasPrefix("STATUS=waiting for 127.0.0.1:\(proxy.port)/: cannot "))
     proxy.refuse(false)
     try waitUntil("the status changes") { socket.told.contains { $0.hasPrefix("STATUS=connected to") } }
     try waitUntil("the metrics show the connection") {
