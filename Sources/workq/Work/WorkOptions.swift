@@ -214,8 +214,7 @@ extension Work {
           "metrics", valueName: "file", summary: "Write metrics for Prometheus to this file",
           details: """
             The textfile collector of node_exporter reads `*.prom`. The worker replaces the file every 15 \
-            seconds, and when it exits. If the file is older than a minute, the worker no longer runs: \
-            `time() - node_textfile_mtime_seconds > 60`.
+            seconds, and when it exits. For alerts, see workq-service(7).
             """,
           apply: OptionValue.path { $0.work.metricsPath = $1 }),
         .value(
