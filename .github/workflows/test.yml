@@ -1,5 +1,5 @@
-# A pull request must pass `make test` and the fault tests. What lands on main, and what is released, must pass all of
-# .ci/run, which adds the package and every supported RabbitMQ. No test gets a second try.
+# A pull request must pass `make test` and the fault tests. What lands on main, and what is released, must pass all that
+# .ci/run has, which adds the package, the speed and every supported RabbitMQ. No test gets a second try.
 name: test
 
 on:
@@ -14,7 +14,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     # Tests mount file systems, and so do the brokers from other releases of Debian.
     container:
       image: swift:6.3-bookworm
@@ -27,10 +27,41 @@ jobs:
       - if: github.event_name == 'pull_request'
         run: make test test-faults STRICT=1 WHOLE=1
       - if: github.event_name != 'pull_request'
-        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3
+        run: ONLY_INSTALLED=1 .ci/run
+
+  versions:
+    if: github.event_name != 'pull_request'
+    runs-on: ubuntu-24.04
+    outputs:
+      list: ${{ steps.list.outputs.list }}
+    steps:
+      - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "list=$(Tests/Scripts/make-broker --versions | jq -cR 'split(" ")')" >>"$GITHUB_OUTPUT"
+
+  rabbitmq:
+    needs: versions
+    strategy:
+      fail-fast: false
+      matrix:
+        version: ${{ fromJSON(needs.versions.outputs.list) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: swift:6.3-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
+        with:
+          persist-credentials: false
+      - run: apt-get update && apt-get install --yes --no-install-recommends make
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
-      - if: github.event_name != 'pull_request'
-        run: .ci/run
+      - run: make test-version RABBITMQ="$VERSION_OF_RABBITMQ" STRICT=1 WHOLE=1
+        env:
+          VERSION_OF_RABBITMQ: ${{ matrix.version }}
