@@ -37,9 +37,12 @@ RELEASE = .build/release/workq
 PACKAGES = .build/packages
 BROKERS = $(CURDIR)/.build/brokers
 TARGET = $(DESTDIR)$(PREFIX)
+DOC_DIR = $(TARGET)/share/doc/workq
+DOCS = README.md $(wildcard docs/*)
+EXAMPLES = example.env alerts.yml
 DIRECTORIES = "$(TARGET)/bin" "$(TARGET)/share/man/man1" "$(TARGET)/share/man/man7" \
   "$(TARGET)/share/bash-completion/completions" "$(TARGET)/share/fish/vendor_completions.d" \
-  "$(DESTDIR)$(ZSH_DIR)" "$(DESTDIR)$(UNIT_DIR)"
+  "$(DESTDIR)$(ZSH_DIR)" "$(DESTDIR)$(UNIT_DIR)" "$(DOC_DIR)/docs" "$(DOC_DIR)/examples"
 VERSION := $(shell sed -n 's/.*current = "\(.*\)"/\1/p' Sources/workq/Version.swift)
 ARCHIVE = workq-$(VERSION)-linux-$(shell uname -m)
 PACKAGE = workq_$(VERSION)_$(shell dpkg --print-architecture 2>/dev/null).deb
@@ -47,11 +50,12 @@ MAN_PAGES = $(notdir $(wildcard man/*.[1-9]))
 SCRIPTS = $(addprefix Tests/Scripts/,run all size make-broker install-packages) Tests/Demo/demo Tests/Demo/recording .ci/run \
   $(addprefix Tests/TestSupport/,broker run-with-broker certificates) \
   $(addprefix packaging/,build-archive build-deb directories try-packages try-page)
-SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service
+SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service \
+  Tests/Scripts/coverage Tests/Benchmarks/instructions
 
 .DEFAULT_GOAL = help
 .PHONY: help deps deps-build deps-test deps-package deps-recording deps-bench demo recording broker bench soak day build \
-  build-tests release release-check simulate test test-faults test-version test-all test-unit test-one test-package record \
+  build-tests release release-check simulate test test-faults test-version test-all test-unit test-one test-package test-speed coverage record \
   record-help man completions format lint size install uninstall deb dist packages needs-version clean
 .NOTPARALLEL:
 
@@ -89,10 +93,17 @@ test-faults: deps-test build-tests release ## test the release build with faults
 test-version: deps-test build-tests release ## run the tests that depend on the version on one RabbitMQ (RABBITMQ=3.13; NAME=, ALL=1)
 	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/Scripts/run 'rabbitmq-$(RABBITMQ)' $(if $(NAME),--filter '$(NAME)')
 
+test-speed: release ## count the instructions of a publish and a task, and fail at 10 % more than is stored (RECORD=1)
+	@Tests/Scripts/install-packages $(BROKER_PACKAGES) valgrind
+	@Tests/TestSupport/broker run Tests/Benchmarks/instructions
+
 test-all: export WHOLE = 1
-test-all: ## run all of these, and test the package and every RabbitMQ, in 40 minutes (as root, with micromamba; ALL=1)
-	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES)
+test-all: ## run all of these, and test the package and every RabbitMQ, in 45 minutes (as root, with micromamba; ALL=1)
+	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES) valgrind
 	@Tests/Scripts/all
+
+coverage: deps-test ## measure which lines the unit and live tests run, in 15 minutes
+	@Tests/Scripts/coverage
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)
 	@for product in workq simulate SimulatedCalls; do \
@@ -192,6 +203,8 @@ install: ## install the release build below PREFIX (and DESTDIR)
 	install -Dm644 completions/workq.bash "$(TARGET)/share/bash-completion/completions/workq"
 	install -Dm644 completions/_workq "$(DESTDIR)$(ZSH_DIR)/_workq"
 	install -Dm644 completions/workq.fish "$(TARGET)/share/fish/vendor_completions.d/workq.fish"
+	for doc in $(DOCS); do install -Dm644 $$doc "$(DOC_DIR)/$$doc" || exit 1; done
+	install -Dm644 -t "$(DOC_DIR)/examples" $(addprefix packaging/,$(EXAMPLES))
 	sed 's|@bindir@|$(PREFIX)/bin|' packaging/workq@.service.in >"$(DESTDIR)$(UNIT_DIR)/workq@.service"
 	chmod 644 "$(DESTDIR)$(UNIT_DIR)/workq@.service"
 	packaging/directories create "$(DESTDIR)/etc/workq" || [ "$$(id -u)" != 0 ] # a user's own installation needs none
@@ -203,6 +216,7 @@ uninstall: ## remove what 'make install' has installed, and the directories that
 	rm -f "$(DESTDIR)$(ZSH_DIR)/_workq"
 	rm -f "$(TARGET)/share/fish/vendor_completions.d/workq.fish"
 	rm -f "$(DESTDIR)$(UNIT_DIR)/workq@.service"
+	for doc in $(DOCS) $(addprefix examples/,$(EXAMPLES)); do rm -f "$(DOC_DIR)/$$doc" || exit 1; done
 	[ ! -d "$(DESTDIR)/etc/workq" ] || rmdir --ignore-fail-on-non-empty "$(DESTDIR)/etc/workq" || [ "$$(id -u)" != 0 ]
 	packaging/directories remove $(DIRECTORIES) "$(DESTDIR)/etc"
 
