@@ -24,7 +24,8 @@ import Testing
     let headers: FieldTable = [
       "x-delivery-count": .int64(3), "b": .text("2"), TaskHeaders.starts: .int64(1), "a": .text("1"),
     ]
-    #expect(try #require(digest()) == digest(headers: headers))
+    let original: String = try #require(digest())
+    #expect(digest(headers: headers) == original)
   }
 
   @Test func `another queue, body, time or attempt has another digest`() {
