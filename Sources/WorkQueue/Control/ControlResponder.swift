@@ -35,6 +35,8 @@ final class ControlResponder {
   /// The broker that has delivered the last request.
   private var brokerAddress: Address?
   private(set) var connection: Connection?
+  /// Whether a message was ever queued; until then, the loop need not look at the responder.
+  private(set) var isInUse: Bool = false
   private var unsentReplies: [UnsentReply] = []
   /// When to connect; `never` while there is a connection or no reply.
   private var nextAttemptTime: Instant = .never
@@ -75,6 +77,7 @@ final class ControlResponder {
   private func prepareConnection(to brokerAddress: Address, idleTimeout: Duration, isUrgent: Bool) {
     self.brokerAddress = brokerAddress
     currentIdleTimeout = idleTimeout
+    isInUse = true
     let isUnusable = connection?.isClosing == true || connection?.blockedReason != nil
     if isUnusable || connection?.address != brokerAddress {
       dropConnection()
@@ -87,6 +90,7 @@ final class ControlResponder {
 
   /// Connects if an attempt is due, publishes the queued replies, and closes the connection after `idleTimeout`.
   func poll() {
+    guard isInUse else { return }
     if nextAttemptTime != .never, nextAttemptTime.hasPassed { connect() }
     guard let connection else { return }
     do throws(AMQPError) {

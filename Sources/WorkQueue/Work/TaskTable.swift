@@ -261,11 +261,12 @@ final class TaskTable {
   }
 
   private func adjustCounts(for task: HeldTask, by delta: Int) {
-    switch task.state {
+    let state = task.state
+    switch state {
     case .new, .settled:
       return
     case .prefetched, .awaitingClaim:
-      if task.state == .awaitingClaim { awaitingClaimCount += delta }
+      if state == .awaitingClaim { awaitingClaimCount += delta }
       prefetchedCount += delta
       prefetchedBytes += delta * task.estimatedByteCount
     case .running:

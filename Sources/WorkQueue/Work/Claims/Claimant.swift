@@ -26,8 +26,6 @@ final class Claimant {
     self.sender = sender
   }
 
-  var hasClaims: Bool { !claimedTasks.isEmpty }
-
   /// Until when the worker does not exit, because a keeper may still answer the claim to an ended attempt.
   var answerDeadline: Instant {
     let lastSearchStart = claimedTasks.lazy.filter { $0.state == .awaitingRedelivery }

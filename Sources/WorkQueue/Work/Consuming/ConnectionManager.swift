@@ -52,8 +52,6 @@ final class ConnectionManager {
   private var readCountAtLastAck: Int?
   /// Nil unless long tasks need a transaction on the current connection.
   private var holdSchedule: HoldSchedule?
-  /// Until when the buffered nacks wait for older tasks; `never` unless they do.
-  private var nackDeadline: Instant = .never
   /// When an ack or nack was last sent.
   private var lastAckTime: Instant = .past
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
@@ -249,7 +247,6 @@ final class ConnectionManager {
     guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
     let oldestTask = tasks.oldestUnacked(of: queue)
     if oldestTask != nil, mustPostponeNacks() { return }
-    nackDeadline = .never
     // In transaction mode, acks end the hold, so each flush decides anew.
     let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
     let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
@@ -268,10 +265,10 @@ final class ConnectionManager {
     return !environment.timer.isDueOrSchedule(lastAckTime + Self.maxCommitWait)
   }
 
+  /// Returns whether many nacks wait for older tasks, which is worthwhile only while tasks end often.
   private func mustPostponeNacks() -> Bool {
     guard queue.pendingAcks.rejectionCount >= Self.minPostponedNackCount else { return false }
-    nackDeadline = min(nackDeadline, environment.timer.turnTime + Self.maxNackDelay)
-    return !environment.timer.isDueOrSchedule(nackDeadline)
+    return !environment.timer.isDueOrSchedule(lastAckTime + Self.maxNackDelay)
   }
 
   /// Returns whether to hold the deliveries now.
@@ -293,7 +290,6 @@ final class ConnectionManager {
     isAnnounced = false
     readCountAtLastAck = nil
     holdSchedule = nil
-    nackDeadline = .never
     status = nil
     isStatusPending = false
   }

@@ -117,6 +117,9 @@ final class Consumer: MonitoredConsumer {
   /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
   func abandonRedeliveryWait() { session.redeliveryDeadline = .past }
 
+  /// Awaits the redeliveries of orphaned tasks once more, as after a reconnect.
+  func restartRedeliveryWait() { session.redeliveryDeadline = .never }
+
   // MARK: The connection
 
   /// Connects if an attempt is due, and returns the next event that has arrived.
@@ -185,8 +188,7 @@ final class Consumer: MonitoredConsumer {
     let openConnection = connectionManager.openConnection
     try queue.pauses.checkMarkerIfDue(timer: environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
-    if session.redeliveryDeadline == .never || queue.mayHaveClaimedTaskReady {
-      queue.mayHaveClaimedTaskReady = false
+    if session.redeliveryDeadline == .never {
       session.redeliveryDeadline = environment.timer.turnTime + Self.redeliveryTimeoutAfterConnect
       environment.timer.setNeedsAnotherPass()
     }

@@ -257,8 +257,9 @@ final class TaskScheduler {
   private func beginAttempt(of task: HeldTask) {
     begunCount += 1
     let attempt = environment.options.retryPolicy.attempt(of: task.delivery)
-    lastAttemptTime = environment.timer.currentTime()
-    task.beginAttempt(number: begunCount, attempt: attempt, at: lastAttemptTime)
+    let now = environment.timer.currentTime()
+    lastAttemptTime = now
+    task.beginAttempt(number: begunCount, attempt: attempt, at: now)
     tasks.move(task, to: .running)
     settler.recordAttempt(of: task)
   }

@@ -170,14 +170,15 @@ final class Settler {
   private func finish(
     _ task: HeldTask, with disposition: Delivery.Disposition, countingAs counter: TaskCounts.Counter
   ) {
-    let isLost = task.ackState == .ackedAtStart && disposition == .nackRequeue
+    let ackState = task.ackState
+    let isLost = ackState == .ackedAtStart && disposition == .nackRequeue
     task.queue.counts.increment(counter, isLost: isLost) {
       // The copy's header may have the reason of an earlier attempt, which says more than "it has had 5 attempts".
       task.currentPublish.flatMap { LastFailure(headers: $0.message.properties.headers).reason }
         ?? task.result?.failureReason
     }
     if counter.isRequeuedAtOnce { recordRequeue(of: task) }
-    if task.isOrphaned { task.claim?.recordSettlement(as: disposition) }
+    if ackState == .orphaned { task.claim?.recordSettlement(as: disposition) }
     tasks.settle(task, as: disposition, isResult: counter == .done)
   }
 
