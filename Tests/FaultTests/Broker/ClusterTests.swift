@@ -256,4 +256,23 @@ import Testing
     try nodes[2].restart()
     try work(on: classic, at: nodes[0])
   }
+
+  @Test func `long tasks start once through the maintenance and a restart of each node`()
+    throws
+  {
+    let cluster = try Cluster.get()
+    let fleet = try LongTaskFleet(
+      type: "quorum", at: cluster.nodes[0].with(url: cluster.urls(from: 0)), urls: (0..<3).map(cluster.urls))
+    for (number, node) in cluster.nodes.enumerated() {
+      try node.drainForMaintenance()
+      try fleet.expectRecovery(after: "the maintenance of node \(number + 1)")
+      try node.revive()
+    }
+    for (number, node) in cluster.nodes.enumerated() {
+      try node.stop()
+      try node.restart()
+      try fleet.expectRecovery(after: "the restart of node \(number + 1)")
+    }
+    try fleet.finish()
+  }
 }

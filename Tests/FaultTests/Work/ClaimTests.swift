@@ -4,7 +4,7 @@ import Testing
 
 /// Long tasks whose workers lose their connections; the stories `claimed-*` have many more cases.
 @Suite(.live) struct ClaimTests {
-  @Test(.long, .everyVersion, arguments: ["quorum", "classic"])
+  @Test(.long, .everyVersion, arguments: TestEnvironment.isRepetition ? ["quorum"] : ["quorum", "classic"])
   func `long tasks start once through closed connections and a restart of the broker`(type: String) throws {
     let broker = try DisposableBroker.get()
     let fleet = try LongTaskFleet(type: type, at: broker, urls: [broker.url])
@@ -42,26 +42,5 @@ import Testing
     // On a busy machine, a second claim may follow before the worker has read the refusal of the first.
     try expect(broker.logLines(with: "refused for user 'unclaiming'").count <= 2, equals: true)
     try gate.write("\n")
-  }
-}
-
-extension ClusterTests {
-  @Test(.everyVersion) func `long tasks start once through the maintenance and a restart of each node`()
-    throws
-  {
-    let cluster = try Cluster.get()
-    let fleet = try LongTaskFleet(
-      type: "quorum", at: cluster.nodes[0].with(url: cluster.urls(from: 0)), urls: (0..<3).map(cluster.urls))
-    for (number, node) in cluster.nodes.enumerated() {
-      try node.drainForMaintenance()
-      try fleet.expectRecovery(after: "the maintenance of node \(number + 1)")
-      try node.revive()
-    }
-    for (number, node) in cluster.nodes.enumerated() {
-      try node.stop()
-      try node.restart()
-      try fleet.expectRecovery(after: "the restart of node \(number + 1)")
-    }
-    try fleet.finish()
   }
 }

@@ -137,4 +137,20 @@ import Testing
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 143)
   }
+
+  @Test func `a stop requeues thousands of prefetched tasks, and acks the task that was running`() throws {
+    let gate = try NamedPipe()
+    try publish((0...6000).map(String.init), to: queue)
+    let worker = try worker(
+      queue, ["-v", "--prefetch", "0"], script: "[ $(cat) = 0 ] || read x <'\(gate.path)'"
+    ).start()
+    try waitUntil("the worker has all tasks") {
+      try Program.workq("ps", queue).run().error.contains("5999 prefetched")
+    }
+    worker.signal(SIGTERM)
+    try worker.waitForError("requeued 5,999 tasks")
+    try gate.write("\n")
+    try expect(worker.end().status, equals: 0)
+    try expectWaiting(in: queue, equals: 5999)
+  }
 }

@@ -464,20 +464,4 @@ import Testing
     #expect(result.output == "")
     #expect(result.error.hasPrefix("workq: \(message)"), "\(result.error)")
   }
-
-  @Test func `a stop requeues thousands of prefetched tasks, and acks the task that was running`() throws {
-    let queue = freshQueue()
-    let gate = try NamedPipe()
-    try publish((1...6000).map(String.init), to: queue)
-    let worker = try worker(queue, ["-v", "--prefetch", "0"], script: "read x <'\(gate.path)'").start()
-    try waitUntil("the worker has all tasks") {
-      try Program.workq("ps", queue).run().error.contains("5999 prefetched")
-    }
-    worker.signal(SIGTERM)
-    try worker.waitForError("requeued 5,999 tasks")
-    try gate.write("\n")
-    try expect(worker.end().status, equals: 0)
-    try expectWaiting(in: queue, equals: 5999)
-    #expect(try Program.workq("peek", queue, "--json", "-n", "1").run().output.contains(#""body":"2""#))
-  }
 }

@@ -9,6 +9,6 @@ RabbitMQ 3.10.8
 60 run ps: workq ps q
 65 ps has said no task running, 1 redelivered and possibly running
 105 tasks 0-0 have started once
-112 tasks 0-0 have started 2 times
-112 keeper has said will start again
-113 signal TERM to keeper
+116 tasks 0-0 have started 2 times
+116 keeper has said will start again
+117 signal TERM to keeper
