@@ -13,6 +13,10 @@ final class Claim {
   ///
   /// The same outage may still hit that keeper, and the next keeper may have been disconnected during the first claim.
   private static let repeatInterval: Duration = .seconds(3)
+  /// The least time between two claims, for each other runner.
+  ///
+  /// Every claim reaches every worker, so a large fleet would otherwise keep the broker from accepting its connections.
+  private static let intervalPerRunner: Duration = .milliseconds(50)
   /// How long a keeper is sought, which covers the longest back-off between a worker's attempts to reconnect.
   private static let searchDuration: Duration = .seconds(40)
 
@@ -46,15 +50,16 @@ final class Claim {
     beginSearch(at: now)
   }
 
-  /// Returns the notice that renews the claim, if one is due; `controlQueue` is nil while the worker does not listen.
-  func takeNoticeIfDue(controlQueue: String?, timer: LoopTimer) -> ClaimMessage.Notice? {
+  /// Returns the notice that renews the claim, if one is due.
+  func takeNoticeIfDue(for queue: TaskQueue, timer: LoopTimer) -> ClaimMessage.Notice? {
+    let controlQueue = queue.listening.controlQueue
     // The outage that has ended this worker's connection has probably ended the keeper's, too.
     if controlQueue != replyQueue || timer.isDueOrSchedule(answerDeadline) {
       forgetKeeper(at: timer.turnTime)
     }
     guard let controlQueue else { return nil }
 
-    guard timer.isDueOrSchedule(nextSendTime) else { return nil }
+    guard timer.isDueOrSchedule(nextSendTime(runnerCount: queue.heardClaims.runnerCount)) else { return nil }
     replyQueue = controlQueue
     lastSendTime = timer.turnTime
     if keptDelivery != nil { answerDeadline = min(answerDeadline, timer.turnTime + Self.answerTimeout) }
@@ -62,10 +67,12 @@ final class Claim {
     return ClaimMessage.Notice(kind: hasEnded ? .ended : .running, digest: digest, delivery: keptDelivery)
   }
 
-  private var nextSendTime: Instant {
+  private func nextSendTime(runnerCount: Int) -> Instant {
     guard lastSendTime != .past else { return .past }
     guard lastSendTime < searchDeadline else { return lastSendTime + Self.renewalInterval }
-    return lastSendTime + (isSearching ? Self.searchInterval : Self.repeatInterval)
+    let interval = max(
+      isSearching ? Self.searchInterval : Self.repeatInterval, Self.intervalPerRunner * runnerCount)
+    return lastSendTime + min(interval, Self.renewalInterval)
   }
 
   /// Records that a keeper has a delivery of the task; `isAfterEnd` if the keeper knows that the attempt is over.

@@ -6,7 +6,8 @@ internal import SystemSupport
 /// seconds share one wait, and the next wait needs news, which is a new claim or a lost session, or else half a minute.
 struct ClaimWait {
   /// How long a redelivery waits once the worker listens.
-  static let duration: Duration = .seconds(5)
+  private static let duration: Duration = .seconds(5)
+  private static let maxDuration: Duration = .seconds(30)
   private static let coolDown: Duration = .seconds(30)
   /// How long the finding stands that no long tasks are expected, which may take a look at all tasks.
   private static let recheckInterval: Duration = .seconds(1)
@@ -14,10 +15,15 @@ struct ClaimWait {
   /// When the latest wait began.
   private var start: Instant?
   private var nextStartTime: Instant = .past
+  private var lastNewClaimTime: Instant = .past
 
   /// Returns when a wait that began at `start` is over.
-  static func deadline(ofWaitSince start: Instant, listening: Listening) -> Instant {
-    listening.isConnected ? max(start, listening.since) + duration : .past
+  ///
+  /// Each new claim prolongs the wait, because it shows that runners are still coming back after an outage.
+  func deadline(ofWaitSince start: Instant, listening: Listening) -> Instant {
+    guard listening.isConnected else { return .past }
+    let listeningStart = max(start, listening.since)
+    return min(max(listeningStart, lastNewClaimTime) + Self.duration, listeningStart + Self.maxDuration)
   }
 
   /// Returns the start of the wait that a redelivery begins or shares, or nil if the redelivery does not wait.
@@ -26,9 +32,14 @@ struct ClaimWait {
       start = expectsLongTasks() ? now : nil
       nextStartTime = now + (start == nil ? Self.recheckInterval : Self.duration + Self.coolDown)
     }
-    return start.flatMap { now < Self.deadline(ofWaitSince: $0, listening: listening) ? $0 : nil }
+    return start.flatMap { now < deadline(ofWaitSince: $0, listening: listening) ? $0 : nil }
   }
 
   /// Lets the next redelivery begin a wait of its own.
   mutating func recordNews() { nextStartTime = .past }
+
+  mutating func recordNewClaim(at now: Instant) {
+    lastNewClaimTime = now
+    recordNews()
+  }
 }

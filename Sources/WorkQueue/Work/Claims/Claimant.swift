@@ -69,7 +69,7 @@ final class Claimant {
       // A stopping or paused worker does not consume, and all other workers may be stopping or paused, too.
       if !claim.wasKeptAtEnd { task.queue.mayHaveClaimedTaskReady = true }
     }
-    return claim.takeNoticeIfDue(controlQueue: task.queue.listening.controlQueue, timer: environment.timer)
+    return claim.takeNoticeIfDue(for: task.queue, timer: environment.timer)
   }
 
   /// Returns the last notice about a claim; nil if no worker has heard of the claim.

@@ -151,7 +151,9 @@ final class DeliveryKeeper {
     else { return [] }
     let now = timer.turnTime
     let listeningTime = queue.listening.totalTime(at: now)
-    if queue.heardClaims.claim(to: notice.digest, at: listeningTime) == nil { queue.claimWait.recordNews() }
+    if queue.heardClaims.claim(to: notice.digest, at: listeningTime) == nil {
+      queue.claimWait.recordNewClaim(at: now)
+    }
     let claim = ClaimTable.Entry(
       runnerID: message.sender, host: message.host, replyQueue: replyQueue, hasEnded: notice.kind == .ended,
       expiry: listeningTime + ClaimTable.claimLifetime)
@@ -196,7 +198,8 @@ final class DeliveryKeeper {
         reportReturn(of: entry)
         return true
       }
-      let waitDeadline = ClaimWait.deadline(ofWaitSince: entry.since, listening: task.queue.listening)
+      let waitDeadline = task.queue.claimWait.deadline(
+        ofWaitSince: entry.since, listening: task.queue.listening)
       guard timer.isDueOrSchedule(task.state == .kept ? entry.expiry : waitDeadline) else { return false }
       if task.state == .kept { environment.report(.noLongerRunsElsewhere(task)) }
       unclaimedTasks.append(task)

@@ -25,9 +25,10 @@ import Testing
     var table = ClaimTable()
     table.record(entry(of: "a"), for: "task", at: .zero)
     table.withdraw("task", by: "b")
-    #expect(!table.isEmpty)
+    #expect(table.runnerCount == 1)
     table.withdraw("task", by: "a")
     #expect(table.isEmpty)
+    #expect(table.runnerCount == 0)
   }
 
   @Test func `a full table renews its claims, and takes new ones when others have expired`() {
