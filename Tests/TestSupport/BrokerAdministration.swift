@@ -155,7 +155,7 @@ extension Broker {
   ///
   /// The search uses grep(1), because the log of a whole test run is large.
   public func logLines(with text: String) throws -> [String] {
-    try Program("/bin/grep", ["-rhF", "--include=*.log", "-e", text, "\(directory)/log"]).run().outputLines
+    try Program("/bin/grep", ["-rhFa", "--include=*.log", "-e", text, "\(directory)/log"]).run().outputLines
   }
 
   /// Adds a virtual host that "guest" may use.

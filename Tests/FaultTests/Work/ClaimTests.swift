@@ -17,11 +17,13 @@ import Testing
   }
 
   @Test func `a worker that may not publish claims tries once, and still answers ps`() throws {
-    let broker = try DisposableBroker.get()
+    let host = try OwnVirtualHost()
+    let broker = host.broker
     let queue = freshQueue("unclaimed")
     let gate = try NamedPipe()
     try publish(["long"], to: queue, at: broker)
-    try broker.addUser("unclaiming", password: "secret", write: "^(?!amq\\\\.direct$)")
+    try broker.addUser("unclaiming", password: "secret")
+    try broker.setPermissions(of: "unclaiming", write: "^(?!amq[.]direct$)", in: host.name)
     let url = broker.url.replacing("guest:guest", with: "unclaiming:secret")
     let runner = try worker(queue, ["-v"], script: "read x <'\(gate.path)'").at(broker.with(url: url)).start()
     try runner.waitForError("long: started")
@@ -35,12 +37,12 @@ import Testing
     try other.wait(for: .done("long"))
     try waitUntil("the task has been stale for the time of several claims") {
       let tasks = try Program.workq("ps", "--json", queue).at(broker).run().output
-      let refusals = try broker.logLines(with: "refused for user 'unclaiming'")
+      let refusals = try host.logLines(with: "refused for user 'unclaiming'")
       let seconds = tasks.firstMatch(of: /"seconds":([0-9.]+)/).flatMap { Double($0.1) } ?? 0
       return tasks.contains(#""state":"stale""#) && !refusals.isEmpty && seconds > 8
     }
     // On a busy machine, a second claim may follow before the worker has read the refusal of the first.
-    try expect(broker.logLines(with: "refused for user 'unclaiming'").count <= 2, equals: true)
+    try expect(host.logLines(with: "refused for user 'unclaiming'").count <= 2, equals: true)
     try gate.write("\n")
   }
 }

@@ -59,7 +59,7 @@ final class Claimant {
         if let notice = isOver ? end(claim, to: task) : renew(claim, to: task) { notices.append(notice) }
         return isOver
       }
-      sender.broadcast(notices, about: queue)
+      if isEnabled { sender.broadcast(notices, about: queue) }
     }
   }
 
