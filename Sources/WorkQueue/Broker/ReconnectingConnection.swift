@@ -241,7 +241,7 @@ package struct ReconnectingConnection: ~Copyable {
   /// Makes the next attempt due at once.
   mutating func retryImmediately() { retries.nextAttemptAt = .now }
 
-  /// Brings the next attempt forward if its delay is longer than this.
+  /// Brings the next attempt forward if it is due later than after `delay`.
   mutating func limitRetryDelay(to delay: Duration) {
     retries.nextAttemptAt = min(nextAttemptAt, .after(delay))
   }

@@ -66,7 +66,7 @@ final class ControlResponder {
     prepareConnection(to: brokerAddress, idleTimeout: Self.idleTimeout, isUrgent: reply.isPaused)
   }
 
-  /// Queues a runner's or a keeper's message about claims.
+  /// Queues a claimant's or a keeper's message about claims.
   func enqueue(_ claims: ClaimMessage, exchange: String, routingKey: String, at brokerAddress: Address) {
     unsentReplies += claims.messages.map {
       UnsentReply(message: $0, exchange: exchange, routingKey: routingKey, isAboutClaims: true)

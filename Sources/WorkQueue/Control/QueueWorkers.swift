@@ -61,7 +61,7 @@ package struct QueueWorkers: Sendable {
   }
   /// The number of running tasks in all workers that have replied.
   ///
-  /// It is at least the number of kept deliveries, whose runners may be unable to reply.
+  /// It is at least the number of kept deliveries, whose claimants may be unable to reply.
   package var runningCount: Int {
     max(replies.reduce(0) { $0 + $1.runningCount }, replies.reduce(0) { $0 + $1.keptCount })
   }

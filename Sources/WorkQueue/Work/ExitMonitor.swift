@@ -106,7 +106,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     // A queue that the worker has just created is not consumed before it is on disk, and may have tasks by then.
     let canSeeAllQueues = consumers.allSatisfy { $0.isConnected && !$0.awaitsDefinitionFlush }
     let mayBeIdle = admitsDeliveries || (isThrottled && limits.drains)
-    // A kept delivery can keep ready tasks from this worker, and is this worker's task if its runner dies.
+    // A kept delivery can keep ready tasks from this worker, and is this worker's task if its claimant dies.
     let isIdle = tasks.isIdle && tasks.keptCount == 0 && canSeeAllQueues && mayBeIdle
 
     let receivedCount = isIdle ? tasks.receivedCount : nil

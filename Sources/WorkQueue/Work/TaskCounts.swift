@@ -26,7 +26,7 @@ package struct TaskCounts: Equatable, Sendable {
     /// Such a task is also counted as released.
     case publishAbandoned
     /// The task comes back, so no output shows it: it was replaced by a copy before its run, or orphaned without a
-    /// result. Or the task was kept, and its runner counts it.
+    /// result. Or the task was kept, and its claimant counts it.
     case uncounted
 
     /// Whether such a task is ready in its work queue again without a delay.

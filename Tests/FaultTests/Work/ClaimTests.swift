@@ -25,8 +25,9 @@ import Testing
     try broker.addUser("unclaiming", password: "secret")
     try broker.setPermissions(of: "unclaiming", write: "^(?!amq[.]direct$)", in: host.name)
     let url = broker.url.replacing("guest:guest", with: "unclaiming:secret")
-    let runner = try worker(queue, ["-v"], script: "read x <'\(gate.path)'").at(broker.with(url: url)).start()
-    try runner.waitForError("long: started")
+    let claimant = try worker(queue, ["-v"], script: "read x <'\(gate.path)'").at(broker.with(url: url))
+      .start()
+    try claimant.waitForError("long: started")
     let other = try worker(queue, ["-v", "--worker-priority", "1"], script: "true").at(broker).start()
     try waitUntil("both workers consume") { try consumers(of: queue, at: broker) == 2 }
     try broker.evaluate(

@@ -41,7 +41,7 @@ final class LongTaskFleet {
     (try? String(contentsOfFile: "\(directory)/starts", encoding: .utf8))?.split(separator: "\n") ?? []
   }
 
-  /// Waits until the delivery of each task is with its runner or a keeper again, and checks that none has started twice.
+  /// Waits until the delivery of each task is with its claimant or a keeper again, and checks that none has started twice.
   func expectRecovery(after fault: String) throws {
     var recoveredCount = 0
     // Workers take a moment to notice an outage, so one good reading proves nothing.

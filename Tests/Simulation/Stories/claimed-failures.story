@@ -1,4 +1,4 @@
-# The runner retries and parks, once, and the keeper only acks.
+# The claimant retries and parks, once, and the keeper only acks.
 RabbitMQ 3.10.8
 0 queue q quorum
 0 service a: workq work -q q --max-attempts 2 --retry-delay 1s -- true

@@ -1,16 +1,16 @@
-# The first keeper is lost at once, and the next one has missed the first claim. The runner used to wait ten seconds with its
+# The first keeper is lost at once, and the next one has missed the first claim. The claimant used to wait ten seconds with its
 # next claim, because a keeper had answered.
 RabbitMQ 4.0.5
 0 queue q quorum
-0 service runner: workq work -q q -- true
+0 service claimant: workq work -q q -- true
 1 stamped tasks 0-0 for q: 100
 2 run first: workq work -q q --worker-priority 2 -- true
 2 service second: workq work -q q --worker-priority 1 -- true
 39.9 silence second for 1
-40 cut runner, noticed after 0
+40 cut claimant, noticed after 0
 41.5 kill first
 60 second has said running elsewhere
 102 tasks 0-0 have started once
 102 tasks 0-0 are done once
-103 signal TERM to runner
+103 signal TERM to claimant
 103 signal TERM to second

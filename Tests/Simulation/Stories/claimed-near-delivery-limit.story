@@ -1,10 +1,10 @@
 # Outages bring a kept task to the delivery limit. Its copy still matches the claim.
 RabbitMQ 4.0.5
 0 queue q quorum
-0 service runner: workq work -q q -- true
+0 service claimant: workq work -q q -- true
 1 stamped tasks 0-0 for q: 900
 2 service keeper: workq work -q q -- true
-40 cut runner, noticed after 0
+40 cut claimant, noticed after 0
 50 restart for 1
 65 restart for 1
 80 restart for 1
@@ -52,5 +52,5 @@ RabbitMQ 4.0.5
 710 restart for 1
 905 tasks 0-0 have started once
 905 tasks 0-0 are done once
-906 signal TERM to runner
+906 signal TERM to claimant
 906 signal TERM to keeper

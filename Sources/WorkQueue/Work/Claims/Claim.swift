@@ -1,27 +1,27 @@
 internal import AMQP
 internal import SystemSupport
 
-/// A runner's claim to one orphaned task: when to repeat the claim, and what keepers have answered.
+/// A claimant's claim to one orphaned task: when to repeat the claim, and what keepers have answered.
 final class Claim {
   /// The time between two claims once the search for a keeper is over.
   static let renewalInterval: Duration = .seconds(10)
-  /// How long a keeper may take to answer, and how long an exiting runner waits for an answer.
+  /// How long a keeper may take to answer, and how long an exiting claimant waits for an answer.
   static let answerTimeout: Duration = .seconds(5)
   /// The time between two claims while a keeper is sought, of which several fit into a `ClaimWait`.
   private static let searchInterval: Duration = .seconds(1)
   /// The time between two claims if a keeper was found early in the search.
   ///
-  /// The same outage may still hit that keeper, and the next keeper may have been disconnected during the first claim.
+  /// The outage that has orphaned the task may still hit the first keeper, and the next keeper may have missed the claim.
   private static let repeatInterval: Duration = .seconds(3)
-  /// The least time between two claims, for each other runner.
+  /// The least time between two claims, for each other claimant.
   ///
   /// Every claim reaches every worker, so a large fleet would otherwise keep the broker from accepting its connections.
-  private static let intervalPerRunner: Duration = .milliseconds(50)
+  private static let intervalPerClaimant: Duration = .milliseconds(50)
   /// How long a keeper is sought, which covers the longest back-off between a worker's attempts to reconnect.
   private static let searchDuration: Duration = .seconds(40)
 
   let digest: String
-  /// The kept delivery that the runner has chosen; nil while no keeper answers.
+  /// The kept delivery that the claimant has chosen; nil while no keeper answers.
   ///
   /// Equal tasks may be kept several times, and the choice lets the claim lapse for all other deliveries.
   private(set) var keptDelivery: String?
@@ -40,7 +40,7 @@ final class Claim {
 
   init(digest: String) { self.digest = digest }
 
-  /// Whether the runner seeks a keeper, and so accepts an answer about another delivery than `keptDelivery`.
+  /// Whether the claimant seeks a keeper, and so accepts an answer about another delivery than `keptDelivery`.
   var isSearching: Bool { keptDelivery == nil || (hasEnded && !maySettle) }
 
   /// Records that the attempt is over, which the keeper must be told before the task's plan may begin.
@@ -59,7 +59,9 @@ final class Claim {
     }
     guard let controlQueue else { return nil }
 
-    guard timer.isDueOrSchedule(nextSendTime(runnerCount: queue.heardClaims.runnerCount)) else { return nil }
+    guard timer.isDueOrSchedule(nextSendTime(claimantCount: queue.heardClaims.claimantCount)) else {
+      return nil
+    }
     replyQueue = controlQueue
     lastSendTime = timer.turnTime
     if keptDelivery != nil { answerDeadline = min(answerDeadline, timer.turnTime + Self.answerTimeout) }
@@ -67,17 +69,17 @@ final class Claim {
     return ClaimMessage.Notice(kind: hasEnded ? .ended : .running, digest: digest, delivery: keptDelivery)
   }
 
-  private func nextSendTime(runnerCount: Int) -> Instant {
+  private func nextSendTime(claimantCount: Int) -> Instant {
     guard lastSendTime != .past else { return .past }
     guard lastSendTime < searchDeadline else { return lastSendTime + Self.renewalInterval }
     let interval = max(
-      isSearching ? Self.searchInterval : Self.repeatInterval, Self.intervalPerRunner * runnerCount)
+      isSearching ? Self.searchInterval : Self.repeatInterval, Self.intervalPerClaimant * claimantCount)
     return lastSendTime + min(interval, Self.renewalInterval)
   }
 
   /// Records that a keeper has a delivery of the task; `isAfterEnd` if the keeper knows that the attempt is over.
   func recordAnswer(delivery: String, isAfterEnd: Bool) {
-    assert(delivery == keptDelivery || isSearching, "a runner stays with the keeper that it has chosen")
+    assert(delivery == keptDelivery || isSearching, "a claimant stays with the keeper that it has chosen")
     keptDelivery = delivery
     answerDeadline = .never
     if hasEnded, isAfterEnd { maySettle = true }

@@ -1,19 +1,19 @@
 internal import AMQP
 internal import SystemSupport
 
-/// A message between the runner of orphaned tasks and the workers that may keep their redeliveries.
+/// A message between the claimant of orphaned tasks and the workers that may keep their redeliveries.
 ///
-/// A runner publishes its notices to all workers of the queue, and a keeper answers to the runner's control queue. Like a
+/// A claimant publishes its notices to all workers of the queue, and a keeper answers to the claimant's control queue. Like a
 /// `ControlRequest`, the message has no body, so that a connection gets one through during an alarm. Workers up to workq 2.2 ignore it.
 struct ClaimMessage: Equatable {
   /// What a worker says about one task.
   struct Notice: Equatable {
     enum Kind: String {
-      /// The runner claims a task whose attempt is running, or is over and not settled yet.
+      /// The claimant claims a task whose attempt is running, or is over and not settled yet.
       case running, ended
-      /// The runner's claim is over, and the task is not settled through a keeper.
+      /// The claimant's claim is over, and the task is not settled through a keeper.
       case withdrawn
-      /// The runner has finished the task's plan, and the keeper of `delivery` is to settle that delivery like this.
+      /// The claimant has finished the task's plan, and the keeper of `delivery` is to settle that delivery like this.
       case ack, reject, requeue
       /// The keeper has `delivery`, and answers a claim of the kind `running` or `ended`.
       case keptWhileRunning = "kept"
@@ -25,7 +25,7 @@ struct ClaimMessage: Equatable {
     let kind: Kind
     /// The task's `Delivery.claimDigest(in:)`.
     let digest: String
-    /// The name of a kept delivery, which is unique among all workers; nil while the runner has chosen none.
+    /// The name of a kept delivery, which is unique among all workers; nil while the claimant has chosen none.
     var delivery: String?
   }
 

@@ -15,14 +15,14 @@ struct ClaimSender {
     environment.options.command != nil && queue.listening.state != .disabled && !responder.wasRefusedRecently
   }
 
-  /// Publishes a runner's notices to all workers of a queue.
+  /// Publishes a claimant's notices to all workers of a queue.
   func broadcast(_ notices: [ClaimMessage.Notice], about queue: TaskQueue) {
     send(
       notices, about: queue, exchange: ControlRequest.exchange,
       routingKey: ControlRequest.routingKey(forQueue: queue.name))
   }
 
-  /// Publishes a keeper's notices to the control queue of a runner.
+  /// Publishes a keeper's notices to the control queue of a claimant.
   func answer(_ notices: [ClaimMessage.Notice], about queue: TaskQueue, to replyQueue: String) {
     send(notices, about: queue, exchange: "", routingKey: replyQueue)
   }

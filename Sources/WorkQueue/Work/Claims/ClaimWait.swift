@@ -1,8 +1,8 @@
 internal import SystemSupport
 
-/// Decides whether a redelivery waits for a claim, which cannot come before its runner has reconnected.
+/// Decides whether a redelivery waits for a claim, which cannot come before its claimant has reconnected.
 ///
-/// Most redeliveries have no runner: their worker has died, or has only returned them. So the redeliveries of five
+/// Most redeliveries have no claimant: their worker has died, or has only returned them. So the redeliveries of five
 /// seconds share one wait, and the next wait needs news, which is a new claim or a lost session, or else half a minute.
 struct ClaimWait {
   /// How long a redelivery waits once the worker listens.
@@ -19,7 +19,7 @@ struct ClaimWait {
 
   /// Returns when a wait that began at `start` is over.
   ///
-  /// Each new claim prolongs the wait, because it shows that runners are still coming back after an outage.
+  /// Each new claim prolongs the wait, because it shows that claimants are still coming back after an outage.
   func deadline(ofWaitSince start: Instant, listening: Listening) -> Instant {
     guard listening.isConnected else { return .past }
     let listeningStart = max(start, listening.since)

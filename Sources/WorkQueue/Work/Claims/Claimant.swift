@@ -1,13 +1,13 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The runner's side of claims: tells the other workers which orphaned tasks are here, and settles them through a keeper.
+/// Tells the other workers which orphaned tasks are here, and settles them through a keeper.
 ///
 /// When a session ends, the broker may redeliver a running task to another worker. That worker's `DeliveryKeeper` keeps
 /// the delivery without starting the task, for as long as the claims are repeated.
 ///
 /// 1. Each orphaned task that `isIdentifiable` is claimed, until it is redelivered here or leaves the worker.
-/// 2. The plan of an ended attempt waits until a keeper has answered a claim that was sent after the end. The runner then
+/// 2. The plan of an ended attempt waits until a keeper has answered a claim that was sent after the end. The claimant then
 ///    publishes outputs, copies and completions as usual, and only its last step goes to the keeper.
 /// 3. **That step is sent once, and names one delivery.** If the notice is lost, the claim lapses, and the task runs again.
 ///    A second try could lose a task, because two messages can be alike, and one run would then ack both.

@@ -3,12 +3,12 @@ internal import SystemSupport
 
 /// The keeper's side of claims: keeps the redeliveries of tasks that run in other workers, and settles them on request.
 ///
-/// **This is the only place where a worker acks a task that it has neither run nor copied.** It does so only if the runner
-/// names a delivery that is still kept here; see `Claimant` for what the runner has done by then. In every other case the
+/// **This is the only place where a worker acks a task that it has neither run nor copied.** It does so only if the claimant
+/// names a delivery that is still kept here; see `Claimant` for what the claimant has done by then. In every other case the
 /// task is started or requeued, as any redelivery is.
 ///
 /// A kept delivery takes no job. It stays during a pause, and during a stop until the worker's own tasks have ended,
-/// because all other workers may be paused or stopping, too, and the runner would find no keeper.
+/// because all other workers may be paused or stopping, too, and the claimant would find no keeper.
 final class DeliveryKeeper {
   /// A task that is kept or awaits a claim, or that has just left one of these states.
   private final class Entry {
@@ -19,7 +19,7 @@ final class DeliveryKeeper {
     var claim: ClaimTable.Entry?
     /// When the claim lapses.
     var expiry: Instant = .past
-    /// Until when even a stopping worker keeps the task, because its runner is about to settle it.
+    /// Until when even a stopping worker keeps the task, because its claimant is about to settle it.
     var settlementDeadline: Instant = .past
 
     init(_ task: HeldTask, since: Instant) {
@@ -51,7 +51,7 @@ final class DeliveryKeeper {
   ///
   /// - Returns: Whether the task must not start.
   func intercept(_ task: HeldTask, expectsLongTasks: () -> Bool) -> Bool {
-    assert(task.history.wasDeliveredBefore, "a first delivery has no runner, even if an equal task has one")
+    assert(task.history.wasDeliveredBefore, "a first delivery has no claimant, even if an equal task has one")
     let queue = task.queue
     guard sender.isEnabled(for: queue), task.delivery.isIdentifiable else { return false }
     let now = timer.turnTime
@@ -75,7 +75,7 @@ final class DeliveryKeeper {
     return true
   }
 
-  /// Keeps a task until a time, and returns the answer for its runner.
+  /// Keeps a task until a time, and returns the answer for its claimant.
   private func keep(_ entry: Entry, for claim: ClaimTable.Entry, digest: String, until expiry: Instant)
     -> ClaimMessage.Notice
   {
@@ -96,9 +96,9 @@ final class DeliveryKeeper {
   /// Returns the name of a task's delivery, which no other delivery to any worker has.
   private func name(of task: HeldTask) -> String { "\(sender.workerID).\(task.sequenceNumber)" }
 
-  // MARK: Notices of runners
+  // MARK: Notices of claimants
 
-  /// Handles the notices that a runner has sent to the workers of a queue.
+  /// Handles the notices that a claimant has sent to the workers of a queue.
   func handleClaims(in message: ClaimMessage, for queue: TaskQueue) {
     guard message.sender != sender.workerID, sender.isEnabled(for: queue) else { return }
     addEntriesForPrefetchedTasks(claimedIn: message, of: queue)
@@ -145,7 +145,7 @@ final class DeliveryKeeper {
   private func recordClaim(
     _ notice: ClaimMessage.Notice, in message: ClaimMessage, for queue: TaskQueue, matches: [Entry]
   ) -> [ClaimMessage.Notice] {
-    // Otherwise anybody who may publish claims could have this worker publish to a work queue.
+    // Answers go only to a control queue, so that a claim cannot make this worker publish to a work queue.
     guard let replyQueue = message.replyQueue,
       replyQueue.hasPrefix(RelatedQueueNames(of: queue.name).workerPrefix)
     else { return [] }
@@ -155,19 +155,19 @@ final class DeliveryKeeper {
       queue.claimWait.recordNewClaim(at: now)
     }
     let claim = ClaimTable.Entry(
-      runnerID: message.sender, host: message.host, replyQueue: replyQueue, hasEnded: notice.kind == .ended,
+      claimantID: message.sender, host: message.host, replyQueue: replyQueue, hasEnded: notice.kind == .ended,
       expiry: listeningTime + ClaimTable.claimLifetime)
     queue.heardClaims.record(claim, for: notice.digest, at: listeningTime)
     return matches.map { entry in
-      // The runner may have chosen a delivery that is gone. If it stays with that choice, this one is an equal task.
+      // The claimant may have chosen a delivery that is gone. If it stays with that choice, this one is an equal task.
       let isChosen = notice.delivery == nil || notice.delivery == name(of: entry.task)
       let expiry = (isChosen || entry.claim == nil ? now : entry.since) + ClaimTable.claimLifetime
       return keep(entry, for: claim, digest: notice.digest, until: max(expiry, entry.expiry))
     }
   }
 
-  /// Settles a kept delivery if the runner's last notice names it, and otherwise lets the runner's claim lapse.
-  private func endClaim(to entry: Entry, by notice: ClaimMessage.Notice, from runnerID: String) {
+  /// Settles a kept delivery if the claimant's last notice names it, and otherwise lets the claimant's claim lapse.
+  private func endClaim(to entry: Entry, by notice: ClaimMessage.Notice, from claimantID: String) {
     assert(
       entry.task.state == .kept && entry.task.claimDigest == notice.digest, "only a kept task is settled")
     let disposition: Delivery.Disposition? =
@@ -180,7 +180,7 @@ final class DeliveryKeeper {
     if let disposition, notice.delivery == name(of: entry.task) {
       entry.claim = nil
       settler.settleKeptTask(entry.task, as: disposition)
-    } else if entry.claim?.runnerID == runnerID {
+    } else if entry.claim?.claimantID == claimantID {
       entry.expiry = .past
     }
   }
@@ -193,7 +193,7 @@ final class DeliveryKeeper {
     entries.removeAll { entry in
       let task = entry.task
       guard Self.isWithheld(task) else {
-        // The runner is told about a replaced task when the copy is in the queue.
+        // The claimant is told about a replaced task when the copy is in the queue.
         if task.state == .publishing { return false }
         reportReturn(of: entry)
         return true
@@ -208,7 +208,7 @@ final class DeliveryKeeper {
     return unclaimedTasks
   }
 
-  /// Tells the runner that its task is back in the queue, unless the session has ended, which the runner finds out itself.
+  /// Tells the claimant that its task is back in the queue, unless the session has ended, which the claimant finds out itself.
   private func reportReturn(of entry: Entry) {
     let task = entry.task
     guard task.state == .settled, !task.isOrphaned, let claim = entry.claim, let digest = task.claimDigest
@@ -219,7 +219,7 @@ final class DeliveryKeeper {
     sender.answer([notice], about: task.queue, to: claim.replyQueue)
   }
 
-  /// Puts the tasks back into their queues because the worker exits, except those that their runners are about to settle.
+  /// Puts the tasks back into their queues because the worker exits, except those that their claimants are about to settle.
   func releaseTasks() {
     for entry in entries where Self.isWithheld(entry.task) && timer.isDueOrSchedule(entry.settlementDeadline)
     {

@@ -65,7 +65,7 @@ struct Planner {
   func planRelease(of task: HeldTask, on brokerVersion: BrokerVersion?) -> Plan {
     let isAcked = task.ackState == .ackedAtStart
     let isUnacked = task.ackState == .unacked
-    // A kept task stays in its place if possible, because its runner may have ended before a copy is delivered.
+    // A kept task stays in its place if possible, because its claimant may have ended before a copy is delivered.
     let isCopyPreferred = task.state != .kept && task.history.mustBeReplaced(on: brokerVersion)
     let isRequeueRisky = task.history.mustNotBeRequeued || isCopyPreferred
     let needsReplacement = isAcked || (isUnacked && isRequeueRisky && !policy.retriesByBroker)

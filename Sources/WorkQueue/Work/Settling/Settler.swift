@@ -261,7 +261,7 @@ final class Settler {
     finish(task, with: .nackRequeue, countingAs: .released)
   }
 
-  /// Settles a kept delivery as its runner has asked; the runner counts the task.
+  /// Settles a kept delivery as its claimant has asked; the claimant counts the task.
   func settleKeptTask(_ task: HeldTask, as disposition: Delivery.Disposition) {
     assert(task.state == .kept, "any other task is settled by its plan")
     finish(task, with: disposition, countingAs: .uncounted)

@@ -5,9 +5,9 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct ClaimTableTests {
-  private func entry(of runner: String = "a", expiry: Int = 60) -> ClaimTable.Entry {
+  private func entry(of claimant: String = "a", expiry: Int = 60) -> ClaimTable.Entry {
     ClaimTable.Entry(
-      runnerID: runner, host: "h", replyQueue: "q.worker.1", hasEnded: false, expiry: .seconds(expiry))
+      claimantID: claimant, host: "h", replyQueue: "q.worker.1", hasEnded: false, expiry: .seconds(expiry))
   }
 
   @Test func `a claim does not age while the worker does not listen`() {
@@ -21,14 +21,14 @@ import Testing
     #expect(table.claim(to: "task", at: listening.totalTime(at: .past + .seconds(1010))) == nil)
   }
 
-  @Test func `only its runner withdraws a claim`() {
+  @Test func `only its claimant withdraws a claim`() {
     var table = ClaimTable()
     table.record(entry(of: "a"), for: "task", at: .zero)
     table.withdraw("task", by: "b")
-    #expect(table.runnerCount == 1)
+    #expect(table.claimantCount == 1)
     table.withdraw("task", by: "a")
     #expect(table.isEmpty)
-    #expect(table.runnerCount == 0)
+    #expect(table.claimantCount == 0)
   }
 
   @Test func `a full table renews its claims, and takes new ones when others have expired`() {

@@ -29,14 +29,14 @@ import Testing
     #expect(wait.deadline(ofWaitSince: time(0), listening: listening) == time(30))
   }
 
-  @Test func `many runners repeat their claims less often`() {
-    for (runnerCount, seconds) in [(2, 1), (100, 5), (1000, 10)] {
+  @Test func `many claimants repeat their claims less often`() {
+    for (claimantCount, seconds) in [(2, 1), (100, 5), (1000, 10)] {
       let queue = TaskQueue("q")
       queue.listening = listening
-      for runner in (0..<runnerCount).map(String.init) {
+      for claimant in (0..<claimantCount).map(String.init) {
         let entry = ClaimTable.Entry(
-          runnerID: runner, host: "h", replyQueue: "r", hasEnded: false, expiry: .seconds(60))
-        queue.heardClaims.record(entry, for: runner, at: .zero)
+          claimantID: claimant, host: "h", replyQueue: "r", hasEnded: false, expiry: .seconds(60))
+        queue.heardClaims.record(entry, for: claimant, at: .zero)
       }
       let timer = LoopTimer { time(0) }
       let claim = Claim(digest: "task")
