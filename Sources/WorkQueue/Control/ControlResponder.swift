@@ -17,16 +17,15 @@ final class ControlResponder {
     let expiry: Instant = .after(ControlRequest.timeToLive)
   }
 
-  private static let idleTimeout: Duration = .seconds(10)
-  /// The same after a message about claims, so that the connection lasts until the claims are renewed.
-  private static let idleTimeoutAfterClaims: Duration = Claim.renewalInterval * 2
+  /// How long the connection stays open after the last message, which is until the next renewal of a claim is overdue.
+  private static let idleTimeout: Duration = Claim.renewalInterval + .seconds(2)
   /// How long a refusal counts as recent.
   private static let refusalLifetime: Duration = .seconds(600)
   /// How long to wait for `connection.close-ok`.
   private static let closeTimeout: Duration = .seconds(1)
   /// The time between two attempts to connect, which can go on for as long as `workq wait` runs.
   private static let retryInterval: Duration = .seconds(2)
-  /// The same for claims, and during a pause: `workq pause` waits for only a second after it has found a free connection.
+  /// The time between two attempts to connect for a claim or during a pause, for which other processes wait only briefly.
   private static let urgentRetryInterval: Duration = .milliseconds(400)
 
   /// Gets each error that keeps replies from being published.
@@ -42,8 +41,6 @@ final class ControlResponder {
   private var nextAttemptTime: Instant = .never
   /// When to send `connection.close` or, if the connection is already closing, when to stop waiting for the response.
   private var closeDeadline: Instant = .never
-  /// How long the connection stays open after the last message.
-  private var currentIdleTimeout: Duration = ControlResponder.idleTimeout
   /// When the broker's last refusal of the log-in or of a publish stops being recent.
   private var refusalExpiry: Instant = .past
 
@@ -63,7 +60,7 @@ final class ControlResponder {
   /// Queues a reply for a caller; `brokerAddress` is the broker that has delivered the caller's request.
   func enqueue(_ reply: ControlReply, to caller: String, at brokerAddress: Address) {
     unsentReplies += reply.messages.map { UnsentReply(message: $0, routingKey: caller) }
-    prepareConnection(to: brokerAddress, idleTimeout: Self.idleTimeout, isUrgent: reply.isPaused)
+    prepareConnection(to: brokerAddress, isUrgent: reply.isPaused)
   }
 
   /// Queues a claimant's or a keeper's message about claims.
@@ -71,12 +68,11 @@ final class ControlResponder {
     unsentReplies += claims.messages.map {
       UnsentReply(message: $0, exchange: exchange, routingKey: routingKey, isAboutClaims: true)
     }
-    prepareConnection(to: brokerAddress, idleTimeout: Self.idleTimeoutAfterClaims, isUrgent: true)
+    prepareConnection(to: brokerAddress, isUrgent: true)
   }
 
-  private func prepareConnection(to brokerAddress: Address, idleTimeout: Duration, isUrgent: Bool) {
+  private func prepareConnection(to brokerAddress: Address, isUrgent: Bool) {
     self.brokerAddress = brokerAddress
-    currentIdleTimeout = idleTimeout
     isInUse = true
     let isUnusable = connection?.isClosing == true || connection?.blockedReason != nil
     if isUnusable || connection?.address != brokerAddress {
@@ -84,7 +80,7 @@ final class ControlResponder {
       if nextAttemptTime == .never { nextAttemptTime = .past }
       if isUrgent { nextAttemptTime = min(nextAttemptTime, .after(Self.urgentRetryInterval)) }
     } else {
-      closeDeadline = .after(idleTimeout)
+      closeDeadline = .after(Self.idleTimeout)
     }
   }
 
@@ -104,7 +100,6 @@ final class ControlResponder {
         }
         unsentReplies = []
         connection.flush()
-        closeDeadline = .after(currentIdleTimeout)
       }
       guard closeDeadline.hasPassed else { return }
       if connection.isClosing || !connection.isOpen {
