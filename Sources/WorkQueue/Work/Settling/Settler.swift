@@ -12,9 +12,6 @@ internal import SystemSupport
 /// 4. Every task that leaves the worker passes through `finish(_:with:countingAs:)`, unless the end of its session
 ///    discards it.
 final class Settler {
-  /// How long the broker may take until it counts a requeued task as ready, or redelivers it.
-  private static let requeueLatency: Duration = .seconds(1)
-  private static let maxRequeuedIDCount: Int = 10_000
   /// How long an exiting worker waits for the confirms of its last completions.
   private static let completionTimeout: Duration = .seconds(2)
 
@@ -28,10 +25,7 @@ final class Settler {
   let completions: CompletionOutbox
   /// The retries that this worker has scheduled, and that have not come back to it.
   private(set) var retryCalendar: RetryCalendar = RetryCalendar()
-  /// Until when a task that this worker has requeued or replaced may be missing from its queue's ready count.
-  private(set) var requeueDeadline: Instant = .past
-  /// The message ids of some of these tasks.
-  private var requeuedIDs: Set<String?> = []
+  private var recentRequeues: RecentRequeues = RecentRequeues()
   private var retainedResults: RetainedResults = RetainedResults()
   private var parkingReporter: ParkingReporter
   /// The results of cancelled tasks, until `takeSettledCancellations()` returns them.
@@ -70,6 +64,9 @@ final class Settler {
     counts[.unpublishable] += tasks.unpublishableCount
     return counts
   }
+
+  /// Until when a task that this worker has requeued or replaced may be missing from its queue's ready count.
+  var requeueDeadline: Instant { recentRequeues.deadline }
 
   // MARK: The event loop
 
@@ -148,7 +145,7 @@ final class Settler {
       task.plan = plan
       tasks.move(task, to: .reporting)
     case .hold where task.isOrphaned:
-      // A keeper cannot hold the task for this reason, so the claim is given up after a while.
+      // A keeper cannot take over an unpublishable task, so the task awaits its redelivery until the claim is given up.
       tasks.awaitRedelivery(of: task, plan: plan)
     case .hold:
       tasks.move(task, to: .unpublishable)
@@ -177,21 +174,18 @@ final class Settler {
       task.currentPublish.flatMap { LastFailure(headers: $0.message.properties.headers).reason }
         ?? task.result?.failureReason
     }
-    if counter.isRequeuedAtOnce { recordRequeue(of: task) }
+    if counter.isRequeuedAtOnce {
+      // An orphaned task is requeued by the broker, and another worker may be running it by now.
+      let messageID = ackState == .orphaned ? nil : task.messageID
+      recentRequeues.record(messageID: messageID, at: environment.timer.currentTime())
+    }
     if ackState == .orphaned { task.claim?.recordSettlement(as: disposition) }
     tasks.settle(task, as: disposition, isResult: counter == .done)
   }
 
-  private func recordRequeue(of task: HeldTask) {
-    let now = environment.timer.currentTime()
-    if now >= requeueDeadline || requeuedIDs.count >= Self.maxRequeuedIDCount { requeuedIDs = [] }
-    if !task.isOrphaned { requeuedIDs.insert(task.messageID) }
-    requeueDeadline = now + Self.requeueLatency
-  }
-
   /// Returns whether a redelivery seems to be a task that this worker has put back into its queue a moment ago.
   func hasJustRequeued(_ task: HeldTask) -> Bool {
-    environment.timer.turnTime < requeueDeadline && requeuedIDs.contains(task.messageID)
+    recentRequeues.contains(messageID: task.messageID, at: environment.timer.turnTime)
   }
 
   /// Removes and returns the results of the cancelled tasks whose plans have come to an end.
