@@ -12,6 +12,6 @@ RabbitMQ 4.0.5
 11 cut first, noticed after 0
 60 first holds task 0 after 1 run
 60 first holds task 1 after 2 runs
-61 cut first, noticed after 70
-170 tasks 0-1 are done once
-171 signal TERM to first
+61 cut first, noticed after 20
+120 tasks 0-1 are done once
+121 signal TERM to first

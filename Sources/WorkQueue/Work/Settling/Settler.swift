@@ -324,8 +324,10 @@ final class Settler {
   func stopAwaitingRedeliveries(of queue: TaskQueue, after age: Duration = .zero) {
     guard queue.orphanCount > 0 else { return }
     for task in tasks.all(.awaitingRedelivery) where task.queue === queue {
-      let deadline = task.keeperSearchStart.map { $0 + max(age, Claim.answerTimeout) } ?? task.endTime + age
-      guard environment.timer.isDueOrSchedule(deadline) else { continue }
+      // An old failure must not outlive a reconnect for long; see `isWorthRetaining(_:)`.
+      let searchTime = task.result?.decision == .ack ? max(age, Claim.answerTimeout) : Claim.answerTimeout
+      let searchDeadline = task.keeperSearchStart.map { $0 + searchTime } ?? .past
+      guard environment.timer.isDueOrSchedule(max(task.endTime + age, searchDeadline)) else { continue }
       if let result = task.result, isWorthRetaining(result), let plan = task.plan {
         let entry = RetainedResults.Entry.result(RetainedResult(result, plan: plan))
         retainedResults.insert(entry, for: task.delivery, from: queue.name)
