@@ -330,7 +330,9 @@ import Testing
 
   @Test func `a signal ends only the waiting`() throws {
     let publish = try publish(3)
-    try waitUntil("the tasks are there") { try exists(queue) && waiting(in: queue) == 3 }
+    // The tasks are in the queue before the publisher has read their confirms, but this warning comes while it waits.
+    try publish.waitForError("has no worker")
+    try expect(waiting(in: queue), equals: 3)
     publish.signal(SIGINT)
     let result = try publish.end()
     #expect(result.status == 128 + SIGINT)
