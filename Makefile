@@ -31,6 +31,9 @@ export ASAN_OPTIONS ?= detect_leaks=0
 OPENSSL_LIBRARIES = $(filter -l%,$(shell pkg-config --static --libs openssl))
 LINK_FLAGS_static = --static-swift-stdlib -Xswiftc -static-executable $(addprefix -Xlinker ,$(OPENSSL_LIBRARIES))
 LINK_FLAGS_dynamic = --static-swift-stdlib
+# Functions with the same code are linked once ("icf"), which saves 0.4 MiB of each worker's memory. With a section for each
+# function, the linker can also leave out unused ones.
+SMALL_FLAGS = -Xlinker -s -Xlinker --icf=safe -Xswiftc -Xfrontend -Xswiftc -function-sections
 # An optimised build leaves out `assert` unless it has these flags.
 KEEP_ASSERTIONS = -Xswiftc -assert-config -Xswiftc Debug
 RELEASE = .build/release/workq
@@ -151,10 +154,9 @@ day: deps-bench release ## run workers for an hour while users, commands, nodes 
 build: ## build .build/debug/workq, for debugging
 	swift build
 
-# The linker's warnings that static programs look names up through shared files are known and harmless. Functions with the
-# same code are linked once ("icf"), which saves 0.4 MiB of each worker's memory.
+# The linker's warnings that static programs look names up through shared files are known and harmless.
 release: deps-build ## build .build/release/workq, for use
-	swift build -c release --product workq $(LINK_FLAGS_$(LINK)) -Xlinker -s -Xlinker --icf=safe 2>&1 \
+	swift build -c release --product workq $(LINK_FLAGS_$(LINK)) $(SMALL_FLAGS) 2>&1 \
 	  | grep --line-buffered -v 'in statically linked applications requires at runtime\|is dangerous, better use' ; \
 	exit $${PIPESTATUS[0]}
 

@@ -19,11 +19,11 @@ import Testing
     #expect(hasICU.status == 1, "ICU's data is in it")
   }
 
-  /// The binary has 17.1 MB, and FoundationEssentials would add 5 MB.
+  /// The binary has 16.7 MB, and FoundationEssentials would add 5 MB.
   @Test(.disabled(if: ProcessInfo.processInfo.environment["LINK"] == "dynamic"))
-  func `the static binary is smaller than 18 MB`() throws {
+  func `the static binary is smaller than 17 MB`() throws {
     let attributes = try FileManager.default.attributesOfItem(atPath: TestEnvironment.binary)
-    #expect(try #require(attributes[.size] as? Int) < 18_000_000)
+    #expect(try #require(attributes[.size] as? Int) < 17_000_000)
   }
 
   @Test func `make install puts all files below DESTDIR and PREFIX, and uninstall removes them`() throws {
