@@ -105,7 +105,7 @@ test-all: ## run all of these, and test the package and every RabbitMQ, in 45 mi
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES) valgrind
 	@Tests/Scripts/all
 
-coverage: deps-test ## measure which lines the unit and live tests run, in 15 minutes
+coverage: deps-test ## measure which lines the unit and live tests run, in 20 minutes
 	@Tests/Scripts/coverage
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)

@@ -17,6 +17,8 @@ public enum TestEnvironment {
   ///
   /// A sanitizer intercepts system calls, and so conflicts with the simulation, which does the same.
   public static let isSanitized = build.contains("/address/") || build.contains("/thread/")
+  /// Whether this is the build of `make coverage`.
+  public static let measuresCoverage = build.contains(".build/coverage/")
   /// The variables that configure the sanitizer, which a program needs even if its test gives it a minimal environment.
   static let sanitizerOptions = ProcessInfo.processInfo.environment.filter {
     isSanitized && ["ASAN_OPTIONS", "TSAN_OPTIONS"].contains($0.key)

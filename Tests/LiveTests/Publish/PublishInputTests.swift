@@ -151,6 +151,7 @@ import Testing
 
   @Test(
     .disabled(if: TestEnvironment.isSanitized, "a sanitizer needs memory of its own"),
+    .disabled(if: TestEnvironment.measuresCoverage, "the counters of lines need memory of their own"),
     arguments: [[], ["--no-confirm"]])
   func `publish needs less than 24 MB of memory for 24 MB of records`(options: [String]) throws {
     let queue = freshQueue()
