@@ -17,7 +17,7 @@ struct ScriptedPublisher: SpoolPublisher {
   var respond: (String) -> Response = { _ in .confirm }
   /// Returns the error with which `checkForResourceAlarm()` fails, if any.
   var alarm: () -> AMQPError? = { nil }
-  var readyCount: Int = 0
+  var readyCount: Result<Int, AMQPError> = .success(0)
   private(set) var alarmCheckCount: Int = 0
   /// The bodies of all tasks that were sent, and of the confirmed tasks among them.
   private(set) var sent: [String] = []
@@ -28,7 +28,7 @@ struct ScriptedPublisher: SpoolPublisher {
     if let error = alarm() { throw error }
   }
 
-  mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int { readyCount }
+  mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int { try readyCount.get() }
 
   mutating func publish(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) {
     while case .task(let task) = source.next() {

@@ -179,11 +179,18 @@ import Testing
   @Test func `the waiting limit counts the ready tasks and the spooled tasks of the queue`() throws {
     try spool.add(["a1", "a2", "b1"])
     publisher.respond = { _ in .fail(SpoolFixture.queueFull) }
-    publisher.readyCount = 3
+    publisher.readyCount = .success(3)
     try expect(publish("a3", unlessWaiting: 5), equals: .skipped(queue: "a", backlogCount: 5))
     #expect(input.unread == ["a3"])
     try expect(publish("a3", unlessWaiting: 6), equals: .finished)
     #expect(input.spooledCount == 1)
+  }
+
+  @Test func `spools the task if the broker fails while it counts for the waiting limit`() throws {
+    publisher.readyCount = .failure(SpoolFixture.unreachable)
+    try expect(publish("a1", unlessWaiting: 1), equals: .finished)
+    #expect(spool.events == [.keepingTasks(because: SpoolFixture.unreachable)])
+    try expect(spool.contents(), equals: [["a1"]])
   }
 
   @Test func `the waiting limit does not hide an error that no later attempt can overcome`() throws {
