@@ -222,7 +222,7 @@ extension Publish {
           common: true, summary: "Wait until workers have done the tasks",
           details: """
             The exit code is 1 if a task was parked or dropped, and 75 if some are not done <duration> after \
-            the command started; that limit never cuts a list short. See WAITING FOR THE TASKS in workq-publish(1).
+            the command started. See WAITING FOR THE TASKS in workq-publish(1).
             """,
           excludes: [
             "exchange": "", "no-confirm": "", "once-per": "", "spool": "", "spool-directory": "",

@@ -171,8 +171,8 @@ extension Wait {
         """,
       description: """
         workq returns when no task of the queues is waiting, running or scheduled for retry, whoever has \
-        published it. The exit code is 0, or 1 if tasks are parked then. If a consumer does not answer, or \
-        the list of queues cannot be read, tasks may be left, and the exit code is 75.
+        published it. The exit code is 0, or 1 if tasks are parked then. It is 75 if workq cannot tell \
+        whether tasks are left.
         AMQP does not show retries that a full work queue has refused, retries that the broker delays \
         (--retry-by broker), and delayed tasks, unless you give their delay with --delay. \
         `workq publish --wait` has none of these limits.

@@ -163,7 +163,7 @@ extension Work {
         .flag(
           "drain", aliases: ["burst"], common: true,
           summary: "Exit once empty, without waiting for retries",
-          details: "The worker first runs all waiting tasks. To run its retries, too, add --wait-for-retries."
+          details: "To run this worker's retries, too, add --wait-for-retries."
         ) { $0.work.worker.limits.drains = true },
         .flag(
           "wait-for-retries", common: true, summary: "With --drain: also run this worker's retries",
