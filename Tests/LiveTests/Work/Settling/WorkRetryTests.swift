@@ -140,10 +140,11 @@ import Testing
       .at(Broker.shared.with(url: url)).start()
     try worker.waitForError("ACCESS_REFUSED")
     try worker.waitForOutput("good\n")
-    try Broker.shared.setPermissions(of: user, configure: ".*", write: ".*", read: ".*")
-    try waitUntil("the task waits for its retry") {
-      (try? waiting(in: retryQueue(of: queue, after: .seconds(10)))) == 1
-    }
+    // The name of workq 1.0 stays forbidden. The worker tries that name right after each refusal, and would use it if
+    // the permission arrived between the two declares.
+    let retry = retryQueue(of: queue, after: .seconds(10))
+    try Broker.shared.setPermissions(of: user, configure: "^(\(queue)|\(retry))$")
+    try waitUntil("the task waits for its retry") { (try? waiting(in: retry)) == 1 }
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
   }
