@@ -37,7 +37,7 @@ import Testing
   }
 
   private func parked() throws -> [(body: String, headers: [String: Any])] {
-    try Program.workq("peek", "--json", "\(queue).failed").run().outputLines.map { line in
+    try Program.workq("peek", "--json", "\(queue).failed").succeed().outputLines.map { line in
       let object = try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any]
       return (object?["body"] as? String ?? "", object?["headers"] as? [String: Any] ?? [:])
     }

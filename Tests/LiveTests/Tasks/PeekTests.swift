@@ -4,7 +4,7 @@ import Testing
 
 /// The bodies of a queue's first tasks, as `peek` shows them.
 func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
-  try Program.workq("peek", queue, "--json", "-c", "\(count)").run().outputLines.compactMap { line in
+  try Program.workq("peek", queue, "--json", "-c", "\(count)").succeed().outputLines.compactMap { line in
     try (JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any])?["body"] as? String
   }
 }
@@ -103,7 +103,7 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
     let shown = try Program.workq("peek", "--json", queue).run()
     let again = try Program.workq("publish", "--jsonl").run(input: shown.outputBytes)
     #expect(again.status == 0, "\(again.error)")
-    let both = try Program.workq("peek", "--json", queue).run().outputLines
+    let both = try Program.workq("peek", "--json", queue).succeed().outputLines
     #expect(both.count == 2)
     #expect(both[0].replacing(#""redelivered":true"#, with: #""redelivered":false"#) == both[1])
   }
@@ -129,7 +129,7 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
       #expect(look.outputLines.count == 5)
       #expect(!look.error.contains("with copies"), "\(look.error)")
     }
-    let all = try Program.workq("peek", queue, "--json", "-c", "100").run().outputLines
+    let all = try Program.workq("peek", queue, "--json", "-c", "100").succeed().outputLines
     #expect(all.first?.contains(#""body":"1""#) == true)
     #expect((5...12).contains(all.count { $0.contains(#""redelivered":true"#) }))
     try expect(Set(drain(queue).map(\.text)).count, equals: 1100)

@@ -11,7 +11,7 @@ import Testing
   }
 
   private func bodies(_ queue: String) throws -> [String] {
-    try workq("peek", queue, "--json").run().outputLines.compactMap { line in
+    try workq("peek", queue, "--json").succeed().outputLines.compactMap { line in
       line.firstMatch(of: /"body":"([^"]*)"/).map { String($0.1) }
     }
   }

@@ -14,7 +14,7 @@ import Testing
   }
 
   private func peek(_ queue: String) throws -> [(body: String, headers: [String: Any])] {
-    try Program.workq("peek", "--json", "-c", "1000", queue).run().outputLines.map { line in
+    try Program.workq("peek", "--json", "-c", "1000", queue).succeed().outputLines.map { line in
       let object = try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any]
       return (object?["body"] as? String ?? "", object?["headers"] as? [String: Any] ?? [:])
     }

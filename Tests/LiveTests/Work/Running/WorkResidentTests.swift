@@ -109,7 +109,7 @@ import Testing
     let result = try Program.workq(options + [loop(#"printf '%s\n' "$x"; echo 0 >&3"#)]).run()
     #expect(result.status == 0, "\(result.error)")
     try expect(publish.run(input: Array(record.utf8)).status, equals: 0)
-    let peek = try #require(try Program.workq("peek", "--json", queue).run().outputLines.first)
+    let peek = try #require(try Program.workq("peek", "--json", queue).succeed().outputLines.first)
     func object(_ line: String) throws -> [String: Any] {
       try #require(try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any])
     }
