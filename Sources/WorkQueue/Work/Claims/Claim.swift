@@ -1,7 +1,7 @@
 internal import AMQP
 internal import SystemSupport
 
-/// A claimant's claim to one orphaned task: when to repeat the claim, and what keepers have answered.
+/// A claimant's claim to one orphaned task: its `ClaimPhase`, and when to repeat the claim.
 final class Claim {
   /// The time between two claims once the search for a keeper is over.
   static let renewalInterval: Duration = .seconds(10)
@@ -21,31 +21,22 @@ final class Claim {
   private static let searchDuration: Duration = .seconds(40)
 
   let digest: String
-  /// The kept delivery that the claimant has chosen; nil while no keeper answers.
-  ///
-  /// Equal tasks may be kept several times, and the choice lets the claim lapse for all other deliveries.
-  private(set) var keptDelivery: String?
-  /// Whether the keeper has answered since the attempt ended, so that no second run publishes outputs and copies, too.
-  private(set) var maySettle: Bool = false
-  /// How the keeper is to settle its delivery; nil unless the task's plan has reached its last step.
-  private(set) var settlement: ClaimMessage.Notice.Kind?
+  private(set) var phase: ClaimPhase = .running(nil)
   /// Whether the result was reported as effective, because a keeper was known when the attempt ended.
   private(set) var wasKeptAtEnd: Bool = false
   /// The control queue that the last claim has named; nil before the first claim.
   private(set) var replyQueue: String?
-  private(set) var hasEnded: Bool = false
   private var lastSendTime: Instant = .past
   private var searchDeadline: Instant = .past
-  private var answerDeadline: Instant = .never
 
   init(digest: String) { self.digest = digest }
 
-  /// Whether the claimant seeks a keeper, and so accepts an answer about another delivery than `keptDelivery`.
-  var isSearching: Bool { keptDelivery == nil || (hasEnded && !maySettle) }
+  /// The kept delivery that the claimant has chosen; nil while no keeper answers.
+  var keptDelivery: String? { phase.keeper?.delivery }
 
   /// Records that the attempt is over, which the keeper must be told before the task's plan may begin.
   func recordEnd(at now: Instant) {
-    hasEnded = true
+    apply(.attemptEnded)
     wasKeptAtEnd = keptDelivery != nil
     beginSearch(at: now)
   }
@@ -54,7 +45,7 @@ final class Claim {
   func takeNoticeIfDue(for queue: TaskQueue, timer: LoopTimer) -> ClaimMessage.Notice? {
     let controlQueue = queue.listening.controlQueue
     // The outage that has ended this worker's connection has probably ended the keeper's, too.
-    if controlQueue != replyQueue || timer.isDueOrSchedule(answerDeadline) {
+    if controlQueue != replyQueue || timer.isDueOrSchedule(phase.keeper?.answerDeadline ?? .never) {
       forgetKeeper(at: timer.turnTime)
     }
     guard let controlQueue else { return nil }
@@ -64,42 +55,39 @@ final class Claim {
     }
     replyQueue = controlQueue
     lastSendTime = timer.turnTime
-    if keptDelivery != nil { answerDeadline = min(answerDeadline, timer.turnTime + Self.answerTimeout) }
+    apply(.claimSent(answerDeadline: timer.turnTime + Self.answerTimeout))
     timer.setNeedsAnotherPass()
-    return ClaimMessage.Notice(kind: hasEnded ? .ended : .running, digest: digest, delivery: keptDelivery)
+    return ClaimMessage.Notice(
+      kind: phase.isRunning ? .running : .ended, digest: digest, delivery: keptDelivery)
   }
 
   private func nextSendTime(claimantCount: Int) -> Instant {
     guard lastSendTime != .past else { return .past }
     guard lastSendTime < searchDeadline else { return lastSendTime + Self.renewalInterval }
     let interval = max(
-      isSearching ? Self.searchInterval : Self.repeatInterval, Self.intervalPerClaimant * claimantCount)
+      phase.isSearching ? Self.searchInterval : Self.repeatInterval, Self.intervalPerClaimant * claimantCount)
     return lastSendTime + min(interval, Self.renewalInterval)
   }
 
   /// Records that a keeper has a delivery of the task; `isAfterEnd` if the keeper knows that the attempt is over.
-  func recordAnswer(delivery: String, isAfterEnd: Bool) {
-    assert(delivery == keptDelivery || isSearching, "a claimant stays with the keeper that it has chosen")
-    keptDelivery = delivery
-    answerDeadline = .never
-    if hasEnded, isAfterEnd { maySettle = true }
+  func recordAnswer(of keeper: ClaimPhase.Keeper, isAfterEnd: Bool) {
+    apply(.answered(keeper, isAfterEnd: isAfterEnd))
   }
 
   /// Begins to seek another keeper.
   func forgetKeeper(at now: Instant) {
-    keptDelivery = nil
-    maySettle = false
-    answerDeadline = .never
+    apply(.keeperLost)
     beginSearch(at: now)
   }
 
   /// Records the last step of the task's plan, or that the worker gives the task up, which is a nack.
-  func recordSettlement(as disposition: Delivery.Disposition) {
-    guard maySettle, disposition != .nackRequeue else {
-      keptDelivery = nil
-      return
+  func recordSettlement(as disposition: Delivery.Disposition) { apply(.taskSettled(disposition)) }
+
+  private func apply(_ input: ClaimPhase.Input) {
+    guard let nextPhase = phase.next(after: input) else {
+      return assertionFailure("a claim that is \(phase) cannot handle \(input)")
     }
-    settlement = disposition == .ack ? .ack : disposition == .reject ? .reject : .requeue
+    phase = nextPhase
   }
 
   private func beginSearch(at now: Instant) {
@@ -112,7 +100,7 @@ extension HeldTask {
   /// Whether another worker keeps the redelivery of this orphaned task, as far as this worker knows.
   package var isKeptElsewhere: Bool { isOrphaned && claim?.keptDelivery != nil }
   /// Whether the plan of an ended attempt must wait, because neither this worker nor a keeper is sure to have a delivery.
-  var lacksDelivery: Bool { isOrphaned && claim?.maySettle != true }
+  var lacksDelivery: Bool { isOrphaned && claim?.phase.maySettle != true }
 
   /// Whether the attempt is over, and the known keeper has yet to answer that it still has the delivery.
   var isAwaitingKeeper: Bool { state == .awaitingRedelivery && isKeptElsewhere && lacksDelivery }

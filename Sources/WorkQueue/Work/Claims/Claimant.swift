@@ -26,6 +26,8 @@ final class Claimant {
     self.sender = sender
   }
 
+  var hasClaims: Bool { !claimedTasks.isEmpty }
+
   /// Until when the worker does not exit, because a keeper may still answer the claim to an ended attempt.
   var answerDeadline: Instant {
     let lastSearchStart = claimedTasks.lazy.filter { $0.state == .awaitingRedelivery }
@@ -53,18 +55,22 @@ final class Claimant {
     for queue in environment.queues where queue.claimCount > 0 {
       let isEnabled = sender.isEnabled(for: queue)
       var notices: [ClaimMessage.Notice] = []
-      claimedTasks.removeAll { task in
-        guard task.queue === queue, let claim = task.claim else { return false }
-        let isOver = !isEnabled || !Self.isClaimable(task)
-        if let notice = isOver ? end(claim, to: task) : renew(claim, to: task) { notices.append(notice) }
-        return isOver
+      for task in exchange(&claimedTasks, with: []) {
+        guard task.queue === queue, let claim = task.claim else {
+          claimedTasks.append(task)
+          continue
+        }
+        let isOver: Bool = !isEnabled || !Self.isClaimable(task)
+        let notice: ClaimMessage.Notice? = isOver ? end(claim, to: task) : renew(claim, to: task)
+        if let notice { notices.append(notice) }
+        if !isOver { claimedTasks.append(task) }
       }
       if isEnabled { sender.broadcast(notices, about: queue) }
     }
   }
 
   private func renew(_ claim: Claim, to task: HeldTask) -> ClaimMessage.Notice? {
-    if task.result != nil, !claim.hasEnded {
+    if task.result != nil, claim.phase.isRunning {
       claim.recordEnd(at: environment.timer.turnTime)
       // A stopping or paused worker does not consume, and all other workers may be stopping or paused, too.
       if !claim.wasKeptAtEnd { task.queue.mayHaveClaimedTaskReady = true }
@@ -76,9 +82,9 @@ final class Claimant {
   private func end(_ claim: Claim, to task: HeldTask) -> ClaimMessage.Notice? {
     task.queue.claimCount -= 1
     assert(task.queue.claimCount >= 0, "a claim ends once")
-    if let settlement = claim.settlement {
+    if case .settled(let keeper, let settlement) = claim.phase {
       // The task keeps its claim, which shows in reports that the result has taken effect.
-      return ClaimMessage.Notice(kind: settlement, digest: claim.digest, delivery: claim.keptDelivery)
+      return ClaimMessage.Notice(kind: settlement, digest: claim.digest, delivery: keeper.delivery)
     }
     task.claim = nil
     if claim.wasKeptAtEnd, task.isOrphaned { environment.report(.keeperLost(task)) }
@@ -97,18 +103,18 @@ final class Claimant {
       if notice.kind == .returned {
         keptTask?.claim?.forgetKeeper(at: environment.timer.turnTime)
         keptTask?.queue.mayHaveClaimedTaskReady = true
-      } else if let task = keptTask ?? candidates.first(where: { $0.claim?.isSearching == true }) {
-        recordKeeper(of: task, delivery: delivery, isAfterEnd: notice.kind == .keptAfterEnd)
+      } else if let task = keptTask ?? candidates.first(where: { $0.claim?.phase.isSearching == true }) {
+        record(ClaimPhase.Keeper(delivery: delivery), of: task, isAfterEnd: notice.kind == .keptAfterEnd)
       }
     }
   }
 
-  private func recordKeeper(of task: HeldTask, delivery: String, isAfterEnd: Bool) {
+  private func record(_ keeper: ClaimPhase.Keeper, of task: HeldTask, isAfterEnd: Bool) {
     guard let claim = task.claim else { return }
     if claim.keptDelivery == nil {
       environment.report(.reattached(task, hasEnded: task.result != nil && !claim.wasKeptAtEnd))
     }
-    claim.recordAnswer(delivery: delivery, isAfterEnd: isAfterEnd)
+    claim.recordAnswer(of: keeper, isAfterEnd: isAfterEnd)
     settler.resumePlanThroughKeeper(of: task)
   }
 }

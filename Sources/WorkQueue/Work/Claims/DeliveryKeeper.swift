@@ -190,22 +190,28 @@ final class DeliveryKeeper {
   /// Returns the tasks whose wait is over or whose claim has lapsed; the caller must make them prefetched again.
   func takeUnclaimedTasks() -> [HeldTask] {
     var unclaimedTasks: [HeldTask] = []
-    entries.removeAll { entry in
-      let task = entry.task
-      guard Self.isWithheld(task) else {
+    for entry in exchange(&entries, with: []) {
+      let task: HeldTask = entry.task
+      if task.state == .publishing {
         // The claimant is told about a replaced task when the copy is in the queue.
-        if task.state == .publishing { return false }
+        entries.append(entry)
+      } else if !Self.isWithheld(task) {
         reportReturn(of: entry)
-        return true
+      } else if timer.isDueOrSchedule(deadline(of: entry)) {
+        if task.state == .kept { environment.report(.noLongerRunsElsewhere(task)) }
+        unclaimedTasks.append(task)
+      } else {
+        entries.append(entry)
       }
-      let waitDeadline = task.queue.claimWait.deadline(
-        ofWaitSince: entry.since, listening: task.queue.listening)
-      guard timer.isDueOrSchedule(task.state == .kept ? entry.expiry : waitDeadline) else { return false }
-      if task.state == .kept { environment.report(.noLongerRunsElsewhere(task)) }
-      unclaimedTasks.append(task)
-      return true
     }
     return unclaimedTasks
+  }
+
+  /// Returns when a withheld task may start, unless a claim arrives before.
+  private func deadline(of entry: Entry) -> Instant {
+    guard entry.task.state == .awaitingClaim else { return entry.expiry }
+    let queue: TaskQueue = entry.task.queue
+    return queue.claimWait.deadline(ofWaitSince: entry.since, listening: queue.listening)
   }
 
   /// Tells the claimant that its task is back in the queue, unless the session has ended, which the claimant finds out itself.
