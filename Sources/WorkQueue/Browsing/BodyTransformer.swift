@@ -61,7 +61,7 @@ final class BodyTransformer {
     supervisor.readOutput(readyDescriptors)
     reapChildren()
     _ = supervisor.processDeadlines(at: .now) { $0.result == .exited(0) }
-    let finishedRun = supervisor.drainAndTakeFinished().first
+    let finishedRun = supervisor.drainAndTakeFinished(at: .now).first
     _ = supervisor.takeVanished(at: .now)
     let failureToStart = startFailure.take()
     guard let runResult = failureToStart ?? finishedRun?.result else { return nil }

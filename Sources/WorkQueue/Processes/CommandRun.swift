@@ -4,15 +4,7 @@ internal import SystemSupport
 /// forwarded.
 ///
 /// A subclass can add the tasks on which the command works. Terminate and reap a run only through its supervisor.
-///
-/// The end of a command's first process says little about the others: a script dies of SIGTERM at once, while the program
-/// below it still saves its work. So the others get SIGKILL at `killTime`, which depends on how the command has ended:
-///
-/// - after workq's SIGTERM, or after a stop signal from somebody else: after `--kill-after`;
-/// - after any other exit status: after `backgroundGracePeriod`;
-/// - after any other signal: at once.
-///
-/// Only after a stop signal from somebody else is there time for workq to stop these processes; see `requestStop()`.
+/// `RunLifecycle` has the phases of a run.
 class CommandRun {
   /// A time by which the owner of a run expects something from the command.
   struct TimeLimit {
@@ -29,13 +21,6 @@ class CommandRun {
     let time: Instant
   }
 
-  /// The time for processes that end by themselves just after their command.
-  ///
-  /// Examples are the `tee` of `exec > >(tee log)`, and the helpers of Python's multiprocessing.
-  private static let backgroundGracePeriod: Duration = .milliseconds(200)
-  /// How long after a command's end workq's own stop signal may arrive, and still count as the same stop.
-  private static let stopSignalDelay: Duration = .seconds(1)
-
   let child: ChildProcess
   let startTime: Instant = .now
   /// The limit from `setTimeLimit(_:)`; nil once it has passed, or the command is terminated.
@@ -44,28 +29,9 @@ class CommandRun {
   private var timeLimit: TimeLimit?
   /// When the supervisor next checks the processes; `never` until the command is terminated or reaped.
   private(set) var nextCheckTime: Instant = .never
-  /// Whether the supervisor has terminated the command, in which case `result` is the reason for that.
-  private(set) var isTerminating: Bool = false
-  /// Whether the command has ended by a stop signal that workq has not sent.
-  private(set) var wasStoppedFromOutside: Bool = false
-  /// How the run has ended; `interrupted` until the command is terminated or reaped.
-  private(set) var result: RunResult = .interrupted
-  /// When the command was reaped; `never` while it runs.
-  private(set) var reapTime: Instant = .never
-  /// When the remaining processes get SIGKILL; `never` while the command runs undisturbed, and after SIGKILL.
-  private(set) var killTime: Instant = .never
-  /// When the remaining processes got SIGKILL; `never` before that.
-  private(set) var killSentTime: Instant = .never
+  private(set) var lifecycle: RunLifecycle = RunLifecycle()
   /// Whether `requestStop()` was called.
   private var isStopRequested: Bool = false
-  /// Whether the processes that the command has left have had a stop signal, from workq or together with workq.
-  private var areLeftoversSignalled: Bool = false
-  /// Whether the supervisor has reported that SIGKILL does not end one of the processes.
-  var isUnkillable: Bool = false
-  /// When the supervisor stopped waiting for an unkillable process; `never` if it has not.
-  private var abandonTime: Instant = .never
-  /// Until when a stop signal to workq makes the run `interrupted`; nil unless the run waits for such a signal.
-  private(set) var stopSignalDeadline: Instant?
   /// The process group that the supervisor has reported because this user may not signal its processes.
   var unstoppableGroup: Int32?
   /// Whether the supervisor's `PollGroup` watches the command's descriptors.
@@ -75,32 +41,35 @@ class CommandRun {
     self.child = child
   }
 
+  /// How the run has ended; `interrupted` until the command is terminated or reaped.
+  var result: RunResult { lifecycle.outcome?.result ?? .interrupted }
+  /// Whether the supervisor has terminated the command, in which case `result` is the reason for that.
+  var isTerminating: Bool { lifecycle.outcome?.isImposed == true }
+  /// Whether the run lingers after a stop signal that workq has not sent.
+  var wasStoppedFromOutside: Bool { lifecycle.outsideStop != nil }
+  /// When the command was reaped; `never` while it runs.
+  var reapTime: Instant { lifecycle.outcome?.reapTime ?? .never }
   /// Whether the command has exited by itself, with an exit status.
   var hasExitStatus: Bool { if case .exited = result { true } else { false } }
   var hasBeenReaped: Bool { reapTime != .never }
-  var wasKilled: Bool { killSentTime != .never }
-  var isAbandoned: Bool { abandonTime != .never }
+  var wasKilled: Bool { if case .scheduled = lifecycle.killState { false } else { true } }
+  var isAbandoned: Bool { lifecycle.abandonTime != .never }
   /// How long the command has run; meaningful once it is reaped or abandoned.
-  var duration: Duration { min(reapTime, abandonTime) - startTime }
+  var duration: Duration { min(reapTime, lifecycle.abandonTime) - startTime }
   /// When the supervisor must next act on this run.
   var nextDeadline: Instant { min(timeLimit?.time ?? .never, nextCheckTime) }
 
   /// Sets the limit at which `CommandSupervisor.processDeadlines(at:isSuccess:)` returns this run, unless the run is ending.
   func setTimeLimit(_ limit: TimeLimit?) {
-    if !isTerminating, !hasBeenReaped { timeLimit = limit }
+    if lifecycle.isRunning { timeLimit = limit }
   }
 
   /// Keeps the run from finishing for a moment, and makes it `interrupted` if workq has a stop signal by then.
-  ///
-  /// Slurm, and systemd without `KillMode=mixed`, signal workq and its commands together, in any order.
-  func awaitStopSignal() {
-    assert(wasStoppedFromOutside, "only the command's own stop signal can be part of a common stop")
-    stopSignalDeadline = reapTime + Self.stopSignalDelay
-  }
+  func awaitStopSignal() { lifecycle.apply(.workerSignalAwaited, at: reapTime) }
 
   // MARK: For subclasses
 
-  /// Whether the processes that the command leaves running at its exit get `backgroundGracePeriod`.
+  /// Whether the processes that the command leaves running at its exit get a moment to end by themselves.
   var sparesBackgroundProcesses: Bool { true }
 
   // MARK: For the supervisor
@@ -112,31 +81,23 @@ class CommandRun {
     return limit.kind
   }
 
+  /// Records a step that the supervisor has taken or observed.
+  func record(_ input: RunLifecycle.Input, at now: Instant) { lifecycle.apply(input, at: now) }
+
   /// Makes `result` final, and schedules SIGKILL unless the command has been reaped, which has scheduled it.
   func recordTermination(result: RunResult, killAfter: Duration) {
-    assert(!isTerminating, "a command is terminated once")
-    isTerminating = true
-    self.result = result
+    record(.terminated(result, killAfter: killAfter), at: .now)
     timeLimit = nil
-    guard !hasBeenReaped else { return }
-    killTime = .after(killAfter)
-    nextCheckTime = .past
+    if !hasBeenReaped { nextCheckTime = .past }
   }
 
   /// Reaps the command, which has exited, and takes `result` from its status unless the command was terminated.
   func reap(killAfter: Duration) {
-    let status = child.reapLeader()
-    reapTime = .now
+    let status: RunResult = RunResult(waitStatus: child.reapLeader())
+    record(
+      .reaped(status, killAfter: killAfter, sparesBackgroundProcesses: sparesBackgroundProcesses), at: .now)
     if timeLimit?.kind != .timeout { timeLimit = nil }
     nextCheckTime = .past
-    guard !isTerminating else { return }
-    result = RunResult(waitStatus: status)
-    wasStoppedFromOutside = result.isStopSignal
-    if wasStoppedFromOutside {
-      killTime = reapTime + killAfter
-    } else {
-      killTime = hasExitStatus && sparesBackgroundProcesses ? reapTime + Self.backgroundGracePeriod : reapTime
-    }
   }
 
   /// Asks for SIGTERM to the processes that a command has left at its exit; the command's own result stays.
@@ -145,50 +106,15 @@ class CommandRun {
     if hasBeenReaped { nextCheckTime = .past }
   }
 
-  /// Returns true once, if the processes that the command has left must get SIGTERM now.
+  /// Whether the processes that the command has left must get SIGTERM now.
   ///
-  /// A second stop signal could end a program that is saving its work.
-  func takeStopRequest() -> Bool {
-    guard isStopRequested, wasStoppedFromOutside, !areLeftoversSignalled else { return false }
-    areLeftoversSignalled = true
-    return true
-  }
-
-  /// Sends SIGKILL to the processes that are left.
-  func kill() {
-    child.kill()
-    killSentTime = .now
-    killTime = .never
-  }
-
-  /// Lets the run finish although SIGKILL has not ended all its processes.
-  func abandon() {
-    abandonTime = .now
-    child.isAbandoned = true
-  }
-
-  /// Notices a stop of workq together with the command, and ends the wait of `awaitStopSignal()` if that is over.
-  func checkStopSignal(at now: Instant) {
-    guard wasStoppedFromOutside else { return }
-    let hasSignal = Signals.stopSignal != nil
-    let isInTime = stopSignalDeadline != nil || now <= reapTime + Self.stopSignalDelay
-    if hasSignal, isInTime { areLeftoversSignalled = true }
-    guard let stopSignalDeadline else { return }
-    if hasSignal { result = .interrupted }
-    if hasSignal || stopSignalDeadline <= now { self.stopSignalDeadline = nil }
-  }
+  /// Only after a stop signal from somebody else is there time for that before SIGKILL.
+  var mustStopLeftovers: Bool { isStopRequested && lifecycle.outsideStop?.areLeftoversSignalled == false }
 
   /// Schedules the next check of the processes, which is earlier if SIGKILL or the end of a wait is due before.
   func scheduleCheck(after interval: Duration, from now: Instant) {
     // The time for SIGKILL may have passed while no process was left that this user may signal.
-    nextCheckTime = min(now + interval, killTime > now ? killTime : .never, stopSignalDeadline ?? .never)
-  }
-
-  /// Collects the last output, and fails a run that has ended by itself if any output was lost.
-  func finishCollectingOutput() {
-    child.output.finishCollecting()
-    if child.output.isTruncated, !isTerminating, result != .interrupted {
-      result = .noResult("its output does not fit in TMPDIR")
-    }
+    let killTime: Instant = lifecycle.killTime > now ? lifecycle.killTime : .never
+    nextCheckTime = min(now + interval, killTime, lifecycle.outsideStop?.workerSignalDeadline ?? .never)
   }
 }

@@ -3,14 +3,8 @@ internal import SystemSupport
 
 /// Watches running commands, terminates them on request, reaps them, and forwards their output.
 ///
-/// A run passes through up to four lists:
-///
-/// 1. It is `running` until the command exits by itself or, once it is terminated, until all its processes are gone.
-/// 2. It is `lingering` from an exit by itself until its other processes are gone, which may still write output.
-/// 3. It is `draining` until its output has been forwarded, and then `drainAndTakeFinished()` returns it.
-/// 4. It is `abandoned` if it was returned although SIGKILL has not ended one of its processes, until that one is gone.
-///
-/// So a task is neither settled nor followed by the next one while a process of its command is left. `CommandRun` says
+/// `drainAndTakeFinished(at:)` returns a run when its processes are gone and its output has been forwarded. So a task is
+/// neither settled nor followed by the next one while a process of its command is left. `RunLifecycle` says
 /// how long these processes have. Processes of another user, which workq may not signal, are waited for only if the
 /// command was terminated, because the task would otherwise run again beside them. An unkillable process is waited
 /// for unless the command has succeeded, or the owner is stopping.
@@ -34,7 +28,7 @@ final class CommandSupervisor<Member: CommandRun> {
   private static var maxCommandsWithoutPollGroup: Int { 8 }
 
   private let killAfter: Duration
-  /// Whether `drainAndTakeFinished()` returns at most one run.
+  /// Whether `drainAndTakeFinished(at:)` returns at most one run.
   ///
   /// `OutputMode.captured` needs this, because a task's event gets all output that was forwarded since the last event.
   private let finishesOneAtATime: Bool
@@ -43,10 +37,8 @@ final class CommandSupervisor<Member: CommandRun> {
   private let reportUnstoppable: (UnstoppableProcess) -> Void
   /// Watches the commands whose descriptors are all being read, so that silent commands add nothing to a turn's wait.
   private let pollGroup: PollGroup = PollGroup()
-  /// The running commands in the order of their starts, including terminated commands whose groups are not empty.
-  private(set) var running: [Member] = []
-  /// The commands that have exited by themselves, and may have left processes running.
-  private var lingering: [Member] = []
+  /// The commands that are running, terminating or lingering, in the order of their starts.
+  private(set) var live: [Member] = []
   /// The commands that have ended, whose remaining output is forwarded for one command after the other.
   private var draining: [Member] = []
   /// The commands that have finished, and still have an unkillable process.
@@ -69,26 +61,25 @@ final class CommandSupervisor<Member: CommandRun> {
     Files.raiseDescriptorLimit(toHold: Self.descriptorsPerCommand * concurrency)
   }
 
-  /// The number of commands that `drainAndTakeFinished()` has yet to return.
-  var count: Int { running.count + lingering.count + draining.count }
+  /// The number of commands that `drainAndTakeFinished(at:)` has yet to return.
+  var count: Int { live.count + draining.count }
 
-  /// The latest time for the next calls of `processDeadlines(at:isSuccess:)` and `drainAndTakeFinished()`.
+  /// The latest time for the next calls of `processDeadlines(at:isSuccess:)` and `drainAndTakeFinished(at:)`.
   var nextDeadline: Instant {
     if let first = draining.first, !first.child.output.isDrainBlocked, !mustAwaitFile(first) { return .past }
     var deadline = Instant.never
-    for run in running { deadline = min(deadline, run.nextDeadline) }
-    for run in lingering { deadline = min(deadline, run.nextDeadline) }
+    for run in live { deadline = min(deadline, run.nextDeadline) }
     for run in abandoned { deadline = min(deadline, run.nextCheckTime) }
     return deadline
   }
 
   /// The newest process group of a running command that was passed to `reportUnstoppable`.
-  var unstoppableGroup: pid_t? { running.lazy.compactMap(\.unstoppableGroup).last }
+  var unstoppableGroup: pid_t? { live.lazy.compactMap(\.unstoppableGroup).last }
 
   /// Returns the command with this process ID that has not been reaped.
-  func member(withPID pid: pid_t) -> Member? { running.first { $0.child.pid == pid && !$0.hasBeenReaped } }
+  func member(withPID pid: pid_t) -> Member? { live.first { $0.child.pid == pid && !$0.hasBeenReaped } }
 
-  func add(_ run: Member) { running.append(run) }
+  func add(_ run: Member) { live.append(run) }
 
   // MARK: Time limits and termination
 
@@ -101,24 +92,19 @@ final class CommandSupervisor<Member: CommandRun> {
     run: Member, limit: CommandRun.TimeLimit.Kind
   )] {
     var overdueRuns: [(run: Member, limit: CommandRun.TimeLimit.Kind)] = []
-    /// Moves a run to `draining` if nothing is left to wait for, and returns whether it has done so.
-    func drainIfEnded(_ run: Member) -> Bool {
-      if checkProcesses(of: run, at: now) == .ending {
-        guard run.isUnkillable, isStopping || isSuccess(run) else { return false }
-        run.abandon()
+    for run in live {
+      let needsCheck: Bool = run.nextCheckTime <= now || run.hasBeenReaped
+      let progress: Progress = needsCheck ? checkProcesses(of: run, at: now) : .ending
+      if progress == .ended {
+        run.record(.processesGone, at: now)
+        beginDraining(run, at: now)
+      } else if needsCheck, run.lifecycle.killState == .failed, isStopping || isSuccess(run) {
+        run.record(.processesAbandoned, at: now)
+        run.child.isAbandoned = true
+        beginDraining(run, at: now)
+      } else if let limit = run.takeTimeLimit(passedAt: now) {
+        overdueRuns.append((run, limit))
       }
-      beginDraining(run)
-      return true
-    }
-    lingering.removeAll(where: drainIfEnded)
-    for run in lingering {
-      if let limit = run.takeTimeLimit(passedAt: now) { overdueRuns.append((run, limit)) }
-    }
-    for run in running {
-      if let limit = run.takeTimeLimit(passedAt: now) { overdueRuns.append((run, limit)) }
-      guard run.nextCheckTime <= now || run.hasBeenReaped else { continue }
-      let hasEnded = drainIfEnded(run)
-      if hasEnded { removeFromRunning(run) }
     }
     return overdueRuns
   }
@@ -143,7 +129,7 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Stops the first matching command, because its task was cancelled.
   func cancel(where predicate: (Member) -> Bool) {
-    guard let run = (running + lingering).first(where: predicate) else { return }
+    guard let run = live.first(where: predicate) else { return }
     stop(run, result: .cancelled)
   }
 
@@ -151,7 +137,7 @@ final class CommandSupervisor<Member: CommandRun> {
   func interruptAll() {
     isStopping = true
     isInterrupted = true
-    for run in running + lingering { stop(run, result: .interrupted) }
+    for run in live { stop(run, result: .interrupted) }
   }
 
   private func sendTermination(to run: Member) {
@@ -169,7 +155,7 @@ final class CommandSupervisor<Member: CommandRun> {
 
   // MARK: Exits
 
-  /// Reaps the command with this process ID, which has exited; `drainAndTakeFinished()` later returns the command.
+  /// Reaps the command with this process ID, which has exited; `drainAndTakeFinished(at:)` later returns the command.
   ///
   /// - Returns: The command; nil if no running command has this process ID, in which case nothing is reaped.
   func reap(pid: pid_t) -> Member? {
@@ -177,30 +163,34 @@ final class CommandSupervisor<Member: CommandRun> {
     run.reap(killAfter: killAfter)
     guard !run.isTerminating else { return run }
     if run.wasStoppedFromOutside { run.child.trackDescendants(in: readProcessTable()) }
-    removeFromRunning(run)
-    lingering.append(run)
+    removeFromPollGroup(run)
     return run
   }
 
   /// Kills the processes of an ending command if their time is up, and schedules the next check unless they are gone.
   private func checkProcesses(of run: Member, at now: Instant) -> Progress {
     let isCheckDue = run.nextCheckTime <= now
-    run.checkStopSignal(at: now)
+    if run.wasStoppedFromOutside {
+      run.record(.workerSignalChecked(hasArrived: Signals.stopSignal != nil), at: now)
+    }
     let areProcessesGone: Bool
     switch run.child.removeEmptyGroups() {
     case .empty:
       areProcessesGone = true
     case .hasOwnProcesses:
-      let mustStop = run.takeStopRequest()
-      if mustStop { sendTermination(to: run) }
-      if run.killTime <= now { kill(run) }
+      if run.mustStopLeftovers {
+        sendTermination(to: run)
+        run.record(.leftoversSignalled, at: now)
+      }
+      if run.lifecycle.killTime <= now { kill(run) }
       areProcessesGone = isCheckDue && hasOnlyZombies(run, at: now)
       if isCheckDue, !areProcessesGone { reportIfUnkillable(run, at: now) }
     case .hasOnlyForeignProcesses(let group):
       if run.isTerminating { handleUnstoppable(group, of: run) }
       areProcessesGone = !run.isTerminating
     }
-    guard areProcessesGone, run.hasBeenReaped || run.isAbandoned, run.stopSignalDeadline == nil else {
+    let awaitsSignal: Bool = run.lifecycle.outsideStop?.workerSignalDeadline != nil
+    guard areProcessesGone, run.hasBeenReaped || run.isAbandoned, !awaitsSignal else {
       let interval = run.isAbandoned ? Self.abandonedCheckInterval : Self.checkInterval
       if isCheckDue { run.scheduleCheck(after: interval, from: now) }
       return .ending
@@ -208,15 +198,19 @@ final class CommandSupervisor<Member: CommandRun> {
     return .ended
   }
 
-  private func beginDraining(_ run: Member) {
+  private func beginDraining(_ run: Member, at now: Instant) {
+    removeFromPollGroup(run)
+    live.removeAll { $0 === run }
     draining.append(run)
-    run.finishCollectingOutput()
+    run.child.output.finishCollecting()
+    if run.child.output.isTruncated { run.record(.outputTruncated, at: now) }
   }
 
   private func kill(_ run: Member) {
     // A command that ends by itself does not pay for reading /proc.
     if run.isTerminating || run.wasStoppedFromOutside { run.child.trackDescendants(in: readProcessTable()) }
-    run.kill()
+    run.child.kill()
+    run.record(.killSent, at: .now)
   }
 
   /// Returns whether a command's groups only have zombies, which workq cannot reap if their parent is a daemon.
@@ -239,22 +233,18 @@ final class CommandSupervisor<Member: CommandRun> {
   }
 
   private func reportIfUnkillable(_ run: Member, at now: Instant) {
-    guard run.wasKilled, !run.isUnkillable, now - run.killSentTime >= UnstoppableProcess.maxKillDuration
+    guard case .sent(let killTime) = run.lifecycle.killState,
+      now - killTime >= UnstoppableProcess.maxKillDuration
     else { return }
-    run.isUnkillable = true
+    run.record(.killFailed, at: now)
     let process = run.child.processes(in: readProcessTable()).first { !$0.isZombie }
     reportUnstoppable(.unkillable(pid: process?.pid ?? run.child.pid, name: process?.name))
-  }
-
-  private func removeFromRunning(_ run: Member) {
-    removeFromPollGroup(run)
-    running.removeAll { $0 === run }
   }
 
   /// Forwards some output of the commands that have ended, and removes and returns the commands that have none left.
   ///
   /// The amount per call is bounded, so that gigabytes of output, or a reader that does not read, delay nothing else.
-  func drainAndTakeFinished() -> [Member] {
+  func drainAndTakeFinished(at now: Instant) -> [Member] {
     var byteBudget = CommandOutput.maxBytesPerTurn
     var finishedCount = 0
     for run in draining {
@@ -266,6 +256,7 @@ final class CommandSupervisor<Member: CommandRun> {
         // The rest of the output is lost, so the run must count as interrupted, which makes its task run again.
         terminate(run)
       }
+      run.record(.outputForwarded, at: now)
       finishedCount += 1
       if finishesOneAtATime { break }
     }
@@ -280,15 +271,20 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Removes and returns the abandoned commands whose processes are gone.
   func takeVanished(at now: Instant) -> [Member] {
-    let vanishedRuns = abandoned.filter { checkProcesses(of: $0, at: now) == .ended }
-    abandoned.removeAll { run in vanishedRuns.contains { $0 === run } }
+    var vanishedRuns: [Member] = []
+    for run in exchange(&abandoned, with: []) {
+      switch checkProcesses(of: run, at: now) {
+      case .ended: vanishedRuns.append(run)
+      case .ending: abandoned.append(run)
+      }
+    }
     return vanishedRuns
   }
 
   /// Gives up the running commands, and hands their output to cat(1), so that they can write after workq has exited.
   func detachRunning() {
-    for run in running {
-      run.abandon()
+    for run in live where !run.lifecycle.isLingering {
+      run.child.isAbandoned = true
       run.child.output.detach()
     }
   }
@@ -301,14 +297,18 @@ final class CommandSupervisor<Member: CommandRun> {
   /// watched one by one.
   func watch(on loop: inout EventLoop) {
     loop.watch(pollGroup)
-    let usesPollGroup = running.count > Self.maxCommandsWithoutPollGroup
-    for run in running where !run.isInPollGroup {
+    let usesPollGroup = live.count > Self.maxCommandsWithoutPollGroup
+    for run in live where !run.isInPollGroup {
+      // A line that a background process writes is no result.
+      guard !run.lifecycle.isLingering else {
+        run.child.output.watch(on: &loop)
+        continue
+      }
       if usesPollGroup, run.child.isReadingOutput { run.isInPollGroup = pollGroup.insert(run.child.readEnds) }
       guard !run.isInPollGroup else { continue }
       if !run.child.resultChannel.hasRejectedLine { loop.watch(run.child.resultChannel.readEnd) }
       run.child.output.watch(on: &loop)
     }
-    for run in lingering { run.child.output.watch(on: &loop) }
     draining.first?.child.output.watch(on: &loop)
   }
 
@@ -317,20 +317,21 @@ final class CommandSupervisor<Member: CommandRun> {
     run.isInPollGroup = false
   }
 
-  /// Returns the running commands, without the members of the poll group unless that group is ready.
+  /// Returns the live commands, without the members of the poll group unless that group is ready.
   private func possiblyReadyMembers(_ ready: DescriptorSet) -> [Member] {
-    pollGroup.isReady(in: ready) ? running : running.filter { !$0.isInPollGroup }
+    pollGroup.isReady(in: ready) ? live : live.filter { !$0.isInPollGroup }
   }
 
   /// Returns the commands whose result channels are readable.
   func membersWithResultLines(_ ready: DescriptorSet) -> [Member] {
-    possiblyReadyMembers(ready).filter { ready.contains($0.child.resultChannel.readEnd) }
+    possiblyReadyMembers(ready).filter {
+      ready.contains($0.child.resultChannel.readEnd) && !$0.lifecycle.isLingering
+    }
   }
 
   /// Reads what commands have written to stdout and stderr.
   func readOutput(_ ready: DescriptorSet) {
     draining.first?.child.output.unblockIfWritable(ready)
-    for run in lingering { run.child.output.readIfReady(ready, into: outputSink) }
     for run in possiblyReadyMembers(ready) {
       run.child.output.readIfReady(ready, into: outputSink)
       if !run.child.isReadingOutput { removeFromPollGroup(run) }

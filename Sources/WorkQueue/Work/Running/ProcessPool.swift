@@ -210,7 +210,7 @@ final class ProcessPool {
     if !supervisor.abandoned.isEmpty {
       unusedSlots += supervisor.takeVanished(at: now).compactMap(\.child.slot)
     }
-    let finished = supervisor.drainAndTakeFinished()
+    let finished = supervisor.drainAndTakeFinished(at: now)
     for process in finished {
       if let slot = process.child.slot, !process.isAbandoned { unusedSlots.append(slot) }
       // A failed command is reported anyway, and its task does not count as done.

@@ -76,13 +76,13 @@ final class ResidentRunner: CommandRunner {
       }
       if process.unfinishedCount == 1 { updateTimeLimit(of: process) }
     }
-    for process in pool.supervisor.running where process.acceptsMoreTasks { process.child.stdinPipe?.flush() }
+    for process in pool.supervisor.live where process.acceptsMoreTasks { process.child.stdinPipe?.flush() }
   }
 
   /// Returns an idle process, or else starts a new one, or else returns the process with the fewest tasks.
   private func findOrStartProcess(at now: Instant) -> TaskProcess? {
     var leastBusy: TaskProcess?
-    for process in pool.supervisor.running where isWithinLimits(process) {
+    for process in pool.supervisor.live where isWithinLimits(process) {
       guard process.unfinishedCount < leastBusy?.unfinishedCount ?? .max else { continue }
       process.child.stdinPipe?.flushIfFull()
       guard process.child.stdinPipe?.hasSpace == true else { continue }
@@ -146,14 +146,14 @@ final class ResidentRunner: CommandRunner {
 
   func watch(on loop: inout EventLoop) {
     pool.supervisor.watch(on: &loop)
-    for process in pool.supervisor.running where process.acceptsMoreTasks {
+    for process in pool.supervisor.live where process.acceptsMoreTasks {
       process.child.stdinPipe?.watch(on: &loop)
     }
   }
 
   func read(_ ready: DescriptorSet) {
     readResultsAndOutput(ready)
-    for process in pool.supervisor.running
+    for process in pool.supervisor.live
     where process.acceptsMoreTasks && process.child.stdinPipe?.hasLostReader(ready) == true {
       // The process has closed its stdin, so another process gets the tasks that are still in the pipe.
       unassigned.putBack(process.takeUnread())
@@ -248,7 +248,7 @@ final class ResidentRunner: CommandRunner {
   }
 
   func closeIdleProcesses() {
-    for process in pool.supervisor.running where process.acceptsMoreTasks { closeInput(of: process) }
+    for process in pool.supervisor.live where process.acceptsMoreTasks { closeInput(of: process) }
   }
 
   /// Closes a process's stdin, which asks it to finish its tasks and exit.

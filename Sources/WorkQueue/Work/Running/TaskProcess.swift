@@ -109,7 +109,7 @@ final class TaskProcess: CommandRun {
 
   // MARK: The stdin of a resident command
 
-  var acceptsMoreTasks: Bool { !isStdinClosed && !isTerminating && !hasBeenReaped }
+  var acceptsMoreTasks: Bool { !isStdinClosed && lifecycle.isRunning }
 
   /// Buffers a task for the process's stdin; the task can be blamed for an exit once the process has read its first
   /// byte.
