@@ -51,6 +51,7 @@ struct CommandScript {
     let arguments = command.dropFirst()
     var interpreter = Self.basename(of: program)
     let text: [UInt8]
+    let options: [String]
     if Self.isInterpreter(interpreter) {
       let code = InlineCode(program: interpreter, arguments: arguments)?.arguments ?? []
       isInline = !code.isEmpty
@@ -66,6 +67,7 @@ struct CommandScript {
         text = content
         trailingWords = Array(operands.dropFirst())
       }
+      options = Array(arguments.dropLast(trailingWords.count + 1))
     } else {
       // A program that cannot be found needs no advice, because `Work` reports that error.
       guard let path = try? ProgramPath.find(program.octets), !Self.isSystemProgram(path),
@@ -73,10 +75,13 @@ struct CommandScript {
       else { return nil }
       interpreter = shebangInterpreter
       text = content
+      options = Self.shebangWords(of: content)
       isInline = false
       trailingWords = Array(arguments)
     }
-    source = Self.language(of: interpreter).map { .other($0, text: text) } ?? .shell(ShellScript(text))
+    source =
+      Self.language(of: interpreter).map { .other($0, text: text) }
+      ?? .shell(ShellScript(text, shellOptions: options))
   }
 
   var shellScript: ShellScript? {
@@ -127,10 +132,13 @@ struct CommandScript {
 
   /// Finds the interpreter in a first line such as `#!/bin/sh -e` or `#!/usr/bin/env python3`.
   private static func interpreter(inShebangOf text: [UInt8]) -> String? {
-    guard text.starts(with: "#!".utf8) else { return nil }
+    shebangWords(of: text).map(basename(of:)).first(where: isInterpreter)
+  }
+
+  private static func shebangWords(of text: [UInt8]) -> [String] {
+    guard text.starts(with: "#!".utf8) else { return [] }
     let line = String(decoding: text.dropFirst(2).prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
-    let names = line.split(whereSeparator: \.isWhitespace).map { basename(of: String($0)) }
-    return names.first(where: isInterpreter)
+    return line.split(whereSeparator: \.isWhitespace).map { String($0) }
   }
 
   /// Reads a small regular file.

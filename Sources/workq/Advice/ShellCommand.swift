@@ -6,8 +6,8 @@ struct ShellCommand {
   var parameters: [String] = []
   /// Whether the command has the stdin of its script or function, and not a pipe or a file.
   var inheritsInput: Bool = true
-  /// Whether the command directly follows `while`.
-  var isLoopCondition: Bool = false
+  /// What tests the command's exit status: a `while` or an `if` directly before it, or else an `&&` after it.
+  var testedBy: String?
   /// The name of the command that follows `||`, or nil if no `||` follows.
   var fallbackCommandName: String?
   /// The name of the function whose body contains the command.

@@ -30,7 +30,7 @@ struct ShellParser {
   }
 
   /// Parses commands up to and including the word `terminator`, or up to the last token.
-  private mutating func parseList(until terminator: String?, isWhileLoop: Bool = false) -> [ShellCommand] {
+  private mutating func parseList(until terminator: String?, keyword: String? = nil) -> [ShellCommand] {
     var commands: [ShellCommand] = []
     var lastOperator: String?
     while let token = tokens.first {
@@ -46,11 +46,11 @@ struct ShellParser {
       }
       var parsed = parseCommand()
       if lastOperator == "|", commands.last?.copiesInput != true { Self.replaceInput(of: &parsed) }
-      if lastOperator == "||", let previous = commands.indices.last {
-        commands[previous].fallbackCommandName = parsed.last?.name ?? ""
-      }
-      if isWhileLoop, commands.isEmpty, let condition = parsed.indices.last {
-        parsed[condition].isLoopCondition = true
+      if let previous = commands.indices.last {
+        if lastOperator == "||" { commands[previous].fallbackCommandName = parsed.last?.name ?? "" }
+        if lastOperator == "&&", commands[previous].testedBy == nil { commands[previous].testedBy = "&&" }
+      } else if keyword == "while" || keyword == "if", let condition = parsed.indices.last {
+        parsed[condition].testedBy = keyword
       }
       commands += parsed
       lastOperator = nil
@@ -83,7 +83,7 @@ struct ShellParser {
   private mutating func parseCompoundCommand(keyword: String, terminator: String) -> [ShellCommand] {
     // `for name; do` and `for name do` iterate over "$@".
     let iteratesOverArguments = keyword == "for" && nextText != "(" && !isWord("in", at: 1)
-    var commands = parseList(until: terminator, isWhileLoop: keyword == "while")
+    var commands = parseList(until: terminator, keyword: keyword)
     if iteratesOverArguments { commands.insert(ShellCommand(parameters: ["@"]), at: 0) }
     guard case .redirection = tokens.first else { return commands }
     // The redirections of a compound command have the syntax of a simple command without words.

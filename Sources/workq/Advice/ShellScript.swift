@@ -5,12 +5,14 @@ struct ShellScript {
   private static let testCommands: Set<String> = ["[", "[[", "test"]
 
   let commands: [ShellCommand]
-  /// Whether the text names stdin as a file.
-  private let namesStandardInput: Bool
+  private let text: [UInt8]
+  /// The options with which the shell is started, on the command line or after `#!`.
+  private let shellOptions: [String]
 
-  init(_ text: [UInt8]) {
+  init(_ text: [UInt8], shellOptions: [String] = []) {
     commands = ShellParser.commands(of: text)
-    namesStandardInput = ["/dev/stdin", "/dev/fd/0", "<&0"].contains { text.contains($0.utf8) }
+    self.text = text
+    self.shellOptions = shellOptions
   }
 
   // MARK: Arguments
@@ -48,6 +50,16 @@ struct ShellScript {
     }
   }
 
+  /// Whether the script may find its task in an argument or in a variable of workq.
+  ///
+  /// The text is searched, too, because the parser skips here-documents, nested expansions and the code of `trap`.
+  var mayFindTask: Bool {
+    if usesAnyArgument || commands.contains(where: { [".", "source", "eval", "getopts"].contains($0.name) }) {
+      return true
+    }
+    return ["WORKQ_", "ARGV", "argv", "$0", "$1", "${1", "$@", "$*"].contains { text.contains($0.utf8) }
+  }
+
   private var topLevelCommands: [ShellCommand] { commands.filter { $0.enclosingFunction == nil } }
 
   private static func requiredArgument(of command: ShellCommand) -> String? {
@@ -64,23 +76,46 @@ struct ShellScript {
 
   // MARK: Standard input
 
-  /// Whether the script reads stdin in a loop that ignores a last line without a newline.
+  /// Whether the script ignores a last line of stdin that has no newline, or fails because of that line.
   ///
   /// POSIX `read` returns 1 at the end of the input, even if it has read part of a line.
-  var skipsUnterminatedLine: Bool {
-    commandsWithScriptInput.contains { command in
-      guard Self.isReadOfStandardInput(command) else { return false }
-      // With -n or -N, `read` returns after a number of characters, and needs no newline.
-      guard !command.words.contains(where: { $0.hasPrefix("-") && $0.contains(where: "nN".contains) }) else {
-        return false
-      }
-      guard let fallback = command.fallbackCommandName else { return command.isLoopCondition }
+  var skipsUnterminatedLine: Bool { hasReadLoop || dependsOnStatusOfLastRead }
+
+  /// Whether the script has a loop that ends as soon as a `read` of stdin fails.
+  var hasReadLoop: Bool {
+    commandsWithScriptInput.filter(Self.needsNewline).contains { command in
+      guard let fallback = command.fallbackCommandName else { return command.testedBy == "while" }
       return fallback == "break"
     }
   }
 
+  /// Only the last reader matters, because an earlier `read` gets a line that further lines follow.
+  private var dependsOnStatusOfLastRead: Bool {
+    let lastReader = commandsWithScriptInput.last { $0.copiesInput || Self.isReadOfStandardInput($0) }
+    guard let read = lastReader, read.name == "read", Self.needsNewline(read) else { return false }
+    guard let fallback = read.fallbackCommandName else { return read.testedBy != nil || exitsOnError }
+    let callsExitingFunction = commands.contains { $0.enclosingFunction == fallback && $0.name == "exit" }
+    return ["exit", "return"].contains(fallback) || callsExitingFunction
+  }
+
+  /// Whether the shell's option `-e` is turned on, and never turned off.
+  private var exitsOnError: Bool {
+    let words = shellOptions + commands.filter { $0.name == "set" }.flatMap(\.words)
+    let switches = zip(words, Array(words.dropFirst()) + [""]).filter { word, nextWord in
+      !word.hasPrefix("--") && (word.contains("e") || nextWord == "errexit")
+    }
+    return switches.contains { $0.0.hasPrefix("-") } && !switches.contains { $0.0.hasPrefix("+") }
+  }
+
+  private static func needsNewline(_ command: ShellCommand) -> Bool {
+    // With -n or -N, `read` returns after a number of characters, and needs no newline.
+    isReadOfStandardInput(command)
+      && !command.words.contains { $0.hasPrefix("-") && $0.contains(where: "nN".contains) }
+  }
+
   private var readsInput: Bool {
-    namesStandardInput
+    let namesStandardInput = ["/dev/stdin", "/dev/fd/0", "<&0"].contains { text.contains($0.utf8) }
+    return namesStandardInput
       || commandsWithScriptInput.contains { $0.copiesInput || Self.isReadOfStandardInput($0) }
   }
 
