@@ -21,8 +21,11 @@ struct InlineCode {
   /// The shells whose syntax `ShellParser` understands.
   static let posixShells: [String] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"]
   static let shells: [String] = posixShells + ["fish", "csh", "tcsh"]
-  /// The programs that take a file or a user before the option `-c`.
+  /// The programs that take a file or a user before the option `-c`; `WrappedCode` finds its other spellings.
   private static let programsWithFirstOperand: [String] = ["flock", "runuser", "su"]
+  private static let phpCodeOptions: [String] = [
+    "--run", "--process-begin", "--process-code", "--process-end",
+  ]
 
   /// The option that introduces the code, such as "-c".
   let option: String
@@ -82,20 +85,28 @@ struct InlineCode {
   }
 
   private static func syntax(of program: String) -> Syntax? {
+    if program == "fish" {
+      let options = ["--command", "--init-command"]
+      return Syntax(
+        codeLetters: "cC", valueLetters: "dfop", longCodeOptions: options, longValueOptions: options)
+    }
     if shells.contains(program) || programsWithFirstOperand.contains(program) {
       return Syntax(
-        codeLetters: "c", isCodeOptionValue: false, valueLetters: program == "fish" ? "C" : "oO",
-        longCodeOptions: ["--command"], longValueOptions: ["--rcfile", "--init-file", "--init-command"])
+        codeLetters: "c", isCodeOptionValue: false, valueLetters: "oO",
+        longCodeOptions: ["--command"], longValueOptions: ["--rcfile", "--init-file"])
     }
     // A version at the end of the name is ignored, as in "python3.11".
     return switch program.prefix(while: { !$0.isNumber }) {
-    case "node":
+    case "node", "nodejs":
       Syntax(
         codeLetters: "ep", isCodeOptionValue: false, valueLetters: "rC",
         longCodeOptions: ["--eval", "--print"],
         longValueOptions: ["--require", "--import", "--input-type"])
     case "perl": Syntax(codeLetters: "eE", valueLetters: "I", attachedValueLetters: "CDFMimx")
-    case "php": Syntax(codeLetters: "BERr", valueLetters: "cd")
+    case "php":
+      Syntax(
+        codeLetters: "BERr", valueLetters: "cd", longCodeOptions: phpCodeOptions,
+        longValueOptions: phpCodeOptions + ["--define", "--php-ini"])
     case "python": Syntax(codeLetters: "c", endsAtCode: true, valueLetters: "WX", finalLetters: "m")
     case "ruby": Syntax(codeLetters: "e", valueLetters: "CEIr", attachedValueLetters: "Fix")
     default: nil
