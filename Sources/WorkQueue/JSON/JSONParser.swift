@@ -9,6 +9,13 @@ package struct JSONParser {
     package let index: Int
   }
 
+  /// A member of an object, with its value as it is written in the text.
+  struct Member {
+    let name: String
+    let value: JSONValue
+    let source: ArraySlice<UInt8>
+  }
+
   /// The depth of nested arrays and objects at which a text is rejected.
   private static let maxDepth: Int = 500
   /// The number of hexadecimal digits in a `\u` escape.
@@ -28,6 +35,25 @@ package struct JSONParser {
     parser.skipWhitespace()
     guard parser.nextByte == nil else { throw parser.errorAtCurrentIndex }
     return value
+  }
+
+  /// Parses a text that consists of exactly one object, and returns the members in their order.
+  static func parseMembers(_ bytes: [UInt8]) throws(Malformed) -> [Member] {
+    var parser = JSONParser(bytes)
+    parser.skipWhitespace()
+    guard parser.nextByte == UInt8(ascii: "{") else { throw parser.errorAtCurrentIndex }
+    var members: [Member] = []
+    try parser.parseItems(closedBy: UInt8(ascii: "}")) { (parser) throws(Malformed) in
+      let name = try parser.parseKey()
+      parser.skipWhitespace()
+      let start = parser.remainingBytes.startIndex
+      let value = try parser.parseValue()
+      members.append(
+        Member(name: name, value: value, source: bytes[start..<parser.remainingBytes.startIndex]))
+    }
+    parser.skipWhitespace()
+    guard parser.nextByte == nil else { throw parser.errorAtCurrentIndex }
+    return members
   }
 
   private var errorAtCurrentIndex: Malformed { Malformed(index: remainingBytes.startIndex) }
@@ -61,14 +87,20 @@ package struct JSONParser {
   private mutating func parseObject() throws(Malformed) -> [String: JSONValue] {
     var values: [String: JSONValue] = [:]
     try parseItems(closedBy: UInt8(ascii: "}")) { (parser) throws(Malformed) in
-      guard parser.nextByte == UInt8(ascii: "\"") else { throw parser.errorAtCurrentIndex }
-      let key = try parser.parseString()
-      parser.skipWhitespace()
-      guard parser.nextByte == UInt8(ascii: ":") else { throw parser.errorAtCurrentIndex }
-      parser.remainingBytes = parser.remainingBytes.dropFirst()
+      let key = try parser.parseKey()
       values[key] = try parser.parseValue()
     }
     return values
+  }
+
+  /// Parses the name of a member, and the colon after it.
+  private mutating func parseKey() throws(Malformed) -> String {
+    guard nextByte == UInt8(ascii: "\"") else { throw errorAtCurrentIndex }
+    let key = try parseString()
+    skipWhitespace()
+    guard nextByte == UInt8(ascii: ":") else { throw errorAtCurrentIndex }
+    remainingBytes = remainingBytes.dropFirst()
+    return key
   }
 
   private mutating func parseArray() throws(Malformed) -> [JSONValue] {

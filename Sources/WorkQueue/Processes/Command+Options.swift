@@ -19,12 +19,18 @@ extension Command {
       case batch(TaskFormat, size: Int, wait: Duration)
     }
 
+    /// What the placeholders in the arguments can stand for; see `Placeholders`.
+    package enum Replacement: Equatable, Sendable {
+      case body
+      case bodyAndFields
+    }
+
     package var program: Program = .arguments([])
     package var mode: Mode = .perTask
     /// Whether the body becomes the last argument.
     package var passesBodyAsArgument: Bool = false
-    /// Whether placeholders in the arguments are replaced by the body; see `Placeholders`.
-    package var replacesPlaceholders: Bool = false
+    /// Which placeholders are replaced; nil leaves the arguments as they are.
+    package var replacement: Replacement?
     /// Whether stdin has the body even if the body is in the arguments.
     ///
     /// By default stdin is empty in that case, because a command that prompts would take the task for the user's input.
@@ -46,6 +52,8 @@ extension Command {
     package var killAfter: Duration = .seconds(10)
 
     package init() {}
+
+    package var replacesPlaceholders: Bool { replacement != nil }
 
     /// Whether the command finds the task's body on its stdin.
     var hasBodyOnStdin: Bool {

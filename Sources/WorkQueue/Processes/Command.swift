@@ -30,8 +30,6 @@ package final class Command {
     case pipe
   }
 
-  /// The limit of exec(2) for one string, in bytes, including its NUL.
-  private static let maxArgumentSize: Int = 131_072
   /// The bytes of `ARG_MAX` that are assumed to suffice for the variables and arguments of a short task.
   private static let shortTaskAllowance: Int = 4096
   /// The bytes that `WORKQ_SLOT` and `WORKQ_START_ID` take in an environment at most.
@@ -39,11 +37,9 @@ package final class Command {
 
   let options: Options
   let pipes: PipeSupply = PipeSupply()
-  /// The arguments that all processes share, each terminated by a NUL.
-  private let arguments: [UInt8]
+  let inputBuilder: InputBuilder
   /// The environment variables that all processes share, each terminated by a NUL.
   private let environment: [UInt8]
-  private let programName: [UInt8]
   private let spawner: Spawner
   /// Whether the program existed when this object was created.
   private let wasProgramFound: Bool
@@ -54,74 +50,37 @@ package final class Command {
 
   init(_ options: Options) {
     self.options = options
-    let words: [[UInt8]] =
-      switch options.program {
-      case .arguments(let words): words
-      case .shell: ["sh", "-c"].map { Array($0.utf8) }
-      }
-    programName = words.first ?? []
-    spawner = Spawner(programName: programName)
-    wasProgramFound = (try? ProgramPath.find(programName)) != nil
+    inputBuilder = InputBuilder(options)
+    spawner = Spawner(programName: inputBuilder.programName)
+    wasProgramFound = (try? ProgramPath.find(inputBuilder.programName)) != nil
     var variables = TaskEnvironment.inheritedVariables(from: options.environment)
     variables.append(ResultChannel.environmentEntry)
     if let location = options.brokerLocation {
       variables.append(Array("\(TaskEnvironment.brokerVariableName)=\(location)".utf8))
     }
-    arguments = words.flatMap { $0 + [0] }
     environment = variables.flatMap { $0 + [0] }
   }
 
-  /// Returns why a body cannot be an argument or a command line; nil if it can, or if it is only passed on stdin.
-  func validationError(for body: [UInt8]) -> RunResult? {
-    let isShell = options.program == .shell
-    guard isShell || options.passesBodyAsArgument || options.replacesPlaceholders else { return nil }
-    let role = isShell ? "a command line" : "an argument"
-    if body.contains(0) { return .invalidTask("the task contains a NUL byte, which \(role) cannot contain") }
-    guard body.count >= Self.maxArgumentSize else { return nil }
-    return .invalidTask(
-      "the task has \(body.count) bytes, but \(role) can have at most \(Self.maxArgumentSize - 1)")
-  }
+  private var programName: [UInt8] { inputBuilder.programName }
 
   // MARK: Starting processes
 
   /// Starts a process for one task.
   func start(_ task: some CommandTask, setup: Setup = Setup()) throws(RunResult) -> ChildProcess {
-    let body = task.message.body
-    if let error = validationError(for: body) { throw error }
-    var arguments = arguments
-    if options.replacesPlaceholders, case .arguments(let words) = options.program {
-      arguments = try Placeholders.expand(arguments: words, body: body).flatMap { $0 + [0] }
-    }
-    if options.passesBodyAsArgument { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
-    if options.program == .shell { arguments += body + [0] }
+    let input = try inputBuilder.input(for: task.message.body)
     return try spawn(
-      arguments: arguments, variables: TaskEnvironment(task).bytes,
-      input: .file(options.hasBodyOnStdin ? body : []), number: task.number, setup: setup)
+      arguments: input.arguments, variables: TaskEnvironment(task).bytes,
+      input: .file(input.stdin), number: task.number, setup: setup)
   }
 
   /// Starts a process for several tasks of one queue; `number` is the prefix of its tagged output.
-  ///
-  /// If the batch has only one task, and `format` cannot represent that task, stdin has the unchanged body.
   func startBatch(
     _ tasks: [some CommandTask], format: TaskFormat, number: Int, setup: Setup
   ) throws(RunResult) -> ChildProcess {
-    let bodies = tasks.map(\.message.body)
-    var input: [UInt8] = []
-    if options.hasBodyOnStdin {
-      if bodies.count == 1, format.validationError(for: bodies[0]) != nil {
-        input = bodies[0]
-      } else {
-        input.reserveCapacity(bodies.reduce(0) { $0 + $1.count + 1 })
-        for (index, task) in tasks.enumerated() { format.append(task, number: index + 1, to: &input) }
-      }
-    }
-    var arguments = arguments
-    if options.passesBodyAsArgument {
-      for body in bodies { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
-    }
+    let input = inputBuilder.input(forBatch: tasks, format: format)
     let variables = "WORKQ_QUEUE=\(tasks[0].queueName)\0WORKQ_BATCH=\(tasks.count)\0"
     return try spawn(
-      arguments: arguments, variables: Array(variables.utf8), input: .file(input), number: number,
+      arguments: input.arguments, variables: Array(variables.utf8), input: .file(input.stdin), number: number,
       setup: setup)
   }
 
@@ -131,7 +90,8 @@ package final class Command {
   func startResident(queue: String?, number: Int, setup: Setup) throws(RunResult) -> ChildProcess {
     let variables = queue.map { Array("WORKQ_QUEUE=\($0)\0".utf8) } ?? []
     return try spawn(
-      arguments: arguments, variables: variables, input: .pipe, number: number, setup: setup)
+      arguments: inputBuilder.sharedArguments, variables: variables, input: .pipe, number: number,
+      setup: setup)
   }
 
   /// Creates the descriptors of a process and starts it, with `variables` added to the shared environment.
@@ -212,7 +172,7 @@ package final class Command {
 
   /// Whether the shared arguments and variables leave room within `ARG_MAX`, so that `E2BIG` is the fault of a task.
   private var hasRoomForShortTask: Bool {
-    let strings = arguments + environment
+    let strings = inputBuilder.sharedArguments + environment
     // exec(2) also counts a pointer for each string.
     let sharedSize = strings.count + strings.count { $0 == 0 } * MemoryLayout<Int>.size
     return sysconf(Int32(_SC_ARG_MAX)) - sharedSize > Self.shortTaskAllowance

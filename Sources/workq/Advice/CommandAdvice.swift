@@ -5,16 +5,6 @@ internal import WorkQueue
 /// `CommandScript` finds the command's script, and `ShellScript` says how that script expects its input. Whether
 /// `while read` misses a task depends on the task's last byte, so `NewlineGuard` gives that warning in the worker.
 struct CommandAdvice {
-  /// The warning before the first task that has no newline at its end, if `skipsUnterminatedLine` is true.
-  static let unterminatedLineWarning: String =
-    "the script's 'while read' skips a last line without a newline, and this task ends without one "
-    + "(write: while read -r line || [ -n \"$line\" ])"
-
-  /// The programs that have placeholders of their own, or other uses for `{}`.
-  private static let programsWithBraces: Set<String> = [
-    "curl", "fd", "fdfind", "find", "jq", "parallel", "xargs",
-  ]
-
   private let work: WorkSettings
   private let command: [String]
   private let script: CommandScript?
@@ -33,16 +23,26 @@ struct CommandAdvice {
 
   /// Why the command would miss every task, or nil if no reason is known.
   var reasonForLoss: String? {
-    if let reason = unreplacedPlaceholderWarning { return reason }
+    if let reason = PlaceholderAdvice(work: work, command: command, script: script).warning { return reason }
     // A resident command has to report a result for each task, so it cannot miss one silently.
     guard work.residentFormat == nil else { return nil }
-    if passesTaskAsArgument { return taskAsArgumentZeroWarning ?? emptyInputWarning }
+    if passesTaskAsArgument {
+      return taskAsArgumentZeroWarning ?? emptyInputWarning ?? ignoredArgumentWarning
+    }
     return taskAsKeystrokesWarning ?? missingArgumentWarning
   }
 
   /// Whether the command would miss a task on its stdin that does not end with a newline.
   var skipsUnterminatedLine: Bool {
     hasTaskOnInput && script?.shellScript?.skipsUnterminatedLine == true
+  }
+
+  /// The warning before the first task that has no newline at its end, if `skipsUnterminatedLine` is true.
+  var unterminatedLineWarning: String {
+    let isLoop = script?.shellScript?.hasReadLoop == true
+    let problem = isLoop ? "'while read' skips a last line" : "'read' fails on a last line"
+    return "the script's \(problem) without a newline, and this task ends without one "
+      + "(write: \(isLoop ? "while " : "")read -r line || [ -n \"$line\" ])"
   }
 
   private var passesTaskAsArgument: Bool {
@@ -83,26 +83,6 @@ struct CommandAdvice {
     }
   }
 
-  private var unreplacedPlaceholderWarning: String? {
-    guard !work.command.replacesPlaceholders else { return nil }
-    if let word = Self.placeholder(in: command) {
-      return "the command gets '\(word)' as it is: -I replaces {} with the task"
-    }
-    guard let script, script.isInline, let shell = script.shellScript else { return nil }
-    // A script that prints `{}` probably prints JSON.
-    let commands = shell.commands.filter { !["echo", "printf"].contains($0.name) }
-    guard commands.contains(where: { Self.placeholder(in: $0.words) != nil }) else { return nil }
-    return "the script gets {} as it is (to have the task as $1, use -I -- sh -c '... \"$1\"' sh {})"
-  }
-
-  /// Returns the first word that is `{}` or a path with `{}`, unless the program has its own use for braces.
-  private static func placeholder(in words: [String]) -> String? {
-    guard !words.contains(where: { programsWithBraces.contains(CommandScript.basename(of: $0)) }) else {
-      return nil
-    }
-    return words.first { $0.contains("{}") && $0.wholeMatch(of: #/[\w.\/+=,@%~\{\}\-]+/#) != nil }
-  }
-
   // MARK: The task is an argument
 
   /// The warning for a task that is the first word after the code of `sh -c`.
@@ -112,10 +92,13 @@ struct CommandAdvice {
     guard let script, script.isInline, let shell = script.shellScript else { return nil }
     guard shell.requiredArgument != nil, !shell.usesArgumentZero else { return nil }
     let words = script.trailingWords
-    let isTaskInOnlyWord = words.count == 1 && Placeholders.insertsTask(into: words[0])
-    let isTaskFirst = work.command.passesBodyAsArgument ? words.isEmpty : isTaskInOnlyWord
+    let placeholder = words.first.flatMap(work.firstPlaceholder)
+    // With `-I`, a part of the task may serve as the script's name. A field in that place shifts all other fields.
+    let isPlaceholderLost =
+      placeholder != nil && (words.count == 1 || work.command.replacement == .bodyAndFields)
+    let isTaskFirst = work.command.passesBodyAsArgument ? words.isEmpty : isPlaceholderLost
     guard isTaskFirst else { return nil }
-    let example = work.command.passesBodyAsArgument ? "... -c '...' sh" : "... -c '...' sh {}"
+    let example = "... -c '...' sh" + (placeholder.map { " \($0)" } ?? "")
     return "the code gets the task as $0: to have it as $1, add a word after the code (\(example))"
   }
 
@@ -124,7 +107,24 @@ struct CommandAdvice {
     guard !hasTaskOnInput, let shell = script?.shellScript, shell.skipsUnterminatedLine,
       !shell.usesAnyArgument
     else { return nil }
-    let option = work.command.passesBodyAsArgument ? "--argument" : "-I"
+    let replaceOption = work.command.replacement == .bodyAndFields ? "--fields" : "-I"
+    let option = work.command.passesBodyAsArgument ? "--argument" : replaceOption
     return "the script reads its stdin, which is empty with \(option) (use \"$1\" in the script)"
+  }
+
+  /// The warning for the code of `sh -c` that never looks at its task.
+  ///
+  /// The usual cause is code in double quotes, whose `$1` the user's own shell has replaced with nothing.
+  private var ignoredArgumentWarning: String? {
+    guard !hasTaskOnInput, let script, script.isInline, script.shellScript?.mayFindTask == false else {
+      return nil
+    }
+    let wordsThroughCode = command.dropLast(script.trailingWords.count)
+    // In `--argument -- bash -c`, the task is the code. In `env FILE={} sh -c CODE`, the task is in a variable.
+    guard wordsThroughCode.last?.hasPrefix("-") == false,
+      wordsThroughCode.allSatisfy({ work.firstPlaceholder(in: $0) == nil })
+    else { return nil }
+    return
+      "the code uses no argument, so it never sees the task (use \"$1\", inside single quotes: ... -c '... \"$1\"' sh)"
   }
 }

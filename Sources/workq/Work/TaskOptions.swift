@@ -23,7 +23,7 @@ extension Work {
           details: "At most 10000. Each running command has a different WORKQ_SLOT, from 1 to <n>.",
           apply: OptionValue.integer(in: 1...10_000) { $0.work.worker.concurrency = $1 }),
         .value(
-          "prefetch", aliases: ["prefetch-count"], valueName: "n",
+          "prefetch", aliases: ["prefetch-count"], valueName: "n", common: true,
           summary: "Maximum unacknowledged tasks; 0 means no limit",
           details: """
             The default is --jobs, times --window or --batch, so that a busy worker gets no more (fair \
@@ -72,9 +72,17 @@ extension Work {
             directory `pets`, and without the extension, `{.}` becomes `pets/cat` and `{/.}` becomes `cat`. \
             Stdin is then empty, unless you add --stdin.
             """
-        ) { $0.work.command.replacesPlaceholders = true },
+        ) { $0.work.command.replacement = $0.work.command.replacement ?? .body },
         .flag(
-          "stdin", summary: "With --argument or --replace: pass the task on stdin, too",
+          "fields", common: true, summary: "Replace {name} with that field of a JSON task",
+          details: """
+            This is --replace for tasks that are JSON objects, such as the rows of a table. `{name/}`, \
+            `{name//}`, `{name.}` and `{name/.}` are the parts of a path. For literal braces, write `{{` and \
+            `}}`. A task that lacks a field is parked without a run.
+            """, excludes: ["shell": "", "batch": "", "resident": ""]
+        ) { $0.work.command.replacement = .bodyAndFields },
+        .flag(
+          "stdin", summary: "With --argument, --replace or --fields: pass the task on stdin, too",
           details: "Without them, it silences the warning about a script that uses `$1`."
         ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
@@ -149,7 +157,7 @@ extension Work {
       title: "Output and log",
       options: [
         .value(
-          "output", valueName: "mode", complete: .values(["passthrough", "tagged", "grouped"]), common: true,
+          "output", valueName: "mode", complete: .values(["passthrough", "tagged", "grouped"]),
           summary: "Output mode: passthrough, tagged or grouped",
           details: """
             `passthrough` (the default for one job) prints output at once. `grouped` (the default for several) \

@@ -54,6 +54,14 @@ struct WorkSettings: Equatable {
   /// Whether a task that is left scheduled for retry makes the exit code 1.
   var failsOnRetry: Bool = false
 
+  /// The option that makes the worker replace placeholders, for messages.
+  private var replaceOption: String { command.replacement == .bodyAndFields ? "--fields" : "--replace" }
+
+  /// Returns the first placeholder in an argument that a task would fill.
+  func firstPlaceholder(in argument: String) -> String? {
+    command.replacement.flatMap { Placeholders(in: argument.octets, withFields: $0 == .bodyAndFields).first }
+  }
+
   // MARK: Validation
 
   /// Refuses options that contradict each other.
@@ -75,7 +83,7 @@ struct WorkSettings: Equatable {
     // These options need the words of a command. With `--shell`, `--reply` and `--then` work without them.
     let optionsRequiringProgram: [(name: String, isGiven: Bool)] = [
       ("--argument", work.command.passesBodyAsArgument),
-      ("--replace", work.command.replacesPlaceholders),
+      (work.replaceOption, work.command.replacesPlaceholders),
       ("--resident", work.residentFormat != nil),
       ("--batch", work.batchSize != nil),
       ("--reply", isSimulated && worker.outputRouting.sendsReplies),
@@ -84,7 +92,7 @@ struct WorkSettings: Equatable {
     if command.isEmpty, let option = optionsRequiringProgram.first(where: \.isGiven) {
       throw UsageError("\(option.name) needs a command, after '--'")
     }
-    if work.command.replacesPlaceholders { try checkPlaceholders(command) }
+    if work.command.replacesPlaceholders { try work.checkPlaceholders(command) }
     try throwUsageError(
       if: work.residentFormat != nil && work.outputMode == .grouped,
       reason:
@@ -113,7 +121,7 @@ struct WorkSettings: Equatable {
     let defaultPolicy = RetryPolicy()
     let options: [(name: String, isGiven: Bool)] = [
       ("--argument", command.passesBodyAsArgument),
-      ("--replace", command.replacesPlaceholders),
+      (replaceOption, command.replacesPlaceholders),
       ("--stdin", command.alsoPassesBodyOnStdin),
       ("--timeout", command.timeout != nil),
       ("--kill-after", command.killAfter != defaultCommand.killAfter),
@@ -146,10 +154,7 @@ struct WorkSettings: Equatable {
     if work.durationPerDot != nil {
       warnings.append("--dot has no effect with \(work.runsTasksInShell ? "--shell" : "a command")")
     }
-    if work.command.replacesPlaceholders, !command.contains(where: { Placeholders.occur(in: $0) }) {
-      warnings.append("--replace has no effect: no argument contains {}")
-    }
-    if work.command.replacesPlaceholders {
+    if work.command.replacement == .body {
       for (placeholder, advice) in parallelPlaceholders
       where command.contains(where: { has(placeholder, in: $0) }) {
         warnings.append("--replace leaves '\(placeholder)' as it is (\(advice))")
@@ -194,24 +199,39 @@ struct WorkSettings: Equatable {
   ///
   /// The arguments after the code are safe, because they are data. A command whose only placeholders are unsupported,
   /// such as `{#}` or `{1}`, is refused, too.
-  private static func checkPlaceholders(_ command: [String]) throws(UsageError) {
-    if !command.contains(where: { Placeholders.occur(in: $0) }),
-      let unsupported = command.lazy.compactMap({ $0.firstMatch(of: #/\{([#%]|[0-9]+)\}/#) }).first
+  private func checkPlaceholders(_ words: [String]) throws(UsageError) {
+    if command.replacement == .body, words.allSatisfy({ firstPlaceholder(in: $0) == nil }),
+      let unsupported = words.joined(separator: " ").firstMatch(of: #/\{([#%]|[0-9]+)\}/#)
     {
-      let advice = parallelPlaceholders.first { $0.key == unsupported.0 }?.value
+      let advice = Self.parallelPlaceholders.first { $0.key == unsupported.0 }?.value
       throw UsageError(
         "--replace does not know '\(unsupported.0)'", advice: advice ?? "use {}, {/}, {//}, {.} or {/.}")
     }
-    for (index, word) in command.enumerated() {
-      let name = FilePath(bytes: word.octets).lastComponent
-      guard let code = InlineCode(program: name, arguments: command[(index + 1)...]),
-        code.arguments.contains(where: { Placeholders.insertsTask(into: $0) })
-      else { continue }
-      let example = InlineCode.shells.contains(name) ? ": \(name) -c 'convert \"$1\" out/' \(name) {}" : ""
-      throw UsageError(
-        "--replace would let \(name) \(code.option) run the task as code",
-        advice: "put {} after the code, where it is data\(example)")
+    for (index, word) in words.enumerated() {
+      let name = CommandScript.basename(of: word)
+      if let code = InlineCode(program: name, arguments: words[(index + 1)...]) {
+        for word in code.arguments { try refusePlaceholder(inCode: word, of: name, option: code.option) }
+      }
+      for code in WrappedCode.all(ofProgramAt: index, in: words) {
+        try refusePlaceholder(inCode: code.word, of: name, option: code.option)
+      }
     }
+  }
+
+  private func refusePlaceholder(inCode code: String, of program: String, option: String) throws(UsageError) {
+    guard let placeholder = firstPlaceholder(in: code).map(Quoted.escaped) else { return }
+    let word = placeholder.contains(" ") ? Quoted.shellWord(placeholder) : placeholder
+    var advice = "put \(word) after the code, where it is data"
+    if InlineCode.shells.contains(program) {
+      advice += ": \(program) -c 'convert \"$1\" out/' \(program) \(word)"
+    } else if ["flock", "script"].contains(program) {
+      // These programs accept no arguments for their code.
+      advice =
+        "pass \(word) in a variable, where it is data: "
+        + "env TASK=\(word) \(program) ... \(option) 'convert \"$TASK\" out/'"
+    }
+    if command.replacement == .bodyAndFields { advice += "; for literal braces, write {{ }}" }
+    throw UsageError("\(replaceOption) would let \(program) \(option) run the task as code", advice: advice)
   }
 
   // MARK: The worker's options

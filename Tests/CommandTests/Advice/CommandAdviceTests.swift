@@ -46,7 +46,10 @@ import Testing
     "while read -u 3 x; do :; done 3<list", "exec <list; while read x; do :; done",
     "f() { while read x; do :; done; }; ls | f", "echo 'while read x'", "echo {} >empty.json",
     "find . -exec rm {} +", #"if [ "$1" = -v ]; then set -x; fi; tr a-z A-Z"#,
-    "while read -rn1 c; do :; done",
+    "while read -rn1 c; do :; done", "read x; echo $x", "set -e; read x || true", "set -e; read x <list",
+    #"set -e; read x || [ -n "$x" ]"#, "set -e; set +e; read x; date", "set -e; mapfile x",
+    "set -e; read head; cat",
+    "set -uo pipefail; read x; date",
   ])
   func `a script that can find its task, or needs none, is left alone`(script: String) throws {
     let advice = try advice([], ["bash", "-c", script])
@@ -67,6 +70,34 @@ import Testing
     try #expect(advice([], command).skipsUnterminatedLine)
     try #expect(advice(["--argument", "--stdin"], command + ["bash"]).skipsUnterminatedLine)
     try #expect(!advice(["--argument"], command + ["bash"]).skipsUnterminatedLine)
+  }
+
+  @Test(arguments: [
+    ("-c", "set -eu; IFS=, read -r a b"), ("-ec", "read x; date"), ("-c", "set -o errexit; read x"),
+    ("-c", "read x || exit 0"), ("-c", "read x || { echo no; exit 1; }"), ("-c", "read x && date"),
+    ("-c", "if read x; then date; fi"), ("-c", "die() { exit 1; }; read x || die"),
+  ])
+  func `a single read whose status counts needs a newline`(option: String, script: String) throws {
+    let advice = try advice([], ["sh", option, script])
+    #expect(advice.skipsUnterminatedLine)
+    #expect(advice.unterminatedLineWarning.contains("'read' fails"))
+  }
+
+  @Test func `finds the option -e in the first line of a script`() throws {
+    let file = try TemporaryFile("#!/bin/sh -e\nread x\necho $x\n")
+    try FileManager.default.setAttributes([.posixPermissions: 0o700], ofItemAtPath: file.path)
+    try #expect(advice([], [file.path]).skipsUnterminatedLine)
+  }
+
+  @Test func `shell code that uses no argument never sees its task`() throws {
+    try expectReason(["--argument"], ["sh", "-c", "sha1sum ", "sh"], contains: "uses no argument")
+    try expectReason(["-I"], ["sh", "-c", "sha1sum ", "sh", "{}"], contains: "uses no argument")
+    for code in ["echo $0", "echo $WORKQ_MESSAGE_ID", "cat <<END\n$1\nEND", ". ./job", "for f; do :; done"] {
+      try expect(reason(["--argument"], ["sh", "-c", code, "sh"]), equals: nil)
+    }
+    try expect(reason(["--argument", "--stdin"], ["sh", "-c", "sha1sum", "sh"]), equals: nil)
+    try expect(reason(["--argument"], ["bash", "-c"]), equals: nil)
+    try expect(reason(["-I"], ["env", "F={}", "sh", "-c", "echo $F"]), equals: nil)
   }
 
   @Test func `a loop that reads stdin gets nothing if the task is an argument`() throws {
@@ -108,7 +139,7 @@ import Testing
     try expectReason(["-I"], ["sh", "-c", code, "{}"], contains: "(... -c '...' sh {})")
     try expect(reason(["--argument"], ["sh", "-c", code, "sh"]), equals: nil)
     try expect(reason(["-I"], ["sh", "-c", code, "sh", "{}"]), equals: nil)
-    try expect(reason(["--argument"], ["sh", "-c", "date"]), equals: nil)
+    try expectReason(["--argument"], ["sh", "-c", "date"], contains: "uses no argument")
     try expect(reason(["--argument"], ["sh", "-c", #"gzip "$0" "$@""#]), equals: nil)
   }
 

@@ -21,7 +21,13 @@ import Testing
     ("php -d memory_limit=1G -r {}", "php -r"), ("bash -oc pipefail {}", "bash -c"),
     ("bash -co pipefail {}", "bash -c"), ("bash -O extglob -c {}", "bash -c"),
     ("bash -eou pipefail -c {}", "bash -c"), ("bash -oec pipefail {}", "bash -c"), ("perl -de {}", "perl -e"),
-    ("ruby -W0e {}", "ruby -e"),
+    ("ruby -W0e {}", "ruby -e"), ("flock L --command {}", "flock --command"),
+    ("flock -nw 5 --conflict-exit-code 9 L --command {}", "flock --command"),
+    ("su - u --command={}", "su --command"),
+    ("su u -lc {}", "su -c"), ("su -c{} u", "su -c"), ("su -c x u --comm {}", "su --comm"),
+    ("runuser u --session-command {}", "runuser --session-command"), ("nice script log -qec {}", "script -c"),
+    ("fish -C {}", "fish -C"), ("fish -c x -c {}", "fish -c"), ("php --run {}", "php --run"),
+    ("nodejs -e {}", "nodejs -e"),
   ])
   func `refuses a placeholder in code`(command: String, option: String) {
     let failure = #expect(throws: Failure.self) { try parse(command) }
@@ -33,7 +39,9 @@ import Testing
     "perl -MJSON -e 1 {}", "perl -Mdiagnostics x.pl {}", "perl -Mfeature {}", "perl -e 1 -- {}",
     "python3 -O x.py -c {}", "python3 -W ignore -c 1 -c {}", "python3 -m pytest -c {}", "python3 -Wonce {}",
     "ruby -rset {}", "ruby -rjson -e 1 {}", "node --eval 1 {}", "node x.js -p {}", "node --eval=1 {}",
-    "perl -d:Trace {}", "ruby -W:no-deprecated {}",
+    "perl -d:Trace {}", "ruby -W:no-deprecated {}", "flock L gzip -kc {}", "flock L tool --command {}",
+    "flock {}.lock --command x", "runuser -u u -- gzip -kc {}", "su u --command x sh {}", "./script -c {}",
+    "fish -c x {}", "env TASK={} flock L -c x",
   ])
   func `accepts a placeholder in data`(command: String) {
     #expect(throws: Never.self) { try parse(command) }

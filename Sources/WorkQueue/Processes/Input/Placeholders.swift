@@ -1,83 +1,150 @@
-/// The placeholders in a command's arguments that are replaced by parts of a task's body, as in fd(1) and parallel(1).
+/// One argument of a command, split into literal text and the placeholders that a task fills, as in fd(1) and parallel(1).
 ///
 /// `{}` is the body without one trailing newline, `{/}` its last path component, `{//}` its directory, `{.}` the body
-/// without its extension, and `{/.}` the last component without its extension. A placeholder can be a part of an
-/// argument. The inserted text is not searched for placeholders.
-package enum Placeholders {
-  private struct Substitution: Sendable {
-    let placeholder: [UInt8]
-    /// Returns the part of a body that replaces the placeholder.
-    let part: @Sendable (ArraySlice<UInt8>) -> ArraySlice<UInt8>
-
-    init(_ placeholder: String, part: @escaping @Sendable (ArraySlice<UInt8>) -> ArraySlice<UInt8>) {
-      self.placeholder = Array(placeholder.utf8)
-      self.part = part
-    }
+/// without its extension, and `{/.}` the last component without its extension. The inserted text is not searched for
+/// placeholders.
+///
+/// With `--fields`, any other text in braces names a field of the task (`TaskFields`). Then `{{` and `}}` are literal
+/// braces, and a shell's `${...}` and curl's `%{...}` stay as they are.
+///
+/// The checks of the command line use this scanner, too, so that they see exactly the placeholders that a run fills.
+package struct Placeholders {
+  private enum Token: Equatable {
+    case literal(UInt8)
+    case body(PathPart)
+    /// The text between the braces. Only the task can tell whether its end selects a `PathPart` or belongs to the name.
+    case field(String)
   }
 
   private static let slash: UInt8 = UInt8(ascii: "/")
-  private static let directoryPlaceholder: String = "{//}"
+  private static let openingBrace: UInt8 = UInt8(ascii: "{")
+  private static let closingBrace: UInt8 = UInt8(ascii: "}")
 
-  private static let substitutions: [Substitution] = [
-    Substitution("{}") { $0 },
-    Substitution("{/}") { lastComponent(of: $0) },
-    Substitution("{.}") { removingExtension(from: $0) },
-    Substitution("{/.}") { removingExtension(from: lastComponent(of: $0)) },
-    Substitution(directoryPlaceholder) { directory(of: $0) },
-  ]
+  private let argument: [UInt8]
+  private let tokens: [Token]
 
-  /// Returns whether an argument contains a placeholder, so that `--replace` changes it.
-  package static func occur(in argument: String) -> Bool {
-    substitutions.contains { argument.utf8.contains($0.placeholder) }
-  }
-
-  /// Returns whether an argument gets the task or a part of it, which is text that any publisher can choose.
-  ///
-  /// Every placeholder stands for the task. A placeholder for anything else would have to be left out here.
-  package static func insertsTask(into argument: String) -> Bool { occur(in: argument) }
-
-  /// Returns a command's arguments for a task with this body; the first argument, the program, is not expanded.
-  ///
-  /// - Throws: `invalidTask` if an argument would become a path that its author cannot have meant. For example, an
-  ///   empty body would turn `data/{}` into the directory `data` itself, and `..` would turn it into its parent.
-  static func expand(arguments: [[UInt8]], body: [UInt8]) throws(RunResult) -> [[UInt8]] {
-    try arguments.prefix(1)
-      + arguments.dropFirst().map { (argument) throws(RunResult) in
-        try expand(argument: argument, value: droppingTrailingNewline(body))
+  package init(in argument: [UInt8], withFields: Bool) {
+    var tokens: [Token] = []
+    var remainder = argument[...]
+    while let byte = remainder.first {
+      if withFields, let expansion = Self.foreignExpansion(atStartOf: remainder) {
+        tokens += expansion.map(Token.literal)
+        remainder.removeFirst(expansion.count)
+      } else if withFields, Self.isBrace(byte), remainder.dropFirst().first == byte {
+        tokens.append(.literal(byte))
+        remainder.removeFirst(2)
+      } else if let placeholder = Self.placeholder(atStartOf: remainder, withFields: withFields) {
+        tokens.append(placeholder.token)
+        remainder.removeFirst(placeholder.length)
+      } else {
+        tokens.append(.literal(byte))
+        remainder.removeFirst()
       }
+    }
+    self.argument = argument
+    self.tokens = tokens
   }
+
+  /// The first placeholder with its braces; nil if the argument gets no text that a publisher can choose.
+  package var first: String? {
+    for token in tokens {
+      if case .body(let part) = token { return "{\(part.rawValue)}" }
+      if case .field(let name) = token { return "{\(name)}" }
+    }
+    return nil
+  }
+
+  /// The texts between the braces of the placeholders for fields.
+  package var fieldNames: [String] {
+    tokens.compactMap { if case .field(let name) = $0 { name } else { nil } }
+  }
+
+  /// The argument without its placeholders.
+  package var literalText: String {
+    let bytes: [UInt8] = tokens.compactMap { if case .literal(let byte) = $0 { byte } else { nil } }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+
+  // MARK: Scanning
+
+  private static func isBrace(_ byte: UInt8) -> Bool { byte == openingBrace || byte == closingBrace }
+
+  /// Returns `${...}` or `%{...}` up to the matching brace, so that `${a:-${b}}` keeps both of its last braces.
+  private static func foreignExpansion(atStartOf text: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
+    guard text.starts(with: "${".utf8) || text.starts(with: "%{".utf8) else { return nil }
+    var depth = 0
+    for index in text.indices where isBrace(text[index]) {
+      depth += text[index] == openingBrace ? 1 : -1
+      if depth == 0 { return text[...index] }
+    }
+    return nil
+  }
+
+  private static func placeholder(atStartOf text: ArraySlice<UInt8>, withFields: Bool) -> (
+    token: Token, length: Int
+  )? {
+    guard text.first == openingBrace, let end = text.dropFirst().firstIndex(where: isBrace),
+      text[end] == closingBrace
+    else { return nil }
+    let name = String(decoding: text[..<end].dropFirst(), as: UTF8.self)
+    let length = text[...end].count
+    if let part = PathPart(rawValue: name) { return (.body(part), length) }
+    return withFields ? (.field(name), length) : nil
+  }
+
+  // MARK: Expansion
 
   /// Returns a body without one trailing newline, which only terminates its line.
   static func droppingTrailingNewline(_ body: [UInt8]) -> ArraySlice<UInt8> {
     body.last == UInt8(ascii: "\n") ? body.dropLast() : body[...]
   }
 
-  private static func expand(argument: [UInt8], value: ArraySlice<UInt8>) throws(RunResult) -> [UInt8] {
+  /// Returns the argument for a task with this body and these fields.
+  ///
+  /// - Throws: `invalidTask` if a field is missing, or if the argument would become a path that its author cannot have
+  ///   meant. For example, an empty body would turn `data/{}` into the directory `data` itself, and `..` would turn it
+  ///   into its parent.
+  func expand(body: [UInt8], fields: TaskFields) throws(RunResult) -> [UInt8] {
     var result: [UInt8] = []
-    var remainder = argument[...]
-    while let byte = remainder.first {
-      guard let substitution = substitution(atStartOf: remainder) else {
+    var fieldsInDirectory: [(name: String, range: Range<Int>)] = []
+    for (index, token) in tokens.enumerated() {
+      switch token {
+      case .literal(let byte):
         result.append(byte)
-        remainder = remainder.dropFirst()
-        continue
+      case .body(let part):
+        result += try extract(part, from: Self.droppingTrailingNewline(body), at: index, subject: "the task")
+      case .field(let placeholder):
+        let field = try fields.field(for: placeholder)
+        let text = try extract(
+          field.part, from: field.value[...], at: index, subject: "the field '\(field.name)'")
+        if result.contains(Self.slash) {
+          fieldsInDirectory.append((field.name, result.count..<result.count + text.count))
+        }
+        result += text
       }
-      let precedingText = argument[..<remainder.startIndex]
-      let part = substitution.part(value)
-      remainder = remainder.dropFirst(substitution.placeholder.count)
-      let isInPath = precedingText.last == slash || remainder.first == slash
-      // `{//}` is exempt from the check, because the directory of a file can well be ".".
-      if isInPath, !substitution.placeholder.elementsEqual(directoryPlaceholder.utf8), !isFileName(part) {
-        let text = String(decoding: argument, as: UTF8.self)
-        throw .invalidTask("the task is not a file name, so '\(text)' would name something else")
-      }
-      result += part
+    }
+    if let field = fieldsInDirectory.first(where: { Self.leadsToParent($0.range, in: result) }) {
+      throw misleadingPathError("the field '\(field.name)' puts '..' into a path")
     }
     return result
   }
 
-  private static func substitution(atStartOf text: ArraySlice<UInt8>) -> Substitution? {
-    guard text.first == UInt8(ascii: "{") else { return nil }
-    return substitutions.first { text.starts(with: $0.placeholder) }
+  /// Returns the text for the placeholder at an index of `tokens`, which must be a file name if a slash is beside it.
+  private func extract(
+    _ part: PathPart, from value: ArraySlice<UInt8>, at index: Int, subject: @autoclosure () -> String
+  ) throws(RunResult) -> ArraySlice<UInt8> {
+    let text = part.extract(from: value)
+    let slash = Token.literal(Self.slash)
+    let isInPath = tokens[..<index].last == slash || tokens[(index + 1)...].first == slash
+    // `{//}` is exempt from the check, because the directory of a file can well be ".".
+    if isInPath, part != .directory, !Self.isFileName(text) {
+      throw misleadingPathError("\(subject()) is not a file name")
+    }
+    return text
+  }
+
+  private func misleadingPathError(_ cause: String) -> RunResult {
+    .invalidTask("\(cause), so '\(String(decoding: argument, as: UTF8.self))' would name something else")
   }
 
   /// Returns false for ".", for "..", and for a text that is empty or consists of slashes.
@@ -86,28 +153,12 @@ package enum Placeholders {
     return !text.elementsEqual(".".utf8) && !text.elementsEqual("..".utf8)
   }
 
-  /// Returns the last component of a path, ignoring trailing slashes.
-  private static func lastComponent(of path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-    guard let lastIndex = path.lastIndex(where: { $0 != slash }) else { return path }
-    let trimmedPath = path[...lastIndex]
-    return trimmedPath.lastIndex(of: slash).map { trimmedPath[($0 + 1)...] } ?? trimmedPath
-  }
-
-  /// Returns the directory that contains the last component of a path, which is "." for a bare name.
-  private static func directory(of path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-    let parent = path[..<lastComponent(of: path).startIndex]
-    guard let lastIndex = parent.lastIndex(where: { $0 != slash }) else {
-      return parent.isEmpty ? [UInt8(ascii: ".")] : [slash]
+  /// Returns whether the value in a range of a path has the component "..", or forms it with the text beside it.
+  private static func leadsToParent(_ range: Range<Int>, in path: [UInt8]) -> Bool {
+    let start = path[..<range.lowerBound].lastIndex(of: slash) ?? path.startIndex
+    let end = path[range.upperBound...].firstIndex(of: slash) ?? path.endIndex
+    return [path[start..<range.upperBound], path[start..<end]].contains { text in
+      text.split(separator: slash).contains { $0.elementsEqual("..".utf8) }
     }
-    return parent[...lastIndex]
-  }
-
-  /// Returns a path without the extension of its last component; a leading dot does not begin an extension.
-  private static func removingExtension(from path: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-    let name = lastComponent(of: path)
-    guard let dotIndex = name.lastIndex(of: UInt8(ascii: ".")), dotIndex > name.startIndex else {
-      return path
-    }
-    return path[..<dotIndex]
   }
 }

@@ -44,7 +44,7 @@ final class BatchRunner: CommandRunner {
 
   func start(_ task: HeldTask) {
     let body = task.message.body
-    if let failure = pool.command.validationError(for: body) {
+    if let failure = pool.command.inputBuilder.validationError(for: body) {
       return log.recordWithoutRun(failure, for: task)
     }
     let fitsFormat = format.validationError(for: body) == nil

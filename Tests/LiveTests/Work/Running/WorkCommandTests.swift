@@ -93,7 +93,7 @@ import Testing
       ])
     #expect(lines.dropFirst(4).first == (Array("<caf".utf8) + [0xe9, 0x3e])[...])
     #expect(result.error.contains("NUL byte"))
-    #expect(result.error.contains("arguments too long"))
+    #expect(result.error.contains("the text for argument 3 has 131074 bytes"))
     try expectWaiting(in: "\(queue).failed", equals: 2)
   }
 

@@ -5,7 +5,11 @@ import Testing
 
 @Suite(.units) struct PlaceholderTests {
   private func replaced(_ arguments: [String], _ body: String) throws -> [String] {
-    try Placeholders.expand(arguments: arguments.map { Array($0.utf8) }, body: Array(body.utf8))
+    var options = Command.Options()
+    options.program = .arguments(arguments.map { Array($0.utf8) })
+    options.replacement = .body
+    return try InputBuilder(options).input(for: Array(body.utf8)).arguments
+      .dropLast().split(separator: 0, omittingEmptySubsequences: false)
       .map { String(decoding: $0, as: UTF8.self) }
   }
 

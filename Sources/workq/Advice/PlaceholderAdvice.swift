@@ -1,0 +1,86 @@
+internal import SystemSupport
+internal import WorkQueue
+
+/// Finds the braces in a worker's command that look like placeholders, but would reach the command as they are.
+struct PlaceholderAdvice {
+  /// The programs that have placeholders of their own, or other uses for `{}`.
+  private static let programsWithBraces: Set<String> = [
+    "curl", "fd", "fdfind", "find", "jq", "parallel", "xargs",
+  ]
+  /// The programs whose own syntax can look like a path with a placeholder, as `/x/{print}` and `s/a{3}/b/` do.
+  private static let programsWithPatterns: Set<String> = [
+    "awk", "egrep", "gawk", "gh", "grep", "jq", "mawk", "parallel", "perl", "rename", "rg", "sed",
+  ]
+  private static let fieldsAdvice: String = "for a field of a JSON task, use --fields"
+
+  let work: WorkSettings
+  let command: [String]
+  let script: CommandScript?
+
+  /// Why every task would get the same argument, or nil if no reason is known.
+  var warning: String? {
+    guard work.command.replacesPlaceholders else { return missingOptionWarning }
+    let arguments = command.dropFirst()
+    let hasPlaceholder = arguments.contains { work.firstPlaceholder(in: $0) != nil }
+    guard work.command.replacement == .body else {
+      return hasPlaceholder
+        ? nil : "--fields has no effect: no argument contains a placeholder such as {name}"
+    }
+    let guesses = arguments.map { Placeholders(in: $0.octets, withFields: true) }
+    guard hasPlaceholder else {
+      let name = guesses.flatMap(\.fieldNames).first(where: Self.looksLikeName)
+      let hint = name.map { ", and '{\($0)}' stays as it is (\(Self.fieldsAdvice))" } ?? ""
+      return "--replace has no effect: no argument contains {}\(hint)"
+    }
+    guard let name = guesses.lazy.compactMap(Self.unknownNameInPath).first,
+      !Self.names(anyOf: Self.programsWithPatterns, in: command)
+    else { return nil }
+    return "--replace does not know '{\(name)}', and leaves it in the path "
+      + "(use {}, {/}, {//}, {.} or {/.}; \(Self.fieldsAdvice))"
+  }
+
+  private var missingOptionWarning: String? {
+    if let word = Self.pathWithPlaceholder(in: command) {
+      let value = word.placeholder == "{}" ? "the task" : "a part of the task"
+      return "the command gets '\(word.text)' as it is: -I replaces \(word.placeholder) with \(value)"
+    }
+    guard let script, script.isInline, let shell = script.shellScript else { return nil }
+    // A script that prints `{}` probably prints JSON.
+    let commands = shell.commands.filter { !["echo", "printf"].contains($0.name) }
+    guard let word = commands.lazy.compactMap({ Self.pathWithPlaceholder(in: $0.words) }).first else {
+      return nil
+    }
+    return "the script gets \(word.placeholder) as it is "
+      + "(to have the task as $1, use -I -- sh -c '... \"$1\"' sh \(word.placeholder))"
+  }
+
+  /// Returns the first word that is a placeholder of `-I` or a path with one, unless the program has its own use for braces.
+  private static func pathWithPlaceholder(in words: [String]) -> (text: String, placeholder: String)? {
+    for word in words where word.utf8.contains(UInt8(ascii: "{")) {
+      guard let placeholder = Placeholders(in: word.octets, withFields: false).first,
+        isAlphanumeric(word, orIn: "_./+=,@%~{}-")
+      else { continue }
+      return names(anyOf: programsWithBraces, in: words) ? nil : (word, placeholder)
+    }
+    return nil
+  }
+
+  /// Returns the name in an argument such as `out/{name}`, `{name}.png` or GNU parallel's `{2}`.
+  private static func unknownNameInPath(_ argument: Placeholders) -> String? {
+    guard let name = argument.fieldNames.first(where: looksLikeName) else { return nil }
+    let text = argument.literalText
+    if text.isEmpty { return name.allSatisfy(\.isNumber) ? name : nil }
+    let isPath = text.contains(where: "/.".contains) && isAlphanumeric(text, orIn: "_./+=,:~-")
+    return isPath ? name : nil
+  }
+
+  private static func looksLikeName(_ text: String) -> Bool { isAlphanumeric(text, orIn: "_./+#% -") }
+
+  private static func isAlphanumeric(_ text: String, orIn punctuation: String) -> Bool {
+    text.allSatisfy { $0.isLetter || $0.isNumber || punctuation.contains($0) }
+  }
+
+  private static func names(anyOf programs: Set<String>, in words: [String]) -> Bool {
+    words.contains { programs.contains(CommandScript.basename(of: $0)) }
+  }
+}

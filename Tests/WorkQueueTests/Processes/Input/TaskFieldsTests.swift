@@ -1,0 +1,81 @@
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+/// How `--fields` turns the fields of a task into arguments.
+@Suite(.units) struct TaskFieldsTests {
+  private func expanded(_ argument: String, _ body: String) throws -> String {
+    var options = Command.Options()
+    options.program = .arguments([Array("x".utf8), Array(argument.utf8)])
+    options.replacement = .bodyAndFields
+    let bytes = try InputBuilder(options).input(for: Array(body.utf8)).arguments
+    return String(decoding: bytes.dropFirst("x\0".count).dropLast(), as: UTF8.self)
+  }
+
+  private func reason(_ argument: String, _ body: String) -> String {
+    #expect(throws: RunResult.self) { try expanded(argument, body) }?.description ?? ""
+  }
+
+  @Test(arguments: [
+    (#""a \"b\"\u00e4\n""#, "a \"b\"ä\n"), ("1.50", "1.50"), ("1e3", "1e3"), ("null", ""), ("true", "true"),
+    ("123456789012345678901", "123456789012345678901"), (#"{"b": [1.0], "a": 2}"#, #"{"b": [1.0], "a": 2}"#),
+    (#""{v} {} {{""#, "{v} {} {{"),
+  ])
+  func `inserts a value as it is written, and a string without its quotes`(json: String, text: String) throws
+  {
+    try expect(expanded("{v}", " { \"v\" : \(json) }\n"), equals: text)
+  }
+
+  @Test(arguments: [
+    ("{file name}", "in/a.jpg"), ("{File Name/}", "a.jpg"), ("{file name//}", "in"), ("{file name.}", "in/a"),
+    ("{file name/.}", "a"), ("{größe}", "9"), ("{id}{ID}", "12"), ("{No.}", "7.1"), ("{no.}", "7.1"),
+    ("{1}", "one"),
+    ("{{id}}", "{id}"), ("{{{id}}}", "{1}"), ("{{}}", "{}"), (#"{"n": {id}}"#, #"{"n": 1}"#), ("{id", "{id"),
+    ("${id}%{id}{id}", "${id}%{id}1"), ("${a:-${id}}", "${a:-${id}}"),
+  ])
+  func `finds names and the parts of paths, and leaves other braces`(argument: String, text: String) throws {
+    let body = #"{"File Name": "in/a.jpg", "Größe": 9, "id": 1, "ID": 2, "No.": 7.1, "No": 8.1, "1": "one"}"#
+    try expect(expanded(argument, body), equals: text)
+  }
+
+  @Test func `names a missing or ambiguous field, and those that the task has`() {
+    let text = "the task has no field 'Id' (it has 'ID', 'id'; for literal braces, write {{ }})"
+    #expect(reason("{Id/.}", #"{"id": 1, "ID": 2}"#) == text)
+    #expect(reason("{ä}", #"{"Ä": 1}"#).contains("no field 'ä'"))
+    let members = (0..<100).map { "\"\($0)\\n\(String(repeating: "x", count: 100))\": 1" }
+    let long = reason("{a}", "{\(members.joined(separator: ","))}")
+    #expect(long.utf8.count < 1100)
+    #expect(!long.contains("\n"))
+  }
+
+  @Test(arguments: ["", "a", "[1]", #""a""#, #"{"a": 1"#, #"{"a": 1} x"#])
+  func `refuses a task that is no object`(body: String) {
+    #expect(reason("{a}", body).hasPrefix("the task is not a JSON object, so it has no field 'a'"))
+  }
+
+  @Test func `checks NUL and the length in the finished argument, and not in the task`() throws {
+    let body = #"{"nul": "a\u0000b", "half": "\#(String(repeating: "x", count: 65_536))", "n": 1}"#
+    #expect(reason("{nul}", body).contains("argument 1 contains a NUL byte"))
+    #expect(reason("{half}{half}", body).contains("argument 1 has 131072 bytes"))
+    try expect(expanded("{n}", body + String(repeating: " ", count: 65_536)), equals: "1")
+  }
+
+  @Test(arguments: [
+    ("out/{f}", ["", ".", "..", "/", "../a", "a/../b", "a/.."], ["a/b", "..a", "..."]),
+    ("{f}/x", ["", ".."], ["../a"]), ("out/x-{f}", ["/../../a"], ["", "a"]), ("out/.{f}", ["./a"], ["a"]),
+    ("out/{f//}", ["../a"], ["a"]), ("out/{f/}", ["a/.."], ["../a"]), ("../{f}/../x", [], ["a"]),
+    ("{f}", [], ["", "../a"]),
+  ])
+  func `a field cannot leave the directory before it`(argument: String, refused: [String], accepted: [String])
+  {
+    for value in refused {
+      #expect(
+        reason(argument, #"{"f": "\#(value)"}"#).hasSuffix("'\(argument)' would name something else"),
+        "\(value)")
+    }
+    for value in accepted {
+      #expect(throws: Never.self, "\(value)") { try expanded(argument, #"{"f": "\#(value)"}"#) }
+    }
+  }
+}
