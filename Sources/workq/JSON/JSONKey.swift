@@ -9,6 +9,8 @@ enum JSONKey: String, CaseIterable {
   case action
   /// Name of the sending program.
   case appID = "app_id"
+  /// Array: the program and the arguments that a task would get.
+  case arguments
   /// Number of the attempt, from 1.
   case attempt
   /// The task's body, if it is UTF-8.
@@ -27,6 +29,8 @@ enum JSONKey: String, CaseIterable {
   case changePerSecond = "change_per_second"
   /// Exit code of workq.
   case code
+  /// Command line that a task would get, quoted for a shell.
+  case command
   /// Process id of a task's command.
   case commandPID = "command_pid"
   /// Consumers of a queue.

@@ -82,6 +82,13 @@ extension Work {
             """, excludes: ["shell": "", "batch": "", "resident": ""]
         ) { $0.work.command.replacement = .bodyAndFields },
         .flag(
+          "dry-run", common: true, summary: "Print the first tasks' commands; run nothing",
+          details: """
+            workq reads ten waiting tasks, or as many as --count says, and leaves them in the queue, as `peek` \
+            does. If a task would be parked without a run, the exit code is 1.
+            """, excludes: ["resident": "a resident command has no command line for each task", "fake": ""]
+        ) { $0.work.isDryRun = true },
+        .flag(
           "stdin", summary: "With --argument, --replace or --fields: pass the task on stdin, too",
           details: "Without them, it silences the warning about a script that uses `$1`."
         ) { $0.work.command.alsoPassesBodyOnStdin = true },

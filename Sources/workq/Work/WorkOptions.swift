@@ -8,13 +8,12 @@ extension Work {
       examples: """
         $ workq work -- ./resize            run a command, with the task on stdin
         $ workq work -j 8 -- ./resize       eight tasks at a time
-        $ workq work --shell                each task is a command line
         $ workq work --argument -- ./fetch  the task is the command's last argument
         $ workq work -I -- convert {} small-{/}
                                             the task is a path in its arguments
         $ workq work --drain --wait-for-retries -- ./resize
                                             for cron: run all tasks, then exit
-        $ workq work                        simulate work, and remove the tasks
+        $ workq work                        simulate work (1 s per dot); removes tasks
         """,
       description: """
         workq runs a command for each task. The command reads the task from stdin; to pass it as an \
@@ -44,7 +43,7 @@ extension Work {
         }
         settings.terminalNotes += CommandAdvice.notes(for: settings)
       },
-      run: { try Work(settings: $0).run() })
+      run: { try $0.work.isDryRun ? DryRun(settings: $0).run() : Work(settings: $0).run() })
   }
 
   /// The options for how long a task may take.
@@ -63,7 +62,7 @@ extension Work {
           details: "All its processes have this time, even if the script above them has ended.",
           apply: OptionValue.duration { $0.work.command.killAfter = $1 }),
         .value(
-          "grace", valueName: "duration", common: true,
+          "grace", valueName: "duration",
           summary: "After a stop signal, let tasks run this long",
           details: """
             After that, the worker stops and requeues them; with --no-ack, they are lost. The default is no \

@@ -53,6 +53,8 @@ struct WorkSettings: Equatable {
   var workerName: String?
   /// Whether a task that is left scheduled for retry makes the exit code 1.
   var failsOnRetry: Bool = false
+  /// Whether the commands are only printed (`--dry-run`).
+  var isDryRun: Bool = false
 
   /// The option that makes the worker replace placeholders, for messages.
   private var replaceOption: String { command.replacement == .bodyAndFields ? "--fields" : "--replace" }
@@ -76,6 +78,7 @@ struct WorkSettings: Equatable {
     try throwUsageError(
       if: work.hasFakeOption && !isSimulated,
       reason: "--fake cannot be used with \(work.runsTasksInShell ? "--shell" : "a command")")
+    try throwUsageError(if: work.isDryRun && isSimulated, reason: "--dry-run needs a command, after '--'")
     if isSimulated, !work.isSimulationRequested, let option = work.firstOptionRequiringCommand {
       throw UsageError(
         "\(option) needs a command, after '--'", advice: "to simulate work, add --fake instead")
@@ -284,7 +287,7 @@ struct WorkSettings: Equatable {
       // tagged.
       if isJSON, outputMode == nil || outputMode == .grouped { command.outputMode = .captured }
     }
-    if let outputDirectory {
+    if let outputDirectory, !isDryRun {
       command.outputMode = .files(in: try Self.prepare(outputDirectory: outputDirectory))
     }
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }

@@ -1,0 +1,98 @@
+internal import AMQP
+internal import WorkQueue
+
+/// `workq work --dry-run`: prints the command lines for the first waiting tasks, which it reads as `peek` does.
+struct DryRun {
+  private static let defaultTaskCount: Int = 10
+
+  private let settings: Settings
+  private let console: Console
+
+  init(settings: Settings) {
+    self.settings = settings
+    console = settings.output.console
+  }
+
+  func run() throws {
+    let options = try settings.work.workerOptions(for: settings.connection.queueName(), settings: settings)
+    guard let command = options.command else { preconditionFailure("--dry-run is refused without a command") }
+    let preview = CommandPreview(command: command, policy: options.retryPolicy)
+    let maxCount = options.limits.maxTaskCount ?? Self.defaultTaskCount
+    var steps: [CommandPreview.Step] = []
+    var shownCount = 0
+    var readyCount = 0
+    for queue in options.queues where shownCount < maxCount {
+      let waiting = try readTasks(of: queue, maxCount: maxCount - shownCount)
+      shownCount += waiting.tasks.count
+      readyCount += waiting.readyCount
+      let queueSteps = preview.steps(for: waiting.tasks, from: queue)
+      for step in queueSteps { report(step, queue: queue) }
+      steps += queueSteps
+    }
+
+    warnAboutCommand(steps: steps)
+    if shownCount == 0 { console.warning("no task waits in \(options.quotedQueueNames)") }
+    if shownCount == maxCount, readyCount > shownCount {
+      console.warning(
+        "showed \(shownCount) of \(NumberFormat.grouped(readyCount)) waiting tasks (for more, use --count)")
+    }
+    let parkedCount = steps.count { if case .park = $0 { true } else { false } }
+    guard parkedCount > 0 else { return }
+    throw Failure(
+      .tasksFailed,
+      message: "\(parkedCount) of \(NumberFormat.taskCount(shownCount)) would be parked without a run")
+  }
+
+  /// Returns the first tasks of a queue after requeueing them, so that a slow reader of stdout keeps none from a worker.
+  private func readTasks(of queue: String, maxCount: Int) throws -> (tasks: [Delivery], readyCount: Int) {
+    var tasks: [Delivery] = []
+    var readyCount = 0
+    try settings.withConnection(for: "work") { connection, _ in
+      // The closure runs again if the broker fails and there is another broker to try.
+      tasks = []
+      DefaultQueueAdvice(settings, for: .work).report(near: connection)
+      let options = QueueBrowser.Options(from: queue, maxVisitCount: maxCount)
+      let summary = try QueueBrowser.browse(options, on: connection) { tasks.append($0) }
+      ReplacementReport.report(summary, queue: queue, to: console)
+      readyCount = summary.initialReadyCount
+    }
+    return (tasks, readyCount)
+  }
+
+  private func report(_ step: CommandPreview.Step, queue: String) {
+    switch step {
+    case .run(let tasks, let arguments, let stdin):
+      let line = ShellLine.text(arguments: arguments, stdin: stdin)
+      guard settings.output.isJSON else { return console.print(line) }
+      let texts = arguments.compactMap { String(validating: $0, as: UTF8.self)?.json }
+      var object: JSONObject = [.queue: queue, .command: line, .tasks: tasks.count]
+      if texts.count == arguments.count { object[.arguments] = JSONValue.array(texts) }
+      if tasks.count == 1 { object[.messageID] = tasks[0].message.properties.messageID }
+      console.print(object)
+    case .park(let task, let reason):
+      console.alwaysWarn("would park '\(TaskName.forLog(task.message.body))': \(reason.description)")
+      guard settings.output.isJSON else { return }
+      var object: JSONObject = [.queue: queue, .action: "park", .error: reason.description]
+      object[.messageID] = task.message.properties.messageID
+      object.setBytes(task.message.body, textKey: .body, base64Key: .bodyBase64)
+      console.print(object)
+    }
+  }
+
+  /// Gives the warnings of a real run, without their delay because no task is at risk.
+  private func warnAboutCommand(steps: [CommandPreview.Step]) {
+    if let program = settings.operands.first {
+      do throws(Failure) { try Work.checkExecutable(program) } catch { console.alwaysWarn(error.message) }
+    }
+    let advice = CommandAdvice(settings)
+    let hasUnterminatedInput = steps.contains { step in
+      guard case .run(_, _, let stdin) = step, let last = stdin?.last else { return false }
+      return last != UInt8(ascii: "\n") && last != 0
+    }
+    if let reason = advice.reasonForLoss {
+      console.warning(reason)
+    } else if hasUnterminatedInput, advice.skipsUnterminatedLine {
+      console.warning(advice.unterminatedLineWarning)
+    }
+  }
+}
