@@ -29,6 +29,7 @@ struct CommandLineParser {
         try applyOption(option, value: value, isShort: isShort)
         if let text = settings.textToPrint { return .print(text) }
       case .word("help") where subcommand == nil:
+        if scanner.remainingArguments.first == "tutorial" { return .print(Help.tutorial) }
         if let word = scanner.remainingArguments.first, word.utf8.first != UInt8(ascii: "-"), word != "help" {
           try handleWord(word)
         }

@@ -13,6 +13,22 @@ enum Help {
     To choose the broker, set --url or WORKQ_URL; the default is the broker on this machine. To choose the \
     queue, set --queue or WORKQ_QUEUE; the default is task_queue.
     """
+  /// The output of `workq help tutorial`, which has the first steps itself because the manual may not be installed.
+  static let tutorial: String = """
+    RabbitMQ's Work Queues tutorial, with workq.
+
+    $ workq declare                 create the durable queue task_queue
+    $ workq publish Hello...        publish a task; each dot is a second of work
+    $ workq work                    simulate the work, until you press Ctrl-C
+    $ workq work --prefetch 0       take tasks in turn, even while busy
+    $ workq purge                   remove the tasks that still wait
+
+    Start workers in several terminals, and they share the tasks. For a broker on
+    another machine, set WORKQ_URL=amqp://user:password@host.
+
+    For the whole tutorial, with real commands, run: man workq-tutorial
+    It is also the first chapter of docs/manual.md in the source of workq.
+    """
 
   private static let subcommandColumnWidth: Int = 10
   /// The indentation of the text below an option's heading in the help of `--help`.
@@ -78,7 +94,10 @@ enum Help {
     lines += ["", "Subcommands:"]
     lines += Subcommand.all.map { "  \($0.name.padded(to: subcommandColumnWidth))\($0.summary)" }
     guard !isShort else {
-      return lines + ["", "For a subcommand's options, run: workq <subcommand> -h (all details: --help)"]
+      return lines + [
+        "", "For a subcommand's options, run: workq <subcommand> -h (all details: --help)",
+        "For the first steps, run: workq help tutorial",
+      ]
     }
     return lines + (Invocation.commonOptionGroups + [.program]).flatMap(section)
   }

@@ -99,7 +99,9 @@ enum ShellCompletions {
     if case .queueAndTaskID = context.subcommand?.operands { return runningTaskIDs(context.settings) }
     guard context.subcommand == nil else { return .candidates([]) }
     var candidates = Subcommand.all.map { Candidate(word: $0.name, summary: $0.summary) }
-    if !context.isHelp {
+    if context.isHelp {
+      candidates.append(Candidate(word: "tutorial", summary: "Print the first steps"))
+    } else {
       candidates.append(Candidate(word: "help", summary: "Print the help of a subcommand"))
     }
     return .candidates(candidates)

@@ -12,7 +12,7 @@ enum Suggestion {
     "errors": "failed", "requeue": "retry", "show": "peek",
     "create": "declare", "delete": "purge --delete",
     "jobs": "ps", "top": "ps --watch", "kill": "cancel", "stop": "pause",
-    "version": "--version",
+    "tutorial": "help tutorial", "version": "--version",
   ]
 
   /// The workq equivalents of other programs' options, each with its value if it needs a particular value.

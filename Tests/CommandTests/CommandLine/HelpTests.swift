@@ -19,6 +19,19 @@ import Testing
     return texts
   }()
 
+  @Test func `the help leads to the tutorial, and shows its dots and its prefetch`() throws {
+    guard case .print(let tutorial) = try Invocation.parse(["help", "tutorial"]) else {
+      Issue.record("'help tutorial' prints no text")
+      return
+    }
+    #expect(tutorial.contains("man workq-tutorial"))
+    for example in tutorial.split(separator: "\n") where example.hasPrefix("$ workq ") {
+      let words = example.split(separator: "  ")[0].split(separator: " ").dropFirst(2)
+      _ = try CommandLines.settings(words.map { String($0) })
+    }
+    for part in ["per dot", "--prefetch"] { #expect(Self.texts["workq-work-h"]?.contains(part) == true) }
+  }
+
   @Test func `the help of the program and every subcommand is the committed text`() throws {
     for (name, text) in Self.texts {
       let file = URL(filePath: "\(Self.directory)/\(name).txt")

@@ -24,8 +24,8 @@ import Testing
   @Test(
     arguments: [
       ("", Subcommand.names + ["help"]), ("-v pub", Subcommand.names + ["help"]),
-      ("-q mail ", Subcommand.names + ["help"]), ("help ", Subcommand.names),
-      ("help work ", Subcommand.names),
+      ("-q mail ", Subcommand.names + ["help"]), ("help ", Subcommand.names + ["tutorial"]),
+      ("help work ", Subcommand.names + ["tutorial"]),
       ("publish ", []), ("nonsense ", []), ("move a ", []),
       ("work --output ", ["passthrough", "tagged", "grouped"]),
       ("work --output=t", ["passthrough", "tagged", "grouped"]),
