@@ -66,8 +66,6 @@ struct Publish {
         console: taskConsole)
     }
     publisher.waiter = wait?.waiter
-    // The paths that end the process at once do not run this, and delete the queue themselves.
-    defer { wait?.waiter.deleteQueueAndClose() }
     template.completionQueue = wait?.waiter.completionQueue
     let spool =
       publishSettings.spool.isEnabled ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
@@ -75,14 +73,21 @@ struct Publish {
     var source = try openInput(template: template, taskConsole: taskConsole)
     source.waiter = wait?.waiter
     let countedQueues = queuesToCount(forWorkQueue: queue)
-    if let spool {
-      try publishOrSpool(from: &source, publisher: &publisher, spool: spool, countedQueues: countedQueues)
-    } else {
-      publishDirectly(from: &source, publisher: &publisher, countedQueues: countedQueues)
+    // The waiter's queue exists only within this scope, because the code after it ends the process without unwinding.
+    do {
+      defer { wait?.waiter.deleteQueueAndClose() }
+      if let spool {
+        try publishOrSpool(from: &source, publisher: &publisher, spool: spool, countedQueues: countedQueues)
+      } else {
+        publishDirectly(from: &source, publisher: &publisher, countedQueues: countedQueues)
+      }
+      if Signals.stopSignal == nil, !source.hasOutputFailed {
+        try finish(source: &source, publisher: &publisher, wait: wait, brokers: brokers)
+        return
+      }
+      publisher.finishRegistration()
     }
-    if Signals.stopSignal != nil || source.stdoutErrorNumber != nil { publisher.finishRegistration() }
     if let signal = Signals.stopSignal {
-      wait?.waiter.deleteQueueAndClose()
       // Records that were read and not published go to the file of --failed-to or the spool.
       source.abort(with: Publisher.interruptedError(signal: signal))
       try source.finish()
@@ -91,9 +96,15 @@ struct Publish {
         output: settings.output)
     }
     if let errorNumber = source.stdoutErrorNumber {
-      wait?.waiter.deleteQueueAndClose()
       try exitAfterStdoutError(source: &source, errorNumber: errorNumber, brokers: brokers)
     }
+    preconditionFailure("only a signal or a failure of stdout interrupts a publish")
+  }
+
+  /// Ends a publish that was not interrupted: waits for the tasks with `--wait`, and throws if any task has failed.
+  private func finish(
+    source: inout PublishInput, publisher: inout Publisher, wait: PublishWait?, brokers: BrokerList
+  ) throws {
     var failure = source.tally.failure(
       at: brokers.locations, isBatch: isBatch, isRetryEnabled: publishSettings.retryTimeout > .zero)
     do throws(Failure) {
