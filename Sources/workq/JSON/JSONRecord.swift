@@ -243,7 +243,6 @@ struct JSONRecord {
   private static func parseTimestamp(key: String, value: JSONValue) throws(ParseError) -> UInt64 {
     let text = unquotedText(of: value)
     let truncatedNumber = Double(text).flatMap { (0..<exactIntegerLimit).contains($0) ? UInt64($0) : nil }
-    // ISO 8601 is tried last, because its regular expression takes longer than parsing the rest of a record.
     guard let time = truncatedNumber ?? UInt64(text) ?? WallClock.secondsSince1970(iso8601: text) else {
       throw invalidValueError(key: key, expected: "a time like 2026-11-30T09:05:00Z, or seconds since 1970")
     }

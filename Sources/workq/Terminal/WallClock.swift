@@ -32,28 +32,72 @@ enum WallClock {
   }
 
   /// Parses an ISO 8601 time with a time zone, and returns nil for any other text or for a time before 1970.
+  ///
+  /// This runs for each record of `--jsonl`, where a regular expression would cost more than the rest of the publish.
   static func secondsSince1970(iso8601 text: String) -> UInt64? {
-    let form = #/(\d{4})-(\d\d)-(\d\d)[T ](\d\d):(\d\d):(\d\d)(?:\.\d+)?(?:Z|([+-])(\d\d):?(\d\d))/#
-    guard let match = text.wholeMatch(of: form.asciiOnlyDigits()) else { return nil }
-    func number(_ digits: Substring?) -> Int32 { digits.flatMap { Int32($0) } ?? 0 }
-    let (_, year, month, day, hour, minute, second, offsetSign, offsetHours, offsetMinutes) = match.output
+    var scanner = TimeScanner(unread: Array(text.utf8)[...])
+    guard let year = scanner.readNumber(digitCount: 4), scanner.skip("-"),
+      let month = scanner.readNumber(), scanner.skip("-"),
+      let day = scanner.readNumber(), scanner.skip("T") || scanner.skip(" "),
+      let hour = scanner.readNumber(), scanner.skip(":"),
+      let minute = scanner.readNumber(), scanner.skip(":"),
+      let second = scanner.readNumber(), !scanner.skip(".") || scanner.skipDigits(),
+      let offsetSeconds = scanner.readZoneOffset(), scanner.unread.isEmpty
+    else { return nil }
     var parts = unsafe tm()
-    unsafe parts.tm_year = number(year) - baseYear
-    unsafe parts.tm_mon = number(month) - 1
-    unsafe parts.tm_mday = number(day)
+    unsafe parts.tm_year = year - baseYear
+    unsafe parts.tm_mon = month - 1
+    unsafe parts.tm_mday = day
     let midnight = unsafe timegm(&parts)
     // timegm(3) moves a date that does not exist into another month.
-    guard unsafe parts.tm_mon == number(month) - 1 else { return nil }
+    guard unsafe parts.tm_mon == month - 1 else { return nil }
     // ISO 8601 has the leap second 60, and 24:00:00 for the end of a day.
-    let secondsOfDay = Int(number(hour) * 3600 + number(minute) * 60 + number(second))
-    guard number(minute) < 60, number(second) <= 60, secondsOfDay <= 24 * 3600 else { return nil }
-    guard number(offsetHours) < 24, number(offsetMinutes) < 60 else { return nil }
-    let offsetSeconds = Int(number(offsetHours) * 3600 + number(offsetMinutes) * 60)
-    let localSeconds = midnight + secondsOfDay
-    return UInt64(exactly: offsetSign == "-" ? localSeconds + offsetSeconds : localSeconds - offsetSeconds)
+    let secondsOfDay = hour * 3600 + minute * 60 + second
+    guard minute < 60, second <= 60, secondsOfDay <= 24 * 3600 else { return nil }
+    return UInt64(exactly: midnight + Int(secondsOfDay - offsetSeconds))
   }
 
   private static func joinZeroPadded(_ numbers: [Int32], separator: String) -> String {
     numbers.map { $0 < 10 ? "0\($0)" : "\($0)" }.joined(separator: separator)
+  }
+}
+
+/// Reads the parts of an ISO 8601 time from left to right.
+private struct TimeScanner {
+  private static var digits: ClosedRange<UInt8> { UInt8(ascii: "0")...UInt8(ascii: "9") }
+
+  var unread: ArraySlice<UInt8>
+
+  /// Skips the character if it comes next, and returns whether it did.
+  mutating func skip(_ character: Unicode.Scalar) -> Bool {
+    guard unread.first == UInt8(ascii: character) else { return false }
+    unread = unread.dropFirst()
+    return true
+  }
+
+  /// Skips the digits that come next, and returns whether there were any.
+  mutating func skipDigits() -> Bool {
+    let count = unread.prefix { Self.digits.contains($0) }.count
+    unread = unread.dropFirst(count)
+    return count > 0
+  }
+
+  mutating func readNumber(digitCount: Int = 2) -> Int32? {
+    var number: Int32 = 0
+    for _ in 0..<digitCount {
+      guard let digit = unread.popFirst(), Self.digits.contains(digit) else { return nil }
+      number = number * 10 + Int32(digit - Self.digits.lowerBound)
+    }
+    return number
+  }
+
+  /// Reads a zone such as "Z", "+01:00" or "-0530", and returns the seconds by which it is ahead of UTC.
+  mutating func readZoneOffset() -> Int32? {
+    if skip("Z") { return 0 }
+    let isBehind = skip("-")
+    guard isBehind || skip("+"), let hours = readNumber(), hours < 24 else { return nil }
+    _ = skip(":")
+    guard let minutes = readNumber(), minutes < 60 else { return nil }
+    return (hours * 3600 + minutes * 60) * (isBehind ? -1 : 1)
   }
 }
