@@ -168,7 +168,15 @@ struct JSONRecord {
       let recordHeaders = try FieldTable(headers)
       // A `tracestate` belongs to its `traceparent`, so a record's `traceparent` replaces both headers of the template.
       if recordHeaders[TraceContext.parentHeader] != nil { table[TraceContext.stateHeader] = nil }
-      for entry in recordHeaders.entries { table[entry.name] = entry.value }
+      // Only the template's few headers are searched, so that the time grows linearly with the record's headers.
+      let templateNames = table.entries.map(\.name)
+      for entry in recordHeaders.entries {
+        if let index = templateNames.firstIndex(of: entry.name) {
+          table.entries[index] = entry
+        } else {
+          table.entries.append(entry)
+        }
+      }
       template.properties.headers = table
     case "persistent", "transient":
       guard let isOn = Bool(unquotedText(of: value)) else {
@@ -298,7 +306,8 @@ extension FieldTable {
   init(_ object: [String: JSONValue]) throws(JSONRecord.ParseError) {
     self.init()
     for (name, value) in object.sorted(by: { $0.key < $1.key }) {
-      self[try JSONRecord.validatedName(name, describedAs: "the name of a header")] = try value.asFieldValue()
+      let name = try JSONRecord.validatedName(name, describedAs: "the name of a header")
+      entries.append(Entry(name: name, value: try value.asFieldValue()))
     }
   }
 }
