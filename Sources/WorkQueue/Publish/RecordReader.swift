@@ -50,12 +50,15 @@ package struct RecordReader: ~Copyable {
     case failed(errno: Int32)
   }
 
+  /// The highest `max_message_size` that RabbitMQ can be given (`MAX_MSG_SIZE` in rabbit.hrl).
+  package static let maxRecordSize: Int = 512 << 20
   private static let chunkSize: Int = 65_536
 
   /// The inputs that have not been opened yet.
   private var inputs: Fifo<Input>
   /// The delimiter of records, without which each input is one record.
   private let delimiter: [UInt8]
+  private let sizeLimit: Int
   private var openInput: OpenInput?
   private var splitter: RecordSplitter
   private var decoding: Decoding = .unchanged
@@ -63,9 +66,10 @@ package struct RecordReader: ~Copyable {
   package private(set) var bytesRead: Int = 0
   package private(set) var openedInputCount: Int = 0
 
-  package init(_ inputs: [Input], delimiter: [UInt8]) {
+  package init(_ inputs: [Input], delimiter: [UInt8], sizeLimit: Int = maxRecordSize) {
     self.inputs = Fifo(inputs)
     self.delimiter = delimiter
+    self.sizeLimit = sizeLimit
     splitter = RecordSplitter(delimiter: delimiter)
   }
 
@@ -93,6 +97,13 @@ package struct RecordReader: ~Copyable {
           }
         }
         continue
+      }
+      if let reason = overflowReason {
+        closeInput(current)
+        splitter = RecordSplitter(delimiter: delimiter)
+        utf16Buffer = []
+        let operation = "read \(current.input.displayName) to its end"
+        return .unreadable(current.input, AMQPError(.tooLarge, operation: operation, detail: reason))
       }
       // A poll(2) that a signal interrupts counts as not ready. Otherwise read(2) could block, and the signal would
       // have no effect.
@@ -134,6 +145,19 @@ package struct RecordReader: ~Copyable {
   /// Waits until the descriptor from `next()` becomes readable, or a signal asks to stop.
   package static func wait(for descriptor: Int32?, until deadline: Instant = .never) {
     EventLoop.wait(for: [descriptor, Interruption.connectDescriptor], until: deadline)
+  }
+
+  /// The reason to give up the open input, which might otherwise fill the memory, or nil within the size limit.
+  private var overflowReason: String? {
+    if utf16Buffer.count > sizeLimit {
+      return "more than \(sizeLimit >> 20) MiB of UTF-16 (convert it with iconv -f UTF-16 -t UTF-8)"
+    }
+    // The pending bytes may end with a part of the delimiter.
+    guard splitter.pendingBytes.count > sizeLimit + delimiter.count else { return nil }
+    let sample = splitter.pendingBytes.prefix(Self.chunkSize)
+    let hasLines = sample.contains(UInt8(ascii: "\n")) && !sample.contains(0)
+    return "a record is larger than \(sizeLimit >> 20) MiB, which RabbitMQ never accepts"
+      + (hasLines ? " (for one task per line, use --lines)" : "")
   }
 
   /// Removes the next input from the list, counts it, and resets the decoding for it.

@@ -21,6 +21,9 @@ package struct RecordSplitter {
     isText = !delimiter.isEmpty && delimiter != [0]
   }
 
+  /// The bytes that have not been returned as a record.
+  var pendingBytes: ArraySlice<UInt8> { buffer[recordStart...] }
+
   /// Copies the next bytes of the stream into the buffer.
   package mutating func append(_ bytes: UnsafeRawBufferPointer) {
     if recordStart > 0 {

@@ -9,6 +9,8 @@ final class CallReport {
   /// The number of the last record whose reply was printed.
   private var lastPrintedRecordNumber: Int = 0
   private var hasWarnedAboutDelimiter: Bool = false
+  /// The exit status of a batch with failed calls, which is `dataError` once an input is refused for its contents.
+  private var batchFailureStatus: ExitStatus = .tasksFailed
 
   init(settings: Settings, console: Console) {
     self.settings = settings
@@ -18,6 +20,9 @@ final class CallReport {
   var isBatch: Bool { settings.publish.input.isBatch }
 
   func handle(_ event: CallEvent) {
+    if case .ended(_, .refused(.unreadableInput(let error))) = event, ExitStatus(error.kind) == .dataError {
+      batchFailureStatus = .dataError
+    }
     switch event {
     case .ended(let call, let result): printJSON(for: call, result: result)
     case .endedInOrder(let call, let result): printReply(for: call, result: result)
@@ -88,7 +93,7 @@ final class CallReport {
     guard let publisherError = calls.publisherError else {
       guard calls.failedCount > 0 else { return nil }
       return Failure(
-        .tasksFailed, message: "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed")
+        batchFailureStatus, message: "\(location): \(calls.failedCount) of \(calls.endedCount) calls failed")
     }
     let failure = Failure(publisherError, at: location)
     let unread = calls.firstUnreadRecord.map { "; \(PublishTally.unreadInputMessage(fromRecord: $0))" } ?? ""

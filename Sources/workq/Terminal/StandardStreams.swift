@@ -65,7 +65,7 @@ enum StandardStreams {
         }
         return bytes
       case .unreadable(_, let error):
-        throw Failure(.ioError, message: error.fullDescription)
+        throw Failure(error.kind == .tooLarge ? .dataError : .ioError, message: error.fullDescription)
       case .wouldBlock(let descriptor):
         if let signal = Signals.stopSignal { Signals.die(by: signal) }
         RecordReader.wait(for: descriptor, until: noteDeadline)
