@@ -77,8 +77,13 @@ package struct RecordReader: ~Copyable {
     if let current = openInput, current.input != .standardInput { close(current.descriptor) }
   }
 
+  /// The descriptor of the input that is being read.
+  var descriptor: Int32? { openInput?.descriptor }
+
   /// Returns the next record, and reads as much input for it as is available.
-  package mutating func next() -> ReadResult {
+  ///
+  /// With `inChunks`, a reader without a delimiter returns the bytes of each read(2), and no bytes at an input's end.
+  package mutating func next(inChunks: Bool = false) -> ReadResult {
     while true {
       if let record = splitter.next() { return .record(record) }
       guard let current = openInput else {
@@ -112,7 +117,7 @@ package struct RecordReader: ~Copyable {
       }
       switch readChunk(from: current.descriptor) {
       case .bytes:
-        break
+        if inChunks, let chunk = splitter.takeRemainder() { return .record(chunk) }
       case .failed(EAGAIN):
         break  // Another process has read the bytes that poll(2) announced.
       case .failed(EINTR):

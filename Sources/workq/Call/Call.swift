@@ -30,6 +30,7 @@ struct Call {
     InputAdvice.warnAboutUnreadFile(settings, subcommand: "call")
     let inputs = try input.loadInputs(taskWords: settings.operands, defaultBody: nil, console: console)
     try input.checkFilesAndSumSizes()
+    try input.checkTables()
     let template = try TaskTemplate(settings: settings.publish, queue: queue, console: console)
     let reader = TaskReader(inputs: inputs, settings: input, template: template, console: bufferedConsole)
     var connectionSettings = settings.connection
@@ -148,8 +149,8 @@ extension Call {
     return OptionGroup(
       title: input.title,
       introduction: """
-        To send many tasks, split the input with --lines, --null, --delimiter or --jsonl. Each part, called \
-        a record in messages, becomes one task. The replies are printed in the order of the input, and \
+        To send many tasks, split the input with --lines, --null, --delimiter, --jsonl or --csv. Each part, \
+        called a record in messages, becomes one task. The replies are printed in the order of the input, and \
         separated like the records. If a task fails, an empty reply is printed, and the reason on stderr.
         """,
       options: input.options.filter { $0.longName != "failed-to" })

@@ -20,7 +20,7 @@ enum Suggestion {
     "--max-retries": "--max-attempts", "--retries": "--max-attempts", "--tries": "--max-attempts",
     "-P": "--jobs", "--concurrency": "--jobs", "--max-procs": "--jobs",
     "--halt": "--max-failures", "--help-hidden": "--help", "--once": "--count 1",
-    "--stop-when-empty": "--drain",
+    "--stop-when-empty": "--drain", "--colsep": "--csv",
   ]
 
   /// The options of GNU parallel whose equivalent is the output of a worker.
@@ -51,6 +51,9 @@ enum Suggestion {
       }
     }
     if jobLogOptions.contains(name) { return UsageError(reason, advice: "use 'workq work --json >>FILE'") }
+    if name == "--colsep" {
+      return UsageError(reason, advice: "use 'workq publish --csv', and then 'workq work --fields'")
+    }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.longName] + $0.aliases }

@@ -12,6 +12,7 @@ struct FailedRecordsFile: ~Copyable {
   private let descriptor: Int32
   private let delimiter: [UInt8]
   private var hasTruncated: Bool = false
+  private var recordCount: Int = 0
   /// The errno of the first `write` or `fsync` that has failed.
   private var errorNumber: Int32?
 
@@ -59,10 +60,14 @@ struct FailedRecordsFile: ~Copyable {
   }
 
   /// Appends a record and the delimiter, unless an earlier write has failed.
-  mutating func write(_ record: [UInt8]) {
+  ///
+  /// The header of a table is written with the first record, so that the file stays empty if nothing fails.
+  mutating func write(_ record: [UInt8], below header: [UInt8]) {
     guard errorNumber == nil else { return }
+    let prefix = recordCount == 0 ? header : []
+    recordCount += 1
     let recordOffset = lseek(descriptor, 0, SEEK_CUR)
-    errorNumber = StandardStreams.writeAll(record + delimiter, to: descriptor)
+    errorNumber = StandardStreams.writeAll(prefix + record + delimiter, to: descriptor)
     guard errorNumber != nil else { return }
     // Remove what was written of the record, because that part would later be published as a different task.
     _ = ftruncate(descriptor, recordOffset)

@@ -1,3 +1,4 @@
+internal import AMQP
 internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
@@ -14,6 +15,10 @@ struct InputSettings: Equatable {
   var failedRecordsPath: FilePath?
   /// Whether each record is a JSON object that describes a task (`--jsonl`).
   var isJSONLines: Bool = false
+  /// Whether each input is a table, whose rows are the records (`--csv`).
+  var isCSV: Bool = false
+  /// The value of `--csv`, or nil if each table shows its separator.
+  var csvSeparator: UInt8?
   /// Whether the records are lines as an editor saves them (`--lines`), and not arbitrary bytes between newlines.
   var isTextLines: Bool = false
   /// Whether the words of a task are quoted for a shell (`--quote`).
@@ -28,6 +33,11 @@ struct InputSettings: Equatable {
   /// Whether there may be more than one task.
   var isBatch: Bool { hasDelimiter || files.count > 1 }
 
+  /// How tables are read, or nil without `--csv`.
+  var csvOptions: CSVOptions? {
+    isCSV ? CSVOptions(separator: csvSeparator, keepsText: failedRecordsPath != nil) : nil
+  }
+
   /// Checks that the input options agree with each other and with the words on the command line.
   ///
   /// Words are refused beside an input option, even if they name files, because each file needs its own `--file`.
@@ -38,7 +48,9 @@ struct InputSettings: Equatable {
     }
     guard isSpecified, let word = words.first else { return }
     let advice =
-      if TaskWordAdvice.areFiles(words) {
+      if isCSV, Self.separator(from: word) != nil {
+        "if it is the separator, write --csv=\(Quoted.shellWord(word))"
+      } else if TaskWordAdvice.areFiles(words) {
         "put -f before each file: -f \(Quoted.shellWord(word))"
       } else if words.count == 1, !hasQueueOption, QueueName.validationError(for: word) == nil {
         "if it is the queue, write -q \(Quoted.shellWord(word))"
@@ -94,6 +106,36 @@ struct InputSettings: Equatable {
       }
     }
     return areAllRegular ? totalSize : nil
+  }
+
+  /// With `--csv`, reads the inputs that can be read twice, to refuse a table before anything is published.
+  func checkTables() throws(Failure) {
+    guard var options = csvOptions else { return }
+    options.onlyChecks = true
+    var inputs: [RecordReader.Input] = []
+    for path in files.isEmpty ? ["-"] : files {
+      if path == "-", StandardStreams.remainingStdinSize != nil { inputs.append(.standardInput) }
+      if try Self.checkedSize(of: path) != nil { inputs.append(.file(path)) }
+    }
+    let stdinOffset = inputs.contains(.standardInput) ? lseek(STDIN_FILENO, 0, SEEK_CUR) : nil
+    let reader = CSVReader(inputs, options: options)
+    while Signals.stopSignal == nil {
+      let result = reader.next()
+      if case .unreadable(_, let error) = result {
+        throw Failure(ExitStatus(error.kind), message: error.fullDescription)
+      }
+      if case .wouldBlock(let descriptor) = result { RecordReader.wait(for: descriptor) }
+      if result == .end { break }
+    }
+    if let stdinOffset, lseek(STDIN_FILENO, stdinOffset, SEEK_SET) < 0 {
+      throw Failure(.ioError, message: "cannot rewind stdin: \(SystemError(code: errno).description)")
+    }
+  }
+
+  /// Returns the separator that a value of `--csv` names, or nil if the value is invalid.
+  static func separator(from value: String) -> UInt8? {
+    guard let bytes = unescaped(value.octets), bytes.count == 1 else { return nil }
+    return CSVOptions.isValidSeparator(bytes[0]) ? bytes[0] : nil
   }
 
   /// Returns the size of a regular file in bytes, or nil for "-" and for other kinds of files.

@@ -267,6 +267,7 @@ struct Publish {
   private func openInput(template: TaskTemplate, taskConsole: Console) throws -> PublishInput {
     let input = publishSettings.input
     let totalBytes = try input.checkFilesAndSumSizes()
+    try input.checkTables()
     let hasInput = StandardStreams.stdinIsRedirected
     if let warning = try OptionalValueAdvice.warningAboutWait(settings, hasInput: hasInput) {
       console.warning(warning)

@@ -182,7 +182,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   ) {
     report.reportFailed(recordNumber: recordNumber, envelope: envelope, reason: error.detail)
     tally.recordFailure(recordNumber: recordNumber, error: error)
-    failedRecordsFile?.write(record)
+    failedRecordsFile?.write(record, below: reader.headerText)
   }
 
   /// Records that an error of the broker has ended the run before the end of the input.

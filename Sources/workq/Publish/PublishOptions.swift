@@ -27,8 +27,8 @@ extension Publish {
     OptionGroup(
       title: "Input options",
       introduction: """
-        To publish many tasks, split the input with --lines, --null, --delimiter or --jsonl. Each part, \
-        called a record in messages, becomes one task.
+        To publish many tasks, split the input with --lines, --null, --delimiter, --jsonl or --csv. Each \
+        part, called a record in messages, becomes one task.
         """,
       options: [
         .flag(
@@ -74,6 +74,24 @@ extension Publish {
           $0.publish.input.delimiter = [UInt8(ascii: "\n")]
           $0.publish.input.isJSONLines = true
         },
+        .optionalValue(
+          "csv", valueName: "separator", common: true, summary: "Read one task from each row of a table",
+          details: #"""
+            The first row names the columns, and each other row becomes a JSON object. A comma, a semicolon or \#
+            a TAB (`\t`) is found without <separator>. See TABLES in workq-publish(1).
+            """#,
+          excludes: ["lines": "", "null": "", "delimiter": "", "jsonl": ""]
+        ) { (settings, value) throws(UsageError) in
+          let separator = value.flatMap(InputSettings.separator)
+          if let value, separator == nil {
+            throw UsageError(
+              "'\(Quoted.escaped(value))' cannot separate cells",
+              advice: #"use one ASCII character in quotes, such as --csv=';', --csv='|' or --csv='\t'"#)
+          }
+          settings.publish.input.delimiter = [UInt8(ascii: "\n")]
+          settings.publish.input.isCSV = true
+          settings.publish.input.csvSeparator = separator
+        },
         .value(
           "file", short: "f", valueName: "file", complete: .file, repeats: true, common: true,
           summary: "Read <file> instead of stdin; `-` is stdin",
@@ -83,14 +101,14 @@ extension Publish {
           "quote", summary: "Quote the words, so that `work --shell` runs them as one command",
           details:
             "In `workq publish --quote -- rm -r \"$dir\"`, the directory's name can contain any character.",
-          excludes: ["lines": "", "null": "", "delimiter": "", "jsonl": "", "file": ""]
+          excludes: ["lines": "", "null": "", "delimiter": "", "jsonl": "", "csv": "", "file": ""]
         ) { $0.publish.input.quotesWords = true },
         .value(
           "failed-to", valueName: "file", complete: .file,
           summary: "If records cannot be published, write them to <file>",
           details:
             "You can publish it again. If the connection is lost for good, the file also has the unread input.",
-          needs: ["lines", "null", "delimiter", "jsonl"],
+          needs: ["lines", "null", "delimiter", "jsonl", "csv"],
           apply: OptionValue.path { $0.publish.input.failedRecordsPath = $1 }),
       ])
   }

@@ -14,6 +14,7 @@ struct TaskReader: ~Copyable {
   }
 
   private static let carriageReturn: UInt8 = UInt8(ascii: "\r")
+  private static let maxReportedColumns: Int = 20
 
   private let inputSettings: InputSettings
   private let template: TaskTemplate
@@ -21,6 +22,9 @@ struct TaskReader: ~Copyable {
   private let hasQueueOption: Bool
   private let console: Console
   private var reader: RecordReader
+  /// The reader that takes the place of `reader` with `--csv`.
+  private let csvReader: CSVReader?
+  private var reportedColumns: [String] = []
   private var messageIDs: MessageIDGenerator = MessageIDGenerator()
   /// The number of the last record that was read, counting from 1 across all inputs.
   private(set) var recordNumber: Int = 0
@@ -52,12 +56,21 @@ struct TaskReader: ~Copyable {
     self.hasQueueOption = hasQueueOption
     self.console = console
     reader = RecordReader(inputs, delimiter: inputSettings.delimiter)
+    csvReader = inputSettings.csvOptions.map { CSVReader(inputs, options: $0) }
   }
 
-  var bytesRead: Int { reader.bytesRead }
+  var bytesRead: Int { csvReader?.bytesRead ?? reader.bytesRead }
+
+  /// The lines that must stand above the records to read them again, which only a table has.
+  var headerText: [UInt8] { csvReader?.headerText ?? [] }
 
   /// Returns the next record without blocking; with `bufferedOnly`, only a record that is in memory already.
   mutating func nextRecord(bufferedOnly: Bool = false) -> RecordReader.ReadResult {
+    if let result = csvReader?.next(bufferedOnly: bufferedOnly) {
+      if case .record = result { recordNumber += 1 }
+      reportNewColumns()
+      return result
+    }
     while true {
       let result = readSkippingTrailingBlankLines(bufferedOnly: bufferedOnly)
       guard case .record(var bytes) = result else {
@@ -81,6 +94,13 @@ struct TaskReader: ~Copyable {
       if stripsTrailingCR, bytes.last == Self.carriageReturn { bytes.removeLast() }
       return .record(bytes)
     }
+  }
+
+  /// Names a table's columns at a terminal, so that the user notices if a row of values was taken for the header.
+  private mutating func reportNewColumns() {
+    guard let columns = csvReader?.columns, columns != reportedColumns else { return }
+    reportedColumns = columns
+    console.terminalNote("columns: \(Quoted.names(columns, limit: Self.maxReportedColumns))")
   }
 
   /// Returns the next record, and with `--lines` drops the blank lines at the end of each input.
@@ -163,10 +183,12 @@ struct TaskReader: ~Copyable {
         : "publishing \(count) lines as one task (for one task per line, use --lines)")
   }
 
-  /// Turns the record that `nextRecord(bufferedOnly:)` has just returned into a task.
-  ///
-  /// - Throws: The reason why the record is not a valid task.
-  mutating func makeTask(from record: [UInt8]) throws(JSONRecord.ParseError) -> PublishTask {
+  private mutating func makeEnvelope(from record: [UInt8]) throws(JSONRecord.ParseError) -> Envelope {
+    switch csvReader?.lastContent {
+    case .object(let json): return template.makeEnvelope(body: json, messageIDs: &messageIDs)
+    case .malformed(let reason): throw JSONRecord.ParseError(reason: reason)
+    case nil: break
+    }
     if let inputFormatError { throw JSONRecord.ParseError(reason: inputFormatError) }
     if inputSettings.hasDelimiter, inputSettings.delimiter != [0] {
       lastRecordWasUTF16 = TextEncoding.isUTF16(record) || (lastRecordWasUTF16 && record.first == 0)
@@ -174,10 +196,16 @@ struct TaskReader: ~Copyable {
         throw JSONRecord.ParseError(reason: "UTF-16 text among other lines; save the whole list as UTF-8")
       }
     }
-    var envelope =
-      inputSettings.isJSONLines
+    return inputSettings.isJSONLines
       ? try JSONRecord.parseEnvelope(record, template: template, messageIDs: &messageIDs)
       : template.makeEnvelope(body: record, messageIDs: &messageIDs)
+  }
+
+  /// Turns the record that `nextRecord(bufferedOnly:)` has just returned into a task.
+  ///
+  /// - Throws: The reason why the record is not a valid task.
+  mutating func makeTask(from record: [UInt8]) throws(JSONRecord.ParseError) -> PublishTask {
+    var envelope = try makeEnvelope(from: record)
     if hasQueueOption, !hasReportedQueueOverride, envelope.exchange.isEmpty,
       envelope.routingKey != template.routingKey
     {

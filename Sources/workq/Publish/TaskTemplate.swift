@@ -50,6 +50,7 @@ extension TaskTemplate {
   init(settings publish: PublishSettings, queue: String, console: Console) throws(Failure) {
     self.init(properties: publish.properties, routingKey: queue, delay: publish.delay)
     properties.deliveryMode = properties.deliveryMode ?? .persistent
+    if publish.input.isCSV, properties.contentType == nil { properties.contentType = "application/json" }
     if let exchange = publish.exchange {
       self.exchange = exchange
       routingKey = publish.routingKey ?? ""

@@ -38,11 +38,11 @@ import Testing
     ("--print-id", ["--print-id"]), ("--spool", ["--spool"]),
     ("--spool-directory", ["--spool-directory", "d"]), ("--flush-spool", ["--flush-spool"]),
     ("--queue", ["-q", "q"]), ("--url", ["-u", "amqp://h"]), ("--url-file", ["--url-file", "f"]),
-    ("--json", ["--json"]), ("--quiet", ["--quiet"]), ("--verbose", ["-v"]),
+    ("--json", ["--json"]), ("--quiet", ["--quiet"]), ("--verbose", ["-v"]), ("--csv", [#"--csv=\t"#]),
   ]
 
   /// The options that split the input into records, or that need such an option.
-  private static let records = ["--lines", "--null", "--delimiter", "--jsonl", "--failed-to"]
+  private static let records = ["--lines", "--null", "--delimiter", "--jsonl", "--csv", "--failed-to"]
 
   private static let conflicts: [Conflict] = [
     Conflict("words", with: records + ["--file"], message: "as words, and by an input option"),
@@ -50,6 +50,7 @@ import Testing
     Conflict("--null", with: ["--delimiter", "--jsonl", "--failed-to"], message: "cannot be used together"),
     Conflict("--delimiter", with: ["--jsonl", "--failed-to"], message: "cannot be used together"),
     Conflict("--jsonl", with: ["--failed-to"], message: "cannot be used together"),
+    Conflict("--csv", with: records, message: "cannot be used together"),
     Conflict("--persistent", with: ["--transient"], message: "cannot be used together"),
     Conflict("--delay", with: ["--exchange", "--routing-key"], message: "a delayed task needs a queue"),
     Conflict("--exchange", with: ["--queue"], message: "cannot be used together"),

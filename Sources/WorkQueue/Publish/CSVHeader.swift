@@ -1,0 +1,83 @@
+/// The columns of a table, which turn a row into a JSON object.
+struct CSVHeader {
+  /// The name of each column, which is its number if the header gives it no name.
+  let names: [String]
+  /// The names without the unnamed columns at the end, which spreadsheets add for cells that were once in use.
+  let requiredNames: [String]
+  /// The separator, or nil if the header is one cell and nothing else names a separator.
+  let separator: UInt8?
+  /// The lines of the header as they were written, with a `sep=` line if there was one.
+  let text: [UInt8]
+  /// The JSON that stands before each column's value, such as `,"city":`.
+  private let keys: [[UInt8]]
+  private let totalKeySize: Int
+
+  /// Reads the names from a well-formed row of UTF-8, and finds the separator unless it is given.
+  init(_ row: CSVRow, separator: UInt8?, below separatorLine: [UInt8]) throws(CSVRefusal) {
+    let separators = row.separatorOffsets.map { row.text[$0] }
+    if let other = separators.first(where: { $0 != separators[0] }) {
+      let first = Self.quoted(separator: separators[0])
+      let second = Self.quoted(separator: other)
+      throw CSVRefusal(
+        reason: "the header has both \(first) and \(second) (choose the separator: --csv=\(first) or "
+          + "--csv=\(second))")
+    }
+    let givenNames = (0..<row.cellCount).map { Self.name(in: row.cell(at: $0)) }
+    let names = givenNames.enumerated().map { $1.isEmpty ? String($0 + 1) : $1 }
+    let jsonNames = names.map { JSONValue.text($0).encodedBytes }
+    var indicesByName: [String: Int] = [:]
+    for (index, name) in names.enumerated() {
+      guard let earlier = indicesByName.updateValue(index, forKey: name) else { continue }
+      let isNumbered = givenNames[earlier].isEmpty || givenNames[index].isEmpty
+      throw CSVRefusal(
+        reason: "columns \(earlier + 1) and \(index + 1) are both named "
+          + String(decoding: jsonNames[index], as: UTF8.self)
+          + (isNumbered ? ", because an unnamed column gets its number" : "")
+          + " (give each column its own name in the first row)")
+    }
+    self.names = names
+    self.separator = separator ?? separators.first
+    requiredNames = Array(names[...(givenNames.lastIndex { !$0.isEmpty } ?? 0)])
+    text = separatorLine + row.text + [UInt8(ascii: "\n")]
+    keys = jsonNames.enumerated().map { index, name -> [UInt8] in
+      let opening = UInt8(ascii: index == 0 ? "{" : ",")
+      return [opening] + name + [UInt8(ascii: ":")]
+    }
+    totalKeySize = keys.joined().count
+  }
+
+  /// The numbers of cells that a row may have.
+  var cellCounts: ClosedRange<Int> { requiredNames.count...names.count }
+
+  /// Returns a well-formed row of UTF-8 as a JSON object, with its members in the order of the columns.
+  func object(for row: CSVRow) -> [UInt8] {
+    assert(row.syntaxError == nil && cellCounts.contains(row.cellCount), "the row must fit the header")
+    var json: [UInt8] = []
+    json.reserveCapacity(totalKeySize + row.text.count + row.cellCount + 2)
+    for index in 0..<row.cellCount {
+      let value = CSVRow.unquoted(row.cell(at: index))
+      guard index < requiredNames.count || !value.isEmpty else { continue }
+      json += keys[index]
+      JSONValue.text(String(decoding: value, as: UTF8.self)).write(to: &json)
+    }
+    json.append(UInt8(ascii: "}"))
+    return json
+  }
+
+  /// Returns a comma, a semicolon or a TAB as a user types it after `--csv=`.
+  static func quoted(separator: UInt8) -> String {
+    separator == UInt8(ascii: "\t") ? #"'\t'"# : "'\(Unicode.Scalar(separator))'"
+  }
+
+  /// Returns the text of a cell without the blanks around it, whether they are outside or inside its quotes.
+  private static func name(in cell: ArraySlice<UInt8>) -> String {
+    let value = CSVRow.unquoted(trimmed(cell, of: CSVRow.isBlank))
+    return String(trimmed(String(decoding: value, as: UTF8.self), of: \.isWhitespace))
+  }
+
+  private static func trimmed<Text: BidirectionalCollection>(
+    _ text: Text, of isBlank: (Text.Element) -> Bool
+  ) -> Text.SubSequence {
+    text.drop(while: isBlank).dropLast(text.reversed().prefix(while: isBlank).count)
+  }
+}

@@ -1,0 +1,182 @@
+/// The reason why a whole table is not read, with a remedy.
+struct CSVRefusal: Error, Equatable {
+  let reason: String
+}
+
+/// A row of a table below its header.
+package struct CSVRecord: Equatable {
+  package enum Content: Equatable {
+    case object(json: [UInt8])
+    case malformed(reason: String)
+  }
+
+  let content: Content
+  /// The row for a table with the first input's header, or no bytes without `CSVOptions.keepsText`.
+  let text: [UInt8]
+}
+
+/// Turns the bytes of one table into records.
+///
+/// 1. A fault in the header refuses the table.
+/// 2. A row that puts the whole table in doubt, by its encoding or by making the header look like a title, also refuses
+///    the table. Once records have been returned, it is too late for that, and only the row fails.
+/// 3. Any other malformed row fails on its own.
+struct CSVParser {
+  private static let encodingReason: String =
+    "not UTF-8; convert the table, for example with iconv -f WINDOWS-1252 -t UTF-8"
+
+  private let options: CSVOptions
+  private let inputName: String
+  /// The header of an earlier input, below which the texts of the records must be readable.
+  private let commonHeader: CSVHeader?
+  private var transcoder: UTF8Transcoder = UTF8Transcoder()
+  private var scanner: CSVScanner
+  /// Excel's `sep=` line with a newline, or no bytes if the table has none.
+  private var separatorLine: [UInt8] = []
+  private var headerLineNumber: Int = 0
+  private var returnedCount: Int = 0
+  private(set) var header: CSVHeader?
+
+  init(options: CSVOptions, inputName: String, commonHeader: CSVHeader? = nil) {
+    self.options = options
+    self.inputName = inputName
+    self.commonHeader = commonHeader
+    scanner = CSVScanner(separator: options.separator)
+  }
+
+  /// Returns the records that the next chunk completes; an empty chunk is the end of the table.
+  mutating func parse(_ chunk: [UInt8]) throws(CSVRefusal) -> [CSVRecord] {
+    var records: [CSVRecord] = []
+    var unread = transcoder.transcode(chunk)[...]
+    while scanner.scan(&unread) {
+      if let record = try read(scanner.row) { records.append(record) }
+      scanner.startNextRow()
+    }
+    guard scanner.row.text.count <= options.sizeLimit else {
+      scanner.endInput()
+      let cause = Self.syntaxReason(for: scanner.row).map { "\($0), and " } ?? ""
+      throw refusal(
+        "\(cause)the row is larger than \(options.sizeLimit >> 20) MiB, which RabbitMQ never accepts")
+    }
+    if chunk.isEmpty {
+      scanner.endInput()
+      if let record = try read(scanner.row) { records.append(record) }
+    }
+    returnedCount += records.count
+    return records
+  }
+
+  /// Reads a complete row, and returns its record if it has one.
+  private mutating func read(_ row: CSVRow) throws(CSVRefusal) -> CSVRecord? {
+    guard !isEmpty(row) else { return nil }
+    guard let header else {
+      try readHeader(row)
+      return nil
+    }
+    let doubt = Self.isUTF8(row.text) ? titleReason(for: row, below: header) : Self.encodingReason
+    if let doubt, returnedCount == 0 { throw refusal(doubt) }
+    guard !options.onlyChecks else { return nil }
+    let reason = doubt ?? Self.syntaxReason(for: row) ?? Self.cellCountReason(for: row, below: header)
+    let content: CSVRecord.Content =
+      if let reason {
+        .malformed(reason: "\(Self.lines(of: row)) of \(inputName): \(reason)")
+      } else {
+        .object(json: header.object(for: row))
+      }
+    return CSVRecord(content: content, text: options.keepsText ? text(of: row) : [])
+  }
+
+  private func isEmpty(_ row: CSVRow) -> Bool {
+    guard row.syntaxError == nil else { return false }
+    // In a single column, a line of blanks is a value.
+    let isBlankLine = row.cellCount == 1 && row.text.allSatisfy(CSVRow.isBlank) && header?.names.count != 1
+    return isBlankLine || !row.hasValue(from: 0)
+  }
+
+  private func text(of row: CSVRow) -> [UInt8] {
+    guard let commonHeader, commonHeader.separator != scanner.separator else { return row.text }
+    return row.rewritten(separator: commonHeader.separator ?? UInt8(ascii: ","))
+  }
+
+  // MARK: The header
+
+  /// Reads the header, or the `sep=` line above it.
+  private mutating func readHeader(_ row: CSVRow) throws(CSVRefusal) {
+    if separatorLine.isEmpty, let separator = Self.separator(declaredBy: row) {
+      separatorLine = row.text + [UInt8(ascii: "\n")]
+      scanner.separator = options.separator ?? separator
+      return
+    }
+    if let reason = TextEncoding.unreadableReason(firstLine: row.text) { throw CSVRefusal(reason: reason) }
+    // UTF-16 without a byte order mark can be valid UTF-8, but has NUL bytes.
+    guard Self.isUTF8(row.text), !row.text.contains(0) else { throw refusal(Self.encodingReason) }
+    if let reason = Self.syntaxReason(for: row) {
+      let mayBeSeparator = row.syntaxError == .textAfterQuote
+      throw refusal(reason + (mayBeSeparator ? ", or name another separator with --csv=SEPARATOR" : ""))
+    }
+    let header = try CSVHeader(row, separator: scanner.separator, below: separatorLine)
+    if let commonHeader, commonHeader.names != header.names {
+      throw CSVRefusal(
+        reason: "its columns differ from those of the first table, and the file of --failed-to has only one "
+          + "header (publish the tables separately)")
+    }
+    self.header = header
+    headerLineNumber = row.lastLine
+    scanner.separator = header.separator
+    scanner.allowsBlanksAroundQuotes = false
+  }
+
+  /// Returns the separator of a line such as `sep=;`, which may be in quotes, or be padded with empty cells.
+  private static func separator(declaredBy row: CSVRow) -> UInt8? {
+    let keyword = "sep=".utf8
+    let line = row.text.lazy.filter { $0 != CSVRow.quote }
+    guard line.starts(with: keyword) || line.starts(with: "SEP=".utf8) else { return nil }
+    let rest = line.dropFirst(keyword.count)
+    guard let separator = rest.first, CSVOptions.isValidSeparator(separator) else { return nil }
+    return rest.allSatisfy { $0 == separator || CSVRow.isBlank($0) } ? separator : nil
+  }
+
+  // MARK: Reasons
+
+  private func refusal(_ reason: String) -> CSVRefusal {
+    CSVRefusal(reason: "\(Self.lines(of: scanner.row)): \(reason)")
+  }
+
+  private static func lines(of row: CSVRow) -> String {
+    if case .unclosedQuote(let line) = row.syntaxError { return "line \(line)" }
+    return row.firstLine == row.lastLine ? "line \(row.firstLine)" : "lines \(row.firstLine)-\(row.lastLine)"
+  }
+
+  private static func isUTF8(_ text: [UInt8]) -> Bool {
+    text.allSatisfy(UTF8.isASCII) || String(validating: text, as: UTF8.self) != nil
+  }
+
+  /// Returns why a header of one name may be a title, which a spreadsheet pads with empty cells.
+  private func titleReason(for row: CSVRow, below header: CSVHeader) -> String? {
+    guard header.requiredNames.count == 1, options.separator == nil, separatorLine.isEmpty,
+      row.cellCount > header.names.count || row.hasValue(from: 1)
+    else { return nil }
+    let tab = UInt8(ascii: "\t")
+    let found = row.text[row.separatorOffsets[0]]
+    let suggested = header.separator ?? (found == tab ? UInt8(ascii: ";") : tab)
+    return
+      "an unquoted \(CSVHeader.quoted(separator: found)) below a header of one name; if that is a title, "
+      + "remove it with tail -n +\(headerLineNumber + 1); if it names a single column, use "
+      + "--csv=\(CSVHeader.quoted(separator: suggested))"
+  }
+
+  private static func syntaxReason(for row: CSVRow) -> String? {
+    switch row.syntaxError {
+    case .textAfterQuote: "text after a closing quote; double each quote inside quotes"
+    case .unclosedQuote: "a quote opens and never closes, so all later lines belong to its row"
+    case .tooManyCells: "more than \(CSVScanner.maxCellCount) cells"
+    case nil: nil
+    }
+  }
+
+  private static func cellCountReason(for row: CSVRow, below header: CSVHeader) -> String? {
+    guard !header.cellCounts.contains(row.cellCount) else { return nil }
+    return
+      "\(row.cellCount) \(row.cellCount == 1 ? "cell" : "cells"), but the header has \(header.names.count)"
+  }
+}

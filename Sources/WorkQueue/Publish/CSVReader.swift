@@ -1,0 +1,95 @@
+internal import AMQP
+
+/// How a `CSVReader` reads its tables.
+package struct CSVOptions {
+  /// The separator of cells, or nil if each table shows its separator.
+  let separator: UInt8?
+  /// Whether rows keep their text, to be written below one header, so that all tables must have the same columns.
+  let keepsText: Bool
+  /// Whether the reader returns no rows, and only looks for a reason to refuse a table.
+  package var onlyChecks: Bool = false
+  var sizeLimit: Int = RecordReader.maxRecordSize
+
+  package init(separator: UInt8? = nil, keepsText: Bool = false) {
+    self.separator = separator
+    self.keepsText = keepsText
+  }
+
+  /// Returns whether a byte can separate cells.
+  ///
+  /// A letter cannot, because "t" is what a shell leaves of an unquoted `\t`.
+  package static func isValidSeparator(_ byte: UInt8) -> Bool {
+    let character = Character(Unicode.Scalar(byte))
+    return character.isASCII && !character.isLetter && !character.isNumber && !"\"\n\r\0".utf8.contains(byte)
+  }
+}
+
+/// Reads the rows of a list of tables, each of which has its own header, without blocking.
+package final class CSVReader {
+  private let options: CSVOptions
+  /// The inputs that have not been read to their end, beginning with the one that is being read.
+  private var inputs: ArraySlice<RecordReader.Input>
+  private var chunks: RecordReader
+  private var parser: CSVParser
+  /// The header of the first table, with `CSVOptions.keepsText`.
+  private var commonHeader: CSVHeader?
+  /// The records of the last chunk that have not been returned.
+  private var records: ArraySlice<CSVRecord> = []
+  /// The content of the row whose text `next(bufferedOnly:)` has last returned.
+  package private(set) var lastContent: CSVRecord.Content?
+  /// The names in the last header that was read.
+  package private(set) var columns: [String] = []
+  package private(set) var bytesRead: Int = 0
+
+  package init(_ inputs: [RecordReader.Input], options: CSVOptions) {
+    self.options = options
+    self.inputs = inputs[...]
+    chunks = RecordReader(Array(inputs.prefix(1)), delimiter: [])
+    parser = CSVParser(options: options, inputName: inputs.first?.displayName ?? "")
+  }
+
+  /// The lines below which the texts of the rows form a table, with `CSVOptions.keepsText`.
+  package var headerText: [UInt8] { commonHeader?.text ?? [] }
+
+  /// Returns the text of the next row; with `bufferedOnly`, only of a row that is in memory already.
+  ///
+  /// A table that is refused counts as unreadable.
+  package func next(bufferedOnly: Bool = false) -> RecordReader.ReadResult {
+    while records.isEmpty, !bufferedOnly, let input = inputs.first {
+      let result = chunks.next(inChunks: true)
+      guard case .record(let chunk) = result else {
+        assert(result != .end, "an input must end with an empty chunk")
+        if case .unreadable = result { startNextInput() }
+        return result
+      }
+      do throws(CSVRefusal) {
+        try parse(chunk)
+      } catch {
+        startNextInput()
+        let operation = "read \(input.displayName) as a table"
+        return .unreadable(input, AMQPError(.invalidMessage, operation: operation, detail: error.reason))
+      }
+      if chunk.isEmpty { startNextInput() }
+      // The caller gets a turn for signals and heartbeats, however long the input goes on without a record.
+      if records.isEmpty, let descriptor = chunks.descriptor { return .wouldBlock(descriptor: descriptor) }
+    }
+    guard let record = records.popFirst() else { return .end }
+    lastContent = record.content
+    return .record(record.text)
+  }
+
+  private func parse(_ chunk: [UInt8]) throws(CSVRefusal) {
+    bytesRead += chunk.count
+    records = try parser.parse(chunk)[...]
+    guard let header = parser.header else { return }
+    if columns != header.requiredNames { columns = header.requiredNames }
+    if options.keepsText, commonHeader == nil { commonHeader = header }
+  }
+
+  private func startNextInput() {
+    inputs = inputs.dropFirst()
+    chunks = RecordReader(Array(inputs.prefix(1)), delimiter: [])
+    parser = CSVParser(
+      options: options, inputName: inputs.first?.displayName ?? "", commonHeader: commonHeader)
+  }
+}

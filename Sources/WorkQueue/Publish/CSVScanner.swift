@@ -1,0 +1,168 @@
+/// A row of a table as it was written, with the positions of its cells.
+struct CSVRow {
+  enum SyntaxError: Equatable {
+    case textAfterQuote
+    case unclosedQuote(line: Int)
+    case tooManyCells
+  }
+
+  static var quote: UInt8 { UInt8(ascii: "\"") }
+
+  /// The bytes of the row, without its line ending.
+  var text: [UInt8] = []
+  /// The positions in `text` of the separators that are outside quotes.
+  var separatorOffsets: [Int] = []
+  var firstLine: Int = 1
+  var lastLine: Int = 1
+  var syntaxError: SyntaxError?
+
+  var cellCount: Int { separatorOffsets.count + 1 }
+
+  /// Returns a cell with its quotes.
+  func cell(at index: Int) -> ArraySlice<UInt8> {
+    let start = index == 0 ? 0 : separatorOffsets[index - 1] + 1
+    let end = index < separatorOffsets.count ? separatorOffsets[index] : text.count
+    return text[start..<end]
+  }
+
+  /// Returns whether any cell from this index on has a value.
+  func hasValue(from index: Int) -> Bool {
+    (index..<cellCount).contains { !Self.unquoted(cell(at: $0)).isEmpty }
+  }
+
+  /// Returns the row for a table with another separator; a malformed row stays malformed.
+  func rewritten(separator: UInt8) -> [UInt8] {
+    let cells = (0..<cellCount).map { index -> [UInt8] in
+      let cell = cell(at: index)
+      if cell.first == Self.quote { return Array(cell) }
+      let escaped: [UInt8] = cell.flatMap { repeatElement($0, count: $0 == Self.quote ? 2 : 1) }
+      return [Self.quote] + escaped + [Self.quote]
+    }
+    return Array(cells.joined(separator: [separator]))
+  }
+
+  /// Returns the value of a well-formed cell.
+  static func unquoted(_ cell: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    guard cell.first == quote else { return cell }
+    var unread = cell.dropFirst().dropLast()
+    guard unread.contains(quote) else { return unread }
+    var value: [UInt8] = []
+    while let byte = unread.popFirst() {
+      value.append(byte)
+      if byte == quote { unread = unread.dropFirst() }
+    }
+    return value[...]
+  }
+
+  static func isBlank(_ byte: UInt8) -> Bool { byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") }
+}
+
+/// Finds the rows and cells in a stream of CSV (RFC 4180), and examines each byte once, in whatever chunks it arrives.
+///
+/// A line ends with LF, CR LF or CR. A quote has a meaning only in a cell that begins with a quote.
+struct CSVScanner {
+  private enum State {
+    case startOfCell
+    case unquoted
+    case quoted(openingLine: Int)
+    /// The last byte was a quote, which closes the cell unless a second quote follows.
+    case afterQuote(openingLine: Int)
+    /// A blank has followed the closing quote of a name.
+    case afterName
+  }
+
+  /// The limit that keeps the offsets of a row of separators from filling the memory.
+  static let maxCellCount: Int = 1 << 20
+
+  /// The separator of cells, or nil while each of comma, semicolon and TAB counts as one.
+  var separator: UInt8?
+  /// Whether blanks may stand around a cell's quotes, as they may in the header.
+  var allowsBlanksAroundQuotes: Bool = true
+  /// The row that is being read, whose storage is used again for the next row.
+  private(set) var row: CSVRow = CSVRow()
+  private var state: State = .startOfCell
+  private var previousByte: UInt8 = 0
+
+  init(separator: UInt8?) {
+    self.separator = separator
+  }
+
+  /// Moves bytes into `row` up to the end of that row, and returns whether the row is complete.
+  mutating func scan(_ bytes: inout ArraySlice<UInt8>) -> Bool {
+    let carriageReturn = UInt8(ascii: "\r")
+    let lineFeed = UInt8(ascii: "\n")
+    if row.text.isEmpty, previousByte == carriageReturn, bytes.first == lineFeed {
+      previousByte = lineFeed
+      bytes = bytes.dropFirst()
+    }
+    let offsetOfIndexZero = row.text.count - bytes.startIndex
+    for index in bytes.indices {
+      let byte = bytes[index]
+      let endsLine = byte == carriageReturn || (byte == lineFeed && previousByte != carriageReturn)
+      previousByte = byte
+      if case .quoted(let line) = state {
+        if byte == CSVRow.quote { state = .afterQuote(openingLine: line) }
+        if endsLine { row.lastLine += 1 }
+      } else if endsLine {
+        row.text += bytes[..<index]
+        bytes = bytes[(index + 1)...]
+        return true
+      } else if isSeparator(byte) {
+        endCell(at: offsetOfIndexZero + index)
+      } else {
+        continueCell(with: byte)
+      }
+    }
+    row.text += bytes
+    bytes = []
+    return false
+  }
+
+  /// Completes `row` although it has no line ending.
+  mutating func endInput() {
+    if case .quoted(let line) = state { row.syntaxError = .unclosedQuote(line: line) }
+  }
+
+  mutating func startNextRow() {
+    row.text.removeAll(keepingCapacity: true)
+    row.separatorOffsets.removeAll(keepingCapacity: true)
+    row.lastLine += 1
+    row.firstLine = row.lastLine
+    row.syntaxError = nil
+    state = .startOfCell
+  }
+
+  private func isSeparator(_ byte: UInt8) -> Bool {
+    if let separator { return byte == separator }
+    return byte == UInt8(ascii: ",") || byte == UInt8(ascii: ";") || byte == UInt8(ascii: "\t")
+  }
+
+  private mutating func endCell(at offset: Int) {
+    state = .startOfCell
+    if row.cellCount < Self.maxCellCount {
+      row.separatorOffsets.append(offset)
+    } else {
+      row.syntaxError = .tooManyCells
+    }
+  }
+
+  /// Reads a byte outside quotes that ends neither the cell nor the row.
+  private mutating func continueCell(with byte: UInt8) {
+    let isPadding = allowsBlanksAroundQuotes && CSVRow.isBlank(byte)
+    switch state {
+    case .unquoted, .quoted:
+      break
+    case .startOfCell where byte == CSVRow.quote:
+      state = .quoted(openingLine: row.lastLine)
+    case .startOfCell:
+      if !isPadding { state = .unquoted }
+    case .afterQuote(let line) where byte == CSVRow.quote:
+      state = .quoted(openingLine: line)
+    case .afterQuote where isPadding, .afterName where isPadding:
+      state = .afterName
+    case .afterQuote, .afterName:
+      row.syntaxError = .textAfterQuote
+      state = .unquoted
+    }
+  }
+}

@@ -1,0 +1,150 @@
+import Foundation
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+/// Parses a table in chunks whose sizes `chunkSize` chooses.
+private func parse(
+  _ bytes: [UInt8], _ options: CSVOptions = CSVOptions(), chunkSize: () -> Int = { .max }
+) throws(CSVRefusal) -> [String] {
+  var parser = CSVParser(options: options, inputName: "stdin")
+  var records: [CSVRecord] = []
+  var unread = bytes[...]
+  while !unread.isEmpty {
+    let chunk = Array(unread.prefix(chunkSize()))
+    unread = unread.dropFirst(chunk.count)
+    records += try parser.parse(chunk)
+  }
+  records += try parser.parse([])
+  return records.map { record in
+    switch record.content {
+    case .object(let json): String(decoding: json, as: UTF8.self)
+    case .malformed(let reason): reason
+    }
+  }
+}
+
+@Suite(.units) struct CSVParserTests {
+  private func refusal(_ bytes: [UInt8], _ options: CSVOptions = CSVOptions()) -> String {
+    do { return "accepted: \(try parse(bytes, options).count)" } catch { return error.reason }
+  }
+
+  @Test(arguments: [
+    "z,a\n007,\"1,50\"\n", "z;a\r\n007;1,50", "z\ta\r007\t1,50\r", "\u{feff}sep=|\r\nz|a\r\n007|1,50\r\n",
+    "\"sep=;\"\nz;a\n007;1,50", "\n;\nz;a\n\n;;;\n \n007;1,50\n\"\";\"\"\n", "z;a;;\n007;1,50;;\n",
+    "z;a;\n007;1,50\n", " z ; \" a\" \n\"007\";1,50\n",
+  ])
+  func `each way to save a table gives the same object`(table: String) throws {
+    try expect(parse(Array(table.utf8)), equals: [#"{"z":"007","a":"1,50"}"#])
+    try expect(parse(Array(table.utf8)) { 1 }, equals: [#"{"z":"007","a":"1,50"}"#])
+  }
+
+  @Test(arguments: [
+    ("a,b\n5\" disk, x \n", #"{"a":"5\" disk","b":" x "}"#), ("a\n\"x,y\"\n", #"{"a":"x,y"}"#),
+    (",a\n0,x\n", #"{"1":"0","a":"x"}"#), ("a,b,,\n1,2,,4\n", #"{"a":"1","b":"2","4":"4"}"#),
+    ("a,,\nx,,\n", #"{"a":"x"}"#), ("\"a;b\",c\n\"1\r\n\"\"\",\\\n", #"{"a;b":"1\r\n\"","c":"\\"}"#),
+  ])
+  func `values stay as typed, and unnamed columns get numbers`(table: String, object: String) throws {
+    try expect(parse(Array(table.utf8)), equals: [object])
+  }
+
+  @Test func `a given separator ends all doubt`() throws {
+    let options = CSVOptions(separator: UInt8(ascii: ";"))
+    try expect(parse(Array("sep=,\na,b;c\n1,2;3".utf8), options), equals: [#"{"a,b":"1,2","c":"3"}"#])
+    try expect(parse(Array("a\n1,2".utf8), options), equals: [#"{"a":"1,2"}"#])
+  }
+
+  @Test(arguments: [
+    ("a,b, a\n", #"columns 1 and 3 are both named "a""#), (",0,1\n", "an unnamed column gets its number"),
+    ("a,b\tc\n", #"--csv=',' or --csv='\t'"#), ("Title\na,b\n", "tail -n +2"),
+    ("\nTitle;;\na;b;c\n", "tail -n +3"), ("name\nAda\nDoe, Jo\n", #"single column, use --csv='\t'"#),
+    ("\"a\"|\"b\"\n", "--csv=SEPARATOR"), ("\"a,b\n1,2\n", "line 1: a quote opens"),
+    ("a\0,\0b\0\n\0", "iconv -f UTF-16"), ("PK\u{3}\u{4}", "a workbook"),
+  ])
+  func `an ambiguous table is refused`(table: String, reason: String) {
+    #expect(refusal(Array(table.utf8)).contains(reason))
+  }
+
+  @Test func `bytes that are not UTF-8 refuse the table, or their row if that is too late`() throws {
+    let table = Array("a,b\n1,2\n3,".utf8) + [0xe4, 0x0a]
+    #expect(refusal(table).contains("line 3: not UTF-8"))
+    try #expect(parse(table) { 1 }.last?.contains("iconv") == true)
+    #expect(refusal([0xff, 0xfe, 0x61, 0, 0x0a, 0, 0x3d, 0xd8]).contains("iconv"))
+  }
+
+  @Test(arguments: ["\n", "\r\n", "\r"])
+  func `a malformed row fails alone, and is named by its lines`(newline: String) throws {
+    let table = "a,b\n1\n\n\"x\ny\",2,\n\"x\"y,2\n1,2\n\"x\ny\",\"z\n3,4\n".replacing("\n", with: newline)
+    try expect(
+      parse(Array(table.utf8)),
+      equals: [
+        "line 2 of stdin: 1 cell, but the header has 2", "lines 4-5 of stdin: 3 cells, but the header has 2",
+        "line 6 of stdin: text after a closing quote; double each quote inside quotes", #"{"a":"1","b":"2"}"#,
+        "line 9 of stdin: a quote opens and never closes, so all later lines belong to its row",
+      ])
+  }
+
+  @Test func `a row without end is refused`() {
+    var options = CSVOptions()
+    options.sizeLimit = 8
+    #expect(refusal(Array("a\n\"1\n2\n3\n4\n5\n".utf8), options).contains(#/^line 2: a quote .* larger/#))
+    #expect(
+      refusal(Array(repeating: UInt8(ascii: ","), count: CSVScanner.maxCellCount)).contains("more than"))
+  }
+
+  @Test func `random bytes give objects or reasons, whatever the chunks are`() throws {
+    var random = SeededRandom(seed: 1)
+    let starts: [[UInt8]] = [[], Array("a,b\n".utf8), Array("a\n".utf8), [0xff, 0xfe], [0xfe, 0xff]]
+    let pieces = [
+      "a", "ä", "🧀", ",", ";", "\t", "\"", "\"\"", " ", "\n", "\r", "\0", "\\", "sep=", "\u{feff}",
+    ]
+    for number in Fuzz.cases(3000) {
+      let noise = (0..<number % 40).map { _ in UInt8.random(in: 0...255, using: &random) }
+      let bytes =
+        starts[number % starts.count] + (number % 3 == 0 ? noise : random.nonsense(pieces, upTo: 24))
+      let chunked = try? parse(bytes) { Int.random(in: 1...5, using: &random) }
+      guard let records = try? parse(bytes) else { continue }
+      #expect(chunked == records, "\(bytes)")
+      for record in records where !record.hasPrefix("line") { _ = try JSONParser.parse(Array(record.utf8)) }
+    }
+  }
+}
+
+@Suite(.alone) struct CSVFromPythonTests {
+  /// Prints random tables, each as a line with its bytes in base64, and a line with its objects between TABs.
+  private static let script = #"""
+    import base64, csv, io, json, random, sys
+    random.seed(1)
+    for _ in range(int(sys.argv[1])):
+        names = random.sample(["id", "File Name", "größe", 'a"b', "x\ny"], random.randint(2, 5))
+        rows = [["".join(random.choices('a0ä€🧀,;\t"\\ \r\n', k=random.randint(0, 5))) for _ in names]
+                for _ in range(random.randint(1, 6))]
+        dialect = dict(delimiter=random.choice(",;\t"), quoting=random.choice([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]))
+        lines = []
+        for row in [names] + rows:
+            # Older versions quote only the characters of their line ending, so that is replaced afterwards.
+            csv.writer(line := io.StringIO(), **dialect).writerow(row)
+            lines.append(line.getvalue()[:-2])
+        text = random.choice(["\n", "\r\n", "\r"]).join(lines + [""] * random.randint(0, 2))
+        encoding = random.choice([None, "utf-8", "utf-16-le", "utf-16-be"])
+        print(base64.b64encode(("\ufeff" + text).encode(encoding) if encoding else text.encode()).decode())
+        objects = [dict(zip(names, row)) for row in rows if any(row)]
+        print("", *(json.dumps(each, ensure_ascii=False, separators=",:") for each in objects), "", sep="\t")
+    """#
+
+  @Test func `tables that Python writes are read back, in chunks that end at any byte`() throws {
+    let count = Fuzz.count(200)
+    let lines = try Program("/usr/bin/python3", ["-Xutf8", "-c", Self.script, "\(count)"]).succeed()
+      .outputLines
+    try #require(lines.count == 2 * count)
+    var random = SeededRandom(seed: 2)
+    for number in Fuzz.cases(200) {
+      let table = Array(try #require(Data(base64Encoded: lines[2 * number])))
+      let objects = lines[2 * number + 1].split(separator: "\t").map(String.init)
+      for maxSize in [1, 9, 1000] {
+        try expect(parse(table) { Int.random(in: 1...maxSize, using: &random) }, equals: objects)
+      }
+    }
+  }
+}
