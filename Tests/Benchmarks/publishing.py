@@ -1,7 +1,11 @@
 """What `workq publish` is measured at."""
 
 import contextlib
+import csv
+import json
 import subprocess
+from collections.abc import Callable
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from contest import Claim, Contest
@@ -19,6 +23,7 @@ def contests(scaled):
         "lines-16": lambda: many(scaled(100_000), 16),
         "lines-256": lambda: many(scaled(100_000), 256),
         "lines-memory": lambda: memory(scaled(100_000), scaled(1_000_000)),
+        "csv": lambda: table(scaled(100_000)),
     }
 
 
@@ -201,6 +206,33 @@ def many(count, size):
             Claim("  … C limit / amqp-publish -p -l", "limit.queue", "amqp.queue", unit="/s"),
             Claim("  … processor time per line, workq / C limit", "workq.cpu", "limit.cpu", unit="µs"),
         ],
+    )
+
+
+def table(count: int) -> Contest:
+    """Rows of a table, and lines that give the broker the same messages."""
+    queue = Queue("table")
+    rows_path, lines_path = BUILD / "rows.csv", BUILD / "rows.jsonl"
+    with open(rows_path, "w", encoding="utf-8", newline="") as rows, open(lines_path, "w", encoding="utf-8") as objects:
+        writer = csv.DictWriter(rows, ["id", "url", "title"])
+        writer.writeheader()
+        for number in range(count):
+            row = {"id": f"{number:06d}", "url": f"https://example.org/{number}.jpg", "title": "Köln, at night"}
+            writer.writerow(row)
+            print(json.dumps(row, ensure_ascii=False, separators=(",", ":")), file=objects)
+
+    def publisher(path: Path, *options: str) -> Callable[[], float]:
+        def turn() -> float:
+            queue.empty()
+            result = run(workq("publish", "-q", queue.name, *options), stdin=path)
+            queue.has(count, timeout=0)
+            return count / result.seconds
+
+        return turn
+
+    return Contest(
+        {"csv": publisher(rows_path, "--csv"), "lines": publisher(lines_path, "--lines", "-C", "application/json")},
+        [Claim(f"{count:,} rows of --csv / --lines with the same JSON", "csv", "lines", at_least=0.9, unit="/s")],
     )
 
 
