@@ -27,9 +27,24 @@ public enum TestEnvironment {
   public static let repository = URL(filePath: #filePath).deletingLastPathComponent()
     .deletingLastPathComponent().deletingLastPathComponent().path
 
+  /// Returns the sorted names of the files with a suffix in a directory, as the cases of a test.
+  ///
+  /// The run ends if there are none, because a test without cases would pass.
+  public static func fileNames(in directory: String, suffix: String = "") -> [String] {
+    do {
+      let names = try FileManager.default.contentsOfDirectory(atPath: directory).filter {
+        $0.hasSuffix(suffix)
+      }
+      precondition(!names.isEmpty, "\(directory) has no file *\(suffix)")
+      return names.sorted()
+    } catch {
+      fatalError("cannot list \(directory): \(error)")
+    }
+  }
+
   /// Returns the number in the environment variable `WORKQ_TEST_<name>`, or `usual` if there is none.
   ///
-  /// `make soak` sets larger numbers.
+  /// To make a test longer, set the variable by hand; no target of `make` does.
   public static func count(_ name: String, _ usual: Int) -> Int {
     ProcessInfo.processInfo.environment["WORKQ_TEST_\(name)"].flatMap { Int($0) } ?? usual
   }

@@ -12,12 +12,9 @@ struct ModelTests {
   ///
   /// They requeue no task to a quorum queue and make no call, so they use nothing that has changed since 3.10.
   private static let sameOnAll = ["batch", "once", "publisher", "retry"].map { "\($0).story" }
-  static let stories =
-    (try? FileManager.default.contentsOfDirectory(atPath: directory).filter {
-      $0.hasSuffix(".story") && !(TestEnvironment.isRepetition && sameOnAll.contains($0))
-    }
-    .sorted())
-    ?? []
+  static let stories = TestEnvironment.fileNames(in: directory, suffix: ".story").filter {
+    !(TestEnvironment.isRepetition && sameOnAll.contains($0))
+  }
 
   @Test(.everyVersion, arguments: stories)
   func `a story ends in the model as it does with RabbitMQ`(name: String) throws {
@@ -25,8 +22,9 @@ struct ModelTests {
     let story = try Story(text: String(contentsOfFile: path, encoding: .utf8))
     let broker = try story.hasAlarm ? DisposableBroker.get() : .shared
     let version = try broker.version
-    let simulate = Program("\(TestEnvironment.build)/simulate", ["outcome", "\(version)", path])
-    let model = try simulate.succeed().output
+    let simulation = try runSimulator(["outcome", "\(version)", path])
+    let model = simulation.output
+    try #require(simulation.status == 0, "\(model)\(simulation.error)")
     let real = try StoryPlayer(story, at: broker).play()
     let errors = real.programs.map { "\($0.name): \($0.errorOutput)" }.joined()
     #expect(

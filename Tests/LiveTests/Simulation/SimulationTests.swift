@@ -7,19 +7,13 @@ import Testing
 struct SimulationTests {
   private static let directory = "\(TestEnvironment.repository)/Tests/Simulation/Stories"
 
-  /// Runs the simulator on the debug build of the program.
-  private func simulate(_ arguments: [String]) throws -> Program.Result {
-    try Program("\(TestEnvironment.build)/simulate", arguments).run()
-  }
-
-  private static let stories =
-    (try? FileManager.default.contentsOfDirectory(atPath: directory).sorted()) ?? []
+  private static let stories = TestEnvironment.fileNames(in: directory)
 
   /// Each stored story reproduces a bug that was fixed.
   ///
-  /// Each story is a separate test case, so that it ends within the time limit on a busy machine.
+  /// Each story is a separate test case, so that it has its own limit of processor time.
   @Test(arguments: stories) func `all is well in a story that is kept`(name: String) throws {
-    let result = try simulate(["stories", "\(Self.directory)/\(name)"])
+    let result = try runSimulator(["stories", "\(Self.directory)/\(name)"])
     #expect(result.output == "")
     #expect(result.status == 0)
   }
@@ -28,7 +22,14 @@ struct SimulationTests {
   ///
   /// If a seed fails, `make simulate SEED=N` prints its story, and `SHORTEN=N` finds a shorter story to store.
   @Test(arguments: [1, 6, 11, 16]) func `all is well in random stories`(first: Int) throws {
-    let result = try simulate(["seeds", "\(first)", "\(first + 4)"])
+    let result = try runSimulator(["seeds", "\(first)", "\(first + 4)"])
     #expect(result.output == "5 stories, 0 wrong\n")
+  }
+
+  @Test func `a simulation without end fails at its limit of processor time`() throws {
+    let failure = #expect(throws: Program.Failed.self) {
+      try runSimulator(["seeds", "1", "1000000000", "a text that no story has"], processorSeconds: 2)
+    }
+    #expect(failure?.description.contains("2 s of processor time") == true)
   }
 }
