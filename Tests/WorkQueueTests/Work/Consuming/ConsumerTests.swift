@@ -226,8 +226,8 @@ import Testing
     let connection = try Connection.open(to: broker.address, options: Connection.Options())
     for _ in 1...20 {
       try connection.listen(on: "q.worker.1")
-      while let event = try connection.nextEvent(within: .seconds(60)) {
-        if event == .listenerClosed(nil) { break }
+      try waitUntil("the listener is closed") {
+        try connection.nextEvent(within: .zero) == .listenerClosed(nil)
       }
     }
   }
