@@ -29,6 +29,24 @@ jobs:
       - if: github.event_name != 'pull_request'
         run: ONLY_INSTALLED=1 .ci/run
 
+  # SwiftPM's own commands, with the oldest Swift that the README promises. Tests that need a broker are skipped.
+  swiftpm:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: swift:6.2-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
+        with:
+          persist-credentials: false
+      - run: apt-get update && apt-get install --yes --no-install-recommends make
+      - run: make deps-build
+      - run: swift build
+      - run: swift run workq --version
+      - run: make deps-test
+      - run: swift test
+
   versions:
     if: github.event_name != 'pull_request'
     runs-on: ubuntu-24.04
