@@ -29,6 +29,8 @@ package final class Connection {
     ///
     /// Further connections are opened to the address of an earlier one, whose password may have changed since.
     package var refreshLogin: (Address) -> Address = { $0 }
+    /// Supplies the credentials in place of `refreshLogin`, and other credentials after a refusal.
+    package var loginCache: LoginCache?
 
     package init() {}
   }
@@ -42,7 +44,7 @@ package final class Connection {
   /// The version of rabbitmq-c.
   package static var libraryVersion: String { unsafe String(cString: amqp_version()) }
 
-  /// The address that the connection was opened to, whose credentials `Options.refreshLogin` may have replaced.
+  /// The address that the connection was opened to, whose credentials the options may have replaced.
   package let address: Address
   /// `address`, pinned to the IP address that has accepted the connection.
   ///
@@ -53,10 +55,12 @@ package final class Connection {
     return address
   }
   package let options: Options
-  private let connectDeadline: Instant
+  private var connectDeadline: Instant
   private var transport: Transport
-  private let reader: FrameReader = FrameReader()
+  private var reader: FrameReader = FrameReader()
   var login: Login
+  /// The logins from `Options.loginCache` that the broker has refused, of which none is tried twice.
+  private var refusedLogins: [Address] = []
   var writer: FrameWriter = FrameWriter()
   /// The heartbeat timers, or nil before the log-in is complete and if heartbeats are off.
   var heartbeats: Heartbeats?
@@ -129,11 +133,55 @@ package final class Connection {
     to address: Address, options: Options, isPipelined: Bool = false
   ) throws(AMQPError) {
     let deadline = Instant.after(address.connectTimeout ?? options.connectTimeout)
-    let currentAddress = options.refreshLogin(address)
-    let transport = try Transport(to: currentAddress, by: deadline)
+    var currentAddress = options.loginCache?.currentLogin(for: address) ?? options.refreshLogin(address)
+    let transport = try Self.dial(&currentAddress, loginCache: options.loginCache, by: deadline)
     self.init(
       to: address, options: options, transport: transport, connectDeadline: deadline,
       login: Login(to: currentAddress, options: options, isPipelined: isPipelined))
+    try login.begin(using: &writer)
+    flush()
+  }
+
+  /// Begins to connect; if the certificates of a cached login are no longer usable, `address` gets another login.
+  private static func dial(
+    _ address: inout Address, loginCache: LoginCache?, by deadline: Instant
+  ) throws(AMQPError) -> Transport {
+    do throws(AMQPError) {
+      return try Transport(to: address, by: deadline)
+    } catch {
+      guard let loginCache else { throw error }
+      let hasOtherLogin = loginCache.selectOtherLogin(for: address, refusedLogins: [address])
+      guard hasOtherLogin else { throw error }
+      address = loginCache.currentLogin(for: address)
+      return try Transport(to: address, by: deadline)
+    }
+  }
+
+  /// Has `Options.loginCache` select other credentials if the log-in has failed because of the current credentials.
+  ///
+  /// - Returns: Whether the cache has credentials that this connection has not tried.
+  package func selectOtherLogin(after error: AMQPError) -> Bool {
+    guard let cache = options.loginCache, !isOpen, [.accessRefused, .tls].contains(error.kind) else {
+      return false
+    }
+    refusedLogins.append(login.address)
+    return cache.selectOtherLogin(for: address, refusedLogins: refusedLogins)
+  }
+
+  /// Begins the log-in anew with other credentials, or throws `error` if there are none.
+  ///
+  /// A pipelined log-in is left to the owner, because the owner must send its first messages again.
+  private func restartLogin(after error: AMQPError) throws(AMQPError) {
+    assert(!isOpen, "an open connection has state that a new socket would lack")
+    guard let cache = options.loginCache, !login.isPipelined, !isClosing else { throw error }
+    let hasOtherLogin = selectOtherLogin(after: error)
+    guard hasOtherLogin else { throw error }
+    let currentAddress = cache.currentLogin(for: address)
+    connectDeadline = .after(address.connectTimeout ?? options.connectTimeout)
+    transport = try Transport(to: currentAddress, by: connectDeadline)
+    reader = FrameReader()
+    writer = FrameWriter()
+    login = Login(to: currentAddress, options: options, isPipelined: false)
     try login.begin(using: &writer)
     flush()
   }
@@ -241,6 +289,9 @@ package final class Connection {
             continue
           }
           taskChannel.resetResponseDeadline()
+          if let cache = options.loginCache, event.showsMissingPermission {
+            cache.handleMissingPermission(at: address)
+          }
           return event
         }
         if isOpen, taskChannel.responseDeadline.hasPassed {
@@ -248,7 +299,9 @@ package final class Connection {
         }
         if let event = try failOverdueRequest() { return event }
       } catch {
-        throw !isOpen && transport.isOpen ? loginError(from: error) : error
+        guard !isOpen else { throw error }
+        try restartLogin(after: transport.isOpen ? loginError(from: error) : error)
+        continue
       }
       guard !deadline.hasPassed else { return nil }
       guard !options.deadline.hasPassed else { throw timeoutError(operation: operation) }

@@ -46,4 +46,12 @@ package enum Event: Equatable, Sendable {
   ///
   /// The next use of the connection opens a new task channel.
   indirect case channelClosed(AMQPError, isCausedByConsume: Bool)
+
+  /// Whether the broker has refused a publish or a request to this user.
+  var showsMissingPermission: Bool {
+    switch self {
+    case .channelClosed(let error, _), .queueResponse(_, .failure(let error)): error.kind == .accessRefused
+    default: false
+    }
+  }
 }

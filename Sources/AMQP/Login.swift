@@ -20,10 +20,10 @@ struct Login: ~Copyable {
   /// The letters "AMQP" and the version 0-9-1.
   private static let protocolHeader: [UInt8] = [0x41, 0x4d, 0x51, 0x50, 0, 0, 9, 1]
 
-  private let address: Address
+  let address: Address
   /// The name that the broker shows for the connection.
   private let connectionName: String
-  private let isPipelined: Bool
+  let isPipelined: Bool
   private var state: State = .awaitingStart
   private var pool: MemoryPool = MemoryPool()
   /// The product and version that the broker reports in `connection.start`; empty before that.

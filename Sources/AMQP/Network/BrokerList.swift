@@ -1,16 +1,20 @@
 /// The brokers to connect to, in the order in which they are tried.
 ///
-/// The list is refreshed for each new connection, because a file that holds the URL or the password can change.
+/// The list is refreshed for each new connection, because a file that holds the URL or the password can change. A worker's
+/// further connections use a `LoginCache` instead.
 package final class BrokerList {
   /// The addresses at the last call of `refresh()`.
   package private(set) var addresses: [Address]
+  /// Whether a new password can reach this process, which a pipe or a variable does not allow.
+  package let canRenewPassword: Bool
   private let reload: (() -> [Address]?)?
 
   /// Creates a list that `reload` keeps up to date.
   ///
   /// `reload` returns the current addresses. If it cannot find them out, it returns nil, and the list stays as it is.
-  package init(_ addresses: [Address], reload: (() -> [Address]?)? = nil) {
+  package init(_ addresses: [Address], canRenewPassword: Bool = false, reload: (() -> [Address]?)? = nil) {
     self.addresses = addresses
+    self.canRenewPassword = canRenewPassword
     self.reload = reload
   }
 

@@ -23,7 +23,7 @@ package struct ReconnectingConnection: ~Copyable {
   private(set) var newQueues: NewQueueGuard?
 
   /// The addresses from the last refresh of `brokers`, which are tried round-robin.
-  private var addresses: [Address] = []
+  private(set) var addresses: [Address] = []
   /// The index of the current broker, modulo the number of addresses; each broker that fails advances it.
   private var brokerCursor: Int = 0
   /// The value of `brokerCursor` at the last success or back-off, from which each broker is tried once without a delay.
@@ -120,6 +120,8 @@ package struct ReconnectingConnection: ~Copyable {
   /// - Throws: The reason why no broker accepts the connection.
   mutating func startNextAttempt(after error: AMQPError) throws(AMQPError) {
     guard error.kind != .interrupted, let connection else { throw error }
+    let hasOtherLogin = isPipelined && connection.selectOtherLogin(after: error)
+    if hasOtherLogin { return try startAttempt(isPipelined: false) }
     // A log-in with refused credentials is not repeated, because directory services lock accounts after a few failures.
     if isPipelined, error.kind != .accessRefused, connection.isLoggingIn {
       // A broker whose `connection.tune` has lower limits than ours would make the next pipelined log-in fail, too.

@@ -5,6 +5,7 @@ internal import AMQP
 /// The consumers record what they learn here, and the other parts only read it.
 final class SourceBroker {
   private let configuredBrokers: BrokerList
+  private let loginCache: LoginCache
   /// The broker of the consumer that was selected last; nil before the first connection.
   private(set) var address: Address?
   /// The configured brokers when that consumer was selected; a file may name others by now.
@@ -15,18 +16,29 @@ final class SourceBroker {
   /// Whether the worker has reported that it is consuming, which it does once for all its queues.
   private(set) var hasBeenAnnounced: Bool = false
 
-  init(configuredBrokers: BrokerList) { self.configuredBrokers = configuredBrokers }
+  init(configuredBrokers: BrokerList) {
+    self.configuredBrokers = configuredBrokers
+    loginCache = LoginCache(brokers: configuredBrokers)
+  }
 
-  /// The brokers to which copies, outputs and completions are published: only this broker, with the current
-  /// credentials.
+  /// Returns the options for a connection other than a consumer's, which uses the login that has last worked.
+  func furtherConnectionOptions(_ options: Connection.Options) -> Connection.Options {
+    var options = options
+    options.loginCache = loginCache
+    return options
+  }
+
+  /// The brokers to which copies, outputs and completions are published: only this broker, with the cached login.
   ///
   /// New connections may go to another of the configured brokers by now. If that is not a node of the same cluster, a
   /// copy published there would never reach this worker's queue.
   var publishingTargets: BrokerList {
-    BrokerList(configuredBrokers.addresses) { [self] in
-      guard let address else { return configuredBrokers.refresh() }
-      return [configuredBrokers.refreshingLogin(of: address)]
-    }
+    BrokerList(configuredBrokers.addresses) { [self] in publishingAddresses }
+  }
+
+  /// The current addresses of `publishingTargets`.
+  var publishingAddresses: [Address] {
+    address.map { [loginCache.currentLogin(for: $0)] } ?? configuredBrokers.addresses
   }
 
   /// The URLs of this broker and of the other nodes of its cluster, with the current password (`--pass-url`).
@@ -40,6 +52,9 @@ final class SourceBroker {
     nodes = configuredBrokers.addresses
     self.version = version
   }
+
+  /// Records that the broker has just accepted a consumer's login.
+  func recordLogin(_ address: Address) { loginCache.select(address) }
 
   func recordAnnouncement() { hasBeenAnnounced = true }
 

@@ -61,7 +61,7 @@ struct ConnectionSettings: Equatable {
   ///
   /// This method reads the files of `--url-file` and `--password-file`, warns about a password that other users can
   /// see, and reports with `--verbose` which option or variable chose the broker. The returned list reads the files
-  /// again for each connection, and keeps the last URL and password while that fails.
+  /// again at each refresh, and keeps the last URL and password while that fails.
   func resolveBrokers(console: Console) throws -> BrokerList {
     var urlFile = urlFile.map(SecretFile.init)
     var passwordFile = passwordFile.map(SecretFile.init)
@@ -79,7 +79,8 @@ struct ConnectionSettings: Equatable {
     guard urlFile != nil || passwordFile != nil else { return BrokerList(addresses) }
     var lastLocations = addresses.locations
     var lastErrorMessage: String?
-    return BrokerList(addresses) {
+    let fileWithPassword = passwordFile ?? (source == .urlFileOption ? urlFile : nil)
+    return BrokerList(addresses, canRenewPassword: fileWithPassword?.canChange == true) {
       do throws(Failure) {
         let given = try self.readAddresses(urlFile: &urlFile, console: console).addresses
         let password = try passwordFile?.readFirstLine(console: console)

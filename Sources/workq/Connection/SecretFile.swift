@@ -18,6 +18,15 @@ struct SecretFile {
 
   init(_ path: FilePath) { self.path = path }
 
+  /// Whether the file, which has been read, may have another line later.
+  ///
+  /// systemd's credentials are copies from the start of the service, so a new password needs a restart.
+  var canChange: Bool {
+    let isCredential =
+      Environment["CREDENTIALS_DIRECTORY"].map { path.description.hasPrefix("\($0)/") } ?? false
+    return cachedLine == nil && !isCredential
+  }
+
   /// Reads the first line, after checking that other users have no access to the file.
   ///
   /// A regular file is read on every call, and any other file only once. Loose permissions are accepted if this user
@@ -33,7 +42,7 @@ struct SecretFile {
       status.st_uid == Self.rootUserID ? Self.forbiddenModeBitsForRoot : Self.forbiddenModeBits
     if isFile, (status.st_mode & forbiddenBits) != 0 {
       guard !canChangePermissions(owner: status.st_uid) else {
-        let word = Quoted.shellWord(path.description)
+        let word = Quoted.shellWord(path.description.hasPrefix("-") ? "./\(path)" : path.description)
         throw Failure(
           .noInput, message: "other users have access to the secret in '\(path)' (run: chmod 600 \(word))")
       }

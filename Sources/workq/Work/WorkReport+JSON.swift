@@ -78,7 +78,7 @@ extension WorkReport {
       taskFields(of: task, merging: [.event: "long_task", .seconds: duration, .messageID: task.messageID])
     case .publishingDelayed(let error, let taskCount, let retryDelay):
       [.event: "publishing_failed", .error: error.detail, .tasks: taskCount, .retryInSeconds: retryDelay]
-    case .loginRefused(let error, let runningCount):
+    case .loginRefused(let error, let runningCount, _):
       [.event: "login_refused", .error: error.detail, .tasks: runningCount]
     case .publishingBlocked(let reason): [.event: "publishing_blocked", .error: reason]
     case .publishingUnblocked: [.event: "publishing_unblocked"]

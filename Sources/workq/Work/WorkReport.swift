@@ -285,7 +285,9 @@ struct WorkReport {
         + "\(NumberFormat.taskCount(taskCount)): \(error.operation): \(error.detail); "
         + (options.acksAfterRun ? "the broker keeps the originals\(blockedJobSuffix); " : "")
         + "trying again in \(retryDelay.formatted)"
-    case .loginRefused(let error, let runningCount):
+    case .loginRefused(let error, _, waitsForFile: true):
+      "\(error.fullDescription); taking no new tasks until the login works again (update the file with the password)"
+    case .loginRefused(let error, let runningCount, waitsForFile: false):
       "\(error.fullDescription); taking no new tasks, and exiting after \(runningCount) running "
         + "\(runningCount == 1 ? "task" : "tasks") unless the login works again"
     case .publishingResumed:

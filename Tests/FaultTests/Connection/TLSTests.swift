@@ -284,6 +284,26 @@ import Testing
     broker = try TLSBroker.shared.get()
   }
 
+  @Test(arguments: ["", "other.pem"])
+  func `a worker reads its URL file again when the old certificate is unusable or not trusted`(
+    replacement: String
+  ) throws {
+    let certificates = try Certificates.shared.get()
+    let authority = try TemporaryFile(String(contentsOfFile: certificates("ca.pem"), encoding: .utf8))
+    let file = try TemporaryFile(TLSBroker.url("?cacertfile=\(authority.path)"))
+    let options = ["-v", "--url-file", file.path, "--count", "1", "--then", "\(queue)-next"]
+    let worker = try worker(queue, options, script: "cat").start()
+    try worker.waitForError("consuming")
+    try TLSBroker.url("?cacertfile=\(certificates("ca.pem"))").write(
+      toFile: file.path, atomically: false, encoding: .utf8)
+    let text =
+      replacement.isEmpty ? "" : try String(contentsOfFile: certificates(replacement), encoding: .utf8)
+    try text.write(toFile: authority.path, atomically: false, encoding: .utf8)
+    try publish(["a"], to: queue, at: broker)
+    try expect(worker.end().status, equals: 0)
+    try expectWaiting(in: "\(queue)-next", at: broker, equals: 1)
+  }
+
   private func bulk(_ lines: [String], _ options: String..., url: String? = nil) throws -> Program.Result {
     try TLSBroker.workq(["publish", "-l", "-q", queue] + options, url: url)
       .run(input: Array((lines.joined(separator: "\n") + "\n").utf8))

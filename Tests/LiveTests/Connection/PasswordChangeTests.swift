@@ -44,6 +44,62 @@ import Testing
     try Program.workq("wait", queue).succeed()
   }
 
+  private func url(password: String) -> String {
+    "amqp://\(user):\(password)@127.0.0.1:\(Broker.shared.port)"
+  }
+
+  /// Starts a worker that publishes outputs, and has opened no connection for outputs, completions or answers yet.
+  private func startWorker(urlFile: TemporaryFile) throws -> (RunningProgram, next: String) {
+    let next = try emptyQueue("next")
+    let options = ["-v", "--url-file", urlFile.path, "--max-time", "1h", "--then", next]
+    let worker = try worker(queue, options, script: script).start()
+    try worker.waitForError("consuming")
+    return (worker, next)
+  }
+
+  /// Makes the worker publish an output and a completion, and with `answersFirst` answer `ps` before that.
+  private func useFurtherConnections(next: String, answersFirst: Bool) throws {
+    let publisher = try Program.workq("publish", "--wait", "-q", queue, "long").start()
+    if answersFirst {
+      try waitUntil("ps shows the task") { try Program.workq("ps", queue).run().output.contains("long") }
+    }
+    try gate.write("\n")
+    try expect(worker(next, ["--count", "1"], script: "cat").succeed().outputLines, equals: ["long"])
+    try expect(publisher.end().status, equals: 0)
+  }
+
+  /// An empty file gives a warning at a read, which on a stalled mount would block the worker.
+  @Test func `a worker does not read its file for further connections while its login works`() throws {
+    let file = try TemporaryFile(url(password: "old"))
+    let (worker, next) = try startWorker(urlFile: file)
+    try "".write(toFile: file.path, atomically: false, encoding: .utf8)
+    try useFurtherConnections(next: next, answersFirst: true)
+    #expect(!worker.error.contains("is empty"), "\(worker.error)")
+  }
+
+  @Test(arguments: [["new", "old"], ["old", "wrong", "new"]], [true, false])
+  func `after a refusal, a worker tries the other logins that its file has for the same broker`(
+    passwords: [String], answersFirst: Bool
+  ) throws {
+    let file = try TemporaryFile(url(password: "old"))
+    let (worker, next) = try startWorker(urlFile: file)
+    let urls = ["\(Broker.shared.url)other"] + passwords.map(url)
+    try urls.joined(separator: ",").write(toFile: file.path, atomically: false, encoding: .utf8)
+    try changePasswordAtBroker()
+    try useFurtherConnections(next: next, answersFirst: answersFirst)
+    #expect(!worker.error.contains("ACCESS_REFUSED"), "\(worker.error)")
+  }
+
+  @Test func `a bounded run tries the new user of its file before a missing permission ends the run`() throws
+  {
+    try Broker.shared.addUser(user, password: "old", write: "^(?!amq[.]default$).*")
+    let file = try TemporaryFile(url(password: "old"))
+    let (worker, next) = try startWorker(urlFile: file)
+    try Broker.shared.url.write(toFile: file.path, atomically: false, encoding: .utf8)
+    try publish(["a"], to: queue)
+    try waitUntil("the output is published (\(worker.error))") { try waiting(in: next) == 1 }
+  }
+
   @Test func `wait opens its further connections with the new password of its file`() throws {
     try publish(["a"], to: queue)
     let wait = try Program.workq(["wait", queue] + login).start()
@@ -64,26 +120,47 @@ import Testing
     try worker.waitForOutput("\(user):new@")
   }
 
+  enum PasswordSource { case file, variable, pipe, systemdCredential }
+
   /// Starts a worker with the task "long", and changes the password only at the broker before a second task ends.
-  private func startRefusedWorker(_ options: [String]) throws -> (RunningProgram, next: String) {
+  private func startRefusedWorker(_ options: [String], source: PasswordSource = .file) throws -> (
+    RunningProgram, next: String
+  ) {
     let next = try emptyQueue("next")
     try publish(["long"], to: queue)
-    let options = ["-v", "-j", "3", "--grace", "0", "--then", next] + login + options
-    let worker = try worker(queue, options, script: script).start()
+    let options = ["-v", "-j", "3", "--grace", "0", "--then", next] + options
+    var program = worker(queue, options, script: script)
+    let pipe = try NamedPipe()
+    defer { withExtendedLifetime(pipe) {} }
+    switch source {
+    case .file:
+      program.arguments.insert(contentsOf: login, at: 1)
+    case .variable:
+      program.environment["WORKQ_URL"] = url(password: "old")
+    case .pipe:
+      try pipe.write(url(password: "old") + "\n")
+      program.arguments.insert("--url-file=\(pipe.path)", at: 1)
+    case .systemdCredential:
+      program.arguments.insert(contentsOf: login, at: 1)
+      program.environment["CREDENTIALS_DIRECTORY"] =
+        URL(filePath: passwordFile.path).deletingLastPathComponent().path
+    }
+    let worker = try program.start()
     try worker.waitForStart(of: 1)
     try changePasswordAtBroker()
     try publish(["short"], to: queue)
-    try worker.waitForError("taking no new tasks, and exiting after 1 running task", within: 180)
+    try worker.waitForError("taking no new tasks", within: 180)
     try waitUntil("the worker has cancelled its consumer") { try consumers(of: queue) == 0 }
     try publish(["later"], to: queue)
     return (worker, next)
   }
 
-  @Test(.long, arguments: [[], ["--max-time", "1h"]])
+  @Test(.long, arguments: [PasswordSource.file, .variable, .pipe, .systemdCredential])
   func `a worker that cannot log in for its outputs exits with 77 when its command has ended`(
-    options: [String]
+    source: PasswordSource
   ) throws {
-    let (worker, _) = try startRefusedWorker(options)
+    let (worker, _) = try startRefusedWorker(source == .file ? ["--max-time", "1h"] : [], source: source)
+    #expect(worker.error.contains("taking no new tasks, and exiting after 1 running task"))
     try gate.write("\n")
     let result = try worker.end()
     #expect(result.status == 77, "\(result.error)")
@@ -117,8 +194,12 @@ import Testing
     try expect(worker.end().status, equals: 0)
   }
 
-  @Test(.long) func `with --no-ack, a worker keeps its outputs until its file has the new password`() throws {
-    let (worker, next) = try startRefusedWorker(["--no-ack"])
+  @Test(.long, arguments: [[], ["--no-ack"]])
+  func `a worker without an exit option keeps its outputs until its file has the new password`(
+    options: [String]
+  ) throws {
+    let (worker, next) = try startRefusedWorker(options)
+    #expect(worker.error.contains("taking no new tasks until the login works again"))
     try gate.write("\n")
     try worker.wait(for: .done("long"))
     try changePasswordInFile()

@@ -80,8 +80,11 @@ final class ConnectionManager {
     lastStatusRequestTime = environment.timer.currentTime()
     // The first connection is tried only once, unless the options give a time for reconnecting.
     let retryTimeout = environment.options.reconnectTimeout ?? .zero
+    // The connector refreshes the brokers itself, and a `DefinitionFlush` must not wait for a file on a stalled mount.
+    var options = environment.connectionOptions
+    options.refreshLogin = { $0 }
     connector = ReconnectingConnection(
-      brokers: environment.brokers, options: environment.connectionOptions, retryTimeout: retryTimeout)
+      brokers: environment.brokers, options: options, retryTimeout: retryTimeout)
     connector.knownQueues.report = { [report = environment.report] event in
       if case .created(let name) = event {
         registryWriter.registerCreatedQueue(name)
@@ -132,6 +135,7 @@ final class ConnectionManager {
   /// Records that the queue was found on the current connection.
   func didFindQueue() {
     assert(!isConnected, "a connection is established once")
+    if let connection { sourceBroker.recordLogin(connection.address) }
     useForPublishing()
     registryWriter.registerConsumedQueue(queue.name)
     switch timeoutRemedy {

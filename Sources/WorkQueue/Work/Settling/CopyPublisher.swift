@@ -44,7 +44,7 @@ final class CopyPublisher {
 
   /// How long the broker may take to confirm a publish.
   private static let confirmTimeout: Duration = .seconds(30)
-  /// How long the broker may refuse the log-in before a service gives up; a new password takes a moment to reach its file.
+  /// How long the broker may refuse the log-in before a service takes no tasks; a new password takes a moment to reach its file.
   private static let maxLoginRefusalDuration: Duration = .seconds(60)
   /// A delay with the same reason is reported again when it holds up this many times as many tasks.
   private static let repeatedReportFactor: Int = 10
@@ -64,7 +64,7 @@ final class CopyPublisher {
   private(set) var hasFailed: Bool = false
   /// Since when the broker has refused the log-in for the pending publishes; nil if it has not.
   private var loginRefusedSince: Instant?
-  /// The broker's refusal of the log-in, while that has lasted so long that only a restart with a new password may help.
+  /// The broker's refusal of the log-in, while that has lasted so long that only a new password may help.
   private(set) var lastingLoginRefusal: AMQPError?
   /// When the broker last confirmed a publish other than a reply.
   private(set) var lastConfirmTime: Instant
@@ -97,7 +97,8 @@ final class CopyPublisher {
     -> OutboxOptions
   {
     var options = OutboxOptions(
-      brokers: sourceBroker.publishingTargets, connectionOptions: environment.connectionOptions)
+      brokers: sourceBroker.publishingTargets,
+      connectionOptions: sourceBroker.furtherConnectionOptions(environment.connectionOptions))
     options.connectionOptions.name += " retries"
     options.operation = "publish copies"
     options.isRepublishing = true
@@ -252,7 +253,9 @@ final class CopyPublisher {
   /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a
   /// permission.
   private func isFatal(_ error: AMQPError) -> Bool {
-    error.kind.isQueueMisconfiguration && environment.options.limits.isBounded
+    guard error.kind.isQueueMisconfiguration, environment.options.limits.isBounded else { return false }
+    // A refusal has made the login cache read its file, whose new user gets a try.
+    return error.kind != .accessRefused || outbox.connector.addresses == sourceBroker.publishingAddresses
   }
 
   private func fail(with error: AMQPError, emit: (Event) -> Void) {

@@ -47,7 +47,8 @@ final class Settler {
       environment: environment, tasks: tasks, sourceBroker: sourceBroker, registryWriter: registryWriter)
     completions = CompletionOutbox(
       OutboxOptions(
-        brokers: sourceBroker.publishingTargets, connectionOptions: environment.connectionOptions),
+        brokers: sourceBroker.publishingTargets,
+        connectionOptions: sourceBroker.furtherConnectionOptions(environment.connectionOptions)),
       currentTime: environment.timer.currentTime)
   }
 
@@ -413,16 +414,26 @@ final class Settler {
   private func applyLoginRefusal() {
     let refusal = publisher.lastingLoginRefusal
     if refusal != shutdown.pendingFailure {
-      let isNews = shutdown.pendingFailure == nil && tasks.runningCount > 0
+      let isNews = shutdown.pendingFailure == nil && (tasks.runningCount > 0 || waitsForNewPassword)
       shutdown.pendingFailure = refusal
-      if isNews, let refusal { environment.report(.loginRefused(refusal, runningCount: tasks.runningCount)) }
+      if isNews, let refusal {
+        environment.report(
+          .loginRefused(refusal, runningCount: tasks.runningCount, waitsForFile: waitsForNewPassword))
+      }
     }
-    guard let refusal, tasks.runningCount == 0, tasks.publishingCount > 0 else { return }
-    // With `--no-ack`, the exit loses the tasks that wait for their copies, so a service waits for its file to change.
-    let options = environment.options
-    guard options.acksAfterRun || options.limits.isBounded || !environment.brokers.canChange else { return }
+    guard let refusal, tasks.runningCount == 0, tasks.publishingCount > 0, !waitsForNewPassword else {
+      return
+    }
     shutdown.begin(.failure(refusal))
     releaseUnpublished()
+  }
+
+  /// Whether the worker outlasts a refused log-in, because it has no exit option and its password is in a file.
+  private var waitsForNewPassword: Bool {
+    guard !environment.options.limits.isBounded else { return false }
+    // With `--no-ack`, the exit would lose the tasks that wait for their copies, so any file is worth the wait.
+    return environment.options.acksAfterRun
+      ? environment.brokers.canRenewPassword : environment.brokers.canChange
   }
 
   private func begin(_ publish: TaskPublish) {
