@@ -57,6 +57,14 @@ public struct Program {
     return program
   }
 
+  /// Returns this program with its own pid in a variable, as systemd starts a service.
+  public func withOwnPID(in variable: String) -> Program {
+    var program = self
+    program.path = "/bin/sh"
+    program.arguments = ["-c", "export \(variable)=$$; exec \"$@\"", "sh", path] + arguments
+    return program
+  }
+
   /// Runs the program until it exits, or kills it and throws after `limit` seconds.
   ///
   /// `input` becomes the program's stdin; nil means /dev/null.

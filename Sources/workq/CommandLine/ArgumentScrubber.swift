@@ -7,10 +7,14 @@ enum ArgumentScrubber {
   static func hidePasswords() {
     for index in 1..<Int(CommandLine.argc) {
       guard let argument = unsafe CommandLine.unsafeArgv[index] else { continue }
-      let bytes = unsafe RawArguments.bytes(at: argument)
-      guard let range = passwordRange(in: bytes) else { continue }
-      for position in range { unsafe argument[position] = CChar(UInt8(ascii: "x")) }
+      unsafe hidePasswords(in: argument)
     }
+  }
+
+  /// Overwrites the passwords of AMQP URLs in a C string.
+  static func hidePasswords(in text: UnsafeMutablePointer<CChar>) {
+    guard let range = unsafe passwordRange(in: RawArguments.bytes(at: text)) else { return }
+    for position in range { unsafe text[position] = CChar(UInt8(ascii: "x")) }
   }
 
   /// Returns the range from after the colon that follows the first user name to the last `@`, or nil if the argument

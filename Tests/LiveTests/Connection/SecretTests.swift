@@ -46,6 +46,14 @@ import Testing
     try expectWaiting(in: queue, equals: 2)
   }
 
+  @Test func `the suggested chmod works for a file whose name begins with a dash`() throws {
+    let directory = try TemporaryFile("")
+    let script =
+      #"rm "$1"; mkdir "$1" && cd "$1" && echo x >-url && chmod 644 ./-url && exec "$0" status --url-file=-url"#
+    let result = try shell(script, directory.path).run()
+    #expect(result.error.contains("(run: chmod 600 ./-url)"), "\(result.error)")
+  }
+
   @Test(
     .enabled(if: geteuid() == 0, "only root may give a file away"),
     arguments: [(0, 0o640, true), (0, 0o620, false), (64_998, 0o600, true), (64_998, 0o640, false)]
@@ -270,12 +278,45 @@ import Testing
     }
   }
 
-  @Test func `a command cannot read its worker's environment, memory or directory`() throws {
+  @Test(arguments: ["WORKQ_URL", "AMQP_URL", "RABBITMQ_URL", "CLOUDAMQP_URL"])
+  func `a worker hides the password in its own environment, and still passes it on`(variable: String) throws {
+    try publish(["a"], to: queue)
+    let script = "echo $\(variable); tr '\\0' '\\n' </proc/$PPID/environ | grep keeper:"
+    var program = worker(queue, ["--count", "1", "--pass-url"], script: script)
+    program.environment["AMQP_URL"] = nil
+    program.environment[variable] = url
+    let lines = try program.unprivileged().succeed().outputLines
+    #expect(lines == [url, "\(variable)=\(url.replacing("hunter2", with: "xxxxxxx"))"])
+  }
+
+  @Test func `a worker that has only inherited systemd's variables is visible to process tools`() throws {
+    try publish(["a"], to: queue)
+    var program = worker(queue, ["--count", "1"], script: "readlink -v /proc/$PPID/exe /proc/$PPID/fd/1")
+    for name in ["SYSTEMD_EXEC_PID", "WATCHDOG_PID", "INVOCATION_ID"] {
+      program.environment[name] = "\(getpid())"
+    }
+    try expect(program.unprivileged().succeed().outputLines.count, equals: 2)
+  }
+
+  @Test(.enabled(if: SmallDisk.isPossible, "only root may mount a file system"))
+  func `a command reaches the stdout of process 1, even if systemd's variable names that process`() throws {
+    try publish(["a"], to: queue)
+    let script = """
+      SYSTEMD_EXEC_PID=1 exec unshare --pid --kill-child --mount-proc setpriv --bounding-set -sys_ptrace \
+      "$0" work -q "$1" --count 1 -- sh -c 'echo hello >/proc/1/fd/1'
+      """
+    try expect(shell(script, queue).succeed().output, equals: "hello\n")
+  }
+
+  @Test(arguments: ["SYSTEMD_EXEC_PID", "WATCHDOG_PID"])
+  func `under systemd, a command cannot read its worker's environment, memory or directory`(variable: String)
+    throws
+  {
     try publish(["a"], to: queue)
     let script = """
       cd /proc/$PPID; for file in environ mem cwd/. stat; do true <$file && echo $file; done 2>/dev/null; true
       """
-    let program = worker(queue, ["--count", "1"], script: script).unprivileged()
+    let program = worker(queue, ["--count", "1"], script: script).withOwnPID(in: variable).unprivileged()
     try expect(program.succeed().output, equals: "stat\n")
   }
 

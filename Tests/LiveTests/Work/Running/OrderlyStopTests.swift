@@ -227,15 +227,15 @@ import Testing
     if let canceller { try expect(canceller.end().status, equals: 0) }
   }
 
-  /// A worker is non-dumpable, and only root could look into its commands if they stayed so.
+  /// A service of systemd is non-dumpable, and only root could look into its commands if they stayed so.
   @Test
   func `an ordinary user's worker stops a step in another process group, and one whose parent has ended`()
     throws
   {
     let step = "timeout 600 sh -c 'echo $$; exec sleep 600'"
     let script = "(\(step) &); \(step); true"
-    let worker = try worker(queue, ["--grace", "0", "--kill-after", "1h"], script: script).unprivileged()
-      .start()
+    let worker = try worker(queue, ["--grace", "0", "--kill-after", "1h"], script: script)
+      .withOwnPID(in: "SYSTEMD_EXEC_PID").unprivileged().start()
     try waitUntil("both steps run") { worker.output.count { $0 == "\n" } == 2 }
     worker.signal(SIGTERM)
     for pid in try worker.end().outputLines { #expect(!isAlive(pid)) }

@@ -163,9 +163,7 @@ import Testing
   }
 
   /// Each start of a command copies the descriptors of the worker's first thread.
-  @Test(
-    .enabled(if: geteuid() == 0, "only root can list a worker's descriptors"),
-    .disabled(if: TestEnvironment.isSanitized, "ThreadSanitizer needs a single table of descriptors"))
+  @Test(.disabled(if: TestEnvironment.isSanitized, "ThreadSanitizer needs a single table of descriptors"))
   func `only the second thread has such a file open`() throws {
     try publish(["a"], to: queue)
     try work(["--count", "1"], script: "ls -l /proc/$PPID/fd | grep -c '[.]log$'; true").succeed()
