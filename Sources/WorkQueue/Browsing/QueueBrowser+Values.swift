@@ -65,6 +65,8 @@ extension QueueBrowser {
     package var maxCount: Int?
     /// The headers that a task must have, with their values.
     package var requiredHeaders: [FieldTable.Entry] = []
+    /// The texts that a task must all contain, each in its body or in what its headers say about its last failure.
+    package var requiredTexts: [String] = []
     /// The message IDs of which a task must have one, unless the set is empty.
     package var messageIDs: Set<String> = []
     /// The work queue from which a task must have been parked, if that matters.
@@ -77,7 +79,9 @@ extension QueueBrowser {
     package init() {}
 
     /// Whether the filter selects every task, up to `maxCount`.
-    var includesAll: Bool { requiredHeaders.isEmpty && messageIDs.isEmpty && workQueue == nil }
+    var includesAll: Bool {
+      requiredHeaders.isEmpty && requiredTexts.isEmpty && messageIDs.isEmpty && workQueue == nil
+    }
 
     /// Returns whether the filter selects a task.
     ///
@@ -90,11 +94,24 @@ extension QueueBrowser {
       guard messageIDs.isEmpty || message.properties.messageID.map(messageIDs.contains) == true else {
         return false
       }
-      return requiredHeaders.allSatisfy { required in
+      let hasHeaders: Bool = requiredHeaders.allSatisfy { required in
         guard let value = message.properties.headers?[required.name] else { return false }
         if value == required.value { return true }
         return value.scalarText != nil && value.scalarText == required.value.scalarText
       }
+      return hasHeaders && containsRequiredTexts(message)
+    }
+
+    private func containsRequiredTexts(_ message: Message) -> Bool {
+      guard !requiredTexts.isEmpty else { return true }
+      let headers: FieldTable? = message.properties.headers
+      // The reason and the error line that users see can differ from the headers, which may have colour codes.
+      let failureTexts: [String?] = [
+        LastFailure(headers: headers).reason, headers?[TaskHeaders.reason]?.scalarText,
+        TaskHeaders.errorLine(in: headers), headers?[TaskHeaders.stderr]?.scalarText,
+      ]
+      let parts: [[UInt8]] = failureTexts.compactMap { $0?.octets } + [message.body]
+      return requiredTexts.allSatisfy { text in parts.contains { $0[...].contains(text: text) } }
     }
   }
 

@@ -56,7 +56,11 @@ final class IDSelection {
   func warnAboutUnmatchedIDs(in sources: String, filter: QueueBrowser.Filter, console: Console) {
     let unmatchedIDs = typedIDs.filter { !foundIDs.contains(messageID(for: $0)) }
     guard !unmatchedIDs.isEmpty else { return }
-    let subject = filter.requiredHeaders.isEmpty ? "no task" : "no task with these headers"
+    var conditions: [String] = []
+    if !filter.requiredHeaders.isEmpty { conditions.append("these headers") }
+    if !filter.requiredTexts.isEmpty { conditions.append("this text") }
+    let subject: String =
+      conditions.isEmpty ? "no task" : "no task with \(conditions.joined(separator: " and "))"
     let noun = unmatchedIDs.count == 1 ? "id" : "ids"
     let advice =
       unmatchedIDs.contains(where: \.isTooShort) ? " (give at least eight characters of a random id)" : ""

@@ -1,0 +1,17 @@
+internal import SystemSupport
+
+extension ArraySlice<UInt8> {
+  /// Returns whether the bytes contain those of a text, which must not be empty.
+  ///
+  /// The standard library's search is not specialised for bytes, and so is slow for large bodies.
+  func contains(text: String) -> Bool {
+    let pattern: [UInt8] = text.octets
+    assert(!pattern.isEmpty, "every sequence contains the empty text")
+    var unread: ArraySlice<UInt8> = self
+    while let start = unread.firstIndex(of: pattern[0]) {
+      if unread[start...].starts(with: pattern) { return true }
+      unread = unread[(start + 1)...]
+    }
+    return false
+  }
+}
