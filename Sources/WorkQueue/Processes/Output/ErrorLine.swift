@@ -3,14 +3,19 @@ internal import SystemSupport
 /// Chooses the line of a command's stderr that says why the command has failed.
 ///
 /// That is the last line, without colour codes, that is neither blank nor part of the end of a stack trace. Such an end
-/// consists of indented frames, of the block of properties that Node prints after them, and of Node's footer.
+/// consists of frames, their headings, the block of properties that Node prints after them, and a runtime's footer. Ruby
+/// and Rust mark where an error of several lines begins, so for these the error's first line is chosen.
 enum ErrorLine {
   private typealias Bytes = ArraySlice<UInt8>
 
   /// A longer line loses its middle.
   private static let maxSize: Int = 1024
   private static let framePrefixes: [String] = ["at ", "... "]
-  private static let footerPrefixes: [String] = ["Node.js v", "(Use `node --trace-"]
+  private static let remarkPrefixes: [String] = ["Node.js v", "(Use `node --trace-", "Emitted 'error' event"]
+  /// The beginnings of the lines that Go prints between its error and a frame.
+  private static let goHeadingPrefixes: [String] = ["goroutine ", "[signal SIG", "runtime stack:", "..."]
+  /// How many lines before a trace are searched for the beginning of the error.
+  private static let maxLinesPerError: Int = 20
   private static let escape: UInt8 = 0x1b
   /// The bytes that end an escape sequence, such as the "m" of a colour.
   private static let finalBytesOfEscape: ClosedRange<UInt8> = 0x40...0x7e
@@ -21,7 +26,15 @@ enum ErrorLine {
     while let line = popLastLine(&unread) {
       if line.elementsEqual("}".utf8), let beforeBlock = droppingOpenBlock(from: unread) {
         unread = beforeBlock
-      } else if !isFrameOrFooter(line) {
+      } else if let beforeFrame = droppingGoFrame(endingWith: line, from: unread) {
+        unread = beforeFrame
+      } else if let beforeTrace = droppingRustTrace(endingWith: line, from: unread) {
+        if let error = rustError(atEndOf: beforeTrace) { return text(of: error) }
+        unread = beforeTrace
+      } else if isRubyFrame(line) {
+        unread = droppingLastLines(of: unread, while: isRubyFrame)
+        if let error = rubyError(atEndOf: unread) { return text(of: error) }
+      } else if !isFrameOrRemark(line) {
         return text(of: line)
       }
     }
@@ -37,10 +50,73 @@ enum ErrorLine {
   /// Returns whether a byte ends a line; a progress bar ends each of its states with a carriage return.
   static func isLineEnd(_ byte: UInt8) -> Bool { byte == UInt8(ascii: "\n") || byte == UInt8(ascii: "\r") }
 
-  private static func isFrameOrFooter(_ line: Bytes) -> Bool {
-    let prefixes = isIndented(line) ? framePrefixes : footerPrefixes
+  private static func isFrameOrRemark(_ line: Bytes) -> Bool {
+    let prefixes = isIndented(line) ? framePrefixes : remarkPrefixes
     let words = line.drop(while: isSpace)
     return prefixes.contains { words.starts(with: $0.utf8) }
+  }
+
+  private static func isRubyFrame(_ line: Bytes) -> Bool {
+    line.starts(with: "\tfrom ".utf8) && line.contains(text: ":in ")
+  }
+
+  /// Returns the line such as "job.rb:2:in 'f': no width (KeyError)", after which Ruby may quote code and suggest names.
+  private static func rubyError(atEndOf output: Bytes) -> Bytes? {
+    lastLines(of: output).last { !isIndented($0) && $0.contains(text: ":in ") }
+  }
+
+  /// Returns the first line of a panic's message, which follows the panic's location from Rust 1.73 on.
+  private static func rustError(atEndOf output: Bytes) -> Bytes? {
+    let lines: [Bytes] = lastLines(of: output)
+    guard let index = lines.lastIndex(where: { $0.contains(text: " panicked at ") }) else { return nil }
+    return lines[index].last == UInt8(ascii: ":") ? lines[(index + 1)...].first : lines[index]
+  }
+
+  /// Returns the output before Rust's note or backtrace; nil unless `line`, which follows `output`, ends one of these.
+  private static func droppingRustTrace(endingWith line: Bytes, from output: Bytes) -> Bytes? {
+    let isNote: Bool = line.starts(with: "note: ".utf8) && line.contains(text: "RUST_BACKTRACE=")
+    let isNumbered: Bool = isIndented(line) && line.drop(while: isSpace).first.map(isDigit) == true
+    guard isNote || isNumbered else { return nil }
+    // Only the heading tells frames from a numbered list of an error's causes.
+    var unread: Bytes = droppingLastLines(of: output, while: isIndented)
+    let heading: String? = popLastLine(&unread).map(text)
+    if heading?.lowercased() == "stack backtrace:" { return unread }
+    return isNote ? output : nil
+  }
+
+  /// Returns the output before a frame of Go and its headings; nil unless `line`, which follows `output`, ends a frame.
+  ///
+  /// A frame has a line for its function and one for its location. `go run` adds the exit status to the last frame.
+  private static func droppingGoFrame(endingWith line: Bytes, from output: Bytes) -> Bytes? {
+    var unread: Bytes = output
+    let location: Bytes? = line.starts(with: "exit status ".utf8) ? popLastLine(&unread) : line
+    guard let location, isGoLocation(location) else { return nil }
+    guard let function = popLastLine(&unread), !isIndented(function) else { return nil }
+    return droppingLastLines(of: unread) { heading in
+      goHeadingPrefixes.contains { heading.starts(with: $0.utf8) }
+    }
+  }
+
+  /// Returns whether a line is like "\t/src/job.go:4 +0x9d"; the frame of an inlined function has no offset.
+  private static func isGoLocation(_ line: Bytes) -> Bool {
+    guard line.first == UInt8(ascii: "\t") else { return false }
+    return line.contains(text: " +0x")
+      || line.reversed().drop(while: isDigit).starts(with: ".go:".utf8.reversed())
+  }
+
+  private static func droppingLastLines(of output: Bytes, while isDropped: (Bytes) -> Bool) -> Bytes {
+    var kept: Bytes = output
+    var unread: Bytes = output
+    while let line = popLastLine(&unread), isDropped(line) { kept = unread }
+    return kept
+  }
+
+  /// Returns the last `maxLinesPerError` lines that are not blank, in their order.
+  private static func lastLines(of output: Bytes) -> [Bytes] {
+    var unread: Bytes = output
+    var lines: [Bytes] = []
+    while lines.count < maxLinesPerError, let line = popLastLine(&unread) { lines.append(line) }
+    return lines.reversed()
   }
 
   /// Returns the output up to the " {" of the block of indented lines at its end; nil if it has no such block.
@@ -92,6 +168,9 @@ enum ErrorLine {
   }
 
   private static func isIndented(_ line: Bytes) -> Bool { line.first.map(isSpace) == true }
+  private static func isDigit(_ byte: UInt8) -> Bool {
+    (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)
+  }
   private static func isSpace(_ byte: UInt8) -> Bool {
     byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t")
   }

@@ -43,6 +43,26 @@ import Testing
     #expect(headers[TaskHeaders.errorLine] == nil)
   }
 
+  @Test(arguments: [
+    "Error: CAUSE\nEmitted 'error' event on ReadStream instance at:\n    at emit {\n  errno: -2\n}\n\(footer)",
+    "j.rb:1:in `f': CAUSE (KeyError)\n\tfrom j.rb:2:in `f'\n\t ... 9 levels...\n\tfrom j.rb:4:in `<main>'\n",
+    "j.rb:2:in 'f': CAUSE\n\n a.upcas\n  ^^^^^^\nDid you mean?  upcase\n\tfrom j.rb:4:in '<main>'\n",
+    "cannot copy\n\tfrom CAUSE\n",
+    "thread 'main' panicked at j.rs:1:6:\nCAUSE\n  left: 1\n right: 2\nnote: run with `RUST_BACKTRACE=1`\n",
+    "thread 'main' panicked at 'CAUSE', j.rs:1:6\nnote: run with `RUST_BACKTRACE=1`\n",
+    "thread 'main' panicked at j.rs:1:6:\nCAUSE\nstack backtrace:\n   0: j::main\nnote: `RUST_BACKTRACE=full`\n",
+    "Error: CAUSE\n\nStack backtrace:\n   0: j::main\n   1: start\n             at start.c:3\n",
+    "Error: cannot load\n\nCaused by:\n    0: cannot open\n    1: CAUSE\n",
+    "panic: CAUSE\n\ngoroutine 1 [running]:\nmain.main()\n\t/j.go:4 +0x9d\nexit status 2\n",
+    "panic: CAUSE\n[signal SIGSEGV]\n\ngoroutine 6 [running]:\nmain.f(...)\n\t/j.go:3\ncreated by main.main\n\t/j.go:4 +0x85\n",
+    "checking\n\tj.go:4: CAUSE\n",
+    "converting\nexit status 1 of CAUSE\n",
+  ])
+  func `is the error before the traces of Node, Ruby, Rust and Go`(stderr: String) throws {
+    let expected = try #require(stderr.split(separator: "\n").first { $0.contains("CAUSE") })
+    #expect(TaskHeaders.errorLine(in: headers(after: stderr)) == String(expected.drop(while: \.isWhitespace)))
+  }
+
   @Test(arguments: ["", "\n \n"])
   func `a command that has said nothing has none`(stderr: String) {
     #expect(TaskHeaders.errorLine(in: headers(after: stderr)) == nil)
