@@ -41,6 +41,8 @@ final class BodyTransformer {
     do throws(RunResult) {
       let setup = Command.Setup(capturesStdout: true)
       let child = try command.start(ParkedTask(delivery: task, queueName: workQueue), setup: setup)
+      // Only the broker limits the size of the new body.
+      child.output.removeStdoutLimit()
       supervisor.add(CommandRun(child))
     } catch {
       startFailure = error

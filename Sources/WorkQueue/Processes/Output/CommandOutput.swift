@@ -50,6 +50,8 @@ final class CommandOutput {
   ///
   /// This is the default `max_message_size` of RabbitMQ 4.
   static let maxCapturedStdoutSize: Int = 16 << 20
+  /// How much of a captured stdout is stored; the additional byte shows that the output has exceeded its limit.
+  private static let maxStoredStdoutSize: Int = maxCapturedStdoutSize + 1
   /// The limit for the bytes that are forwarded in one turn of the event loop, so that a flood delays nothing else.
   static let maxBytesPerTurn: Int = 1 << 18
   /// The capacity to which any command can enlarge its pipe, and so the limit for what it can leave there at its exit.
@@ -80,7 +82,9 @@ final class CommandOutput {
     self.file = file
     self.mode = mode
     self.pipes = pipes
-    stdoutBuffer = capturesStdout ? CommandOutputBuffer(temporaryDirectory: temporaryDirectory) : nil
+    stdoutBuffer =
+      capturesStdout
+      ? CommandOutputBuffer(temporaryDirectory: temporaryDirectory, maxSize: Self.maxStoredStdoutSize) : nil
     // Fail before the command starts. Otherwise it would do its work, and its output would be lost.
     let mayNeedDisk = capturesStdout || (!isStreamed && file == nil)
     if mayNeedDisk, Files.isDiskFull(temporaryDirectory) { throw SystemError(code: ENOSPC) }
@@ -103,7 +107,8 @@ final class CommandOutput {
       if mode == .tagged {
         source.lineTagger = LineTagger(number: number)
       } else {
-        source.buffer = CommandOutputBuffer(temporaryDirectory: temporaryDirectory)
+        let maxSize: Int = mode == .captured && stream == .stdout ? Self.maxStoredStdoutSize : .max
+        source.buffer = CommandOutputBuffer(temporaryDirectory: temporaryDirectory, maxSize: maxSize)
       }
       sources.append(source)
     }
@@ -150,6 +155,12 @@ final class CommandOutput {
   }
 
   // MARK: While the command runs
+
+  /// Stores a captured stdout of any size; call this before the first read.
+  func removeStdoutLimit() {
+    assert(capturedStdout(upTo: 1).isEmpty, "no output has been read, so none has been discarded")
+    stdoutBuffer?.maxSize = .max
+  }
 
   /// Makes the event loop wait for each channel to be readable or, if it is blocked, for workq's output to be writable.
   ///

@@ -18,15 +18,21 @@ final class CommandOutputBuffer {
   private var size: Int = 0
   /// Whether creating or writing the file has failed, as on a full disk, so that all later output is discarded.
   private(set) var isTruncated: Bool = false
+  /// The number of bytes after which output is discarded because nobody would read it; that is not `isTruncated`.
+  var maxSize: Int
 
-  init(temporaryDirectory: String) { self.temporaryDirectory = temporaryDirectory }
+  init(temporaryDirectory: String, maxSize: Int) {
+    self.temporaryDirectory = temporaryDirectory
+    self.maxSize = maxSize
+  }
 
   deinit {
     if let fileDescriptor { close(fileDescriptor) }
   }
 
-  func append(_ newBytes: [UInt8]) {
-    guard !isTruncated else { return }
+  func append(_ output: [UInt8]) {
+    guard !isTruncated, size < maxSize else { return }
+    let newBytes: [UInt8] = output.count <= maxSize - size ? output : Array(output.prefix(maxSize - size))
     if fileDescriptor == nil, size + newBytes.count <= Self.maxSizeInMemory {
       bytes += newBytes
       size += newBytes.count

@@ -9,6 +9,8 @@ package enum OutputMode: Equatable, Sendable {
   /// A task's output is printed when the task has ended, and a newline is added to text that does not end with one.
   case grouped
   /// A task's output is handed over unchanged when the task has ended, and the receiver prints only stderr.
+  ///
+  /// Stdout ends one byte after `CommandOutput.maxCapturedStdoutSize`.
   case captured
   /// The output of each process goes to an `OutputFile` in this directory at once, and is not printed.
   case files(in: FilePath)
