@@ -90,7 +90,8 @@ enum PeekReport {
     let entries = task.message.properties.headers?.entries ?? []
     let otherEntries = entries.filter { entry in
       let isDeathHeader =
-        entry.name == "x-death" || entry.name.wholeMatch(of: #/x-(first|last)-death-.*/#) != nil
+        entry.name == "x-death" || entry.name.hasPrefix("x-first-death-")
+        || entry.name.hasPrefix("x-last-death-")
       if omittingDeathHeaders, isDeathHeader { return false }
       return entry.name != TaskHeaders.stderr && !labelsByHeader.contains { $0.key == entry.name }
     }
