@@ -12,6 +12,13 @@ groups:
         annotations:
           summary: "{{ $labels.worker }} has not run for five minutes"
 
+      # Outside systemd, the file of a killed worker stays, and still says "connected". To end the alert, restart the
+      # worker or delete the file.
+      - alert: WorkqMetricsStale
+        expr: time() - max without (queue) (workq_last_update_timestamp_seconds and workq_connected == 1) > 300
+        annotations:
+          summary: "{{ $labels.worker }} has not written its metrics for five minutes"
+
       # The range also covers a worker that keeps failing at its start, whose file only a few scrapes find.
       - alert: WorkqWorkerDisconnected
         expr: max without (queue) (max_over_time(workq_connected[5m])) == 0

@@ -19,6 +19,25 @@ tests:
       - { eval_time: 24h, alertname: WorkqWorkerDead, exp_alerts: *dead }
       - { eval_time: 24h11m, alertname: WorkqWorkerDead }
 
+  - name: the file of a killed worker is stale, once for all its queues, and a stopped worker gets no second alert
+    interval: 1m
+    input_series:
+      - { series: 'workq_connected{queue="a",worker="killed"}', values: 1x20 }
+      - { series: 'workq_connected{queue="b",worker="killed"}', values: 1x20 }
+      - { series: 'workq_connected{queue="a",worker="runs"}', values: 1x20 }
+      - { series: 'workq_connected{queue="a",worker="stopped"}', values: 1x9 0x10 }
+      - { series: 'workq_last_update_timestamp_seconds{queue="a",worker="killed"}', values: 0+60x9 600x10 }
+      - { series: 'workq_last_update_timestamp_seconds{queue="b",worker="killed"}', values: 0+60x9 600x10 }
+      - { series: 'workq_last_update_timestamp_seconds{queue="a",worker="runs"}', values: 0+60x20 }
+      - { series: 'workq_last_update_timestamp_seconds{queue="a",worker="stopped"}', values: 0+60x9 600x10 }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: WorkqMetricsStale }
+      - eval_time: 16m
+        alertname: WorkqMetricsStale
+        exp_alerts:
+          - exp_labels: { worker: killed }
+            exp_annotations: { summary: killed has not written its metrics for five minutes }
+
   - name: a worker is disconnected if it has lost its broker, or keeps failing at its start
     interval: 1m
     input_series:

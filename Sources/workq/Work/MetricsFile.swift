@@ -139,6 +139,10 @@ final class MetricsFile: WorkerObserver {
     addValue("connected", type: .gauge, help: "Whether the worker is connected to a broker.") { _ in
       isConnected ? 1 : 0
     }
+    addValue("last_update_timestamp_seconds", type: .gauge, help: "When the worker wrote these metrics.") {
+      _ in
+      WallClock.secondsSince1970
+    }
     return lines.joined(separator: "\n") + "\n"
   }
 

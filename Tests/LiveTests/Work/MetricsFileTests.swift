@@ -30,6 +30,7 @@ import Testing
     let second = try worker(queue, ["--metrics", file], script: "true").run()
     #expect(second.status == 73)
     #expect(second.error.contains("another worker writes to it"), "\(second.error)")
+    let stopTime = time(nil)
     running.signal(SIGTERM)
     try expect(running.end().status, equals: 0)
     let text = try String(contentsOfFile: file, encoding: .utf8)
@@ -40,6 +41,8 @@ import Testing
     #expect(text.contains(#"workq_run_seconds_bucket{\#(labels),le="+Inf"} 3"#), "\(text)")
     #expect(text.contains(#"workq_run_seconds_count{\#(labels)} 3"#), "\(text)")
     #expect(text.contains(#"workq_connected{\#(labels)} 0"#), "\(text)")
+    let update = try #require(text.firstMatch(of: /workq_last_update_timestamp_seconds\{.*\} (\d+)/)).1
+    #expect((stopTime...time(nil)).contains(Int(update) ?? 0))
     let checked = try Program(
       "\(TestEnvironment.repository)/.build/prometheus/usr/bin/promtool", ["check", "metrics"]
     ).run(input: Array(text.utf8))
