@@ -9,7 +9,7 @@ struct PublishTally {
     var count: Int = 0
     /// The numbers of the first records that have failed, in at most `maxRangesPerGroup` ranges.
     var recordRanges: [ClosedRange<Int>] = []
-    /// The names of some of the tasks, which are shown instead of the numbers.
+    /// The quoted names of some of the tasks, which are shown instead of the numbers.
     var taskNames: [String] = []
 
     mutating func add(recordNumber: Int, taskName: String?) {
@@ -27,7 +27,7 @@ struct PublishTally {
 
     private var nameList: String {
       let more = count > taskNames.count ? " and \(count - taskNames.count) more" : ""
-      return taskNames.map { "'\($0)'" }.joined(separator: ", ") + more
+      return taskNames.joined(separator: ", ") + more
     }
 
     private var recordList: String {

@@ -27,6 +27,9 @@ enum TaskName {
     return "\(text.prefix(fittingWidth: logWidth - 1 - path.displayWidth))…\(path)"
   }
 
+  /// Returns whether a name lacks a part of its body, so that other tasks may have the same name.
+  static func isShortened(_ name: String) -> Bool { name.unicodeScalars.contains("…") }
+
   private static func plainText(of body: [UInt8], width: Int) -> String {
     let body = body.last == UInt8(ascii: "\n") ? Array(body.dropLast()) : body
     guard !body.isEmpty else { return "(empty)" }

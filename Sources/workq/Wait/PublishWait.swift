@@ -132,7 +132,7 @@ struct PublishWait {
       let reason = FailureReason.withHint(failure.reason)
       let error = AMQPError(.invalidMessage, operation: "work", detail: prefix + reason)
       tally.recordFailure(
-        recordNumber: failure.taskNumber, error: error, taskName: failure.bodyExcerpt.map(TaskName.forLog))
+        recordNumber: failure.taskNumber, error: error, taskName: quotedName(of: failure))
     }
     let namesAll = tally.namedCount == tasks.failedCount
     let hint = failureHint(for: tasks, namesAll: namesAll)
@@ -141,6 +141,12 @@ struct PublishWait {
     }
     let counts = "\(NumberFormat.grouped(tasks.failedCount)) of \(NumberFormat.taskCount(tasks.count))"
     return "\(counts) failed: \(tally.failureSummary)\(hint)"
+  }
+
+  /// Returns the name of a failed task in quotation marks, after the record's number if the name is shortened.
+  private func quotedName(of failure: AwaitedTasks.Failure) -> String? {
+    guard let name = failure.bodyExcerpt.map(TaskName.forLog) else { return nil }
+    return isBatch && TaskName.isShortened(name) ? "record \(failure.taskNumber) '\(name)'" : "'\(name)'"
   }
 
   /// Says where to find more about the parked and the dropped tasks, with a semicolon before each place.

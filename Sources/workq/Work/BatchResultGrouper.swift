@@ -16,7 +16,8 @@ final class BatchResultGrouper {
   func add(_ message: WorkReport.ResultMessage, of task: HeldTask) {
     guard let index = groups.firstIndex(where: { $0.message == message }) else {
       groups.append(
-        Group(message: message, firstTaskTitle: task.title, taskNumbers: task.number...task.number))
+        Group(
+          message: message, firstTaskTitle: message.title(for: task), taskNumbers: task.number...task.number))
       return
     }
     let numbers = groups[index].taskNumbers

@@ -37,7 +37,7 @@ final class LossReport {
         + "(declare it without --expires and --auto-delete)"
     case .killedBackgroundProcesses(let task):
       unreportedKillCount += 1
-      lastKillTitle = task?.title
+      lastKillTitle = task?.identifyingTitle
       return takeKillWarningIfDue()
     case .outputFileFailed(let path, let reason):
       return "cannot write to '\(path)': \(reason); the command continues, but its output is incomplete"

@@ -10,6 +10,8 @@ extension WorkReport {
     /// Whether the task has failed, was stopped, or will be redelivered, which makes the message a warning.
     let isProblem: Bool
 
+    func title(for task: HeldTask) -> String { isProblem ? task.identifyingTitle : task.title }
+
     func prefixed(withTitle title: String) -> ResultMessage {
       ResultMessage(text: "\(title): \(text)", isProblem: isProblem)
     }

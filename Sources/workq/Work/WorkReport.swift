@@ -187,7 +187,7 @@ struct WorkReport {
     if let batchResults {
       batchResults.add(message, of: task)
     } else {
-      printResultLine(message.prefixed(withTitle: task.title))
+      printResultLine(message.prefixed(withTitle: message.title(for: task)))
     }
   }
 

@@ -7,6 +7,13 @@ internal import WorkQueue
 extension HeldTask {
   /// The task's number and its shortened body, such as "[17] resize cat.jpg".
   var title: String { "[\(number)] \(TaskName.forLog(delivery.message.body))" }
+  /// The title for a warning, which adds the id to a shortened body, in a form that `--id` accepts.
+  var identifyingTitle: String {
+    let title: String = title
+    guard TaskName.isShortened(title), let id = messageID else { return title }
+    let shortID: String = TypedID.isUUID(id) ? String(id.prefix(TypedID.minAbbreviationLength)) : id
+    return "\(title) (id \(Quoted.escaped(shortID)))"
+  }
   /// How long the task has been running.
   var elapsedTime: Duration { .now - startTime }
   /// The progress that the command has reported, such as ", 40% page 12"; empty if it has reported none.

@@ -60,13 +60,31 @@ import Testing
     let publish = try Program.workq("publish", "--wait", "-q", queue, url).start()
     let log = try worker(queue, ["--count", "1", "--max-attempts", "1"], script: "kill -KILL $$").run().error
     let reason = "killed by SIGKILL (out of memory?)"
-    let name = try #require(log.firstMatch(of: #/\[1\] (.*cat\.jpg.*): attempt 1 of 1 failed/#), "\(log)").1
+    let name = try #require(
+      log.firstMatch(of: #/\[1\] (.*cat\.jpg.*) \(id \w{8}\): attempt 1 of 1 failed/#), "\(log)"
+    ).1
     #expect(log.contains("attempt 1 of 1 failed: \(reason), after"), "\(log)")
     let result = try publish.end()
     #expect(result.error.contains("the task has failed: '\(name)' (\(reason))"), "\(result.error)")
     #expect(!result.error.contains("secret"))
     try #expect(Program.workq("failed", queue).succeed().output.contains(reason))
     try #expect(Program.workq("failed", queue, "--json").succeed().output.contains(#""killed by SIGKILL""#))
+  }
+
+  @Test(arguments: [[], ["--batch", "1"]])
+  func `a shortened name comes with the record's number, and in the worker's log with the id`(mode: [String])
+    throws
+  {
+    let tasks = (1...2).map { "python train.py --model resnet50 --epochs 90 --seed \($0)" }
+    let publish = try Program.workq("publish", "--lines", "--wait", "-q", queue)
+      .start(input: Array(tasks.joined(separator: "\n").utf8))
+    let options = ["--count", "2", "--max-attempts", "1"] + mode
+    let log = try worker(queue, options, script: "grep -q 'seed 1'").run().error
+    let error = try publish.end().error
+    #expect(error.contains("failed: record 2 'python train.py --model resnet50 --epoc…' (exit"), "\(error)")
+    let id = try #require(log.firstMatch(of: /… \(id (\w{8})\): attempt 1/), "\(log)").1
+    try Program.workq("retry", queue, "--id", String(id)).succeed()
+    try expect(bodies(queue), equals: [tasks[1]])
   }
 
   @Test func `does not blame a missing consumer if a worker is busy at the limit`() throws {
