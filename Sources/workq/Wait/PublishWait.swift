@@ -111,12 +111,16 @@ struct PublishWait {
     var queues: [String] = []
     do throws(AMQPError) {
       var connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
-      let connection = try connector.open()
+      var connection = try connector.open()
       defer { connection.close() }
       for queue in waiter.workQueues {
         guard let status = try connection.status(ofQueue: queue), status.consumerCount == 0 else { continue }
         // In a chain of `--then`, an empty queue is usually one that the tasks have left.
-        if status.readyCount > 0 || waiter.workQueues.count == 1 { queues.append(queue) }
+        guard status.readyCount > 0 || waiter.workQueues.count == 1 else { continue }
+        // The broker does not count a worker that waits for its `--rate`, or is busy with another queue.
+        let workers: QueueWorkers? = try settings.askWorkersIfPermitted(of: queue, on: &connection)
+        guard !options.deadline.hasPassed else { break }
+        if (workers?.servingCount ?? 0) == 0 { queues.append(queue) }
       }
     } catch {
       output.console.debug("cannot count the consumers: \(error.detail)")

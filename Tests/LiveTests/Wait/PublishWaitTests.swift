@@ -98,6 +98,25 @@ import Testing
     try gate.write("\n\n")
   }
 
+  @Test(arguments: ["--rate", "--also"])
+  func `does not blame a missing consumer if a worker has no time for the queue`(option: String) throws {
+    let first = option == "--rate" ? queue : freshQueue("other")
+    let gate = try NamedPipe()
+    try TestSupport.publish(["first"], to: first)
+    let options = [option, option == "--rate" ? "1/h" : queue]
+    let worker = try worker(first, options, script: "echo started; read line <'\(gate.path)'").start()
+    try worker.waitForOutput("started")
+    defer { try? gate.write("\n\n") }
+    if option == "--rate" { try gate.write("\n") }
+    try TestSupport.publish(["second"], to: queue)
+    try waitUntil("the worker has cancelled") { try consumers(of: queue) == 0 }
+    // A worker that answers late counts as missing, which can happen on a busy machine.
+    try waitUntil("the message blames no consumer", within: 60) {
+      try publish(1, "--wait=1s").end().error.contains(#/not done after [\d.]+ s \(to wait again/#)
+    }
+    #expect(worker.isRunning)
+  }
+
   @Test func `a parked task that comes back in time is done`() throws {
     let publish = try publish(2)
     _ = try work(["--count", "1"], "false").end()
