@@ -181,17 +181,15 @@ struct Console {
     return ["y", "yes"].contains(input.lowercased())
   }
 
-  /// Writes a message to stderr, with its control characters replaced because it may contain untrusted text.
+  /// Writes a message to stderr as one line, with its control characters replaced because it may contain untrusted text.
   private func writeDiagnostic(_ text: String, severity: Severity) {
     if settings.logsJSON {
       logJSON([.time: WallClock.iso8601, .event: "message", .message: text])
       return
     }
     flush()
-    let lines =
-      text.isPrintableASCII ? [text[...]] : text.split(separator: "\n", omittingEmptySubsequences: false)
     let priority = Self.stderrIsJournal ? "<\(severity.rawValue)>" : ""
-    let text = lines.map { String($0).sanitized }.joined(separator: "\n\(priority)")
+    let text: String = text.sanitized
     var name = "workq:"
     if let color = severity.ansiColorCode, showsColor(on: STDERR_FILENO) {
       name = "\u{1b}[\(color)m\(name)\u{1b}[0m"

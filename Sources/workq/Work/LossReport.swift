@@ -46,8 +46,10 @@ final class LossReport {
     case .outputUndeliverable(let task, let queue, let reason, let isUnroutable):
       guard queue != lastUndeliverableQueue else { return nil }
       lastUndeliverableQueue = queue
+      let canBeDeclared: Bool = isUnroutable && QueueName.validationError(for: queue) == nil
       let advice =
-        isUnroutable ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
+        canBeDeclared
+        ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
       return Self.undeliveredOutputMessage(for: task, queue: queue, reason: reason) + advice
     default:
       return nil
@@ -71,6 +73,6 @@ final class LossReport {
 
   /// Returns the message that the output of a task could not be published for `--reply` or `--then`.
   static func undeliveredOutputMessage(for task: HeldTask, queue: String, reason: String) -> String {
-    "cannot send the output of task \(task.number) to queue '\(queue)': \(reason)"
+    "cannot send the output of task \(task.number) to queue '\(Quoted.escaped(queue))': \(reason)"
   }
 }
