@@ -148,25 +148,24 @@ struct DefaultQueueAdvice {
 
   /// Returns the line that names the other queues, and the command for them.
   private func message(otherQueues queues: [String]) -> String {
-    var operands = queues.prefix(Self.maxSuggestedQueues).map(Quoted.shellWord)
+    "without a queue, '\(reader.rawValue)' uses only '\(defaultQueue)', but \(Quoted.names(queues)) "
+      + "\(queues.count == 1 ? "has" : "have") \(reader.subject) (\(remedy(for: queues)))"
+  }
+
+  private func remedy(for queues: [String]) -> String {
+    var arguments: String = Quoted.queueArgument(queues[0])
     switch reader {
-    case .status, .failed, .ps, .retry: if queues.count > 1 { operands = ["--all-queues"] }
-    case .peek: operands = [operands[0]]
-    case .wait: break
+    case .status, .failed, .ps, .retry: if queues.count > 1 { arguments = "--all-queues" }
+    case .peek: break
+    case .wait: arguments = Quoted.queueOperands(queues.prefix(Self.maxSuggestedQueues))
     // A command that is pasted must not empty a queue that the user has not chosen.
-    case .purge: operands = ["QUEUE"]
-    case .work: operands = [operands[0], "-- COMMAND"]
+    case .purge: return "for another queue: \(settings.connection.suggestedCommand("purge", "QUEUE"))"
+    case .work: arguments += " -- COMMAND"
     // A command with only some of the queues would leave workers running.
-    case .pause:
-      operands = queues.map(Quoted.shellWord) + (settings.control.pauseCommand.isEmpty ? [] : ["-- COMMAND"])
+    case .pause: return "for them: \(Pause(settings: settings).suggestedCommand(for: queues))"
     }
     // A suggested `retry` without the user's filters would retry all tasks.
-    let purpose = reader == .purge ? "for another queue" : "for them"
-    let remedy =
-      settings.move == MoveSettings()
-      ? "\(purpose): \(settings.connection.suggestedCommand(reader.rawValue, operands.joined(separator: " ")))"
-      : "for them, add \(operands[0]) to this command"
-    return "without a queue, '\(reader.rawValue)' uses only '\(defaultQueue)', but \(Quoted.names(queues)) "
-      + "\(queues.count == 1 ? "has" : "have") \(reader.subject) (\(remedy))"
+    guard settings.move == MoveSettings() else { return "for them, add \(arguments) to this command" }
+    return "for them: \(settings.connection.suggestedCommand(reader.rawValue, arguments))"
   }
 }

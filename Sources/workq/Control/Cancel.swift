@@ -111,9 +111,10 @@ struct Cancel {
   /// Returns the advice for a task that no worker has because it still waits in its queue.
   private func waitingTaskAdvice(queue: String, hasFailedQueue: Bool) -> String {
     let id = typedID.isTooShort ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
-    let failedQueue = Quoted.shellWord(RelatedQueueNames(of: queue).failedQueue)
-    let move = settings.connection.suggestedCommand("move", "--id", id, Quoted.shellWord(queue), failedQueue)
-    let declare = settings.connection.suggestedCommand("declare", failedQueue)
+    let failedQueue = RelatedQueueNames(of: queue).failedQueue
+    let move = settings.connection.suggestedCommand(
+      "move", "--id", id, Quoted.queueOperands([queue, failedQueue]))
+    let declare = settings.connection.suggestedCommand("declare", Quoted.queueArgument(failedQueue))
     return "(to park a task that still waits: \(hasFailedQueue ? move : "\(declare) && \(move)"))"
   }
 

@@ -99,9 +99,7 @@ struct Pause {
         default: "\(workerCount) workers are paused, and \(tasks) is running"
         }
       if !continuingQueues.isEmpty {
-        let operands = (queues + continuingQueues).map(Quoted.shellWord).joined(separator: " ")
-        let command = settings.connection.suggestedCommand(
-          "pause", operands, settings.control.pauseCommand.isEmpty ? "" : "-- COMMAND")
+        let command: String = suggestedCommand(for: queues + continuingQueues)
         console.warning(
           "the same workers continue with \(Quoted.names(continuingQueues)) (to pause all: \(command))"
         )
@@ -120,6 +118,18 @@ struct Pause {
       console.warning(
         "cannot tell the workers that the pause is over: \(error.detail); they resume within 30 s")
     }
+  }
+
+  /// Returns the command line that pauses all of these queues.
+  ///
+  /// A name that looks like an option needs `-q`, which takes only one queue, and so gets a nested `pause`.
+  func suggestedCommand(for queues: [String]) -> String {
+    let plainQueues: [String] = queues.filter { !Quoted.looksLikeOption($0) }
+    var arguments: [String] = queues.filter(Quoted.looksLikeOption).map(Quoted.queueArgument)
+    if !plainQueues.isEmpty { arguments.append(Quoted.queueOperands(plainQueues)) }
+    var commands: [String] = arguments.map { settings.connection.suggestedCommand("pause", $0) }
+    if !settings.control.pauseCommand.isEmpty { commands.append("COMMAND") }
+    return commands.joined(separator: " -- ")
   }
 
   private static func unansweredText(_ count: Int) -> String {

@@ -324,7 +324,7 @@ struct Publish {
       for note in settings.terminalNotes { console.info(note) }
     }
     guard (publishSettings.properties.priority ?? 0) > 0 else { return }
-    let name = Quoted.shellWord(queue)
+    let name = Quoted.queueArgument(queue)
     let purge = settings.connection.suggestedCommand("purge", "--delete", name)
     let declare = settings.connection.suggestedCommand("declare", "--type classic --max-priority 10", name)
     console.info(

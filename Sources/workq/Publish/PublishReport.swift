@@ -52,7 +52,7 @@ struct PublishReport {
   /// Reports that nothing is published, because an equal task was published within the period of `--once-per`.
   func reportDuplicate(queue: String, period: Duration, tokenQueue: String) {
     let advice =
-      "(to allow it again: \(settings.connection.suggestedCommand("purge", Quoted.shellWord(tokenQueue))))"
+      "(to allow it again: \(settings.connection.suggestedCommand("purge", Quoted.queueArgument(tokenQueue))))"
     reportSkip(
       reason: "already published in the last \(period.formatted) \(advice)",
       json: [.event: "skipped", .queue: queue])

@@ -98,7 +98,7 @@ extension Failure {
     self.init(
       .configuration,
       message: "\(location): queue '\(queue)' exists with other properties: its \(difference.name) is "
-        + "\(difference.value) (to use it as it is: workq declare \(Quoted.shellWord(queue)))")
+        + "\(difference.value) (to use it as it is: workq declare \(Quoted.queueArgument(queue)))")
   }
 
   /// Explains why the broker refuses to create a queue, such as a property that its type does not have.

@@ -119,7 +119,7 @@ struct Status {
     let subject =
       staleNames.count == 1
       ? "1 listed queue no longer exists" : "\(staleNames.count) listed queues no longer exist"
-    let operands = staleNames.prefix(Self.maxSuggestedNames).map(Quoted.shellWord).joined(separator: " ")
+    let operands = Quoted.queueOperands(staleNames.prefix(Self.maxSuggestedNames))
     let command = settings.connection.suggestedCommand("purge", "--delete --all", operands)
     console.terminalNote("\(subject) (to remove names from the list: \(command))")
   }

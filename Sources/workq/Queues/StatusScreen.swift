@@ -80,9 +80,9 @@ struct StatusScreen: WatchReport {
           status.readyCount == 1 ? "1 task is" : "\(NumberFormat.grouped(status.readyCount)) tasks are"
         let command =
           if let workQueue, reading.member.name == RelatedQueueNames(of: workQueue).failedQueue {
-            "failed \(Quoted.shellWord(workQueue))"
+            "failed \(Quoted.queueArgument(workQueue))"
           } else {
-            "peek \(Quoted.shellWord(reading.member.name))"
+            "peek \(Quoted.queueArgument(reading.member.name))"
           }
         notes.append("\(tasks) parked (to see why: workq \(command))")
       case .work, .retry, .delay, .failed: break

@@ -129,7 +129,7 @@ struct Failed {
     let workers = try settings.askWorkersIfPermitted(of: status.name, on: &connection)
     guard workers?.replies.isEmpty != false else { return nil }
     return "; '\(status.name)' has no worker, and \(NumberFormat.taskCount(status.readyCount)) waiting, "
-      + "perhaps for a retry (to see them: \(settings.connection.suggestedCommand("peek", Quoted.shellWord(status.name))))"
+      + "perhaps for a retry (to see them: \(settings.connection.suggestedCommand("peek", Quoted.queueArgument(status.name))))"
   }
 
   /// Says which queues have no failed tasks.
@@ -163,7 +163,7 @@ struct Failed {
     if settings.targetsAllQueues {
       command.append("--all-queues")
     } else {
-      command.append(settings.hasOnlyFailedQueueName ? "QUEUE" : Quoted.shellWord(families[0].workQueue))
+      command.append(settings.hasOnlyFailedQueueName ? "QUEUE" : Quoted.queueArgument(families[0].workQueue))
       if let failedQueue = settings.queueFamily.failedQueue {
         command += ["--failed-queue", Quoted.shellWord(failedQueue)]
       }

@@ -98,7 +98,7 @@ extension Settings {
         .configuration,
         message: "\(location): there is no queue '\(queue)', and no '\(failedQueue)' (check the name)")
     }
-    let suggestion = connection.suggestedCommand(subcommand.rawValue, Quoted.shellWord(workQueue))
+    let suggestion = connection.suggestedCommand(subcommand.rawValue, Quoted.queueArgument(workQueue))
     return Failure(
       .configuration,
       message: "\(location): there is no queue '\(failedQueue)' (for the tasks in '\(queue)': \(suggestion))")

@@ -57,6 +57,20 @@ enum Quoted {
     return "'\(text.escapingScalars { $0 == "'" ? #"'\''"# : nil })'"
   }
 
+  /// Returns whether workq would take the name of a queue for an option, if the name were an operand.
+  static func looksLikeOption(_ queue: String) -> Bool { queue.utf8.first == UInt8(ascii: "-") }
+
+  /// Returns the arguments that name the only queue of a suggested command, before or after its options.
+  static func queueArgument(_ queue: String) -> String {
+    looksLikeOption(queue) ? "-q \(shellWord(queue))" : shellWord(queue)
+  }
+
+  /// Returns the operands that name several queues, which must be the last arguments of a suggested command.
+  static func queueOperands(_ queues: some Collection<String>) -> String {
+    let words: String = queues.map(shellWord).joined(separator: " ")
+    return queues.contains(where: looksLikeOption) ? "-- \(words)" : words
+  }
+
   /// Encloses text in single quotes, or in double quotes if it contains only single quotes, as Python does.
   private static func quote(_ text: String, escaping mustEscape: (Unicode.Scalar) -> Bool) -> String {
     let scalars = text.unicodeScalars

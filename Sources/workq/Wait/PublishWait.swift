@@ -88,7 +88,7 @@ struct PublishWait {
   private var waitHint: String {
     let queues = waiter.workQueues
     guard !queues.isEmpty else { return "" }
-    let arguments = queues.map(Quoted.shellWord) + waiter.delays.map { "--delay \($0.optionValue)" }
+    let arguments = waiter.delays.map { "--delay \($0.optionValue)" } + [Quoted.queueOperands(queues)]
     let command = settings.connection.suggestedCommand("wait", arguments.joined(separator: " "))
     return " (to wait again for \(Quoted.names(queues)): \(command))"
   }
@@ -160,7 +160,7 @@ struct PublishWait {
       hint += "; the workers' logs name all dropped tasks"
     }
     if tasks.failures.contains(where: { $0.status == .parked }) {
-      let queueOperand = waiter.involvesOtherQueues ? "" : Quoted.shellWord(waiter.workQueue)
+      let queueOperand = waiter.involvesOtherQueues ? "" : Quoted.queueArgument(waiter.workQueue)
       let command = settings.connection.suggestedCommand("failed", queueOperand)
       hint += namesAll ? "; for details: \(command)" : "; to see all: \(command) --list"
     }

@@ -26,7 +26,7 @@ struct PublishWaitReport {
       // The exit code will be 0 although a step is still to run, so `--quiet` must not hide this.
       console.alwaysWarn(
         "the wait ends at a worker with --batch, whose output continues in '\(queue)' "
-          + "(to wait for that, too: \(settings.connection.suggestedCommand("wait", Quoted.shellWord(queue))))"
+          + "(to wait for that, too: \(settings.connection.suggestedCommand("wait", Quoted.queueArgument(queue))))"
       )
     case .outage(let event):
       event.report(to: console)

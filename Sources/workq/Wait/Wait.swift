@@ -108,7 +108,7 @@ struct Wait {
       }
       guard parkedCount > 0 else { continue }
       let option = settings.queueFamily.failedQueue.map { " --failed-queue \(Quoted.shellWord($0))" } ?? ""
-      let command = settings.connection.suggestedCommand("failed", Quoted.shellWord(queue) + option)
+      let command = settings.connection.suggestedCommand("failed", Quoted.queueArgument(queue) + option)
       parkedSummaries.append(
         "\(NumberFormat.taskCount(parkedCount)) of '\(queue)' \(parkedCount == 1 ? "is" : "are") parked "
           + "(to see why: \(command))")

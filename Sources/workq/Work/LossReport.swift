@@ -49,7 +49,7 @@ final class LossReport {
       let canBeDeclared: Bool = isUnroutable && QueueName.validationError(for: queue) == nil
       let advice =
         canBeDeclared
-        ? " (create the queue before you publish: workq declare \(Quoted.shellWord(queue)))" : ""
+        ? " (create the queue before you publish: workq declare \(Quoted.queueArgument(queue)))" : ""
       return Self.undeliveredOutputMessage(for: task, queue: queue, reason: reason) + advice
     default:
       return nil

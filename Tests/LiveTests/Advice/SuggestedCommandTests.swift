@@ -48,6 +48,31 @@ import Testing
     #expect(retry.output == "\(queue).failed -> \(queue): 1 moved\n")
   }
 
+  @Test func `the commands work for a queue whose name looks like an option`() throws {
+    func runSuggestion(of program: Program) throws -> String {
+      try Program.workq(suggestion(in: program.run().error)).succeed().output
+    }
+    try workq("declare", "task_queue").succeed()
+    let id = try workq("publish", "-q", "-x", "--print-id", "cat.jpg").succeed().outputLines[0]
+    try #expect(runSuggestion(of: workq("peek")).contains("cat.jpg"))
+    try expectWait(in: workq("wait").run().error, finds: #""waiting":1"#)
+    _ = try worker("-x", ["--count", "1"], script: "exit 65").at(host.broker).run()
+    try #expect(runSuggestion(of: workq("wait", "-q", "-x")).contains("exit status 65"))
+    try expect(runSuggestion(of: workq("failed", "-q", "-x")), equals: "-x.failed -> -x: 1 moved\n")
+    try expect(runSuggestion(of: workq("cancel", "-q", "-x", id)), equals: "-x -> -x.failed: 1 moved\n")
+  }
+
+  @Test func `the pause has all queues, even if a name looks like an option`() throws {
+    let worker = try worker(queue, ["--also", "-x"], script: "true").at(host.broker).start()
+    for name in [queue, "-x"] {
+      try waitUntil("the worker answers") { try workq("ps", "-q", name).run().error.contains("1 worker on") }
+    }
+    let pause = try Program.workq("pause", "--vhost", host.name, queue, "--", "true").succeed()
+    let replacements = ["workq": TestEnvironment.binary, "COMMAND": "true"]
+    try Program.workq(suggestion(in: pause.error).map { replacements[$0] ?? $0 }).succeed()
+    try worker.waitForError("starting no tasks from '-x'")
+  }
+
   @Test func `a URL is not repeated`() throws {
     try publish(["a"], to: queue, at: host.broker)
     let result = try Program.workq("cancel", "--url", host.broker.url, queue, "some-id").run()
