@@ -28,6 +28,9 @@ package struct TypedID: Hashable, Sendable {
   /// Whether the text is the beginning of some UUID, but too short for `move` and `retry`.
   package var isTooShort: Bool { text.utf8.count < Self.minAbbreviationLength && Self.beginsLikeUUID(text) }
 
+  /// Whether the text is a UUID, or the beginning of one.
+  package var mayBeUUID: Bool { Self.beginsLikeUUID(text) }
+
   /// Returns whether a message ID equals the text, or is a UUID that begins with it.
   package func matches(_ id: String) -> Bool { id == text || (id.hasPrefix(text) && Self.isUUID(id)) }
 

@@ -90,7 +90,7 @@ struct Cancel {
       .tasksFailed,
       message:
         "\(connection.address.location): no worker that answers has a task '\(Quoted.escaped(idPrefix))' "
-        + waitingTaskAdvice(queue: "QUEUE", hasFailedQueue: true))
+        + missingTaskAdvice(queue: nil, hasFailedQueue: true))
   }
 
   /// Returns the message id that the user means among the tasks of the workers.
@@ -104,18 +104,28 @@ struct Cancel {
     throw Failure(
       .tasksFailed,
       message: "\(connection.address.location): no worker of '\(workers.queue)' has a task "
-        + "'\(Quoted.escaped(typedID.text))' \(waitingTaskAdvice(queue: workers.queue, hasFailedQueue: hasFailedQueue))\(note)"
+        + "'\(Quoted.escaped(typedID.text))' \(missingTaskAdvice(queue: workers.queue, hasFailedQueue: hasFailedQueue))\(note)"
     )
   }
 
-  /// Returns the advice for a task that no worker has because it still waits in its queue.
-  private func waitingTaskAdvice(queue: String, hasFailedQueue: Bool) -> String {
-    let id = typedID.isTooShort ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
+  /// Returns the advice for a task that no worker has, because it still waits, or because its text was taken for its id.
+  private func missingTaskAdvice(queue: String?, hasFailedQueue: Bool) -> String {
+    let parking: String = parkingAdvice(queue: queue ?? "QUEUE", hasFailedQueue: hasFailedQueue)
+    guard !typedID.mayBeUUID else { return "(\(parking))" }
+    let list: String = settings.connection.suggestedCommand(
+      "ps", queue.map(Quoted.queueArgument) ?? "--all-queues")
+    return "(cancel takes a task's id, not its text; to see the ids: \(list); \(parking))"
+  }
+
+  private func parkingAdvice(queue: String, hasFailedQueue: Bool) -> String {
+    // Publishers can choose any id, but a file's name or several words are more likely the task's text.
+    let looksLikeBody: Bool = typedID.text.contains(where: "./ ".contains)
+    let id = typedID.isTooShort || looksLikeBody ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
     let failedQueue = RelatedQueueNames(of: queue).failedQueue
     let move = settings.connection.suggestedCommand(
       "move", "--id", id, Quoted.queueOperands([queue, failedQueue]))
     let declare = settings.connection.suggestedCommand("declare", Quoted.queueArgument(failedQueue))
-    return "(to park a task that still waits: \(hasFailedQueue ? move : "\(declare) && \(move)"))"
+    return "to park a task that still waits: \(hasFailedQueue ? move : "\(declare) && \(move)")"
   }
 
   /// Prints what has become of the task on one worker, unless the task had ended before the request arrived.

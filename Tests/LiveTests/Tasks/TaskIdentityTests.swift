@@ -110,6 +110,13 @@ import Testing
     }
   }
 
+  @Test func `cancel names ps if it gets the text of a task`() throws {
+    try Program.workq("declare", queue).succeed()
+    let error = try Program.workq("cancel", queue, "film.mkv").run().error
+    #expect(error.contains("to see the ids: workq ps \(queue);"), "\(error)")
+    #expect(!error.contains("--id film.mkv"), "\(error)")
+  }
+
   @Test func `cancel names the command that parks a waiting task`() throws {
     let id = try Program.workq("publish", "-q", queue, "--print-id", "task").succeed().output.prefix(8)
     let result = try Program.workq("cancel", queue, String(id)).run()
