@@ -210,7 +210,7 @@ final class CopyPublisher {
       outbox.connector.dropConnectionIfBrokersChanged()
     }
     let delay = outbox.scheduleRetry(of: publish, after: error)
-    let operation = "publish the copy of task \(publish.task.number) to '\(publish.routingKey)'"
+    let operation = "publish the copy of task \(publish.task.number) to '\(publish.receivingQueue)'"
     reportDelay(AMQPError(.preconditionFailed, operation: operation, detail: error.detail), retryDelay: delay)
   }
 

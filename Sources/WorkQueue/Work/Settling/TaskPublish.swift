@@ -92,6 +92,12 @@ final class TaskPublish: PendingPublish {
   override var isAwaited: Bool { task.state == .publishing && task.currentPublish === self }
   override var alwaysCreatesQueue: Bool { destination == .nextQueue }
 
+  /// The queue to which the message is sent; a retry's `routingKey` names the work queue until its delay queue is set up.
+  var receivingQueue: String {
+    guard routingKey == queue, case .delayQueue(let delayQueue) = requiredQueue else { return routingKey }
+    return delayQueue.name
+  }
+
   /// The time at which the task stops waiting for the publisher confirm.
   ///
   /// This is `never` once a replacement has been sent. The broker may still enqueue it, so falling back to the original
