@@ -1,4 +1,5 @@
 internal import AMQP
+internal import Glibc
 internal import SystemSupport
 internal import WorkQueue
 
@@ -43,6 +44,8 @@ struct DefaultQueueAdvice {
   private static let timeout: Duration = .seconds(2)
   /// The most queues that the suggested command names.
   private static let maxSuggestedQueues: Int = 5
+  /// How long a person at a terminal gets to stop `pause` before it runs its command beside other queues' workers.
+  private static let secondsToInterrupt: UInt32 = 5
 
   private let settings: Settings
   private let reader: Reader
@@ -97,10 +100,19 @@ struct DefaultQueueAdvice {
       }
     }
     if !queues.isEmpty {
-      console.warning(message(otherQueues: queues))
+      warn(otherQueues: queues)
     } else if reader.showsAllQueuesAtTerminal {
       console.terminalNote("showing only '\(defaultQueue)' (to see all queues, use --all-queues)")
     }
+  }
+
+  private func warn(otherQueues queues: [String]) {
+    let warning: String = message(otherQueues: queues)
+    let runsCommand: Bool = reader == .pause && !settings.control.pauseCommand.isEmpty
+    guard runsCommand, Console.stderrIsTerminal else { return console.warning(warning) }
+    console.warning(
+      "\(warning); press Ctrl-C within \(Self.secondsToInterrupt) s to keep the command from starting")
+    sleep(Self.secondsToInterrupt)
   }
 
   /// Adds the queues that have what the subcommand looks for, and keeps those that were found before an error.

@@ -77,6 +77,12 @@ import Testing
     let paused = try host.workq("pause", "--", "true").succeed()
     #expect(paused.error.contains(advice), "\(paused.error)")
     #expect(paused.error.contains("no workers are running for 'task_queue'"), "\(paused.error)")
+    #expect(!paused.error.contains("Ctrl-C"), "\(paused.error)")
+    let start = Date.now
+    let screen = try host.workq("pause", "--", "date", "+started at %s.%N").inTerminal().succeed().output
+    #expect(screen.contains("\(advice); press Ctrl-C within 5 s"), "\(screen)")
+    let commandStart = try #require(screen.firstMatch(of: /started at ([\d.]+)/).flatMap { Double($0.1) })
+    #expect(commandStart >= start.timeIntervalSince1970 + 5)
     #expect(!worker.error.contains("paused"))
   }
 
