@@ -60,6 +60,13 @@ public final class RunningProgram {
     if isRunning { Glibc.kill(pid, number) }
   }
 
+  /// Returns whether the program is running, and has not yet received a signal that was sent to it.
+  public func hasPendingSignal() throws -> Bool {
+    guard isRunning else { return false }
+    let status = try String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)
+    return status.contains(/(?:SigPnd|ShdPnd):\s*0*[1-9a-f]/)
+  }
+
   /// Types text into the terminal of a program that runs `inTerminal()`.
   public func type(_ text: String) throws {
     try keyboard?.write(contentsOf: Data(text.utf8))

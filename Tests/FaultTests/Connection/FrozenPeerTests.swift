@@ -174,8 +174,10 @@ import Testing
     for (run, program) in all {
       try waitUntil("\(run.point): silence") { run.proxy.hasFrozen || !program.isRunning }
     }
-    for signal in [SIGTERM, SIGINT] {
-      for (_, program) in all { program.signal(signal) }
+    for (_, program) in all { program.signal(SIGTERM) }
+    for (run, program) in all {
+      try waitUntil("\(run.point): the first signal has arrived") { try !program.hasPendingSignal() }
+      program.signal(SIGINT)
     }
     for (run, program) in all {
       // A timeout would end the program after 30 s.

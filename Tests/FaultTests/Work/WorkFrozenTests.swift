@@ -98,6 +98,7 @@ import Testing
     try waitUntil("the reconnect is frozen") { proxy.hasFrozen }
     try expectMeanwhile("timed out after", worker)
     worker.signal(SIGTERM)
+    try worker.wait(for: .stopping)
     worker.signal(SIGTERM)
     _ = try worker.end()
   }

@@ -19,17 +19,20 @@ import Testing
   /// Expects that the command in a message of `publish --wait` finds a task that is left.
   private func expectWait(in message: String, finds text: String) throws {
     let arguments = try suggestion(in: message)
-    let wait = try Program.workq(arguments + ["--json"]).start()
+    let wait = try Program.workq(["--json"] + arguments).start()
     try wait.waitForOutput(text)
     #expect(wait.isRunning)
   }
 
   @Test func `the wait for a delayed task has its delay`() throws {
     try workq("declare", queue).succeed()
-    let publisher = try workq("publish", "-q", queue, "--delay", "3601s", "--wait", "--json", "a").start()
-    try publisher.waitForOutput(#""event":"published""#)
-    publisher.signal(SIGINT)
-    try expectWait(in: publisher.end().error, finds: #""scheduled":1"#)
+    var program = workq("publish", "-q", queue, "--delay", "3601s", "--wait", "a")
+    program.environment["TERM"] = "xterm"
+    let publisher = try program.inTerminal().start()
+    // Only the progress line shows that the wait has begun. An earlier signal would stop the publishing instead.
+    try publisher.waitForOutput("0 done, 1 left")
+    try publisher.type("\u{3}")
+    try expectWait(in: publisher.end().output, finds: #""scheduled":1"#)
   }
 
   @Test func `the wait for a chain has the queue of --then`() throws {

@@ -37,7 +37,7 @@ import Testing
     let publish = try shell(script, queue).start(input: Array(lines(1...10_000).utf8))
     try waitUntil("the pipe is full") { pipe.unread > 60_000 }
     publish.signal(SIGINT)
-    try waitUntil("publish has handled the first signal") { try !isPending(publish) }
+    try waitUntil("publish has handled the first signal") { try !publish.hasPendingSignal() }
     publish.signal(SIGINT)
     try expect(publish.end().status, equals: 128 + SIGINT)
   }
@@ -123,7 +123,7 @@ import Testing
     try waitUntil("publish has read all lines") { pipe.unread == 0 }
     publish.signal(SIGTERM)
     if signals == 2 {
-      try waitUntil("publish has handled the first signal") { try !isPending(publish) }
+      try waitUntil("publish has handled the first signal") { try !publish.hasPendingSignal() }
       publish.signal(SIGTERM)
     }
     let result = try publish.end()
@@ -131,13 +131,6 @@ import Testing
     #expect(result.status == 128 + SIGTERM, "\(result.error)")
     #expect(result.error.contains(": stopped by SIGTERM: 1 of 3001 published: "), "\(result.error)")
     try expect(String(contentsOfFile: failed, encoding: .utf8), equals: lines(1...3000))
-  }
-
-  /// Whether the program has a signal pending.
-  private func isPending(_ program: RunningProgram) throws -> Bool {
-    let status = try String(contentsOfFile: "/proc/\(program.pid)/status", encoding: .utf8)
-    let sets = status.matches(of: /(?:SigPnd|ShdPnd):\s*([0-9a-f]+)/).map { $0.1 }
-    return sets.contains { $0.contains { $0 != "0" } }
   }
 
   @Test func `publish keeps the lines it has read in the spool when it is stopped`() throws {

@@ -86,8 +86,9 @@ import Testing
 
   @Test func `a signal stops the command of retry --through, and its task stays parked`() throws {
     let queue = try parked(2)
-    let retry = try Program.workq("retry", queue, "--through", "sleep 3600").start()
-    try waitUntil("the command has a task") { try waiting(in: "\(queue).failed") < 2 }
+    let file = try TemporaryFile("")
+    let retry = try Program.workq("retry", queue, "--through", "rm '\(file.path)'; sleep 3600").start()
+    try waitUntil("the command runs") { !FileManager.default.fileExists(atPath: file.path) }
     retry.signal(SIGTERM)
     try expect(retry.end().status, equals: 128 + SIGTERM)
     try expect(bodies("\(queue).failed"), equals: ["0", "1"])

@@ -275,6 +275,7 @@ import Testing
     try worker.wait(for: .started)
     try publish(1).waitForError("the workers of '\(queue)' are busy with '\(other)'")
     worker.signal(SIGTERM)
+    try worker.wait(for: .stopping)
     worker.signal(SIGTERM)
     _ = try worker.end()
   }

@@ -274,11 +274,9 @@ import Testing
     let running = try worker(queue, options, script: script).at(Broker.shared.with(url: url)).start()
     try running.waitForError("requeueing the original")
     try expectIdle(running)
-    for _ in 1...2 {
-      running.signal(SIGTERM)
-      // workq ignores a stop signal within 100 ms of the last.
-      usleep(200_000)
-    }
+    running.signal(SIGTERM)
+    try running.wait(for: .stopping)
+    running.signal(SIGTERM)
     _ = try running.end()
   }
 

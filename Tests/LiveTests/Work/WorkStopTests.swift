@@ -185,9 +185,9 @@ import Testing
   {
     let queue = freshQueue()
     try publish(["a", "b"], to: queue)
-    let options = ["-v", "-j", "2", "--prefetch", "2", "--kill-after", "1h"]
+    let options = ["-v", "-j", "2", "--prefetch", "2", "--kill-after", "1h", "--output", "passthrough"]
     let worker = try worker(queue, options, script: "trap '' TERM; echo $$; exec sleep 600").start()
-    try worker.waitForStart(of: 2)
+    try worker.waitForOutput("\n", count: 2)
     worker.signal(signal)
     try worker.wait(for: .finishing(2))
     worker.signal(signal)
@@ -238,6 +238,7 @@ import Testing
     try publish(["a", "b", "c"], to: queue)
     let worker = try worker(queue, ["-v", "--no-ack", "--grace", "300ms"], script: "exec sleep 600").start()
     try worker.waitForStart(of: 1)
+    try worker.waitForState("2 prefetched")
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.error.contains("1 task lost (--no-ack)"), "\(result.error)")

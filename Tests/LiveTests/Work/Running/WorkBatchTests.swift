@@ -242,7 +242,8 @@ import Testing
     let running = try worker(queue, options, script: script).start()
     try publish(["a", "b", "c", "d", "e"], to: queue)
     try running.waitForOutput("run")
-    try waitUntil("all are delivered") { try waiting(in: queue) == 0 }
+    // The state counts the tasks of an incomplete batch as running.
+    try running.waitForState("5 running")
     running.signal(SIGTERM)
     try waitUntil("two are requeued") { try waiting(in: queue) == 2 }
     try #require(FileManager.default.createFile(atPath: gate, contents: nil))

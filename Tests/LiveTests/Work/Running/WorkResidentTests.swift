@@ -321,6 +321,7 @@ import Testing
     let running = try worker(queue, ["--resident=lines", "--window", "3", "--prefetch", "6"], script: script)
       .start()
     try running.waitForOutput("1")
+    try running.waitForState("3 running, 0 done, 3 prefetched")
     running.signal(SIGTERM)
     try running.wait(for: .finishing(3))
     try #require(FileManager.default.createFile(atPath: gate, contents: nil))
@@ -400,6 +401,7 @@ import Testing
     let options = ["-v", "--resident=lines", "-j", "2", "--output", "passthrough"]
     let running = try worker(queue, options, script: script).start()
     try running.wait(for: .done("[1] a"))
+    try running.waitForStart(of: 2)
     running.signal(SIGTERM)
     try running.wait(for: .finishing(1))
     running.signal(SIGTERM)
@@ -440,6 +442,7 @@ import Testing
     let options = ["--resident=lines", "--window", "2", "--grace", "300ms"]
     let running = try worker(queue, options, script: "read x; echo $x; exec sleep 600").start()
     try running.waitForOutput("a")
+    try running.waitForState("2 running")
     running.signal(SIGTERM)
     let result = try running.end()
     #expect(result.status == 0, "\(result.error)")
