@@ -118,7 +118,8 @@ import Testing
     (["move", "a", "b", "c"], "move needs two queues (workq move FROM TO)"),
     (["move", "nightly"], "move needs two queues (workq move FROM TO)"),
     (
-      ["retry", "a", "b"], "retry takes 1 queue, not 'a' and 'b' (to choose tasks by their ids, write --id b)"
+      ["retry", "a", "b"],
+      "retry takes 1 queue, not 'a' and 'b' (to choose tasks by their text, write --grep b; by their ids, --id b)"
     ),
     (["failed", "a", "b"], "failed takes 1 queue, not 'a' and 'b' (see 'workq failed --help')"),
     (

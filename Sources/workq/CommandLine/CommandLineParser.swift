@@ -117,9 +117,12 @@ struct CommandLineParser {
     switch subcommand.operands {
     case .list(let noun, let limit?) where words.count > limit:
       let given = words.map { "'\(Quoted.escaped($0))'" }.joined(separator: " and ")
-      let takesIDs = subcommand.options.contains { $0.longName == "id" }
-      let idOptions = words.dropFirst(limit).map { "--id \(Quoted.escaped(Quoted.shellWord($0)))" }
-      let advice = takesIDs ? "to choose tasks by their ids, write \(idOptions.joined(separator: " "))" : nil
+      let choosesTasks: Bool = subcommand.options.contains { $0.longName == "grep" }
+      let values: [String] = words.dropFirst(limit).map { Quoted.escaped(Quoted.shellWord($0)) }
+      let idOptions: String = values.map { "--id \($0)" }.joined(separator: " ")
+      let advice: String? =
+        choosesTasks
+        ? "to choose tasks by their text, write --grep \(values[0]); by their ids, \(idOptions)" : nil
       throw UsageError("\(name) takes \(limit) \(noun), not \(given)", advice: advice)
     case .queueAndTaskID where words.count > 2:
       throw UsageError("\(name) takes a queue and the id of a task")
