@@ -14,7 +14,7 @@ internal import CRabbitMQ
 /// 3. A channel cannot leave transaction mode, so the mode lasts until the session ends. It begins with the first hold.
 /// 4. The broker handles a channel's methods in order, so a round is safe without the responses to earlier rounds. But
 ///    each rollback sorts all unacked deliveries of the channel. A caller that sends rounds faster than the broker
-///    finishes them makes its acks fall behind without bound, and should wait while `hasPendingCommit`.
+///    finishes them makes its acks fall behind without bound, and should mind `pendingCommitCount`.
 struct AckTransaction {
   private enum State {
     /// The channel is not in transaction mode.
@@ -29,14 +29,13 @@ struct AckTransaction {
 
   private let channel: amqp_channel_t
   private var state: State = .unused
-  private var pendingCommitCount: Int = 0
+  /// The number of `tx.commit` methods that await their `tx.commit-ok`.
+  private(set) var pendingCommitCount: Int = 0
 
   init(channel: amqp_channel_t) { self.channel = channel }
 
   /// Whether the channel is in transaction mode.
   var isSelected: Bool { state != .unused }
-  /// Whether a `tx.commit` awaits its `tx.commit-ok`.
-  var hasPendingCommit: Bool { pendingCommitCount > 0 }
 
   /// Records `tx.commit-ok`.
   mutating func didCommit() { pendingCommitCount = max(0, pendingCommitCount - 1) }

@@ -124,6 +124,6 @@ extension Connection {
 
   /// Whether `settle(_:holdsRest:)` has held deliveries in this session, which rules out publishing.
   package var isInTransactionMode: Bool { taskChannel.transaction.isSelected }
-  /// Whether the broker has yet to confirm settlements that were sent in transaction mode.
-  package var hasPendingCommit: Bool { taskChannel.transaction.hasPendingCommit }
+  /// The number of rounds of settlements that were sent in transaction mode, and that the broker has yet to confirm.
+  package var pendingCommitCount: Int { taskChannel.transaction.pendingCommitCount }
 }

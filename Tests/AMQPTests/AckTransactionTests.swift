@@ -51,13 +51,13 @@ import Testing
 
   @Test func `each round is pending until its own commit is confirmed`() throws {
     _ = try write([settlement(1)], holdsRest: true)
-    #expect(!transaction.hasPendingCommit)
+    #expect(transaction.pendingCommitCount == 0)
     _ = try write([settlement(2)], holdsRest: true)
     _ = try write([settlement(3)], holdsRest: true)
     transaction.didCommit()
-    #expect(transaction.hasPendingCommit)
+    #expect(transaction.pendingCommitCount == 1)
     transaction.didCommit()
-    #expect(!transaction.hasPendingCommit)
+    #expect(transaction.pendingCommitCount == 0)
   }
 
   @Test func `a hold is renewed without a round`() throws {

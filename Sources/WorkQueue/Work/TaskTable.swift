@@ -47,6 +47,7 @@ final class TaskTable {
 
   // MARK: Queries
 
+  var heldCount: Int { tasks.count }
   /// Whether no task is prefetched, running, publishing or reporting.
   ///
   /// Tasks that are kept, are unpublishable or await their redelivery do not count, because the worker can do nothing for

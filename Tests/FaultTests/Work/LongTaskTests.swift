@@ -48,15 +48,24 @@ import Testing
     }
   }
 
-  @Test(.long, .everyVersion) func `acks wait for the previous commit, and a drain waits for the last one`()
+  @Test(.long, .everyVersion)
+  func `acks beside many deliveries wait for the previous commit, and a drain waits for the last one`()
     throws
   {
     let broker = try DisposableBroker.get()
     let queue = freshQueue("rounds")
     let gate = try NamedPipe()
-    try publish(["long"] + (1...100).map { "short\($0)" }, to: queue, at: broker)
-    let script = "read task; if [ $task = long ]; then read x <'\(gate.path)'; fi"
-    let worker = try worker(queue, ["-v", "--drain", "--prefetch", "0"], script: script).at(broker).start()
+    let secondGate = try NamedPipe()
+    let tasks = ["long"] + (1...100).map { "short\($0)" } + ["second"] + (1...1000).map { "late\($0)" }
+    try publish(tasks, to: queue, at: broker)
+    let script = """
+      while read task; do
+        case $task in long) read x <'\(gate.path)';; second) read x <'\(secondGate.path)';; esac
+        echo 0 >&3
+      done
+      """
+    let options = ["-v", "--drain", "--prefetch", "0", "--resident", "--window", "1"]
+    let worker = try worker(queue, options, script: script).at(broker).start()
     try broker.waitForHolds(1)
     let channel = try broker.evaluate(
       """
@@ -74,9 +83,10 @@ import Testing
     // Without a response, the worker sends a round every five seconds.
     let maxCount = 1 + Int((.now - startTime) / .seconds(5))
     #expect((1...maxCount).contains(try #require(Int(commitCount))))
+    try secondGate.write("\n")
     let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.ranges(of: ": started").count == 101)
+    #expect(result.error.ranges(of: ": started").count == tasks.count)
     try expect(drain(queue, at: broker).map(\.text), equals: [])
   }
 }

@@ -26,10 +26,6 @@ final class ConnectionManager {
   /// How long the broker may take to process the last acks before the worker reports that it is waiting.
   private static let quietCloseTimeout: Duration = .seconds(1)
   private static let closeTimeout: Duration = .seconds(30)
-  /// How long settlements are collected while `tx.commit-ok` is missing.
-  ///
-  /// A worker that has no room for more tasks does not read, and the response may lie behind many deliveries.
-  private static let maxCommitWait: Duration = .seconds(5)
   /// This many nacks wait for the end of older tasks, because one `basic.nack` can then cover them all; see `AckBuffer`.
   private static let minPostponedNackCount: Int = 5000
   private static let maxNackDelay: Duration = .seconds(5)
@@ -261,12 +257,15 @@ final class ConnectionManager {
     lastAckTime = environment.timer.turnTime
   }
 
-  /// Returns whether settlements stay in the buffer, so that one round of the transaction is in flight at a time.
+  /// Returns whether settlements stay in the buffer, because earlier rounds of the transaction are in flight.
   ///
   /// A stopping worker has only its running tasks left to settle, and closes the connection behind their rounds.
   private func mustAwaitCommit(on connection: Connection) -> Bool {
-    guard connection.hasPendingCommit, !shutdown.isUnderway else { return false }
-    return !environment.timer.isDueOrSchedule(lastAckTime + Self.maxCommitWait)
+    guard connection.pendingCommitCount > 0, !shutdown.isUnderway else { return false }
+    let wait: Duration = CommitPacing.wait(
+      pendingCommitCount: connection.pendingCommitCount, heldCount: tasks.heldCount,
+      isReading: tasks.isBelowByteLimit)
+    return !environment.timer.isDueOrSchedule(lastAckTime + wait)
   }
 
   /// Returns whether many nacks wait for older tasks, which is worthwhile only while tasks end often.
