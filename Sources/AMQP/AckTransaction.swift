@@ -11,7 +11,8 @@ internal import CRabbitMQ
 ///    final acks, nacks and rejects come between the two. Release builds check this rule, too.
 /// 2. One `basic.ack` with the tag 0 and `multiple` holds all deliveries. Naming a tag that is held already would make
 ///    the broker close the channel.
-/// 3. A channel cannot leave transaction mode, so the mode lasts until the session ends. It begins with the first hold.
+/// 3. A channel cannot leave transaction mode, so the mode lasts until the session ends. It begins with the first hold,
+///    or with `select(to:)`.
 /// 4. The broker handles a channel's methods in order, so a round is safe without the responses to earlier rounds. But
 ///    each rollback sorts all unacked deliveries of the channel. A caller that sends rounds faster than the broker
 ///    finishes them makes its acks fall behind without bound, and should mind `pendingCommitCount`.
@@ -53,6 +54,13 @@ struct AckTransaction {
     if holdsRest { hold(to: &writer) }
   }
 
+  /// Puts the channel into transaction mode, unless it is in that mode already.
+  mutating func select(to writer: inout FrameWriter) {
+    guard state == .unused else { return }
+    append(AMQP_TX_SELECT_METHOD, amqp_tx_select_t(), to: &writer)
+    state = .empty
+  }
+
   private mutating func rollBack(to writer: inout FrameWriter) {
     append(AMQP_TX_ROLLBACK_METHOD, amqp_tx_rollback_t(), to: &writer)
     state = .settling
@@ -84,7 +92,7 @@ struct AckTransaction {
 
   private mutating func hold(to writer: inout FrameWriter) {
     precondition(state != .settling, "the ack that holds deliveries must not be committed")
-    if state == .unused { append(AMQP_TX_SELECT_METHOD, amqp_tx_select_t(), to: &writer) }
+    select(to: &writer)
     append(AMQP_BASIC_ACK_METHOD, amqp_basic_ack_t(delivery_tag: 0, multiple: 1), to: &writer)
     state = .holding
   }

@@ -122,7 +122,12 @@ extension Connection {
     taskChannel.transaction.write(settlements, holdsRest: holdsRest && taskChannel.isOpen, to: &writer)
   }
 
-  /// Whether `settle(_:holdsRest:)` has held deliveries in this session, which rules out publishing.
+  /// Makes each later `settle(_:holdsRest:)` of this session one transaction.
+  package func enterTransactionMode() {
+    if taskChannel.isOpen { taskChannel.transaction.select(to: &writer) }
+  }
+
+  /// Whether this session settles its deliveries in transactions, which rules out publishing.
   package var isInTransactionMode: Bool { taskChannel.transaction.isSelected }
   /// The number of rounds of settlements that were sent in transaction mode, and that the broker has yet to confirm.
   package var pendingCommitCount: Int { taskChannel.transaction.pendingCommitCount }

@@ -9,6 +9,11 @@ struct AckBuffer {
   /// A classic queue sorts each requeued message into those before it. With 90,000 single nacks, RabbitMQ 3.10 did not
   /// respond for a minute.
   private static let minCombinedNackCount: Int = 100
+  /// From this number on, nacks that an older unsettled delivery keeps from being combined are sent in a transaction.
+  ///
+  /// At the commit, RabbitMQ 3.10 to 4.3 passes consecutive nacks to the queue together (`ManyNacksTests`). The number is
+  /// high, because the channel stays in transaction mode.
+  private static let minTransactionNackCount: Int = 500
 
   private var ackTags: [Delivery.Tag] = []
   /// The nacks and rejects.
@@ -26,7 +31,6 @@ struct AckBuffer {
   var needsBarrier: Bool = false
 
   var isEmpty: Bool { ackTags.isEmpty && rejections.isEmpty }
-  var rejectionCount: Int { rejections.count }
 
   /// Buffers the ack, nack or reject of a delivery; `isResult` says that its task was counted as done.
   mutating func add(_ tag: Delivery.Tag, as disposition: Delivery.Disposition, isResult: Bool) {
@@ -79,11 +83,23 @@ struct AckBuffer {
       + [Delivery.Settlement(lastTag, as: .nackRequeue, multiple: true)]
   }
 
+  private static func needsTransaction(_ settlements: [Delivery.Settlement], on connection: Connection)
+    -> Bool
+  {
+    let isRabbitMQ: Bool = BrokerVersion(serverVersion: connection.serverVersion) != nil
+    return isRabbitMQ && settlements.count { $0.disposition == .nackRequeue } >= minTransactionNackCount
+  }
+
   /// Writes all buffered methods to the connection, followed by a barrier if `needsBarrier` is set.
   ///
   /// With `holdsRest`, the unsettled deliveries are kept from timing out; see `HoldSchedule`.
   mutating func flush(to connection: Connection, oldestUnsettledTag: UInt64?, holdsRest: Bool = false) {
-    connection.settle(takeAll(oldestUnsettledTag: oldestUnsettledTag), holdsRest: holdsRest)
+    let hasManyRejections: Bool = rejections.count >= Self.minTransactionNackCount
+    let settlements: [Delivery.Settlement] = takeAll(oldestUnsettledTag: oldestUnsettledTag)
+    if hasManyRejections, Self.needsTransaction(settlements, on: connection) {
+      connection.enterTransactionMode()
+    }
+    connection.settle(settlements, holdsRest: holdsRest)
     // Sending fails only for a method that is larger than a frame, and the barrier's `basic.qos` has only a few bytes.
     if needsBarrier { try? connection.sendBarrier() }
     needsBarrier = false

@@ -26,9 +26,6 @@ final class ConnectionManager {
   /// How long the broker may take to process the last acks before the worker reports that it is waiting.
   private static let quietCloseTimeout: Duration = .seconds(1)
   private static let closeTimeout: Duration = .seconds(30)
-  /// This many nacks wait for the end of older tasks, because one `basic.nack` can then cover them all; see `AckBuffer`.
-  private static let minPostponedNackCount: Int = 5000
-  private static let maxNackDelay: Duration = .seconds(5)
   /// The longest time between two attempts while tasks are claimed, because their redeliveries wait only for a `ClaimWait`.
   private static let maxRetryDelayWithClaims: Duration = .seconds(1)
 
@@ -246,7 +243,6 @@ final class ConnectionManager {
     let isHoldCheckDue = environment.timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
     guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
     let oldestTask = tasks.oldestUnacked(of: queue)
-    if oldestTask != nil, mustPostponeNacks() { return }
     // In transaction mode, acks end the hold, so each flush decides anew.
     let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
     let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
@@ -266,12 +262,6 @@ final class ConnectionManager {
       pendingCommitCount: connection.pendingCommitCount, heldCount: tasks.heldCount,
       isReading: tasks.isBelowByteLimit)
     return !environment.timer.isDueOrSchedule(lastAckTime + wait)
-  }
-
-  /// Returns whether many nacks wait for older tasks, which is worthwhile only while tasks end often.
-  private func mustPostponeNacks() -> Bool {
-    guard queue.pendingAcks.rejectionCount >= Self.minPostponedNackCount else { return false }
-    return !environment.timer.isDueOrSchedule(lastAckTime + Self.maxNackDelay)
   }
 
   /// Returns whether to hold the deliveries now.

@@ -109,6 +109,7 @@ extension BrokerChannel {
   /// Handles `basic.ack`, `basic.nack` and `basic.reject`.
   func settle(_ tag: UInt64, isMultiple: Bool, as disposition: Disposition) {
     let coversAll = isMultiple && tag == 0
+    if coversAll, broker.version >= Broker.Version(4, 3) { world.reportViolation("\(self) needs no hold") }
     func isCovered(_ delivery: UnackedDelivery) -> Bool {
       coversAll || (isMultiple ? delivery.tag <= tag : delivery.tag == tag)
     }

@@ -16,7 +16,6 @@ extension BrokerChannel {
   func handleTransactionSelect() {
     world.log("\(self) begins a transaction")
     if confirms.isEnabled { world.reportViolation("\(self) wants a transaction in confirm mode") }
-    if broker.version >= Broker.Version(4, 3) { world.reportViolation("\(self) needs no transaction") }
     transaction = transaction ?? []
     send(.txSelectOk)
   }
