@@ -25,6 +25,8 @@ package final class HeldTask {
   package private(set) var ackState: AckState = .unacked
   /// The position of `delivery` among all deliveries to this worker, counted from 1.
   var sequenceNumber: Int = 0
+  /// The key of the task among the settling tasks; meaningful only while `state.isSettling`.
+  var settlingNumber: UInt64 = 0
   /// Whether the task counts against the worker's prefetch while its publish is unconfirmed.
   var countsAgainstPrefetch: Bool = true
   /// The publish that the task waits for, or waited for last; an earlier publish of the task is cancelled.

@@ -23,6 +23,14 @@ enum TaskState: CaseIterable {
   /// The worker no longer holds the task: its ack, nack or reject is buffered, or its delivery tag is void.
   case settled
 
+  /// Whether the task's plan has begun, and waits for a confirm, for a redelivery or for the worker's exit.
+  var isSettling: Bool {
+    switch self {
+    case .publishing, .unpublishable, .reporting, .awaitingRedelivery: true
+    case .new, .prefetched, .awaitingClaim, .kept, .running, .settled: false
+    }
+  }
+
   /// Returns whether a task in this state may move to `next`.
   func allowsTransition(to next: TaskState) -> Bool {
     switch (self, next) {

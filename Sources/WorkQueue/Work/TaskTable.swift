@@ -28,6 +28,9 @@ final class TaskTable {
   /// A task that leaves that state is only removed when it reaches the front, so the first element is always
   /// prefetched.
   private var startOrder: Fifo<HeldTask> = Fifo()
+  /// The tasks whose state `isSettling`, at which rules look in every pass, however many tasks are prefetched.
+  private var settlingTasks: TagWindow<HeldTask> = TagWindow()
+  private var lastSettlingNumber: UInt64 = 0
   /// The orphaned tasks by their fingerprints, in the order in which they were orphaned; no list is empty.
   private var orphansByFingerprint: [Int: [HeldTask]] = [:]
   /// The tasks that are prefetched or await a claim.
@@ -68,6 +71,14 @@ final class TaskTable {
   /// Returns the tasks in a state, in the order of their delivery.
   func all(_ state: TaskState) -> [HeldTask] { all { $0.state == state } }
 
+  /// Returns the tasks in a state that `isSettling`, in the order in which their plans began to wait.
+  ///
+  /// Unlike `all(_:)`, this does not look at prefetched and running tasks.
+  func settling(_ state: TaskState) -> [HeldTask] {
+    assert(state.isSettling, "only settling tasks are indexed")
+    return settlingTasks.elements.filter { $0.state == state }
+  }
+
   /// Counts the tasks of one queue that are in a state.
   func count(_ state: TaskState, of queue: TaskQueue) -> Int {
     tasks.elements.count { $0.state == state && $0.queue === queue }
@@ -81,7 +92,7 @@ final class TaskTable {
   /// Returns the tasks that count against the prefetch although they only wait for a publish; nil selects all queues.
   func tasksBlockingPrefetch(of queue: TaskQueue? = nil) -> [HeldTask] {
     guard publishingCount + unpublishableCount > 0 else { return [] }
-    return all { task in
+    return settlingTasks.elements.filter { task in
       let waitsForPublish = task.state == .publishing || task.state == .unpublishable
       return waitsForPublish && task.countsAgainstPrefetch && (queue == nil || task.queue === queue)
     }
@@ -101,6 +112,9 @@ final class TaskTable {
   /// Moves a task to another state; `publish` is what a publishing task waits for.
   func move(_ task: HeldTask, to state: TaskState, with publish: TaskPublish? = nil) {
     assert(publish == nil || state == .publishing, "only a publishing task waits for a publish")
+    if state.isSettling != task.state.isSettling {
+      updateSettlingIndex(for: task, isEntering: state.isSettling)
+    }
     update(task) { task.transition(to: state) }
     if let publish { task.currentPublish = publish }
     if state == .prefetched {
@@ -236,6 +250,17 @@ final class TaskTable {
     let removed = tasks.remove(UInt64(task.sequenceNumber))
     assert(removed === task, "a task is in the table under its sequence number")
     if task.isOrphaned { unindexOrphan(task) }
+  }
+
+  private func updateSettlingIndex(for task: HeldTask, isEntering: Bool) {
+    if isEntering {
+      lastSettlingNumber += 1
+      task.settlingNumber = lastSettlingNumber
+      settlingTasks.append(task, tag: lastSettlingNumber)
+    } else {
+      let removed: HeldTask? = settlingTasks.remove(task.settlingNumber)
+      assert(removed === task, "a settling task is in the index under its number")
+    }
   }
 
   private func indexOrphan(_ task: HeldTask) {

@@ -208,4 +208,16 @@ import Testing
     #expect(isAcknowledged.dropFirst().allSatisfy { $0 })
     #expect(held.isIdle)
   }
+
+  @Test func `a task is among the settling tasks exactly while its plan waits`() {
+    let jobs = add(3)
+    for index in [2, 0, 1] { held.move(jobs[index], to: .publishing) }
+    #expect(held.settling(.publishing).map(\.sequenceNumber) == [3, 1, 2])
+    held.move(jobs[0], to: .reporting)
+    held.move(jobs[2], to: .prefetched)
+    held.move(jobs[2], to: .publishing)
+    held.settle(jobs[1], as: .ack)
+    #expect(held.settling(.publishing).map(\.sequenceNumber) == [3])
+    #expect(held.settling(.reporting).map(\.sequenceNumber) == [1])
+  }
 }

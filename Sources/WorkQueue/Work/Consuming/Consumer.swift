@@ -234,7 +234,9 @@ final class Consumer: MonitoredConsumer {
   /// This waits until no task of the queue is running or about to start. Cancelling promotes the next consumer of a queue
   /// with a single active consumer, and AMQP does not show whether a queue has one. See single-consumer-with-late-copy.story.
   private func renewSubscriptionIfClogged(lastConfirmTime: Instant) throws(AMQPError) {
-    guard !shutdown.isUnderway else { return }
+    guard !shutdown.isUnderway, subscription.prefetch > 0, tasks.nextToStart()?.queue !== queue else {
+      return
+    }
     let cloggingTasks = clogDetector.observe(
       tasks.tasksBlockingPrefetch(of: queue), prefetch: subscription.prefetch,
       lastConfirmTime: lastConfirmTime, timer: environment.timer)

@@ -30,6 +30,8 @@ final class Settler {
   private var parkingReporter: ParkingReporter
   /// The results of cancelled tasks, until `takeSettledCancellations()` returns them.
   private var cancelledResults: [AttemptResult] = []
+  /// The publishes that come before a run, which are the only ones with a time limit; some may have just ended.
+  private var publishesBeforeRun: [TaskPublish] = []
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, gates: Gates,
@@ -232,7 +234,7 @@ final class Settler {
     completions.readConfirms()
     completions.disconnectIfIdle(timer: environment.timer)
     guard tasks.reportingCount > 0 else { return }
-    for task in tasks.all(.reporting) where !awaitsCompletionConfirm(task) { finishReporting(task) }
+    for task in tasks.settling(.reporting) where !awaitsCompletionConfirm(task) { finishReporting(task) }
   }
 
   private func finishReporting(_ task: HeldTask) {
@@ -324,7 +326,7 @@ final class Settler {
   /// to answer.
   func stopAwaitingRedeliveries(of queue: TaskQueue, after age: Duration = .zero) {
     guard queue.orphanCount > 0 else { return }
-    for task in tasks.all(.awaitingRedelivery) where task.queue === queue {
+    for task in tasks.settling(.awaitingRedelivery) where task.queue === queue {
       // An old failure must not outlive a reconnect for long; see `isWorthRetaining(_:)`.
       let searchTime = task.result?.decision == .ack ? max(age, Claim.answerTimeout) : Claim.answerTimeout
       let searchDeadline = task.keeperSearchStart.map { $0 + searchTime } ?? .past
@@ -386,13 +388,7 @@ final class Settler {
   // MARK: Publishing
 
   /// Whether the run of a task waits for a publish.
-  var hasPublishBeforeRun: Bool { !publishesBeforeRun.isEmpty }
-
-  /// The unconfirmed publishes that come before a run, which are the only ones with a time limit.
-  private var publishesBeforeRun: [TaskPublish] {
-    guard tasks.publishingCount > 0 else { return [] }
-    return tasks.all(.publishing).compactMap(\.currentPublish).filter(\.destination.isBeforeRun)
-  }
+  var hasPublishBeforeRun: Bool { publishesBeforeRun.contains(where: \.isAwaited) }
 
   /// Sends the pending publishes, and continues the plans of those that were confirmed, have failed or have timed out.
   func advancePublishes() {
@@ -402,6 +398,7 @@ final class Settler {
     parkingReporter.reportOverdueResults()
     if hadFailed { return releaseUnpublished() }
     if publisher.lastingLoginRefusal != nil || shutdown.pendingFailure != nil { applyLoginRefusal() }
+    publishesBeforeRun.removeAll { !$0.isAwaited }
     for publish in publishesBeforeRun where environment.timer.isDueOrSchedule(publish.confirmDeadline) {
       let reason = "the broker did not confirm the copy in time"
       handleFailure(CopyPublisher.Failure(branch: .late, reason: reason), of: publish)
@@ -439,6 +436,7 @@ final class Settler {
   private func begin(_ publish: TaskPublish) {
     if publish.destination == .nextQueue { publish.task.result?.batchOutput?.publish = publish }
     tasks.move(publish.task, to: .publishing, with: publish)
+    if publish.destination.isBeforeRun { publishesBeforeRun.append(publish) }
     publisher.add(publish)
   }
 
@@ -464,7 +462,7 @@ final class Settler {
     guard publish.destination == .nextQueue, let batchOutput = publish.task.result?.batchOutput else {
       return [publish.task]
     }
-    return tasks.all(.publishing).filter {
+    return tasks.settling(.publishing).filter {
       $0.currentPublish?.destination == .nextQueue && $0.result?.batchOutput === batchOutput
     }
   }
