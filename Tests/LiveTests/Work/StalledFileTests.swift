@@ -64,14 +64,32 @@ final class StalledFileTests {
     try expect(worker.end().status, equals: 75)
   }
 
-  @Test(arguments: [(10, Int32(1)), (10_000_000, 75)])
-  func `an earlier stall excuses a timeout only if it has blocked the command`(byteCount: Int, status: Int32)
-    throws
-  {
-    let options = ["--timeout", "20s", "--max-attempts", "1", "--count", "1"]
+  @Test(.long, arguments: [10, 10_000_000])
+  func `a short stall does not excuse a timeout`(byteCount: Int) throws {
+    let options = ["--timeout", "30s", "--max-attempts", "1", "--count", "1"]
     let worker = try startAndFreeze(options, script: "head -c \(byteCount) /dev/zero; sleep 600")
     try disk.thaw()
-    try expect(worker.end().status, equals: status)
+    try expect(worker.end().status, equals: 1)
+  }
+
+  @Test func `a stall that does not block the command does not excuse its timeout`() throws {
+    let options = ["--timeout", "15s", "--max-attempts", "1", "--count", "1"]
+    let worker = try startAndFreeze(options, script: "echo little; sleep 600")
+    try worker.waitForError("timed out")
+    try disk.thaw()
+    try expect(worker.end().status, equals: 1)
+  }
+
+  @Test func `an earlier stall excuses a timeout if it has blocked the command for half of its time`() throws
+  {
+    let options = ["--timeout", "20s", "--max-attempts", "1", "--count", "1"]
+    let worker = try startAndFreeze(options, script: "head -c 10000000 /dev/zero; sleep 600")
+    let stallTime = ContinuousClock.now
+    try waitUntil("the stall has lasted for more than half of the timeout") {
+      .now - stallTime > .seconds(11)
+    }
+    try disk.thaw()
+    try expect(worker.end().status, equals: 75)
   }
 
   @Test func `a finished task is acked, and the exit waits for its output`() throws {

@@ -21,8 +21,10 @@ final class OutputFile {
   private var buffer: [UInt8] = []
   /// The number of bytes in `buffer` and in the thread's jobs.
   private var unwrittenCount: Int = 0
-  /// Whether the file was full at the end of a stall.
-  private var hasEarlierStall: Bool = false
+  /// Since when `isFull` has been true without a write that finished; nil while the file is not full.
+  private var fullSince: Instant?
+  /// For how long the file was full during stalls that have ended.
+  private(set) var blockedDuration: Duration = .zero
   private(set) var isClosed: Bool = false
 
   init(path: FilePath, descriptor: Int32, thread: FileThread, reportWriteError: @escaping ErrorHandler) {
@@ -35,8 +37,8 @@ final class OutputFile {
   var hasUnwrittenOutput: Bool { unwrittenCount > 0 }
   /// Whether the caller should append nothing for now.
   var isFull: Bool { unwrittenCount >= Self.maxUnwrittenCount }
-  /// Whether output waits for a stall now, or an earlier stall has held up so much output that the command blocked.
-  var hasStalled: Bool { hasEarlierStall || (hasUnwrittenOutput && thread.stalledPath != nil) }
+  /// Whether a stall holds up so much output that the command blocks.
+  var isBlockedByStall: Bool { isFull && thread.stalledPath != nil }
   /// Whether the file is closed, or is not worth waiting for because the thread has stalled.
   var isClosedOrStalled: Bool { isClosed || thread.stalledPath != nil }
 
@@ -45,6 +47,7 @@ final class OutputFile {
     let isWriting = unwrittenCount > buffer.count
     buffer += bytes
     unwrittenCount += bytes.count
+    if isFull, fullSince == nil { fullSince = .now }
     if !isWriting { writeBuffer() }
   }
 
@@ -77,8 +80,9 @@ final class OutputFile {
     thread.submit(on: path) { [descriptor] in
       Self.write(bytes, to: descriptor)
     } completion: { [self] error in
-      if isFull, thread.lastStallEndTime >= startTime { hasEarlierStall = true }
+      if let fullSince, thread.lastStallEndTime >= startTime { blockedDuration += .now - fullSince }
       unwrittenCount -= bytes.count
+      fullSince = isFull ? .now : nil
       if let error { reportWriteError.take()?(path, error) }
       writeBuffer()
     }

@@ -122,8 +122,10 @@ final class ProcessPool {
   /// Stops a process whose oldest task has exceeded `--timeout`, or what the process has left.
   func terminateForTimeout(_ process: TaskProcess) {
     guard let timeout = command.options.timeout else { return }
+    let wasBlocked: Bool =
+      process.child.output.file.map { $0.isBlockedByStall || $0.blockedDuration >= timeout / 2 } ?? false
     // With `--no-ack`, a task that is released is lost, so it must fail and be retried.
-    let isExcused = process.child.output.file?.hasStalled == true && environment.options.acksAfterRun
+    let isExcused = wasBlocked && environment.options.acksAfterRun
     supervisor.stop(process, result: isExcused ? .timedOutInStall : .timedOut(timeout))
     if process.isTerminating { process.blamedTask = process.oldestTask }
   }
