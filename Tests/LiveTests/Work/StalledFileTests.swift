@@ -41,9 +41,9 @@ final class StalledFileTests {
     let script = "[ $task != first ] || head -c 10000000 /dev/zero"
     let worker = try startAndFreeze(["-j", "2", "--count", "2"] + mode, script: script)
     try publish(["second"], to: queue)
-    try waitUntil("ps shows both tasks") {
+    try waitUntil("ps shows the first task, and the worker has the second task or has returned it") {
       let list = try Program.workq("ps", queue, "--json").run().output
-      return list.contains("first") && list.contains("second")
+      return try list.contains("first") && (list.contains("second") || consumers(of: queue) == 0)
     }
     #expect(!worker.hasStarted(2))
     #expect(!worker.error.contains("done"), "\(worker.error)")
@@ -140,5 +140,22 @@ final class StalledFileTests {
     let result = try worker.end()
     #expect(result.status == 0)
     #expect(result.error.ranges(of: "m.prom' stalls").count == 1, "\(result.error)")
+  }
+
+  @Test(arguments: [[], ["--batch", "1"]])
+  func `a long stall returns the unstarted tasks, and its end lets the worker consume again`(mode: [String])
+    throws
+  {
+    let worker = try worker(queue, ["-v", "-j", "2", "--output-dir", directory] + mode, script: "cat").start()
+    try worker.wait(for: .consuming)
+    try disk.freeze()
+    try publish(["a", "b"], to: queue)
+    try waitUntil("the worker has cancelled its subscription") { try consumers(of: queue) == 0 }
+    try expectWaiting(in: queue, equals: 2)
+    try disk.thaw()
+    try Program.workq("wait", queue).succeed()
+    worker.signal(SIGTERM)
+    try expect(worker.end().status, equals: 0)
+    try expect(fileSizes().count, equals: 2)
   }
 }
