@@ -14,7 +14,7 @@ final class TaskScheduler {
     case redeliveryOfOtherTask
   }
 
-  /// A worker that has run a task for this long, or has started none for this long, expects redeliveries to be claimed.
+  /// A worker that has run a task for this long, or has finished no short task for this long, expects redeliveries to be claimed.
   private static let longTaskAge: Duration = .seconds(30)
   /// How long a stall of `--output-dir` may keep unstarted tasks in this worker.
   private static let maxStallWait: Duration = .seconds(10)
@@ -35,8 +35,10 @@ final class TaskScheduler {
   private let commandRunner: (any CommandRunner)?
   private var poisonDetector: PoisonDetector
   private var newlineGuard: NewlineGuard
-  /// When the last attempt began; before the first attempt, when the worker started.
-  private var lastAttemptTime: Instant
+  /// The latest start of an attempt that has ended; before the first result, when the worker started.
+  ///
+  /// If this time is recent, the worker runs short tasks. A task that is still running may turn out to be long.
+  private var lastFinishedStartTime: Instant
   /// The number of attempts that have begun, which is the number of the newest task.
   private var begunCount: Int = 0
   /// The number of these attempts that do not count for `--count`, because their tasks were requeued without a result.
@@ -54,7 +56,7 @@ final class TaskScheduler {
     self.throttle = throttle
     self.settler = settler
     self.keeper = keeper
-    lastAttemptTime = environment.timer.currentTime()
+    lastFinishedStartTime = environment.timer.currentTime()
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     log = AttemptLog(environment: environment, tasks: tasks)
     let options = environment.options
@@ -119,7 +121,7 @@ final class TaskScheduler {
 
   private func expectsLongTasks() -> Bool {
     let now = environment.timer.turnTime
-    return now - lastAttemptTime >= Self.longTaskAge
+    return now - lastFinishedStartTime >= Self.longTaskAge
       || tasks.all(.running).contains { now - $0.startTime >= Self.longTaskAge }
   }
 
@@ -276,7 +278,6 @@ final class TaskScheduler {
     begunCount += 1
     let attempt = environment.options.retryPolicy.attempt(of: task.delivery)
     let now = environment.timer.currentTime()
-    lastAttemptTime = now
     task.beginAttempt(number: begunCount, attempt: attempt, at: now)
     tasks.move(task, to: .running)
     settler.recordAttempt(of: task)
@@ -344,7 +345,7 @@ final class TaskScheduler {
       abortedCount += 1
       handleUnrunnableCommand(reason, isTemporary: isTemporary, isSpawnFailure: !task.hasStarted)
     default:
-      break
+      lastFinishedStartTime = max(lastFinishedStartTime, task.startTime)
     }
     assert(abortedCount <= begunCount, "an attempt has one result")
     let isProbe = throttle.isProbe(task.number)
