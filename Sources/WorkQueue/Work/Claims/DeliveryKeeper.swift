@@ -50,7 +50,7 @@ final class DeliveryKeeper {
   /// Takes over a prefetched redelivery if its task is claimed, or if a claim is worth waiting for.
   ///
   /// - Returns: Whether the task must not start.
-  func intercept(_ task: HeldTask, expectsLongTasks: () -> Bool) -> Bool {
+  func intercept(_ task: HeldTask, lastResultTime: Instant, expectsLongTasks: () -> Bool) -> Bool {
     assert(task.history.wasDeliveredBefore, "a first delivery has no claimant, even if an equal task has one")
     let queue = task.queue
     guard sender.isEnabled(for: queue), task.delivery.isIdentifiable else { return false }
@@ -68,7 +68,8 @@ final class DeliveryKeeper {
     }
     guard !settler.hasJustRequeued(task),
       let start = queue.claimWait.join(
-        at: now, listening: queue.listening, expectsLongTasks: expectsLongTasks)
+        at: now, listening: queue.listening, lastResultTime: lastResultTime,
+        expectsLongTasks: expectsLongTasks)
     else { return false }
     entries.append(Entry(task, since: start))
     tasks.move(task, to: .awaitingClaim)

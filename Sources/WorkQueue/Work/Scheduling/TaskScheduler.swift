@@ -39,6 +39,8 @@ final class TaskScheduler {
   ///
   /// If this time is recent, the worker runs short tasks. A task that is still running may turn out to be long.
   private var lastFinishedStartTime: Instant
+  /// When an attempt has last ended.
+  private var lastResultTime: Instant = .past
   /// The number of attempts that have begun, which is the number of the newest task.
   private var begunCount: Int = 0
   /// The number of these attempts that do not count for `--count`, because their tasks were requeued without a result.
@@ -99,7 +101,11 @@ final class TaskScheduler {
 
     let task = HeldTask(delivery, from: queue, at: environment.timer.currentTime())
     tasks.add(task)
-    guard task.history.wasDeliveredBefore, keeper.intercept(task, expectsLongTasks: expectsLongTasks) else {
+    let wasDelivered: Bool = task.history.wasDeliveredBefore
+    if !wasDelivered { queue.claimWait.recordFirstDelivery() }
+    guard wasDelivered,
+      keeper.intercept(task, lastResultTime: lastResultTime, expectsLongTasks: expectsLongTasks)
+    else {
       admit(task)
       return .newTask
     }
@@ -313,7 +319,9 @@ final class TaskScheduler {
 
   /// Applies the time limits of running tasks, and settles the tasks that have finished.
   func advance() {
-    runner.advance(to: environment.timer.currentTime())
+    let now: Instant = environment.timer.currentTime()
+    runner.advance(to: now)
+    if log.hasResults { lastResultTime = now }
     if let areAllJobsLost = commandRunner?.areAllJobsLost {
       if areAllJobsLost != throttle.areAllJobsLost { throttle.areAllJobsLost = areAllJobsLost }
       // The gate does not do this at a limit such as `--count`, where accepted tasks still run.

@@ -15,7 +15,9 @@ import Testing
 
   @Test func `redeliveries share a wait, and the next wait needs news or half a minute`() {
     var wait = ClaimWait()
-    func join(at seconds: Int) -> Instant? { wait.join(at: time(seconds), listening: listening) { true } }
+    func join(at seconds: Int) -> Instant? {
+      wait.join(at: time(seconds), listening: listening, lastResultTime: .past) { true }
+    }
     #expect([0, 4, 5, 34, 35, 41].map(join) == [time(0), time(0), nil, nil, time(35), nil])
     wait.recordNews()
     #expect(join(at: 42) == time(42))
@@ -44,5 +46,18 @@ import Testing
       #expect(claim.takeNoticeIfDue(for: queue, timer: timer) == nil)
       #expect(timer.nextWakeUp == time(seconds))
     }
+  }
+
+  @Test func `a backlog of redeliveries ends with idle time, a first delivery or news`() {
+    var wait = ClaimWait()
+    func waits(at seconds: Int, idleFor idle: Int = 0) -> Bool {
+      wait.join(at: time(seconds), listening: listening, lastResultTime: time(seconds - idle)) { true } != nil
+    }
+    #expect([0, 41, 77].map { waits(at: $0) } == [true, false, false])
+    #expect(waits(at: 200, idleFor: 10))
+    wait.recordFirstDelivery()
+    #expect(waits(at: 300))
+    wait.recordNews()
+    #expect(waits(at: 400))
   }
 }
