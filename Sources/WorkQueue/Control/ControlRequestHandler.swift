@@ -76,7 +76,7 @@ struct ControlRequestHandler: ~Copyable {
     for pauser in pausers.values where pauser.queue.isPaused {
       responder.enqueue(makeReply(for: pauser.queue), to: pauser.caller, at: pauser.brokerAddress)
     }
-    responder.poll()
+    responder.poll(isLastChance: true)
     responder.close()
   }
 

@@ -5,7 +5,9 @@ internal import SystemSupport
 ///
 /// The connection that carries the tasks never publishes, because a broker with an alarm stops reading from connections
 /// that publish, and would no longer read the acks. Such a broker still routes one reply from each connection, because
-/// a reply has no body.
+/// a reply has no body. A second message would be lost or come too late, and the notice that settles a claimed task is
+/// sent only once. So the first message of a connection goes alone, and the others wait for a barrier behind it, or for
+/// the next connection. A later alarm is announced at once on a connection that has published.
 ///
 /// If the connection cannot be opened, as at a limit of connections, the responder keeps trying while it has replies.
 final class ControlResponder {
@@ -37,6 +39,8 @@ final class ControlResponder {
   /// Whether a message was ever queued; until then, the loop need not look at the responder.
   private(set) var isInUse: Bool = false
   private var unsentReplies: [UnsentReply] = []
+  /// The session in which a message was last published.
+  private var usedSession: Int?
   /// When to connect; `never` while there is a connection or no reply.
   private var nextAttemptTime: Instant = .never
   /// When to send `connection.close` or, if the connection is already closing, when to stop waiting for the response.
@@ -85,7 +89,9 @@ final class ControlResponder {
   }
 
   /// Connects if an attempt is due, publishes the queued replies, and closes the connection after `idleTimeout`.
-  func poll() {
+  ///
+  /// With `isLastChance`, no reply waits for the barrier, because the worker exits.
+  func poll(isLastChance: Bool = false) {
     guard isInUse else { return }
     if nextAttemptTime != .never, nextAttemptTime.hasPassed { connect() }
     guard let connection else { return }
@@ -94,12 +100,14 @@ final class ControlResponder {
         if case .channelClosed(let error, _) = event { recordIfRefusal(error) }
       }
       if connection.isOpen, !unsentReplies.isEmpty {
-        for reply in unsentReplies {
-          _ = try connection.publish(
-            reply.message, exchange: reply.exchange, routingKey: reply.routingKey, confirms: false)
+        guard connection.blockedReason == nil else {
+          dropConnection()
+          nextAttemptTime = .past
+          return
         }
-        unsentReplies = []
-        connection.flush()
+        if isLastChance || !connection.hasPendingBarrier {
+          try publishReplies(on: connection, isLastChance: isLastChance)
+        }
       }
       guard closeDeadline.hasPassed else { return }
       if connection.isClosing || !connection.isOpen {
@@ -120,6 +128,19 @@ final class ControlResponder {
     dropConnection()
     unsentReplies = []
     nextAttemptTime = .never
+  }
+
+  private func publishReplies(on connection: Connection, isLastChance: Bool) throws(AMQPError) {
+    let needsBarrier: Bool = connection.session != usedSession && !isLastChance
+    let count: Int = needsBarrier ? 1 : unsentReplies.count
+    for reply in unsentReplies.prefix(count) {
+      _ = try connection.publish(
+        reply.message, exchange: reply.exchange, routingKey: reply.routingKey, confirms: false)
+    }
+    unsentReplies.removeFirst(count)
+    usedSession = connection.session
+    if needsBarrier { try connection.sendBarrier() }
+    connection.flush()
   }
 
   private func connect() {
