@@ -171,6 +171,8 @@ package struct ControlTaskInfo: Equatable, Sendable {
   package var progress: String?
   /// The path of the file that gets the command's output (`--output-dir`).
   package var outputFile: String?
+  /// The worker that keeps the redelivery of this orphaned task; always nil up to workq 2.3.
+  package var keeper: String?
   /// The beginning of the task's body, as text.
   package var bodyPrefix: String = ""
   /// The `BodyExcerpt` of a body that fills `bodyPrefix`; always nil up to workq 2.0.
@@ -188,6 +190,7 @@ package struct ControlTaskInfo: Equatable, Sendable {
     isRedelivered = values["redelivered"] == .boolean(true)
     progress = values["progress"]?.text
     outputFile = values["output_file"]?.text
+    keeper = values["keeper"]?.text
     bodyPrefix = values["body"]?.text ?? ""
     bodyExcerpt = values["excerpt"]?.text
   }
@@ -196,7 +199,7 @@ package struct ControlTaskInfo: Equatable, Sendable {
     JSONValue(omittingNil: [
       "id": messageID, "pid": commandPID, "state": state.rawValue, "milliseconds": elapsed.milliseconds,
       "attempt": attempt, "redelivered": isRedelivered, "progress": progress, "body": bodyPrefix,
-      "excerpt": bodyExcerpt, "output_file": outputFile,
+      "excerpt": bodyExcerpt, "output_file": outputFile, "keeper": keeper,
     ])
   }
 }

@@ -162,6 +162,7 @@ extension ControlTaskInfo {
     isRedelivered = task.history.wasDeliveredBefore
     progress = task.progress
     outputFile = task.outputFile?.description
+    keeper = task.isKeptElsewhere ? task.claim?.phase.keeper?.workerName : nil
     let beginning = BodyExcerpt.beginning(of: message.body, maxBytes: Self.maxBodyPartLength)
     bodyPrefix = String(decoding: beginning, as: UTF8.self)
     if message.body.count >= Self.maxBodyPartLength {

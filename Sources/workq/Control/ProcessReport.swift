@@ -33,6 +33,8 @@ struct ProcessReport: WatchReport {
   private static let narrowCellWidth: Int = 12
   /// The width of the longest body in a pipe, which is more than workers send.
   private static let maxBodyWidth: Int = 1000
+  /// After an outage, each worker may have such a note, which must leave room for the table of `--watch`.
+  private static let maxKeeperNotesOnScreen: Int = 3
 
   /// Whether the report covers all queues, in which case the table has a QUEUE column.
   let showsQueues: Bool
@@ -51,6 +53,7 @@ struct ProcessReport: WatchReport {
       let hasTasks = table.count > 1
       if hasTasks { table.forEach(console.print) }
       console.info(Self.summary(workersByQueue))
+      for note in Self.keeperNotes(workersByQueue) { console.info(note) }
     }
     for warning in workersByQueue.compactMap(\.unresponsiveConsumersWarning) { console.warning(warning) }
   }
@@ -68,6 +71,7 @@ struct ProcessReport: WatchReport {
     let notes =
       [connectionWarning, Self.summary(workersByQueue)].compactMap(\.self)
       + workersByQueue.compactMap(\.unresponsiveConsumersWarning)
+      + Self.keeperNotes(workersByQueue).prefix(Self.maxKeeperNotesOnScreen)
     return ScreenLine.layOutScreen(
       title: title, table: tableLines(workersByQueue, width: columns), notes: notes, columns: columns,
       rows: rows)
@@ -184,6 +188,16 @@ struct ProcessReport: WatchReport {
     return parts.joined(separator: ", ")
   }
 
+  /// Returns a line for each worker that keeps redeliveries for another worker, and so takes fewer tasks itself.
+  private static func keeperNotes(_ workersByQueue: [QueueWorkers]) -> [String] {
+    workersByQueue.flatMap(\.replies).flatMap { claimant in
+      Dictionary(grouping: claimant.tasks.compactMap(\.keeper), by: \.self).map { keeper, tasks in
+        "\(Quoted.escaped(keeper)) keeps \(NumberFormat.taskCount(tasks.count)) for "
+          + "\(Quoted.escaped(claimant.host)):\(claimant.pid), which had lost its connection"
+      }
+    }.sorted()
+  }
+
   // MARK: JSON
 
   /// Returns an object for each task that the workers have listed, including the prefetched tasks.
@@ -199,7 +213,7 @@ struct ProcessReport: WatchReport {
       .time: WallClock.iso8601, .queue: queue, .host: worker.host, .pid: worker.pid,
       .commandPID: task.commandPID, .messageID: task.messageID, .state: task.state.rawValue,
       .seconds: task.elapsed, .attempt: task.attempt, .redelivered: task.isRedelivered,
-      .progress: task.progress, .outputFile: task.outputFile,
+      .progress: task.progress, .outputFile: task.outputFile, .keptBy: task.keeper,
       .bodyStart: TaskName.start(of: Array(task.bodyPrefix.utf8)),
     ]
   }

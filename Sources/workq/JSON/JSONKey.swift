@@ -78,6 +78,7 @@ enum JSONKey: String, CaseIterable {
   /// Tasks that can be neither retried nor parked.
   case held
   /// Time of the last failure.
+  case keptBy = "kept_by"
   case lastTime = "last_time"
   /// Tasks that were not moved.
   case left

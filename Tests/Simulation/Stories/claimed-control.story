@@ -7,6 +7,7 @@ RabbitMQ 3.10.8
 40 cut claimant, noticed after 0
 50 run ps: workq ps q
 55 ps has said 2 workers on 1 host, 1 task running
+55 ps has said keeps 1 task for
 55 ps has not said stale
 55 ps has not said waiting for the broker
 60 run wait: workq wait q --timeout 200s

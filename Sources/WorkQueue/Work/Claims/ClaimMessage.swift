@@ -36,9 +36,14 @@ struct ClaimMessage: Equatable {
   /// A random text that identifies the sending process.
   let sender: String
   let host: String
+  /// The ID of the sending process; nil in the messages of workq 2.3.
+  var pid: Int?
   /// The sender's control queue, if the sender listens at present.
   let replyQueue: String?
   let notices: [Notice]
+
+  /// The sender as `workq ps` names a worker.
+  var workerName: String { pid.map { "\(host):\($0)" } ?? host }
 
   /// The notices as JSON in a header, split into as many messages as they need.
   var messages: [Message] {
@@ -47,7 +52,8 @@ struct ClaimMessage: Equatable {
         JSONValue(omittingNil: ["kind": $0.kind.rawValue, "task": $0.digest, "delivery": $0.delivery])
       }
       let value = JSONValue(omittingNil: [
-        "sender": sender, "host": host, "reply_queue": replyQueue, "notices": JSONValue.array(list),
+        "sender": sender, "host": host, "pid": pid, "reply_queue": replyQueue,
+        "notices": JSONValue.array(list),
       ])
       var properties = Message.Properties(deliveryMode: .transient)
       properties.expiration = "\(ControlRequest.timeToLive.milliseconds)"
@@ -71,7 +77,8 @@ extension ClaimMessage {
       return Notice(kind: kind, digest: digest, delivery: item["delivery"]?.text)
     }
     self.init(
-      sender: sender, host: values["host"]?.text ?? "", replyQueue: values["reply_queue"]?.text,
+      sender: sender, host: values["host"]?.text ?? "", pid: values["pid"]?.intValue,
+      replyQueue: values["reply_queue"]?.text,
       notices: notices)
   }
 }

@@ -15,6 +15,7 @@ enum ClaimPhase: Equatable {
     ///
     /// Equal tasks may be kept several times, and naming one delivery lets the claim lapse for all others.
     let delivery: String
+    let workerName: String
     /// When the keeper counts as lost; `never` while the keeper owes no answer.
     var answerDeadline: Instant = .never
   }

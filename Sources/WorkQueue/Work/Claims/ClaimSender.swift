@@ -1,4 +1,5 @@
 internal import AMQP
+internal import Glibc
 internal import SystemSupport
 
 /// Publishes the notices of `Claimant` and `DeliveryKeeper` over the connection of the control replies.
@@ -32,7 +33,8 @@ struct ClaimSender {
   ) {
     guard !notices.isEmpty, let brokerAddress = queue.listening.brokerAddress else { return }
     let message = ClaimMessage(
-      sender: workerID, host: environment.options.host, replyQueue: queue.listening.controlQueue,
+      sender: workerID, host: environment.options.host, pid: Int(getpid()),
+      replyQueue: queue.listening.controlQueue,
       notices: notices)
     responder.enqueue(message, exchange: exchange, routingKey: routingKey, at: brokerAddress)
   }

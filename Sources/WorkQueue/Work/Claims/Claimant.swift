@@ -104,7 +104,9 @@ final class Claimant {
         keptTask?.claim?.forgetKeeper(at: environment.timer.turnTime)
         keptTask?.queue.mayHaveClaimedTaskReady = true
       } else if let task = keptTask ?? candidates.first(where: { $0.claim?.phase.isSearching == true }) {
-        record(ClaimPhase.Keeper(delivery: delivery), of: task, isAfterEnd: notice.kind == .keptAfterEnd)
+        record(
+          ClaimPhase.Keeper(delivery: delivery, workerName: message.workerName), of: task,
+          isAfterEnd: notice.kind == .keptAfterEnd)
       }
     }
   }

@@ -6,8 +6,8 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct ClaimPhaseTests {
-  private let first = ClaimPhase.Keeper(delivery: "a.1")
-  private let second = ClaimPhase.Keeper(delivery: "b.1")
+  private let first = ClaimPhase.Keeper(delivery: "a.1", workerName: "a")
+  private let second = ClaimPhase.Keeper(delivery: "b.1", workerName: "b")
 
   @Test func `a plan begins only when a keeper has answered a claim that was sent after the end`() {
     #expect(ClaimPhase.running(nil).next(after: .answered(first, isAfterEnd: true)) == .running(first))
