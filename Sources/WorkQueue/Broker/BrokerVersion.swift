@@ -48,6 +48,11 @@ package struct BrokerVersion: Comparable, Sendable {
   /// leader again`.
   package var keepsNackingAfterLeaderLoss: Bool { self < BrokerVersion(major: 3, minor: 13) }
 
+  /// Whether a quorum queue without a delivery limit puts a nacked task at its tail; see `ClaimTests`.
+  ///
+  /// The tasks of a closed channel return to the head.
+  var requeuesAtTail: Bool { !hasDefaultDeliveryLimit }
+
   /// Whether a new quorum queue accepts messages before it knows its `x-message-ttl`; see `NewDelayQueues`.
   var appliesQueueTTLLate: Bool { self < BrokerVersion(major: 4, minor: 1) }
 

@@ -89,6 +89,11 @@ final class TaskTable {
     tasks.elements.first { $0.ackState == .unacked && $0.queue === queue }
   }
 
+  /// Returns the tasks that the broker counts against the prefetch of a queue's newest subscription.
+  func unackedOfSubscription(to queue: TaskQueue) -> [HeldTask] {
+    all { $0.queue === queue && $0.ackState == .unacked && $0.subscriptionNumber == queue.subscriptionNumber }
+  }
+
   /// Returns the tasks that count against the prefetch although they only wait for a publish; nil selects all queues.
   func tasksBlockingPrefetch(of queue: TaskQueue? = nil) -> [HeldTask] {
     guard publishingCount + unpublishableCount > 0 else { return [] }

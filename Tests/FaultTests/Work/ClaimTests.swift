@@ -46,4 +46,42 @@ import Testing
     try expect(host.logLines(with: "refused for user 'unclaiming'").count <= 2, equals: true)
     try gate.write("\n")
   }
+
+  @Test(.everyVersion, arguments: ["quorum", "classic"])
+  func `a claimant takes its task back from a stopping keeper, although there is a backlog`(type: String)
+    throws
+  {
+    let broker = Broker.shared
+    let proxy = try FaultProxy(to: broker)
+    defer { proxy.stop() }
+    let task = try LongTask(
+      queueType: type, at: broker.with(url: proxy.url(of: broker)), options: ["-j", "1"])
+    func waitForLongTask(_ what: String, where matches: (Substring) -> Bool) throws {
+      try waitUntil(what) {
+        try Program.workq("ps", "--json", task.queue).run().outputLines.contains {
+          $0.contains(#""body_start":"long""#) && matches($0[...])
+        }
+      }
+    }
+    // A task of its own keeps this worker from starting the redelivery before the claim arrives.
+    let gate = try NamedPipe()
+    try publish(["own"], to: task.queue)
+    let keeper = try worker(task.queue, ["-v", "--prefetch", "2"], script: "read x <'\(gate.path)'").start()
+    try keeper.waitForStart(of: 1)
+    proxy.refuse(true)
+    proxy.cut()
+    try waitForLongTask("the keeper has the redelivery") { $0.contains(#""state":"waiting""#) }
+    proxy.refuse(false)
+    try waitForLongTask("ps names the keeper") { $0.contains(":\(keeper.pid)\"") }
+    try publish((1...9).map { "short\($0)" }, to: task.queue)
+    try expectWaiting(in: task.queue, equals: 8)
+
+    keeper.signal(SIGTERM)
+    try keeper.wait(for: .stopping)
+    try gate.write("\n")
+    try expect(keeper.end().status, equals: 0)
+    try waitForLongTask("the claimant has the delivery") { !$0.contains("kept_by") && !$0.contains("stale") }
+    try expect(drain(task.queue).map(\.text).sorted(), equals: (1...9).map { "short\($0)" })
+    try task.finish(at: broker)
+  }
 }

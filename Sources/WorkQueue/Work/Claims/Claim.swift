@@ -19,6 +19,12 @@ final class Claim {
   private static let intervalPerClaimant: Duration = .milliseconds(50)
   /// How long a keeper is sought, which covers the longest back-off between a worker's attempts to reconnect.
   private static let searchDuration: Duration = .seconds(40)
+  /// With how many claims in a row the claimant makes room for the task after it has lost its keeper.
+  ///
+  /// Once is not enough, because a keeper's notice can overtake the delivery that the keeper has returned.
+  private static let recallCount: Int = 3
+  /// How long an exiting keeper waits for the claimant to take a returned task, which covers all these claims.
+  static let handoverTimeout: Duration = searchInterval * recallCount
 
   let digest: String
   private(set) var phase: ClaimPhase = .running(nil)
@@ -26,6 +32,7 @@ final class Claim {
   private(set) var wasKeptAtEnd: Bool = false
   /// The control queue that the last claim has named; nil before the first claim.
   private(set) var replyQueue: String?
+  private var remainingRecallCount: Int = 0
   private var lastSendTime: Instant = .past
   private var searchDeadline: Instant = .past
 
@@ -45,8 +52,10 @@ final class Claim {
   func takeNoticeIfDue(for queue: TaskQueue, timer: LoopTimer) -> ClaimMessage.Notice? {
     let controlQueue = queue.listening.controlQueue
     // The outage that has ended this worker's connection has probably ended the keeper's, too.
-    if controlQueue != replyQueue || timer.isDueOrSchedule(phase.keeper?.answerDeadline ?? .never) {
+    if controlQueue != replyQueue {
       forgetKeeper(at: timer.turnTime)
+    } else if timer.isDueOrSchedule(phase.keeper?.answerDeadline ?? .never) {
+      recordReturn(at: timer.turnTime)
     }
     guard let controlQueue else { return nil }
 
@@ -74,9 +83,23 @@ final class Claim {
     apply(.answered(keeper, isAfterEnd: isAfterEnd))
   }
 
+  /// Records that the keeper has returned its delivery or has gone, so that the task is probably ready in its queue.
+  func recordReturn(at now: Instant) {
+    forgetKeeper(at: now)
+    remainingRecallCount = Self.recallCount
+  }
+
+  /// Returns whether the claimant should make room for the task's redelivery; call this once for each claim that is sent.
+  func takeRecall() -> Bool {
+    guard remainingRecallCount > 0, phase.keeper == nil else { return false }
+    remainingRecallCount -= 1
+    return true
+  }
+
   /// Begins to seek another keeper.
-  func forgetKeeper(at now: Instant) {
+  private func forgetKeeper(at now: Instant) {
     apply(.keeperLost)
+    remainingRecallCount = 0
     beginSearch(at: now)
   }
 

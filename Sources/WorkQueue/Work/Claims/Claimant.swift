@@ -11,6 +11,7 @@ internal import SystemSupport
 ///    publishes outputs, copies and completions as usual, and only its last step goes to the keeper.
 /// 3. **That step is sent once, and names one delivery.** If the notice is lost, the claim lapses, and the task runs again.
 ///    A second try could lose a task, because two messages can be alike, and one run would then ack both.
+/// 4. If the keeper goes, the claimant *recalls* the task: it makes room in its prefetch, to get the redelivery itself.
 final class Claimant {
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
@@ -75,7 +76,13 @@ final class Claimant {
       // A stopping or paused worker does not consume, and all other workers may be stopping or paused, too.
       if !claim.wasKeptAtEnd { task.queue.mayHaveClaimedTaskReady = true }
     }
-    return claim.takeNoticeIfDue(for: task.queue, timer: environment.timer)
+    guard let notice = claim.takeNoticeIfDue(for: task.queue, timer: environment.timer) else { return nil }
+    let needsRoom: Bool = claim.takeRecall()
+    if needsRoom {
+      task.queue.mayHaveClaimedTaskReady = true
+      task.queue.recalledCount += 1
+    }
+    return notice
   }
 
   /// Returns the last notice about a claim; nil if no worker has heard of the claim.
@@ -101,8 +108,7 @@ final class Claimant {
       let candidates = (tasksByDigest[notice.digest] ?? []).filter(Self.isClaimable)
       let keptTask = candidates.first { $0.claim?.keptDelivery == delivery }
       if notice.kind == .returned {
-        keptTask?.claim?.forgetKeeper(at: environment.timer.turnTime)
-        keptTask?.queue.mayHaveClaimedTaskReady = true
+        keptTask?.claim?.recordReturn(at: environment.timer.turnTime)
       } else if let task = keptTask ?? candidates.first(where: { $0.claim?.phase.isSearching == true }) {
         record(
           ClaimPhase.Keeper(delivery: delivery, workerName: message.workerName), of: task,

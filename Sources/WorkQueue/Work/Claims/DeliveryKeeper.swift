@@ -34,6 +34,8 @@ final class DeliveryKeeper {
   private let settler: Settler
   private let sender: ClaimSender
   private var entries: [Entry] = []
+  /// The tasks that this worker has just returned to their claimants, and until when an exit waits for each.
+  private var handovers: [(task: HeldTask, deadline: Instant)] = []
 
   init(environment: WorkerEnvironment, tasks: TaskTable, settler: Settler, sender: ClaimSender) {
     self.environment = environment
@@ -44,6 +46,17 @@ final class DeliveryKeeper {
   }
 
   var hasTasks: Bool { !entries.isEmpty }
+
+  /// Until when the worker does not exit, because a claimant has yet to take a returned task and withdraw its claim.
+  ///
+  /// After a restart, the next worker would get the task first, and would not know the claim.
+  var handoverDeadline: Instant {
+    let openHandovers = handovers.filter { task, _ in
+      let listeningTime: Duration = task.queue.listening.totalTime(at: timer.turnTime)
+      return task.claimDigest.flatMap { task.queue.heardClaims.claim(to: $0, at: listeningTime) } != nil
+    }
+    return openHandovers.last?.deadline ?? .past
+  }
 
   // MARK: Redeliveries
 
@@ -224,13 +237,17 @@ final class DeliveryKeeper {
     }
     let notice = ClaimMessage.Notice(kind: .returned, digest: digest, delivery: name(of: task))
     sender.answer([notice], about: task.queue, to: claim.replyQueue)
+    handovers.trimPrefix { $0.deadline <= timer.turnTime }
+    handovers.append((task: task, deadline: timer.turnTime + Claim.handoverTimeout))
   }
 
-  /// Puts the tasks back into their queues because the worker exits, except those that their claimants are about to settle.
-  func releaseTasks() {
-    for entry in entries where Self.isWithheld(entry.task) && timer.isDueOrSchedule(entry.settlementDeadline)
-    {
-      settler.release(entry.task)
-    }
+  /// Until when even an exiting worker keeps its deliveries, because a claimant is about to settle one of them.
+  var settlementDeadline: Instant {
+    entries.lazy.filter { $0.task.state == .kept }.map(\.settlementDeadline).max() ?? .past
+  }
+
+  /// Returns the tasks of a queue that are kept or await a claim.
+  func withheldTasks(of queue: TaskQueue) -> [HeldTask] {
+    entries.map(\.task).filter { $0.queue === queue && Self.isWithheld($0) }
   }
 }

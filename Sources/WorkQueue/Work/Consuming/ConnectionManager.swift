@@ -350,6 +350,15 @@ final class ConnectionManager {
     return isStatusPending || error.kind == .timedOut || connection.hasMissedHeartbeats
   }
 
+  /// Returns whether so many acks may be outstanding that closing the channel could lose some of them.
+  func mayBrokerBufferAcks(prefetch: UInt16) -> Bool {
+    // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be
+    // outstanding.
+    let maxOutstandingAcks: Int = min(
+      queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
+    return maxOutstandingAcks > Connection.maxUnbufferedAcks
+  }
+
   /// Closes the connection when the broker has processed all acks, after `closeTimeout`, or at the next signal.
   ///
   /// - Parameter prefetch: The prefetch count of the last subscription, where zero means no limit.
@@ -357,10 +366,7 @@ final class ConnectionManager {
   func close(prefetch: UInt16) -> Bool {
     defer { connector.dropConnection() }
     guard let connection else { return true }
-    // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be
-    // outstanding.
-    let maxOutstandingAcks = min(queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
-    var hasQueueProcessedAcks = maxOutstandingAcks <= Connection.maxUnbufferedAcks
+    var hasQueueProcessedAcks = !mayBrokerBufferAcks(prefetch: prefetch)
 
     func attemptClose(by deadline: Instant) -> Bool {
       if !hasQueueProcessedAcks {

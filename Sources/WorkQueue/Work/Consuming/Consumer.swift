@@ -120,6 +120,31 @@ final class Consumer: MonitoredConsumer {
   /// Awaits the redeliveries of orphaned tasks once more, as after a reconnect.
   func restartRedeliveryWait() { session.redeliveryDeadline = .never }
 
+  // MARK: Handing claimed tasks over
+
+  /// How many more tasks the broker may deliver to an active subscription; nil if no prefetch limits deliveries now.
+  var freePrefetch: Int? {
+    guard isSubscribed, subscription.prefetch > 0 else { return nil }
+    return Int(subscription.prefetch) - tasks.unackedOfSubscription(to: queue).count
+  }
+
+  /// Cancels the active subscription, so that a later `reconcile(demand:lastConfirmTime:)` makes one with a free prefetch.
+  func renewSubscription() throws(AMQPError) { try subscription.cancel(on: connection) }
+
+  /// Whether kept deliveries should be returned by `closeChannel()`, because a nack could put them behind a backlog.
+  var returnsByClosingChannel: Bool {
+    sourceBroker.version?.requeuesAtTail == true
+      && !connectionManager.mayBrokerBufferAcks(prefetch: subscription.prefetch)
+  }
+
+  /// Ends the session behind the acks that were flushed; the caller must remove the queue's unacked tasks from the table.
+  func closeChannel() throws(AMQPError) {
+    assert(queue.pendingAcks.isEmpty, "buffered acks would be lost")
+    try connection?.closeChannel()
+    resetSession()
+    abandonRedeliveryWait()
+  }
+
   // MARK: The connection
 
   /// Connects if an attempt is due, and returns the next event that has arrived.

@@ -177,6 +177,21 @@ final class TaskScheduler {
     processResults()
   }
 
+  /// Requeues a number of unstarted tasks of a queue's current subscription, to free their places in its prefetch.
+  ///
+  /// - Returns: Whether the worker had any such task.
+  func makeRoom(for count: Int, in queue: TaskQueue) -> Bool {
+    // At a limit such as `--count`, the accepted tasks must still run.
+    guard !shutdown.isUnderway else { return false }
+    let unstartedTasks: [HeldTask] = tasks.unackedOfSubscription(to: queue).filter {
+      $0.state == .prefetched || ($0.state == .running && !$0.hasStarted)
+    }
+    let prefetchedTasks: [HeldTask] = unstartedTasks.filter { $0.state == .prefetched }
+    for task in prefetchedTasks.suffix(count) { settler.release(task) }
+    if prefetchedTasks.count < count { releaseUnstarted(of: queue) }
+    return !unstartedTasks.isEmpty
+  }
+
   /// Requeues the prefetched tasks of a queue; nil selects all queues.
   private func releasePrefetched(of queue: TaskQueue? = nil) {
     guard tasks.prefetchedCount > 0 else { return }
