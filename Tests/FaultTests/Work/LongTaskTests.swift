@@ -64,7 +64,7 @@ import Testing
         echo 0 >&3
       done
       """
-    let options = ["-v", "--drain", "--prefetch", "0", "--resident", "--window", "1"]
+    let options = ["-v", "--drain", "--prefetch", "0", "--resident=lines"]
     let worker = try worker(queue, options, script: script).at(broker).start()
     try broker.waitForHolds(1)
     let channel = try broker.evaluate(

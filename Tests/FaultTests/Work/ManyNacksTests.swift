@@ -10,7 +10,7 @@ import Testing
     -> LongTask
   {
     let task = try LongTask(
-      queueType: queueType, at: broker, options: ["-j", "1", "--prefetch", "0"] + options)
+      queueType: queueType, at: broker, options: ["-j", "1", "--prefetch", "5000"] + options)
     try publish((1...count).map(String.init), to: task.queue, at: broker)
     try waitUntil("the worker has all tasks") {
       try Program.workq("ps", task.queue, "--json").at(broker).run().output.count { $0 == "\n" } == count + 1
