@@ -176,9 +176,12 @@ final class SimulatedCommands {
       world.reportViolation("a command gets the unknown task \(String(decoding: body, as: UTF8.self))")
       return
     }
-    // A worker must reattach the redelivery of a running task to that run, instead of starting a second run.
+    // A worker must reattach the redelivery of a running task to that run, instead of starting a second run. The retry
+    // that another worker has published during that run is the next attempt, and no redelivery.
     if task.copyCount == 1, !task.wasSettledByMistake, !task.isRepeatedCall,
-      task.runs.contains(where: { $0.program === process.program && $0.result == nil })
+      task.runs.contains(where: {
+        $0.program === process.program && $0.result == nil && $0.startTime >= task.lastRetryTime
+      })
     {
       world.reportViolation("task \(task.id) runs twice at the same time in \(process.program.name)")
     }

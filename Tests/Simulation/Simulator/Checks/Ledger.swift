@@ -91,6 +91,8 @@ final class TaskRecord {
   private(set) var parkCount = 0
   /// When the task first arrived in a queue.
   private(set) var acceptTime = Time.never
+  /// When a copy of the task last arrived in a retry queue.
+  private(set) var lastRetryTime: Time = .zero
   /// When `move` or `retry` last published the task, or another client returned it; nil if none did.
   var returnTime: Time?
   /// Whether a caller waits for a reply, in which case the task is not retried for longer than the caller waits.
@@ -142,6 +144,7 @@ final class TaskRecord {
     wasAccepted = true
     acceptTime = min(acceptTime, ledger.world.now)
     if queue.hasSuffix(".failed") { parkCount += 1 }
+    if queue.contains(".retry.") { lastRetryTime = ledger.world.now }
   }
 
   /// Records that a copy has left its queue, and reports a violation if the task is lost with that copy.
