@@ -70,6 +70,8 @@ package final class HeldTask {
 
   /// This worker's claim to the task, while the task is orphaned.
   var claim: Claim?
+  /// Whether the task is replaced while it is kept or awaits a claim, so that its copy must wait for a claim, too.
+  var mayRunElsewhere: Bool = false
   /// The hash by which claims name the task; nil if the task cannot be claimed.
   private(set) lazy var claimDigest: String? = delivery.claimDigest(in: queue.name)
 

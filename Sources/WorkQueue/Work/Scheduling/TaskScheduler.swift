@@ -110,7 +110,10 @@ final class TaskScheduler {
       return .newTask
     }
     // The copy has the same digest and the same recorded starts, so it is kept in its turn.
-    if isNearDeliveryLimit(task.history) { settler.replace(task, recording: task.history.recordedStarts) }
+    if isNearDeliveryLimit(task.history) {
+      task.mayRunElsewhere = true
+      settler.replace(task, recording: task.history.recordedStarts)
+    }
     return .redeliveryOfOtherTask
   }
 

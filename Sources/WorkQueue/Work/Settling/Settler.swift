@@ -179,7 +179,7 @@ final class Settler {
     }
     if counter.isRequeuedAtOnce {
       // An orphaned task is requeued by the broker, and another worker may be running it by now.
-      let messageID = ackState == .orphaned ? nil : task.messageID
+      let messageID = ackState == .orphaned || task.mayRunElsewhere ? nil : task.messageID
       recentRequeues.record(messageID: messageID, at: environment.timer.currentTime())
     }
     if ackState == .orphaned { task.claim?.recordSettlement(as: disposition) }
