@@ -259,6 +259,10 @@ final class Consumer: MonitoredConsumer {
   /// This waits until no task of the queue is running or about to start. Cancelling promotes the next consumer of a queue
   /// with a single active consumer, and AMQP does not show whether a queue has one. See single-consumer-with-late-copy.story.
   private func renewSubscriptionIfClogged(lastConfirmTime: Instant) throws(AMQPError) {
+    guard tasks.publishingCount + tasks.unpublishableCount > 0 else {
+      clogDetector = ClogDetector()
+      return
+    }
     guard !shutdown.isUnderway, subscription.prefetch > 0, tasks.nextToStart()?.queue !== queue else {
       return
     }
