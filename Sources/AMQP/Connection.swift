@@ -290,7 +290,7 @@ package final class Connection {
           }
           taskChannel.resetResponseDeadline()
           if let cache = options.loginCache, event.showsMissingPermission {
-            cache.handleMissingPermission(at: address)
+            cache.handleRefusal(at: address)
           }
           return event
         }
@@ -300,6 +300,7 @@ package final class Connection {
         if let event = try failOverdueRequest() { return event }
       } catch {
         guard !isOpen else { throw error }
+        if error.kind == .connectionRefused { options.loginCache?.handleRefusal(at: address) }
         try restartLogin(after: transport.isOpen ? loginError(from: error) : error)
         continue
       }

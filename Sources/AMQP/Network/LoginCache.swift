@@ -36,8 +36,8 @@ package final class LoginCache {
     return true
   }
 
-  /// Refreshes the list after a refused operation, because the list may name a user with more permissions by now.
-  func handleMissingPermission(at address: Address) {
+  /// Refreshes the list after a missing permission or a limit, because the list may name another user by now.
+  func handleRefusal(at address: Address) {
     let addresses = brokers.refresh()
     // In an unchanged list, the logins before the current one have been refused already.
     guard addresses != entries[address.location]?.listedAddresses else { return }

@@ -46,6 +46,8 @@ final class CopyPublisher {
   private static let confirmTimeout: Duration = .seconds(30)
   /// How long the broker may refuse the log-in before a service takes no tasks; a new password takes a moment to reach its file.
   private static let maxLoginRefusalDuration: Duration = .seconds(60)
+  /// How long the broker may refuse the log-in before a service that waits for its file gives up its deliveries.
+  private static let maxPasswordWait: Duration = .seconds(180)
   /// A delay with the same reason is reported again when it holds up this many times as many tasks.
   private static let repeatedReportFactor: Int = 10
 
@@ -239,6 +241,14 @@ final class CopyPublisher {
       return fail(with: error, emit: emit)
     }
     reportDelay(error, retryDelay: delay)
+  }
+
+  /// Returns the refusal of the log-in if it has lasted for `maxPasswordWait`, and lets that time begin again.
+  func takeOverdueLoginRefusal() -> AMQPError? {
+    guard let since = loginRefusedSince, environment.timer.isDueOrSchedule(since + Self.maxPasswordWait)
+    else { return nil }
+    loginRefusedSince = nil
+    return lastingLoginRefusal
   }
 
   private func recordLoginRefusal(_ error: AMQPError) {

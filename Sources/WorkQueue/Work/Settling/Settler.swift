@@ -425,6 +425,12 @@ final class Settler {
     releaseUnpublished()
   }
 
+  /// Returns the refusal of the log-in once, when finished tasks have waited so long for it that others should get them.
+  func takeOverdueLoginRefusal() -> AMQPError? {
+    guard environment.options.acksAfterRun, tasks.isOnlyPublishing else { return nil }
+    return publisher.takeOverdueLoginRefusal()
+  }
+
   /// Whether the worker outlasts a refused log-in, because it has no exit option and its password is in a file.
   private var waitsForNewPassword: Bool {
     guard !environment.options.limits.isBounded else { return false }
