@@ -62,7 +62,9 @@ enum ErrorLine {
 
   /// Returns the line such as "job.rb:2:in 'f': no width (KeyError)", after which Ruby may quote code and suggest names.
   private static func rubyError(atEndOf output: Bytes) -> Bytes? {
-    lastLines(of: output).last { !isIndented($0) && $0.contains(text: ":in ") }
+    lastLines(of: output).last {
+      !isIndented($0) && $0.contains(text: ":in ") && !$0.contains(text: ": warning: ")
+    }
   }
 
   /// Returns the first line of a panic's message, which follows the panic's location from Rust 1.73 on.
@@ -91,7 +93,9 @@ enum ErrorLine {
     var unread: Bytes = output
     let location: Bytes? = line.starts(with: "exit status ".utf8) ? popLastLine(&unread) : line
     guard let location, isGoLocation(location) else { return nil }
-    guard let function = popLastLine(&unread), !isIndented(function) else { return nil }
+    guard let function = popLastLine(&unread), !isIndented(function), !function.contains(text: ": ") else {
+      return nil
+    }
     return droppingLastLines(of: unread) { heading in
       goHeadingPrefixes.contains { heading.starts(with: $0.utf8) }
     }
@@ -99,7 +103,7 @@ enum ErrorLine {
 
   /// Returns whether a line is like "\t/src/job.go:4 +0x9d"; the frame of an inlined function has no offset.
   private static func isGoLocation(_ line: Bytes) -> Bool {
-    guard line.first == UInt8(ascii: "\t") else { return false }
+    guard line.first == UInt8(ascii: "\t"), !isFrameOrRemark(line) else { return false }
     return line.contains(text: " +0x")
       || line.reversed().drop(while: isDigit).starts(with: ".go:".utf8.reversed())
   }

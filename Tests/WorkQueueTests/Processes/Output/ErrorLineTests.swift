@@ -57,6 +57,8 @@ import Testing
     "panic: CAUSE\n[signal SIGSEGV]\n\ngoroutine 6 [running]:\nmain.f(...)\n\t/j.go:3\ncreated by main.main\n\t/j.go:4 +0x85\n",
     "checking\n\tj.go:4: CAUSE\n",
     "converting\nexit status 1 of CAUSE\n",
+    "starting\nCAUSE\n\tat main.go:12\n", "starting\nerror: CAUSE\n\tmain.go:12\n",
+    "old.rb:1:in `x': warning: deprecated\nError: CAUSE\n\tfrom job.rb:2:in `<main>'\n",
   ])
   func `is the error before the traces of Node, Ruby, Rust and Go`(stderr: String) throws {
     let expected = try #require(stderr.split(separator: "\n").first { $0.contains("CAUSE") })
