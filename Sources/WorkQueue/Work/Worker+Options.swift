@@ -38,6 +38,8 @@ extension Worker {
     package var timePerDot: Duration = .seconds(1)
     /// How long the first task without a final newline waits after the warning about it; nil means no warning.
     package var missingNewlineDelay: Duration?
+    /// Whether the command needs a newline only after a task's first line, because it has a single `read` and no loop.
+    package var needsOnlyFirstNewline: Bool = false
     /// The maximum rate of starts; nil means no limit.
     package var rate: Throttle.Rate?
     package var outputRouting: OutputRouting = OutputRouting()

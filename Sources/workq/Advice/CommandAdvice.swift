@@ -37,12 +37,13 @@ struct CommandAdvice {
     hasTaskOnInput && script?.shellScript?.skipsUnterminatedLine == true
   }
 
+  var hasReadLoop: Bool { script?.shellScript?.hasReadLoop == true }
+
   /// The warning before the first task that has no newline at its end, if `skipsUnterminatedLine` is true.
   var unterminatedLineWarning: String {
-    let isLoop = script?.shellScript?.hasReadLoop == true
-    let problem = isLoop ? "'while read' skips a last line" : "'read' fails on a last line"
+    let problem = hasReadLoop ? "'while read' skips a last line" : "'read' fails on a last line"
     return "the script's \(problem) without a newline, and this task ends without one "
-      + "(write: \(isLoop ? "while " : "")read -r line || [ -n \"$line\" ])"
+      + "(write: \(hasReadLoop ? "while " : "")read -r line || [ -n \"$line\" ])"
   }
 
   private var passesTaskAsArgument: Bool {

@@ -57,7 +57,8 @@ struct ShellScript {
     if usesAnyArgument || commands.contains(where: { [".", "source", "eval", "getopts"].contains($0.name) }) {
       return true
     }
-    return ["WORKQ_", "ARGV", "argv", "$0", "$1", "${1", "$@", "$*"].contains { text.contains($0.utf8) }
+    let parameters: [String] = "0123456789@*".flatMap { ["$\($0)", "${\($0)"] }
+    return (["WORKQ_", "ARGV", "argv"] + parameters).contains { text.contains($0.utf8) }
   }
 
   private var topLevelCommands: [ShellCommand] { commands.filter { $0.enclosingFunction == nil } }
@@ -93,14 +94,19 @@ struct ShellScript {
   private var dependsOnStatusOfLastRead: Bool {
     let lastReader = commandsWithScriptInput.last { $0.copiesInput || Self.isReadOfStandardInput($0) }
     guard let read = lastReader, read.name == "read", Self.needsNewline(read) else { return false }
-    guard let fallback = read.fallbackCommandName else { return read.testedBy != nil || exitsOnError }
+    guard let fallback = read.fallbackCommandName else {
+      return read.testedBy != nil || exitsOnErrorAtLastRead
+    }
     let callsExitingFunction = commands.contains { $0.enclosingFunction == fallback && $0.name == "exit" }
     return ["exit", "return"].contains(fallback) || callsExitingFunction
   }
 
-  /// Whether the shell's option `-e` is turned on, and never turned off.
-  private var exitsOnError: Bool {
-    let words = shellOptions + commands.filter { $0.name == "set" }.flatMap(\.words)
+  /// Whether the shell's option `-e` is turned on before the last `read`, and not turned off.
+  private var exitsOnErrorAtLastRead: Bool {
+    let earlierCommands: [ShellCommand] = commandsWithScriptInput.reversed().drop { $0.name != "read" }
+      .reversed()
+    let words =
+      shellOptions + earlierCommands.filter { $0.name == "set" }.flatMap { $0.words.prefix { $0 != "--" } }
     let switches = zip(words, Array(words.dropFirst()) + [""]).filter { word, nextWord in
       !word.hasPrefix("--") && (word.contains("e") || nextWord == "errexit")
     }

@@ -17,7 +17,9 @@ struct WrappedCode {
     case "runuser" where arguments.prefix(while: { $0 != "--" }).contains(where: namesUser):
       return []
     case "su", "runuser":
-      return code(in: arguments, valueLetters: "gGsuw")
+      // After `--`, a path is the shell's script, and the later words are that script's arguments.
+      let script: Int? = arguments.drop { $0 != "--" }.firstIndex { !$0.hasPrefix("-") && $0.contains("/") }
+      return code(in: script.map { arguments[...$0] } ?? arguments, valueLetters: "gGsuw")
     // Users also give this name to their own files.
     case "script" where ["script", "/usr/bin/script", "/bin/script"].contains(command[index]):
       let isProgram = CommandScript.withoutLaunchers(Array(command[..<index])).isEmpty

@@ -17,7 +17,7 @@ struct DryRun {
     let options = try settings.work.workerOptions(for: settings.connection.queueName(), settings: settings)
     guard let command = options.command else { preconditionFailure("--dry-run is refused without a command") }
     let preview = CommandPreview(command: command, policy: options.retryPolicy)
-    let maxCount = options.limits.maxTaskCount ?? Self.defaultTaskCount
+    let maxCount = options.limits.maxTaskCount ?? max(Self.defaultTaskCount, settings.work.batchSize ?? 0)
     var steps: [CommandPreview.Step] = []
     var shownCount = 0
     var readyCount = 0
@@ -87,6 +87,7 @@ struct DryRun {
     let advice = CommandAdvice(settings)
     let hasUnterminatedInput = steps.contains { step in
       guard case .run(_, _, let stdin) = step, let last = stdin?.last else { return false }
+      guard advice.hasReadLoop || stdin?.contains(UInt8(ascii: "\n")) == false else { return false }
       return last != UInt8(ascii: "\n") && last != 0
     }
     if let reason = advice.reasonForLoss {

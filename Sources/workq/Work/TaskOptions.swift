@@ -78,13 +78,13 @@ extension Work {
           details: """
             This is --replace for tasks that are JSON objects, such as the rows of a table. `{name/}`, \
             `{name//}`, `{name.}` and `{name/.}` are the parts of a path. For literal braces, write `{{` and \
-            `}}`. A task that lacks a field is parked without a run.
+            `}}`. `${...}` and `%{...}` stay as they are. A task that lacks a field is parked without a run.
             """, excludes: ["shell": "", "batch": "", "resident": ""]
         ) { $0.work.command.replacement = .bodyAndFields },
         .flag(
           "dry-run", common: true, summary: "Print the first tasks' commands; run nothing",
           details: """
-            workq reads ten waiting tasks, or as many as --count says, and leaves them in the queue, as `peek` \
+            workq reads ten waiting tasks, a larger batch, or as many as --count says, and leaves them in the queue, as `peek` \
             does. If a task would be parked without a run, the exit code is 1.
             """, excludes: ["resident": "a resident command has no command line for each task", "fake": ""]
         ) { $0.work.isDryRun = true },

@@ -48,7 +48,7 @@ import Testing
     "find . -exec rm {} +", #"if [ "$1" = -v ]; then set -x; fi; tr a-z A-Z"#,
     "while read -rn1 c; do :; done", "read x; echo $x", "set -e; read x || true", "set -e; read x <list",
     #"set -e; read x || [ -n "$x" ]"#, "set -e; set +e; read x; date", "set -e; mapfile x",
-    "set -e; read head; cat",
+    "set -e; read head; cat", "read x; set -e; date", "set -- -name; read x; date",
     "set -uo pipefail; read x; date",
   ])
   func `a script that can find its task, or needs none, is left alone`(script: String) throws {
@@ -92,7 +92,10 @@ import Testing
   @Test func `shell code that uses no argument never sees its task`() throws {
     try expectReason(["--argument"], ["sh", "-c", "sha1sum ", "sh"], contains: "uses no argument")
     try expectReason(["-I"], ["sh", "-c", "sha1sum ", "sh", "{}"], contains: "uses no argument")
-    for code in ["echo $0", "echo $WORKQ_MESSAGE_ID", "cat <<END\n$1\nEND", ". ./job", "for f; do :; done"] {
+    for code in [
+      "echo $0", "echo ${X:-$2}", "echo $WORKQ_MESSAGE_ID", "cat <<END\n$1\nEND", ". ./job",
+      "for f; do :; done",
+    ] {
       try expect(reason(["--argument"], ["sh", "-c", code, "sh"]), equals: nil)
     }
     try expect(reason(["--argument", "--stdin"], ["sh", "-c", "sha1sum", "sh"]), equals: nil)

@@ -27,7 +27,7 @@ import Testing
     ("su u -lc {}", "su -c"), ("su -c{} u", "su -c"), ("su -c x u --comm {}", "su --comm"),
     ("runuser u --session-command {}", "runuser --session-command"), ("nice script log -qec {}", "script -c"),
     ("fish -C {}", "fish -C"), ("fish -c x -c {}", "fish -c"), ("php --run {}", "php --run"),
-    ("nodejs -e {}", "nodejs -e"),
+    ("nodejs -e {}", "nodejs -e"), ("su root -- -lc ./{}", "su -c"),
   ])
   func `refuses a placeholder in code`(command: String, option: String) {
     let failure = #expect(throws: Failure.self) { try parse(command) }
@@ -41,7 +41,7 @@ import Testing
     "ruby -rset {}", "ruby -rjson -e 1 {}", "node --eval 1 {}", "node x.js -p {}", "node --eval=1 {}",
     "perl -d:Trace {}", "ruby -W:no-deprecated {}", "flock L gzip -kc {}", "flock L tool --command {}",
     "flock {}.lock --command x", "runuser -u u -- gzip -kc {}", "su u --command x sh {}", "./script -c {}",
-    "fish -c x {}", "env TASK={} flock L -c x",
+    "fish -c x {}", "su root -- ./tool -recursive={}", "env TASK={} flock L -c x",
   ])
   func `accepts a placeholder in data`(command: String) {
     #expect(throws: Never.self) { try parse(command) }

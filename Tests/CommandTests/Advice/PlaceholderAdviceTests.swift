@@ -16,6 +16,7 @@ import Testing
     ("-I -- curl -o {name}.pdf {}", "'{name}'"), ("-- touch {.}.png", "-I replaces {.}"),
     ("--argument -- cp -t out/{//}", "-I replaces {//}"),
     ("-- sh -c date;./{/}", "the script gets {/} as it is"),
+    ("-- curl -o out/{filename} --url {url}", "use --fields"),
     ("--fields -- echo {{a}}", "--fields has no effect"),
     ("--fields -- sh -c $1$2 {a} {b}", "the task as $0"),
   ])
@@ -29,6 +30,7 @@ import Testing
     "-I -- sed -E s/a{3}/b/ {}",
     "-I -- curl -w %{http_code} {}", "-I -- curl -T {} http://h/{a,b}", "-I -- ./run ${HOME}/x {}",
     "-I -- docker inspect -f {{.Id}} {}", "-I -- git diff origin/main@{1} {}", "-- fd -x echo {.}",
+    "--stdin -- ./tool out/{id}", "-- awk /x/{print}",
     "--fields -- mv {1} out/{#}", "--fields -I -- touch {a}", "--fields -- sh -c ${1}{{a}} sh {a}",
   ])
   func `leaves other uses of braces alone`(line: String) throws { try expect(reason(line), equals: nil) }

@@ -72,4 +72,11 @@ import Testing
     let result = try Program.workq(["work", "-q", queue, "--drain"] + options).succeed()
     #expect(result.error.contains(warning), "\(result.error)")
   }
+
+  @Test func `a single read of a complete first line gets no warning`() throws {
+    try publish(bodies: "top\nb")
+    let result = try worker(queue, ["--drain"], script: #"set -e; read -r a; sed "s/^/$a /""#).succeed()
+    #expect(result.output == "top b")
+    #expect(!result.error.contains("newline"), "\(result.error)")
+  }
 }

@@ -106,4 +106,11 @@ import Testing
     #expect(result.status == 64)
     #expect(result.error.contains(/needs a command|cannot be used together/), "\(result.error)")
   }
+
+  @Test func `shows the whole of a batch of more than ten tasks`() throws {
+    try publish((1...15).map(String.init), to: queue)
+    try expect(
+      dryRun("--batch", "12", "--argument", "--", "echo").outputLines,
+      equals: ["echo 1 2 3 4 5 6 7 8 9 10 11 12"])
+  }
 }

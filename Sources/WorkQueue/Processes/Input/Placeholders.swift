@@ -26,17 +26,23 @@ package struct Placeholders {
   package init(in argument: [UInt8], withFields: Bool) {
     var tokens: [Token] = []
     var remainder = argument[...]
+    // The widths of the literal opening braces that are not closed, so that `{"a":{"b":{n}}}` keeps both last braces.
+    var openWidths: [Int] = []
     while let byte = remainder.first {
+      let closesSingleBrace: Bool = byte == Self.closingBrace && openWidths.last == 1
+      if byte == Self.closingBrace { _ = openWidths.popLast() }
       if withFields, let expansion = Self.foreignExpansion(atStartOf: remainder) {
         tokens += expansion.map(Token.literal)
         remainder.removeFirst(expansion.count)
-      } else if withFields, Self.isBrace(byte), remainder.dropFirst().first == byte {
+      } else if withFields, Self.isBrace(byte), remainder.dropFirst().first == byte, !closesSingleBrace {
+        if byte == Self.openingBrace { openWidths.append(2) }
         tokens.append(.literal(byte))
         remainder.removeFirst(2)
       } else if let placeholder = Self.placeholder(atStartOf: remainder, withFields: withFields) {
         tokens.append(placeholder.token)
         remainder.removeFirst(placeholder.length)
       } else {
+        if byte == Self.openingBrace { openWidths.append(1) }
         tokens.append(.literal(byte))
         remainder.removeFirst()
       }

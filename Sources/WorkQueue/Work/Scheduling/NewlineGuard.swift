@@ -14,10 +14,12 @@ struct NewlineGuard {
   }
 
   private let mode: Command.Options.Mode
+  private let needsOnlyFirstNewline: Bool
   private var state: State
 
   init(_ options: Worker.Options) {
     mode = options.command?.mode ?? .perTask
+    needsOnlyFirstNewline = options.needsOnlyFirstNewline
     state = options.missingNewlineDelay.map { .watching(delay: $0) } ?? .inactive
   }
 
@@ -43,6 +45,7 @@ struct NewlineGuard {
   private func reachesCommandUnterminated(_ body: [UInt8]) -> Bool {
     // A NUL ends a record for `read -d ''`.
     guard let last = body.last, last != UInt8(ascii: "\n"), last != 0 else { return false }
+    if needsOnlyFirstNewline, body.contains(UInt8(ascii: "\n")) { return false }
     return switch mode {
     case .perTask: true
     // A batch terminates each task, except one that its format cannot represent, which runs alone.
