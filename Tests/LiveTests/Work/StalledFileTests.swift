@@ -72,12 +72,14 @@ final class StalledFileTests {
     try expect(worker.end().status, equals: 1)
   }
 
-  @Test func `a stall that does not block the command does not excuse its timeout`() throws {
+  @Test func `a stall at the timeout excuses a command with little output, which may use the same mount`()
+    throws
+  {
     let options = ["--timeout", "15s", "--max-attempts", "1", "--count", "1"]
     let worker = try startAndFreeze(options, script: "echo little; sleep 600")
     try worker.waitForError("timed out")
     try disk.thaw()
-    try expect(worker.end().status, equals: 1)
+    try expect(worker.end().status, equals: 75)
   }
 
   @Test func `an earlier stall excuses a timeout if it has blocked the command for half of its time`() throws

@@ -37,8 +37,8 @@ final class OutputFile {
   var hasUnwrittenOutput: Bool { unwrittenCount > 0 }
   /// Whether the caller should append nothing for now.
   var isFull: Bool { unwrittenCount >= Self.maxUnwrittenCount }
-  /// Whether a stall holds up so much output that the command blocks.
-  var isBlockedByStall: Bool { isFull && thread.stalledPath != nil }
+  /// Whether output waits for a stall now, which blocks a command that writes much, or uses the same file system.
+  var isBlockedByStall: Bool { hasUnwrittenOutput && thread.stalledPath != nil }
   /// Whether the file is closed, or is not worth waiting for because the thread has stalled.
   var isClosedOrStalled: Bool { isClosed || thread.stalledPath != nil }
 
