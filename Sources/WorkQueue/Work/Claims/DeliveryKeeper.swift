@@ -170,7 +170,7 @@ final class DeliveryKeeper {
     }
     let claim = ClaimTable.Entry(
       claimantID: message.sender, host: message.host, replyQueue: replyQueue, hasEnded: notice.kind == .ended,
-      expiry: listeningTime + ClaimTable.claimLifetime)
+      expiry: listeningTime + ClaimTable.claimLifetime, recallsTasks: message.pid != nil)
     queue.heardClaims.record(claim, for: notice.digest, at: listeningTime)
     return matches.map { entry in
       // The claimant may have chosen a delivery that is gone. If it stays with that choice, this one is an equal task.
@@ -237,6 +237,7 @@ final class DeliveryKeeper {
     }
     let notice = ClaimMessage.Notice(kind: .returned, digest: digest, delivery: name(of: task))
     sender.answer([notice], about: task.queue, to: claim.replyQueue)
+    guard claim.recallsTasks else { return }
     handovers.trimPrefix { $0.deadline <= timer.turnTime }
     handovers.append((task: task, deadline: timer.turnTime + Claim.handoverTimeout))
   }
@@ -246,8 +247,9 @@ final class DeliveryKeeper {
     entries.lazy.filter { $0.task.state == .kept }.map(\.settlementDeadline).max() ?? .past
   }
 
-  /// Returns the tasks of a queue that are kept or await a claim.
-  func withheldTasks(of queue: TaskQueue) -> [HeldTask] {
-    entries.map(\.task).filter { $0.queue === queue && Self.isWithheld($0) }
+  /// Returns the tasks of a queue that are kept or await a claim, each with whether a claimant would make room for it.
+  func withheldTasks(of queue: TaskQueue) -> [(task: HeldTask, isRecalled: Bool)] {
+    entries.filter { $0.task.queue === queue && Self.isWithheld($0.task) }
+      .map { (task: $0.task, isRecalled: $0.claim?.recallsTasks == true) }
   }
 }

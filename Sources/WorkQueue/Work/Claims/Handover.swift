@@ -11,15 +11,18 @@ struct Handover {
   let keeper: DeliveryKeeper
 
   /// The keeper's side: puts the withheld tasks of a queue back, once the worker's own tasks are settled.
+  ///
+  /// Call this before the subscription is cancelled. With a single active consumer, `basic.cancel` would give the next
+  /// task to the claimant, whose nack could then change the order.
   func returnTasks(of consumer: Consumer) throws(AMQPError) {
     // No other unacked task may stay in the table when the channel closes.
     let closesChannel: Bool = consumer.returnsByClosingChannel && tasks.unpublishableCount == 0
     var keptTasks: [HeldTask] = []
-    for task in keeper.withheldTasks(of: consumer.queue) {
-      let goesWithChannel: Bool = closesChannel && task.state == .kept && !task.history.mustNotBeRequeued
+    for (task, isRecalled) in keeper.withheldTasks(of: consumer.queue) {
+      let goesWithChannel: Bool = closesChannel && isRecalled && !task.history.mustNotBeRequeued
       if goesWithChannel { keptTasks.append(task) } else { settler.release(task) }
     }
-    guard !keptTasks.isEmpty, tasks.isIdle, consumer.queue.pendingAcks.isEmpty else { return }
+    guard !keptTasks.isEmpty, tasks.isIdle else { return }
     try consumer.closeChannel()
     // The connection ignores these nacks, because their session has ended.
     for task in keptTasks { settler.requeueOriginal(of: task) }

@@ -137,8 +137,11 @@ final class Consumer: MonitoredConsumer {
       && !connectionManager.mayBrokerBufferAcks(prefetch: subscription.prefetch)
   }
 
-  /// Ends the session behind the acks that were flushed; the caller must remove the queue's unacked tasks from the table.
+  /// Ends the session behind the buffered acks; the caller must remove the queue's unacked tasks from the table.
   func closeChannel() throws(AMQPError) {
+    // The log has a task before its ack.
+    environment.report(.flushPoint)
+    connectionManager.flushAcks()
     assert(queue.pendingAcks.isEmpty, "buffered acks would be lost")
     try connection?.closeChannel()
     resetSession()
