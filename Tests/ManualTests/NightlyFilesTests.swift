@@ -23,17 +23,23 @@ import Testing
     return host
   }
 
-  /// Runs the job with a shorter time limit, and returns what cron would mail.
-  private func mail(at url: String, limit: String) throws -> String {
+  /// Runs the job with other time limits for its own tasks and for those of earlier nights.
+  private func runNight(at url: String, limit: String, earlierLimit: String = "2m") throws -> Program.Result {
     let job = try #require(crontab.jobs.first).replacing(/--wait=\w+/, with: "--wait=\(limit)")
-    let result = try crontab.program(job, home: home.path, broker: url).run()
+      .replacing(/--timeout \w+/, with: "--timeout \(earlierLimit)")
+    return try crontab.program(job, home: home.path, broker: url).run()
+  }
+
+  /// Runs the job, and returns what cron would mail.
+  private func mail(at url: String, limit: String, earlierLimit: String = "2m") throws -> String {
+    let result = try runNight(at: url, limit: limit, earlierLimit: earlierLimit)
     let mail = result.output + result.error
     #expect((result.status == 0) == mail.isEmpty, "\(result.status): \(mail)")
     return mail
   }
 
-  private func startWorker(at url: String, script: String) throws -> RunningProgram {
-    let options = ["--url", url, "--count", "2", "--argument"]
+  private func startWorker(at url: String, count: Int = 2, script: String) throws -> RunningProgram {
+    let options = ["--url", url, "--count", "\(count)", "--argument"]
     return try worker("inbox", options, script: script).start()
   }
 
@@ -60,10 +66,42 @@ import Testing
     let host = try takeHost()
     let firstMail = try mail(at: host.url, limit: "5s")
     #expect(firstMail.contains("2 tasks not done"), "\(firstMail)")
-    let secondMail = try mail(at: host.url, limit: "5s")
-    #expect(secondMail.contains("'inbox' has 2 waiting tasks"), "\(secondMail)")
+    let secondMail = try mail(at: host.url, limit: "5s", earlierLimit: "10s")
+    #expect(secondMail.contains("2 waiting"), "\(secondMail)")
     let status = try Program.workq("declare", "--url", host.url, "inbox").succeed()
     #expect(status.output == "inbox: 2 waiting, 0 consumers\n")
+    try host.giveBack()
+  }
+
+  @Test func `a bad file is parked once, and does not stop the next night`() throws {
+    let host = try takeHost()
+    let script = #"[ "${0##*/}" != "tue 2.csv" ] || exit 65; rm "$0""#
+    let worker = try startWorker(at: host.url, count: 3, script: script)
+    try expect(runNight(at: host.url, limit: "2m").status, equals: 1)
+    try Data().write(to: home.appending(path: "inbox/wed.csv"))
+    let secondNight = try runNight(at: host.url, limit: "2m")
+    #expect(secondNight.status == 0, "\(secondNight.error)")
+    #expect(secondNight.error.contains("1 task of 'inbox' is parked"), "\(secondNight.error)")
+    _ = try worker.end()
+    try expect(FileManager.default.contentsOfDirectory(atPath: "\(home.path)/inbox"), equals: ["tue 2.csv"])
+    let status = try Program.workq("declare", "--url", host.url, "inbox.failed").succeed()
+    #expect(status.output.hasPrefix("inbox.failed: 1 waiting"))
+    try host.giveBack()
+  }
+
+  @Test func `a file that is still running is not queued again`() throws {
+    let host = try takeHost()
+    let file = "\(home.path)/inbox/mon.csv"
+    try Program.workq("publish", "--url", host.url, "-q", "inbox", file).succeed()
+    let script = #"touch "$0.started"; while [ -e "$0" ]; do sleep 0.1; done"#
+    let worker = try startWorker(at: host.url, count: 1, script: script)
+    try waitUntil("the task has started") { FileManager.default.fileExists(atPath: "\(file).started") }
+    let mail = try mail(at: host.url, limit: "5s", earlierLimit: "5s")
+    #expect(!mail.isEmpty)
+    try FileManager.default.removeItem(atPath: file)
+    try expect(worker.end().status, equals: 0)
+    let status = try Program.workq("declare", "--url", host.url, "inbox").succeed()
+    #expect(status.output.hasPrefix("inbox: 0 waiting"))
     try host.giveBack()
   }
 

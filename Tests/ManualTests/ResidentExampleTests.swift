@@ -15,22 +15,50 @@ import Testing
   @Test(arguments: helpers.map(\.place))
   func `a resident command from the manual processes every task`(place: String) throws {
     let helper = try #require(Self.helpers.first { $0.place == place })
-    let fields = helper.note.split(separator: " ").map(String.init)
-    try #require(fields.count == 2)
-    let interpreter = try #require(Self.find(fields[0]), "\(fields[0]) is not installed")
-    let queue = freshQueue("helper")
     let bodies = (1...20).map { "it's no. \($0) \\ é" }
-    let publish = Program.workq("publish", "--lines", "-q", queue)
-    try #require(publish.run(input: Array(bodies.joined(separator: "\n").utf8)).status == 0)
-    let file = try TemporaryFile(helper.lines.joined(separator: "\n") + "\n")
-    let options = [
-      "work", "-q", queue, "--resident=\(fields[1])", "--window", "3", "--drain", "--timeout", "60s", "--",
-    ]
-    let flags = fields[0] == "awk" ? Self.isMawk(interpreter) ? ["-W", "interactive", "-f"] : ["-f"] : []
-    let result = try Program.workq(options + [interpreter] + flags + [file.path]).run()
+    let result = try Self.work(on: bodies, with: helper, lines: helper.lines)
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.contains("20 done; "), "\(result.error)")
     #expect(result.outputLines == bodies.map { "task: \($0)" })
+  }
+
+  /// Each argument has a language, the beginning of its statement that does the work, and code that fails before it.
+  @Test(arguments: [
+    ("sh", "printf ", #"{ [ "$task" != bad ] || ! printf 'one\ntwo\n' >&2; } && "#),
+    ("python3", "print(", #"assert task["body"] != "bad", "one\ntwo" * 1000; "#),
+    ("awk", #"print "task"#, #"if ($0 == "bad") { print "one\ntwo" > "/dev/stderr"; exit 1 }; "#),
+    ("perl", #"print "task"#, #"die "one\ntwo" if $task eq "bad"; "#),
+    ("node", "console.log", #"if (task.body == 'bad') throw Error('one\ntwo'); "#),
+  ])
+  func `an error of several lines fails only its own task`(language: String, work: String, failure: String)
+    throws
+  {
+    let helper = try #require(Self.helpers.first { $0.note.contains(" \(language) ") })
+    let lines = helper.lines.map { $0.replacing(work, with: failure + work) }
+    let result = try Self.work(on: ["a", "bad", "b", "c"], with: helper, lines: lines)
+    #expect(result.error.contains("3 done"), "\(result.error)")
+    #expect(result.error.contains("1 parked"), "\(result.error)")
+    #expect(result.outputLines == ["task: a", "task: b", "task: c"])
+  }
+
+  /// Publishes tasks to a new queue, and drains it with a script in the language and format of `helper`.
+  private static func work(on bodies: [String], with helper: Example.Block, lines: [String]) throws
+    -> Program.Result
+  {
+    let fields = helper.note.split(separator: " ").map(String.init)
+    try #require(fields.count == 2)
+    let interpreter = try #require(find(fields[0]), "\(fields[0]) is not installed")
+    let queue = freshQueue("helper")
+    let publish = Program.workq("publish", "--lines", "-q", queue)
+    try #require(publish.run(input: Array(bodies.joined(separator: "\n").utf8)).status == 0)
+    let file = try TemporaryFile(lines.joined(separator: "\n") + "\n")
+    defer { withExtendedLifetime(file) {} }
+    let options = [
+      "work", "-q", queue, "--resident=\(fields[1])", "--window", "3", "--drain", "--max-attempts", "1",
+      "--timeout", "60s", "--",
+    ]
+    let flags = fields[0] == "awk" ? isMawk(interpreter) ? ["-W", "interactive", "-f"] : ["-f"] : []
+    return try Program.workq(options + [interpreter] + flags + [file.path]).run()
   }
 
   private static func find(_ name: String) -> String? {
