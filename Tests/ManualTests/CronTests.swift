@@ -61,6 +61,19 @@ import Testing
     #expect(files.count { $0.hasSuffix(".tasks2") } == jobs.count, "\(files)")
   }
 
+  @Test func `the README's line publishes a task, and prints nothing`() throws {
+    let crontab = try Crontab(#require(Example.shown(marked: "one job").first))
+    let job = try #require(crontab.jobs.first).replacing("/usr/local/bin/workq", with: TestEnvironment.binary)
+    let host = try VirtualHost.take()
+    var program = crontab.program(job, home: "/", broker: host.url)
+    program.environment["WORKQ_URL"] = host.url
+    let result = try program.succeed()
+    #expect(result.output + result.error == "")
+    let status = try Program.workq("declare", "--url", host.url, "reports").succeed()
+    #expect(status.output == "reports: 1 waiting, 0 consumers\n")
+    try host.giveBack()
+  }
+
   @Test func `workq-service(7) and the recipes contain a crontab`() {
     #expect(Crontab.all.contains { $0.place.hasPrefix("workq-service.7:") })
     #expect(Crontab.all.contains { $0.place.hasPrefix("docs/recipes.md:") })

@@ -36,6 +36,12 @@ import Testing
     }
   }
 
+  @Test func `the first example of the README that is run is the tutorial`() throws {
+    let tutorial = try #require(Example.inMarkdown.first { $0.place.hasPrefix("README.md:") })
+    let commands = tutorial.steps.map(\.command).joined(separator: "\n")
+    #expect(commands.contains(#/(?s)workq declare.*workq publish .*\.\..*workq work --prefetch.*workq purge/#))
+  }
+
   @Test func `every example with a prompt is marked to be run`() throws {
     for (name, lines) in ManualPage.all.map({ ($0.name, $0.lines) }) + Example.markdown {
       for index in lines.indices.dropFirst(2) where lines[index].hasPrefix("$ ") {
