@@ -39,7 +39,8 @@ import Testing
   @Test func `the first example of the README that is run is the tutorial`() throws {
     let tutorial = try #require(Example.inMarkdown.first { $0.place.hasPrefix("README.md:") })
     let commands = tutorial.steps.map(\.command).joined(separator: "\n")
-    #expect(commands.contains(#/(?s)workq declare.*workq publish .*\.\..*workq work --prefetch.*workq purge/#))
+    #expect(
+      commands.contains(#/(?s)workq declare.*workq publish .*\.\..*workq work --prefetch.*workq purge/#))
   }
 
   @Test func `every example with a prompt is marked to be run`() throws {

@@ -11,10 +11,9 @@ struct ManualPage: CustomTestStringConvertible, Sendable {
   static let directory = "\(TestEnvironment.repository)/man"
 
   /// All man pages to be installed.
-  static let all: [ManualPage] = {
-    let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
-    return names.sorted().compactMap { try? ManualPage($0) }
-  }()
+  static let all: [ManualPage] = TestEnvironment.fileNames(in: directory).sorted().compactMap {
+    try? ManualPage($0)
+  }
 
   init(_ name: String) throws {
     self.name = name
