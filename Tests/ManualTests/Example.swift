@@ -35,7 +35,7 @@ struct Example: CustomTestStringConvertible, Sendable {
   /// docs/manual.md has the examples of the man pages.
   static let markdown: [(name: String, lines: [String])] = {
     let root = TestEnvironment.repository
-    let pages = TestEnvironment.fileNames(in: "\(root)/docs").sorted()
+    let pages = TestEnvironment.fileNames(in: "\(root)/docs")
     return (["README.md"] + pages.filter { $0.hasSuffix(".md") && $0 != "manual.md" }.map { "docs/\($0)" })
       .map { name in
         let text = try? String(contentsOfFile: "\(root)/\(name)", encoding: .utf8)

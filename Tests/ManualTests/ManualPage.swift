@@ -11,7 +11,7 @@ struct ManualPage: CustomTestStringConvertible, Sendable {
   static let directory = "\(TestEnvironment.repository)/man"
 
   /// All man pages to be installed.
-  static let all: [ManualPage] = TestEnvironment.fileNames(in: directory).sorted().compactMap {
+  static let all: [ManualPage] = TestEnvironment.fileNames(in: directory).compactMap {
     try? ManualPage($0)
   }
 

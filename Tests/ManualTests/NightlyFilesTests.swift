@@ -57,7 +57,7 @@ import Testing
     let host = try takeHost()
     let worker = try startWorker(at: host.url, script: #"[ "${0##*/}" = mon.csv ] || exit 65"#)
     let mail = try mail(at: host.url, limit: "2m")
-    #expect(mail.contains(#/1 of 2 tasks failed: '.*2\.csv' \(exit status 65\)/#), "\(mail)")
+    #expect(mail.contains(#/1 of 2 tasks failed: (record [12] )?'.*2\.csv' \(exit status 65\)/#), "\(mail)")
     _ = try worker.end()
     try host.giveBack()
   }
