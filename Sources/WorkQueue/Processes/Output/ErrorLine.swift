@@ -93,9 +93,10 @@ enum ErrorLine {
     var unread: Bytes = output
     let location: Bytes? = line.starts(with: "exit status ".utf8) ? popLastLine(&unread) : line
     guard let location, isGoLocation(location) else { return nil }
-    guard let function = popLastLine(&unread), !isIndented(function), !function.contains(text: ": ") else {
-      return nil
-    }
+    let beforeLocation: Bytes = unread
+    guard let function = popLastLine(&unread), !isIndented(function) else { return nil }
+    // A line such as "error: disk full" is no function, but the error that the location belongs to.
+    guard !function.contains(text: ": ") else { return beforeLocation }
     return droppingLastLines(of: unread) { heading in
       goHeadingPrefixes.contains { heading.starts(with: $0.utf8) }
     }
