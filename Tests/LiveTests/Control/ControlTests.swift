@@ -33,7 +33,14 @@ import Testing
   }
 
   private func cancel(_ task: [String: Any]?) throws -> Program.Result {
-    try Program.workq("cancel", queue, "--id", try #require(task?["message_id"] as? String)).run()
+    let cancel = Program.workq("cancel", queue, "--id", try #require(task?["message_id"] as? String))
+    var result: Program.Result?
+    // On a busy machine, the worker may list its tasks too late, and `cancel` then asks it for nothing.
+    try waitUntil("the worker answers in time") {
+      result = try cancel.run()
+      return result?.error.contains("does not answer") == false
+    }
+    return try #require(result)
   }
 
   private func parked() throws -> [(body: String, headers: [String: Any])] {

@@ -56,6 +56,10 @@ import Testing
     try worker.wait(for: .started)
     worker.signal(SIGTERM)
     try waitUntil("the worker has cancelled its consumer") { try consumers(of: queue) == 0 }
+    // The first answer needs a new connection, and `wait` cannot know of a worker that neither consumes nor answers in time.
+    try waitUntil("the worker answers") {
+      try Program.workq("ps", queue, "--json").run().output.contains("running")
+    }
     try expectLeft("1 running in '\(queue)'")
     let wait = try startWait()
     try gate.write("go\n")
