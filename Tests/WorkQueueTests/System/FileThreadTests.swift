@@ -5,8 +5,11 @@ import Testing
 
 @testable import WorkQueue
 
+private let hasThreadSanitizer = TestEnvironment.build.contains("/thread/")
+
 /// A new thread has a copy of other tests' descriptors for a moment, and with the descriptors their locks.
-@Suite(.alone) struct FileThreadTests {
+@Suite(.alone, .disabled(if: hasThreadSanitizer, "ThreadSanitizer does not see a Mutex"))
+struct FileThreadTests {
   private let thread = FileThread()
   private let path = FilePath("file")
 
