@@ -38,6 +38,8 @@ final class Flood {
       """
     var shell = Program("/bin/bash", ["-c", script, workq.path] + workq.arguments)
     shell.environment = workq.environment
+    // The registry has a connection of its own, which would count as a reconnect.
+    shell.environment["WORKQ_QUEUE_LIST"] = "off"
     program = try shell.start()
   }
 

@@ -10,6 +10,12 @@ import Testing
 struct FloodTests {
   private let queue = freshQueue("flood")
 
+  /// Declares the queues first, because the flush of a new queue has a connection that would count as a reconnect.
+  init() throws {
+    try Program.workq("declare", queue).succeed()
+    try Program.workq("declare", "--type", "quorum", "\(queue).failed").succeed()
+  }
+
   /// The accepted run time, in seconds, of a task that times out after 2 s.
   ///
   /// SIGTERM ends the process group, and the worker checks its timers in each iteration of its loop. The time beyond 2
