@@ -156,6 +156,9 @@ extension AMQPError {
     detail.hasPrefix("INTERNAL_ERROR") || detail.hasPrefix("NOT_ALLOWED")
   }
 
+  /// Whether the broker has refused a request because it takes the queue's node to be down.
+  var blamesHomeNode: Bool { detail.hasPrefix("NOT_FOUND - home node '") }
+
   /// The queue type, such as "classic", that the broker names when it refuses an argument.
   ///
   /// The type is at the end of the text, so this is nil if the broker has shortened the text because of a long name.

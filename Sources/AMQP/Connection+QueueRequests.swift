@@ -8,12 +8,16 @@ package import SystemSupport
 /// 2. Passive declares are sent concurrently, because `workq status` needs dozens of them. A request that changes a
 ///    queue waits for the responses to all earlier requests, and later requests wait for its response.
 /// 3. If a response does not arrive in time, the request's channel is closed.
+/// 4. A request that is refused because the queue's node is down is sent once more. RabbitMQ looks for a queue in two
+///    tables, and gives that reason, too, if another client creates the queue between the two lookups
+///    (`rabbit_amqqueue:not_found_or_absent_dirty`).
 extension Connection {
   /// A queue request that has no response yet.
   struct PendingRequest {
     let request: QueueRequest
     /// The channel on which the request was sent, or nil while the request waits to be sent.
     var channel: Channel?
+    var isSecondTry: Bool = false
   }
 
   /// Sends a request without waiting for its response.
@@ -87,8 +91,14 @@ extension Connection {
     switch unsafe method.id {
     case AMQP_CHANNEL_OPEN_OK_METHOD: return nil
     case AMQP_CHANNEL_CLOSE_METHOD:
+      let request: QueueRequest = pendingRequests[index].request
       let error = try unsafe handleChannelClose(
-        on: channel.number, method: method, operation: pendingRequests[index].request.operation)
+        on: channel.number, method: method, operation: request.operation)
+      if error.blamesHomeNode, !pendingRequests[index].isSecondTry {
+        pendingRequests[index] = PendingRequest(request: request, channel: nil, isSecondTry: true)
+        try sendQueuedRequests()
+        return nil
+      }
       return try completeRequest(at: index, with: .failure(error))
     case AMQP_QUEUE_DECLARE_OK_METHOD:
       let ok = unsafe method.decoded(as: amqp_queue_declare_ok_t.self)

@@ -51,4 +51,39 @@ import Testing
     let error = #expect(throws: AMQPError.self) { try responses["dead"]?.get() }
     #expect(error?.kind == .unavailable)
   }
+
+  /// Starts a broker that refuses the first declares of a connection as if the queue's node were down.
+  private func brokerBlamingHomeNode(times: Int) throws -> FakeBroker {
+    try FakeBroker { client in
+      var refusalCount = 0
+      while let frame = client.read() {
+        switch frame.method {
+        case [20, 10]: client.send(frame.channel, [20, 11], long(""))
+        case [50, 10] where refusalCount < times:
+          refusalCount += 1
+          let reason = "NOT_FOUND - home node 'a@b' of durable queue 'q' in vhost '/' is down or inaccessible"
+          client.send(frame.channel, [20, 40], number(UInt16(404)) + text(reason) + number(UInt32(0)))
+        case [50, 10]: client.send(frame.channel, [50, 11], text("q") + number(UInt64(7) << 32))
+        default: break
+        }
+      }
+    }
+  }
+
+  @Test(arguments: [true, false])
+  func `a declare finds a queue that another client creates at the same moment`(isPassive: Bool) throws {
+    let broker = try brokerBlamingHomeNode(times: 1)
+    defer { broker.stop() }
+    let connection = try Connection.open(to: broker.address, options: Connection.Options())
+    let status = try connection.perform(.declare(Queue(name: "q"), isPassive: isPassive))
+    #expect(status.readyCount == 7)
+  }
+
+  @Test func `a queue is unavailable if the broker says twice that its node is down`() throws {
+    let broker = try brokerBlamingHomeNode(times: 2)
+    defer { broker.stop() }
+    let connection = try Connection.open(to: broker.address, options: Connection.Options())
+    let error = #expect(throws: AMQPError.self) { try connection.perform(.declarePassive("q")) }
+    #expect(error?.kind == .unavailable)
+  }
 }

@@ -59,11 +59,11 @@ import Testing
       }
     }
 
-    /// Refuses the request that was held back, as for a queue whose node is down.
+    /// Refuses the request that was held back, as for a queue that has crashed.
     func refuse() {
       lock.withLock {
         isAnswering = true
-        let reason = "NOT_FOUND - home node 'a@b' of durable queue 'q' in vhost '/' is down or inaccessible"
+        let reason = "NOT_FOUND - queue 'q' in vhost '/' has crashed and failed to restart"
         client?.send(questions, [20, 40], number(UInt16(404)) + text(reason) + number(UInt32(0)))
       }
     }
