@@ -18,6 +18,8 @@ struct AckBuffer {
   private var ackTags: [Delivery.Tag] = []
   /// The nacks and rejects.
   private var rejections: [Delivery.Settlement] = []
+  /// Whether the buffer has no ack and no reject.
+  private(set) var hasOnlyNacks: Bool = true
   /// The number of buffered tasks that were counted as done, whose results are lost if the connection ends now.
   private(set) var resultCount: Int = 0
   /// The number of `basic.ack`, `basic.nack` and `basic.reject` methods that were sent in this session.
@@ -39,6 +41,7 @@ struct AckBuffer {
     } else {
       rejections.append(Delivery.Settlement(tag, as: disposition))
     }
+    if disposition != .nackRequeue { hasOnlyNacks = false }
     if isResult { resultCount += 1 }
   }
 
@@ -54,6 +57,7 @@ struct AckBuffer {
     if resultCount > 0 { hasFlushedResults = true }
     ackTags.removeAll(keepingCapacity: true)
     rejections = []
+    hasOnlyNacks = true
     resultCount = 0
     return settlements
   }

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A worker that returns many prefetched tasks while an older task runs, so that no one nack can cover them.
+/// A worker that returns many tasks while an older task runs, or while they are still arriving.
 @Suite(.live) struct ManyNacksTests {
   private let count = 3000
 
@@ -50,5 +50,27 @@ import Testing
       task.worker.signal(SIGKILL)
       try waitUntil("the long task is back") { try waiting(in: task.queue, at: broker) == count + 1 }
     }
+  }
+
+  @Test func `tasks that arrive slowly after a stop are returned together`() throws {
+    let queue = freshQueue("late")
+    let bodies = (1...1000).map(String.init)
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    try Program.workq("declare", queue, "--type", "classic").succeed()
+    let worker = try worker(queue, ["--prefetch", "0", "--url", proxy.url(of: .shared)], script: "cat")
+      .start()
+    try worker.wait(for: .consuming)
+    proxy.set(.frozen)
+    try publish(bodies, to: queue)
+    try waitUntil("all tasks are on their way") { try waiting(in: queue) == 0 }
+    worker.signal(SIGTERM)
+    try worker.wait(for: .stopping)
+    // The proxy passes about 40 tasks at a time.
+    proxy.set(.limited(50_000))
+    try expect(worker.end().status, equals: 0)
+    #expect(proxy.framesSent < 300)
+    try waitUntil("the tasks are back") { try waiting(in: queue) == bodies.count }
+    try expect(drain(queue).map(\.text), equals: bodies)
   }
 }

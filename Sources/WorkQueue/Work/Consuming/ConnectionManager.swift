@@ -238,10 +238,13 @@ final class ConnectionManager {
   }
 
   /// Sends the queue's buffered acks, nacks and rejects, and holds the other deliveries if one of them is old.
-  func flushAcks() {
+  ///
+  /// With `collectsNacks`, nacks stay in the buffer until something else must be sent.
+  func flushAcks(collectsNacks: Bool = false) {
     let hasAcks = !queue.pendingAcks.isEmpty
     let isHoldCheckDue = environment.timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
     guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
+    if collectsNacks, queue.pendingAcks.hasOnlyNacks, !isHoldCheckDue { return }
     let oldestTask = tasks.oldestUnacked(of: queue)
     // In transaction mode, acks end the hold, so each flush decides anew.
     let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode

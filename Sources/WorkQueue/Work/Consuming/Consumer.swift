@@ -243,6 +243,14 @@ final class Consumer: MonitoredConsumer {
     requestStatusIfDue()
   }
 
+  /// Sends the buffered settlements, but collects the nacks of many late deliveries until `basic.cancel-ok`.
+  ///
+  /// Over a slow network, each read has too few deliveries for `AckBuffer` to combine their nacks. Above the byte limit,
+  /// nothing is collected, because the worker would not read `basic.cancel-ok`.
+  func flushAcks() {
+    connectionManager.flushAcks(collectsNacks: subscription.hasManyLateDeliveries && tasks.isBelowByteLimit)
+  }
+
   /// Whether to postpone `basic.cancel` during a shutdown, or before the shutdown for a pending failure.
   ///
   /// Cancelling promotes the next consumer of a queue with a single active consumer, which would start a task while

@@ -12,6 +12,9 @@ struct Subscription {
     case cancelling
   }
 
+  /// From this number on, the deliveries behind a `basic.cancel` are too many to be nacked as they arrive.
+  private static let minManyLateDeliveries: Int = 100
+
   private let queue: String
   private let baseTag: String
   private let priority: Int32
@@ -20,6 +23,7 @@ struct Subscription {
   private(set) var prefetch: UInt16 = 0
   /// The number of deliveries to the current subscription.
   private(set) var receivedCount: Int = 0
+  private var receivedCountAtCancel: Int = 0
   /// The number of subscriptions so far; each gets a new consumer tag, because the broker may still know the last tag.
   private(set) var count: Int = 0
 
@@ -30,6 +34,10 @@ struct Subscription {
   }
 
   var hasFilledPrefetch: Bool { prefetch > 0 && receivedCount >= prefetch }
+  /// Whether many deliveries have arrived since `basic.cancel`, and more may follow.
+  var hasManyLateDeliveries: Bool {
+    state == .cancelling && receivedCount - receivedCountAtCancel >= Self.minManyLateDeliveries
+  }
   private var consumerTag: String { count == 1 ? baseTag : "\(baseTag)-\(count)" }
 
   /// Sends `basic.qos` and `basic.consume`; with `requestsTimeout`, the consumer asks for its own consumer timeout.
@@ -58,6 +66,7 @@ struct Subscription {
   mutating func cancel(on connection: Connection?) throws(AMQPError) {
     assert(state == .active, "only an active subscription is cancelled")
     state = .cancelling
+    receivedCountAtCancel = receivedCount
     try connection?.cancel(consumerTag: consumerTag)
   }
 
