@@ -22,7 +22,9 @@ package final class HeldTask {
   // MARK: Changed by the task table
 
   private(set) var state: TaskState = .new
-  package private(set) var ackState: AckState = .unacked
+  package var ackState: AckState { storedAckState }
+  /// The storage is private, so that the optimiser can remove its checks of exclusive access, a dozen for each task.
+  private var storedAckState: AckState = .unacked
   /// The position of `delivery` among all deliveries to this worker, counted from 1.
   var sequenceNumber: Int = 0
   /// The key of the task among the settling tasks; meaningful only while `state.isSettling`.
@@ -112,7 +114,7 @@ package final class HeldTask {
   /// Only `TaskTable` calls this, because it counts the orphaned tasks of each queue.
   func changeAckState(to next: AckState) {
     assert(ackState.allowsTransition(to: next), "a delivery cannot move from \(ackState) to \(next)")
-    ackState = next
+    storedAckState = next
   }
 
   /// Numbers the attempt that begins now.
