@@ -19,6 +19,7 @@ final class WorkerFixture {
   let sourceBroker: SourceBroker
   let registryWriter = QueueRegistryWriter(Connection.Options())
   let settler: Settler
+  let keeper: DeliveryKeeper
   let scheduler: TaskScheduler
   var ageMonitor: TaskAgeMonitor
   private let recording = Recording()
@@ -49,7 +50,7 @@ final class WorkerFixture {
       registryWriter: registryWriter)
     let sender = ClaimSender(
       environment: environment, responder: ControlResponder(connectionOptions: .init()))
-    let keeper = DeliveryKeeper(environment: environment, tasks: tasks, settler: settler, sender: sender)
+    keeper = DeliveryKeeper(environment: environment, tasks: tasks, settler: settler, sender: sender)
     scheduler = TaskScheduler(
       environment: environment, tasks: tasks, shutdown: shutdown, throttle: throttle,
       sourceBroker: sourceBroker, settler: settler, keeper: keeper)
