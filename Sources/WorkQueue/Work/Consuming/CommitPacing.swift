@@ -12,12 +12,15 @@ enum CommitPacing {
 
   /// Returns how long after the last round the next round is sent, unless `tx.commit-ok` arrives before.
   ///
-  /// `isReading` is false while the worker has no room for more tasks. The responses then lie behind unread deliveries,
-  /// so their absence says nothing about the broker.
-  static func wait(pendingCommitCount: Int, heldCount: Int, isReading: Bool) -> Duration {
+  /// The responses may lie behind many deliveries, so that their absence says nothing about the broker. This is so while
+  /// the worker has no room for more tasks (`isReading` is false), and while its prefetch fills, as after a pause.
+  static func wait(pendingCommitCount: Int, heldCount: Int, heldCountAtLastRound: Int, isReading: Bool)
+    -> Duration
+  {
     // Each pending round settles at least one delivery that the worker no longer holds.
     let unackedCount: Int = heldCount + pendingCommitCount
     guard pendingCommitCount * unackedCount >= maxPendingWork else { return .zero }
-    return isReading ? maxWait : roundTimePerDelivery * heldCount
+    let isBehindDeliveries: Bool = !isReading || heldCount > heldCountAtLastRound
+    return isBehindDeliveries ? roundTimePerDelivery * heldCount : maxWait
   }
 }

@@ -47,6 +47,7 @@ final class ConnectionManager {
   private var holdSchedule: HoldSchedule?
   /// When an ack or nack was last sent.
   private var lastAckTime: Instant = .past
+  private var heldCountAtLastAck: Int = 0
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
   private(set) var status: Queue.Status?
   private(set) var isStatusPending: Bool = false
@@ -254,6 +255,7 @@ final class ConnectionManager {
     guard hasAcks else { return }
     readCountAtLastAck = connection.readCount
     lastAckTime = environment.timer.turnTime
+    heldCountAtLastAck = tasks.heldCount
   }
 
   /// Returns whether settlements stay in the buffer, because earlier rounds of the transaction are in flight.
@@ -263,7 +265,7 @@ final class ConnectionManager {
     guard connection.pendingCommitCount > 0, !shutdown.isUnderway else { return false }
     let wait: Duration = CommitPacing.wait(
       pendingCommitCount: connection.pendingCommitCount, heldCount: tasks.heldCount,
-      isReading: tasks.isBelowByteLimit)
+      heldCountAtLastRound: heldCountAtLastAck, isReading: tasks.isBelowByteLimit)
     return !environment.timer.isDueOrSchedule(lastAckTime + wait)
   }
 
