@@ -44,6 +44,8 @@ struct ClaimMessage: Equatable {
 
   /// The sender as `workq ps` names a worker.
   var workerName: String { pid.map { "\(host):\($0)" } ?? host }
+  /// Whether the sender takes part in a `Handover`, which came with the same version as `pid`.
+  var knowsHandovers: Bool { pid != nil }
 
   /// The notices as JSON in a header, split into as many messages as they need.
   var messages: [Message] {

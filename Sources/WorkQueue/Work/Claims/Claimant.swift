@@ -109,10 +109,11 @@ final class Claimant {
       let keptTask = candidates.first { $0.claim?.keptDelivery == delivery }
       if notice.kind == .returned {
         keptTask?.claim?.recordReturn(at: environment.timer.turnTime)
+        keptTask?.queue.mayHaveClaimedTaskReady = true
       } else if let task = keptTask ?? candidates.first(where: { $0.claim?.phase.isSearching == true }) {
-        record(
-          ClaimPhase.Keeper(delivery: delivery, workerName: message.workerName), of: task,
-          isAfterEnd: notice.kind == .keptAfterEnd)
+        let keeper: ClaimPhase.Keeper = ClaimPhase.Keeper(
+          delivery: delivery, workerName: message.workerName, handsTasksOver: message.knowsHandovers)
+        record(keeper, of: task, isAfterEnd: notice.kind == .keptAfterEnd)
       }
     }
   }

@@ -170,7 +170,7 @@ final class DeliveryKeeper {
     }
     let claim = ClaimTable.Entry(
       claimantID: message.sender, host: message.host, replyQueue: replyQueue, hasEnded: notice.kind == .ended,
-      expiry: listeningTime + ClaimTable.claimLifetime, recallsTasks: message.pid != nil)
+      expiry: listeningTime + ClaimTable.claimLifetime, recallsTasks: message.knowsHandovers)
     queue.heardClaims.record(claim, for: notice.digest, at: listeningTime)
     return matches.map { entry in
       // The claimant may have chosen a delivery that is gone. If it stays with that choice, this one is an equal task.
