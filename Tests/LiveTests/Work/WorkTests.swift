@@ -138,8 +138,9 @@ import Testing
   {
     let queue = freshQueue()
     try publish("one" + String(repeating: ".", count: 600), "two", "three", to: queue)
-    let victim = try Program.workq("work", "--fake", "-q", queue, "-A", "--prefetch", "3").start()
+    let victim = try Program.workq("work", "--fake", "-q", queue, "-A", "--prefetch", "2").start()
     try victim.waitForOutput("Received")
+    // The broker delivers the third task only when it has the ack of the first.
     try waitUntil("it has all tasks") { try waiting(in: queue) == 0 }
     victim.signal(SIGKILL)
     _ = try victim.end()

@@ -97,7 +97,7 @@ import Testing
   @Test func `no task starts while no file can be created, and a removed directory is created again`() throws
   {
     let worker = try work(["--count", "1"], script: "cat").start()
-    try waitUntil("the directory is created") { FileManager.default.fileExists(atPath: directory) }
+    try waitUntil("the worker consumes") { try consumers(of: queue) == 1 }
     try FileManager.default.removeItem(atPath: directory)
     try "".write(toFile: directory, atomically: false, encoding: .utf8)
     try publish(["a"], to: queue)
