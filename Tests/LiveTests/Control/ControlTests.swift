@@ -33,12 +33,16 @@ import Testing
   }
 
   private func cancel(_ task: [String: Any]?) throws -> Program.Result {
-    let cancel = Program.workq("cancel", queue, "--id", try #require(task?["message_id"] as? String))
+    try cancel(arguments: "--id", try #require(task?["message_id"] as? String))
+  }
+
+  private func cancel(arguments: String...) throws -> Program.Result {
+    let cancel = Program.workq(["cancel", queue] + arguments)
     var result: Program.Result?
     // On a busy machine, the worker may list its tasks too late, and `cancel` then asks it for nothing.
     try waitUntil("the worker answers in time") {
       result = try cancel.run()
-      return result?.error.contains("does not answer") == false
+      return result?.status != 1 || result?.error.contains("not answer") == false
     }
     return try #require(result)
   }
@@ -141,14 +145,14 @@ import Testing
       _ = try Program.workq("publish", "-q", queue, "--message-id", id, String(id.prefix(4))).succeed()
     }
     _ = try running(["7c1e", "7c2f", "7d1", "7d12"])
-    let several = try Program.workq("cancel", queue, "--id", "7c").run()
+    let several = try cancel(arguments: "--id", "7c")
     #expect(several.status == 64)
     #expect(
       several.error.contains("2 tasks have ids that begin with '7c': \(ids.joined(separator: ", "))"),
       "\(several.error)")
     // A prefix selects only a random id, so "7d" matches nothing, and "7d1" does not match "7d12".
     for (id, status) in [("8", 1), ("7d", 1), ("7c1", 0), ("7d1", 0)] as [(String, Int32)] {
-      try expect(Program.workq("cancel", queue, id).run().status, equals: status)
+      try expect(cancel(arguments: id).status, equals: status)
     }
     _ = try running(["7c2f", "7d12"])
     #expect(worker.isRunning)
@@ -423,7 +427,7 @@ import Testing
     let states = isOtherAWorker ? ["running", "stale"] : ["stale"]
     try waitUntil("ps shows the runs") { try ps().compactMap { $0["state"] as? String }.sorted() == states }
 
-    let result = try Program.workq("cancel", queue, "video").run()
+    let result = try cancel(arguments: "video")
     #expect(result.status == 0, "\(result.error)")
     #expect(result.output.contains("video: stopped; the broker redelivers it"), "\(result.output)")
     #expect(result.error.contains("the task is not parked") == !isOtherAWorker, "\(result.error)")

@@ -212,13 +212,13 @@ import Testing
   /// `--retry-delay` names the retry queue of earlier workers, and must not hide the retry queue that is in use.
   @Test func `purge --delete --all finds the retry queue of a worker whatever options name`() throws {
     let queue = try queue(1)
-    _ = try worker(queue, ["--drain", "--retry-delay", "7s"], script: "exit 1").run()
+    _ = try worker(queue, ["--drain", "--retry-delay", "7m"], script: "exit 1").run()
     let status = try Program.workq("status", "--delay", "1h", queue).run()
-    #expect(status.output.contains("\(queue).retry.7000ms  "), "\(status.output)")
+    #expect(status.output.contains("\(queue).retry.420000ms  "), "\(status.output)")
     let purge = try Program.workq("purge", "--force", "--delete", "--all", "--retry-delay", "1h", queue).run()
     #expect(
-      purge.outputLines == ["\(queue): 0 removed, deleted", "\(queue).retry.7000ms: 1 removed, deleted"])
-    try expect(exists("\(queue).retry.7000ms"), equals: false)
+      purge.outputLines == ["\(queue): 0 removed, deleted", "\(queue).retry.420000ms: 1 removed, deleted"])
+    try expect(exists("\(queue).retry.420000ms"), equals: false)
   }
 
   @Test func `purge sends heartbeats while it waits for an answer`() throws {
