@@ -90,7 +90,7 @@ test: ## check the sources, and run the tests on a private broker, in 9 minutes 
 	Tests/Scripts/run live --skip '^FaultTests[.]' || tests=1; \
 	[ $$lint = 0 ] || echo "'make lint' has failed: see its messages above the tests"; exit $$((lint | tests))
 
-test-faults: deps-test build-tests release ## test the release build with faults of brokers, clusters and networks, in 4 minutes
+test-faults: deps-test build-tests release ## test the release build with faults of brokers, clusters and networks, in 6 minutes
 	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/Scripts/run faults --filter '^FaultTests[.]'
 
 test-version: deps-test build-tests release ## run the tests that depend on the version on one RabbitMQ (RABBITMQ=3.13; NAME=, ALL=1)
