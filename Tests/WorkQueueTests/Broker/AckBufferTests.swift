@@ -38,4 +38,17 @@ import Testing
     #expect(
       methods([(2...201, .nackRequeue)], oldestUnsettledTag: 1) == (2...201).map { "nackRequeue \($0)" })
   }
+
+  @Test func `an ack or a reject among nacks is noticed until the buffer is emptied`() {
+    for disposition in [Delivery.Disposition.ack, .reject, .rejectRequeue] {
+      var buffer = AckBuffer()
+      buffer.add(Delivery.Tag(session: 0, number: 1), as: .nackRequeue, isResult: false)
+      #expect(buffer.hasOnlyNacks)
+      buffer.add(Delivery.Tag(session: 0, number: 2), as: disposition, isResult: false)
+      buffer.add(Delivery.Tag(session: 0, number: 3), as: .nackRequeue, isResult: false)
+      #expect(!buffer.hasOnlyNacks)
+      _ = buffer.takeAll(oldestUnsettledTag: nil)
+      #expect(buffer.hasOnlyNacks)
+    }
+  }
 }
