@@ -101,7 +101,7 @@ extension AMQPError {
     case messageSizeLimit
     /// The broker no longer permits a feature, or will soon stop permitting it.
     case deprecatedFeature
-    /// A quorum queue with a single active consumer does not support `basic.get`.
+    /// The queue has a single active consumer, so that other clients cannot read it.
     case singleActiveConsumer
     /// The queue is a stream, from which a worker cannot consume.
     case stream
@@ -119,10 +119,13 @@ extension AMQPError {
   ///
   /// This detail replaces the broker's text, which only names the consumer argument that streams do not support.
   package static let streamDetail: String = "it is a stream, which keeps tasks that are done"
+  /// The `detail` of an error whose `reason` is `singleActiveConsumer`, if workq has found that out itself.
+  package static let singleActiveConsumerDetail: String = "it delivers only to another consumer"
 
   /// The reason that the broker's text gives, or nil if the text is not a known one.
   package var reason: Reason? {
     if detail == Self.streamDetail { return .stream }
+    if detail == Self.singleActiveConsumerDetail { return .singleActiveConsumer }
     let fallback: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
     // Most errors do not come from the broker. They return here, because the first use of a regular expression takes a
     // millisecond.

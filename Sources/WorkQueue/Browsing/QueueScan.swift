@@ -31,6 +31,8 @@ struct QueueScan {
     ///
     /// The response arrives behind all deliveries that are in flight.
     case awaitingGetResponse
+    /// The first consumer gets none of the ready tasks, and a barrier was sent, which a delivery would have to precede.
+    case awaitingStandbyCheck
     /// `basic.cancel` was sent; `isLast` if the queue is empty, so that no further consumer follows.
     case awaitingCancelOk(isLast: Bool)
     case done
@@ -42,6 +44,8 @@ struct QueueScan {
   private static let maxChecksForOtherConsumers: Int = 5
   /// The number of checks after which `basic.get` is sent although the broker reports ready tasks.
   private static let maxChecksBeforeGet: Int = 10
+  /// The number of checks in a row that must find the scan's consumer standing by.
+  private static let minStandbyCount: Int = 2
   /// How long to repeat a passive declare whose status lacks the scan's own consumer.
   private static let recountTimeout: Duration = .seconds(5)
 
@@ -89,6 +93,7 @@ struct QueueScan {
   private var lastActivityTime: Instant = .now
   /// How often the scan has checked whether the queue is empty since the most recent task.
   private var emptinessCheckCount: Int = 0
+  private var standbyCount: Int = 0
 
   init(
     queue: String, readyCount: Int, waitsForOtherConsumers: Bool = false,
@@ -111,7 +116,7 @@ struct QueueScan {
     case .receiving: receivedCount >= expectedCount ? .past : lastProgressTime + Self.deliveryTimeout
     case .awaitingGetResponse: lastProgressTime + rpcTimeout
     case .idle: .past
-    case .awaitingConsumeOk, .awaitingCancelOk, .done: .never
+    case .awaitingConsumeOk, .awaitingStandbyCheck, .awaitingCancelOk, .done: .never
     }
   }
 
@@ -138,6 +143,7 @@ struct QueueScan {
       let event = try pollEvent()
       switch (phase, event) {
       case (_, .delivered(let task)):
+        if phase == .awaitingStandbyCheck { phase = .receiving }
         consumerUnackedCount += 1
         recordDelivery(task, by: .consumer(number: consumerNumber))
         return task
@@ -146,6 +152,7 @@ struct QueueScan {
         recordDelivery(task, by: .basicGet)
         return task
       case (.awaitingGetResponse, .getResponse(nil)): try handleEmptyQueue()
+      case (.awaitingStandbyCheck, .barrierReached): try recordStandby()
       case (.awaitingConsumeOk, .consumeOK): phase = .receiving
       case (.awaitingCancelOk(let isLast), .consumerCancelled):
         phase = isLast ? .done : .idle
@@ -170,17 +177,43 @@ struct QueueScan {
     }
     lastActivityTime = .now
     emptinessCheckCount += 1
-    // The first count may have been a false zero. A `basic.get` would then take a task that the count after the first
-    // delivery misses (`QueueScanTests`).
-    if expectedCount == 0, try refreshExpectedCount() > 0 { return }
-    if receivedCount > 0, emptinessCheckCount < Self.maxChecksBeforeGet {
+    if receivedCount == 0 {
+      let status = try fetchCounts()
+      if status.readyCount > 0, status.consumerCount > 1 {
+        expectedCount = max(expectedCount, Int(status.readyCount))
+        try connection.sendBarrier()
+        phase = .awaitingStandbyCheck
+        return
+      }
+      standbyCount = 0
+      // The first count may have been a false zero. A `basic.get` would then take a task that the count after the first
+      // delivery misses (`QueueScanTests`).
+      if expectedCount == 0, status.readyCount > 0 {
+        expectedCount = Int(status.readyCount)
+        return
+      }
+    } else if emptinessCheckCount < Self.maxChecksBeforeGet {
       // A slow broker may still have tasks for the consumer, and a task from `basic.get` would overtake these tasks.
       // This was seen with 100,000 tasks on a busy RabbitMQ 3.10.
-      let readyCount = try fetchReadyCount()
+      let readyCount = try fetchCounts().readyCount
       if readyCount > 0 { return }
     }
     try connection.get(queue: queue)
     phase = .awaitingGetResponse
+  }
+
+  /// Records that the consumer stands by behind a single active consumer, and throws if the last check has found that, too.
+  ///
+  /// A quorum queue would refuse `basic.get` then. A classic queue permits it, so that the scan would take tasks from under
+  /// the active consumer, out of their order (`SingleActiveConsumerTests`).
+  private mutating func recordStandby() throws(AMQPError) {
+    phase = .receiving
+    lastActivityTime = .now
+    standbyCount += 1
+    guard standbyCount >= Self.minStandbyCount else { return }
+    try connection.closeChannel()
+    connection.flush()
+    throw makeError(.unsupported, reason: AMQPError.singleActiveConsumerDetail)
   }
 
   /// Handles `basic.get-empty`, which ends the scan unless it waits for other consumers.
@@ -228,25 +261,25 @@ struct QueueScan {
   /// Counts the queue's tasks again by a passive declare, and returns their number including the received tasks.
   @discardableResult
   mutating func refreshExpectedCount() throws(AMQPError) -> Int {
-    expectedCount = try receivedCount + fetchReadyCount()
+    expectedCount = try receivedCount + Int(fetchCounts().readyCount)
     return expectedCount
   }
 
-  /// Returns the number of ready tasks, which is 0 if the queue does not exist.
+  /// Returns the numbers of ready tasks and of consumers, which are 0 if the queue does not exist.
   ///
   /// RabbitMQ 3.10 to 4.3 reports no tasks and no consumers for a quorum queue whose leader does not respond in time.
   /// While the scan has a consumer, such a status is false however promptly it arrives, and would end the scan early.
   /// So the passive declare is repeated (`MoveTests`, "does not believe a second report of an empty queue").
   ///
   /// - Throws: `unavailable` if the broker does not count the scan's consumer within `recountTimeout`.
-  private func fetchReadyCount() throws(AMQPError) -> Int {
+  private func fetchCounts() throws(AMQPError) -> Queue.Status {
     let deadline = Instant.after(Self.recountTimeout)
     while let status = try fetchStatus() {
       let isFalseStatus = phase == .receiving && status.readyCount == 0 && status.consumerCount == 0
-      if !isFalseStatus { return Int(status.readyCount) }
+      if !isFalseStatus { return status }
       if deadline.hasPassed { throw makeError(.unavailable, reason: "the broker cannot count its tasks") }
     }
-    return 0
+    return Queue.Status(name: queue, readyCount: 0, consumerCount: 0)
   }
 
   /// Declares the queue passively, and returns nil if it does not exist.
