@@ -18,8 +18,10 @@ struct Channel {
     case acks
   }
 
-  /// The highest channel number that workq uses, and offers as `channel_max` in the log-in.
+  /// The highest channel number that most connections use, and that a pipelined log-in offers as `channel_max`.
   static let maxNumber: amqp_channel_t = 9
+  /// The highest channel number for `Connection.setAsideTaskChannel()`, which is RabbitMQ's default `channel_max`.
+  static let maxFurtherNumber: amqp_channel_t = 2047
 
   let number: amqp_channel_t
   let session: Int = sessionCounter.wrappingAdd(1, ordering: .relaxed).newValue

@@ -52,7 +52,7 @@ extension Connection {
     return .opened
   }
 
-  /// Handles a method that still arrives on a channel that workq has closed.
+  /// Handles a method that still arrives on a channel that workq has closed or set aside.
   private func handleLateMethod(
     _ method: amqp_method_t, onClosedChannel number: amqp_channel_t
   ) throws(AMQPError) {
@@ -60,8 +60,9 @@ extension Connection {
       freeChannelNumber(number)
       try sendQueuedRequests()
     } else if unsafe method.id == AMQP_CHANNEL_CLOSE_METHOD {
-      // The broker sent its own `channel.close` before it read ours. It does not let the number be opened again until
-      // it gets a `channel.close-ok`.
+      // The broker sent its own `channel.close` before it read ours, or has closed a channel that is set aside, as at its
+      // consumer timeout. It does not let the number be opened again until it gets a `channel.close-ok`.
+      setAsideChannelNumbers.removeAll { $0 == number }
       var ok = amqp_channel_close_ok_t()
       try unsafe writer.appendMethod(AMQP_CHANNEL_CLOSE_OK_METHOD, on: number, fields: &ok)
     }

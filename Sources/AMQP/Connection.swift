@@ -89,6 +89,10 @@ package final class Connection {
   var taskChannel: Channel
   /// The channel of `listen(on:)`.
   var listenerChannel: Channel?
+  /// The numbers of the former task channels that are still open; see `setAsideTaskChannel()`.
+  var setAsideChannelNumbers: ArraySlice<amqp_channel_t> = []
+  /// The highest number that a task channel may have had so far.
+  var highestChannelNumber: amqp_channel_t = Channel.maxNumber
   /// The channels that are not in use.
   ///
   /// The open channels come first, for the next queue requests. The unopened channels follow, in the order in which

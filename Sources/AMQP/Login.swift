@@ -38,12 +38,13 @@ struct Login: ~Copyable {
   /// known.
   private(set) var serverHeartbeatSeconds: UInt16 = .max
   /// The negotiated highest channel number.
-  private(set) var channelMax: amqp_channel_t = Channel.maxNumber
+  private(set) var channelMax: amqp_channel_t
 
   init(to address: Address, options: Connection.Options, isPipelined: Bool) {
     self.address = address
     connectionName = options.name
     self.isPipelined = isPipelined
+    channelMax = isPipelined ? Channel.maxNumber : Channel.maxFurtherNumber
     let heartbeatInterval = address.heartbeat ?? options.heartbeat
     let (seconds, attoseconds) = heartbeatInterval.components
     // The interval is rounded up, so that a fraction of a second does not become 0, which turns heartbeats off.

@@ -35,6 +35,12 @@ extension QueueBrowser {
       return max(1, count)
     }
 
+    /// Whether so many tasks may leave the source that the cost of their acks matters.
+    var mayTakeManyTasks: Bool {
+      let idCount = filter.messageIDs.isEmpty ? Int.max : filter.messageIDs.count
+      return target != nil && min(idCount, filter.maxCount ?? .max) >= ScanChannels.manySingleAcks
+    }
+
     /// How long to wait for another browser that holds the source's tasks.
     ///
     /// The timeout is short unless the source is a failed queue, because the consumers of other queues are workers.
@@ -130,7 +136,7 @@ extension QueueBrowser {
   package struct Summary: Equatable, Sendable {
     /// The number of ready tasks in the source at the start.
     package internal(set) var initialReadyCount: Int
-    /// The number of the source's consumers at the start of `browse(_:on:visit:)`, whose tasks are not visited.
+    /// The number of the source's consumers at the start, whose tasks are not visited.
     package internal(set) var otherConsumerCount: Int = 0
     package internal(set) var visitedCount: Int = 0
     /// The number of tasks whose copies the target has confirmed.

@@ -36,8 +36,10 @@ package final class QueueBrowser {
   private static let completionTimeout: Duration = .seconds(2)
   /// The results with which a shell reports that it cannot execute a command (126), or cannot find it (127).
   private static let unrunnableCommandResults: [RunResult] = [.exited(126), .exited(127)]
+  /// How long a new connection is tried while the broker still counts the channels of the closed one.
+  private static let channelLimitTimeout: Duration = .seconds(5)
+  private static let channelLimitRetryDelay: Duration = .milliseconds(100)
 
-  private let sourceConnection: Connection
   private let options: Options
   private let isSourceDelayQueue: Bool
   private let report: (Event) -> Void
@@ -57,20 +59,24 @@ package final class QueueBrowser {
   private var isAwaitingTestPublish: Bool = false
   private let transformer: BodyTransformer?
 
-  /// Creates a browser for a source that has `readyCount` ready tasks; `report` is called for each event.
+  /// The connection to the source, which the browser replaces if it exceeds the user's limit on channels.
+  package var sourceConnection: Connection { scan.connection }
+
+  /// Creates a browser for a source that has this `status` now; `report` is called for each event.
   package init(
-    _ options: Options, on connection: Connection, readyCount: Int,
+    _ options: Options, on connection: Connection, status: Queue.Status,
     report: @escaping (Event) -> Void = { _ in }
   ) {
-    self.sourceConnection = connection
+    let readyCount = Int(status.readyCount)
     self.options = options
     self.report = report
     isSourceDelayQueue = DelayQueue.isDelayQueueName(options.source)
-    summary = Summary(initialReadyCount: readyCount)
+    summary = Summary(initialReadyCount: readyCount, otherConsumerCount: Int(status.consumerCount))
     scan = QueueScan(
-      queue: options.source, readyCount: readyCount, waitsForOtherConsumers: options.transformCommand != nil,
+      queue: options.source, readyCount: readyCount, hasOtherConsumers: status.consumerCount > 0,
+      waitsForOtherConsumers: options.transformCommand != nil,
       maxUsualPrefetch: options.target == nil ? QueueScan.defaultMaxUsualPrefetch : Self.movePrefetch,
-      on: connection)
+      mayAckManyTasks: options.mayTakeManyTasks, on: connection)
     // Copies are published to the node of the source connection, because that node is known to respond.
     var outboxOptions = OutboxOptions(
       brokers: BrokerList([connection.address]), connectionOptions: connection.options)
@@ -102,8 +108,7 @@ package final class QueueBrowser {
     let deadline = Instant.after(options.contentionTimeout)
     while true {
       let status = try options.waitForSourceStatus(on: connection)
-      let browser = QueueBrowser(options, on: connection, readyCount: Int(status.readyCount))
-      browser.summary.otherConsumerCount = Int(status.consumerCount)
+      let browser = QueueBrowser(options, on: connection, status: status)
       let exitReason = try browser.run(visit: visit)
       switch exitReason {
       case .stopped(let signal), .killed(let signal): Signals.die(by: signal)
@@ -186,10 +191,9 @@ package final class QueueBrowser {
     try serviceOutbox()
     completions.readConfirms()
     completions.send()
-    pendingAcks.flush(to: sourceConnection, oldestUnsettledTag: scan.unacked.first?.tag)
+    try sendAcks()
     while mayReadSource {
-      let maxPrefetch = transformer?.maxPrefetch ?? .max
-      guard let task = try scan.receiveNext(upTo: targetReceiveCount, maxPrefetch: maxPrefetch) else { break }
+      guard let task = try receiveNext() else { break }
       try handleDelivery(isSourceDelayQueue ? task.withoutExpiration : task, visit: visit)
     }
     if !mayReadSource { sourceConnection.keepAlive() }
@@ -229,6 +233,41 @@ package final class QueueBrowser {
     if scan.isIdle { return hasNoPendingWork }
     guard isMove, shouldVisitMore else { return true }
     return outbox.hasRoom && summary.unconfirmedCount < Self.maxUnconfirmedMoves
+  }
+
+  private func sendAcks() throws(AMQPError) {
+    pendingAcks.flush(to: sourceConnection, oldestUnsettledTag: scan.unacked.first?.tag)
+    try scan.didSendAcks()
+  }
+
+  /// Returns the next task of the scan, if one has arrived.
+  private func receiveNext() throws(AMQPError) -> Delivery? {
+    do throws(AMQPError) {
+      return try scan.receiveNext(upTo: targetReceiveCount, maxPrefetch: transformer?.maxPrefetch ?? .max)
+    } catch {
+      guard scan.isOpeningFurtherChannel, error.reason == .channelLimit else { throw error }
+      try restartOnOneChannel()
+      return nil
+    }
+  }
+
+  /// Begins again with the tasks that are left, after the broker has closed the connection at the user's `max-channels`.
+  private func restartOnOneChannel() throws(AMQPError) {
+    assert(hasNoPendingWork && pendingAcks.isEmpty, "a task with a copy but without an ack would be moved twice")
+    let deadline = Instant.after(Self.channelLimitTimeout)
+    while true {
+      do throws(AMQPError) {
+        let connection = try Connection.open(to: sourceConnection.address, options: sourceConnection.options)
+        scan = try scan.restarted(on: connection, removedCount: summary.movedCount)
+        break
+      } catch {
+        guard error.reason == .channelLimit, !deadline.hasPassed else { throw error }
+        EventLoop.wait(for: [], until: .after(Self.channelLimitRetryDelay))
+      }
+    }
+    pendingAcks = AckBuffer()
+    summary.visitedCount = summary.movedCount
+    summary.transformFailureCount = 0
   }
 
   private func handleDelivery(_ task: Delivery, visit: (Delivery) -> Void) throws(AMQPError) {

@@ -9,6 +9,8 @@ internal import SystemSupport
 /// The broker delivers a further task to a consumer for each ack. If the consumer is cancelled while such a delivery is
 /// in flight, the task never arrives and loses its position in the queue. So a consumer is cancelled only when it holds
 /// its full prefetch, or when the queue has no more ready tasks.
+///
+/// A scan that acks some of very many tasks uses several channels; see `ScanChannels`.
 struct QueueScan {
   /// The way in which a task was received.
   enum Receiver: Equatable {
@@ -35,6 +37,8 @@ struct QueueScan {
     case awaitingStandbyCheck
     /// `basic.cancel` was sent; `isLast` if the queue is empty, so that no further consumer follows.
     case awaitingCancelOk(isLast: Bool)
+    /// A barrier was sent behind the last acks of a channel that is about to be set aside.
+    case awaitingLastAcks
     case done
   }
 
@@ -61,14 +65,13 @@ struct QueueScan {
   /// numbers.
   private static let consumerTagOffset: Int = 1000
 
-  /// How long to wait for the ready count to rise further after a requeue.
-  private static let requeueTimeout: Duration = .seconds(5)
   /// How long to wait for a requeue if the queue has other consumers, which take the requeued tasks at once.
   private static let requeueTimeoutWithConsumers: Duration = .milliseconds(100)
-  private static let requeuePollInterval: Duration = .milliseconds(20)
 
-  private let connection: Connection
+  let connection: Connection
   private let queue: String
+  /// Whether the queue had consumers before the scan began.
+  private let hasOtherConsumers: Bool
   /// Whether to wait for tasks that other consumers hold.
   private let waitsForOtherConsumers: Bool
   /// The limit of a prefetch, which only `minPrefetch` exceeds.
@@ -79,9 +82,14 @@ struct QueueScan {
   private(set) var receivedCount: Int = 0
   /// The total size of the bodies of the received tasks.
   private(set) var receivedByteCount: Int = 0
-  /// The delivery tags of the received tasks that are not to be acked.
+  /// The delivery tags of the current channel's tasks that are not to be acked.
   private(set) var unacked: TagWindow<Receiver> = TagWindow()
-  /// The number of the current consumer, counted from 1.
+  private var channels: ScanChannels
+  /// Whether the current channel has started its last consumer.
+  private var isChannelEnding: Bool = false
+  /// The value of `ScanChannels.singleAckCount` at the last barrier.
+  private var singleAckCountAtBarrier: Int = 0
+  /// The number of the current consumer, counted from 1 on each channel.
   private var consumerNumber: Int = 0
   private var consumerUnackedCount: Int = 0
   private var consumerPrefetch: Int = 0
@@ -96,9 +104,11 @@ struct QueueScan {
   private var standbyCount: Int = 0
 
   init(
-    queue: String, readyCount: Int, waitsForOtherConsumers: Bool = false,
-    maxUsualPrefetch: Int = defaultMaxUsualPrefetch, on connection: Connection
+    queue: String, readyCount: Int, hasOtherConsumers: Bool = false, waitsForOtherConsumers: Bool = false,
+    maxUsualPrefetch: Int = defaultMaxUsualPrefetch, mayAckManyTasks: Bool = false, on connection: Connection
   ) {
+    self.hasOtherConsumers = hasOtherConsumers
+    channels = ScanChannels(isEnabled: mayAckManyTasks)
     self.maxUsualPrefetch = maxUsualPrefetch
     self.queue = queue
     self.expectedCount = readyCount
@@ -109,6 +119,10 @@ struct QueueScan {
   var isFinished: Bool { phase == .done }
   /// Whether the scan has no consumer, which would receive what is published to the queue.
   var isIdle: Bool { phase == .idle || isFinished }
+  /// Whether the scan has asked for a further channel, and has received no task on it yet.
+  var isOpeningFurtherChannel: Bool {
+    phase == .awaitingConsumeOk && consumerNumber == 1 && !channels.setAsideTaskCounts.isEmpty
+  }
 
   /// When to call `receiveNext(upTo:maxPrefetch:)` if no event arrives before.
   var nextDeadline: Instant {
@@ -116,13 +130,15 @@ struct QueueScan {
     case .receiving: receivedCount >= expectedCount ? .past : lastProgressTime + Self.deliveryTimeout
     case .awaitingGetResponse: lastProgressTime + rpcTimeout
     case .idle: .past
-    case .awaitingConsumeOk, .awaitingStandbyCheck, .awaitingCancelOk, .done: .never
+    case .awaitingConsumeOk, .awaitingStandbyCheck, .awaitingCancelOk, .awaitingLastAcks, .done: .never
     }
   }
 
   /// The start of a timeout, which bytes on the connection postpone because a large body arrives in many frames.
   private var lastProgressTime: Instant { max(lastActivityTime, connection.lastProgressAt) }
   private var rpcTimeout: Duration { connection.options.rpcTimeout }
+  private var scannedQueue: ScannedQueue { ScannedQueue(name: queue, connection: connection) }
+  private var averageByteCount: Int { max(1, receivedByteCount / max(1, receivedCount)) }
 
   // MARK: Receiving
 
@@ -146,6 +162,8 @@ struct QueueScan {
         if phase == .awaitingStandbyCheck { phase = .receiving }
         consumerUnackedCount += 1
         recordDelivery(task, by: .consumer(number: consumerNumber))
+        // The cancel must precede the ack of this task, which would bring a further one.
+        if isChannelEnding, phase == .receiving { try cancelConsumer(isLast: false) }
         return task
       case (.awaitingGetResponse, .getResponse(let task?)):
         phase = .receiving
@@ -153,6 +171,11 @@ struct QueueScan {
         return task
       case (.awaitingGetResponse, .getResponse(nil)): try handleEmptyQueue()
       case (.awaitingStandbyCheck, .barrierReached): try recordStandby()
+      case (.awaitingLastAcks, .barrierReached) where !connection.hasPendingBarrier: setAsideChannel()
+      case (_, .barrierReached):
+        // The broker is still working through acks, which are no reason to look for missing tasks.
+        lastActivityTime = .now
+        emptinessCheckCount = 0
       case (.awaitingConsumeOk, .consumeOK): phase = .receiving
       case (.awaitingCancelOk(let isLast), .consumerCancelled):
         phase = isLast ? .done : .idle
@@ -180,7 +203,7 @@ struct QueueScan {
     if receivedCount == 0 {
       let status = try fetchCounts()
       if status.readyCount > 0, status.consumerCount > 1 {
-        expectedCount = max(expectedCount, Int(status.readyCount))
+        expectedCount = max(expectedCount, status.readyCount)
         try connection.sendBarrier()
         phase = .awaitingStandbyCheck
         return
@@ -189,7 +212,7 @@ struct QueueScan {
       // The first count may have been a false zero. A `basic.get` would then take a task that the count after the first
       // delivery misses (`QueueScanTests`).
       if expectedCount == 0, status.readyCount > 0 {
-        expectedCount = Int(status.readyCount)
+        expectedCount = status.readyCount
         return
       }
     } else if emptinessCheckCount < Self.maxChecksBeforeGet {
@@ -253,15 +276,27 @@ struct QueueScan {
 
   /// Records that the caller will ack a task, and returns whether the task was still in `unacked`.
   mutating func removeUnacked(_ task: Delivery) -> Bool {
+    assert(task.tag.session == connection.session, "a channel is set aside only after all its acks")
+    if unacked.first?.tag != task.tag.number { channels.singleAckCount += 1 }
     guard let receiver = unacked.remove(task.tag.number) else { return false }
     if receiver == .consumer(number: consumerNumber) { consumerUnackedCount -= 1 }
     return true
   }
 
+  /// Sends a barrier after every so many single acks; call this when the acks are sent.
+  ///
+  /// The responses show that a broker is working, even if it needs minutes for the acks before a request.
+  mutating func didSendAcks() throws(AMQPError) {
+    guard channels.singleAckCount - singleAckCountAtBarrier >= ScanChannels.manySingleAcks else { return }
+    singleAckCountAtBarrier = channels.singleAckCount
+    try connection.sendBarrier()
+    connection.flush()
+  }
+
   /// Counts the queue's tasks again by a passive declare, and returns their number including the received tasks.
   @discardableResult
   mutating func refreshExpectedCount() throws(AMQPError) -> Int {
-    expectedCount = try receivedCount + Int(fetchCounts().readyCount)
+    expectedCount = try receivedCount + fetchCounts().readyCount
     return expectedCount
   }
 
@@ -272,26 +307,14 @@ struct QueueScan {
   /// So the passive declare is repeated (`MoveTests`, "does not believe a second report of an empty queue").
   ///
   /// - Throws: `unavailable` if the broker does not count the scan's consumer within `recountTimeout`.
-  private func fetchCounts() throws(AMQPError) -> Queue.Status {
+  private func fetchCounts() throws(AMQPError) -> (readyCount: Int, consumerCount: Int) {
     let deadline = Instant.after(Self.recountTimeout)
-    while let status = try fetchStatus() {
+    while let status = try scannedQueue.fetchStatus() {
       let isFalseStatus = phase == .receiving && status.readyCount == 0 && status.consumerCount == 0
-      if !isFalseStatus { return status }
+      if !isFalseStatus { return (Int(status.readyCount), Int(status.consumerCount)) }
       if deadline.hasPassed { throw makeError(.unavailable, reason: "the broker cannot count its tasks") }
     }
-    return Queue.Status(name: queue, readyCount: 0, consumerCount: 0)
-  }
-
-  /// Declares the queue passively, and returns nil if it does not exist.
-  private func fetchStatus() throws(AMQPError) -> Queue.Status? {
-    do throws(AMQPError) {
-      return try connection.status(ofQueue: queue, retryTimeout: rpcTimeout)
-    } catch {
-      guard error.kind == .unavailable else { throw error }
-      // A classic queue responds to nothing while it requeues very many tasks, which `status(ofQueue:retryTimeout:)`
-      // takes for a dead node. So the queue gets the full RPC timeout (`QueueScanTests`).
-      return try connection.perform(.declarePassive(queue))
-    }
+    return (0, 0)
   }
 
   private func makeError(_ kind: AMQPError.Kind, reason: String) -> AMQPError {
@@ -307,9 +330,28 @@ struct QueueScan {
       phase = .done
       return
     }
+    if isChannelEnding {
+      try connection.sendBarrier()
+      phase = .awaitingLastAcks
+      return
+    }
+    isChannelEnding =
+      connection.canSetAsideTaskChannel
+      && channels.isChannelFull(unackedCount: unacked.count, hasManyConsumers: minPrefetch > 0)
     var prefetch = prefetch(forTaskCount: taskCount)
     if needsMoreTasks { prefetch = min(prefetch, max(maxPrefetch, minPrefetch)) }
-    try startConsumer(prefetch: prefetch)
+    // A further channel can make the broker close the connection, and lose the acks that it has buffered. The
+    // `basic.consume` of a last consumer flushes that buffer, and one task is too few to fill it again.
+    try startConsumer(prefetch: isChannelEnding ? 1 : prefetch)
+  }
+
+  private mutating func setAsideChannel() {
+    connection.setAsideTaskChannel()
+    channels.setAsideTaskCounts.append(unacked.count)
+    unacked = TagWindow()
+    consumerNumber = 0
+    isChannelEnding = false
+    phase = .idle
   }
 
   /// Returns how many tasks the next consumer should receive, or nil if the scan needs no further consumer.
@@ -333,7 +375,6 @@ struct QueueScan {
   /// Returns the prefetch of a consumer that should receive `taskCount` tasks, limited by the size of the tasks.
   private func prefetch(forTaskCount taskCount: Int) -> Int {
     guard receivedCount > 0 else { return min(taskCount, Self.maxFirstPrefetch) }
-    let averageByteCount = max(1, receivedByteCount / receivedCount)
     let usualLimit = min(maxUsualPrefetch, Self.maxPrefetchedBytes / averageByteCount)
     return min(taskCount, max(1, usualLimit, minPrefetch), Int(UInt16.max))
   }
@@ -376,10 +417,17 @@ struct QueueScan {
   /// tasks from `basic.get`. From RabbitMQ 4.3 on `basic.nack` is used, because only a closed channel counts as a
   /// failed delivery there.
   func requeueUnacked(afterAckCount ackCount: Int) throws(AMQPError) {
-    let expectedReadyCount = expectedCount - receivedCount + unacked.count
+    let heldCount = channels.setAsideTaskCounts.reduce(unacked.count, +)
+    let expectedReadyCount = expectedCount - receivedCount + heldCount
+    let closesChannels = BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true
     let session = connection.session
+    if !channels.setAsideTaskCounts.isEmpty { try connection.sendBarrier() }
+    try waitForPendingBarriers()
+    // The queue applies the acks before these requeues. After them, a `basic.get` would take a task out of its order.
+    let hasQueueAppliedAcks = try channels.requeueSetAsideTasks(
+      of: scannedQueue, byClosing: closesChannels, keepsOrder: !hasOtherConsumers)
     var extraTask: Delivery?
-    if ackCount > Connection.maxUnbufferedAcks {
+    if ackCount > Connection.maxUnbufferedAcks, !hasQueueAppliedAcks {
       // The broker would lose buffered acks together with the channel. It responds to `basic.get` behind these acks.
       do throws(AMQPError) {
         extraTask = try connection.getTask(of: queue, within: rpcTimeout)
@@ -391,7 +439,7 @@ struct QueueScan {
     // the broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies (story
     // `stopped-peek`).
     if ackCount > 0 { try connection.waitForBarrier(by: .after(rpcTimeout)) }
-    if BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true {
+    if closesChannels {
       try connection.closeChannel()
     } else {
       let lastUnackedTag = unacked.entries.last { $0.element != nil }?.tag
@@ -399,22 +447,29 @@ struct QueueScan {
         connection.settle(.init(session: session, number: tag), as: .nackRequeue, multiple: true)
       }
     }
-    try waitForRequeue(untilReadyCount: expectedReadyCount)
+    try scannedQueue.waitForRequeue(
+      untilReadyCount: expectedReadyCount, deadlineWithConsumers: .after(Self.requeueTimeoutWithConsumers))
   }
 
-  /// Polls the queue until it has the expected number of ready tasks, or until that number stops rising.
-  private func waitForRequeue(untilReadyCount expectedReadyCount: Int) throws(AMQPError) {
-    let startTime = Instant.now
-    var deadline = startTime + Self.requeueTimeout
-    var highestReadyCount = 0
-    while let status = try fetchStatus() {
-      if status.readyCount >= expectedReadyCount || deadline.hasPassed { return }
-      if status.consumerCount > 0, (startTime + Self.requeueTimeoutWithConsumers).hasPassed { return }
-      if status.readyCount > highestReadyCount {
-        highestReadyCount = Int(status.readyCount)
-        deadline = .after(Self.requeueTimeout)
-      }
-      _ = try connection.nextEvent(within: Self.requeuePollInterval)
+  /// Waits until the channel has processed the acks so far, for as long as it keeps responding to the barriers among them.
+  private func waitForPendingBarriers() throws(AMQPError) {
+    while connection.hasPendingBarrier {
+      _ = try connection.nextEvent(gettingFrom: queue, within: rpcTimeout)
     }
+  }
+
+  /// Returns a scan on one channel of a new connection, after the broker has closed this scan's connection.
+  ///
+  /// The new scan counts the `removedCount` tasks that have left the queue as received.
+  func restarted(on newConnection: Connection, removedCount: Int) throws(AMQPError) -> QueueScan {
+    var scan = QueueScan(
+      queue: queue, readyCount: expectedCount, hasOtherConsumers: hasOtherConsumers,
+      waitsForOtherConsumers: waitsForOtherConsumers, maxUsualPrefetch: maxUsualPrefetch, on: newConnection)
+    scan.receivedCount = removedCount
+    scan.receivedByteCount = removedCount * averageByteCount
+    try scan.scannedQueue.waitForRequeue(
+      untilReadyCount: expectedCount - removedCount,
+      deadlineWithConsumers: hasOtherConsumers ? .after(Self.requeueTimeoutWithConsumers) : .never)
+    return scan
   }
 }

@@ -1,0 +1,32 @@
+internal import CRabbitMQ
+internal import SystemSupport
+
+/// Spreads the unacked deliveries of a connection over several channels.
+///
+/// A channel that is set aside stays open and keeps its deliveries. They can only be requeued, all at once.
+extension Connection {
+  /// Whether `channel_max` permits a further channel; a limit of the user may still make the broker close the connection.
+  package var canSetAsideTaskChannel: Bool { highestChannelNumber < login.channelMax }
+
+  /// Continues with a new task channel; the old channel must have no consumer, and await no response.
+  package func setAsideTaskChannel() {
+    assert(canSetAsideTaskChannel, "a further channel needs a number")
+    assert(
+      taskChannel.responseDeadline == .never, "a response on a channel that is set aside would be ignored")
+    setAsideChannelNumbers.append(taskChannel.number)
+    highestChannelNumber += 1
+    taskChannel = Channel(number: highestChannelNumber, rpcTimeout: options.rpcTimeout)
+  }
+
+  /// Requeues the deliveries of the oldest channel that is set aside, by closing the channel or else by one `basic.nack`.
+  package func requeueOldestSetAsideChannel(byClosing closesChannel: Bool) throws(AMQPError) {
+    guard let number = setAsideChannelNumbers.popFirst() else { return }
+    if closesChannel {
+      try close(Channel(number: number, rpcTimeout: options.rpcTimeout))
+    } else {
+      // The tag 0 stands for all unacked deliveries.
+      var nack = amqp_basic_nack_t(delivery_tag: 0, multiple: 1, requeue: 1)
+      try unsafe writer.appendMethod(AMQP_BASIC_NACK_METHOD, on: number, fields: &nack)
+    }
+  }
+}

@@ -1,0 +1,51 @@
+internal import AMQP
+
+/// Decides when a `QueueScan` continues on a further channel, and requeues the tasks of the earlier channels.
+///
+/// For each ack, RabbitMQ 3.10 to 4.3 searches the channel's unacked deliveries from the oldest. So on one channel,
+/// choosing some of many tasks takes the broker a time that is quadratic in their number (`ManyTasksTests`).
+struct ScanChannels {
+  /// The number of single acks from which their cost matters.
+  static let manySingleAcks: Int = 100
+  /// The number of unacked tasks from which a channel is set aside.
+  private static let fullChannelTaskCount: Int = 2000
+
+  /// Whether further channels may be used, which is only worthwhile if many tasks may be acked.
+  let isEnabled: Bool
+  /// The number of acks that the broker has had to search for, because an older delivery was unacked.
+  var singleAckCount: Int = 0
+  /// For each channel that is set aside, the number of its unacked tasks, oldest channel first.
+  var setAsideTaskCounts: [Int] = []
+
+  /// Returns whether to set the current channel aside; with `hasManyConsumers`, its next consumer's prefetch would grow.
+  ///
+  /// A prefetch must not grow even before the first ack, because a consumer cannot be cancelled until it is full. If the
+  /// chosen tasks are at the end of the queue, they would all go to one consumer behind all other tasks.
+  func isChannelFull(unackedCount: Int, hasManyConsumers: Bool) -> Bool {
+    guard isEnabled else { return false }
+    let hasManyTasks = unackedCount >= Self.fullChannelTaskCount
+    return singleAckCount >= Self.manySingleAcks
+      ? hasManyTasks || hasManyConsumers : hasManyTasks && hasManyConsumers
+  }
+
+  /// Requeues the tasks of the channels that are set aside, oldest channel first.
+  ///
+  /// A quorum queue orders these tasks by the arrival of their requeues, and channels overtake each other. So with
+  /// `keepsOrder`, each channel waits until the ready count shows the tasks of the channel before it.
+  ///
+  /// - Returns: Whether there were such channels, and the ready count has shown the tasks of all of them.
+  func requeueSetAsideTasks(of queue: ScannedQueue, byClosing closesChannels: Bool, keepsOrder: Bool)
+    throws(AMQPError) -> Bool
+  {
+    guard !setAsideTaskCounts.isEmpty else { return false }
+    var lastReadyCount = keepsOrder ? try queue.fetchStatus().map { Int($0.readyCount) } : nil
+    for taskCount in setAsideTaskCounts {
+      try queue.connection.requeueOldestSetAsideChannel(byClosing: closesChannels)
+      guard let expectedCount = lastReadyCount.map({ $0 + taskCount }) else { continue }
+      let readyCount = try queue.waitForRequeue(untilReadyCount: expectedCount)
+      // If tasks expire, or a worker has started, each further wait would time out, too.
+      lastReadyCount = readyCount >= expectedCount ? readyCount : nil
+    }
+    return lastReadyCount != nil
+  }
+}
