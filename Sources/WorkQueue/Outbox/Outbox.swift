@@ -76,6 +76,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
       retryTimeout: options.retryTimeout)
     connector.retryTimeout = retryTimeout
     connector.knownQueues.report = { report(.queueSetup($0)) }
+    connector.knownQueues.didCreateDelayQueue = { report(.createdDelayQueue($0)) }
   }
 
   // MARK: State

@@ -6,6 +6,8 @@ package enum OutboxEvent: Equatable, Sendable {
   /// The broker has returned a message because its queue is missing, so the queue is declared.
   case declaring(queue: String)
   case queueSetup(QueueSetupEvent)
+  /// The queue for a task's `--delay` was missing, and has been created.
+  case createdDelayQueue(DelayQueue)
   /// The broker has sent `connection.blocked`, and the publisher waits for at most `timeout`.
   case blocked(reason: String, timeout: Duration)
   case unblocked

@@ -30,7 +30,7 @@ package struct Publisher: ~Copyable {
   private let options: OutboxOptions
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
-  /// Gets the work queues that the publisher creates.
+  /// Gets the work queues and delay queues that the publisher creates.
   private let registryWriter: QueueRegistryWriter
   /// Until when to wait for confirms, or nil before a signal to stop.
   private var shutdownDeadline: Instant?
@@ -50,6 +50,7 @@ package struct Publisher: ~Copyable {
       switch event {
       case .connected(_, let address): registryWriter.brokerAddress = address
       case .queueSetup(.created(let queue)): registryWriter.registerCreatedQueue(queue)
+      case .createdDelayQueue(let queue): registryWriter.registerDelayQueue(queue)
       default: break
       }
       report(event)

@@ -2,16 +2,16 @@ package import AMQP
 internal import Synchronization
 internal import SystemSupport
 
-/// Reads the registry, which lists the work queues, each with the delay queues and failed queues that workers have used.
+/// Reads the registry, which lists the work queues, each with its retry, delay and failed queues.
 ///
 /// The registry exists because AMQP cannot list queues, and users do not know all names. It is a stream, so that
 /// reading removes nothing, policies do not harm it, and it survives the loss of a node. It is read over a connection
 /// of its own, because a stream without a majority of its replicas never responds.
 ///
-/// Each subcommand adds the work queues that it creates, and a worker adds the queues that it consumes, retries to and
-/// parks in (`QueueRegistryWriter`). `status`, `failed`, `retry` and `wait` read the registry to choose their queues.
+/// Each subcommand adds the work queues and delay queues that it creates, and a worker adds the queues that it consumes,
+/// retries to and parks in (`QueueRegistryWriter`). Subcommands such as `status` read the registry to choose their queues.
 package final class QueueRegistry {
-  /// The names of the delay queues and failed queues of each work queue, which are none before its first failure.
+  /// The names of the related queues of each work queue, which are none before its first failure.
   package typealias Entries = [String: Set<String>]
 
   private enum Phase {
@@ -51,8 +51,8 @@ package final class QueueRegistry {
   private static var readOperation: String { "read queue '\(streamName)'" }
 
   let connection: Connection
-  /// The entries according to the records so far.
-  private(set) var entries: Entries = [:]
+  /// The contents according to the records so far.
+  private(set) var contents: RegistryContents = RegistryContents()
   /// Whether all records were read.
   private(set) var isComplete: Bool = false
   private var phase: Phase = .starting
@@ -68,9 +68,9 @@ package final class QueueRegistry {
     idleDeadline = .after(options.connectTimeout)
   }
 
-  /// Reads the whole registry, and returns its entries, or nil if the registry does not exist or has no record.
+  /// Reads the whole registry, and returns its contents, or nil if the registry does not exist or has no record.
   package static func read(at brokerAddress: Address, options: Connection.Options) throws(AMQPError)
-    -> Entries?
+    -> RegistryContents?
   {
     guard isEnabled else { return nil }
     let registry = try QueueRegistry(at: brokerAddress, options: options)
@@ -83,7 +83,7 @@ package final class QueueRegistry {
       guard error.kind == .notFound else { throw readError(from: error) }
     }
     registry.connection.close()
-    return registry.phase == .reading ? registry.entries : nil
+    return registry.phase == .reading ? registry.contents : nil
   }
 
   private static func readError(from error: AMQPError) -> AMQPError {
@@ -94,15 +94,6 @@ package final class QueueRegistry {
     let mayNeedRepair = kind == .unavailable || error.reason == .internalError
     let advice = mayNeedRepair ? " (if this lasts, see THE LIST OF QUEUES in workq-queues(7))" : ""
     return AMQPError(kind, operation: readOperation, detail: error.detail + advice)
-  }
-
-  /// Returns whether publishing a record would add nothing to the records that were read.
-  func contains(_ record: RegistryRecord) -> Bool {
-    switch record {
-    case .workQueue(let workQueue): entries[workQueue] != nil
-    case .relatedQueue(let name, let workQueue): entries[workQueue]?.contains(name) == true
-    case .removal: false
-    }
   }
 
   /// Handles an event of the connection or, if no event has arrived, checks `idleDeadline`.
@@ -119,7 +110,7 @@ package final class QueueRegistry {
       if phase == .starting || phase == .awaitingFirstRecord { try connection.sendBarrier() }
       phase = .reading
       lastUnackedTag = delivery.tag
-      if let record = RegistryRecord(body: delivery.message.body) { apply(record) }
+      if let record = RegistryRecord(body: delivery.message.body) { contents.apply(record) }
     case .barrierReached:
       if let tag = lastUnackedTag.take() {
         // The ack lets the broker deliver further records.
@@ -138,13 +129,5 @@ package final class QueueRegistry {
     default: return
     }
     idleDeadline = .after(phase.timeout)
-  }
-
-  private func apply(_ record: RegistryRecord) {
-    switch record {
-    case .workQueue(let workQueue): if entries[workQueue] == nil { entries[workQueue] = [] }
-    case .relatedQueue(let name, let workQueue): entries[workQueue, default: []].insert(name)
-    case .removal(let workQueue): entries[workQueue] = nil
-    }
   }
 }

@@ -60,6 +60,12 @@ package final class QueueRegistryWriter {
     enqueue(.workQueue(workQueue))
   }
 
+  /// Registers a queue for `publish --delay`, without looking whether it is listed already.
+  package func registerDelayQueue(_ queue: DelayQueue) {
+    assert(queue.purpose == .delay, "a retry queue is a related queue")
+    enqueue(.delayQueue(queue))
+  }
+
   /// Registers the queue of a worker that has found it on a new connection, or has found it after it was missing.
   ///
   /// The records from before may be gone in both cases, so the related queues are registered again, too.
@@ -74,7 +80,7 @@ package final class QueueRegistryWriter {
     nextAttemptTime = min(nextAttemptTime, .after(Self.delayOfConsumedQueues))
   }
 
-  /// Registers a delay queue or failed queue of a work queue, unless this writer has done that before.
+  /// Registers a retry queue or failed queue of a work queue, unless this writer has done that before.
   package func registerRelatedQueue(_ name: String, of workQueue: String) {
     guard acceptsRecords else { return }
     let record = RegistryRecord.relatedQueue(name, workQueue: workQueue)

@@ -3,13 +3,16 @@ internal import AMQP
 /// One message in the stream of the `QueueRegistry`.
 ///
 /// workq 2.0 reads the same stream. It takes an object with the key `queue` for a queue with failures if the object
-/// also has `name`, and otherwise for a removal. So `workQueue` has a key of its own, which 2.0 ignores.
+/// also has `name`, and otherwise for a removal. So `workQueue` has a key of its own, which 2.0 ignores. So has
+/// `delayQueue`, which workq ignores up to 2.4, whose `wait` would otherwise wait for the delayed tasks.
 enum RegistryRecord: Hashable {
   /// This work queue exists.
   case workQueue(String)
-  /// The work queue uses this delay queue or failed queue.
+  /// The work queue uses this retry queue or failed queue.
   case relatedQueue(String, workQueue: String)
-  /// All earlier records of the work queue are void.
+  /// This queue for `publish --delay` was created.
+  case delayQueue(DelayQueue)
+  /// All earlier records of the work queue are void, except those of `delayQueue`, whose tasks may still be waiting.
   case removal(workQueue: String)
 
   /// Decodes a record, or returns nil for any other message, because anybody who may publish can write to the stream.
@@ -19,7 +22,11 @@ enum RegistryRecord: Hashable {
     case (.text(let workQueue), .text(let name), _): self = .relatedQueue(name, workQueue: workQueue)
     case (.text(let workQueue), _, _): self = .removal(workQueue: workQueue)
     case (_, _, .text(let workQueue)): self = .workQueue(workQueue)
-    default: return nil
+    default:
+      guard case .text(let name) = values["delay_queue"], name.utf8.count <= QueueFamily.maxQueueNameLength,
+        let queue = DelayQueue(name: name), queue.purpose == .delay
+      else { return nil }
+      self = .delayQueue(queue)
     }
     guard (1...QueueFamily.maxQueueNameLength).contains(workQueue.utf8.count) else { return nil }
   }
@@ -28,6 +35,7 @@ enum RegistryRecord: Hashable {
   var workQueue: String {
     switch self {
     case .workQueue(let workQueue), .relatedQueue(_, let workQueue), .removal(let workQueue): workQueue
+    case .delayQueue(let queue): queue.workQueue
     }
   }
 
@@ -36,6 +44,7 @@ enum RegistryRecord: Hashable {
       switch self {
       case .workQueue: JSONValue(omittingNil: ["work_queue": workQueue])
       case .relatedQueue(let name, _): JSONValue(omittingNil: ["queue": workQueue, "name": name])
+      case .delayQueue(let queue): JSONValue(omittingNil: ["delay_queue": queue.name])
       case .removal: JSONValue(omittingNil: ["queue": workQueue])
       }
     return Message(body: object.encodedBytes, properties: Message.Properties(deliveryMode: .persistent))

@@ -141,9 +141,9 @@ final class RegistryUpdate {
       isRegistryMissing = true
     }
     guard registry.isComplete || isRegistryMissing else { return }
-    records.removeAll(where: registry.contains)
+    records.removeAll(where: registry.contents.contains)
     consumedQueues.removeAll { queue in
-      registry.contains(.workQueue(queue)) || records.contains { $0.workQueue == queue }
+      registry.contents.contains(.workQueue(queue)) || records.contains { $0.workQueue == queue }
     }
     try probeNextQueueOrWrite()
   }

@@ -38,6 +38,8 @@ package struct DelayQueue: Hashable, Sendable {
   ///
   /// Publishers use the queue's name for one week. The remainder is a margin for publishers with a wrong clock.
   private static let expiryMargin: Duration = .seconds(60 * 86_400)
+  /// For how long after its last tasks were due a weekly queue is still looked at, which allows for wrong clocks.
+  private static let lookUpMargin: Duration = .seconds(7 * 86_400)
   /// By how much the `x-expires` of a legacy queue for `--delay` exceeds its delay.
   private static let legacyExpiryMargin: Duration = .seconds(3600)
   /// Delays are rounded up to a multiple of the longest of these steps that is at most 1 % of the delay.
@@ -86,6 +88,13 @@ package struct DelayQueue: Hashable, Sendable {
 
   /// Returns whether a name is the name of a delay queue.
   static func isDelayQueueName(_ name: String) -> Bool { DelayQueue(name: name) != nil }
+
+  /// Returns whether the queue is of a week whose tasks were all due long before `now`, in seconds since 1970.
+  func wereAllTasksDueLongAgo(at now: Int) -> Bool {
+    guard let week else { return false }
+    let age = Duration.milliseconds(delayMilliseconds) + Self.lookUpMargin
+    return week < ISOWeek(secondsSince1970: now - Int(age.components.seconds))
+  }
 
   package var name: String {
     RelatedQueueNames(of: workQueue).delayQueue(for: purpose, milliseconds: delayMilliseconds, week: week)

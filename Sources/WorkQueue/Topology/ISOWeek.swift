@@ -1,7 +1,7 @@
 internal import Glibc
 
 /// A week of the ISO 8601 calendar in UTC, which begins on a Monday and belongs to the year of its Thursday.
-package struct ISOWeek: Hashable, Sendable, CustomStringConvertible {
+package struct ISOWeek: Hashable, Comparable, Sendable, CustomStringConvertible {
   private static let secondsPerDay: Int = 86_400
   private static let secondsPerWeek: Int = 7 * 86_400
   /// The year from which `tm_year` counts.
@@ -35,6 +35,8 @@ package struct ISOWeek: Hashable, Sendable, CustomStringConvertible {
     self.init(secondsSince1970: unsafe timegm(&date))
     guard description == text else { return nil }
   }
+
+  package static func < (left: ISOWeek, right: ISOWeek) -> Bool { left.index < right.index }
 
   /// Returns the weeks from `first` to `last`, both included, with the latest week first.
   package static func weeks(from first: ISOWeek, to last: ISOWeek) -> [ISOWeek] {

@@ -34,6 +34,8 @@ struct KnownQueues {
   private static let cachePruneThreshold: Int = 1000
 
   var report: (QueueSetupEvent) -> Void = { _ in }
+  /// Gets each queue for `publish --delay` that a setup has created under its current name.
+  var didCreateDelayQueue: (DelayQueue) -> Void = { _ in }
   private var cache: Cache?
   /// The setup that awaits a response.
   private var setup: QueueSetup?
@@ -90,6 +92,11 @@ struct KnownQueues {
       let expiry: Instant = queue.timeToLive.map { .after($0) } ?? .never
       cache.entries[setup.target] = Entry(result: .success(queue.name), expiry: expiry)
       if let event = queue.event { reportUnlessRepeated(event) }
+      if queue.isNew, case .delayQueue(let delayQueue) = setup.target, delayQueue.purpose == .delay,
+        queue.name == delayQueue.name
+      {
+        didCreateDelayQueue(delayQueue)
+      }
       return queue
     }
   }

@@ -155,7 +155,7 @@ package final class LostTaskSearch {
       delayQueues.map { queue, names in
         QueueFamily(
           workQueue: queue, retryDelays: RetryPolicy().possibleDelays,
-          registeredNames: names.union(registry[queue] ?? []), now: 0
+          registeredNames: names.union(registry.entries[queue] ?? []), now: 0
         ).filtered(byRoles: .work, .retry, .delay)
       }
     }

@@ -26,8 +26,8 @@ package final class QueueWaiter {
   package enum ExitReason {
     /// No count shows a task, but tasks may be left if there are doubts.
     ///
-    /// Without `hasReadRegistry`, retries with an unusual delay may be left, too.
-    case idle(doubts: [WaitDoubt], hasReadRegistry: Bool)
+    /// Without a `registry`, retries with an unusual delay may be left, too.
+    case idle(doubts: [WaitDoubt], registry: RegistryContents?)
     case timedOut
     case stopped(signal: Int32)
     /// These work queues do not exist.
@@ -73,7 +73,7 @@ package final class QueueWaiter {
   package init(
     workQueues: [String], brokers: BrokerList, options: Connection.Options, deadline: Instant,
     awaitsHiddenRetries: Bool,
-    resolveFamilies: @escaping (_ registry: QueueRegistry.Entries) -> [QueueFamily],
+    resolveFamilies: @escaping (_ registry: RegistryContents) -> [QueueFamily],
     report: @escaping (Event) -> Void
   ) {
     var options = options
@@ -151,7 +151,7 @@ package final class QueueWaiter {
     report(.counted(workloads))
     reportBrokerRetries()
     guard verdict != .idle else {
-      return .idle(doubts: detector.doubts, hasReadRegistry: counter.hasReadRegistry)
+      return .idle(doubts: detector.doubts, registry: counter.lastRegistry)
     }
     reportObstacles(alarmReason: counter.survey.alarmReason, mayLackReplies: counter.survey.mayLackReplies)
     slowDownIfCountsAreLogged(by: counter)

@@ -9,8 +9,8 @@ internal import SystemSupport
 ///    broker's log. `searchForQueues()` finds the other queues, and makes the broker log each name that is missing.
 /// 3. One count proves nothing. Tasks move between the steps, and no count includes a task that is being dead-lettered.
 final class WorkloadCounter {
-  /// Returns the families to search, given the related queues of each work queue in the registry.
-  typealias FamilyResolver = (_ registry: QueueRegistry.Entries) -> [QueueFamily]
+  /// Returns the families to search, given the contents of the registry.
+  typealias FamilyResolver = (_ registry: RegistryContents) -> [QueueFamily]
 
   private let resolveFamilies: FamilyResolver
   private var connection: Connection
@@ -22,8 +22,8 @@ final class WorkloadCounter {
   private var seenWorkers: SeenWorkers = SeenWorkers()
   /// Why the last search may have missed queues: the registry cannot be read, or a queue in it may not be inspected.
   private(set) var searchError: AMQPError?
-  /// Whether the last search has read a registry; without one, it has found only the queues whose names it has guessed.
-  private(set) var hasReadRegistry: Bool = false
+  /// The registry that the last search has read; without one, it has found only the queues whose names it has guessed.
+  private(set) var lastRegistry: RegistryContents?
 
   /// Creates a counter on an open connection, and opens a second connection for the requests to workers.
   init(
@@ -98,9 +98,8 @@ final class WorkloadCounter {
   /// Reads the registry, and then all queues that may belong to the work queues.
   func searchForQueues() throws(AMQPError) {
     searchError = nil
-    let entries = try readRegistry()
-    hasReadRegistry = entries != nil
-    let registry = entries ?? [:]
+    lastRegistry = try readRegistry()
+    let registry = lastRegistry ?? RegistryContents()
     var reader = QueueStatusReader(families: familiesToSearch(registry: registry), reportsAccessErrors: true)
     var permittedReadings = try reader.readFamilies(on: &connection)
 
@@ -109,8 +108,8 @@ final class WorkloadCounter {
     func isForbidden(_ reading: QueueReading) -> Bool {
       reading.member.role != .work && reading.error?.kind == .accessRefused
     }
-    for index in permittedReadings.indices {
-      let registeredNames = registry[permittedReadings[index][0].member.name] ?? []
+    for (index, family) in resolveFamilies(registry).enumerated() {
+      let registeredNames = family.knownNames
       let forbidden = permittedReadings[index].first {
         isForbidden($0) && registeredNames.contains($0.member.name)
       }
@@ -121,22 +120,22 @@ final class WorkloadCounter {
   }
 
   /// Returns the families with the queues that the registry lists, that are known already, or that workers may use.
-  private func familiesToSearch(registry: QueueRegistry.Entries) -> [QueueFamily] {
-    var relatedQueues = registry
+  private func familiesToSearch(registry: RegistryContents) -> [QueueFamily] {
+    var extended = registry
     for family in knownFamilies {
-      relatedQueues[family.workQueue, default: []].formUnion(family.members.dropFirst().map(\.name))
+      extended.entries[family.workQueue, default: []].formUnion(family.members.dropFirst().map(\.name))
     }
     for family in resolveFamilies(registry) {
       // The reader asks for the family's own retry queues only up to the first that is missing, which spares the log.
       let usualNames = family.retryQueuesByDelay.joined().map(\.name)
       let impliedNames = seenWorkers.impliedQueues[family.workQueue]?.subtracting(usualNames) ?? []
-      relatedQueues[family.workQueue, default: []].formUnion(impliedNames)
+      extended.entries[family.workQueue, default: []].formUnion(impliedNames)
     }
-    return resolveFamilies(relatedQueues)
+    return resolveFamilies(extended)
   }
 
   /// Returns the content of the registry, or nil if the registry is missing, or if this sets `searchError`.
-  private func readRegistry() throws(AMQPError) -> QueueRegistry.Entries? {
+  private func readRegistry() throws(AMQPError) -> RegistryContents? {
     do throws(AMQPError) {
       return try QueueRegistry.read(at: connection.pinnedAddress, options: connection.options)
     } catch {

@@ -129,7 +129,7 @@ struct DefaultQueueAdvice {
     var entries = registry
     if entries == nil {
       do throws(AMQPError) {
-        entries = try QueueRegistry.read(at: connection.address, options: connection.options)
+        entries = try QueueRegistry.read(at: connection.address, options: connection.options)?.entries
       } catch  where reader.concernsWorkers {
         console.debug(error.fullDescription)
       }

@@ -339,6 +339,8 @@ struct Publish {
       console.debug("connected to \(serverVersion) at \(address.location)")
     case .declaring(let queue):
       console.debug("queue '\(queue)' does not exist; declaring it, and publishing again")
+    case .createdDelayQueue(let queue):
+      console.debug("declared the delay queue '\(queue.name)'")
     case .queueSetup(.mayIgnoreQuorumArguments):
       // Only workers print this warning.
       break

@@ -89,6 +89,8 @@ struct Declare {
         delayQueue.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
     }
     if existingStatus == nil, queueSettings.isWorthListing { registryWriter.registerCreatedQueue(name) }
+    // An existing queue is registered, too, because its creator may have been an earlier version.
+    if let delayQueue, delayQueue.purpose == .delay { registryWriter.registerDelayQueue(delayQueue) }
     if delayQueue == nil, let deadLetterQueue = queueSettings.deadLetter?.queue(for: name) {
       // Only a quorum queue gets a quorum queue for its dead letters. When RabbitMQ starts, it dead-letters the oldest
       // tasks of a classic queue that is over its length limit, and loses them if their target is a quorum queue.

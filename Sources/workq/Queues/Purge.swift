@@ -32,10 +32,12 @@ struct Purge {
     var hasBegun = false
     try settings.withConnection(for: "purge", isRepeatable: !hasBegun) { connection, console in
       try settings.queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
-      let registry = try settings.readRegistry(on: connection, console: console) ?? [:]
+      let contents = try settings.readRegistry(on: connection, console: console).contents
+      let registry = contents?.entries ?? [:]
       DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
+      let registeredNames = contents.map(settings.queueFamily.registeredNames) ?? [:]
       var reader = QueueStatusReader(
-        families: names.map { family(of: $0, registeredNames: registry[$0] ?? []) })
+        families: names.map { family(of: $0, registeredNames: registeredNames[$0] ?? []) })
       let readingsByFamily = try reader.readFamilies(on: &connection)
       // All queues are checked first, so that nothing is removed if one name is misspelt.
       try checkExistence(of: names, readingsByFamily: readingsByFamily, registry: registry)
@@ -73,11 +75,8 @@ struct Purge {
           ? related.contains { !belongsExclusively($0.member, to: name) } : hasRelatedQueues
         if !leavesQueues { _ = unregister(name, on: connection) }
       }
-      let affectsDelayedTasks = purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues
-      if affectsDelayedTasks, settings.queueFamily.delays.isEmpty {
-        console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
-      }
       if let failure { throw failure }
+      try reportDelayedTasks(of: names, registry: contents, on: &connection, console: console)
     }
   }
 
@@ -312,6 +311,21 @@ struct Purge {
       ? related : related.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
     guard !remaining.isEmpty else { return }
     console.warning("not \(verb)d: \(Self.describe(remaining)) (to include them, use --all)")
+  }
+
+  /// Says which delayed tasks `--all` or `--delete` has left alone.
+  private func reportDelayedTasks(
+    of names: [String], registry: RegistryContents?, on connection: inout Connection, console: Console
+  ) throws(AMQPError) {
+    guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues else { return }
+    guard !settings.queueFamily.includesListedDelays else { return }
+    if let registry {
+      let options = purgeSettings.includesRelatedQueues ? "--delay all" : "--all --delay all"
+      try DelayedTaskAdvice(workQueues: names, registry: registry)
+        .report(remedy: "to remove them, too, add \(options)", on: &connection, console: console)
+    } else if settings.queueFamily.delays.isEmpty {
+      console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
+    }
   }
 
   private func confirmationPrompt(for queue: QueueReading, related: [QueueReading], location: String)

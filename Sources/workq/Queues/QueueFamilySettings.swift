@@ -9,11 +9,19 @@ struct QueueFamilySettings: Equatable {
   private var retryPolicy: RetryPolicy = RetryPolicy()
   /// The delays with which tasks were published, which are part of the names of the delay queues.
   private(set) var delays: [Duration] = []
+  /// Whether the delay queues in the registry are included (`--delay all`).
+  var includesListedDelays: Bool = false
   /// The value of `--failed-queue`, or nil for the work queue's name with ".failed".
   private(set) var failedQueue: String?
 
   /// The workers' delay before the first retry.
   var retryDelay: Duration { retryPolicy.initialDelay }
+
+  /// Returns the related queues in the registry by their work queues, with the delay queues only for `--delay all`.
+  func registeredNames(in registry: RegistryContents) -> QueueRegistry.Entries {
+    guard includesListedDelays else { return registry.entries }
+    return registry.entries.merging(registry.delayQueueNames(at: WallClock.secondsSince1970)) { $0.union($1) }
+  }
 
   /// Returns a work queue with the related queues that the options imply, and with the queues in the registry.
   func family(of queue: String, registeredNames: Set<String> = []) -> QueueFamily {
@@ -72,8 +80,18 @@ extension QueueFamilySettings {
 
   private static var delayOption: Option {
     .value(
-      "delay", valueName: "duration", repeats: true, common: true,
-      summary: "A delay that tasks were published with",
-      details: "Can be repeated.", apply: OptionValue.duration { $0.queueFamily.delays.append($1) })
+      "delay", valueName: "duration", complete: .values(["all"]), repeats: true, common: true,
+      summary: "A delay that tasks were published with, or 'all'",
+      details: "`all` stands for the delays in the list of queues. Can be repeated."
+    ) { (settings, value) throws(UsageError) in
+      guard value == "all" else {
+        settings.queueFamily.delays.append(try OptionValue.parseDuration(value))
+        return
+      }
+      guard (try? ConnectionSettings.usesRegistry()) != false else {
+        throw UsageError("'all' needs the list of queues, which is turned off", advice: "give each delay")
+      }
+      settings.queueFamily.includesListedDelays = true
+    }
   }
 }

@@ -1,17 +1,38 @@
 internal import AMQP
 internal import WorkQueue
 
+/// What a command has learnt by reading the registry.
+enum RegistryReading: Equatable {
+  case found(RegistryContents)
+  /// The registry does not exist, or has no record.
+  case missing
+  /// The registry is turned off, or cannot be read.
+  case unknown
+
+  /// The contents, which are empty if the registry is missing, and nil if they are unknown.
+  var contents: RegistryContents? {
+    switch self {
+    case .found(let contents): contents
+    case .missing: RegistryContents()
+    case .unknown: nil
+    }
+  }
+}
+
 /// The queues on which a command acts, with the registry from which they were chosen.
 struct QueueSelection {
   var families: [QueueFamily]
-  /// The registry's entries, which are none if it is missing or cannot be read.
-  let registry: QueueRegistry.Entries
+  /// The registry's contents, or nil if the registry is turned off or cannot be read.
+  let contents: RegistryContents?
   /// Whether the command is to act on all queues, but the broker has no registry.
   let lacksRegistry: Bool
 
-  /// Says that queues other than the default queue were not looked at, if the registry is missing, and not turned off.
+  /// The registry's entries, which are none if it is missing or cannot be read.
+  var registry: QueueRegistry.Entries { contents?.entries ?? [:] }
+
+  /// Says that queues other than the default queue were not looked at, if the registry is missing.
   func reportMissingRegistry(to console: Console) {
-    guard lacksRegistry, QueueRegistry.isEnabled else { return }
+    guard lacksRegistry else { return }
     console.info(
       "looked only at '\(ConnectionSettings.defaultQueue)', because the broker has no list of queues "
         + "(for another queue, give its name)")
@@ -42,10 +63,10 @@ extension Settings {
   /// Reads the registry, and returns the selected work queues with their retry, delay and failed queues.
   func selectQueues(on connection: Connection, console: Console) throws -> QueueSelection {
     let names = try resolveWorkQueueNames()
-    let registry = try readRegistry(on: connection, console: console)
+    let reading = try readRegistry(on: connection, console: console)
     return QueueSelection(
-      families: families(of: names, registry: registry ?? [:]), registry: registry ?? [:],
-      lacksRegistry: targetsAllQueues && registry == nil)
+      families: families(of: names, registry: reading.contents ?? RegistryContents()),
+      contents: reading.contents, lacksRegistry: targetsAllQueues && reading == .missing)
   }
 
   /// Returns the named work queues, or only the default queue if all queues are selected.
@@ -58,7 +79,8 @@ extension Settings {
   /// Returns the families of these work queues, followed by the registry's other families if all queues are selected.
   ///
   /// The families of `names` have the related queues in the registry, and also the queues with the usual names.
-  func families(of names: [String], registry: QueueRegistry.Entries) -> [QueueFamily] {
+  func families(of names: [String], registry contents: RegistryContents) -> [QueueFamily] {
+    let registry = status.hasThresholds ? contents.entries : queueFamily.registeredNames(in: contents)
     let namedFamilies = names.map { queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
     guard targetsAllQueues else { return namedFamilies }
     // Monitoring runs every minute, and the broker would log each guess that is wrong.
@@ -66,15 +88,17 @@ extension Settings {
       + QueueFamily.all(in: registry, except: names[0], guessesFailedQueues: !status.hasThresholds)
   }
 
-  /// Reads the registry, and returns its entries, or nil if it does not exist or has no record.
+  /// Reads the registry.
   ///
-  /// Except with `--all-queues`, an unreadable registry counts as empty, because the usual names suffice for most
-  /// purposes.
-  func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> QueueRegistry.Entries? {
+  /// Except with `--all-queues` and `--delay all`, an unreadable registry is no error, because the usual names suffice for
+  /// most purposes.
+  func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> RegistryReading {
+    guard QueueRegistry.isEnabled else { return .unknown }
     do throws(AMQPError) {
-      return try QueueRegistry.read(at: connection.address, options: connection.options)
+      let contents = try QueueRegistry.read(at: connection.address, options: connection.options)
+      return contents.map(RegistryReading.found) ?? .missing
     } catch {
-      guard !selectsAllQueues, error.kind != .interrupted else { throw error }
+      guard !selectsAllQueues, !queueFamily.includesListedDelays, error.kind != .interrupted else { throw error }
       let consequence =
         targetsAllQueues
         ? "looking only at '\(ConnectionSettings.defaultQueue)'"
@@ -90,7 +114,7 @@ extension Settings {
       } else {
         console.info(text)
       }
-      return [:]
+      return .unknown
     }
   }
 

@@ -81,7 +81,7 @@ struct Status {
       selection = try settings.selectQueues(on: connection, console: console)
     } else {
       let families = try settings.resolveQueueNames().map { settings.queueFamily.family(of: $0) }
-      selection = QueueSelection(families: families, registry: [:], lacksRegistry: false)
+      selection = QueueSelection(families: families, contents: nil, lacksRegistry: false)
     }
     selection.families = selection.families.map {
       thresholds.maxParkedCount == nil ? $0.filtered(byRoles: .work) : $0.filtered(byRoles: .work, .failed)

@@ -33,13 +33,15 @@ struct Wait {
       workQueues: queues, brokers: brokers, options: options, deadline: deadline,
       awaitsHiddenRetries: !settings.wait.ignoresDoubts,
       resolveFamilies: { [queues] registry in
-        queues.map { settings.queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
+        let names = settings.queueFamily.registeredNames(in: registry)
+        return queues.map { settings.queueFamily.family(of: $0, registeredNames: names[$0] ?? []) }
       }, report: WaitReport(output: output).report)
 
     switch try runUntilSignal(waiter, at: location) {
-    case .idle(let allDoubts, let hasReadRegistry):
+    case .idle(let allDoubts, let registry):
       let doubts = settings.wait.ignoresDoubts ? [] : allDoubts
-      if doubts.isEmpty, !hasReadRegistry { reportGuessedDelays(of: queues) }
+      if doubts.isEmpty, registry == nil { reportGuessedDelays(of: queues) }
+      if let registry { reportDelayedTasks(of: queues, registry: registry) }
       try finish(waiter.workloads, doubts: doubts, at: location)
     case .timedOut:
       throw Failure(.temporaryFailure, message: "\(location): after \(elapsed), \(remainder(of: waiter))")
@@ -88,6 +90,20 @@ struct Wait {
       "without a list of queues, workq has looked only for the retries of running workers, and for those of "
         + "--retry-delay \(settings.queueFamily.retryDelay.optionValue) (if workers have used another delay, give that)"
     )
+  }
+
+  /// Says how many delayed tasks were not waited for; an error in counting them does not change the wait's result.
+  private func reportDelayedTasks(of queues: [String], registry: RegistryContents) {
+    let advice = DelayedTaskAdvice(workQueues: queues, registry: registry)
+    guard advice.isApplicable, !settings.queueFamily.includesListedDelays, !output.isQuiet else { return }
+    let remedy = "to wait for them, too, add --delay all"
+    do {
+      try settings.withConnection(for: "wait", by: deadline) { connection, console in
+        try advice.report(remedy: remedy, on: &connection, console: console)
+      }
+    } catch {
+      output.console.warning("delayed tasks may remain, and cannot be counted now (\(remedy))")
+    }
   }
 
   /// Reports the end of the wait, and throws if tasks are parked or may be left.
@@ -173,8 +189,8 @@ extension Wait {
         workq returns when no task of the queues is waiting, running or scheduled for retry, whoever has \
         published it. The exit code is 0, or 1 if tasks are parked then. It is 75 if workq cannot tell \
         whether tasks are left.
-        AMQP does not show retries that a full work queue has refused, retries that the broker delays \
-        (--retry-by broker), and delayed tasks, unless you give their delay with --delay. \
+        To wait for delayed tasks, too, add --delay all. AMQP does not show retries that a full work queue \
+        has refused, and retries that the broker delays (--retry-by broker). \
         `workq publish --wait` has none of these limits.
         Without a queue, `wait` uses that of --queue or WORKQ_QUEUE; --url or WORKQ_URL names the broker.
         """,

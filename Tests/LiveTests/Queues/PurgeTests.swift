@@ -154,7 +154,7 @@ import Testing
     try expect(Program.workq("publish", "-q", "\(queue).failed", "parked").run().status, equals: 0)
     let rest = try Program.workq("purge", "--force", "--delete", "--all", queue).run()
     #expect(rest.output == "\(queue).failed: 1 removed, deleted\n", "\(rest.error)")
-    #expect(rest.error.contains("delayed tasks may remain"))
+    #expect(rest.error == "")
   }
 
   @Test func `purge names the tasks that return to the queue, and removes them with --all`() throws {
@@ -174,7 +174,10 @@ import Testing
     #expect(all.error == "")
     #expect(all.outputLines.count == 4, "\(all.output)")
     #expect(all.outputLines.dropLast().allSatisfy { $0.hasSuffix(": 1 removed") }, "\(all.output)")
-    let rest = try Program.workq("purge", "--force", "--all", queue).run()
+    // Without the list of queues, it is unknown whether there are other delays.
+    var unlisted = Program.workq("purge", "--force", "--all", queue)
+    unlisted.environment["WORKQ_QUEUE_LIST"] = "off"
+    let rest = try unlisted.run()
     #expect(rest.error.hasPrefix("workq: delayed tasks may remain "), "\(rest.error)")
   }
 

@@ -5,10 +5,14 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct RegistryRecordTests {
-  /// workq 2.0 writes the last two forms, and would misread a new form that had the key `queue`.
+  /// workq 2.0 would misread a new form that had the key `queue`, and workq 2.4 also one with `work_queue`.
   @Test(arguments: [
     (RegistryRecord.workQueue("mail"), #"{"work_queue":"mail"}"#),
     (.relatedQueue("bad", workQueue: "mail"), #"{"name":"bad","queue":"mail"}"#),
+    (
+      .delayQueue(.delay(of: "mail", by: .seconds(60), in: ISOWeek(secondsSince1970: 1_795_600_000))),
+      #"{"delay_queue":"mail.delay.60000ms.2026w48"}"#
+    ),
     (.removal(workQueue: "mail"), #"{"queue":"mail"}"#),
   ])
   func `a record has the stored form that all versions agree on`(record: RegistryRecord, text: String) {
@@ -16,7 +20,10 @@ import Testing
     #expect(RegistryRecord(body: Array(text.utf8)) == record)
   }
 
-  @Test(arguments: ["", "[]", "{}", #"{"work_queue":""}"#, #"{"work_queue":7}"#, #"{"name":"bad"}"#])
+  @Test(arguments: [
+    "", "[]", "{}", #"{"work_queue":""}"#, #"{"work_queue":7}"#, #"{"name":"bad"}"#,
+    #"{"delay_queue":"mail"}"#, #"{"delay_queue":"mail.retry.1000ms"}"#,
+  ])
   func `any other message is no record`(text: String) {
     #expect(RegistryRecord(body: Array(text.utf8)) == nil)
   }

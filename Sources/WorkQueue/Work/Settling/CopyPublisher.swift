@@ -89,7 +89,7 @@ final class CopyPublisher {
       case .blocked(let reason, _): report(.publishingBlocked(reason: reason))
       case .unblocked: report(.publishingUnblocked)
       // The worker reports failed publishes itself, with the number of tasks that they hold up.
-      case .connected, .declaring, .nacked, .disconnected: break
+      case .connected, .declaring, .createdDelayQueue, .nacked, .disconnected: break
       }
     }
   }
