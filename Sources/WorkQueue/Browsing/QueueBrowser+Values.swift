@@ -13,8 +13,10 @@ extension QueueBrowser {
     package var isFailedQueue: Bool
     /// The highest number of tasks to visit; without it, the browser visits the tasks that are ready at the start.
     package var maxVisitCount: Int?
-    /// The queue to which the selected tasks are moved; without it, all tasks stay in the source.
+    /// The queue to which the selected tasks are moved.
     package var target: String?
+    /// Whether the selected tasks are acked without a copy; without this and a `target`, all tasks stay in the source.
+    package var removesSelectedTasks: Bool = false
     package var filter: Filter = Filter()
     /// The command that transforms the body of each moved task; without it, bodies are moved unchanged.
     package var transformCommand: Command.Options?
@@ -35,10 +37,13 @@ extension QueueBrowser {
       return max(1, count)
     }
 
+    /// Whether the selected tasks leave the source.
+    var takesTasks: Bool { target != nil || removesSelectedTasks }
+
     /// Whether so many tasks may leave the source that the cost of their acks matters.
     var mayTakeManyTasks: Bool {
       let idCount = filter.messageIDs.isEmpty ? Int.max : filter.messageIDs.count
-      return target != nil && min(idCount, filter.maxCount ?? .max) >= ScanChannels.manySingleAcks
+      return takesTasks && min(idCount, filter.maxCount ?? .max) >= ScanChannels.manySingleAcks
     }
 
     /// How long to wait for another browser that holds the source's tasks.
@@ -85,7 +90,7 @@ extension QueueBrowser {
     package init() {}
 
     /// Whether the filter selects every task, up to `maxCount`.
-    var includesAll: Bool {
+    package var includesAll: Bool {
       requiredHeaders.isEmpty && requiredTexts.isEmpty && messageIDs.isEmpty && workQueue == nil
     }
 
@@ -139,7 +144,7 @@ extension QueueBrowser {
     /// The number of the source's consumers at the start, whose tasks are not visited.
     package internal(set) var otherConsumerCount: Int = 0
     package internal(set) var visitedCount: Int = 0
-    /// The number of tasks whose copies the target has confirmed.
+    /// The number of tasks whose copies the target has confirmed, or that were removed.
     package internal(set) var movedCount: Int = 0
     /// The number of tasks whose copies are unconfirmed, and which could be in both queues if the process ended now.
     package internal(set) var unconfirmedCount: Int = 0

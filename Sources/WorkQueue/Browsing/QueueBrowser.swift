@@ -2,7 +2,7 @@ package import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// Visits the ready tasks of a queue, however many there are, and either leaves each task in its position or moves it.
+/// Visits the ready tasks of a queue, however many there are, and leaves each task in its position, moves it or removes it.
 ///
 /// 1. A moved task is acked only after the broker has confirmed its copy in the target. Whatever stops the browser, no
 ///    task is lost. At worst, a task whose copy was in flight is in both queues.
@@ -46,7 +46,7 @@ package final class QueueBrowser {
   private var outbox: Outbox<BrowserPublish>
   private let completions: CompletionOutbox
   private var scan: QueueScan
-  /// The acks of the tasks whose copies are confirmed.
+  /// The acks of the tasks that are removed, or whose copies are confirmed.
   private var pendingAcks: AckBuffer = AckBuffer()
   package private(set) var summary: Summary
   /// Why the browser visits no more tasks, if something has stopped it early.
@@ -68,6 +68,7 @@ package final class QueueBrowser {
     report: @escaping (Event) -> Void = { _ in }
   ) {
     let readyCount = Int(status.readyCount)
+    assert(options.target == nil || !options.removesSelectedTasks, "a task is either moved or removed")
     self.options = options
     self.report = report
     isSourceDelayQueue = DelayQueue.isDelayQueueName(options.source)
@@ -75,7 +76,7 @@ package final class QueueBrowser {
     scan = QueueScan(
       queue: options.source, readyCount: readyCount, hasOtherConsumers: status.consumerCount > 0,
       waitsForOtherConsumers: options.transformCommand != nil,
-      maxUsualPrefetch: options.target == nil ? QueueScan.defaultMaxUsualPrefetch : Self.movePrefetch,
+      maxUsualPrefetch: options.takesTasks ? Self.movePrefetch : QueueScan.defaultMaxUsualPrefetch,
       mayAckManyTasks: options.mayTakeManyTasks, on: connection)
     // Copies are published to the node of the source connection, because that node is known to respond.
     var outboxOptions = OutboxOptions(
@@ -196,6 +197,8 @@ package final class QueueBrowser {
       guard let task = try receiveNext() else { break }
       try handleDelivery(isSourceDelayQueue ? task.withoutExpiration : task, visit: visit)
     }
+    // The broker delivers further tasks only for the acks of the removed ones.
+    if !pendingAcks.isEmpty { try sendAcks() }
     if !mayReadSource { sourceConnection.keepAlive() }
     guard scan.isFinished, hasNoPendingWork else { return .waiting }
     try scan.requeueUnacked(afterAckCount: pendingAcks.flushedMethodCount)
@@ -253,7 +256,8 @@ package final class QueueBrowser {
 
   /// Begins again with the tasks that are left, after the broker has closed the connection at the user's `max-channels`.
   private func restartOnOneChannel() throws(AMQPError) {
-    assert(hasNoPendingWork && pendingAcks.isEmpty, "a task with a copy but without an ack would be moved twice")
+    assert(
+      hasNoPendingWork && pendingAcks.isEmpty, "a task with a copy but without an ack would be moved twice")
     let deadline = Instant.after(Self.channelLimitTimeout)
     while true {
       do throws(AMQPError) {
@@ -280,16 +284,24 @@ package final class QueueBrowser {
     }
     summary.visitedCount += 1
     visit(task)
-    guard isMove, options.filter.includes(task.message) else {
+    guard options.takesTasks, options.filter.includes(task.message) else {
       transformer?.recordSkippedTask()
       keep(task)
       return
     }
     if let transformer {
       transformer.start(task)
-    } else {
+    } else if isMove {
       try move(task, as: task.message)
+    } else {
+      ack(task)
+      summary.movedCount += 1
     }
+  }
+
+  private func ack(_ task: Delivery) {
+    let wasUnacked = scan.removeUnacked(task)
+    if wasUnacked { pendingAcks.add(task.tag, as: .ack, isResult: true) }
   }
 
   /// Publishes a copy of `message` to the target; `task` is acked when that copy is confirmed.
@@ -349,7 +361,7 @@ package final class QueueBrowser {
 
   /// Publishes copies and handles their confirms.
   ///
-  /// An error ends a move. A browser that only reads continues without replacements, if that is safe.
+  /// An error ends a move. Any other browser continues without replacements, if that is safe.
   private func serviceOutbox() throws(AMQPError) {
     do throws(AMQPError) {
       if isMove { try outbox.connector.connect() }
@@ -368,7 +380,7 @@ package final class QueueBrowser {
 
   /// Stops waiting for the test publishes when the broker has confirmed both.
   ///
-  /// A move waits for the end of an alarm, as a publisher does. For a browser that only reads, an alarm is an error.
+  /// A move waits for the end of an alarm, as a publisher does. For any other browser, an alarm is an error.
   private func advanceTestPublish() throws(AMQPError) {
     guard isAwaitingTestPublish else { return }
     if !isMove, let reason = outbox.connector.connection?.blockedReason {
@@ -412,8 +424,7 @@ package final class QueueBrowser {
       handleFailedCopy(of: original, purpose: publish.purpose, error: error)
       return
     }
-    let wasUnacked = scan.removeUnacked(original)
-    if wasUnacked { pendingAcks.add(original.tag, as: .ack, isResult: true) }
+    ack(original)
     switch publish.purpose {
     case .replacement:
       summary.replacedCount += 1

@@ -90,42 +90,34 @@ struct Cancel {
       .tasksFailed,
       message:
         "\(connection.address.location): no worker that answers has a task '\(Quoted.escaped(idPrefix))' "
-        + missingTaskAdvice(queue: nil, hasFailedQueue: true))
+        + missingTaskAdvice(queue: nil))
   }
 
   /// Returns the message id that the user means among the tasks of the workers.
   private func resolveID(in workers: QueueWorkers, on connection: Connection) throws(Failure) -> String {
     if let id = try typedID.resolve(among: workers.messageIDs) { return id }
     let note = workers.unresponsiveConsumersWarning.map { "; \($0)" } ?? ""
-    // A connection that an alarm has blocked would not get the response. Any error only lengthens the advice.
-    let hasFailedQueue =
-      connection.blockedReason != nil
-      || (try? connection.status(ofQueue: RelatedQueueNames(of: workers.queue).failedQueue)) != nil
     throw Failure(
       .tasksFailed,
       message: "\(connection.address.location): no worker of '\(workers.queue)' has a task "
-        + "'\(Quoted.escaped(typedID.text))' \(missingTaskAdvice(queue: workers.queue, hasFailedQueue: hasFailedQueue))\(note)"
-    )
+        + "'\(Quoted.escaped(typedID.text))' \(missingTaskAdvice(queue: workers.queue))\(note)")
   }
 
   /// Returns the advice for a task that no worker has, because it still waits, or because its text was taken for its id.
-  private func missingTaskAdvice(queue: String?, hasFailedQueue: Bool) -> String {
-    let parking: String = parkingAdvice(queue: queue ?? "QUEUE", hasFailedQueue: hasFailedQueue)
-    guard !typedID.mayBeUUID else { return "(\(parking))" }
+  private func missingTaskAdvice(queue: String?) -> String {
+    let removal: String = removalAdvice(queue: queue ?? "QUEUE")
+    guard !typedID.mayBeUUID else { return "(\(removal))" }
     let list: String = settings.connection.suggestedCommand(
       "ps", queue.map(Quoted.queueArgument) ?? "--all-queues")
-    return "(cancel takes a task's id, not its text; to see the ids: \(list); \(parking))"
+    return "(cancel takes a task's id, not its text; to see the ids: \(list); \(removal))"
   }
 
-  private func parkingAdvice(queue: String, hasFailedQueue: Bool) -> String {
+  private func removalAdvice(queue: String) -> String {
     // Publishers can choose any id, but a file's name or several words are more likely the task's text.
     let looksLikeBody: Bool = typedID.text.contains(where: "./ ".contains)
     let id = typedID.isTooShort || looksLikeBody ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
-    let failedQueue = RelatedQueueNames(of: queue).failedQueue
-    let move = settings.connection.suggestedCommand(
-      "move", "--id", id, Quoted.queueOperands([queue, failedQueue]))
-    let declare = settings.connection.suggestedCommand("declare", Quoted.queueArgument(failedQueue))
-    return "to park a task that still waits: \(hasFailedQueue ? move : "\(declare) && \(move)")"
+    let purge = settings.connection.suggestedCommand("purge", Quoted.queueArgument(queue), "--all --id", id)
+    return "to remove a task that still waits: \(purge)"
   }
 
   /// Prints what has become of the task on one worker, unless the task had ended before the request arrived.

@@ -80,7 +80,7 @@ enum JSONKey: String, CaseIterable {
   /// Time of the last failure.
   case keptBy = "kept_by"
   case lastTime = "last_time"
-  /// Tasks that were not moved.
+  /// Tasks that were not moved or removed.
   case left
   /// Peak memory of a command's largest process.
   case maxRSSBytes = "max_rss_bytes"
@@ -176,4 +176,6 @@ enum JSONKey: String, CaseIterable {
   case waitingQueue = "waiting_queue"
   /// Tasks that would be moved.
   case wouldMove = "would_move"
+  /// Tasks that would be removed.
+  case wouldRemove = "would_remove"
 }

@@ -2,29 +2,17 @@ internal import AMQP
 internal import Glibc
 internal import WorkQueue
 
-/// The options of `workq purge`.
-struct PurgeSettings: Equatable {
-  var skipsConfirmation: Bool = false
-  /// Whether the queue is deleted, and not only emptied (`--delete`).
-  var deletesQueue: Bool = false
-  var ifEmpty: Bool = false
-  var ifUnused: Bool = false
-  /// Whether the queue's retry, delay and failed queues are purged or deleted, too (`--all`).
-  var includesRelatedQueues: Bool = false
-
-  /// Whether the queue is deleted only on a condition.
-  var isConditional: Bool { ifEmpty || ifUnused }
-}
-
 /// `workq purge`: removes waiting tasks, or whole queues.
 struct Purge {
   let settings: Settings
   private var purgeSettings: PurgeSettings { settings.purge }
   private var verb: String { purgeSettings.deletesQueue ? "delete" : "purge" }
+  private var isDryRun: Bool { settings.move.isDryRun }
+  private var hasFilter: Bool { !settings.move.filter.includesAll }
 
   func run() throws {
     let names = try settings.resolveQueueNames()
-    guard purgeSettings.skipsConfirmation || Self.canPrompt else {
+    guard purgeSettings.skipsConfirmation || isDryRun || Self.canPrompt else {
       throw Failure(
         .usage,
         message: "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")
@@ -35,7 +23,9 @@ struct Purge {
       let contents = try settings.readRegistry(on: connection, console: console).contents
       let registry = contents?.entries ?? [:]
       DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
-      let registeredNames = contents.map(settings.queueFamily.registeredNames) ?? [:]
+      var familySettings = settings.queueFamily
+      if hasFilter { familySettings.includesListedDelays = true }
+      let registeredNames = contents.map(familySettings.registeredNames) ?? [:]
       var reader = QueueStatusReader(
         families: names.map { family(of: $0, registeredNames: registeredNames[$0] ?? []) })
       let readingsByFamily = try reader.readFamilies(on: &connection)
@@ -47,6 +37,11 @@ struct Purge {
         }
       }
       hasBegun = true
+      if hasFilter {
+        try FilteredPurge(settings, readingsByFamily: readingsByFamily).run(on: &connection)
+        if contents == nil { warnAboutUnlistedDelays(to: console) }
+        return
+      }
       // Each related queue is handled only once, although several work queues can share a failed queue.
       var handledNames = Set(names)
       let failure = try settings.forEachContinuingOnFailure(
@@ -67,7 +62,7 @@ struct Purge {
         }
         let isConfirmed = try purgeFamily(of: queue, related: related, on: &connection, console: console)
         // A running worker creates the queue again.
-        guard isConfirmed, purgeSettings.deletesQueue, registry[name] != nil,
+        guard isConfirmed, !isDryRun, purgeSettings.deletesQueue, registry[name] != nil,
           (queue.status?.consumerCount ?? 0) == 0
         else { return }
         let leavesQueues =
@@ -180,7 +175,7 @@ struct Purge {
     let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
     if let error = queue.error, !purgeSettings.deletesQueue { throw error }
     if !purgeSettings.includesRelatedQueues { warnAboutRemainingQueues(ownQueues, to: console) }
-    if !purgeSettings.skipsConfirmation {
+    if !purgeSettings.skipsConfirmation, !isDryRun {
       let prompt = confirmationPrompt(for: queue, related: ownQueues, location: connection.address.location)
       guard console.promptYesOrNo(prompt) else { return false }
     }
@@ -206,6 +201,11 @@ struct Purge {
     assert(
       purgeSettings.deletesQueue,
       "checkExistence accepts a missing queue without related queues only for --delete")
+    guard !isDryRun else {
+      return console.print(
+        json: [.queue: name, .removed: 0, .wouldRemove: 0, .deleted: false],
+        orText: "\(name): would be removed from the list of queues")
+    }
     let isRemoved = unregister(name, on: connection)
     guard isRemoved else {
       throw Failure(
@@ -234,6 +234,7 @@ struct Purge {
   /// Purges or deletes a work queue if it exists, and warns if it has consumers.
   private func purgeOrDelete(_ queue: QueueReading, on connection: Connection, console: Console) throws {
     guard !queue.isMissing else { return }
+    guard !isDryRun else { return reportDryRun(queue, to: console) }
     let name = queue.member.name
     let removedCount =
       try purgeSettings.deletesQueue
@@ -258,6 +259,7 @@ struct Purge {
   ) throws {
     let failure = try settings.forEachContinuingOnFailure(queues, on: &connection, console: console) {
       queue, connection in
+      guard !isDryRun else { return reportDryRun(queue, to: console) }
       let name = queue.member.name
       let removedCount = try sendRemoval(
         purgeSettings.deletesQueue ? .delete(name) : .purge(name), on: connection)
@@ -323,9 +325,16 @@ struct Purge {
       let options = purgeSettings.includesRelatedQueues ? "--delay all" : "--all --delay all"
       try DelayedTaskAdvice(workQueues: names, registry: registry)
         .report(remedy: "to remove them, too, add \(options)", on: &connection, console: console)
-    } else if settings.queueFamily.delays.isEmpty {
-      console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
+    } else {
+      warnAboutUnlistedDelays(to: console)
     }
+  }
+
+  /// Says that delayed tasks were not looked for, because the registry is turned off or cannot be read.
+  private func warnAboutUnlistedDelays(to console: Console) {
+    guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues else { return }
+    guard settings.queueFamily.delays.isEmpty else { return }
+    console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
   }
 
   private func confirmationPrompt(for queue: QueueReading, related: [QueueReading], location: String)
@@ -358,6 +367,14 @@ struct Purge {
     }.joined(separator: ", ")
   }
 
+  private func reportDryRun(_ queue: QueueReading, to console: Console) {
+    let name = queue.member.name
+    let count = queue.status.map { "\($0.readyCount)" } ?? "an unknown number of tasks"
+    console.print(
+      json: [.queue: name, .removed: 0, .wouldRemove: queue.status?.readyCount, .deleted: false],
+      orText: "\(name): \(count) would be removed\(purgeSettings.deletesQueue ? ", and the queue deleted" : "")")
+  }
+
   private func report(_ queue: QueueReading, removedCount: UInt32, to console: Console) {
     let name = queue.member.name
     let isCountKnown = queue.error == nil
@@ -367,50 +384,5 @@ struct Purge {
         .queue: name, .removed: isCountKnown ? removedCount : nil, .deleted: purgeSettings.deletesQueue,
       ],
       orText: "\(name): \(isCountKnown ? text : "deleted, with an unknown number of tasks")")
-  }
-}
-
-extension Purge {
-  static var subcommand: Subcommand {
-    Subcommand(
-      name: "purge", summary: "Remove waiting tasks, or whole queues", operands: .list("queue", atMost: nil),
-      examples: """
-        $ workq purge                       asks before it removes tasks
-        $ workq purge --force old older     in a script
-        $ workq purge --all mail            also its retries and parked tasks
-        $ workq purge --delete --if-unused --if-empty old
-        $ workq purge --delete --all --force old   with its retries and parked tasks
-        """,
-      description: """
-        workq removes the waiting tasks of queues permanently, and prints how many it removed. Tasks that \
-        workers have already received stay, unless you delete the whole queue with --delete.
-        Tasks that are scheduled for retry, delayed or parked are in other queues. To remove them, too, add \
-        --all, and for delayed tasks also --delay; with --delete, this deletes their queues.
-        --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
-        """,
-      optionGroups: { [optionGroup, QueueFamilySettings.optionGroup] },
-      run: { try Purge(settings: $0).run() })
-  }
-
-  private static var optionGroup: OptionGroup {
-    OptionGroup(
-      title: "Purge options",
-      introduction: "RabbitMQ does not support --if-empty and --if-unused for quorum queues (64).",
-      options: [
-        .flag("force", short: "f", common: true, summary: "Do not ask") { $0.purge.skipsConfirmation = true },
-        .flag("delete", common: true, summary: "Delete the queue, too") { $0.purge.deletesQueue = true },
-        .flag(
-          "if-empty", common: true, summary: "Delete the queue only if no task waits in it",
-          details: "Not for streams, whose tasks RabbitMQ does not count (78).", needs: ["delete"]
-        ) { $0.purge.ifEmpty = true },
-        .flag(
-          "if-unused", common: true, summary: "Delete the queue only if it has no consumers",
-          needs: ["delete"]
-        ) { $0.purge.ifUnused = true },
-        .flag(
-          "all", common: true, summary: "Include its retry, delay and failed queues",
-          excludes: ["if-empty": "--all deletes tasks that wait"]
-        ) { $0.purge.includesRelatedQueues = true },
-      ])
   }
 }

@@ -1,7 +1,7 @@
 internal import AMQP
 internal import WorkQueue
 
-/// The tasks that the `--id` options of `move` and `retry` select.
+/// The tasks that the `--id` options of `move`, `retry` and `purge` select.
 ///
 /// An abbreviated UUID is looked up before any task moves, because only a scan of all sources shows that it is unique.
 final class IDSelection {
@@ -10,13 +10,25 @@ final class IDSelection {
   private var resolvedIDs: [TypedID: String] = [:]
   /// The selected IDs that a move has found in a source.
   private var foundIDs: Set<String> = []
+  /// The IDs in the sources that begin like an abbreviation, by that beginning.
+  ///
+  /// This index keeps a scan fast when a script passes thousands of IDs.
+  private var similarIDs: [Substring: [String]] = [:]
 
-  init(_ typedIDs: Set<String>) { self.typedIDs = typedIDs.sorted().map(TypedID.init) }
+  init(_ typedIDs: Set<String>) {
+    self.typedIDs = typedIDs.sorted().map(TypedID.init)
+    for id in self.typedIDs where id.mayBeAbbreviation {
+      similarIDs[id.text.prefix(TypedID.minAbbreviationLength)] = []
+    }
+  }
 
   /// The message IDs for a `QueueBrowser.Filter`, which are none without `--id`.
   var messageIDs: Set<String> { Set(typedIDs.map(messageID)) }
 
   private func messageID(for typedID: TypedID) -> String { resolvedIDs[typedID] ?? typedID.text }
+
+  /// Whether any ID may be an abbreviation, which only a scan of all sources can resolve.
+  var hasAbbreviations: Bool { !similarIDs.isEmpty }
 
   /// Scans the sources if any ID may be an abbreviation, and leaves their tasks where they are.
   ///
@@ -24,21 +36,26 @@ final class IDSelection {
   func resolveAbbreviations(in sources: [QueueBrowser.Options], on connection: Connection, console: Console)
     throws
   {
-    let abbreviations = typedIDs.filter(\.mayBeAbbreviation)
-    guard !abbreviations.isEmpty else { return }
-    // Indexing by the first characters keeps the scan fast when a script passes thousands of IDs.
-    let beginnings = Set(abbreviations.map { $0.text.prefix(TypedID.minAbbreviationLength) })
-    var similarIDs: [Substring: [String]] = [:]
+    guard hasAbbreviations else { return }
     for var source in sources {
       source.maxVisitCount = .max
-      let summary = try QueueBrowser.browse(source, on: connection) { task in
-        guard let id = task.message.properties.messageID else { return }
-        let beginning = id.prefix(TypedID.minAbbreviationLength)
-        if beginnings.contains(beginning) { similarIDs[beginning, default: []].append(id) }
-      }
+      let summary = try QueueBrowser.browse(source, on: connection, visit: collectID)
       ReplacementReport.report(summary, queue: source.source, to: console)
     }
-    for abbreviation in abbreviations {
+    try resolveAmongCollectedIDs()
+  }
+
+  /// Remembers the ID of a task if an abbreviation may stand for it.
+  func collectID(of task: Delivery) {
+    guard let id = task.message.properties.messageID else { return }
+    similarIDs[id.prefix(TypedID.minAbbreviationLength)]?.append(id)
+  }
+
+  /// Resolves the abbreviations, after `collectID(of:)` was called for all tasks of all sources.
+  ///
+  /// - Throws: A usage failure if an abbreviation is not unique.
+  func resolveAmongCollectedIDs() throws(Failure) {
+    for abbreviation in typedIDs where abbreviation.mayBeAbbreviation {
       let beginning = abbreviation.text.prefix(TypedID.minAbbreviationLength)
       resolvedIDs[abbreviation] = try abbreviation.resolve(among: similarIDs[beginning] ?? [])
     }
@@ -53,7 +70,9 @@ final class IDSelection {
   /// Names the IDs that have selected no task in `sources`; call this only if all tasks were visited.
   ///
   /// `--quiet` does not hide the warning, because the exit code is 0 although a task was not moved.
-  func warnAboutUnmatchedIDs(in sources: String, filter: QueueBrowser.Filter, console: Console) {
+  func warnAboutUnmatchedIDs(
+    in sources: String, filter: QueueBrowser.Filter, remedies: [String] = [], console: Console
+  ) {
     let unmatchedIDs = typedIDs.filter { !foundIDs.contains(messageID(for: $0)) }
     guard !unmatchedIDs.isEmpty else { return }
     var conditions: [String] = []
@@ -62,8 +81,9 @@ final class IDSelection {
     let subject: String =
       conditions.isEmpty ? "no task" : "no task with \(conditions.joined(separator: " and "))"
     let noun = unmatchedIDs.count == 1 ? "id" : "ids"
-    let advice =
-      unmatchedIDs.contains(where: \.isTooShort) ? " (give at least eight characters of a random id)" : ""
+    let isTooShort = unmatchedIDs.contains(where: \.isTooShort)
+    let remedies = (isTooShort ? ["give at least eight characters of a random id"] : []) + remedies
+    let advice = remedies.isEmpty ? "" : " (\(remedies.joined(separator: "; ")))"
     let names = Quoted.names(unmatchedIDs.map(\.text), limit: .max)
     console.alwaysWarn("\(subject) in \(sources) has the \(noun) \(names)\(advice)")
   }

@@ -62,7 +62,8 @@ import Testing
     _ = try worker("-x", ["--count", "1"], script: "exit 65").at(host.broker).run()
     try #expect(runSuggestion(of: workq("wait", "-q", "-x")).contains("exit status 65"))
     try expect(runSuggestion(of: workq("failed", "-q", "-x")), equals: "-x.failed -> -x: 1 moved\n")
-    try expect(runSuggestion(of: workq("cancel", "-q", "-x", id)), equals: "-x -> -x.failed: 1 moved\n")
+    let purge = try suggestion(in: workq("cancel", "-q", "-x", id).run().error) + ["--force"]
+    try expect(Program.workq(purge).succeed().outputLines.first, equals: "-x: 1 removed")
   }
 
   @Test func `the pause has all queues, even if a name looks like an option`() throws {
@@ -79,6 +80,6 @@ import Testing
   @Test func `a URL is not repeated`() throws {
     try publish(["a"], to: queue, at: host.broker)
     let result = try Program.workq("cancel", "--url", host.broker.url, queue, "some-id").run()
-    #expect(result.error.contains("workq move --url URL --id some-id"), "\(result.error)")
+    #expect(result.error.contains("workq purge --url URL \(queue) --all --id some-id"), "\(result.error)")
   }
 }

@@ -117,12 +117,12 @@ import Testing
     #expect(!error.contains("--id film.mkv"), "\(error)")
   }
 
-  @Test func `cancel names the command that parks a waiting task`() throws {
+  @Test func `cancel names the command that removes a waiting task`() throws {
     let id = try Program.workq("publish", "-q", queue, "--print-id", "task").succeed().output.prefix(8)
     let result = try Program.workq("cancel", queue, String(id)).run()
     #expect(result.status == 1)
-    let command = try #require(result.error.firstMatch(of: /to park a task that still waits: (.*)\)/)).1
-    try shell(command.replacing("workq ", with: "\"$0\" ").description, queue).succeed()
-    try expect(drain(failedQueue).map(\.text), equals: ["task"])
+    let command = try #require(result.error.firstMatch(of: /to remove a task that still waits: (.*)\)/)).1
+    try shell(command.replacing("workq ", with: "\"$0\" ").description + " --force", queue).succeed()
+    try expectWaiting(in: queue, equals: 0)
   }
 }

@@ -1,0 +1,84 @@
+internal import WorkQueue
+
+/// The options of `workq purge`.
+struct PurgeSettings: Equatable {
+  var skipsConfirmation: Bool = false
+  /// Whether the queue is deleted, and not only emptied (`--delete`).
+  var deletesQueue: Bool = false
+  var ifEmpty: Bool = false
+  var ifUnused: Bool = false
+  /// Whether the queue's retry, delay and failed queues are purged or deleted, too (`--all`).
+  var includesRelatedQueues: Bool = false
+
+  /// Whether the queue is deleted only on a condition.
+  var isConditional: Bool { ifEmpty || ifUnused }
+}
+
+extension Purge {
+  static var subcommand: Subcommand {
+    Subcommand(
+      name: "purge", summary: "Remove waiting tasks, or whole queues", operands: .list("queue", atMost: nil),
+      examples: """
+        $ workq purge                       asks before it removes tasks
+        $ workq purge --force old older     in a script
+        $ workq purge --all mail            also its retries and parked tasks
+        $ workq purge mail --all --id 7c1e55a0     one task, wherever it waits
+        $ workq purge mail --all --grep bob@example.org --dry-run
+        $ workq purge --delete --if-unused --if-empty old
+        $ workq purge --delete --all --force old   with its retries and parked tasks
+        """,
+      description: """
+        workq removes the waiting tasks of queues permanently, and prints how many it removed. Tasks that \
+        workers have already received stay, unless you delete the whole queue with --delete.
+        Tasks that are scheduled for retry, delayed or parked are in other queues. To remove them, too, add \
+        --all, and for delayed tasks also --delay all; with --delete, this deletes their queues.
+        --id, --grep and --match remove only the chosen tasks. With them, --all includes the delayed tasks.
+        --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
+        """,
+      optionGroups: {
+        [
+          optionGroup, OptionGroup(title: "Choosing tasks", options: Move.filterOptions),
+          QueueFamilySettings.optionGroup,
+        ]
+      },
+      validate: { (settings) throws(UsageError) in
+        // An unset variable in a script must not look like a task that is already gone.
+        try throwUsageError(if: settings.move.filter.messageIDs.contains(""), reason: "--id: the id is empty")
+      },
+      run: { try Purge(settings: $0).run() })
+  }
+
+  private static let deletionReason: String = "the other tasks would be deleted, too"
+
+  private static var optionGroup: OptionGroup {
+    OptionGroup(
+      title: "Purge options",
+      introduction: "RabbitMQ does not support --if-empty and --if-unused for quorum queues (64).",
+      options: [
+        .flag("force", short: "f", common: true, summary: "Do not ask") { $0.purge.skipsConfirmation = true },
+        .flag(
+          "dry-run", common: true, summary: "Only print what would be removed",
+          details: "The chosen tasks are listed, and otherwise only counted.",
+          excludes: [
+            "if-empty": "only the deletion checks that", "if-unused": "only the deletion checks that",
+          ]
+        ) { $0.move.isDryRun = true },
+        .flag(
+          "delete", common: true, summary: "Delete the queue, too",
+          excludes: ["id": deletionReason, "grep": deletionReason, "match": deletionReason]
+        ) { $0.purge.deletesQueue = true },
+        .flag(
+          "if-empty", common: true, summary: "Delete the queue only if no task waits in it",
+          details: "Not for streams, whose tasks RabbitMQ does not count (78).", needs: ["delete"]
+        ) { $0.purge.ifEmpty = true },
+        .flag(
+          "if-unused", common: true, summary: "Delete the queue only if it has no consumers",
+          needs: ["delete"]
+        ) { $0.purge.ifUnused = true },
+        .flag(
+          "all", common: true, summary: "Include its retry, delay and failed queues",
+          excludes: ["if-empty": "--all deletes tasks that wait"]
+        ) { $0.purge.includesRelatedQueues = true },
+      ])
+  }
+}
