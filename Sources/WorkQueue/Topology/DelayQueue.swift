@@ -38,6 +38,8 @@ package struct DelayQueue: Hashable, Sendable {
   ///
   /// Publishers use the queue's name for one week. The remainder is a margin for publishers with a wrong clock.
   private static let expiryMargin: Duration = .seconds(60 * 86_400)
+  /// The `expiryMargin` of a weekly queue without a delivery limit, which must differ; see `declaration(on:)`.
+  private static let unlimitedExpiryMargin: Duration = .seconds(61 * 86_400)
   /// For how long after its last tasks were due a weekly queue is still looked at, which allows for wrong clocks.
   private static let lookUpMargin: Duration = .seconds(7 * 86_400)
   /// By how much the `x-expires` of a legacy queue for `--delay` exceeds its delay.
@@ -105,10 +107,24 @@ package struct DelayQueue: Hashable, Sendable {
     RelatedQueueNames(of: workQueue).legacyDelayQueue(for: purpose, milliseconds: legacyDelayMilliseconds)
   }
 
-  /// The declaration as a quorum queue; a broker without quorum queues gets its `asClassic` variant.
+  /// The declaration as a quorum queue with the broker's delivery limit; without quorum queues, use its `asClassic` variant.
   package var declaration: Queue {
     makeDeclaration(
       name: name, delayMilliseconds: delayMilliseconds, expiryMargin: week == nil ? nil : Self.expiryMargin)
+  }
+
+  /// Returns the declaration for a version of RabbitMQ, with no delivery limit for a weekly queue.
+  ///
+  /// On RabbitMQ 4.0 to 4.2, the 21st reading of a queue with the default limit dead-letters its tasks early. The broker
+  /// refuses a declare whose arguments differ from those of the queue, and names the first difference. Up to 2.4, workq
+  /// uses the queue only if that difference is `x-expires`, which the broker compares before `x-delivery-limit`. So the
+  /// expiry differs, too, and queues that never expire keep the default limit (`DelayQueueLimitTests`).
+  package func declaration(on version: BrokerVersion?) -> Queue {
+    guard week != nil, version?.hasDefaultDeliveryLimit == true else { return declaration }
+    var queue = makeDeclaration(
+      name: name, delayMilliseconds: delayMilliseconds, expiryMargin: Self.unlimitedExpiryMargin)
+    queue.arguments["x-delivery-limit"] = .int64(-1)
+    return queue
   }
 
   /// The declaration that workq 1.0 makes if classic is the default type.

@@ -123,7 +123,7 @@ private struct SetupProcedure {
     case .delayQueue(let queue):
       do throws(Step) {
         let exists = try checkExistence(of: queue.name)
-        var resolved = try declareQuorumOrClassic(queue.declaration, isNew: !exists)
+        var resolved = try declareQuorumOrClassic(queue.declaration(on: version), isNew: !exists)
         resolved.isNew = !exists
         return resolved
       } catch .failed(let error) where error.kind == .accessRefused {

@@ -81,7 +81,8 @@ struct Declare {
     if let queue = queueSettings.declaration(named: name) {
       // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
       // not dead-letter its tasks to the work queue.
-      let delayDeclaration = isClassic ? delayQueue?.declaration.asClassic : delayQueue?.declaration
+      let version = BrokerVersion(serverVersion: connection.serverVersion)
+      let delayDeclaration = isClassic ? delayQueue?.declaration.asClassic : delayQueue?.declaration(on: version)
       try declare(delayDeclaration ?? queue, on: connection)
       if existingStatus == nil, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
     } else if existingStatus == nil {
