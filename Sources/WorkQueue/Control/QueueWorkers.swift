@@ -20,7 +20,7 @@ package struct QueueWorkers: Sendable {
   /// How long to wait for a further reply after all of the queue's consumers have replied.
   private static let lateReplyTimeout: Duration = .milliseconds(100)
   /// How long to wait for a further reply from the workers of all queues, whose number is unknown.
-  private static let allQueuesReplyTimeout: Duration = .milliseconds(300)
+  static let allQueuesReplyTimeout: Duration = .milliseconds(300)
   /// How long to wait for a further reply from the workers of all queues, while none has the task that is sought.
   private static let soughtTaskReplyTimeout: Duration = .seconds(3)
   /// The number of network round trips that are added to a reply timeout.
@@ -60,11 +60,7 @@ package struct QueueWorkers: Sendable {
     }
   }
   /// The number of running tasks in all workers that have replied.
-  ///
-  /// It is at least the number of kept deliveries, whose claimants may be unable to reply.
-  package var runningCount: Int {
-    max(replies.reduce(0) { $0 + $1.runningCount }, replies.reduce(0) { $0 + $1.keptCount })
-  }
+  package var runningCount: Int { replies.runningCount }
   /// The number of consumers, plus the workers that are no consumers only because they have no time at the moment.
   package var servingCount: Int {
     unresponsiveConsumerCount + replies.count { $0.isConsuming || $0.isServing }
@@ -300,5 +296,12 @@ package struct QueueWorkers: Sendable {
   static func reconnectIfBlocked(_ connection: inout Connection) throws(AMQPError) {
     guard connection.blockedReason != nil else { return }
     connection = try Connection.open(to: connection.address, options: connection.options)
+  }
+}
+
+extension [ControlReply] {
+  /// The number of running tasks, which is at least the number of kept deliveries, whose claimants may be unable to reply.
+  var runningCount: Int {
+    Swift.max(reduce(0) { $0 + $1.runningCount }, reduce(0) { $0 + $1.keptCount })
   }
 }

@@ -164,5 +164,6 @@ extension QueueFamily.Member: Comparable {
   }
 
   private var roleIndex: Int { QueueFamily.Role.allCases.firstIndex(of: role) ?? 0 }
-  private var hasLegacyName: Bool { variant == QueueFamily.legacyVersion }
+  /// Whether the queue has the name that workq 1.0 gives a delay queue.
+  package var hasLegacyName: Bool { variant == QueueFamily.legacyVersion }
 }

@@ -32,9 +32,14 @@ package struct QueueStatusReader {
 
   /// Returns the readings of `readFamilies(on:)` as one list, in which each queue occurs only once.
   package mutating func readQueues(on connection: inout Connection) throws(AMQPError) -> [QueueReading] {
+    Self.distinctReadings(in: try readFamilies(on: &connection))
+  }
+
+  /// Returns the readings of some families as one list, in which each queue occurs only once.
+  package static func distinctReadings(in readingsByFamily: [[QueueReading]]) -> [QueueReading] {
     var seenNames: Set<String> = []
     var readings: [QueueReading] = []
-    for reading in try readFamilies(on: &connection).joined() {
+    for reading in readingsByFamily.joined() {
       let isNew = seenNames.insert(reading.member.name).inserted
       if isNew { readings.append(reading) }
     }

@@ -71,7 +71,7 @@ package struct RelatedQueueNames: Equatable, Sendable {
   package static func isFailedQueue(_ name: String) -> Bool { workQueue(ofFailedQueue: name) != nil }
 
   /// Returns the work queue to which a delay queue or failed queue belongs by its name, and any other queue itself.
-  static func workQueue(of name: String) -> String {
+  package static func workQueue(of name: String) -> String {
     let delayQueue = DelayQueue(name: name) ?? DelayQueue(legacyName: name)
     return delayQueue?.workQueue ?? workQueue(ofFailedQueue: name) ?? name
   }

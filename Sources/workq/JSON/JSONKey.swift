@@ -45,6 +45,8 @@ enum JSONKey: String, CaseIterable {
   case cpuSeconds = "cpu_seconds"
   /// Whether the queue was created.
   case created
+  /// Tasks that were published with a delay, and are not due yet.
+  case delayed
   /// How long tasks wait in the queue.
   case delaySeconds = "delay_seconds"
   /// Whether the queue was deleted.

@@ -23,9 +23,8 @@ struct Purge {
       let contents = try settings.readRegistry(on: connection, console: console).contents
       let registry = contents?.entries ?? [:]
       DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
-      var familySettings = settings.queueFamily
-      if hasFilter { familySettings.includesListedDelays = true }
-      let registeredNames = contents.map(familySettings.registeredNames) ?? [:]
+      let registeredNames = settings.queueFamily.registeredNames(
+        in: contents ?? RegistryContents(), includingListedDelays: hasFilter)
       var reader = QueueStatusReader(
         families: names.map { family(of: $0, registeredNames: registeredNames[$0] ?? []) })
       let readingsByFamily = try reader.readFamilies(on: &connection)
@@ -372,7 +371,8 @@ struct Purge {
     let count = queue.status.map { "\($0.readyCount)" } ?? "an unknown number of tasks"
     console.print(
       json: [.queue: name, .removed: 0, .wouldRemove: queue.status?.readyCount, .deleted: false],
-      orText: "\(name): \(count) would be removed\(purgeSettings.deletesQueue ? ", and the queue deleted" : "")")
+      orText:
+        "\(name): \(count) would be removed\(purgeSettings.deletesQueue ? ", and the queue deleted" : "")")
   }
 
   private func report(_ queue: QueueReading, removedCount: UInt32, to console: Console) {

@@ -10,16 +10,18 @@ struct QueueFamilySettings: Equatable {
   /// The delays with which tasks were published, which are part of the names of the delay queues.
   private(set) var delays: [Duration] = []
   /// Whether the delay queues in the registry are included (`--delay all`).
-  var includesListedDelays: Bool = false
+  private(set) var includesListedDelays: Bool = false
   /// The value of `--failed-queue`, or nil for the work queue's name with ".failed".
   private(set) var failedQueue: String?
 
   /// The workers' delay before the first retry.
   var retryDelay: Duration { retryPolicy.initialDelay }
 
-  /// Returns the related queues in the registry by their work queues, with the delay queues only for `--delay all`.
-  func registeredNames(in registry: RegistryContents) -> QueueRegistry.Entries {
-    guard includesListedDelays else { return registry.entries }
+  /// Returns the related queues in the registry by their work queues.
+  ///
+  /// The delay queues are among them for `--delay all`, and with `includingListedDelays`.
+  func registeredNames(in registry: RegistryContents, includingListedDelays: Bool = false) -> QueueRegistry.Entries {
+    guard includesListedDelays || includingListedDelays else { return registry.entries }
     return registry.entries.merging(registry.delayQueueNames(at: WallClock.secondsSince1970)) { $0.union($1) }
   }
 

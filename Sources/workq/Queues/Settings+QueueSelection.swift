@@ -61,11 +61,16 @@ extension Settings {
   }
 
   /// Reads the registry, and returns the selected work queues with their retry, delay and failed queues.
-  func selectQueues(on connection: Connection, console: Console) throws -> QueueSelection {
+  ///
+  /// With `includingListedDelays`, the families have their listed delay queues even without `--delay all`.
+  func selectQueues(on connection: Connection, console: Console, includingListedDelays: Bool = false) throws
+    -> QueueSelection
+  {
     let names = try resolveWorkQueueNames()
     let reading = try readRegistry(on: connection, console: console)
+    let registry = reading.contents ?? RegistryContents()
     return QueueSelection(
-      families: families(of: names, registry: reading.contents ?? RegistryContents()),
+      families: families(of: names, registry: registry, includingListedDelays: includingListedDelays),
       contents: reading.contents, lacksRegistry: targetsAllQueues && reading == .missing)
   }
 
@@ -79,8 +84,13 @@ extension Settings {
   /// Returns the families of these work queues, followed by the registry's other families if all queues are selected.
   ///
   /// The families of `names` have the related queues in the registry, and also the queues with the usual names.
-  func families(of names: [String], registry contents: RegistryContents) -> [QueueFamily] {
-    let registry = status.hasThresholds ? contents.entries : queueFamily.registeredNames(in: contents)
+  func families(of names: [String], registry contents: RegistryContents, includingListedDelays: Bool = false)
+    -> [QueueFamily]
+  {
+    let registry =
+      status.hasThresholds
+      ? contents.entries
+      : queueFamily.registeredNames(in: contents, includingListedDelays: includingListedDelays)
     let namedFamilies = names.map { queueFamily.family(of: $0, registeredNames: registry[$0] ?? []) }
     guard targetsAllQueues else { return namedFamilies }
     // Monitoring runs every minute, and the broker would log each guess that is wrong.
@@ -98,7 +108,9 @@ extension Settings {
       let contents = try QueueRegistry.read(at: connection.address, options: connection.options)
       return contents.map(RegistryReading.found) ?? .missing
     } catch {
-      guard !selectsAllQueues, !queueFamily.includesListedDelays, error.kind != .interrupted else { throw error }
+      guard !selectsAllQueues, !queueFamily.includesListedDelays, error.kind != .interrupted else {
+        throw error
+      }
       let consequence =
         targetsAllQueues
         ? "looking only at '\(ConnectionSettings.defaultQueue)'"

@@ -2,7 +2,7 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// `workq status`: shows the ready count and the number of consumers of queues.
+/// `workq status`: counts the tasks and the consumers of queues.
 struct Status {
   /// How often `--watch` reads the registry again.
   private static let registryRefreshInterval: Duration = .seconds(10)
@@ -12,6 +12,14 @@ struct Status {
   let settings: Settings
   private var thresholds: StatusSettings { settings.status }
   private var output: OutputSettings { settings.output }
+
+  /// Whether each work queue gets one row, which a person at a terminal need not ask for.
+  private var showsSummary: Bool {
+    if thresholds.requestsSummary { return true }
+    guard Console.stdoutIsTerminal, !output.isJSON, !thresholds.hasThresholds else { return false }
+    let names = (try? settings.connection.queueNames(settings.operands)) ?? []
+    return names.allSatisfy { RelatedQueueNames.workQueue(of: $0) == $0 }
+  }
 
   func run() throws {
     if let interval = settings.watchInterval {
@@ -54,14 +62,22 @@ struct Status {
       let selection = try selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
       var reader = QueueStatusReader(
-        families: selection.families, reportsAccessErrors: thresholds.hasThresholds)
-      let allReadings = try reader.readQueues(on: &connection)
+        families: selection.families, reportsAccessErrors: thresholds.hasThresholds || showsSummary)
+      let readingsByFamily = try reader.readFamilies(on: &connection)
+      let allReadings = QueueStatusReader.distinctReadings(in: readingsByFamily)
       let readings = visibleReadings(among: allReadings)
-      if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) { report(readings, to: console) }
+      if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) {
+        if showsSummary {
+          try StatusSummary(settings: settings).report(
+            readingsByFamily, of: selection, on: connection, to: console)
+        } else {
+          report(readings, to: console)
+        }
+      }
       // Somebody who follows RabbitMQ's tutorial has no registry, and does not miss it.
       if settings.selectsAllQueues || readings.isEmpty { selection.reportMissingRegistry(to: console) }
       if settings.targetsAllQueues, !settings.hasScriptingOptions {
-        reportStaleNames(among: allReadings, registry: selection.registry, to: console)
+        reportStaleNames(among: allReadings, selection: selection, to: console)
       }
       if settings.selectsAllQueues, thresholds.hasThresholds {
         try checkHiddenQueues(among: allReadings, selection: selection)
@@ -75,7 +91,9 @@ struct Status {
   /// Monitoring runs the command every minute, perhaps as a user with few permissions, and the broker logs each passive
   /// declare of a missing queue.
   private func selectQueues(on connection: Connection, console: Console) throws -> QueueSelection {
-    guard thresholds.hasThresholds else { return try settings.selectQueues(on: connection, console: console) }
+    guard thresholds.hasThresholds else {
+      return try settings.selectQueues(on: connection, console: console, includingListedDelays: showsSummary)
+    }
     var selection: QueueSelection
     if settings.selectsAllQueues {
       selection = try settings.selectQueues(on: connection, console: console)
@@ -108,11 +126,13 @@ struct Status {
 
   /// Tells a person how to remove the names of work queues that no longer exist, and have left no tasks behind.
   private func reportStaleNames(
-    among readings: [QueueReading], registry: QueueRegistry.Entries, to console: Console
+    among readings: [QueueReading], selection: QueueSelection, to console: Console
   ) {
+    let delayQueues = selection.contents?.delayQueueNames(at: WallClock.secondsSince1970) ?? [:]
     let queuesWithTasks = Set(readings.filter(\.mayHoldTasks).map(\.member.name))
     let staleNames = readings.filter(\.isMissing).map(\.member.name).filter { name in
-      let relatedNames = registry[name]?.union([RelatedQueueNames(of: name).failedQueue])
+      let relatedNames = selection.registry[name]?.union([RelatedQueueNames(of: name).failedQueue])
+        .union(delayQueues[name] ?? [])
       return relatedNames?.isDisjoint(with: queuesWithTasks) == true
     }
     guard !staleNames.isEmpty else { return }
@@ -194,19 +214,20 @@ extension QueueReading {
 extension Status {
   static var subcommand: Subcommand {
     Subcommand(
-      name: "status", summary: "Count waiting tasks and consumers", operands: .list("queue", atMost: nil),
+      name: "status", summary: "Count the tasks and consumers of queues",
+      operands: .list("queue", atMost: nil),
       examples: """
         $ workq status                   all queues; in a pipe, only task_queue
         $ workq status mail pdf --watch  every two seconds, until Ctrl-C
-        $ workq status --max-waiting 1000 --min-consumers 1 --max-failed 0
+        $ workq status mail pdf --max-waiting 1000 --min-consumers 1 --max-failed 0
                                          for monitoring: exit code 0 or 75
         """,
       description: """
-        workq counts the waiting tasks and the consumers of a queue, of its retry queues and of its failed \
-        queue. It does not count running tasks; `workq ps` shows them.
-        AMQP cannot list queues, so `status` tries the names that workq uses, and the broker logs those that \
-        are missing. To include delayed tasks, give their delay with --delay. `unknown` means that the \
-        broker cannot count a queue's tasks at the moment (75).
+        At a terminal, and with --summary, each work queue gets one row: its tasks that are waiting, running, \
+        scheduled for retry, delayed and parked, and its consumers. `?` is a count that cannot be known.
+        In a pipe, the work queue, its retry queues and its failed queue each get a row with the waiting \
+        tasks and the consumers; to add the delay queues, use --delay all. `unknown` means that the broker \
+        cannot count a queue's tasks at the moment (75).
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
       optionGroups: { [optionGroup, QueueFamilySettings.optionGroup] },
@@ -228,6 +249,13 @@ extension Status {
         """,
       options: [
         Settings.allQueuesOption,
+        .flag(
+          "summary", common: true, summary: "Print one row for each work queue",
+          details: """
+            This is the default at a terminal, except with --json, --watch, a limit, or the name of a retry, delay \
+            or failed queue.
+            """, excludes: ["watch": "", "max-waiting": "", "min-consumers": "", "max-failed": ""]
+        ) { $0.status.requestsSummary = true },
         Settings.watchOption(atLeast: .milliseconds(100)),
         .value(
           "max-waiting", valueName: "n", common: true, summary: "Exit with 75 if more tasks wait in a queue",

@@ -1,8 +1,10 @@
 internal import AMQP
 internal import WorkQueue
 
-/// The thresholds that `workq status` checks for monitoring.
+/// The options of `workq status`, most of which are the thresholds that it checks for monitoring.
 struct StatusSettings: Equatable {
+  /// Whether `--summary` was given.
+  var requestsSummary: Bool = false
   var maxReadyCount: UInt32?
   var minConsumerCount: UInt32?
   /// The highest ready count that each failed queue may have.

@@ -88,8 +88,8 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
   }
 
-  @Test func `prints what is not counted at a terminal`() throws {
-    let queue = freshQueue()
+  @Test func `prints what is not counted at a terminal, if it prints no summary`() throws {
+    let queue = "\(freshQueue()).failed"
     try declare(queue)
     let status = try Program.workq("status", queue).inTerminal().run()
     #expect(

@@ -49,7 +49,7 @@ import Testing
         == "fetch.failed -> fetch: 1 moved\ntrouble -> mail: 2 moved\npictures.retry.180000ms -> pictures: 3 moved\n"
     )
     let status = try night.run("status", inTerminal: true).output
-    #expect(status.contains("pictures                       3          0"), "\(status)")
+    #expect(status.contains("pictures        3        0      0        0       0          0"), "\(status)")
     let nothing = try night.run("failed", "--all-queues")
     #expect(nothing.error.contains(/no failed tasks in [0-9]+ queues/), "\(nothing.error)")
   }

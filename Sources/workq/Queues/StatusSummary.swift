@@ -1,0 +1,81 @@
+internal import AMQP
+internal import WorkQueue
+
+/// The output of `status --summary`, which has one row for each work queue.
+struct StatusSummary {
+  private static let headings: [String] = [
+    "QUEUE", "WAITING", "RUNNING", "RETRY", "DELAYED", "PARKED", "CONSUMERS",
+  ]
+
+  let settings: Settings
+
+  /// Asks the workers of the families for their running tasks, and prints the rows.
+  ///
+  /// An alarm blocks the connection afterwards, so this must be its last use.
+  func report(
+    _ readingsByFamily: [[QueueReading]], of selection: QueueSelection, on connection: Connection,
+    to console: Console
+  ) throws(AMQPError) {
+    let families = zip(selection.families, readingsByFamily).map(withoutForbiddenGuesses).filter(isVisible)
+    var repliesByQueue: [String: [ControlReply]]?
+    do throws(AMQPError) {
+      repliesByQueue = try QueueSummary.askWorkers(of: families.map { $0[0] }, on: connection)
+    } catch  where error.kind != .interrupted {
+      console.debug("cannot ask the workers: \(error.detail)")
+    }
+    let summaries = families.map { readings in
+      QueueSummary(
+        readings: readings, replies: repliesByQueue.map { $0[readings[0].member.name] ?? [] },
+        knowsRegistry: selection.contents != nil)
+    }
+    if console.isJSON {
+      for summary in summaries { console.print(Self.jsonObject(for: summary)) }
+    } else {
+      Table.lines([Self.headings] + summaries.map(Self.cells), rightAligned: 1..<Self.headings.count)
+        .forEach(console.print)
+    }
+  }
+
+  /// Leaves out the forbidden retry queues and delay queues that are only guesses, where these need not exist.
+  ///
+  /// The documented permissions do not cover the names of workq 1.0, and RabbitMQ 4.3 refuses them even if they are missing.
+  private func withoutForbiddenGuesses(family: QueueFamily, readings: [QueueReading]) -> [QueueReading] {
+    readings.filter { reading in
+      let isLegacyGuess = reading.member.hasLegacyName && !family.knownNames.contains(reading.member.name)
+      return !isLegacyGuess || reading.error?.kind != .accessRefused
+    }
+  }
+
+  /// Returns whether a family gets a row, for which a queue that the user has not named must exist or have left tasks.
+  private func isVisible(_ readings: [QueueReading]) -> Bool {
+    guard settings.targetsAllQueues else { return true }
+    let queue = readings[0]
+    if !queue.isMissing, !settings.shouldHide(queue) { return true }
+    return readings.dropFirst().contains { $0.mayHoldTasks && !settings.shouldHide($0) }
+  }
+
+  private static func cells(for summary: QueueSummary) -> [String] {
+    let isMissing = summary.reading.isMissing
+    let counts = [summary.runningCount, summary.retryCount, summary.delayedCount, summary.parkedCount]
+    let consumerCount = summary.reading.status.map { Int($0.consumerCount) }
+    return [Quoted.escaped(summary.reading.member.name), isMissing ? "missing" : cell(summary.waitingCount)]
+      + counts.map(cell) + [isMissing ? "-" : cell(consumerCount)]
+  }
+
+  private static func cell(_ count: Int?) -> String { count.map(String.init) ?? "?" }
+
+  private static func jsonObject(for summary: QueueSummary) -> JSONObject {
+    let reading = summary.reading
+    var object: JSONObject = [
+      .time: WallClock.iso8601, .queue: reading.member.name, .exists: !reading.isMissing,
+      .error: reading.error?.detail,
+    ]
+    let counts: KeyValuePairs<JSONKey, Int?> = [
+      .waiting: summary.waitingCount, .running: summary.runningCount, .scheduled: summary.retryCount,
+      .delayed: summary.delayedCount, .parked: summary.parkedCount,
+      .consumers: reading.status.map { Int($0.consumerCount) },
+    ]
+    for (key, count) in counts { object[key] = count?.json ?? JSONValue.null }
+    return object
+  }
+}
