@@ -122,7 +122,24 @@ extension QueueBrowser {
         TaskHeaders.errorLine(in: headers), headers?[TaskHeaders.stderr]?.scalarText,
       ]
       let parts: [[UInt8]] = failureTexts.compactMap { $0?.octets } + [message.body]
-      return requiredTexts.allSatisfy { text in parts.contains { $0[...].contains(text: text) } }
+      let missingTexts = requiredTexts.filter { text in !parts.contains { $0[...].contains(text: text) } }
+      guard !missingTexts.isEmpty else { return true }
+      // Without an escape, the strings of a JSON body are in the body as they are.
+      guard message.body.contains(UInt8(ascii: "\\")), let json = try? JSONParser.parse(message.body) else {
+        return false
+      }
+      return missingTexts.allSatisfy { Self.containsString(with: $0, in: json) }
+    }
+
+    /// Returns whether any string in a JSON value, including the names of members, contains a text.
+    private static func containsString(with text: String, in value: JSONValue) -> Bool {
+      switch value {
+      case .text(let string): string.octets[...].contains(text: text)
+      case .array(let elements): elements.contains { containsString(with: text, in: $0) }
+      case .object(let members):
+        members.contains { containsString(with: text, in: .array([.text($0.key), $0.value])) }
+      default: false
+      }
     }
   }
 

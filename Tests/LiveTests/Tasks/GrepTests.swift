@@ -31,6 +31,16 @@ import Testing
     try expectWaiting(in: "\(queue).failed", equals: 2)
   }
 
+  @Test(arguments: [#"C:\scans"#, "Müller", #"say "hi""#, #"C:\\scans"#])
+  func `finds the strings of a JSON body as they were typed, and as they are stored`(text: String) throws {
+    let source = try emptyQueue()
+    let target = try emptyQueue()
+    let body = #"{"file":"C:\\scans\\a.tif","to":[{"M\u00fcller":"say \"hi\""}]}"#
+    try publish([#"{"file":"b\n"}"#, #"no \ JSON"#, body], to: source)
+    try Program.workq("move", source, target, "--grep", text, "--grep", "a.tif").succeed()
+    try expect(bodies(target), equals: [body])
+  }
+
   @Test func `--count counts only the matching tasks, which need no id`() throws {
     let source = try emptyQueue()
     let target = try emptyQueue()
