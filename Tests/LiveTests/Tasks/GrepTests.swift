@@ -53,6 +53,16 @@ import Testing
     try expectWaiting(in: source, equals: 2)
   }
 
+  @Test func `retry names --now if the chosen task is not parked`() throws {
+    try publish(["cat", "dog"], to: queue)
+    _ = try worker(queue, ["--count", "2", "--retry-delay", "1h"], script: "grep -q cat && exit 65; exit 1")
+      .run()
+    let error = try Program.workq("retry", queue, "--grep", "dog", "--retry-delay", "1h").succeed().error
+    #expect(error.contains("use --now"), "\(error)")
+    try expect(
+      Program.workq("retry", queue, "--grep", "cat", "--retry-delay", "1h").succeed().error, equals: "")
+  }
+
   @Test func `also chooses among the tasks whose retry is not due`() throws {
     let host = try OwnVirtualHost()
     try publish(["cat", "dog", "owl"], to: queue, at: host.broker)
