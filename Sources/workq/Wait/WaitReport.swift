@@ -72,7 +72,10 @@ final class WaitReport {
     let remainders = busyWorkloads.map {
       "\(workloads.count > 1 ? Quoted.escaped($0.workQueue) : "left"): \(counts(of: $0))"
     }
-    let otherParts = [parkedText(for: workloads), timeLeft.map { "about \($0.formatted)" }]
+    // The rate so far says nothing about when a scheduled task is due.
+    let hasOnlyScheduledTasks = busyWorkloads.allSatisfy { $0.remainingCount == $0.scheduledCount }
+    let estimate = hasOnlyScheduledTasks ? nil : timeLeft.map { "about \($0.formatted)" }
+    let otherParts = [parkedText(for: workloads), estimate]
     return (remainders + otherParts.compactMap(\.self)).joined(separator: "; ")
   }
 

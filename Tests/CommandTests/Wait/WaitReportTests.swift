@@ -2,6 +2,8 @@ import SystemSupport
 import TestSupport
 import Testing
 
+@testable import AMQP
+@testable import WorkQueue
 @testable import workq
 
 @Suite(.units) struct WaitReportTests {
@@ -12,5 +14,18 @@ import Testing
       report.estimateTimeLeft(remainingCount: left, at: .past + .seconds(60 * minute))?.formatted
     }
     #expect(estimates == [nil, nil, nil, "4 h", "30 min"])
+  }
+
+  @Test(
+    arguments: [(0, "left: 2 scheduled"), (1, "left: 1 waiting, 2 scheduled; about 5 s")]
+      as [(UInt32, String)])
+  func `there is no estimate while only retries are left`(readyCount: UInt32, text: String) {
+    let readings = zip(
+      QueueFamily(workQueue: "q", relatedNames: ["q.retry.1000ms"]).members, [readyCount, 2]
+    ).map {
+      QueueReading(member: $0, status: Queue.Status(name: $0.name, readyCount: $1, consumerCount: 0))
+    }
+    let workload = Workload(readings: readings, repliesByQueue: [:])
+    #expect(WaitReport.progressText(for: [workload], timeLeft: .seconds(5)) == text)
   }
 }
