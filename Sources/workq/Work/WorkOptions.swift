@@ -9,8 +9,7 @@ extension Work {
         $ workq work -- ./resize            run a command, with the task on stdin
         $ workq work -j 8 -- ./resize       eight tasks at a time
         $ workq work --argument -- ./fetch  the task is the command's last argument
-        $ workq work -I -- convert {} small-{/}
-                                            the task is a path in its arguments
+        $ workq work -I -- convert {} small-{/}     the task is a path in arguments
         $ workq work --drain --wait-for-retries -- ./resize
                                             for cron: run all tasks, then exit
         $ workq work                        simulate work (1 s per dot); removes tasks
@@ -171,7 +170,7 @@ extension Work {
           needs: ["drain"]
         ) { $0.work.worker.limits.waitsForRetries = true },
         .flag(
-          "fail-on-retry", summary: "Exit with 1 if a task is left for a later retry",
+          "fail-on-retry", common: true, summary: "Exit with 1 if a task is left for a later retry",
           details: "By default, such a task does not change the exit code.",
           needs: ["drain", "count", "idle-timeout", "max-time"]
         ) { $0.work.failsOnRetry = true },
