@@ -23,8 +23,14 @@ struct Option {
     case file
     case directory
     case values([String])
+    /// A word that the option accepts besides values that cannot be completed.
+    case keyword(String)
     /// The ids of running tasks.
     case runningTaskIDs
+    /// The names of the work queues in the registry.
+    case workQueues
+    /// The names of the work queues in the registry, and of their retry, delay and failed queues.
+    case allQueues
   }
 
   /// The long name, without the dashes.

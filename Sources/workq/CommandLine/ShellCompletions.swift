@@ -1,3 +1,5 @@
+internal import WorkQueue
+
 /// The completion scripts for bash, zsh and fish, and the candidates that they show.
 ///
 /// The scripts run the program to get the candidates, because only the program has the tables of options.
@@ -40,6 +42,7 @@ enum ShellCompletions {
     var isHelp: Bool = false
     var givenOptionNames: Set<String> = []
     var settings: Settings = Settings()
+    let readQueues: (Settings) -> QueueRegistry.Entries
   }
 
   /// The hidden subcommand that the scripts run.
@@ -49,10 +52,15 @@ enum ShellCompletions {
   ///
   /// The result can also be `:file`, `:directory` or `:command N`, which leave the completion to the shell. For
   /// `--option=value`, the candidates are the values without the option's name.
-  static func candidates(for arguments: ArraySlice<String>) -> String { response(for: arguments).text }
+  static func candidates(
+    for arguments: ArraySlice<String>,
+    readQueues: @escaping (Settings) -> QueueRegistry.Entries = ListedQueues.read
+  ) -> String {
+    response(for: arguments, in: Context(readQueues: readQueues)).text
+  }
 
-  private static func response(for arguments: ArraySlice<String>) -> Response {
-    var context = Context()
+  private static func response(for arguments: ArraySlice<String>, in emptyContext: Context) -> Response {
+    var context = emptyContext
     var scanner = OptionScanner(arguments: arguments.dropLast(), options: context.options)
     while true {
       do throws(UsageError) {
@@ -81,7 +89,7 @@ enum ShellCompletions {
         }
       } catch {
         // If the last complete argument lacks its value, the incomplete word is that value. Other errors are ignored.
-        if let option = scanner.optionWithoutValue { return values(of: option, settings: context.settings) }
+        if let option = scanner.optionWithoutValue { return values(of: option, in: context) }
       }
     }
     return response(forIncompleteWord: arguments.last ?? "", in: context)
@@ -93,11 +101,10 @@ enum ShellCompletions {
       guard let option = context.options.first(where: { $0.names.contains(name) }) else {
         return .candidates([])
       }
-      return values(of: option, settings: context.settings)
+      return values(of: option, in: context)
     }
     if word.hasPrefix("-") { return .candidates(optionCandidates(in: context)) }
-    if case .queueAndTaskID = context.subcommand?.operands { return runningTaskIDs(context.settings) }
-    guard context.subcommand == nil else { return .candidates([]) }
+    if let subcommand = context.subcommand { return operands(of: subcommand, word: word, in: context) }
     var candidates = Subcommand.all.map { Candidate(word: $0.name, summary: $0.summary) }
     if context.isHelp {
       candidates.append(Candidate(word: "tutorial", summary: "Print the first steps"))
@@ -105,6 +112,34 @@ enum ShellCompletions {
       candidates.append(Candidate(word: "help", summary: "Print the help of a subcommand"))
     }
     return .candidates(candidates)
+  }
+
+  private static func operands(of subcommand: Subcommand, word: String, in context: Context) -> Response {
+    let givenCount = context.settings.operands.count
+    let maxQueueCount: Int
+    switch subcommand.operands {
+    case .taskWords: maxQueueCount = 0
+    case .workerCommand: maxQueueCount = 1
+    case .sourceAndDestination: maxQueueCount = 2
+    case .list(_, let maxCount): maxQueueCount = maxCount ?? .max
+    case .queuesAndCommand: maxQueueCount = .max
+    case .queueAndTaskID:
+      // The queue is optional, so names are offered only for a word that cannot begin a random id.
+      guard givenCount == 0, !TypedID(word).mayBeUUID else { return runningTaskIDs(context.settings) }
+      let queues = queueNames(includingRelated: false, in: context).filter { $0.word.hasPrefix(word) }
+      return queues.isEmpty ? runningTaskIDs(context.settings) : .candidates(queues)
+    }
+    guard givenCount < maxQueueCount else { return .candidates([]) }
+    let takesAnyQueue = ["peek", "move", "purge"].contains(subcommand.name)
+    return .candidates(queueNames(includingRelated: takesAnyQueue, in: context))
+  }
+
+  private static func queueNames(includingRelated: Bool, in context: Context) -> [Candidate] {
+    let entries = context.readQueues(context.settings)
+    let names = Set(entries.keys).union(includingRelated ? Array(entries.values.joined()) : [])
+    // Anybody can add to the registry, and a line that begins with a colon is an instruction to the scripts.
+    return names.filter { QueueName.validationError(for: $0) == nil && !$0.hasPrefix(":") }.sorted()
+      .map { Candidate(word: $0) }
   }
 
   /// Returns the names of the options that can still be added to the command line.
@@ -119,13 +154,16 @@ enum ShellCompletions {
     }
   }
 
-  private static func values(of option: Option, settings: Settings) -> Response {
+  private static func values(of option: Option, in context: Context) -> Response {
     switch option.shellCompletion {
     case .none: .candidates([])
     case .file: .files
     case .directory: .directories
     case .values(let values): .candidates(values.map { Candidate(word: $0) })
-    case .runningTaskIDs: runningTaskIDs(settings)
+    case .keyword(let word): .candidates([Candidate(word: word)])
+    case .runningTaskIDs: runningTaskIDs(context.settings)
+    case .workQueues: .candidates(queueNames(includingRelated: false, in: context))
+    case .allQueues: .candidates(queueNames(includingRelated: true, in: context))
     }
   }
 
@@ -140,7 +178,7 @@ enum ShellCompletions {
     # Completions of workq for bash: the program itself says what can follow.
 
     _workq() {
-      local current=${COMP_WORDS[COMP_CWORD]} words=() places=() offers=() isJoined='' word index
+      local current=${COMP_WORDS[COMP_CWORD]} words=() places=() offers=() isJoined='' word index offer
       # bash takes "=" and ":" for words of their own.
       for ((index = 1; index <= COMP_CWORD; index++)); do
         word=${COMP_WORDS[index]}
@@ -166,7 +204,14 @@ enum ShellCompletions {
         :file | :directory)
           compopt -o filenames
           mapfile -t COMPREPLY < <(compgen "-${offers[0]:1:1}" -- "$current") ;;
-        *) mapfile -t COMPREPLY < <(compgen -W "${offers[*]%%$'\t'*}" -- "$current") ;;
+        *)
+          # "compgen -W" would expand the names of queues and the ids of tasks, which other people choose.
+          word=${words[-1]#--*=} COMPREPLY=()
+          for offer in "${offers[@]%%$'\t'*}"; do
+            [[ $offer && $offer == "$word"* ]] || continue
+            printf -v offer %q "${offer:${#word} - ${#current}}"
+            COMPREPLY+=("$offer")
+          done ;;
       esac
     }
 
@@ -193,6 +238,7 @@ enum ShellCompletions {
         :file) _files ;;
         :directory) _files -/ ;;
         *)
+          offers=("${(@)offers//:/\\:}")
           offers=("${(@)offers/$'\t'/:}")
           _describe -t offers offer offers ;;
       esac

@@ -70,7 +70,7 @@ extension OptionGroup {
           details: "Use whole seconds. If the broker's value is lower, that is used instead.",
           apply: OptionValue.duration { $0.connection.heartbeat = $1 }),
         .value(
-          "queue", short: "q", valueName: "name", common: true, default: "task_queue",
+          "queue", short: "q", valueName: "name", complete: .workQueues, common: true, default: "task_queue",
           environment: ["WORKQ_QUEUE"],
           summary: "Name of the queue", details: "Queues that are given as arguments take precedence."
         ) { (settings, value) in

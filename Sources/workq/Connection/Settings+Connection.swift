@@ -3,6 +3,15 @@ internal import SystemSupport
 internal import WorkQueue
 
 extension Settings {
+  /// These settings for the requests of a shell's completion, which print nothing, and connect within a second.
+  var forShellCompletion: Settings {
+    var settings = self
+    settings.output.isQuiet = true
+    settings.output.isVerbose = false
+    settings.connection.totalConnectTimeout = .seconds(1)
+    return settings
+  }
+
   /// Runs `body`, and turns an AMQP or signal error into a `Failure` that names the brokers' addresses.
   func withBrokerLocationInErrors(_ brokers: BrokerList, body: () throws -> Void) throws {
     do {

@@ -173,7 +173,10 @@ extension Publish {
     _ property: Message.Properties.Property, short: Unicode.Scalar? = nil, valueName: String,
     summary: String, details: String = ""
   ) -> Option {
-    .value(property.rawValue, short: short, valueName: valueName, summary: summary, details: details) {
+    .value(
+      property.rawValue, short: short, valueName: valueName,
+      complete: property == .replyTo ? .workQueues : .none, summary: summary, details: details
+    ) {
       (settings, value) throws(UsageError) in
       guard !value.containsEscapedOctets else { throw UsageError("the value is not valid UTF-8") }
       settings.publish.properties[property] = .text(try rejectingControlCharacters(value))

@@ -82,7 +82,8 @@ struct Declare {
       // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
       // not dead-letter its tasks to the work queue.
       let version = BrokerVersion(serverVersion: connection.serverVersion)
-      let delayDeclaration = isClassic ? delayQueue?.declaration.asClassic : delayQueue?.declaration(on: version)
+      let delayDeclaration =
+        isClassic ? delayQueue?.declaration.asClassic : delayQueue?.declaration(on: version)
       try declare(delayDeclaration ?? queue, on: connection)
       if existingStatus == nil, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
     } else if existingStatus == nil {
@@ -298,7 +299,8 @@ extension Declare {
           apply: setDurationArgument("x-expires")),
         .optionalValue(
           "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },
-          common: true, default: "QUEUE.failed", summary: "Send rejected and expired tasks to <queue>",
+          complete: .allQueues, common: true, default: "QUEUE.failed",
+          summary: "Send rejected and expired tasks to <queue>",
           details: "A missing <queue> is created. The next word is its name, unless it begins with a dash."
         ) { (settings, value) throws(UsageError) in
           if let value, let reason = QueueName.validationError(for: value) { throw UsageError(reason) }

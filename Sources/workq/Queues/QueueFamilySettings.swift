@@ -20,7 +20,9 @@ struct QueueFamilySettings: Equatable {
   /// Returns the related queues in the registry by their work queues.
   ///
   /// The delay queues are among them for `--delay all`, and with `includingListedDelays`.
-  func registeredNames(in registry: RegistryContents, includingListedDelays: Bool = false) -> QueueRegistry.Entries {
+  func registeredNames(in registry: RegistryContents, includingListedDelays: Bool = false)
+    -> QueueRegistry.Entries
+  {
     guard includesListedDelays || includingListedDelays else { return registry.entries }
     return registry.entries.merging(registry.delayQueueNames(at: WallClock.secondsSince1970)) { $0.union($1) }
   }
@@ -76,14 +78,15 @@ extension QueueFamilySettings {
 
   static var failedQueueOption: Option {
     .value(
-      "failed-queue", valueName: "name", common: true, summary: "Queue with the parked tasks",
+      "failed-queue", valueName: "name", complete: .allQueues, common: true,
+      summary: "Queue with the parked tasks",
       details: "The default is `QUEUE.failed`.", apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
   }
 
   private static var delayOption: Option {
     .value(
-      "delay", valueName: "duration", complete: .values(["all"]), repeats: true, common: true,
-      summary: "A delay that tasks were published with, or 'all'",
+      "delay", valueName: "duration", complete: .keyword("all"), repeats: true, common: true,
+      summary: "A delay of published tasks, or 'all'",
       details: "`all` stands for the delays in the list of queues. Can be repeated."
     ) { (settings, value) throws(UsageError) in
       guard value == "all" else {

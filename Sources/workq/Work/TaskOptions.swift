@@ -11,7 +11,7 @@ extension Work {
       title: "Tasks",
       options: [
         .value(
-          "also", valueName: "queue", repeats: true, common: true,
+          "also", valueName: "queue", complete: .workQueues, repeats: true, common: true,
           summary: "Use this queue when earlier queues are empty",
           details: """
             Can be repeated: the next task is from the first queue that has one. For short tasks, use \
@@ -204,7 +204,8 @@ extension Work {
           details: "It goes to the queue that the task names (`reply_to`). See REPLIES in workq-work(1)."
         ) { $0.work.worker.outputRouting.sendsReplies = true },
         .value(
-          "then", valueName: "queue", summary: "If the command succeeds, publish its output to this queue",
+          "then", valueName: "queue", complete: .workQueues,
+          summary: "If the command succeeds, publish its output to this queue",
           details: "A missing queue is created. See REPLIES in workq-work(1).",
           apply: OptionValue.queue { $0.work.worker.outputRouting.nextQueue = $1 }),
       ])

@@ -126,7 +126,7 @@ extension Work {
             ("retry", .retry), ("requeue", .requeue), ("park", .park), ("drop", .drop),
           ]) { $0.work.worker.retryPolicy.failureAction = $1 }),
         .value(
-          "failed-queue", valueName: "name", summary: "Queue for parked tasks",
+          "failed-queue", valueName: "name", complete: .allQueues, summary: "Queue for parked tasks",
           details: "The default is `QUEUE.failed`. A missing queue is created.",
           apply: OptionValue.queue { $0.work.worker.failedQueue = $1 }),
         .value(

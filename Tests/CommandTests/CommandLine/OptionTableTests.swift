@@ -82,7 +82,7 @@ import WorkQueue
       case .file, .directory:
         let settings = try #require(Self.settings(option, String(octets: bytes)))
         #expect(Self.paths(in: settings) == [FilePath(bytes: bytes)], "--\(option.longName)")
-      case .none, .values, .runningTaskIDs: break
+      case .none, .values, .keyword, .runningTaskIDs, .workQueues, .allQueues: break
       }
     }
   }

@@ -8,33 +8,38 @@ import Testing
   /// Returns the candidates, without their summaries, for a line whose last argument is incomplete.
   private static func offers(_ line: String) throws -> [String] {
     let arguments = line.split(separator: " ", omittingEmptySubsequences: false).map(String.init)
-    return try text(for: arguments).split(separator: "\n").compactMap {
+    return text(for: arguments).split(separator: "\n").compactMap {
       $0.split(separator: "\t").first.map(String.init)
     }
   }
 
-  private static func text(for arguments: [String]) throws -> String {
-    let invocation = try Invocation.parse([ShellCompletions.hiddenSubcommand] + arguments)
-    guard case .print(let text) = invocation else {
-      throw Failure(.software, message: "this prints nothing: \(arguments)")
+  private static func text(for arguments: [String]) -> String {
+    ShellCompletions.candidates(for: arguments[...]) { _ in
+      ["mail": ["mail.failed"], "pdf": [], ":file": [], "two\nlines": []]
     }
-    return text
   }
+
+  private static let workQueues = ["mail", "pdf"]
+  private static let allQueues = ["mail", "mail.failed", "pdf"]
 
   @Test(
     arguments: [
       ("", Subcommand.names + ["help"]), ("-v pub", Subcommand.names + ["help"]),
       ("-q mail ", Subcommand.names + ["help"]), ("help ", Subcommand.names + ["tutorial"]),
       ("help work ", Subcommand.names + ["tutorial"]),
-      ("publish ", []), ("nonsense ", []), ("move a ", []),
+      ("publish ", []), ("nonsense ", []), ("move a ", allQueues), ("move a b ", []),
+      ("status mail ", workQueues), ("peek ", allQueues), ("peek mail ", []), ("work ", workQueues),
+      ("work mail ", []), ("pause a b ", workQueues), ("cancel m", ["mail"]), ("work --also ", workQueues),
+      ("work --then=", workQueues), ("retry --failed-queue ", allQueues), ("wait --delay ", ["all"]),
       ("work --output ", ["passthrough", "tagged", "grouped"]),
       ("work --output=t", ["passthrough", "tagged", "grouped"]),
       ("-q mail work -j 2 --log j", ["text", "json"]), ("--color ", ["auto", "always", "never"]),
-      ("work -vq ", []), ("publish --file ", [":file"]), ("publish -f ", [":file"]),
+      ("work -vq ", workQueues), ("publish --file ", [":file"]), ("publish -f ", [":file"]),
       ("publish --spool=", [":directory"]), ("publish --spool ", []), ("publish --lines=", []),
-      ("status --watch ", []), ("publish --no-such ", []), ("publish --no-such=", []),
+      ("status --watch ", workQueues), ("publish --no-such ", []), ("publish --no-such=", []),
       ("work -- ", [":command 3"]), ("-q mail work -j 2 -- nice -n ", [":command 7"]),
-      ("work -q -- -- ", [":command 5"]), ("work -q -- ", []), ("publish -- -", []), ("-- work -", nil),
+      ("work -q -- -- ", [":command 5"]), ("work -q -- ", workQueues), ("publish -- -", []),
+      ("-- work -", nil),
     ] as [(String, [String]?)])
   func `completion offers what fits at the end of a line`(line: String, expected: [String]?) throws {
     let offers = try Self.offers(line)
@@ -55,7 +60,7 @@ import Testing
     let omittedNames = ["verbose", "quiet", "queue", "exchange", "url-file"]
     let offeredNames = options.filter { !omittedNames.contains($0.longName) }.flatMap(\.names)
     try expect(Self.offers("\(line)-u amqp://a -vq mail --"), equals: offeredNames)
-    let text = try Self.text(for: [name ?? "-v", "-"])
+    let text = Self.text(for: [name ?? "-v", "-"])
     #expect(text.contains("--url-file\tRead the URL from the first line of <file>\n"))
   }
 }

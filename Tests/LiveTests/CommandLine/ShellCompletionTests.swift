@@ -29,7 +29,7 @@ import Testing
       path: "workq-tab-\(UUID().uuidString)")
     private let terminal: Tmux
 
-    init(_ shell: Shell) throws {
+    init(_ shell: Shell, at broker: Broker = .shared) throws {
       let prefix = "\(root.path)/usr"
       let home = root.appending(path: "home")
       try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
@@ -47,20 +47,28 @@ import Testing
       let variables = [
         "HOME=\(home.path)", "PATH=\(prefix)/bin:/usr/bin:/bin", "PREFIX=\(prefix)", "TERM=xterm",
         "XDG_DATA_DIRS=\(prefix)/share:/usr/share", "LC_ALL=C.UTF-8", "NO_COLOR=1",
+        "WORKQ_URL=\(broker.url)",
       ]
       try terminal.type("cd \(home.path); exec env -i \(variables.joined(separator: " ")) \(shell.start)")
       try terminal.type(shell.settings)
     }
 
     /// Types the start of a line, presses Tab, types the rest, and waits until the screen shows all expected texts.
-    func press(_ text: String, then rest: String = "", shows expected: String...) throws {
+    func press(_ text: String, then rest: String = "", shows expected: String..., within limit: Double = 30)
+      throws
+    {
       try terminal.type("clear; echo wor''king")
       try terminal.waitFor("that the shell is there") { $0.contains("\nworking") || $0.hasPrefix("working") }
       try terminal.send(text)
       try terminal.press("Tab")
       try terminal.send(rest)
-      try terminal.waitFor("\(expected) after '\(text)'") { screen in expected.allSatisfy(screen.contains) }
+      let result = Result {
+        try terminal.waitFor("\(expected) after '\(text)'", within: limit) {
+          expected.allSatisfy($0.contains)
+        }
+      }
       try terminal.press("C-c")
+      try result.get()
     }
 
     func end() { try? FileManager.default.removeItem(at: root) }
@@ -91,6 +99,23 @@ import Testing
     // fish is started without the completions of other programs.
     guard shell.testDescription != "fish" else { return }
     try session.press("workq work -j 2 -- ls --recur", shows: "workq work -j 2 -- ls --recursive")
+  }
+
+  @Test(arguments: shells) func `completes the names of queues, and runs none of them`(shell: Shell) throws {
+    let host = try OwnVirtualHost()
+    try host.workq("declare", "links", "app:mail", "x$(echo${IFS}ran)").succeed()
+    let session = try Session(shell, at: host.broker)
+    defer { session.end() }
+    let completions = [
+      ("workq status li", "workq status links"), ("workq work --queue=li", "workq work --queue=links"),
+      ("workq peek app:m", "workq peek app:mail"), ("workq status x", "IFS"),
+    ]
+    for (typed, completed) in completions {
+      // A Tab gives up after two seconds, which a busy broker can need.
+      try waitUntil("Tab completes '\(typed)'") {
+        (try? session.press(typed, shows: completed, within: 5)) != nil
+      }
+    }
   }
 
   @Test(arguments: ["bash": "workq.bash", "zsh": "_workq", "fish": "workq.fish"])
