@@ -21,8 +21,6 @@ struct InlineCode {
   /// The shells whose syntax `ShellParser` understands.
   static let posixShells: [String] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"]
   static let shells: [String] = posixShells + ["fish", "csh", "tcsh"]
-  /// The programs that take a file or a user before the option `-c`; `WrappedCode` finds its other spellings.
-  private static let programsWithFirstOperand: [String] = ["flock", "runuser", "su"]
   private static let phpCodeOptions: [String] = [
     "--run", "--process-begin", "--process-code", "--process-end",
   ]
@@ -36,7 +34,6 @@ struct InlineCode {
   init?(program: String, arguments: ArraySlice<String>) {
     guard let syntax = Self.syntax(of: program) else { return nil }
     var remaining = arguments
-    if Self.programsWithFirstOperand.contains(program) { remaining = remaining.drop { $0 != "-c" } }
     var codeOption: String?
     var codeEnd = arguments.startIndex
     var awaitsOperand = false
@@ -90,7 +87,7 @@ struct InlineCode {
       return Syntax(
         codeLetters: "cC", valueLetters: "dfop", longCodeOptions: options, longValueOptions: options)
     }
-    if shells.contains(program) || programsWithFirstOperand.contains(program) {
+    if shells.contains(program) {
       return Syntax(
         codeLetters: "c", isCodeOptionValue: false, valueLetters: "oO",
         longCodeOptions: ["--command"], longValueOptions: ["--rcfile", "--init-file"])

@@ -17,9 +17,7 @@ struct WrappedCode {
     case "runuser" where arguments.prefix(while: { $0 != "--" }).contains(where: namesUser):
       return []
     case "su", "runuser":
-      // After `--`, a path is the shell's script, and the later words are that script's arguments.
-      let script: Int? = arguments.drop { $0 != "--" }.firstIndex { !$0.hasPrefix("-") && $0.contains("/") }
-      return code(in: script.map { arguments[...$0] } ?? arguments, valueLetters: "gGsuw")
+      return code(ofSu: arguments)
     // Users also give this name to their own files.
     case "script" where ["script", "/usr/bin/script", "/bin/script"].contains(command[index]):
       let isProgram = CommandScript.withoutLaunchers(Array(command[..<index])).isEmpty
@@ -41,6 +39,17 @@ struct WrappedCode {
     }
     guard let option = remaining.first, ["-c", "--command"].contains(option) else { return [] }
     return remaining.dropFirst().map { WrappedCode(option: option, word: $0) }
+  }
+
+  /// Finds the code in the options of su, or else in the words after `--`, which su passes to the shell.
+  private static func code(ofSu arguments: ArraySlice<String>) -> [WrappedCode] {
+    let ownCode = code(in: arguments.prefix { $0 != "--" }, valueLetters: "gGsuw")
+    guard ownCode.isEmpty else { return ownCode }
+    // The user's name may come first. A path is the shell's script, and the later words are that script's arguments.
+    let shellArguments = arguments.drop { $0 != "--" }.dropFirst()
+      .drop { $0 == "-" || !($0.hasPrefix("-") || $0.contains("/")) }
+    guard let code = InlineCode(program: "sh", arguments: shellArguments) else { return [] }
+    return code.arguments.map { WrappedCode(option: code.option, word: $0) }
   }
 
   /// Finds each spelling that getopt_long(3) accepts; `valueLetters` are the other short options with a value.

@@ -210,14 +210,8 @@ struct WorkSettings: Equatable {
       throw UsageError(
         "--replace does not know '\(unsupported.0)'", advice: advice ?? "use {}, {/}, {//}, {.} or {/.}")
     }
-    for (index, word) in words.enumerated() {
-      let name = CommandScript.basename(of: word)
-      if let code = InlineCode(program: name, arguments: words[(index + 1)...]) {
-        for word in code.arguments { try refusePlaceholder(inCode: word, of: name, option: code.option) }
-      }
-      for code in WrappedCode.all(ofProgramAt: index, in: words) {
-        try refusePlaceholder(inCode: code.word, of: name, option: code.option)
-      }
+    for code in CodeWord.all(in: words) {
+      try refusePlaceholder(inCode: code.text, of: code.program, option: code.option)
     }
   }
 

@@ -1,3 +1,4 @@
+import Foundation
 import TestSupport
 import Testing
 
@@ -28,6 +29,15 @@ import Testing
     ("runuser u --session-command {}", "runuser --session-command"), ("nice script log -qec {}", "script -c"),
     ("fish -C {}", "fish -C"), ("fish -c x -c {}", "fish -c"), ("php --run {}", "php --run"),
     ("nodejs -e {}", "nodejs -e"), ("su root -- -lc ./{}", "su -c"),
+    ("su app -- -c {}", "su -c"), ("su -- app -c {}", "su -c"), ("su -- - app -c {}", "su -c"),
+    ("su - app -c {}", "su -c"), ("su app -c x -- sh -c {}", "sh -c"),
+    ("runuser -u app -- sh -c {}", "sh -c"),
+    ("flock L -c {}", "flock -c"), ("flock L sh -c {}", "sh -c"), ("env -i /bin/sh -c {}", "sh -c"),
+    ("env -i /opt/node -e {}", "node -e"), ("sudo -E python3 -c {}", "python3 -c"),
+    ("sudo -E /opt/venv/bin/python -c {}", "python -c"), ("sudo -u app /opt/node -e {}", "node -e"),
+    ("systemd-run --user node -e {}", "node -e"), ("find . -exec /busybox/sh -c {} ;", "sh -c"),
+    ("docker run --rm library/node -e {}", "node -e"), ("docker run -u node image node -e {}", "node -e"),
+    ("kubectl exec pod -- /opt/node -e {}", "node -e"),
   ])
   func `refuses a placeholder in code`(command: String, option: String) {
     let failure = #expect(throws: Failure.self) { try parse(command) }
@@ -42,8 +52,23 @@ import Testing
     "perl -d:Trace {}", "ruby -W:no-deprecated {}", "flock L gzip -kc {}", "flock L tool --command {}",
     "flock {}.lock --command x", "runuser -u u -- gzip -kc {}", "su u --command x sh {}", "./script -c {}",
     "fish -c x {}", "su root -- ./tool -recursive={}", "env TASK={} flock L -c x",
+    "su app -c x -- wget -c {}", "su app -- -c x wget -c {}", "runuser -u app -- wget -c {}",
+    "flock L wget -c {}", "flock locks/{}.lock -c true", "tar -x -f /data/fish -C {}", "tar xf fish -C {}",
+    "docker run -w /app/nodejs -e FILE={} image", "docker run --workdir=/app/nodejs -e FILE={} image",
+    "docker run -u node -e FILE={} image", "git -C ./python -c user.name={} commit", "rg -t ruby -e {}",
   ])
   func `accepts a placeholder in data`(command: String) {
     #expect(throws: Never.self) { try parse(command) }
+  }
+
+  @Test func `a path after an option is an interpreter only if it can be executed`() throws {
+    let directory = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString)
+    defer { try? FileManager.default.removeItem(at: directory) }
+    let node = directory.appending(path: "node").path
+    let nodejs = directory.appending(path: "nodejs").path
+    try FileManager.default.createDirectory(atPath: nodejs, withIntermediateDirectories: true)
+    try FileManager.default.createSymbolicLink(atPath: node, withDestinationPath: "/bin/true")
+    #expect(throws: Failure.self) { try parse("sudo -E \(node) -e {}") }
+    #expect(throws: Never.self) { try parse("docker run -w \(nodejs) -e FILE={} image") }
   }
 }
