@@ -7,9 +7,11 @@ struct PlaceholderAdvice {
   private static let programsWithBraces: Set<String> = [
     "curl", "fd", "fdfind", "find", "jq", "parallel", "xargs",
   ]
-  /// The programs whose own syntax can look like a path with a placeholder, as `/x/{print}` and `s/a{3}/b/` do.
-  private static let programsWithPatterns: Set<String> = [
-    "awk", "egrep", "gawk", "gh", "grep", "jq", "mawk", "parallel", "perl", "rename", "rg", "sed",
+  /// Common programs that have no templates, so that a path such as `out/{name}` is a mistake.
+  ///
+  /// Any other program may fill in such a path itself, as map tools do with `{z}/{x}/{y}.png`.
+  private static let programsWithoutTemplates: Set<String> = [
+    "convert", "cp", "curl", "ffmpeg", "ln", "magick", "mkdir", "mv", "rm", "rsync", "scp", "touch", "wget",
   ]
   private static let fieldsAdvice: String = "for a field of a JSON task, use --fields"
 
@@ -17,8 +19,9 @@ struct PlaceholderAdvice {
   let command: [String]
   let script: CommandScript?
 
-  /// Why every task would get the same argument, or nil if no reason is known.
+  /// Why every task would get the same argument; nil if no reason is known, or if the command can read its task (`--stdin`).
   var warning: String? {
+    guard !work.command.alsoPassesBodyOnStdin else { return nil }
     guard work.command.replacesPlaceholders else { return missingOptionWarning }
     let arguments = command.dropFirst()
     let hasPlaceholder = arguments.contains { work.firstPlaceholder(in: $0) != nil }
@@ -32,11 +35,16 @@ struct PlaceholderAdvice {
       let hint = name.map { ", and '{\($0)}' stays as it is (\(Self.fieldsAdvice))" } ?? ""
       return "--replace has no effect: no argument contains {}\(hint)"
     }
-    guard let name = guesses.lazy.compactMap(Self.unknownNameInPath).first,
-      !Self.names(anyOf: Self.programsWithPatterns, in: command)
-    else { return nil }
+    guard hasProgramWithoutTemplates, let name = guesses.lazy.compactMap(Self.unknownNameInPath).first else {
+      return nil
+    }
     return "--replace does not know '{\(name)}', and leaves it in the path "
       + "(use {}, {/}, {//}, {.} or {/.}; \(Self.fieldsAdvice))"
+  }
+
+  private var hasProgramWithoutTemplates: Bool {
+    let program = CommandScript.withoutLaunchers(command).prefix(1)
+    return Self.names(anyOf: Self.programsWithoutTemplates, in: Array(program))
   }
 
   private var missingOptionWarning: String? {
@@ -66,7 +74,7 @@ struct PlaceholderAdvice {
       Self.unknownNameInPath(Placeholders(in: $0.octets, withFields: true))
     }
     guard let name = names.first(where: { $0.first?.isLetter == true }) else { return nil }
-    return Self.names(anyOf: Self.programsWithPatterns.union(["xargs"]), in: command) ? nil : name
+    return hasProgramWithoutTemplates ? name : nil
   }
 
   /// Returns the first word that is a placeholder of `-I` or a path with one, unless the program has its own use for braces.
@@ -86,7 +94,8 @@ struct PlaceholderAdvice {
     let text = argument.literalText
     if text.isEmpty { return name.allSatisfy(\.isNumber) ? name : nil }
     let isPath = text.contains(where: "/.".contains) && isAlphanumeric(text, orIn: "_./+=,:~-")
-    return isPath ? name : nil
+    // A URL may be a template for the server.
+    return isPath && !text.contains("://") ? name : nil
   }
 
   private static func looksLikeName(_ text: String) -> Bool { isAlphanumeric(text, orIn: "_./+#% -") }

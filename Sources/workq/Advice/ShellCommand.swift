@@ -8,8 +8,10 @@ struct ShellCommand {
   var inheritsInput: Bool = true
   /// What tests the command's exit status: a `while` or an `if` directly before it, or else an `&&` after it.
   var testedBy: String?
-  /// The name of the command that follows `||`, or nil if no `||` follows.
+  /// The name of the command that handles a failure, as `b` does in `a || b` and in `if ! a; then b`.
   var fallbackCommandName: String?
+  /// Whether the command is inside `$( )` or backticks.
+  var isInSubstitution: Bool = false
   /// The name of the function whose body contains the command.
   var enclosingFunction: String?
 

@@ -33,6 +33,8 @@ struct ShellParser {
   private mutating func parseList(until terminator: String?, keyword: String? = nil) -> [ShellCommand] {
     var commands: [ShellCommand] = []
     var lastOperator: String?
+    var followsNegation = false
+    var negatedIndex: Int?
     while let token = tokens.first {
       if let terminator, nextText == terminator {
         tokens.removeFirst()
@@ -44,15 +46,20 @@ struct ShellParser {
         if text != "\n" { lastOperator = text }
         continue
       }
+      let isNegation = nextText == "!"
       var parsed = parseCommand()
       if lastOperator == "|", commands.last?.copiesInput != true { Self.replaceInput(of: &parsed) }
       if let previous = commands.indices.last {
-        if lastOperator == "||" { commands[previous].fallbackCommandName = parsed.last?.name ?? "" }
+        if lastOperator == "||" || previous == negatedIndex {
+          commands[previous].fallbackCommandName = parsed.last?.name ?? ""
+        }
         if lastOperator == "&&", commands[previous].testedBy == nil { commands[previous].testedBy = "&&" }
       } else if keyword == "while" || keyword == "if", let condition = parsed.indices.last {
         parsed[condition].testedBy = keyword
       }
       commands += parsed
+      if followsNegation { negatedIndex = commands.indices.last }
+      followsNegation = isNegation
       lastOperator = nil
     }
     return commands
@@ -126,7 +133,10 @@ struct ShellParser {
         command.parameters += word.parameters
         for substitution in word.substitutions {
           var parser = ShellParser(tokens: substitution[...], depth: depth)
-          substituted += parser.parseList(until: nil)
+          for var inner in parser.parseList(until: nil) {
+            inner.isInSubstitution = true
+            substituted.append(inner)
+          }
         }
       }
       tokens.removeFirst()

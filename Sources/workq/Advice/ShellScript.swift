@@ -94,11 +94,18 @@ struct ShellScript {
   private var dependsOnStatusOfLastRead: Bool {
     let lastReader = commandsWithScriptInput.last { $0.copiesInput || Self.isReadOfStandardInput($0) }
     guard let read = lastReader, read.name == "read", Self.needsNewline(read) else { return false }
+    // Such a script may read only at a terminal, which a worker's command does not have as its stdin.
+    guard !testsForTerminal else { return false }
     guard let fallback = read.fallbackCommandName else {
-      return read.testedBy != nil || exitsOnErrorAtLastRead
+      // bash turns `-e` off in a command substitution.
+      return read.testedBy != nil || (exitsOnErrorAtLastRead && !read.isInSubstitution)
     }
     let callsExitingFunction = commands.contains { $0.enclosingFunction == fallback && $0.name == "exit" }
     return ["exit", "return"].contains(fallback) || callsExitingFunction
+  }
+
+  private var testsForTerminal: Bool {
+    commands.contains { Self.testCommands.contains($0.name) && $0.words.contains("-t") }
   }
 
   /// Whether the shell's option `-e` is turned on before the last `read`, and not turned off.

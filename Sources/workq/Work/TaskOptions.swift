@@ -90,7 +90,7 @@ extension Work {
         ) { $0.work.isDryRun = true },
         .flag(
           "stdin", summary: "With --argument, --replace or --fields: pass the task on stdin, too",
-          details: "Without them, it silences the warning about a script that uses `$1`."
+          details: "It also silences the warnings about placeholders, and about a script that uses `$1`."
         ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
           "shell", common: true, summary: "Run each task as a command, with `sh -c`",

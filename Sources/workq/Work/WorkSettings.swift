@@ -157,7 +157,7 @@ struct WorkSettings: Equatable {
     if work.durationPerDot != nil {
       warnings.append("--dot has no effect with \(work.runsTasksInShell ? "--shell" : "a command")")
     }
-    if work.command.replacement == .body {
+    if work.command.replacement == .body, !work.command.alsoPassesBodyOnStdin {
       for (placeholder, advice) in parallelPlaceholders
       where command.contains(where: { has(placeholder, in: $0) }) {
         warnings.append("--replace leaves '\(placeholder)' as it is (\(advice))")

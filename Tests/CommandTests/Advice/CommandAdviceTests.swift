@@ -49,7 +49,10 @@ import Testing
     "while read -rn1 c; do :; done", "read x; echo $x", "set -e; read x || true", "set -e; read x <list",
     #"set -e; read x || [ -n "$x" ]"#, "set -e; set +e; read x; date", "set -e; mapfile x",
     "set -e; read head; cat", "read x; set -e; date", "set -- -name; read x; date",
-    "set -uo pipefail; read x; date",
+    "set -uo pipefail; read x; date", "set -e; if ! read -r x; then :; fi; echo $x",
+    #"set -e; if ! read x && [ -z "$x" ]; then exit; fi"#, "set -e; ! read x; echo $x",
+    "set -e; x=$(read -r line; echo $line)", "set -e; if [ -t 0 ]; then read -r answer; fi; date",
+    "set -e; test -t 0 && read -r answer; date",
   ])
   func `a script that can find its task, or needs none, is left alone`(script: String) throws {
     let advice = try advice([], ["bash", "-c", script])
@@ -63,6 +66,7 @@ import Testing
     "while read x; do while read y; do :; done <list; done >log 2>&1",
     #"main() { while read x; do :; done; }; main "$@""#, "while :; do read x || break; done",
     #"while IFS=$(printf '\t') read a b; do :; done"#,
+    "while :; do if ! read x; then break; fi; done", "x=$(while read y; do echo $y; done)",
   ])
   func `a loop that reads lines from stdin would skip a task without a newline`(script: String) throws {
     let command = ["bash", "-c", script]
@@ -76,6 +80,7 @@ import Testing
     ("-c", "set -eu; IFS=, read -r a b"), ("-ec", "read x; date"), ("-c", "set -o errexit; read x"),
     ("-c", "read x || exit 0"), ("-c", "read x || { echo no; exit 1; }"), ("-c", "read x && date"),
     ("-c", "if read x; then date; fi"), ("-c", "die() { exit 1; }; read x || die"),
+    ("-c", "if ! read x; then exit 0; fi"), ("-c", "x=$(read line && echo $line)"),
   ])
   func `a single read whose status counts needs a newline`(option: String, script: String) throws {
     let advice = try advice([], ["sh", option, script])
@@ -92,6 +97,8 @@ import Testing
   @Test func `shell code that uses no argument never sees its task`() throws {
     try expectReason(["--argument"], ["sh", "-c", "sha1sum ", "sh"], contains: "uses no argument")
     try expectReason(["-I"], ["sh", "-c", "sha1sum ", "sh", "{}"], contains: "uses no argument")
+    try expectReason(["--argument"], ["sh", "-c", "./handler "], contains: "uses no argument")
+    try expectReason(["--argument"], ["sh", "-c", "gzip data/", "sh"], contains: "uses no argument")
     for code in [
       "echo $0", "echo ${X:-$2}", "echo $WORKQ_MESSAGE_ID", "cat <<END\n$1\nEND", ". ./job",
       "for f; do :; done",
@@ -142,7 +149,6 @@ import Testing
     try expectReason(["-I"], ["sh", "-c", code, "{}"], contains: "(... -c '...' sh {})")
     try expect(reason(["--argument"], ["sh", "-c", code, "sh"]), equals: nil)
     try expect(reason(["-I"], ["sh", "-c", code, "sh", "{}"]), equals: nil)
-    try expectReason(["--argument"], ["sh", "-c", "date"], contains: "uses no argument")
     try expect(reason(["--argument"], ["sh", "-c", #"gzip "$0" "$@""#]), equals: nil)
   }
 

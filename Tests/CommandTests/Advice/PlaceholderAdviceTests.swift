@@ -36,6 +36,17 @@ import Testing
   func `leaves other uses of braces alone`(line: String) throws { try expect(reason(line), equals: nil) }
 
   @Test(arguments: [
+    "-I -- touch x", "-I -- mv {} out/{name}", "-I -- mv {} {%}", "-- touch {.}.png", "-- sh -c date;./{/}",
+    "--fields -- echo {{a}}",
+  ])
+  func `--stdin silences each warning about a placeholder`(line: String) throws {
+    let settings = try CommandLines.settings(
+      ["work", "--stdin"] + line.split(separator: " ").map(String.init))
+    #expect(CommandAdvice(settings).reasonForLoss == nil)
+    #expect(settings.warnings == [])
+  }
+
+  @Test(arguments: [
     ("--fields -- sh -c {a}", "--fields would let sh -c run"), ("--fields -- sh -c {{{a}}}", "write {{ }}"),
     ("--fields -- flock L --command {a/}", "env TASK={a/} flock"), ("--fields", "--fields needs a command"),
     ("--fields --batch 2 -- x", "cannot be used together"), ("--fields --shell", "cannot be used together"),
