@@ -3,7 +3,7 @@ internal import SystemSupport
 /// Chooses the line of a command's stderr that says why the command has failed.
 ///
 /// That is the last line, without colour codes, that is neither blank nor part of the end of a stack trace. Such an end
-/// consists of frames, their headings, the block of properties that Node prints after them, and a runtime's footer. Ruby
+/// consists of frames, their headings, Node's require stack and block of properties, and a runtime's footer. Ruby
 /// and Rust mark where an error of several lines begins, so for these the error's first line is chosen.
 enum ErrorLine {
   private typealias Bytes = ArraySlice<UInt8>
@@ -26,6 +26,8 @@ enum ErrorLine {
     while let line = popLastLine(&unread) {
       if line.elementsEqual("}".utf8), let beforeBlock = droppingOpenBlock(from: unread) {
         unread = beforeBlock
+      } else if let beforeStack = droppingRequireStack(endingWith: line, from: unread) {
+        unread = beforeStack
       } else if let beforeFrame = droppingGoFrame(endingWith: line, from: unread) {
         unread = beforeFrame
       } else if let beforeTrace = droppingRustTrace(endingWith: line, from: unread) {
@@ -35,7 +37,8 @@ enum ErrorLine {
         unread = droppingLastLines(of: unread, while: isRubyFrame)
         if let error = rubyError(atEndOf: unread) { return text(of: error) }
       } else if !isFrameOrRemark(line) {
-        return text(of: line)
+        let error = endsRubyHint(line, after: unread) ? rubyError(atEndOf: unread) : nil
+        return text(of: error ?? line)
       }
     }
     return nil
@@ -67,6 +70,23 @@ enum ErrorLine {
     }
   }
 
+  /// Returns whether `line`, which follows `output`, ends the carets or the suggestions below an error of Ruby.
+  ///
+  /// No frames follow these if the error is at the top level of its script.
+  private static func endsRubyHint(_ line: Bytes, after output: Bytes) -> Bool {
+    if line.drop(while: isSpace).allSatisfy({ $0 == UInt8(ascii: "^") }) { return true }
+    // Each suggestion after the first has an indented line.
+    let firstLine = isIndented(line) ? lastLines(of: output).last { !isIndented($0) } : line
+    return firstLine?.starts(with: "Did you mean?".utf8) == true
+  }
+
+  /// Returns the output before Node's list of the files that require a missing module; nil unless `line` ends that list.
+  private static func droppingRequireStack(endingWith line: Bytes, from output: Bytes) -> Bytes? {
+    guard line.starts(with: "- ".utf8) else { return nil }
+    var unread = droppingLastLines(of: output) { $0.starts(with: "- ".utf8) }
+    return popLastLine(&unread).map(text) == "Require stack:" ? unread : nil
+  }
+
   /// Returns the first line of a panic's message, which follows the panic's location from Rust 1.73 on.
   private static func rustError(atEndOf output: Bytes) -> Bytes? {
     let lines: [Bytes] = lastLines(of: output)
@@ -95,11 +115,19 @@ enum ErrorLine {
     guard let location, isGoLocation(location) else { return nil }
     let beforeLocation: Bytes = unread
     guard let function = popLastLine(&unread), !isIndented(function) else { return nil }
-    // A line such as "error: disk full" is no function, but the error that the location belongs to.
-    guard !function.contains(text: ": ") else { return beforeLocation }
+    // Any other line is the error that the location belongs to.
+    guard isGoFunction(function) else { return beforeLocation }
     return droppingLastLines(of: unread) { heading in
       goHeadingPrefixes.contains { heading.starts(with: $0.utf8) }
     }
+  }
+
+  /// Returns whether a line is like "main.(*Job).run(0x1, 0x2)", "created by main.main" or, in a logged trace, "main.run".
+  private static func isGoFunction(_ line: Bytes) -> Bool {
+    if line.starts(with: "created by ".utf8) { return true }
+    let firstWord = line.prefix { !isSpace($0) }
+    if line.last == UInt8(ascii: ")") { return firstWord.contains(UInt8(ascii: "(")) }
+    return firstWord.count == line.count && line.dropLast().contains(UInt8(ascii: "."))
   }
 
   /// Returns whether a line is like "\t/src/job.go:4 +0x9d"; the frame of an inlined function has no offset.

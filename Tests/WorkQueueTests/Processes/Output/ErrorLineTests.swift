@@ -59,6 +59,16 @@ import Testing
     "converting\nexit status 1 of CAUSE\n",
     "starting\nCAUSE\n\tat main.go:12\n", "starting\nerror: CAUSE\n\tmain.go:12\n",
     "old.rb:1:in `x': warning: deprecated\nError: CAUSE\n\tfrom job.rb:2:in `<main>'\n",
+    "starting\nCAUSE without a colon\n\t/src/job.go:4\n", "starting\nCAUSE\n\t/src/job.go:4\n",
+    "starting\nCAUSE in job.yml (line 3)\n\t/src/job.go:4\n",
+    "CAUSE\nexample.org/job.(*Job).run\n\t/j.go:3\nmain.main\n\t/j.go:9\n",
+    "panic: CAUSE\n\ngoroutine 1 [running]:\npanic({0x4a, 0x5b})\n\t/panic.go:7 +0x1\nmain.(*J).f(0x1, 0x2)\n\t/j.go:4 +0x9d\n",
+    "Error: Cannot find module 'CAUSE'\nRequire stack:\n- /b.js\n- /a.js\n    at load {\n  code: 1\n}\n\(footer)",
+    "Problems:\n- too wide\n- CAUSE\n",
+    "j.rb:1:in '<main>': CAUSE (NoMethodError)\n\nnil.x\n   ^^\n",
+    "j.rb:1:in `<main>': CAUSE (NameError)\n\nfo\n^^\nDid you mean?  for\n",
+    "j.rb:1:in `<main>': CAUSE (NameError)\nDid you mean?  for\n               fork\n",
+    "j.rb:1:in `<main>': rescued (KeyError)\nCAUSE\n", "no such option\nDid you mean? --CAUSE\n",
   ])
   func `is the error before the traces of Node, Ruby, Rust and Go`(stderr: String) throws {
     let expected = try #require(stderr.split(separator: "\n").first { $0.contains("CAUSE") })
