@@ -135,15 +135,20 @@ package struct Placeholders {
     return result
   }
 
-  /// Returns the text for the placeholder at an index of `tokens`, which must be a file name if a slash is beside it.
+  /// Returns the text for the placeholder at an index of `tokens`, which must have a file name if a slash is beside it.
+  ///
+  /// An empty value has no directory, wherever its placeholder is.
   private func extract(
     _ part: PathPart, from value: ArraySlice<UInt8>, at index: Int, subject: @autoclosure () -> String
   ) throws(RunResult) -> ArraySlice<UInt8> {
     let text = part.extract(from: value)
     let slash = Token.literal(Self.slash)
     let isInPath = tokens[..<index].last == slash || tokens[(index + 1)...].first == slash
-    // `{//}` is exempt from the check, because the directory of a file can well be ".".
-    if isInPath, part != .directory, !Self.isFileName(text) {
+    // The directory of a file can well be "." or "..", so `{//}` is judged by the path that it is taken from.
+    let isMisleading =
+      part == .directory
+      ? value.isEmpty || (isInPath && !Self.hasFileName(value)) : isInPath && !Self.hasFileName(text)
+    if isMisleading {
       throw misleadingPathError("\(subject()) is not a file name")
     }
     return text
@@ -153,10 +158,9 @@ package struct Placeholders {
     .invalidTask("\(cause), so '\(String(decoding: argument, as: UTF8.self))' would name something else")
   }
 
-  /// Returns false for ".", for "..", and for a text that is empty or consists of slashes.
-  private static func isFileName(_ text: ArraySlice<UInt8>) -> Bool {
-    if text.allSatisfy({ $0 == slash }) { return false }
-    return !text.elementsEqual(".".utf8) && !text.elementsEqual("..".utf8)
+  /// Returns whether a path has a component other than "." and "..".
+  private static func hasFileName(_ path: ArraySlice<UInt8>) -> Bool {
+    path.split(separator: slash).contains { !$0.elementsEqual(".".utf8) && !$0.elementsEqual("..".utf8) }
   }
 
   /// Returns whether the value in a range of a path has the component "..", or forms it with the text beside it.

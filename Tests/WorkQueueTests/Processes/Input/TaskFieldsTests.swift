@@ -65,7 +65,8 @@ import Testing
     ("out/{f}", ["", ".", "..", "/", "../a", "a/../b", "a/.."], ["a/b", "..a", "..."]),
     ("{f}/x", ["", ".."], ["../a"]), ("out/x-{f}", ["/../../a"], ["", "a"]), ("out/.{f}", ["./a"], ["a"]),
     ("out/{f//}", ["../a"], ["a"]), ("out/{f/}", ["a/.."], ["../a"]), ("../{f}/../x", [], ["a"]),
-    ("{f}", [], ["", "../a"]),
+    ("{f}", [], ["", "../a"]), ("data/{f}", ["./", "./."], ["./a", "a/"]),
+    ("{f//}/cache", ["", "./"], ["a", "../a"]), ("{f//}", [""], ["a"]),
   ])
   func `a field cannot leave the directory before it`(argument: String, refused: [String], accepted: [String])
   {
