@@ -201,7 +201,7 @@ struct WorkSettings: Equatable {
   /// Refuses a command that gets its task in code, such as the argument of `sh -c`, where a task could inject commands.
   ///
   /// The arguments after the code are safe, because they are data. A command whose only placeholders are unsupported,
-  /// such as `{#}` or `{1}`, is refused, too.
+  /// such as `{#}` or `{1}`, is refused, too, and so is a part of a path such as `{.}` if the task is JSON.
   private func checkPlaceholders(_ words: [String]) throws(UsageError) {
     if command.replacement == .body, words.allSatisfy({ firstPlaceholder(in: $0) == nil }),
       let unsupported = words.joined(separator: " ").firstMatch(of: #/\{([#%]|[0-9]+)\}/#)
@@ -209,6 +209,16 @@ struct WorkSettings: Equatable {
       let advice = Self.parallelPlaceholders.first { $0.key == unsupported.0 }?.value
       throw UsageError(
         "--replace does not know '\(unsupported.0)'", advice: advice ?? "use {}, {/}, {//}, {.} or {/.}")
+    }
+    if command.replacement == .bodyAndFields {
+      for word in words.dropFirst() {
+        guard let suffix = Placeholders(in: word.octets, withFields: true).firstBodyPartSuffix else {
+          continue
+        }
+        throw UsageError(
+          "with --fields, '{\(suffix)}' would cut the task's JSON as if it were a path",
+          advice: "name the field: {name\(suffix)}; for literal braces, write {{ }}")
+      }
     }
     for code in CodeWord.all(in: words) {
       try refusePlaceholder(inCode: code.text, of: code.program, option: code.option)

@@ -31,7 +31,8 @@ import Testing
     "-I -- curl -w %{http_code} {}", "-I -- curl -T {} http://h/{a,b}", "-I -- ./run ${HOME}/x {}",
     "-I -- docker inspect -f {{.Id}} {}", "-I -- git diff origin/main@{1} {}", "-- fd -x echo {.}",
     "--stdin -- ./tool out/{id}", "-- awk /x/{print}",
-    "--fields -- mv {1} out/{#}", "--fields -I -- touch {a}", "--fields -- sh -c ${1}{{a}} sh {a}",
+    "--fields -- fd -x echo {{.}} ; {dir}", "--fields -- mv {1} out/{#}", "--fields -I -- touch {a}",
+    "--fields -- sh -c ${1}{{a}} sh {a}",
   ])
   func `leaves other uses of braces alone`(line: String) throws { try expect(reason(line), equals: nil) }
 
@@ -51,6 +52,8 @@ import Testing
     ("--fields -- flock L --command {a/}", "env TASK={a/} flock"), ("--fields", "--fields needs a command"),
     ("--fields --batch 2 -- x", "cannot be used together"), ("--fields --shell", "cannot be used together"),
     ("--fields --resident -- x", "cannot be used together"), ("-I -- touch {1}", "does not know '{1}'"),
+    ("--fields -- cp {a} {.}.png", "{name.}"), ("--fields -- cp {} out/{/}", "{name/}"),
+    ("--fields -- ls {//}", "{name//}"), ("-I --fields -- touch {/.}", "{name/.}"),
   ])
   func `refuses a placeholder that cannot be replaced safely`(line: String, message: String) {
     let failure = #expect(throws: Failure.self) { try reason(line) }

@@ -60,6 +60,12 @@ package struct Placeholders {
     return nil
   }
 
+  /// The suffix of the first placeholder that selects a part of the body, such as "/." for `{/.}`.
+  package var firstBodyPartSuffix: String? {
+    for case .body(let part) in tokens where part != .whole { return part.rawValue }
+    return nil
+  }
+
   /// The texts between the braces of the placeholders for fields.
   package var fieldNames: [String] {
     tokens.compactMap { if case .field(let name) = $0 { name } else { nil } }
