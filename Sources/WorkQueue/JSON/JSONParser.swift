@@ -12,7 +12,6 @@ package struct JSONParser {
   /// A member of an object, with its value as it is written in the text.
   struct Member {
     let name: String
-    let value: JSONValue
     let source: ArraySlice<UInt8>
   }
 
@@ -23,9 +22,12 @@ package struct JSONParser {
 
   private var remainingBytes: ArraySlice<UInt8>
   private var depth: Int = 0
+  /// Whether strings that are not Unicode and numbers beyond a `Double` are accepted, because no value is used.
+  private let checksOnlySyntax: Bool
 
-  private init(_ bytes: [UInt8]) {
+  private init(_ bytes: [UInt8], checksOnlySyntax: Bool = false) {
     remainingBytes = bytes[...]
+    self.checksOnlySyntax = checksOnlySyntax
   }
 
   /// Parses a text that consists of exactly one JSON value.
@@ -38,8 +40,10 @@ package struct JSONParser {
   }
 
   /// Parses a text that consists of exactly one object, and returns the members in their order.
+  ///
+  /// Only the syntax is checked, so `parse(_:)` may still reject the source of a member.
   static func parseMembers(_ bytes: [UInt8]) throws(Malformed) -> [Member] {
-    var parser = JSONParser(bytes)
+    var parser = JSONParser(bytes, checksOnlySyntax: true)
     parser.skipWhitespace()
     guard parser.nextByte == UInt8(ascii: "{") else { throw parser.errorAtCurrentIndex }
     var members: [Member] = []
@@ -47,9 +51,8 @@ package struct JSONParser {
       let name = try parser.parseKey()
       parser.skipWhitespace()
       let start = parser.remainingBytes.startIndex
-      let value = try parser.parseValue()
-      members.append(
-        Member(name: name, value: value, source: bytes[start..<parser.remainingBytes.startIndex]))
+      _ = try parser.parseValue()
+      members.append(Member(name: name, source: bytes[start..<parser.remainingBytes.startIndex]))
     }
     parser.skipWhitespace()
     guard parser.nextByte == nil else { throw parser.errorAtCurrentIndex }
@@ -144,6 +147,7 @@ package struct JSONParser {
     while let byte = remainingBytes.popFirst() {
       switch byte {
       case UInt8(ascii: "\""):
+        if checksOnlySyntax { return String(decoding: bytes, as: UTF8.self) }
         guard let text = String(validating: bytes, as: UTF8.self) else { throw errorAtCurrentIndex }
         return text
       case UInt8(ascii: "\\"): bytes += try parseEscape()
@@ -175,6 +179,7 @@ package struct JSONParser {
       remainingBytes = remainingBytes.dropFirst(2)
       units.append(try parseHexCodeUnit())
     }
+    if checksOnlySyntax { return String(decoding: units, as: UTF16.self) }
     guard let text = String(validating: units, as: UTF16.self) else { throw errorAtCurrentIndex }
     return text
   }
@@ -204,6 +209,7 @@ package struct JSONParser {
       skipByte(anyOf: "+-")
       try skipDigits()
     }
+    if checksOnlySyntax { return .null }
     let text = String(decoding: start[..<remainingBytes.startIndex], as: UTF8.self)
     if let number = Int64(text) { return .integer(number) }
     if let number = UInt64(text) { return .unsigned(number) }

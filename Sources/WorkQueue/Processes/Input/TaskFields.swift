@@ -8,7 +8,8 @@ struct TaskFields {
   private static let maxNameLength: Int = 40
   private static let braceAdvice: String = "for literal braces, write {{ }}"
 
-  private var values: [String: [UInt8]] = [:]
+  /// The JSON of each field, which is decoded only if the command uses the field.
+  private var sources: [String: ArraySlice<UInt8>] = [:]
 
   /// Creates the fields of a task whose body is not read as JSON.
   init() {}
@@ -22,41 +23,56 @@ struct TaskFields {
       let consequence = placeholder.map { "so it has no field \(Self.quoted($0)) (\(Self.braceAdvice))" }
       throw .invalidTask("the task is not a JSON object, \(consequence ?? "which --fields needs")")
     }
-    for member in members {
-      switch member.value {
-      case .text(let text): values[member.name] = Array(text.utf8)
-      case .null: values[member.name] = []
-      // Encoding the value again would round long numbers, and turn 1.50 into 1.5.
-      default: values[member.name] = Array(member.source)
-      }
-    }
+    for member in members { sources[member.name] = member.source }
   }
 
   /// Returns the field that the text between a placeholder's braces names, and the part that the text selects.
+  func field(for placeholder: String) throws(RunResult) -> (name: String, value: [UInt8], part: PathPart) {
+    guard let match = match(for: placeholder) else {
+      let missingName = Self.readings(of: placeholder).first { $0.part != .whole }?.name ?? placeholder
+      throw .invalidTask(
+        "the task has no field \(Self.quoted(missingName)) (it has \(listedNames); \(Self.braceAdvice))")
+    }
+    return (match.name, try Self.text(of: match.source, name: match.name), match.part)
+  }
+
+  /// Finds the field for a placeholder.
   ///
   /// An exact name wins over a name in another case, and a field "No." over the field "No" without its extension.
-  func field(for placeholder: String) throws(RunResult) -> (name: String, value: [UInt8], part: PathPart) {
-    let readings: [(name: String, part: PathPart)] = PathPart.allCases
-      .filter { placeholder.hasSuffix($0.rawValue) }
-      .map { (String(placeholder.dropLast($0.rawValue.count)), $0) }
+  private func match(for placeholder: String) -> (name: String, source: ArraySlice<UInt8>, part: PathPart)? {
+    let readings = Self.readings(of: placeholder)
     for (name, part) in readings {
-      if let value = values[name] { return (name, value, part) }
+      if let source = sources[name] { return (name, source, part) }
     }
     for (name, part) in readings {
       let foldedName = Self.foldingASCIICase(name)
-      let matches = values.filter { Self.foldingASCIICase($0.key) == foldedName }
+      let matches = sources.filter { Self.foldingASCIICase($0.key) == foldedName }
       if matches.count == 1, let match = matches.first { return (match.key, match.value, part) }
     }
-    let missingName = readings.first { $0.part != .whole }?.name ?? placeholder
-    throw .invalidTask(
-      "the task has no field \(Self.quoted(missingName)) (it has \(listedNames); \(Self.braceAdvice))")
+    return nil
+  }
+
+  private static func readings(of placeholder: String) -> [(name: String, part: PathPart)] {
+    PathPart.allCases
+      .filter { placeholder.hasSuffix($0.rawValue) }
+      .map { (String(placeholder.dropLast($0.rawValue.count)), $0) }
+  }
+
+  private static func text(of source: ArraySlice<UInt8>, name: String) throws(RunResult) -> [UInt8] {
+    if source.elementsEqual("null".utf8) { return [] }
+    // Encoding a value again would round long numbers, and turn 1.50 into 1.5.
+    guard source.first == UInt8(ascii: "\"") else { return Array(source) }
+    guard case .text(let text) = try? JSONParser.parse(Array(source)) else {
+      throw .invalidTask("the field \(quoted(name)) has invalid UTF-8, or half of a surrogate pair")
+    }
+    return Array(text.utf8)
   }
 
   private var listedNames: String {
-    guard !values.isEmpty else { return "none" }
-    let names = values.keys.sorted().prefix(Self.maxListedNames).map(Self.quoted).joined(separator: ", ")
-    return values.count > Self.maxListedNames
-      ? "\(names) and \(values.count - Self.maxListedNames) more" : names
+    guard !sources.isEmpty else { return "none" }
+    let names = sources.keys.sorted().prefix(Self.maxListedNames).map(Self.quoted).joined(separator: ", ")
+    return sources.count > Self.maxListedNames
+      ? "\(names) and \(sources.count - Self.maxListedNames) more" : names
   }
 
   private static func quoted(_ name: String) -> String {

@@ -20,7 +20,7 @@ import Testing
   @Test(arguments: [
     (#""a \"b\"\u00e4\n""#, "a \"b\"ä\n"), ("1.50", "1.50"), ("1e3", "1e3"), ("null", ""), ("true", "true"),
     ("123456789012345678901", "123456789012345678901"), (#"{"b": [1.0], "a": 2}"#, #"{"b": [1.0], "a": 2}"#),
-    (#""{v} {} {{""#, "{v} {} {{"),
+    (#""{v} {} {{""#, "{v} {} {{"), ("1e400", "1e400"), (#"["\ud83d"]"#, #"["\ud83d"]"#),
   ])
   func `inserts a value as it is written, and a string without its quotes`(json: String, text: String) throws
   {
@@ -49,9 +49,18 @@ import Testing
     #expect(!long.contains("\n"))
   }
 
-  @Test(arguments: ["", "a", "[1]", #""a""#, #"{"a": 1"#, #"{"a": 1} x"#])
+  @Test(arguments: ["", "a", "[1]", #""a""#, #"{"a": 1"#, #"{"a": 1} x"#, #"{"a": 1, "b": 1e}"#])
   func `refuses a task that is no object`(body: String) {
     #expect(reason("{a}", body).hasPrefix("the task is not a JSON object, so it has no field 'a'"))
+  }
+
+  @Test(arguments: [#""x": "cut \ud83d""#, #""x": "\udc00""#, #""\ud83d": 0"#, #""x": [{"y": -1e400}]"#])
+  func `a field that is not used need only have the syntax of JSON`(member: String) throws {
+    try expect(expanded("{f}", #"{\#(member), "f": "a"}"#), equals: "a")
+  }
+
+  @Test func `names a used field that is not Unicode`() {
+    #expect(reason("{f}", #"{"f": "cut \ud83d"}"#).hasPrefix("the field 'f' has invalid UTF-8, or half"))
   }
 
   @Test func `checks NUL and the length in the finished argument, and not in the task`() throws {
