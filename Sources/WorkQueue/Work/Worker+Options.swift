@@ -40,6 +40,10 @@ extension Worker {
     package var missingNewlineDelay: Duration?
     /// Whether the command needs a newline only after a task's first line, because it has a single `read` and no loop.
     package var needsOnlyFirstNewline: Bool = false
+    /// The texts in braces that reach the command as they are, although they may be meant as fields of the task.
+    package var unreplacedPlaceholders: [String] = []
+    /// How long the first task waits after the warning that it has such a field.
+    package var unreplacedFieldDelay: Duration = .zero
     /// The maximum rate of starts; nil means no limit.
     package var rate: Throttle.Rate?
     package var outputRouting: OutputRouting = OutputRouting()

@@ -1,7 +1,7 @@
 internal import SystemSupport
 
 /// The fields of a task that is a JSON object, as the texts that `--fields` inserts into arguments.
-struct TaskFields {
+package struct TaskFields {
   /// How many names a reason lists, because the reason becomes a header, and all headers must fit into one frame.
   private static let maxListedNames: Int = 20
   /// How many Unicode scalars of a name a reason shows.
@@ -24,6 +24,12 @@ struct TaskFields {
       throw .invalidTask("the task is not a JSON object, \(consequence ?? "which --fields needs")")
     }
     for member in members { sources[member.name] = member.source }
+  }
+
+  /// Returns the first of some placeholders, given without braces, that names a field of a body; nil if it is no object.
+  package static func first(of placeholders: [String], in body: [UInt8]) -> String? {
+    guard let fields = try? TaskFields(body: body, neededFor: nil) else { return nil }
+    return placeholders.first { fields.match(for: $0) != nil }
   }
 
   /// Returns the field that the text between a placeholder's braces names, and the part that the text selects.

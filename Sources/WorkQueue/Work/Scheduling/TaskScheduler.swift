@@ -35,6 +35,7 @@ final class TaskScheduler {
   private let commandRunner: (any CommandRunner)?
   private var poisonDetector: PoisonDetector
   private var newlineGuard: NewlineGuard
+  private var fieldGuard: FieldGuard
   /// The latest start of an attempt that has ended; before the first result, when the worker started.
   ///
   /// If this time is recent, the worker runs short tasks. A task that is still running may turn out to be long.
@@ -69,6 +70,7 @@ final class TaskScheduler {
       ?? SimulatedRunner(concurrency: options.concurrency, timePerDot: options.timePerDot, log: log)
     poisonDetector = PoisonDetector(options: options, timer: environment.timer)
     newlineGuard = NewlineGuard(options)
+    fieldGuard = FieldGuard(options)
   }
 
   // MARK: Deliveries
@@ -223,6 +225,8 @@ final class TaskScheduler {
   ///   both the original and its copy would be in the queue.
   func startTasks(hasPendingBarrier: Bool) {
     while let task = tasks.nextToStart(), mayStart(task) {
+      fieldGuard.inspect(body: task.message.body, now: environment.timer.turnTime, report: environment.report)
+      guard environment.timer.isDueOrSchedule(fieldGuard.earliestStart) else { break }
       newlineGuard.inspect(
         body: task.message.body, now: environment.timer.turnTime, report: environment.report)
       guard environment.timer.isDueOrSchedule(newlineGuard.earliestStart) else { break }
