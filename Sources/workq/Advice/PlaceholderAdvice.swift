@@ -2,6 +2,8 @@ internal import SystemSupport
 internal import WorkQueue
 
 /// Finds the braces in a worker's command that look like placeholders, but would reach the command as they are.
+///
+/// The command line alone decides these warnings; `FieldAdvice` has those that depend on a task.
 struct PlaceholderAdvice {
   /// The programs that have placeholders of their own, or other uses for `{}`.
   private static let programsWithBraces: Set<String> = [
@@ -52,7 +54,6 @@ struct PlaceholderAdvice {
       let value = word.placeholder == "{}" ? "the task" : "a part of the task"
       return "the command gets '\(word.text)' as it is: -I replaces \(word.placeholder) with \(value)"
     }
-    if let name = forgottenField { return "the command gets '{\(name)}' as it is (\(Self.fieldsAdvice))" }
     guard let script, script.isInline, let shell = script.shellScript else { return nil }
     // A script that prints `{}` probably prints JSON.
     let commands = shell.commands.filter { !["echo", "printf"].contains($0.name) }
@@ -61,20 +62,6 @@ struct PlaceholderAdvice {
     }
     return "the script gets \(word.placeholder) as it is "
       + "(to have the task as $1, use -I -- sh -c '... \"$1\"' sh \(word.placeholder))"
-  }
-
-  /// The name in a path such as `out/{filename}`, if the command gets its task only on stdin.
-  private var forgottenField: String? {
-    let mayUseFields: Bool = work.batchSize == nil && work.residentFormat == nil
-    guard mayUseFields, !work.command.passesBodyAsArgument, !work.command.alsoPassesBodyOnStdin else {
-      return nil
-    }
-    let words: [String] = command.dropFirst().filter { $0.utf8.contains(UInt8(ascii: "{")) }
-    let names: [String] = words.compactMap {
-      Self.unknownNameInPath(Placeholders(in: $0.octets, withFields: true))
-    }
-    guard let name = names.first(where: { $0.first?.isLetter == true }) else { return nil }
-    return hasProgramWithoutTemplates ? name : nil
   }
 
   /// Returns the first word that is a placeholder of `-I` or a path with one, unless the program has its own use for braces.

@@ -19,10 +19,12 @@ struct DryRun {
     let preview = CommandPreview(command: command, policy: options.retryPolicy)
     let maxCount = options.limits.maxTaskCount ?? max(Self.defaultTaskCount, settings.work.batchSize ?? 0)
     var steps: [CommandPreview.Step] = []
+    var firstTask: Delivery?
     var shownCount = 0
     var readyCount = 0
     for queue in options.queues where shownCount < maxCount {
       let waiting = try readTasks(of: queue, maxCount: maxCount - shownCount)
+      firstTask = firstTask ?? waiting.tasks.first
       shownCount += waiting.tasks.count
       readyCount += waiting.readyCount
       let queueSteps = preview.steps(for: waiting.tasks, from: queue)
@@ -30,7 +32,7 @@ struct DryRun {
       steps += queueSteps
     }
 
-    warnAboutCommand(steps: steps)
+    warnAboutCommand(steps: steps, firstTask: firstTask)
     if shownCount == 0 { console.warning("no task waits in \(options.quotedQueueNames)") }
     if shownCount == maxCount, readyCount > shownCount {
       console.warning(
@@ -80,7 +82,7 @@ struct DryRun {
   }
 
   /// Gives the warnings of a real run, without their delay because no task is at risk.
-  private func warnAboutCommand(steps: [CommandPreview.Step]) {
+  private func warnAboutCommand(steps: [CommandPreview.Step], firstTask: Delivery?) {
     if let program = settings.operands.first {
       do throws(Failure) { try Work.checkExecutable(program) } catch { console.alwaysWarn(error.message) }
     }
@@ -90,10 +92,13 @@ struct DryRun {
       guard advice.hasReadLoop || stdin?.contains(UInt8(ascii: "\n")) == false else { return false }
       return last != UInt8(ascii: "\n") && last != 0
     }
-    if let reason = advice.reasonForLoss {
-      console.warning(reason)
-    } else if hasUnterminatedInput, advice.skipsUnterminatedLine {
-      console.warning(advice.unterminatedLineWarning)
+    if let reason = advice.reasonForLoss { return console.warning(reason) }
+    let fieldAdvice = FieldAdvice(settings)
+    if let firstTask,
+      let placeholder = TaskFields.first(of: fieldAdvice.placeholders, in: firstTask.message.body)
+    {
+      console.warning(fieldAdvice.warning(about: placeholder))
     }
+    if hasUnterminatedInput, advice.skipsUnterminatedLine { console.warning(advice.unterminatedLineWarning) }
   }
 }

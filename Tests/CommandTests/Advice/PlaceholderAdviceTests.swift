@@ -16,7 +16,6 @@ import Testing
     ("-I -- curl -o {name}.pdf {}", "'{name}'"), ("-- touch {.}.png", "-I replaces {.}"),
     ("--argument -- cp -t out/{//}", "-I replaces {//}"),
     ("-- sh -c date;./{/}", "the script gets {/} as it is"),
-    ("-- curl -o out/{filename} --url {url}", "use --fields"),
     ("--fields -- echo {{a}}", "--fields has no effect"),
     ("--fields -- sh -c $1$2 {a} {b}", "the task as $0"),
   ])

@@ -73,6 +73,22 @@ import Testing
     #expect(result.error.contains(warning), "\(result.error)")
   }
 
+  @Test(arguments: [["--drain"], ["--dry-run"]])
+  func `a forgotten --fields is named once`(options: [String]) throws {
+    try publish(bodies: #"{"file": "a"}"#, #"{"file": "b"}"#)
+    let result = try Program.workq(["work", queue] + options + ["--", "echo", "{file}"]).succeed()
+    #expect(result.error.ranges(of: "the command gets '{file}' as it is").count == 1, "\(result.error)")
+  }
+
+  @Test func `at a terminal, Ctrl-C after the warning about --fields keeps all tasks`() throws {
+    try publish(bodies: #"{"file": "a"}"#, #"{"file": "b"}"#)
+    let running = try Program.workq("work", queue, "--drain", "--", "echo", "{file}").inTerminal().start()
+    try running.waitForOutput("press Ctrl-C within 5 s to keep the tasks")
+    try running.type("\u{3}")
+    _ = try running.end()
+    try expectWaiting(in: queue, equals: 2)
+  }
+
   @Test func `a single read of a complete first line gets no warning`() throws {
     try publish(bodies: "top\nb")
     let result = try worker(queue, ["--drain"], script: #"set -e; read -r a; sed "s/^/$a /""#).succeed()
