@@ -3,6 +3,8 @@ internal import WorkQueue
 
 /// `workq work --dry-run`: prints the command lines for the first waiting tasks, which it reads as `peek` does.
 struct DryRun {
+  private typealias Waiting = (tasks: [Delivery], readyCount: Int)
+
   private static let defaultTaskCount: Int = 10
 
   private let settings: Settings
@@ -17,24 +19,23 @@ struct DryRun {
     let options = try settings.work.workerOptions(for: settings.connection.queueName(), settings: settings)
     guard let command = options.command else { preconditionFailure("--dry-run is refused without a command") }
     let preview = CommandPreview(command: command, policy: options.retryPolicy)
-    let maxCount = options.limits.maxTaskCount ?? max(Self.defaultTaskCount, settings.work.batchSize ?? 0)
+    let wantedCount = options.limits.maxTaskCount ?? Self.defaultTaskCount
     var steps: [CommandPreview.Step] = []
     var firstTask: Delivery?
     var shownCount = 0
     var readyCount = 0
-    for queue in options.queues where shownCount < maxCount {
-      let waiting = try readTasks(of: queue, maxCount: maxCount - shownCount)
+    for queue in options.queues where shownCount < wantedCount {
+      let (listing, waiting) = try list(queue, taskCount: wantedCount - shownCount, with: preview)
       firstTask = firstTask ?? waiting.tasks.first
-      shownCount += waiting.tasks.count
+      shownCount += listing.taskCount
       readyCount += waiting.readyCount
-      let queueSteps = preview.steps(for: waiting.tasks, from: queue)
-      for step in queueSteps { report(step, queue: queue) }
-      steps += queueSteps
+      for step in listing.steps { report(step, queue: queue) }
+      steps += listing.steps
     }
 
     warnAboutCommand(steps: steps, firstTask: firstTask)
     if shownCount == 0 { console.warning("no task waits in \(options.quotedQueueNames)") }
-    if shownCount == maxCount, readyCount > shownCount {
+    if shownCount >= wantedCount, readyCount > shownCount {
       console.warning(
         "showed \(shownCount) of \(NumberFormat.grouped(readyCount)) waiting tasks (for more, use --count)")
     }
@@ -45,8 +46,26 @@ struct DryRun {
       message: "\(parkedCount) of \(NumberFormat.taskCount(shownCount)) would be parked without a run")
   }
 
+  /// Lists the steps for a queue's first tasks and, without `--count`, for the further tasks that fill the last batch.
+  private func list(_ queue: String, taskCount: Int, with preview: CommandPreview) throws -> (
+    CommandPreview.Listing, Waiting
+  ) {
+    // With `--count`, the worker starts an incomplete batch, too.
+    let fillsBatch = settings.work.worker.limits.maxTaskCount == nil
+    let size = fillsBatch ? settings.work.batchSize ?? 1 : 1
+    var readCount = ((taskCount - 1) / size + 1) * size
+    while true {
+      let waiting = try readTasks(of: queue, maxCount: readCount)
+      let listing = preview.listing(for: waiting.tasks, from: queue, minTaskCount: taskCount)
+      let hasMoreTasks = waiting.tasks.count == readCount && waiting.readyCount > readCount
+      guard fillsBatch, listing.endsWithIncompleteBatch, hasMoreTasks else { return (listing, waiting) }
+      // Some tasks have joined no batch, or a batch was complete by its bytes.
+      readCount *= 2
+    }
+  }
+
   /// Returns the first tasks of a queue after requeueing them, so that a slow reader of stdout keeps none from a worker.
-  private func readTasks(of queue: String, maxCount: Int) throws -> (tasks: [Delivery], readyCount: Int) {
+  private func readTasks(of queue: String, maxCount: Int) throws -> Waiting {
     var tasks: [Delivery] = []
     var readyCount = 0
     try settings.withConnection(for: "work") { connection, _ in

@@ -107,6 +107,22 @@ import Testing
     #expect(result.error.contains(/needs a command|cannot be used together/), "\(result.error)")
   }
 
+  @Test(arguments: [(12, "echo 9 10 11 12"), (11, "echo 9 10 11"), (30, "echo 9 10 11 12")])
+  func `reads on until the last batch is full or the queue ends`(count: Int, lastLine: String) throws {
+    try publish((1...count).map(String.init), to: queue)
+    let result = try dryRun("--batch", "4", "--argument", "--", "echo")
+    #expect(result.outputLines == ["echo 1 2 3 4", "echo 5 6 7 8", lastLine])
+    #expect(result.error.contains("showed 12 of") == (count > 12), "\(result.error)")
+  }
+
+  @Test func `fills the last batch although some tasks join none`() throws {
+    try Program.workq("publish", "-q", queue, "a\nb").succeed()
+    try publish((1...30).map(String.init), to: queue)
+    let result = try dryRun("--batch", "4", "--argument", "--", "echo")
+    #expect(result.outputLines.dropFirst() == ["echo 1 2 3 4", "echo 5 6 7 8", "echo 9 10 11 12"])
+    #expect(result.error.contains("showed 13 of 31"), "\(result.error)")
+  }
+
   @Test func `shows the whole of a batch of more than ten tasks`() throws {
     try publish((1...15).map(String.init), to: queue)
     try expect(

@@ -34,12 +34,19 @@ struct BatchQueue {
     self.expectsNoMoreTasks = expectsNoMoreTasks
   }
 
+  /// Returns whether a batch for at most `size` tasks takes no further task.
+  static func isComplete(taskCount: Int, byteCount: Int, size: Int) -> Bool {
+    taskCount >= size || byteCount >= maxBytes
+  }
+
   var count: Int { entries.count }
   var isFull: Bool { byteCount >= Self.maxBytes }
   /// When the first batch may start unless more tasks arrive; `past` if it has no reason to wait.
   var nextDeadline: Instant {
     guard let first = entries.first else { return .never }
-    let isComplete = first.fillDeadline == .past || entries.count >= batchSize || isFull
+    let isComplete =
+      first.fillDeadline == .past
+      || Self.isComplete(taskCount: entries.count, byteCount: byteCount, size: batchSize)
     return isComplete ? .past : max(first.fillDeadline, minFillDeadline)
   }
   var hasCompleteBatch: Bool { nextDeadline == .past }
@@ -86,7 +93,9 @@ struct BatchQueue {
     guard nextDeadline <= now, let first = entries.first else { return nil }
     var batch: [HeldTask] = []
     var batchBytes = 0
-    while batch.count < first.batchSize, batchBytes < Self.maxBytes, let next = entries.first {
+    while !Self.isComplete(taskCount: batch.count, byteCount: batchBytes, size: first.batchSize),
+      let next = entries.first
+    {
       // The command's environment names one queue, so a batch does not mix queues.
       guard next.batchSize == first.batchSize, next.task.queue === first.task.queue else { break }
       batch.append(next.task)

@@ -9,6 +9,15 @@ package struct CommandPreview {
     case park(Delivery, reason: RunResult)
   }
 
+  /// The steps for the first tasks of a queue.
+  package struct Listing {
+    package var steps: [Step] = []
+    /// The number of tasks in all steps.
+    package var taskCount: Int = 0
+    /// Whether the last step is a batch that a further task would join.
+    package var endsWithIncompleteBatch: Bool = false
+  }
+
   private struct WaitingTask: CommandTask {
     let delivery: Delivery
     let queueName: String
@@ -31,25 +40,37 @@ package struct CommandPreview {
     builder = InputBuilder(command)
   }
 
-  /// Returns the steps for the tasks of one queue, on the assumption that every batch fills up and succeeds.
-  package func steps(for deliveries: [Delivery], from queue: String) -> [Step] {
-    var steps: [Step] = []
+  /// Lists the steps for the tasks of one queue, on the assumption that every batch fills up and succeeds.
+  ///
+  /// The listing ends as soon as it has `minTaskCount` tasks and no incomplete batch.
+  package func listing(for deliveries: [Delivery], from queue: String, minTaskCount: Int) -> Listing {
+    var listing = Listing()
     var batch: [WaitingTask] = []
-    for (index, delivery) in deliveries.map(\.resettingAttemptsIfParked).enumerated() {
+    var batchBytes = 0
+    for delivery in deliveries.map(\.resettingAttemptsIfParked) {
+      if listing.taskCount >= minTaskCount, batch.isEmpty { break }
+      listing.taskCount += 1
       let task = WaitingTask(
-        delivery: delivery, queueName: queue, number: index + 1, attempt: policy.attempt(of: delivery))
+        delivery: delivery, queueName: queue, number: listing.taskCount, attempt: policy.attempt(of: delivery)
+      )
       if let reason = reasonToPark(task) {
-        steps.append(.park(delivery, reason: reason))
+        listing.steps.append(.park(delivery, reason: reason))
       } else if let size = batchSize(for: task) {
         batch.append(task)
-        guard batch.count == size else { continue }
-        steps.append(step(for: batch))
+        batchBytes += task.message.body.count
+        guard BatchQueue.isComplete(taskCount: batch.count, byteCount: batchBytes, size: size) else {
+          continue
+        }
+        listing.steps.append(step(for: batch))
         batch = []
+        batchBytes = 0
       } else {
-        steps.append(step(for: [task]))
+        listing.steps.append(step(for: [task]))
       }
     }
-    return batch.isEmpty ? steps : steps + [step(for: batch)]
+    listing.endsWithIncompleteBatch = !batch.isEmpty
+    if !batch.isEmpty { listing.steps.append(step(for: batch)) }
+    return listing
   }
 
   /// Returns why a task would not reach a process; `Planner.planRun(of:recording:)` has the worker's side of this.
