@@ -8,7 +8,9 @@ enum ShellLine {
       let text = String(octets: bytes)
       // At the start of a command, a shell would take these words for an assignment or for its own keyword.
       let isShellSyntax = index == 0 && (text.contains("=") || text == "time")
-      return Quoted.shellWord(text) == text && !isShellSyntax ? text : quoted(bytes)
+      // zsh replaces `=ls` with the path of that program.
+      let isPlain = Quoted.shellWord(text) == text && bytes.first != UInt8(ascii: "=")
+      return isPlain && !isShellSyntax ? text : quoted(bytes)
     }
     let command = words.joined(separator: " ")
     return stdin.map { "\(printfCommand(writing: $0)) | \(command)" } ?? command
