@@ -1,7 +1,7 @@
 # Completions of workq for bash: the program itself says what can follow.
 
 _workq() {
-  local current=${COMP_WORDS[COMP_CWORD]} words=() places=() offers=() isJoined='' word index
+  local current=${COMP_WORDS[COMP_CWORD]} words=() places=() offers=() isJoined='' word index offer
   # bash takes "=" and ":" for words of their own.
   for ((index = 1; index <= COMP_CWORD; index++)); do
     word=${COMP_WORDS[index]}
@@ -27,7 +27,14 @@ _workq() {
     :file | :directory)
       compopt -o filenames
       mapfile -t COMPREPLY < <(compgen "-${offers[0]:1:1}" -- "$current") ;;
-    *) mapfile -t COMPREPLY < <(compgen -W "${offers[*]%%$'\t'*}" -- "$current") ;;
+    *)
+      # "compgen -W" would expand the names of queues and the ids of tasks, which other people choose.
+      word=${words[-1]#--*=} COMPREPLY=()
+      for offer in "${offers[@]%%$'\t'*}"; do
+        [[ $offer && $offer == "$word"* ]] || continue
+        printf -v offer %q "${offer:${#word} - ${#current}}"
+        COMPREPLY+=("$offer")
+      done ;;
   esac
 }
 

@@ -9,7 +9,7 @@ extension Work {
         $ workq work -- ./resize            run a command, with the task on stdin
         $ workq work -j 8 -- ./resize       eight tasks at a time
         $ workq work --argument -- ./fetch  the task is the command's last argument
-        $ workq work -I -- convert {} small-{/}     the task is a path in arguments
+        $ workq work -I -- gzip {}          the task replaces {} in the arguments
         $ workq work --drain --wait-for-retries -- ./resize
                                             for cron: run all tasks, then exit
         $ workq work                        simulate work (1 s per dot); removes tasks
