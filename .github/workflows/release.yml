@@ -20,10 +20,11 @@ jobs:
     runs-on: ${{ matrix.runner }}
     permissions:
       contents: read
-    # The program runs on this release of Debian and later ones. 'make test-package' mounts a fresh system.
+    # The program runs on this release of Debian and later ones. 'make test-package' mounts a fresh system, and
+    # test.yml explains the other options.
     container:
       image: swift:6.3-bookworm
-      options: --privileged
+      options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
         with:

@@ -15,10 +15,11 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    # Tests mount file systems, and so do the brokers from other releases of Debian.
+    # Tests mount file systems, and so do the brokers from other releases of Debian. Without --init, process 1 is tail, which
+    # reaps no orphans, so a test would wait for their process group for ever. Only the host's /dev gets new loop devices.
     container:
       image: swift:6.3-bookworm
-      options: --privileged
+      options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
         with:
@@ -35,7 +36,7 @@ jobs:
     timeout-minutes: 45
     container:
       image: swift:6.2-bookworm
-      options: --privileged
+      options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
         with:
@@ -69,7 +70,7 @@ jobs:
     timeout-minutes: 45
     container:
       image: swift:6.3-bookworm
-      options: --privileged
+      options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
         with:

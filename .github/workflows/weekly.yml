@@ -1,4 +1,5 @@
 # The tests that are too slow for each change, or need a machine of their own. Tests/Reliability.md explains them.
+# test.yml explains the options of the containers.
 name: weekly
 
 on:
@@ -15,7 +16,7 @@ jobs:
     timeout-minutes: 60
     container:
       image: swift:6.3-bookworm
-      options: --privileged
+      options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
         with:
@@ -36,7 +37,7 @@ jobs:
     # Tests mount file systems, and ThreadSanitizer may have to turn off the randomisation of addresses.
     container:
       image: swift:6.3-bookworm
-      options: --privileged
+      options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
         with:
