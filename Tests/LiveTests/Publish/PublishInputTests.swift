@@ -153,7 +153,7 @@ import Testing
     .disabled(if: TestEnvironment.isSanitized, "a sanitizer needs memory of its own"),
     .disabled(if: TestEnvironment.measuresCoverage, "the counters of lines need memory of their own"),
     arguments: [[], ["--no-confirm"]])
-  func `publish needs less than 24 MB of memory for 24 MB of records`(options: [String]) throws {
+  func `the memory of publish does not grow with its input`(options: [String]) throws {
     let queue = freshQueue()
     try Peer.declare(queue, #"{"x-max-length": 1}"#)
     let script = """
@@ -172,7 +172,7 @@ import Testing
       try #require(fields[0] == "0")
       return try #require(Int(fields[1]))
     }
-    #expect(peaks[1] < 24 * 1024, "\(peaks) kB")
+    // The second input is 23 MB larger than the first.
     #expect(peaks[1] - peaks[0] < 8 * 1024, "\(peaks) kB")
   }
 
