@@ -17,13 +17,17 @@ import Testing
     }
     let hasICU = try Program("/bin/grep", ["--quiet", "icudt", TestEnvironment.binary]).run()
     #expect(hasICU.status == 1, "ICU's data is in it")
+    // The metadata of a module's types has the module's name, also in a stripped binary.
+    let hasEssentials = try Program("/bin/grep", ["--quiet", "FoundationEssentials", TestEnvironment.binary])
+      .run()
+    #expect(hasEssentials.status == 1, "FoundationEssentials is in it")
   }
 
-  /// The binary has 16.7 MB, and FoundationEssentials would add 5 MB.
+  /// The limit leaves room for new code beside today's 17 MB, but not for the 5 MB of FoundationEssentials.
   @Test(.disabled(if: ProcessInfo.processInfo.environment["LINK"] == "dynamic"))
-  func `the static binary is smaller than 17 MB`() throws {
+  func `the static binary is smaller than 20 MB`() throws {
     let attributes = try FileManager.default.attributesOfItem(atPath: TestEnvironment.binary)
-    #expect(try #require(attributes[.size] as? Int) < 17_000_000)
+    #expect(try #require(attributes[.size] as? Int) < 20_000_000)
   }
 
   @Test func `make install puts all files below DESTDIR and PREFIX, and uninstall removes them`() throws {
