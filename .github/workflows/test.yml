@@ -30,12 +30,12 @@ jobs:
       - if: github.event_name != 'pull_request'
         run: ONLY_INSTALLED=1 .ci/run
 
-  # SwiftPM's own commands, with the oldest Swift that the README promises. Tests that need a broker are skipped.
+  # SwiftPM's own commands, without make's flags. Tests that need a broker are skipped.
   swiftpm:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:
-      image: swift:6.2-bookworm
+      image: swift:6.3-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1

@@ -1,0 +1,59 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// The oldest Swift that workq promises is the one with which CI builds it.
+@Suite(.live) struct SwiftVersionTests {
+  private static func text(_ path: String) throws -> String {
+    try String(contentsOfFile: "\(TestEnvironment.repository)/\(path)", encoding: .utf8)
+  }
+
+  private static func oldestVersion() throws -> Substring {
+    try #require(text("Package.swift").firstMatch(of: /swift-tools-version: (\S+)/)).1
+  }
+
+  @Test(arguments: [
+    "README.md", "CONTRIBUTING.md", "docs/install.md", "Containerfile", ".github/workflows/test.yml",
+    ".github/workflows/weekly.yml", ".github/workflows/release.yml",
+  ])
+  func `a page or an image names the version of the manifest`(path: String) throws {
+    let named = try Self.text(path).matches(of: #/(?:swift:|Swift |swift\.org/install/\) )(\d+\.\d+)/#)
+    let oldest = try Self.oldestVersion()
+    #expect(Set(named.map(\.1)) == [oldest])
+  }
+
+  @Test(arguments: ["demo", "test"], ["5.10.1", "6.2.3"])
+  func `make refuses an older Swift in one line`(target: String, version: String) throws {
+    let result = try Self.run(["make", "--no-print-directory", target], withSwift: version)
+    let oldest = try Self.oldestVersion()
+    #expect(result.status != 0)
+    #expect(result.output == "")
+    #expect(
+      result.error.split(separator: "\n").filter { !$0.hasPrefix("make: *** ") } == [
+        "workq: Swift \(oldest) or later is needed, and PATH has \(version) (see https://www.swift.org/install/)"
+      ])
+  }
+
+  @Test(arguments: ["6.3", "6.3.1", "6.4-dev", "6.10", "10.0"])
+  func `the promised Swift and later ones are accepted`(version: String) throws {
+    let result = try Self.run(["Tests/Scripts/install-packages", "--missing"], withSwift: version)
+    #expect(result.status == 0, "\(result.error)")
+  }
+
+  /// Runs a command in the repository, with a `swift` that only prints this version.
+  private static func run(_ command: [String], withSwift version: String) throws -> Program.Result {
+    let tools = FileManager.default.temporaryDirectory.appending(path: "workq-swift-\(UUID().uuidString)")
+    try FileManager.default.createDirectory(at: tools, withIntermediateDirectories: true)
+    defer { try? FileManager.default.removeItem(at: tools) }
+    // The shell writes the file. A child of another test could inherit a descriptor of this process, and cause ETXTBSY.
+    let script = #"""
+      printf '#!/bin/sh\necho "Swift version %s (swift-RELEASE)"\n' "$VERSION" >"$0/swift"
+      chmod +x "$0/swift" && cd "$REPOSITORY" && PATH=$0:/usr/bin:/bin exec "$@"
+      """#
+    var program = Program("/bin/sh", ["-c", script, tools.path] + command)
+    program.environment = [
+      "PATH": "/usr/bin:/bin", "VERSION": version, "REPOSITORY": TestEnvironment.repository,
+    ]
+    return try program.run()
+  }
+}
