@@ -21,6 +21,8 @@ struct Example: CustomTestStringConvertible, Sendable {
   let steps: [Step]
 
   var testDescription: String { place }
+  /// Whether it shows the output at a terminal, which `ReadmeTests` compares, because `run(at:)` has none.
+  var showsTerminal: Bool { place.hasPrefix("README.md:") }
   /// The queues that its commands name.
   var queues: Set<String> {
     let commands = ([preparation] + steps.map(\.command)).joined(separator: "\n")
@@ -117,7 +119,7 @@ extension Example {
     let tools = URL(filePath: TestEnvironment.binary).deletingLastPathComponent().path
     shell.environment = [
       "HOME": home.path, "PATH": "\(tools):/usr/local/bin:/usr/bin:/bin", "AMQP_URL": url,
-      "LC_ALL": "C.UTF-8",
+      "LC_ALL": "C.UTF-8", "TMPDIR": root.path,
     ]
     let result = try shell.run()
     let outputs = steps.indices.map { number in

@@ -11,6 +11,7 @@ import Testing
     // The virtual host of a failed example is not reused, because the example's programs may still be running.
     if result.status == 0 { try host.giveBack() }
     #expect(result.status == 0, "\(result.error)\(outputs.flatMap(\.stderr).joined(separator: "\n"))")
+    guard !example.showsTerminal else { return }
     for (step, output) in zip(example.steps, outputs) where !step.shown.isEmpty {
       let (printed, messages) = Self.split(step.shown)
       let (errors, said) = Self.split(output.stderr)
