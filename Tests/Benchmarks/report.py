@@ -101,34 +101,35 @@ def write(results, directory, picture):
 
 
 # The picture of docs/speed.md: a title, and for each bar its name and where its figure is: a row of results.json, by the
-# beginning of what it says, and a side of the row.
+# beginning of what it says, and a side of the row. A name has every option that its figure needs, and * if the program does
+# not wait for confirms.
 GROUPS = [
     (
         "Publish one task (less is better)",
         [
             ("workq", "one task, confirmed / amqp-publish -p, unconfirmed", "ours"),
-            ("amqp-publish *", "one task, confirmed / amqp-publish -p, unconfirmed", "theirs"),
-            ("pika", "one task / pika's new_task.py", "theirs"),
+            ("amqp-publish -p *", "one task, confirmed / amqp-publish -p, unconfirmed", "theirs"),
+            ("pika *", "one task / pika's new_task.py", "theirs"),
         ],
     ),
     (
         "Publish one task, 20 ms from the broker (less is better)",
         [
             ("workq", "one task, confirmed / amqp-publish -p, 20 ms away", "ours"),
-            ("amqp-publish *", "one task, confirmed / amqp-publish -p, 20 ms away", "theirs"),
+            ("amqp-publish -p *", "one task, confirmed / amqp-publish -p, 20 ms away", "theirs"),
         ],
     ),
     (
         "Publish 100,000 lines (tasks per second)",
         [
-            ("workq", "100,000 lines of 16 bytes / amqp-publish", "ours"),
-            ("amqp-publish -l *", "100,000 lines of 16 bytes / amqp-publish", "theirs"),
+            ("workq --lines", "100,000 lines of 16 bytes / amqp-publish", "ours"),
+            ("amqp-publish -p -l *", "100,000 lines of 16 bytes / amqp-publish", "theirs"),
         ],
     ),
     (
-        "Receive, prefetch 100 (tasks per second)",
+        "Receive without a command, prefetch 100 (tasks per second)",
         [
-            ("workq", "tasks, prefetch 100 / pika's worker.py", "ours"),
+            ("workq --prefetch 100", "tasks, prefetch 100 / pika's worker.py", "ours"),
             ("pika", "tasks, prefetch 100 / pika's worker.py", "theirs"),
         ],
     ),
@@ -137,8 +138,8 @@ GROUPS = [
         [
             ("workq", "  … work -- cat / amqp-consume -p 1 cat", "ours"),
             ("amqp-consume -p 1", "  … work -- cat / amqp-consume -p 1 cat", "theirs"),
-            ("workq --resident", "work --resident --window 100, in C / no command", "ours"),
-            ("workq --batch 500", "work --batch 500 -- cat / no command", "ours"),
+            ("workq --resident --window 100 (C command)", "work --resident --window 100, in C / no command", "ours"),
+            ("workq --batch 500 --prefetch 1000", "work --batch 500 -- cat / no command", "ours"),
         ],
     ),
 ]

@@ -22,7 +22,7 @@ unset border
 unset xtics
 set ytics scale 0 nomirror
 set style fill solid noborder
-set lmargin at screen 0.3
+set lmargin at screen 0.6
 set rmargin at screen 0.97
 set label 1 '{/:Bold workq beside amqp-tools and pika}' at screen 0.02, 1 - 28 / height font ',24'
 set label 2 about at screen 0.02, 40 / height font ',16' textcolor rgb '#555555'
@@ -36,7 +36,7 @@ do for [group = 0:4] {
   set tmargin at screen place / height
   set bmargin at screen (place - size) / height
   place = place - size - gap
-  set xrange [0 : most[group + 1] * 1.35]
+  set xrange [0 : most[group + 1] * 1.5]
   set yrange [bars[group + 1] - 0.5 : -0.5]
   plot data index group using 2:0:(0):2:($0 - 0.36):($0 + 0.36):3:ytic(1) with boxxyerror linecolor rgb variable, \
        '' index group using ($2 + most[group + 1] * 0.015):0:4 with labels left
