@@ -1,4 +1,4 @@
-"""How programs are compared: in turns, by their medians, against a target."""
+"""How programs are compared: in turns, by the median of the turns' results, against a target."""
 
 import statistics
 from dataclasses import dataclass, field
@@ -80,7 +80,8 @@ class Contest:
         values = sorted(claim.value(*pair) for pair in zip(ours, theirs))
         row["ours"] = statistics.median(ours)
         row["theirs"] = statistics.median(theirs) if claim.theirs else None
-        row["value"] = claim.value(row["ours"], row["theirs"])
+        # The two medians can come from turns under different load, so their ratio can lie outside the quartiles.
+        row["value"] = statistics.median(values)
         row["quartiles"] = [values[len(values) // 4], values[-1 - len(values) // 4]]
         met = claim.is_met_by(row["value"])
         return row | {"verdict": "for information" if met is None else "met" if met else "missed"}

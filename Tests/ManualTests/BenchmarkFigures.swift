@@ -32,23 +32,30 @@ struct BenchmarkFigures: Decodable {
 
   private var processors: String { "\(machine.processors) cores (\(machine.processor))" }
 
-  /// For each quoted figure, the text that precedes it and the beginning of the name of its row.
+  /// For each figure of the README, the text that precedes it, its command, and the beginning of the name of its row.
   private static let quoted = [
-    ("A worker that starts the command for each task runs ", "work -- cat / "),
     (
-      "If the command keeps running (`--resident --window 100`), the worker runs ",
-      "work --resident --window 100, in C / "
+      words: "A worker that starts the command for each task runs ", command: "`workq work -- cat`",
+      row: "work -- cat / "
     ),
-    ("or in Python ", "  … in Python / "),
+    (
+      words: "If the command keeps running (`--resident --window 100`), the worker runs ",
+      command: "`workq work --resident --window 100 -- ./resident`, in C",
+      row: "work --resident --window 100, in C / "
+    ),
+    (
+      words: "or in Python ", command: "`workq work --resident --window 100 -- python3 -c …`",
+      row: "  … in Python / "
+    ),
   ]
 
   /// The rows for users: the job, the other program, and the key and a part of the name of the benchmark's row.
   private static let comparisons = [
     ("publish one task", "C limit", "one", "workq / C limit"),
-    ("", "`amqp-publish`", "one", "/ amqp-publish"),
+    ("", "`amqp-publish -p`", "one", "/ amqp-publish"),
     ("", "pika", "pika", "one task / pika"),
     ("publish 100,000 lines", "C limit", "lines-16", "confirmed / C limit"),
-    ("", "`amqp-publish -l`", "lines-16", "bytes / amqp-publish"),
+    ("", "`amqp-publish -p -l`", "lines-16", "bytes / amqp-publish"),
     ("receive, prefetch 1", "C limit", "tasks-1", "prefetch 1 / C limit"),
     ("", "pika", "tasks-1", "prefetch 1 / pika"),
     ("receive, prefetch 100", "C limit, one acknowledgement for 50", "tasks-100", "half of them"),
@@ -65,10 +72,15 @@ struct BenchmarkFigures: Decodable {
     return try decoder.decode(BenchmarkFigures.self, from: Data(contentsOf: URL(filePath: path)))
   }
 
+  /// Returns workq's figure in the row whose name begins with this text.
+  private func figure(of row: String) throws -> Double {
+    try #require(rows.first { $0.what.hasPrefix(row) }).ours
+  }
+
   func inserted(into text: String) throws -> String {
     var text = text
-    for (words, row) in Self.quoted {
-      let value = try #require(rows.first { $0.what.hasPrefix(row) }).ours
+    for (words, _, row) in Self.quoted {
+      let value = try figure(of: row)
       let start = try #require(text.firstRange(of: words), "the text does not say '\(words)'").upperBound
       let end = try #require(text[start...].firstIndex { !$0.isNumber && $0 != "," })
       text.replaceSubrange(start..<end, with: Self.rounded(value))
@@ -99,23 +111,29 @@ struct BenchmarkFigures: Decodable {
     ] + rows.map { "| \(Self.cells(of: $0).joined(separator: " | ")) |" }
   }
 
-  /// Returns the rows for users as a Markdown table, followed by the conditions of the measurement.
-  func comparisonTable() throws -> [String] {
+  /// Returns the comparisons and the README's figures as Markdown tables, followed by the conditions of the measurement.
+  func tablesForUsers() throws -> [String] {
+    try comparisonTable() + [""] + quotedTable() + [""] + conditions().components(separatedBy: "\n")
+  }
+
+  private func comparisonTable() throws -> [String] {
     let lines = try Self.comparisons.map { job, other, key, name in
       let row = try #require(rows.first { $0.key == key && $0.what.contains(name) }, "no row '\(name)'")
-      let theirs = try #require(row.theirs)
-      let speed = row.unit == "ms" ? theirs / row.ours : row.ours / theirs
-      let figures = [row.ours, theirs].map { value in
+      let figures = try [row.ours, #require(row.theirs)].map { value in
         (value >= 100 ? Self.number(value) : String(format: "%.1f", value)) + Self.unit(of: row)
       }
-      let ratio = String(format: speed >= 10 ? "%.0f×" : "%.2f×", speed)
-      return
-        "| \(job) | \(other) | \(figures.joined(separator: " | ")) | \(speed < 1 ? "**\(ratio)**" : ratio) |"
+      let speed = RelativeSpeed(ratio: row.value, quartiles: row.quartiles, isOfTimes: row.unit == "ms")
+      return "| \(([job, other] + figures + speed.cells).joined(separator: " | ")) |"
     }
-    let header = [
-      "| job | beside | workq | the other | workq's speed (**behind**) |", "|---|---|--:|--:|--:|",
-    ]
-    return try header + lines + [""] + conditions().components(separatedBy: "\n")
+    return [
+      "| job | beside | workq | the other | workq's speed | quartiles | workq is |",
+      "|---|---|--:|--:|--:|--:|---|",
+    ] + lines
+  }
+
+  private func quotedTable() throws -> [String] {
+    let lines = try Self.quoted.map { try "| \($0.command) | \(Self.rounded(figure(of: $0.row))) |" }
+    return ["| worker | tasks per second |", "|---|--:|"] + lines
   }
 
   /// Returns a row's unit as it follows a number.
@@ -157,4 +175,30 @@ struct BenchmarkFigures: Decodable {
   private static func grouped(_ number: Int) -> String {
     number < 1000 ? "\(number)" : "\(number / 1000),\("\(1000 + number % 1000)".dropFirst())"
   }
+}
+
+/// How many times as fast as another program workq is.
+struct RelativeSpeed {
+  private let median: Double
+  private let quartiles: [Double]
+
+  /// Takes a ratio of workq's figure to the other program's, which for times is the inverse of the speed.
+  init(ratio: Double, quartiles: [Double], isOfTimes: Bool) {
+    median = isOfTimes ? 1 / ratio : ratio
+    self.quartiles = isOfTimes ? quartiles.reversed().map { 1 / $0 } : quartiles
+  }
+
+  /// The speed, its quartiles and the verdict, as cells of a table.
+  var cells: [String] {
+    ["\(Self.text(median))×", quartiles.map(Self.text).joined(separator: "–"), verdict]
+  }
+
+  /// A row is ahead or behind only if both quartiles are on that side of 1.
+  private var verdict: String {
+    if quartiles.allSatisfy({ $0 > 1 }) { return "ahead" }
+    if quartiles.allSatisfy({ $0 < 1 }) { return "**behind**" }
+    return "level"
+  }
+
+  private static func text(_ speed: Double) -> String { String(format: speed >= 10 ? "%.0f" : "%.2f", speed) }
 }

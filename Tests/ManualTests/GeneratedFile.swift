@@ -35,7 +35,7 @@ struct GeneratedFile: Sendable {
   }
 
   /// The page for users, which has some rows of the last complete run of `make bench`.
-  private static let speed = results(in: "docs/speed.md") { try $0.comparisonTable() }
+  private static let speed = results(in: "docs/speed.md") { try $0.tablesForUsers() }
 
   /// The benchmarks page, which has all rows of that run.
   private static let benchmarks = results(in: "Tests/Benchmarks/README.md") { try $0.table() }
