@@ -130,10 +130,16 @@ extension Example {
 
   private func script(in root: String) -> String {
     let steps = steps.enumerated().map { number, step in
-      "{\n\(step.command)\n} >'\(root)/\(number).out' 2>'\(root)/\(number).err'\n"
+      "{\n\(Self.atTerminalIfStatus(step.command))\n} >'\(root)/\(number).out' 2>'\(root)/\(number).err'\n"
     }
     // The script waits for its background jobs, and hangs if one does not exit.
     return "cd \"$HOME\"\n\(preparation)\n\(steps.joined())wait\n"
+  }
+
+  /// Gives a plain `workq status` a terminal, because the docs show the table that a person sees.
+  private static func atTerminalIfStatus(_ command: String) -> String {
+    guard command.wholeMatch(of: #/workq status( \w+)*/#) != nil else { return command }
+    return "script -qec '\(command)' /dev/null </dev/null >screen; tr -d '\\r' <screen"
   }
 
   private static func lines(_ file: URL) -> [String] {
