@@ -29,7 +29,8 @@ package final class CSVReader {
   private let options: CSVOptions
   /// The inputs that have not been read to their end, beginning with the one that is being read.
   private var inputs: ArraySlice<RecordReader.Input>
-  private var chunks: RecordReader
+  /// The reader of the first of `inputs`, or nil before that input is opened.
+  private var chunks: ChunkReader?
   private var parser: CSVParser
   /// The header of the first table, with `CSVOptions.keepsText`.
   private var commonHeader: CSVHeader?
@@ -44,7 +45,6 @@ package final class CSVReader {
   package init(_ inputs: [RecordReader.Input], options: CSVOptions) {
     self.options = options
     self.inputs = inputs[...]
-    chunks = RecordReader(Array(inputs.prefix(1)), delimiter: [])
     parser = CSVParser(options: options, inputName: inputs.first?.displayName ?? "")
   }
 
@@ -56,31 +56,35 @@ package final class CSVReader {
   /// A table that is refused counts as unreadable.
   package func next(bufferedOnly: Bool = false) -> RecordReader.ReadResult {
     while records.isEmpty, !bufferedOnly, let input = inputs.first {
-      let result = chunks.next(inChunks: true)
-      guard case .record(let chunk) = result else {
-        assert(result != .end, "an input must end with an empty chunk")
-        if case .unreadable = result { startNextInput() }
-        return result
-      }
-      do throws(CSVRefusal) {
-        try parse(chunk)
+      do throws(AMQPError) {
+        let reader = if let chunks { chunks } else { try ChunkReader(opening: input) }
+        chunks = reader
+        guard let chunk = try reader.read() else { return .wouldBlock(descriptor: reader.descriptor) }
+        try parse(chunk, of: input)
+        if chunk.isEmpty {
+          startNextInput()
+        } else if records.isEmpty {
+          // The caller gets a turn for signals and heartbeats, however long the input goes on without a record.
+          return .wouldBlock(descriptor: reader.descriptor)
+        }
       } catch {
         startNextInput()
-        let operation = "read \(input.displayName) as a table"
-        return .unreadable(input, AMQPError(.invalidMessage, operation: operation, detail: error.reason))
+        return .unreadable(input, error)
       }
-      if chunk.isEmpty { startNextInput() }
-      // The caller gets a turn for signals and heartbeats, however long the input goes on without a record.
-      if records.isEmpty, let descriptor = chunks.descriptor { return .wouldBlock(descriptor: descriptor) }
     }
     guard let record = records.popFirst() else { return .end }
     lastContent = record.content
     return .record(record.text)
   }
 
-  private func parse(_ chunk: [UInt8]) throws(CSVRefusal) {
+  private func parse(_ chunk: [UInt8], of input: RecordReader.Input) throws(AMQPError) {
     bytesRead += chunk.count
-    records = try parser.parse(chunk)[...]
+    do throws(CSVRefusal) {
+      records = try parser.parse(chunk)[...]
+    } catch {
+      throw AMQPError(
+        .invalidMessage, operation: "read \(input.displayName) as a table", detail: error.reason)
+    }
     guard let header = parser.header else { return }
     if columns != header.requiredNames { columns = header.requiredNames }
     if options.keepsText, commonHeader == nil { commonHeader = header }
@@ -88,7 +92,7 @@ package final class CSVReader {
 
   private func startNextInput() {
     inputs = inputs.dropFirst()
-    chunks = RecordReader(Array(inputs.prefix(1)), delimiter: [])
+    chunks = nil
     parser = CSVParser(
       options: options, inputName: inputs.first?.displayName ?? "", commonHeader: commonHeader)
   }

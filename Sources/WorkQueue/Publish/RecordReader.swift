@@ -1,9 +1,8 @@
 package import AMQP
-internal import Glibc
 package import SystemSupport
 
 /// Reads records from a list of inputs, one input after the other, without blocking.
-package struct RecordReader: ~Copyable {
+package struct RecordReader {
   package enum Input: Equatable, Sendable {
     case standardInput
     case file(FilePath)
@@ -29,11 +28,6 @@ package struct RecordReader: ~Copyable {
     case unreadable(Input, AMQPError)
   }
 
-  private struct OpenInput {
-    let input: Input
-    let descriptor: Int32
-  }
-
   /// How the bytes of the open input reach the splitter.
   private enum Decoding {
     /// The input is text, and its first chunk will show whether it is UTF-16.
@@ -43,23 +37,16 @@ package struct RecordReader: ~Copyable {
     case unchanged
   }
 
-  /// The result of one read(2).
-  private enum ChunkResult {
-    case bytes
-    case endOfInput
-    case failed(errno: Int32)
-  }
-
   /// The highest `max_message_size` that RabbitMQ can be given (`MAX_MSG_SIZE` in rabbit.hrl).
   package static let maxRecordSize: Int = 512 << 20
-  private static let chunkSize: Int = 65_536
 
   /// The inputs that have not been opened yet.
   private var inputs: Fifo<Input>
   /// The delimiter of records, without which each input is one record.
   private let delimiter: [UInt8]
   private let sizeLimit: Int
-  private var openInput: OpenInput?
+  /// The reader of the open input, or nil between two inputs.
+  private var chunks: ChunkReader?
   private var splitter: RecordSplitter
   private var decoding: Decoding = .unchanged
   private var utf16Buffer: [UInt8] = []
@@ -73,69 +60,12 @@ package struct RecordReader: ~Copyable {
     splitter = RecordSplitter(delimiter: delimiter)
   }
 
-  deinit {
-    if let current = openInput, current.input != .standardInput { close(current.descriptor) }
-  }
-
-  /// The descriptor of the input that is being read.
-  var descriptor: Int32? { openInput?.descriptor }
-
   /// Returns the next record, and reads as much input for it as is available.
-  ///
-  /// With `inChunks`, a reader without a delimiter returns the bytes of each read(2), and no bytes at an input's end.
-  package mutating func next(inChunks: Bool = false) -> ReadResult {
+  package mutating func next() -> ReadResult {
     while true {
       if let record = splitter.next() { return .record(record) }
-      guard let current = openInput else {
-        if let record = splitter.takeRemainder() { return .record(record) }
-        guard let input = popInput() else { return .end }
-        switch input {
-        case .record(let bytes):
-          return .record(bytes)
-        case .standardInput:
-          openInput = OpenInput(input: input, descriptor: STDIN_FILENO)
-        case .file(let path):
-          do throws(FileError) {
-            openInput = OpenInput(input: input, descriptor: try Self.open(path))
-          } catch {
-            return unreadableResult(for: input, errno: error.code)
-          }
-        }
-        continue
-      }
-      if let reason = overflowReason {
-        closeInput(current)
-        splitter = RecordSplitter(delimiter: delimiter)
-        utf16Buffer = []
-        let operation = "read \(current.input.displayName) to its end"
-        return .unreadable(current.input, AMQPError(.tooLarge, operation: operation, detail: reason))
-      }
-      // A poll(2) that a signal interrupts counts as not ready. Otherwise read(2) could block, and the signal would
-      // have no effect.
-      guard isReady(current.descriptor, for: POLLIN) else {
-        return .wouldBlock(descriptor: current.descriptor)
-      }
-      switch readChunk(from: current.descriptor) {
-      case .bytes:
-        if inChunks, let chunk = splitter.takeRemainder() { return .record(chunk) }
-      case .failed(EAGAIN):
-        break  // Another process has read the bytes that poll(2) announced.
-      case .failed(EINTR):
-        return .wouldBlock(descriptor: current.descriptor)
-      case .failed(let code):
-        closeInput(current)
-        _ = splitter.takeRemainder()
-        return unreadableResult(for: current.input, errno: code)
-      case .endOfInput:
-        closeInput(current)
-        // Without a delimiter, an empty input is a record, too.
-        if delimiter.isEmpty { return .record(splitter.takeRemainder() ?? []) }
-        guard decoding == .utf16 else { break }
-        let converted = TextEncoding.transcodeToUTF8(utf16: utf16Buffer)
-        utf16Buffer = []
-        guard let converted else { return unreadableResult(for: current.input, errno: EILSEQ) }
-        unsafe converted.withUnsafeBytes { unsafe splitter.append($0) }
-      }
+      let result = if let chunks { readChunk(from: chunks) } else { advanceToNextInput() }
+      if let result { return result }
     }
   }
 
@@ -152,17 +82,21 @@ package struct RecordReader: ~Copyable {
     EventLoop.wait(for: [descriptor, Interruption.connectDescriptor], until: deadline)
   }
 
-  /// The reason to give up the open input, which might otherwise fill the memory, or nil within the size limit.
-  private var overflowReason: String? {
-    if utf16Buffer.count > sizeLimit {
-      return "more than \(sizeLimit >> 20) MiB of UTF-16 (convert it with iconv -f UTF-16 -t UTF-8)"
+  // MARK: Between two inputs
+
+  /// Returns the record after the last delimiter of the input that has ended, or else opens the next input.
+  ///
+  /// - Returns: The result for `next()`, or nil if an input was opened.
+  private mutating func advanceToNextInput() -> ReadResult? {
+    if let record = splitter.takeRemainder() { return .record(record) }
+    guard let input = popInput() else { return .end }
+    if case .record(let bytes) = input { return .record(bytes) }
+    do throws(AMQPError) {
+      chunks = try ChunkReader(opening: input)
+      return nil
+    } catch {
+      return .unreadable(input, error)
     }
-    // The pending bytes may end with a part of the delimiter.
-    guard splitter.pendingBytes.count > sizeLimit + delimiter.count else { return nil }
-    let sample = splitter.pendingBytes.prefix(Self.chunkSize)
-    let hasLines = sample.contains(UInt8(ascii: "\n")) && !sample.contains(0)
-    return "a record is larger than \(sizeLimit >> 20) MiB, which RabbitMQ never accepts"
-      + (hasLines ? " (for one task per line, use --lines)" : "")
   }
 
   /// Removes the next input from the list, counts it, and resets the decoding for it.
@@ -170,54 +104,74 @@ package struct RecordReader: ~Copyable {
     guard let input = inputs.popFirst() else { return nil }
     openedInputCount += 1
     decoding = splitter.isText ? .undecided : .unchanged
-    utf16Buffer = []
     return input
   }
 
-  /// Opens a file for reading, and returns its descriptor.
-  private static func open(_ path: FilePath) throws(FileError) -> Int32 {
-    // Without O_NONBLOCK, opening a FIFO would wait for its first writer.
-    var descriptor = unsafe Glibc.open(path.cString, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-    if descriptor < 0, errno == EAGAIN {
-      // A file server has a lease on the file, and gives it up only for an open(2) that waits.
-      descriptor = unsafe Glibc.open(path.cString, O_RDONLY | O_CLOEXEC)
-    }
-    guard descriptor >= 0 else { throw FileError(path: path, code: errno) }
-    return descriptor
-  }
+  // MARK: Within an input
 
-  private mutating func closeInput(_ current: OpenInput) {
-    if current.input != .standardInput { close(current.descriptor) }
-    openInput = nil
-  }
-
-  private func unreadableResult(for input: Input, errno code: Int32) -> ReadResult {
-    let operation = "read \(input.displayName)"
-    guard code == EILSEQ else {
-      return .unreadable(input, AMQPError(errno: code, kind: .badFile, operation: operation))
-    }
-    let detail = "only its beginning is UTF-16; save all of it as UTF-8"
-    return .unreadable(input, AMQPError(.badFile, operation: operation, detail: detail))
-  }
-
-  /// Makes one read(2), and appends the bytes to the splitter or to `utf16Buffer`.
-  private mutating func readChunk(from descriptor: Int32) -> ChunkResult {
-    unsafe withUnsafeTemporaryAllocation(byteCount: Self.chunkSize, alignment: 16) { memory in
-      let count = unsafe Glibc.read(descriptor, memory.baseAddress, Self.chunkSize)
-      guard count >= 0 else { return .failed(errno: errno) }
-      let bytes = unsafe UnsafeRawBufferPointer(rebasing: memory[..<count])
-      bytesRead += count
-      if decoding == .undecided {
-        let hasUTF16ByteOrderMark =
-          unsafe bytes.starts(with: [0xff, 0xfe]) || bytes.starts(with: [0xfe, 0xff])
-        decoding = hasUTF16ByteOrderMark ? .utf16 : .unchanged
+  /// Reads one chunk of the open input, and closes the input at its end or after an error.
+  ///
+  /// - Returns: The result for `next()`, or nil if the splitter may have a record now.
+  private mutating func readChunk(from chunks: ChunkReader) -> ReadResult? {
+    do throws(AMQPError) {
+      try checkSizeLimit(of: chunks.input)
+      guard let chunk = try chunks.read() else { return .wouldBlock(descriptor: chunks.descriptor) }
+      guard chunk.isEmpty else {
+        append(chunk)
+        return nil
       }
-      if decoding == .utf16 {
-        unsafe utf16Buffer.append(contentsOf: bytes)
-      } else {
-        unsafe splitter.append(bytes)
-      }
-      return count > 0 ? .bytes : .endOfInput
+      if decoding == .utf16 { try moveUTF16ToSplitter(of: chunks.input) }
+      closeInput()
+      // Without a delimiter, the whole input is the record, even if it is empty.
+      return delimiter.isEmpty ? .record(splitter.takeRemainder() ?? []) : nil
+    } catch {
+      closeInput()
+      splitter = RecordSplitter(delimiter: delimiter)
+      return .unreadable(chunks.input, error)
     }
+  }
+
+  private mutating func closeInput() {
+    chunks = nil
+    utf16Buffer = []
+  }
+
+  /// Appends a chunk to the splitter, or to `utf16Buffer` if the input begins with a byte order mark of UTF-16.
+  private mutating func append(_ chunk: [UInt8]) {
+    if decoding == .undecided {
+      decoding = chunk.starts(with: [0xff, 0xfe]) || chunk.starts(with: [0xfe, 0xff]) ? .utf16 : .unchanged
+    }
+    if decoding == .utf16 {
+      utf16Buffer += chunk
+    } else {
+      unsafe chunk.withUnsafeBytes { unsafe splitter.append($0) }
+    }
+  }
+
+  /// Converts a complete input in UTF-16, and gives the text to the splitter.
+  private mutating func moveUTF16ToSplitter(of input: Input) throws(AMQPError) {
+    guard let text = TextEncoding.transcodeToUTF8(utf16: utf16Buffer) else {
+      let detail = "only its beginning is UTF-16; save all of it as UTF-8"
+      throw AMQPError(.badFile, operation: "read \(input.displayName)", detail: detail)
+    }
+    utf16Buffer = []
+    unsafe text.withUnsafeBytes { unsafe splitter.append($0) }
+  }
+
+  /// Throws if the open input must be given up, because it might otherwise fill the memory.
+  private func checkSizeLimit(of input: Input) throws(AMQPError) {
+    var operation: String { "read \(input.displayName) to its end" }
+    guard utf16Buffer.count <= sizeLimit else {
+      let detail = "more than \(sizeLimit >> 20) MiB of UTF-16 (convert it with iconv -f UTF-16 -t UTF-8)"
+      throw AMQPError(.tooLarge, operation: operation, detail: detail)
+    }
+    // The pending bytes may end with a part of the delimiter.
+    guard splitter.pendingBytes.count > sizeLimit + delimiter.count else { return }
+    let sample = splitter.pendingBytes.prefix(ChunkReader.chunkSize)
+    let hasLines = sample.contains(UInt8(ascii: "\n")) && !sample.contains(0)
+    let detail =
+      "a record is larger than \(sizeLimit >> 20) MiB, which RabbitMQ never accepts"
+      + (hasLines ? " (for one task per line, use --lines)" : "")
+    throw AMQPError(.tooLarge, operation: operation, detail: detail)
   }
 }
