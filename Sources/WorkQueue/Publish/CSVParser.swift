@@ -3,18 +3,6 @@ struct CSVRefusal: Error, Equatable {
   let reason: String
 }
 
-/// A row of a table below its header.
-package struct CSVRecord: Equatable {
-  package enum Content: Equatable {
-    case object(json: [UInt8])
-    case malformed(reason: String)
-  }
-
-  let content: Content
-  /// The row for a table with the first input's header, or no bytes without `CSVOptions.keepsText`.
-  let text: [UInt8]
-}
-
 /// Turns the bytes of one table into records.
 ///
 /// 1. A fault in the header refuses the table.
@@ -45,8 +33,8 @@ struct CSVParser {
   }
 
   /// Returns the records that the next chunk completes; an empty chunk is the end of the table.
-  mutating func parse(_ chunk: [UInt8]) throws(CSVRefusal) -> [CSVRecord] {
-    var records: [CSVRecord] = []
+  mutating func parse(_ chunk: [UInt8]) throws(CSVRefusal) -> [InputRecord] {
+    var records: [InputRecord] = []
     var unread = transcoder.transcode(chunk)[...]
     while scanner.scan(&unread) {
       if let record = try read(scanner.row) { records.append(record) }
@@ -67,7 +55,7 @@ struct CSVParser {
   }
 
   /// Reads a complete row, and returns its record if it has one.
-  private mutating func read(_ row: CSVRow) throws(CSVRefusal) -> CSVRecord? {
+  private mutating func read(_ row: CSVRow) throws(CSVRefusal) -> InputRecord? {
     guard !isEmpty(row) else { return nil }
     guard let header else {
       try readHeader(row)
@@ -77,13 +65,13 @@ struct CSVParser {
     if let doubt, returnedCount == 0 { throw refusal(doubt) }
     guard !options.onlyChecks else { return nil }
     let reason = doubt ?? Self.syntaxReason(for: row) ?? Self.cellCountReason(for: row, below: header)
-    let content: CSVRecord.Content =
+    let content: InputRecord.Content =
       if let reason {
         .malformed(reason: "\(Self.lines(of: row)) of \(inputName): \(reason)")
       } else {
         .object(json: header.object(for: row))
       }
-    return CSVRecord(content: content, text: options.keepsText ? text(of: row) : [])
+    return InputRecord(content: content, text: options.keepsText ? text(of: row) : [])
   }
 
   private func isEmpty(_ row: CSVRow) -> Bool {

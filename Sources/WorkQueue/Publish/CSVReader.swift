@@ -35,9 +35,7 @@ package final class CSVReader {
   /// The header of the first table, with `CSVOptions.keepsText`.
   private var commonHeader: CSVHeader?
   /// The records of the last chunk that have not been returned.
-  private var records: ArraySlice<CSVRecord> = []
-  /// The content of the row whose text `next(bufferedOnly:)` has last returned.
-  package private(set) var lastContent: CSVRecord.Content?
+  private var records: ArraySlice<InputRecord> = []
   /// The names in the last header that was read.
   package private(set) var columns: [String] = []
   package private(set) var bytesRead: Int = 0
@@ -51,10 +49,10 @@ package final class CSVReader {
   /// The lines below which the texts of the rows form a table, with `CSVOptions.keepsText`.
   package var headerText: [UInt8] { commonHeader?.text ?? [] }
 
-  /// Returns the text of the next row; with `bufferedOnly`, only of a row that is in memory already.
+  /// Returns the next row; with `bufferedOnly`, only a row that is in memory already.
   ///
   /// A table that is refused counts as unreadable.
-  package func next(bufferedOnly: Bool = false) -> RecordReader.ReadResult {
+  package func next(bufferedOnly: Bool = false) -> ReadResult<InputRecord> {
     while records.isEmpty, !bufferedOnly, let input = inputs.first {
       do throws(AMQPError) {
         let reader = if let chunks { chunks } else { try ChunkReader(opening: input) }
@@ -73,8 +71,7 @@ package final class CSVReader {
       }
     }
     guard let record = records.popFirst() else { return .end }
-    lastContent = record.content
-    return .record(record.text)
+    return .record(record)
   }
 
   private func parse(_ chunk: [UInt8], of input: RecordReader.Input) throws(AMQPError) {

@@ -1,4 +1,4 @@
-package import AMQP
+internal import AMQP
 package import SystemSupport
 
 /// Reads records from a list of inputs, one input after the other, without blocking.
@@ -17,15 +17,6 @@ package struct RecordReader {
       case .record: "the command line"
       }
     }
-  }
-
-  package enum ReadResult: Equatable {
-    case record([UInt8])
-    /// No record is available yet, and the descriptor becomes readable when there may be one.
-    case wouldBlock(descriptor: Int32)
-    case end
-    /// This input cannot be read; the next call continues with the next input.
-    case unreadable(Input, AMQPError)
   }
 
   /// How the bytes of the open input reach the splitter.
@@ -61,7 +52,7 @@ package struct RecordReader {
   }
 
   /// Returns the next record, and reads as much input for it as is available.
-  package mutating func next() -> ReadResult {
+  package mutating func next() -> ReadResult<[UInt8]> {
     while true {
       if let record = splitter.next() { return .record(record) }
       let result = if let chunks { readChunk(from: chunks) } else { advanceToNextInput() }
@@ -70,7 +61,7 @@ package struct RecordReader {
   }
 
   /// Returns the next record that is already in memory, or `.end` if there is none.
-  package mutating func nextBuffered() -> ReadResult {
+  package mutating func nextBuffered() -> ReadResult<[UInt8]> {
     if let record = splitter.next() { return .record(record) }
     guard case .record(let bytes)? = inputs.first else { return .end }
     _ = popInput()
@@ -87,7 +78,7 @@ package struct RecordReader {
   /// Returns the record after the last delimiter of the input that has ended, or else opens the next input.
   ///
   /// - Returns: The result for `next()`, or nil if an input was opened.
-  private mutating func advanceToNextInput() -> ReadResult? {
+  private mutating func advanceToNextInput() -> ReadResult<[UInt8]>? {
     if let record = splitter.takeRemainder() { return .record(record) }
     guard let input = popInput() else { return .end }
     if case .record(let bytes) = input { return .record(bytes) }
@@ -112,7 +103,7 @@ package struct RecordReader {
   /// Reads one chunk of the open input, and closes the input at its end or after an error.
   ///
   /// - Returns: The result for `next()`, or nil if the splitter may have a record now.
-  private mutating func readChunk(from chunks: ChunkReader) -> ReadResult? {
+  private mutating func readChunk(from chunks: ChunkReader) -> ReadResult<[UInt8]>? {
     do throws(AMQPError) {
       try checkSizeLimit(of: chunks.input)
       guard let chunk = try chunks.read() else { return .wouldBlock(descriptor: chunks.descriptor) }

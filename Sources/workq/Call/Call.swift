@@ -79,10 +79,10 @@ struct Call {
 }
 
 extension TaskReader: CallSource {
-  var lastRecordNumber: Int { recordNumber }
+  var lastRecordNumber: Int { source.recordNumber }
 
   mutating func readRequest() -> CallRequest {
-    switch nextRecord() {
+    switch source.next(bufferedOnly: false) {
     case .end: return .end
     case .wouldBlock(let descriptor): return .wouldBlock(descriptor: descriptor)
     case .unreadable(_, let error): return .unreadableInput(error)

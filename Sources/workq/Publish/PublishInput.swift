@@ -125,7 +125,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
     while true {
       let isStopping =
         Signals.stopSignal != nil || (usesSpool && stdoutErrorNumber != nil && tally.abortError == nil)
-      switch reader.nextRecord(bufferedOnly: isStopping) {
+      switch reader.source.next(bufferedOnly: isStopping) {
       case .end:
         hasStoppedReading = true
         if !isStopping { hasReadAll = true }
@@ -141,7 +141,8 @@ struct PublishInput: ~Copyable, SpoolableSource {
         } catch {
           let cause = AMQPError(.invalidMessage, operation: AMQPError.publishOperation, detail: error.reason)
           recordFailure(
-            recordNumber: reader.recordNumber, envelope: nil, record: record, error: .broker(cause))
+            recordNumber: reader.source.recordNumber, envelope: nil, record: record.text,
+            error: .broker(cause))
         }
       }
     }
@@ -158,7 +159,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
       report.reportPublished(task)
       waiter?.add(task)
     }
-    progress?.update(published: tally.publishedCount, bytesRead: reader.bytesRead)
+    progress?.update(published: tally.publishedCount, bytesRead: reader.source.bytesRead)
   }
 
   /// Buffers an unpublished task for the spool if a later attempt can succeed, and otherwise records it as failed.
@@ -182,7 +183,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   ) {
     report.reportFailed(recordNumber: recordNumber, envelope: envelope, reason: error.detail)
     tally.recordFailure(recordNumber: recordNumber, error: error)
-    failedRecordsFile?.write(record, below: reader.headerText)
+    failedRecordsFile?.write(record, below: reader.source.headerText)
   }
 
   /// Records that an error of the broker has ended the run before the end of the input.
@@ -196,7 +197,7 @@ struct PublishInput: ~Copyable, SpoolableSource {
   /// file.
   mutating func abort(with error: PublishError) {
     tally.abortError = error
-    defer { if !hasReadAll { tally.firstUnreadRecordNumber = reader.recordNumber + 1 } }
+    defer { if !hasReadAll { tally.firstUnreadRecordNumber = reader.source.recordNumber + 1 } }
     guard failedRecordsFile != nil else { return }
     // Without a warning, a command whose input stays open would seem to be still publishing.
     var warningTime: Instant? = .after(Self.warningDelay)

@@ -2,50 +2,15 @@ internal import AMQP
 internal import WorkQueue
 
 /// Reads the records of `publish` and `call`, and turns them into tasks.
-///
-/// The reader also notices text that is not what the options say, such as UTF-16 or mixed line endings. It then refuses
-/// the records or prints a warning.
 struct TaskReader: ~Copyable {
-  /// Consecutive blank lines, which become empty tasks only if another line follows in the same input.
-  private struct BlankLines {
-    var count: Int = 0
-    /// The input that has the lines, as counted by `RecordReader.openedInputCount`.
-    var inputNumber: Int = 0
-  }
-
-  private static let carriageReturn: UInt8 = UInt8(ascii: "\r")
-  private static let maxReportedColumns: Int = 20
-
+  var source: any RecordSource
   private let inputSettings: InputSettings
   private let template: TaskTemplate
   /// Whether `--queue` was given, in which case a JSON record that names another queue causes a warning.
   private let hasQueueOption: Bool
   private let console: Console
-  private var reader: RecordReader
-  /// The reader that takes the place of `reader` with `--csv`.
-  private let csvReader: CSVReader?
-  private var reportedColumns: [String] = []
   private var messageIDs: MessageIDGenerator = MessageIDGenerator()
-  /// The number of the last record that was read, counting from 1 across all inputs.
-  private(set) var recordNumber: Int = 0
-  /// The number of the last input whose format was detected.
-  private var checkedInputNumber: Int = 0
-  /// The number of the record from which the format was detected.
-  private var firstRecordNumber: Int = 0
-  /// The reason why all records of the current input are refused, or nil if its format is usable.
-  private var inputFormatError: String?
-  /// Whether the last record was UTF-16, whose two-byte newline leaves a NUL at the start of the next record.
-  private var lastRecordWasUTF16: Bool = false
-  private var hasReportedCR: Bool = false
-  private var hasReportedEmptyRecord: Bool = false
   private var hasReportedQueueOverride: Bool = false
-  /// Whether a CR at the end of a line is removed, because the first line of the current input ends with CR LF.
-  private var stripsTrailingCR: Bool = false
-  private var pendingBlankLines: BlankLines = BlankLines()
-  /// The line that follows `pendingBlankLines`, which is held back until the blank lines have been returned.
-  private var recordAfterBlankLines: RecordReader.ReadResult?
-  /// The first record, which is kept for `suggestDelimiterForSoleRecord()` until a second record is read.
-  private var soleRecord: [UInt8]?
 
   init(
     inputs: [RecordReader.Input], settings inputSettings: InputSettings, template: TaskTemplate,
@@ -55,156 +20,31 @@ struct TaskReader: ~Copyable {
     self.template = template
     self.hasQueueOption = hasQueueOption
     self.console = console
-    reader = RecordReader(inputs, delimiter: inputSettings.delimiter)
-    csvReader = inputSettings.csvOptions.map { CSVReader(inputs, options: $0) }
-  }
-
-  var bytesRead: Int { csvReader?.bytesRead ?? reader.bytesRead }
-
-  /// The lines that must stand above the records to read them again, which only a table has.
-  var headerText: [UInt8] { csvReader?.headerText ?? [] }
-
-  /// Returns the next record without blocking; with `bufferedOnly`, only a record that is in memory already.
-  mutating func nextRecord(bufferedOnly: Bool = false) -> RecordReader.ReadResult {
-    if let result = csvReader?.next(bufferedOnly: bufferedOnly) {
-      if case .record = result { recordNumber += 1 }
-      reportNewColumns()
-      return result
-    }
-    while true {
-      let result = readSkippingTrailingBlankLines(bufferedOnly: bufferedOnly)
-      guard case .record(var bytes) = result else {
-        if result == .end, !bufferedOnly { suggestDelimiterForSoleRecord() }
-        return result
-      }
-      recordNumber += 1
-      soleRecord = recordNumber == 1 && inputSettings.hasDelimiter && !inputSettings.isJSONLines ? bytes : nil
-      // Blank JSON lines are skipped, as jq skips them. They are counted, so that records keep their line numbers.
-      if inputSettings.isJSONLines && bytes.allSatisfy(JSONRecord.isWhitespace) { continue }
-      if reader.openedInputCount != checkedInputNumber {
-        // An empty line does not show the format, so detection waits for the input's first line that is not empty.
-        if bytes.isEmpty { inputFormatError = nil } else { detectFormat(firstRecord: bytes) }
-      } else if inputSettings.isJSONLines, inputFormatError != nil, recordNumber == firstRecordNumber + 1,
-        JSONRecord.isObject(bytes)
-      {
-        // The second line is an object, so the input has the right format, and only its first line was cut off.
-        inputFormatError = nil
-      }
-      if inputSettings.isTextLines, inputFormatError == nil { warnAboutEmptyLineOrCR(bytes) }
-      if stripsTrailingCR, bytes.last == Self.carriageReturn { bytes.removeLast() }
-      return .record(bytes)
+    if let options = inputSettings.csvOptions {
+      source = TableSource(inputs: inputs, options: options, console: console)
+    } else {
+      source = ListSource(inputs: inputs, settings: inputSettings, console: console)
     }
   }
 
-  /// Names a table's columns at a terminal, so that the user notices if a row of values was taken for the header.
-  private mutating func reportNewColumns() {
-    guard let columns = csvReader?.columns, columns != reportedColumns else { return }
-    reportedColumns = columns
-    console.terminalNote("columns: \(Quoted.names(columns, limit: Self.maxReportedColumns))")
-  }
-
-  /// Returns the next record, and with `--lines` drops the blank lines at the end of each input.
-  ///
-  /// Such lines are left by editors and by `echo "$list"`, and are not meant as tasks.
-  private mutating func readSkippingTrailingBlankLines(bufferedOnly: Bool) -> RecordReader.ReadResult {
-    while recordAfterBlankLines == nil {
-      let result = bufferedOnly ? reader.nextBuffered() : reader.next()
-      guard inputSettings.isTextLines else { return result }
-      // Blank lines that are pending when a new input begins were at the end of the previous input.
-      if pendingBlankLines.inputNumber != reader.openedInputCount {
-        pendingBlankLines = BlankLines(count: 0, inputNumber: reader.openedInputCount)
-      }
-      switch result {
-      case .record(let line) where line.isEmpty || line == [Self.carriageReturn]:
-        pendingBlankLines.count += 1
-      case .record where pendingBlankLines.count > 0:
-        recordAfterBlankLines = result
-      case .record, .wouldBlock:
-        return result
-      case .end, .unreadable:
-        if recordNumber == 0, pendingBlankLines.count > 0, result == .end, !bufferedOnly {
-          console.terminalNote(
-            "no task published: the list is empty (to publish an empty task: workq publish '')")
-        }
-        pendingBlankLines.count = 0
-        return result
-      }
-    }
-    guard pendingBlankLines.count > 0 else { return recordAfterBlankLines.take() ?? .end }
-    pendingBlankLines.count -= 1
-    return .record([])
-  }
-
-  /// Finds out from the first record of an input how its lines end, and whether it is text in the expected format.
-  private mutating func detectFormat(firstRecord record: [UInt8]) {
-    checkedInputNumber = reader.openedInputCount
-    firstRecordNumber = recordNumber
-    stripsTrailingCR =
-      inputSettings.isTextLines && record.last == Self.carriageReturn
-      && !record.dropLast().contains(Self.carriageReturn)
-    guard inputSettings.hasDelimiter, inputSettings.delimiter != [0] else { return }
-    inputFormatError = TextEncoding.unreadableReason(firstLine: record)
-    if inputSettings.isJSONLines, inputFormatError == nil {
-      inputFormatError = JSONRecord.validationError(forFirstLine: record)
+  private mutating func makeEnvelope(from record: InputRecord) throws(JSONRecord.ParseError) -> Envelope {
+    switch record.content {
+    case .text where inputSettings.isJSONLines:
+      return try JSONRecord.parseEnvelope(record.text, template: template, messageIDs: &messageIDs)
+    case .text:
+      return template.makeEnvelope(body: record.text, messageIDs: &messageIDs)
+    case .object(let json):
+      return template.makeEnvelope(body: json, messageIDs: &messageIDs)
+    case .malformed(let reason):
+      throw JSONRecord.ParseError(reason: reason)
     }
   }
 
-  /// Warns once about an empty line, and once about a carriage return that stays in a task.
-  private mutating func warnAboutEmptyLineOrCR(_ line: [UInt8]) {
-    if line.isEmpty, !hasReportedEmptyRecord {
-      hasReportedEmptyRecord = true
-      console.terminalNote(
-        "record \(recordNumber) is empty, and becomes an empty task (to remove empty lines: grep .)")
-    }
-    guard !hasReportedCR, !stripsTrailingCR else { return }
-    let isFirstLine = recordNumber == firstRecordNumber
-    guard line.last == Self.carriageReturn || (isFirstLine && line.contains(Self.carriageReturn)) else {
-      return
-    }
-    hasReportedCR = true
-    console.warning(
-      line.dropLast().contains(Self.carriageReturn)
-        ? #"the lines end with CR alone, so they become one task (to split them, use -D '\r', not --lines)"#
-        : #"record \#(recordNumber) ends with CR LF, and its task with CR (to remove CR from all: tr -d '\r')"#
-    )
-  }
-
-  /// Suggests another delimiter at a terminal, if the whole input was one record with several newlines or NUL bytes.
-  private mutating func suggestDelimiterForSoleRecord() {
-    guard let record = soleRecord.take() else { return }
-    guard Console.stderrIsTerminal else { return }
-    let areLines = inputSettings.delimiter == [UInt8(ascii: "\n")]
-    let likelyDelimiter = areLines ? 0 : UInt8(ascii: "\n")
-    let count = record.count { $0 == likelyDelimiter }
-    guard count > 1 else { return }
-    console.terminalNote(
-      areLines
-        ? "publishing a line with \(count) NUL bytes as one task (to split it there, use --null)"
-        : "publishing \(count) lines as one task (for one task per line, use --lines)")
-  }
-
-  private mutating func makeEnvelope(from record: [UInt8]) throws(JSONRecord.ParseError) -> Envelope {
-    switch csvReader?.lastContent {
-    case .object(let json): return template.makeEnvelope(body: json, messageIDs: &messageIDs)
-    case .malformed(let reason): throw JSONRecord.ParseError(reason: reason)
-    case nil: break
-    }
-    if let inputFormatError { throw JSONRecord.ParseError(reason: inputFormatError) }
-    if inputSettings.hasDelimiter, inputSettings.delimiter != [0] {
-      lastRecordWasUTF16 = TextEncoding.isUTF16(record) || (lastRecordWasUTF16 && record.first == 0)
-      if lastRecordWasUTF16 {
-        throw JSONRecord.ParseError(reason: "UTF-16 text among other lines; save the whole list as UTF-8")
-      }
-    }
-    return inputSettings.isJSONLines
-      ? try JSONRecord.parseEnvelope(record, template: template, messageIDs: &messageIDs)
-      : template.makeEnvelope(body: record, messageIDs: &messageIDs)
-  }
-
-  /// Turns the record that `nextRecord(bufferedOnly:)` has just returned into a task.
+  /// Turns the record that `source` has just returned into a task.
   ///
   /// - Throws: The reason why the record is not a valid task.
-  mutating func makeTask(from record: [UInt8]) throws(JSONRecord.ParseError) -> PublishTask {
+  mutating func makeTask(from record: InputRecord) throws(JSONRecord.ParseError) -> PublishTask {
+    let recordNumber = source.recordNumber
     var envelope = try makeEnvelope(from: record)
     if hasQueueOption, !hasReportedQueueOverride, envelope.exchange.isEmpty,
       envelope.routingKey != template.routingKey
@@ -221,6 +61,6 @@ struct TaskReader: ~Copyable {
     }
     return PublishTask(
       number: recordNumber, envelope: envelope,
-      inputRecord: inputSettings.failedRecordsPath == nil ? [] : record)
+      inputRecord: inputSettings.failedRecordsPath == nil ? [] : record.text)
   }
 }

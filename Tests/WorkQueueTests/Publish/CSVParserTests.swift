@@ -9,7 +9,7 @@ private func parse(
   _ bytes: [UInt8], _ options: CSVOptions = CSVOptions(), chunkSize: () -> Int = { .max }
 ) throws(CSVRefusal) -> [String] {
   var parser = CSVParser(options: options, inputName: "stdin")
-  var records: [CSVRecord] = []
+  var records: [InputRecord] = []
   var unread = bytes[...]
   while !unread.isEmpty {
     let chunk = Array(unread.prefix(chunkSize()))
@@ -21,6 +21,7 @@ private func parse(
     switch record.content {
     case .object(let json): String(decoding: json, as: UTF8.self)
     case .malformed(let reason): reason
+    case .text: "a row without an object"
     }
   }
 }

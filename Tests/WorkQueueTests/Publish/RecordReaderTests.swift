@@ -6,7 +6,7 @@ import Testing
 import WorkQueue
 
 @Suite(.units) struct RecordReaderTests {
-  private func firstResult(_ data: Data, delimiter: String) throws -> RecordReader.ReadResult {
+  private func firstResult(_ data: Data, delimiter: String) throws -> ReadResult<[UInt8]> {
     let file = try TemporaryFile("")
     defer { withExtendedLifetime(file) {} }
     try data.write(to: URL(filePath: file.path))
