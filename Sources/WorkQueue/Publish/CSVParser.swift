@@ -1,6 +1,9 @@
+internal import AMQP
+
 /// The reason why a whole table is not read, with a remedy.
 struct CSVRefusal: Error, Equatable {
   let reason: String
+  var kind: AMQPError.Kind = .invalidMessage
 }
 
 /// Turns the bytes of one table into records.
@@ -44,7 +47,8 @@ struct CSVParser {
       scanner.endInput()
       let cause = Self.syntaxReason(for: scanner.row).map { "\($0), and " } ?? ""
       throw refusal(
-        "\(cause)the row is larger than \(options.sizeLimit >> 20) MiB, which RabbitMQ never accepts")
+        "\(cause)the row is larger than \(options.sizeLimit >> 20) MiB, which RabbitMQ never accepts",
+        kind: .tooLarge)
     }
     if chunk.isEmpty {
       scanner.endInput()
@@ -126,8 +130,8 @@ struct CSVParser {
 
   // MARK: Reasons
 
-  private func refusal(_ reason: String) -> CSVRefusal {
-    CSVRefusal(reason: "\(Self.lines(of: scanner.row)): \(reason)")
+  private func refusal(_ reason: String, kind: AMQPError.Kind = .invalidMessage) -> CSVRefusal {
+    CSVRefusal(reason: "\(Self.lines(of: scanner.row)): \(reason)", kind: kind)
   }
 
   private static func lines(of row: CSVRow) -> String {

@@ -80,7 +80,7 @@ package final class CSVReader {
       records = try parser.parse(chunk)[...]
     } catch {
       throw AMQPError(
-        .invalidMessage, operation: "read \(input.displayName) as a table", detail: error.reason)
+        error.kind, operation: "read \(input.displayName) as a table", detail: error.reason)
     }
     guard let header = parser.header else { return }
     if columns != header.requiredNames { columns = header.requiredNames }

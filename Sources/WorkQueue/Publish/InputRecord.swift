@@ -29,6 +29,8 @@ package enum ReadResult<Record> {
   case wouldBlock(descriptor: Int32)
   case end
   /// This input cannot be read; the next call continues with the next input.
+  ///
+  /// An error of the kind `tooLarge` means that the reader has given the input up at a record above the size limit.
   case unreadable(RecordReader.Input, AMQPError)
 }
 

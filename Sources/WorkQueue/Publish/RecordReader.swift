@@ -154,7 +154,7 @@ package struct RecordReader {
     var operation: String { "read \(input.displayName) to its end" }
     guard utf16Buffer.count <= sizeLimit else {
       let detail = "more than \(sizeLimit >> 20) MiB of UTF-16 (convert it with iconv -f UTF-16 -t UTF-8)"
-      throw AMQPError(.tooLarge, operation: operation, detail: detail)
+      throw AMQPError(.invalidMessage, operation: operation, detail: detail)
     }
     // The pending bytes may end with a part of the delimiter.
     guard splitter.pendingBytes.count > sizeLimit + delimiter.count else { return }

@@ -134,6 +134,9 @@ struct PublishInput: ~Copyable, SpoolableSource {
         return .wouldBlock(descriptor: descriptor)
       case .unreadable(let input, let error):
         tally.recordReadFailure(of: input, error: error)
+        if error.kind == .tooLarge {
+          tally.recordOversizedRecord(in: input, settings: report.settings.publish.input)
+        }
       case .record(let record):
         failedRecordsFile?.truncateOnce()
         do throws(JSONRecord.ParseError) {

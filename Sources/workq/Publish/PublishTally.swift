@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// Counts the results of a command's tasks, and groups the failed records by reason.
@@ -52,6 +53,10 @@ struct PublishTally {
   private var failureGroups: [FailureGroup] = []
   /// The failure of the first input that could not be read to its end.
   private(set) var readFailure: Failure?
+  /// The number of records above the size limit, which are not among the `failedCount` records that were read.
+  private var oversizedCount: Int = 0
+  /// For each input that was given up at such a record, the sentence that says what is missing.
+  private var unreadRestNotes: [String] = []
   /// The error that has ended the run before the end of the input.
   var abortError: PublishError?
   /// The number of the first record that was not read, if the run has ended early.
@@ -83,6 +88,16 @@ struct PublishTally {
     readFailure = Failure(isStdinError ? .ioError : ExitStatus(error.kind), message: error.fullDescription)
   }
 
+  /// Counts a record above the size limit, at which the reader has given up its input.
+  mutating func recordOversizedRecord(in input: RecordReader.Input, settings: InputSettings) {
+    oversizedCount += 1
+    // Without a delimiter, the record is the whole input, and there is no `--failed-to`.
+    guard settings.hasDelimiter else { return }
+    let fileNote = settings.failedRecordsPath.map { ", and are not in '\($0)'" } ?? ""
+    unreadRestNotes.append(
+      "the oversized record and the rest of \(input.displayName) were not read\(fileNote)")
+  }
+
   /// The failed records by reason, such as "records 2, 5-6 (the queue is full); record 9 (it is not a JSON object)".
   var failureSummary: String {
     var parts = failureGroups.map(\.summary)
@@ -107,7 +122,7 @@ extension PublishTally {
       let hint = advice.map { " (\($0))" } ?? ""
       reason = "\(abortError.sentence)\(hint)"
     }
-    let counts = "\(publishedCount) published\(spooledSuffix), \(failedCount) not"
+    let counts = "\(publishedCount) published\(spooledSuffix), \(failedCount + oversizedCount) not"
     return Failure(
       publishedCount + spooledCount > 0 ? .partiallyPublished : exitStatus,
       message: summary(counts: "\(location): \(counts)", reason: reason))
@@ -115,14 +130,15 @@ extension PublishTally {
 
   /// The text that says how far the command had come when a signal stopped it.
   var summaryAfterSignal: String {
-    let totalCount = publishedCount + spooledCount + failedCount
+    let totalCount = publishedCount + spooledCount + failedCount + oversizedCount
     return summary(counts: "\(publishedCount) of \(totalCount) published\(spooledSuffix)", reason: nil)
   }
 
   private func summary(counts: String, reason: String?) -> String {
     let failures = failedCount > 0 ? failureSummary : nil
     let unreadInput = firstUnreadRecordNumber.map(Self.unreadInputMessage(fromRecord:))
-    return [counts, reason, failures, unreadInput].compactMap(\.self).joined(separator: ": ")
+    let unreadRests = unreadRestNotes.isEmpty ? nil : unreadRestNotes.joined(separator: "; ")
+    return [counts, reason, failures, unreadRests, unreadInput].compactMap(\.self).joined(separator: ": ")
   }
 
   static func unreadInputMessage(fromRecord record: Int) -> String {

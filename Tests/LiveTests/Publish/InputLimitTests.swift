@@ -10,6 +10,18 @@ import Testing
     #expect(result.error.contains("a record is larger than 512 MiB"))
   }
 
+  @Test func `a record without end is counted, and the message says what the file of failed records lacks`()
+    throws
+  {
+    let directory = try ScratchDirectory()
+    defer { withExtendedLifetime(directory) {} }
+    let script = #"cd "$2"; { echo a; head -c 600M /dev/zero; } | "$0" publish -l -q "$1" --failed-to rest"#
+    let result = try shell(script, freshQueue(), directory.path).run()
+    #expect(result.status == 3, "\(result.error)")
+    #expect(result.error.contains("1 published, 1 not: "))
+    #expect(result.error.contains("the rest of stdin were not read, and are not in 'rest'"))
+  }
+
   @Test func `too many headers are refused within a limit on processor time`() throws {
     let headers = (0..<100_000).map { #""\#($0)":1"# }.joined(separator: ",")
     let result = try shell(#"ulimit -t 30; "$0" publish --jsonl -q "$1""#, freshQueue())

@@ -1,3 +1,4 @@
+import AMQP
 import Foundation
 import TestSupport
 import Testing
@@ -90,6 +91,8 @@ private func parse(
     var options = CSVOptions()
     options.sizeLimit = 8
     #expect(refusal(Array("a\n\"1\n2\n3\n4\n5\n".utf8), options).contains(#/^line 2: a quote .* larger/#))
+    let error = #expect(throws: CSVRefusal.self) { try parse(Array("a\n123456789".utf8), options) }
+    #expect(error?.kind == .tooLarge)
     #expect(
       refusal(Array(repeating: UInt8(ascii: ","), count: CSVScanner.maxCellCount)).contains("more than"))
   }
