@@ -45,7 +45,7 @@ struct CSVParser {
     }
     guard scanner.row.text.count <= options.sizeLimit else {
       scanner.endInput()
-      let cause = Self.syntaxReason(for: scanner.row).map { "\($0), and " } ?? ""
+      let cause = CSVRowCheck.syntaxReason(for: scanner.row).map { "\($0), and " } ?? ""
       throw refusal(
         "\(cause)the row is larger than \(options.sizeLimit >> 20) MiB, which RabbitMQ never accepts",
         kind: .tooLarge)
@@ -68,7 +68,7 @@ struct CSVParser {
     let doubt = Self.isUTF8(row.text) ? titleReason(for: row, below: header) : Self.encodingReason
     if let doubt, returnedCount == 0 { throw refusal(doubt) }
     guard !options.onlyChecks else { return nil }
-    let reason = doubt ?? Self.syntaxReason(for: row) ?? Self.cellCountReason(for: row, below: header)
+    let reason = doubt ?? CSVRowCheck.failureReason(for: row, below: header)
     let content: InputRecord.Content =
       if let reason {
         .malformed(reason: "\(Self.lines(of: row)) of \(inputName): \(reason)")
@@ -102,7 +102,7 @@ struct CSVParser {
     if let reason = TextEncoding.unreadableReason(firstLine: row.text) { throw CSVRefusal(reason: reason) }
     // UTF-16 without a byte order mark can be valid UTF-8, but has NUL bytes.
     guard Self.isUTF8(row.text), !row.text.contains(0) else { throw refusal(Self.encodingReason) }
-    if let reason = Self.syntaxReason(for: row) {
+    if let reason = CSVRowCheck.syntaxReason(for: row) {
       let mayBeSeparator = row.syntaxError == .textAfterQuote
       throw refusal(reason + (mayBeSeparator ? ", or name another separator with --csv=SEPARATOR" : ""))
     }
@@ -155,20 +155,5 @@ struct CSVParser {
       "an unquoted \(CSVHeader.quoted(separator: found)) below a header of one name; if that is a title, "
       + "remove it with tail -n +\(headerLineNumber + 1); if it names a single column, use "
       + "--csv=\(CSVHeader.quoted(separator: suggested))"
-  }
-
-  private static func syntaxReason(for row: CSVRow) -> String? {
-    switch row.syntaxError {
-    case .textAfterQuote: "text after a closing quote; double each quote inside quotes"
-    case .unclosedQuote: "a quote opens and never closes, so all later lines belong to its row"
-    case .tooManyCells: "more than \(CSVScanner.maxCellCount) cells"
-    case nil: nil
-    }
-  }
-
-  private static func cellCountReason(for row: CSVRow, below header: CSVHeader) -> String? {
-    guard !header.cellCounts.contains(row.cellCount) else { return nil }
-    return
-      "\(row.cellCount) \(row.cellCount == 1 ? "cell" : "cells"), but the header has \(header.names.count)"
   }
 }
