@@ -6,6 +6,8 @@ struct CSVHeader {
   let requiredNames: [String]
   /// The separator, or nil if the header is one cell and nothing else names a separator.
   let separator: UInt8?
+  /// The padding of the rows below the header.
+  let rowPadding: CSVRow.Padding
   /// The lines of the header as they were written, with a `sep=` line if there was one.
   let text: [UInt8]
   /// The JSON that stands before each column's value, such as `,"city":`.
@@ -37,6 +39,7 @@ struct CSVHeader {
     }
     self.names = names
     self.separator = separator ?? separators.first
+    rowPadding = row.paddingBelow
     requiredNames = Array(names[...(givenNames.lastIndex { !$0.isEmpty } ?? 0)])
     text = separatorLine + row.text + [UInt8(ascii: "\n")]
     keys = jsonNames.enumerated().map { index, name -> [UInt8] in

@@ -86,7 +86,8 @@ struct CSVParser {
   }
 
   private func text(of row: CSVRow) -> [UInt8] {
-    guard let commonHeader, commonHeader.separator != scanner.separator else { return row.text }
+    guard let commonHeader else { return row.text }
+    if commonHeader.separator == scanner.separator, commonHeader.rowPadding == row.padding { return row.text }
     return row.rewritten(separator: commonHeader.separator ?? UInt8(ascii: ","))
   }
 
@@ -115,7 +116,7 @@ struct CSVParser {
     self.header = header
     headerLineNumber = row.lastLine
     scanner.separator = header.separator
-    scanner.allowsBlanksAroundQuotes = false
+    scanner.padding = header.rowPadding
   }
 
   /// Returns the separator of a line such as `sep=;`, which may be in quotes, or be padded with empty cells.

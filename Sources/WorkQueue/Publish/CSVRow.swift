@@ -6,7 +6,16 @@ struct CSVRow {
     case tooManyCells
   }
 
+  /// The blanks that are no part of a row's cells.
+  enum Padding {
+    case none
+    case spacesAfterSeparators
+    /// Any blanks around a cell and its quotes, as in a header.
+    case aroundNames
+  }
+
   static var quote: UInt8 { UInt8(ascii: "\"") }
+  static var space: UInt8 { UInt8(ascii: " ") }
 
   /// The bytes of the row, without its line ending.
   var text: [UInt8] = []
@@ -15,14 +24,26 @@ struct CSVRow {
   var firstLine: Int = 1
   var lastLine: Int = 1
   var syntaxError: SyntaxError?
+  var padding: Padding
 
   var cellCount: Int { separatorOffsets.count + 1 }
 
-  /// Returns a cell with its quotes.
+  /// The padding of the rows below this row, if it is their header.
+  var paddingBelow: Padding {
+    // The separators at the end of the line only add unnamed columns.
+    var offsets = separatorOffsets[...]
+    var end = text.count
+    while offsets.last == end - 1 { end = offsets.removeLast() }
+    let isSpaced = !offsets.isEmpty && offsets.allSatisfy { text[$0 + 1] == Self.space }
+    return isSpaced ? .spacesAfterSeparators : .none
+  }
+
+  /// Returns a cell with its quotes, and without the spaces of `Padding.spacesAfterSeparators`.
   func cell(at index: Int) -> ArraySlice<UInt8> {
     let start = index == 0 ? 0 : separatorOffsets[index - 1] + 1
     let end = index < separatorOffsets.count ? separatorOffsets[index] : text.count
-    return text[start..<end]
+    guard index > 0, padding == .spacesAfterSeparators else { return text[start..<end] }
+    return text[start..<end].drop { $0 == Self.space }
   }
 
   /// Returns whether any cell from this index on has a value.
@@ -30,7 +51,7 @@ struct CSVRow {
     (index..<cellCount).contains { !Self.unquoted(cell(at: $0)).isEmpty }
   }
 
-  /// Returns the row for a table with another separator; a malformed row stays malformed.
+  /// Returns the row for a table with another separator or padding; a malformed row stays malformed.
   func rewritten(separator: UInt8) -> [UInt8] {
     let cells = (0..<cellCount).map { index -> [UInt8] in
       let cell = cell(at: index)
@@ -54,5 +75,5 @@ struct CSVRow {
     return value[...]
   }
 
-  static func isBlank(_ byte: UInt8) -> Bool { byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") }
+  static func isBlank(_ byte: UInt8) -> Bool { byte == space || byte == UInt8(ascii: "\t") }
 }

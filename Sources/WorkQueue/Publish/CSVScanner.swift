@@ -17,10 +17,13 @@ struct CSVScanner {
 
   /// The separator of cells, or nil while each of comma, semicolon and TAB counts as one.
   var separator: UInt8?
-  /// Whether blanks may stand around a cell's quotes, as they may in the header.
-  var allowsBlanksAroundQuotes: Bool = true
+  /// The padding of `row` and of the later rows, which may change only between two rows.
+  var padding: CSVRow.Padding {
+    get { row.padding }
+    set { row.padding = newValue }
+  }
   /// The row that is being read, whose storage is used again for the next row.
-  private(set) var row: CSVRow = CSVRow()
+  private(set) var row: CSVRow = CSVRow(padding: .aroundNames)
   private var state: State = .startOfCell
   private var previousByte: UInt8 = 0
 
@@ -89,21 +92,27 @@ struct CSVScanner {
 
   /// Reads a byte outside quotes that ends neither the cell nor the row.
   private mutating func continueCell(with byte: UInt8) {
-    let isPadding = allowsBlanksAroundQuotes && CSVRow.isBlank(byte)
     switch state {
     case .unquoted, .quoted:
       break
     case .startOfCell where byte == CSVRow.quote:
       state = .quoted(openingLine: row.lastLine)
     case .startOfCell:
-      if !isPadding { state = .unquoted }
+      if !isPaddingBeforeValue(byte) { state = .unquoted }
     case .afterQuote(let line) where byte == CSVRow.quote:
       state = .quoted(openingLine: line)
-    case .afterQuote where isPadding, .afterName where isPadding:
+    case .afterQuote where isPaddingOfName(byte), .afterName where isPaddingOfName(byte):
       state = .afterName
     case .afterQuote, .afterName:
       row.syntaxError = .textAfterQuote
       state = .unquoted
     }
+  }
+
+  private func isPaddingOfName(_ byte: UInt8) -> Bool { padding == .aroundNames && CSVRow.isBlank(byte) }
+
+  private func isPaddingBeforeValue(_ byte: UInt8) -> Bool {
+    guard padding == .spacesAfterSeparators else { return isPaddingOfName(byte) }
+    return byte == CSVRow.space && row.cellCount > 1
   }
 }

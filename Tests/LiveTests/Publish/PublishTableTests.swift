@@ -59,6 +59,15 @@ import Testing
     try expect(drain(queue).count, equals: 2)
   }
 
+  @Test(arguments: ["-f plain -f spaced", "-f spaced -f plain"])
+  func `failed rows keep their values below a header with other spaces`(inputs: String) throws {
+    let result = try run(
+      "publish \(inputs) --no-declare --failed-to rest; publish -f rest",
+      files: ["plain": "x,y\n1, a\n", "spaced": "x, y\n2, \"b,c\"\n"])
+    #expect(result.status == 0, "\(result.error)")
+    try expect(drain(queue).map(\.text).sorted(), equals: [#"{"x":"1","y":" a"}"#, #"{"x":"2","y":"b,c"}"#])
+  }
+
   @Test func `rows wait in the spool`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }

@@ -35,7 +35,7 @@ private func parse(
   @Test(arguments: [
     "z,a\n007,\"1,50\"\n", "z;a\r\n007;1,50", "z\ta\r007\t1,50\r", "\u{feff}sep=|\r\nz|a\r\n007|1,50\r\n",
     "\"sep=;\"\nz;a\n007;1,50", "\n;\nz;a\n\n;;;\n \n007;1,50\n\"\";\"\"\n", "z;a;;\n007;1,50;;\n",
-    "z;a;\n007;1,50\n", " z ; \" a\" \n\"007\";1,50\n",
+    "z;a;\n007;1,50\n", " z ; \" a\" \n\"007\";1,50\n", "z, a\n, \n007,  \"1,50\"\n", "z; a;\n007; 1,50;\n",
   ])
   func `each way to save a table gives the same object`(table: String) throws {
     try expect(parse(Array(table.utf8)), equals: [#"{"z":"007","a":"1,50"}"#])
@@ -45,6 +45,8 @@ private func parse(
   @Test(arguments: [
     ("a,b\n5\" disk, x \n", #"{"a":"5\" disk","b":" x "}"#), ("a\n\"x,y\"\n", #"{"a":"x,y"}"#),
     (",a\n0,x\n", #"{"1":"0","a":"x"}"#), ("a,b,,\n1,2,,4\n", #"{"a":"1","b":"2","4":"4"}"#),
+    ("a, b\n \"x, \" y \"\n", #"{"a":" \"x","b":" y "}"#),
+    ("a, b,c\n1, 2, 3\n", #"{"a":"1","b":" 2","c":" 3"}"#),
     ("a,,\nx,,\n", #"{"a":"x"}"#), ("\"a;b\",c\n\"1\r\n\"\"\",\\\n", #"{"a;b":"1\r\n\"","c":"\\"}"#),
   ])
   func `values stay as typed, and unnamed columns get numbers`(table: String, object: String) throws {
