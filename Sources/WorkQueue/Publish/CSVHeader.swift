@@ -67,7 +67,7 @@ struct CSVHeader {
     return json
   }
 
-  /// Returns a comma, a semicolon or a TAB as a user types it after `--csv=`.
+  /// Returns a separator as a user types it after `--csv=`.
   static func quoted(separator: UInt8) -> String {
     separator == UInt8(ascii: "\t") ? #"'\t'"# : "'\(Unicode.Scalar(separator))'"
   }

@@ -13,6 +13,12 @@ struct CSVRefusal: Error, Equatable {
 ///    the table. Once records have been returned, it is too late for that, and only the row fails.
 /// 3. Any other malformed row fails on its own.
 struct CSVParser {
+  /// The two readings of a header that has a `|` and no other separator, between which the first row decides.
+  private struct UndecidedHeader {
+    let asOneName: CSVRow
+    let splitAtPipes: CSVRow
+  }
+
   private static let encodingReason: String =
     "not UTF-8; convert the table, for example with iconv -f WINDOWS-1252 -t UTF-8"
 
@@ -24,6 +30,7 @@ struct CSVParser {
   private var scanner: CSVScanner
   /// Excel's `sep=` line with a newline, or no bytes if the table has none.
   private var separatorLine: [UInt8] = []
+  private var undecidedHeader: UndecidedHeader?
   private var headerLineNumber: Int = 0
   private var returnedCount: Int = 0
   private(set) var header: CSVHeader?
@@ -48,11 +55,12 @@ struct CSVParser {
       let cause = CSVRowCheck.syntaxReason(for: scanner.row).map { "\($0), and " } ?? ""
       throw refusal(
         "\(cause)the row is larger than \(options.sizeLimit >> 20) MiB, which RabbitMQ never accepts",
-        kind: .tooLarge)
+        at: scanner.row, kind: .tooLarge)
     }
     if chunk.isEmpty {
       scanner.endInput()
       if let record = try read(scanner.row) { records.append(record) }
+      if let undecidedHeader { try adoptHeader(undecidedHeader.splitAtPipes) }
     }
     returnedCount += records.count
     return records
@@ -60,13 +68,14 @@ struct CSVParser {
 
   /// Reads a complete row, and returns its record if it has one.
   private mutating func read(_ row: CSVRow) throws(CSVRefusal) -> InputRecord? {
+    if let undecidedHeader { return try readFirstRow(row, below: undecidedHeader) }
     guard !isEmpty(row) else { return nil }
     guard let header else {
       try readHeader(row)
       return nil
     }
     let doubt = Self.isUTF8(row.text) ? titleReason(for: row, below: header) : Self.encodingReason
-    if let doubt, returnedCount == 0 { throw refusal(doubt) }
+    if let doubt, returnedCount == 0 { throw refusal(doubt, at: row) }
     guard !options.onlyChecks else { return nil }
     let reason = doubt ?? CSVRowCheck.failureReason(for: row, below: header)
     let content: InputRecord.Content =
@@ -102,10 +111,40 @@ struct CSVParser {
     }
     if let reason = TextEncoding.unreadableReason(firstLine: row.text) { throw CSVRefusal(reason: reason) }
     // UTF-16 without a byte order mark can be valid UTF-8, but has NUL bytes.
-    guard Self.isUTF8(row.text), !row.text.contains(0) else { throw refusal(Self.encodingReason) }
+    guard Self.isUTF8(row.text), !row.text.contains(0) else { throw refusal(Self.encodingReason, at: row) }
+    let splitRow = CSVScanner.rescan(row, separator: CSVRow.pipe, padding: .aroundNames)
+    let hasSeparator = scanner.separator != nil || row.cellCount > 1
+    guard !hasSeparator, let splitRow, splitRow.cellCount > 1, splitRow.syntaxError == nil else {
+      try adoptHeader(row)
+      return
+    }
+    undecidedHeader = UndecidedHeader(asOneName: row, splitAtPipes: splitRow)
+    scanner.separator = CSVRow.pipe
+    scanner.padding = splitRow.paddingBelow
+  }
+
+  /// Takes `|` for the separator if the first row has it, too, and then reads that row.
+  private mutating func readFirstRow(_ row: CSVRow, below header: UndecidedHeader) throws(CSVRefusal)
+    -> InputRecord?
+  {
+    guard !row.text.allSatisfy(CSVRow.isBlank) else { return nil }
+    // A quote that was meant as text can hide the separators of several lines.
+    let mayHidePipes = row.lastLine > row.firstLine && row.text.contains(CSVRow.pipe)
+    if row.cellCount > 1 || mayHidePipes {
+      try adoptHeader(header.splitAtPipes)
+      return try read(row)
+    }
+    scanner.separator = nil
+    try adoptHeader(header.asOneName)
+    return try read(CSVScanner.rescan(row, separator: nil, padding: .none) ?? row)
+  }
+
+  /// Makes a row of UTF-8 the header, and sets the scanner up for the rows below it.
+  private mutating func adoptHeader(_ row: CSVRow) throws(CSVRefusal) {
     if let reason = CSVRowCheck.syntaxReason(for: row) {
       let mayBeSeparator = row.syntaxError == .textAfterQuote
-      throw refusal(reason + (mayBeSeparator ? ", or name another separator with --csv=SEPARATOR" : ""))
+      throw refusal(
+        reason + (mayBeSeparator ? ", or name another separator with --csv=SEPARATOR" : ""), at: row)
     }
     let header = try CSVHeader(row, separator: scanner.separator, below: separatorLine)
     if let commonHeader, commonHeader.names != header.names {
@@ -114,6 +153,7 @@ struct CSVParser {
           + "header (publish the tables separately)")
     }
     self.header = header
+    undecidedHeader = nil
     headerLineNumber = row.lastLine
     scanner.separator = header.separator
     scanner.padding = header.rowPadding
@@ -131,8 +171,9 @@ struct CSVParser {
 
   // MARK: Reasons
 
-  private func refusal(_ reason: String, kind: AMQPError.Kind = .invalidMessage) -> CSVRefusal {
-    CSVRefusal(reason: "\(Self.lines(of: scanner.row)): \(reason)", kind: kind)
+  private func refusal(_ reason: String, at row: CSVRow, kind: AMQPError.Kind = .invalidMessage) -> CSVRefusal
+  {
+    CSVRefusal(reason: "\(Self.lines(of: row)): \(reason)", kind: kind)
   }
 
   private static func lines(of row: CSVRow) -> String {

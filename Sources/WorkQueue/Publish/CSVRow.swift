@@ -15,6 +15,7 @@ struct CSVRow {
   }
 
   static var quote: UInt8 { UInt8(ascii: "\"") }
+  static var pipe: UInt8 { UInt8(ascii: "|") }
   static var space: UInt8 { UInt8(ascii: " ") }
 
   /// The bytes of the row, without its line ending.

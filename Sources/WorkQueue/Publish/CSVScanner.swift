@@ -31,6 +31,16 @@ struct CSVScanner {
     self.separator = separator
   }
 
+  /// Scans the text of a complete row with other settings, and returns nil if it has several rows with these settings.
+  static func rescan(_ row: CSVRow, separator: UInt8?, padding: CSVRow.Padding) -> CSVRow? {
+    var scanner = CSVScanner(separator: separator)
+    scanner.row = CSVRow(firstLine: row.firstLine, lastLine: row.firstLine, padding: padding)
+    var unread = row.text[...]
+    guard !scanner.scan(&unread) else { return nil }
+    scanner.endInput()
+    return scanner.row
+  }
+
   /// Moves bytes into `row` up to the end of that row, and returns whether the row is complete.
   mutating func scan(_ bytes: inout ArraySlice<UInt8>) -> Bool {
     let carriageReturn = UInt8(ascii: "\r")

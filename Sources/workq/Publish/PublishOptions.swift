@@ -77,8 +77,8 @@ extension Publish {
         .optionalValue(
           "csv", valueName: "separator", common: true, summary: "Read one task from each row of a table",
           details: #"""
-            The first row names the columns, and each other row becomes a JSON object. A comma, a semicolon or \#
-            a TAB (`\t`) is found without <separator>. See TABLES in workq-publish(1).
+            The first row names the columns, and each other row becomes a JSON object. A comma, a semicolon, \#
+            a TAB (`\t`) or `|` is found without <separator>. See TABLES in workq-publish(1).
             """#,
           excludes: ["lines": "", "null": "", "delimiter": "", "jsonl": ""]
         ) { (settings, value) throws(UsageError) in

@@ -36,6 +36,7 @@ private func parse(
     "z,a\n007,\"1,50\"\n", "z;a\r\n007;1,50", "z\ta\r007\t1,50\r", "\u{feff}sep=|\r\nz|a\r\n007|1,50\r\n",
     "\"sep=;\"\nz;a\n007;1,50", "\n;\nz;a\n\n;;;\n \n007;1,50\n\"\";\"\"\n", "z;a;;\n007;1,50;;\n",
     "z;a;\n007;1,50\n", " z ; \" a\" \n\"007\";1,50\n", "z, a\n, \n007,  \"1,50\"\n", "z; a;\n007; 1,50;\n",
+    "z|a\n007|1,50\n", "\"z\"|\"a\"\r\n \r\n|\r\n\"007\"|\"1,50\"", "z| a\n007| \"1,50\"\n",
   ])
   func `each way to save a table gives the same object`(table: String) throws {
     try expect(parse(Array(table.utf8)), equals: [#"{"z":"007","a":"1,50"}"#])
@@ -63,7 +64,8 @@ private func parse(
     ("a,b, a\n", #"columns 1 and 3 are both named "a""#), (",0,1\n", "an unnamed column gets its number"),
     ("a,b\tc\n", #"--csv=',' or --csv='\t'"#), ("Title\na,b\n", "tail -n +2"),
     ("\nTitle;;\na;b;c\n", "tail -n +3"), ("name\nAda\nDoe, Jo\n", #"single column, use --csv='\t'"#),
-    ("\"a\"|\"b\"\n", "--csv=SEPARATOR"), ("\"a,b\n1,2\n", "line 1: a quote opens"),
+    ("\"a\":\"b\"\n", "--csv=SEPARATOR"), ("\"a\"|\"b\"\nx\n", "line 1: text after"),
+    ("a|b\nx,y\n", "line 2: an unquoted ','"), ("\"a,b\n1,2\n", "line 1: a quote opens"),
     ("a\0,\0b\0\n\0", "iconv -f UTF-16"), ("PK\u{3}\u{4}", "a workbook"),
   ])
   func `an ambiguous table is refused`(table: String, reason: String) {
@@ -89,6 +91,19 @@ private func parse(
       ])
   }
 
+  @Test(arguments: [
+    ("yes|no\nyes\na|b\n", [#"{"yes|no":"yes"}"#, #"{"yes|no":"a|b"}"#]),
+    ("a|b\n\"x|y\"\n", [#"{"a|b":"x|y"}"#]),
+    ("a|b,c\n1|2,3\n", [#"{"a|b":"1|2","c":"3"}"#]), ("\"a|b\"\n1|2\n", [#"{"a|b":"1|2"}"#]),
+    ("sep=;\na|b\n1|2\n", [#"{"a|b":"1|2"}"#]), ("command\nls | wc\n", [#"{"command":"ls | wc"}"#]),
+    ("a|b\n", []),
+  ])
+  func `a pipe is text unless it is the only separator of the header, and in the first row`(
+    table: String, objects: [String]
+  ) throws {
+    try expect(parse(Array(table.utf8)), equals: objects)
+  }
+
   @Test func `a row without end is refused`() {
     var options = CSVOptions()
     options.sizeLimit = 8
@@ -101,9 +116,11 @@ private func parse(
 
   @Test func `random bytes give objects or reasons, whatever the chunks are`() throws {
     var random = SeededRandom(seed: 1)
-    let starts: [[UInt8]] = [[], Array("a,b\n".utf8), Array("a\n".utf8), [0xff, 0xfe], [0xfe, 0xff]]
+    let starts: [[UInt8]] = [
+      [], Array("a,b\n".utf8), Array("a\n".utf8), Array("a| b\n".utf8), [0xff, 0xfe], [0xfe, 0xff],
+    ]
     let pieces = [
-      "a", "ä", "🧀", ",", ";", "\t", "\"", "\"\"", " ", "\n", "\r", "\0", "\\", "sep=", "\u{feff}",
+      "a", "ä", "🧀", ",", ";", "\t", "\"", "\"\"", " ", "\n", "\r", "\0", "\\", "sep=", "\u{feff}", "|",
     ]
     for number in Fuzz.cases(3000) {
       let noise = (0..<number % 40).map { _ in UInt8.random(in: 0...255, using: &random) }
