@@ -24,7 +24,7 @@ struct CSVHeader {
         reason: "the header has both \(first) and \(second) (choose the separator: --csv=\(first) or "
           + "--csv=\(second))")
     }
-    let givenNames = (0..<row.cellCount).map { Self.name(in: row.cell(at: $0)) }
+    let givenNames = Self.givenNames(in: row)
     let names = givenNames.enumerated().map { $1.isEmpty ? String($0 + 1) : $1 }
     let jsonNames = names.map { JSONValue.text($0).encodedBytes }
     var indicesByName: [String: Int] = [:]
@@ -70,6 +70,11 @@ struct CSVHeader {
   /// Returns a separator as a user types it after `--csv=`.
   static func quoted(separator: UInt8) -> String {
     separator == UInt8(ascii: "\t") ? #"'\t'"# : "'\(Unicode.Scalar(separator))'"
+  }
+
+  /// Returns the name in each cell of a well-formed row, which is empty for an unnamed column.
+  static func givenNames(in row: CSVRow) -> [String] {
+    (0..<row.cellCount).map { name(in: row.cell(at: $0)) }
   }
 
   /// Returns the text of a cell without the blanks around it, whether they are outside or inside its quotes.

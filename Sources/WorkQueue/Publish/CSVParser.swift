@@ -12,6 +12,7 @@ struct CSVRefusal: Error, Equatable {
 /// 2. A row that puts the whole table in doubt, by its encoding or by making the header look like a title, also refuses
 ///    the table. Once records have been returned, it is too late for that, and only the row fails.
 /// 3. Any other malformed row fails on its own.
+/// 4. Empty rows, and rows that repeat the header, have no record.
 struct CSVParser {
   /// The two readings of a header that has a `|` and no other separator, between which the first row decides.
   private struct UndecidedHeader {
@@ -34,6 +35,11 @@ struct CSVParser {
   private var headerLineNumber: Int = 0
   private var returnedCount: Int = 0
   private(set) var header: CSVHeader?
+  private var headerMatcher: CSVHeaderMatcher?
+  private var hasReportedRepetition: Bool = false
+  private var hasReportedReordering: Bool = false
+  /// The warnings about the last chunk.
+  private(set) var warnings: [String] = []
 
   init(options: CSVOptions, inputName: String, commonHeader: CSVHeader? = nil) {
     self.options = options
@@ -44,6 +50,7 @@ struct CSVParser {
 
   /// Returns the records that the next chunk completes; an empty chunk is the end of the table.
   mutating func parse(_ chunk: [UInt8]) throws(CSVRefusal) -> [InputRecord] {
+    warnings = []
     var records: [InputRecord] = []
     var unread = transcoder.transcode(chunk)[...]
     while scanner.scan(&unread) {
@@ -77,6 +84,7 @@ struct CSVParser {
     let doubt = Self.isUTF8(row.text) ? titleReason(for: row, below: header) : Self.encodingReason
     if let doubt, returnedCount == 0 { throw refusal(doubt, at: row) }
     guard !options.onlyChecks else { return nil }
+    if readRepeatedHeader(row) { return nil }
     let reason = doubt ?? CSVRowCheck.failureReason(for: row, below: header)
     let content: InputRecord.Content =
       if let reason {
@@ -104,7 +112,7 @@ struct CSVParser {
 
   /// Reads the header, or the `sep=` line above it.
   private mutating func readHeader(_ row: CSVRow) throws(CSVRefusal) {
-    if separatorLine.isEmpty, let separator = Self.separator(declaredBy: row) {
+    if separatorLine.isEmpty, let separator = CSVRow.separator(declaredBy: row.text[...]) {
       separatorLine = row.text + [UInt8(ascii: "\n")]
       scanner.separator = options.separator ?? separator
       return
@@ -154,19 +162,43 @@ struct CSVParser {
     }
     self.header = header
     undecidedHeader = nil
+    headerMatcher = CSVHeaderMatcher(
+      header: row, separator: header.separator,
+      declaredSeparator: CSVRow.separator(declaredBy: separatorLine.dropLast()))
     headerLineNumber = row.lastLine
     scanner.separator = header.separator
     scanner.padding = header.rowPadding
   }
 
-  /// Returns the separator of a line such as `sep=;`, which may be in quotes, or be padded with empty cells.
-  private static func separator(declaredBy row: CSVRow) -> UInt8? {
-    let keyword = "sep=".utf8
-    let line = row.text.lazy.filter { $0 != CSVRow.quote }
-    guard line.starts(with: keyword) || line.starts(with: "SEP=".utf8) else { return nil }
-    let rest = line.dropFirst(keyword.count)
-    guard let separator = rest.first, CSVOptions.isValidSeparator(separator) else { return nil }
-    return rest.allSatisfy { $0 == separator || CSVRow.isBlank($0) } ? separator : nil
+  /// Reads a row if it is the header or the `sep=` line of a further table, and returns whether it was.
+  private mutating func readRepeatedHeader(_ row: CSVRow) -> Bool {
+    var place: String { "\(Self.lines(of: row)) of \(inputName)" }
+    switch headerMatcher?.match(row) ?? .none {
+    case .none:
+      return false
+    case .separatorLine:
+      // Below a header without such a line, the row could be data, so it is not skipped in silence.
+      if separatorLine.isEmpty { warnAboutRepetition(at: place) }
+      return true
+    case .sameNames(let rowPadding):
+      scanner.padding = rowPadding
+      warnAboutRepetition(at: place)
+      return true
+    case .reorderedNames:
+      if !hasReportedReordering {
+        warnings.append(
+          "\(place): the header's names come again in another order; they become a task, and later rows may have "
+            + "swapped values (if a second table begins there, give each table its own -f)")
+      }
+      hasReportedReordering = true
+      return false
+    }
+  }
+
+  private mutating func warnAboutRepetition(at place: String) {
+    guard !hasReportedRepetition else { return }
+    hasReportedRepetition = true
+    warnings.append("\(place): the header comes again; skipping all rows that repeat it")
   }
 
   // MARK: Reasons

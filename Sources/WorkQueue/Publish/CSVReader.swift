@@ -27,6 +27,7 @@ package struct CSVOptions {
 /// Reads the rows of a list of tables, each of which has its own header, without blocking.
 package final class CSVReader {
   private let options: CSVOptions
+  private let warn: (String) -> Void
   /// The inputs that have not been read to their end, beginning with the one that is being read.
   private var inputs: ArraySlice<RecordReader.Input>
   /// The reader of the first of `inputs`, or nil before that input is opened.
@@ -40,8 +41,9 @@ package final class CSVReader {
   package private(set) var columns: [String] = []
   package private(set) var bytesRead: Int = 0
 
-  package init(_ inputs: [RecordReader.Input], options: CSVOptions) {
+  package init(_ inputs: [RecordReader.Input], options: CSVOptions, warn: @escaping (String) -> Void) {
     self.options = options
+    self.warn = warn
     self.inputs = inputs[...]
     parser = CSVParser(options: options, inputName: inputs.first?.displayName ?? "")
   }
@@ -82,6 +84,7 @@ package final class CSVReader {
       throw AMQPError(
         error.kind, operation: "read \(input.displayName) as a table", detail: error.reason)
     }
+    for warning in parser.warnings { warn(warning) }
     guard let header = parser.header else { return }
     if columns != header.requiredNames { columns = header.requiredNames }
     if options.keepsText, commonHeader == nil { commonHeader = header }

@@ -76,5 +76,15 @@ struct CSVRow {
     return value[...]
   }
 
+  /// Returns the separator of a line such as `sep=;`, which may be in quotes, or be padded with empty cells.
+  static func separator(declaredBy text: ArraySlice<UInt8>) -> UInt8? {
+    let keyword = "sep=".utf8
+    let line = text.lazy.filter { $0 != quote }
+    guard line.starts(with: keyword) || line.starts(with: "SEP=".utf8) else { return nil }
+    let rest = line.dropFirst(keyword.count)
+    guard let separator = rest.first, CSVOptions.isValidSeparator(separator) else { return nil }
+    return rest.allSatisfy { $0 == separator || isBlank($0) } ? separator : nil
+  }
+
   static func isBlank(_ byte: UInt8) -> Bool { byte == space || byte == UInt8(ascii: "\t") }
 }

@@ -118,7 +118,8 @@ struct InputSettings: Equatable {
       if try Self.checkedSize(of: path) != nil { inputs.append(.file(path)) }
     }
     let stdinOffset = inputs.contains(.standardInput) ? lseek(STDIN_FILENO, 0, SEEK_CUR) : nil
-    let reader = CSVReader(inputs, options: options)
+    // Warnings are about rows, and come when the rows are read.
+    let reader = CSVReader(inputs, options: options) { _ in }
     while Signals.stopSignal == nil {
       let result = reader.next()
       if case .unreadable(_, let error) = result {

@@ -10,7 +10,7 @@ struct TableSource: RecordSource {
   private(set) var recordNumber: Int = 0
 
   init(inputs: [RecordReader.Input], options: CSVOptions, console: Console) {
-    reader = CSVReader(inputs, options: options)
+    reader = CSVReader(inputs, options: options) { console.warning($0) }
     self.console = console
   }
 

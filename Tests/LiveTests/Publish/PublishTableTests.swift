@@ -68,6 +68,14 @@ import Testing
     try expect(drain(queue).map(\.text).sorted(), equals: [#"{"x":"1","y":" a"}"#, #"{"x":"2","y":"b,c"}"#])
   }
 
+  @Test func `a repeated header is skipped with one warning, although a file is read twice`() throws {
+    let result = try run("cat a a >both; publish --quiet <a; publish <both", files: ["a": "x,y\n1,2\n"])
+    #expect(result.status == 0)
+    #expect(
+      result.error == "workq: line 3 of stdin: the header comes again; skipping all rows that repeat it\n")
+    try expect(drain(queue).count, equals: 3)
+  }
+
   @Test func `rows wait in the spool`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }

@@ -32,6 +32,12 @@ private func parse(
     do { return "accepted: \(try parse(bytes, options).count)" } catch { return error.reason }
   }
 
+  private func warnings(_ bytes: [UInt8]) throws -> [String] {
+    var parser = CSVParser(options: CSVOptions(), inputName: "stdin")
+    _ = try parser.parse(bytes)
+    return parser.warnings
+  }
+
   @Test(arguments: [
     "z,a\n007,\"1,50\"\n", "z;a\r\n007;1,50", "z\ta\r007\t1,50\r", "\u{feff}sep=|\r\nz|a\r\n007|1,50\r\n",
     "\"sep=;\"\nz;a\n007;1,50", "\n;\nz;a\n\n;;;\n \n007;1,50\n\"\";\"\"\n", "z;a;;\n007;1,50;;\n",
@@ -102,6 +108,34 @@ private func parse(
     table: String, objects: [String]
   ) throws {
     try expect(parse(Array(table.utf8)), equals: objects)
+  }
+
+  @Test(arguments: [
+    ("a,b\n", "a,b\n3,4\n"), ("a,b\n", "\u{feff}\"a\" , \"b\"\r\n3, 4\r\n"), ("a, b\n", "a,b,,\n3,4\n"),
+    ("sep=,\na,b\n", "\u{feff}sep=,\na,b\n3,4\n"), ("a,b\n", "sep=,\na,b\n3,4\n"),
+  ])
+  func `concatenated tables give their rows`(header: String, second: String) throws {
+    let table = Array("\(header)1,2\n\(second)".utf8)
+    try expect(parse(table), equals: [#"{"a":"1","b":"2"}"#, #"{"a":"3","b":"4"}"#])
+    try expect(warnings(table).count, equals: 1)
+  }
+
+  @Test func `only the first repetition of the header gets a warning`() throws {
+    try expect(
+      warnings(Array("ä|ö\n1|2\nä|ö\nä|ö\n".utf8)),
+      equals: ["line 3 of stdin: the header comes again; skipping all rows that repeat it"])
+  }
+
+  @Test(arguments: ["a\na\n", "a,\na,\n", "0,-1.5\n0,-1.5\n", "0,1\n1,0\n", "a,b\nA,B\n", "ab,c\na,bc\n"])
+  func `a row that may be data is a task, without a warning`(table: String) throws {
+    try expect(parse(Array(table.utf8)).count, equals: 1)
+    try expect(warnings(Array(table.utf8)), equals: [])
+  }
+
+  @Test func `the header's names in another order are a task, with one warning`() throws {
+    let table = Array("from,to\nto,from\nto,from\n".utf8)
+    try expect(parse(table).count, equals: 2)
+    try #expect(warnings(table).map { $0.contains(#/^line 2 .* another order.* -f/#) } == [true])
   }
 
   @Test func `a row without end is refused`() {
