@@ -4,6 +4,10 @@ struct CSVHeader {
   let names: [String]
   /// The names without the unnamed columns at the end, which spreadsheets add for cells that were once in use.
   let requiredNames: [String]
+  /// The index of the only column with a name, or nil if several have one; a header of blanks counts as naming the first.
+  let soleNameIndex: Int?
+  /// The numbers of the header's lines, without a `sep=` line.
+  let lines: ClosedRange<Int>
   /// The separator, or nil if the header is one cell and nothing else names a separator.
   let separator: UInt8?
   /// The padding of the rows below the header.
@@ -39,8 +43,11 @@ struct CSVHeader {
     }
     self.names = names
     self.separator = separator ?? separators.first
+    let namedIndices = givenNames.indices.filter { !givenNames[$0].isEmpty }
+    soleNameIndex = namedIndices.count > 1 ? nil : namedIndices.first ?? 0
+    lines = row.firstLine...row.lastLine
     rowPadding = row.paddingBelow
-    requiredNames = Array(names[...(givenNames.lastIndex { !$0.isEmpty } ?? 0)])
+    requiredNames = Array(names[...(namedIndices.last ?? 0)])
     text = separatorLine + row.text + [UInt8(ascii: "\n")]
     keys = jsonNames.enumerated().map { index, name -> [UInt8] in
       let opening = UInt8(ascii: index == 0 ? "{" : ",")

@@ -32,7 +32,6 @@ struct CSVParser {
   /// Excel's `sep=` line with a newline, or no bytes if the table has none.
   private var separatorLine: [UInt8] = []
   private var undecidedHeader: UndecidedHeader?
-  private var headerLineNumber: Int = 0
   private var returnedCount: Int = 0
   private(set) var header: CSVHeader?
   private var headerMatcher: CSVHeaderMatcher?
@@ -165,7 +164,6 @@ struct CSVParser {
     headerMatcher = CSVHeaderMatcher(
       header: row, separator: header.separator,
       declaredSeparator: CSVRow.separator(declaredBy: separatorLine.dropLast()))
-    headerLineNumber = row.lastLine
     scanner.separator = header.separator
     scanner.padding = header.rowPadding
   }
@@ -217,17 +215,36 @@ struct CSVParser {
     text.allSatisfy(UTF8.isASCII) || String(validating: text, as: UTF8.self) != nil
   }
 
-  /// Returns why a header of one name may be a title, which a spreadsheet pads with empty cells.
+  /// Returns why a header of one name may be a title, which a spreadsheet indents and pads with empty cells.
   private func titleReason(for row: CSVRow, below header: CSVHeader) -> String? {
-    guard header.requiredNames.count == 1, options.separator == nil, separatorLine.isEmpty,
-      row.cellCount > header.names.count || row.hasValue(from: 1)
-    else { return nil }
+    guard let nameIndex = header.soleNameIndex else { return nil }
+    var titleCure: String { "if that is a title, remove it with \(commandToRemove(header))" }
+    guard header.names.count == 1 else {
+      // A name in the last column is how pandas writes a series with its index.
+      guard nameIndex < header.names.count - 1, row.hasValue(from: nameIndex + 1) else { return nil }
+      return "a value to the right of the header's only name; \(titleCure); otherwise, name the other columns"
+    }
+    guard header.separator == nil, let offset = row.separatorOffsets.first else { return nil }
     let tab = UInt8(ascii: "\t")
-    let found = row.text[row.separatorOffsets[0]]
-    let suggested = header.separator ?? (found == tab ? UInt8(ascii: ";") : tab)
-    return
-      "an unquoted \(CSVHeader.quoted(separator: found)) below a header of one name; if that is a title, "
-      + "remove it with tail -n +\(headerLineNumber + 1); if it names a single column, use "
-      + "--csv=\(CSVHeader.quoted(separator: suggested))"
+    let found = row.text[offset]
+    let suggested = found == tab ? UInt8(ascii: ";") : tab
+    return "an unquoted \(CSVHeader.quoted(separator: found)) below a header of one name; \(titleCure); "
+      + "if it names a single column, use --csv=\(CSVHeader.quoted(separator: suggested))"
+  }
+
+  /// Returns a pipeline that leaves the table below the header.
+  private func commandToRemove(_ header: CSVHeader) -> String {
+    // tail(1) and sed(1) count only LF, and would cut off the byte order mark of UTF-16.
+    var filters: [String] = []
+    if transcoder.isUTF16 { filters.append("iconv -f UTF-16 -t UTF-8") }
+    if !scanner.hasLineFeeds { filters.append(#"tr '\r' '\n'"#) }
+    let isDetectable = header.separator.map(",;\t|".utf8.contains) ?? true
+    if isDetectable || options.separator != nil {
+      filters.append("tail -n +\(header.lines.upperBound + 1)")
+    } else {
+      // Only the `sep=` line above the header names the separator, so that line must stay.
+      filters.append("sed \(header.lines.lowerBound),\(header.lines.upperBound)d")
+    }
+    return filters.joined(separator: " | ")
   }
 }

@@ -49,7 +49,7 @@ struct CSVRow {
 
   /// Returns whether any cell from this index on has a value.
   func hasValue(from index: Int) -> Bool {
-    (index..<cellCount).contains { !Self.unquoted(cell(at: $0)).isEmpty }
+    (0..<cellCount).dropFirst(index).contains { !Self.unquoted(cell(at: $0)).isEmpty }
   }
 
   /// Returns the row for a table with another separator or padding; a malformed row stays malformed.

@@ -24,6 +24,8 @@ struct CSVScanner {
   }
   /// The row that is being read, whose storage is used again for the next row.
   private(set) var row: CSVRow = CSVRow(padding: .aroundNames)
+  /// Whether a row has ended with LF or CR LF, which none does in a table whose lines end with CR alone.
+  private(set) var hasLineFeeds: Bool = false
   private var state: State = .startOfCell
   private var previousByte: UInt8 = 0
 
@@ -47,6 +49,7 @@ struct CSVScanner {
     let lineFeed = UInt8(ascii: "\n")
     if row.text.isEmpty, previousByte == carriageReturn, bytes.first == lineFeed {
       previousByte = lineFeed
+      hasLineFeeds = true
       bytes = bytes.dropFirst()
     }
     let offsetOfIndexZero = row.text.count - bytes.startIndex
@@ -58,6 +61,7 @@ struct CSVScanner {
         if byte == CSVRow.quote { state = .afterQuote(openingLine: line) }
         if endsLine { row.lastLine += 1 }
       } else if endsLine {
+        if byte == lineFeed { hasLineFeeds = true }
         row.text += bytes[..<index]
         bytes = bytes[(index + 1)...]
         return true

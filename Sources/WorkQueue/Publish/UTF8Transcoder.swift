@@ -15,6 +15,10 @@ struct UTF8Transcoder {
   /// The beginning of a byte order mark or of a character.
   private var pendingBytes: [UInt8] = []
 
+  var isUTF16: Bool {
+    if case .utf16 = encoding { true } else { false }
+  }
+
   /// Returns the text that the next chunk completes; an empty chunk is the end of the stream.
   mutating func transcode(_ chunk: [UInt8]) -> [UInt8] {
     if encoding == .unchanged { return chunk }

@@ -76,6 +76,19 @@ import Testing
     try expect(drain(queue).count, equals: 3)
   }
 
+  @Test(arguments: [
+    #"printf 'Report,,\nx,y,\n1,2,\n'"#, #"printf 'sep=;\nReport;\nx;y\n1;2\n'"#,
+    #"printf 'sep=:\nReport:\nx:y\n1:2\n'"#,
+    #"printf 'Report\t\r\nx\ty\r\n1\t2\r\n' | iconv -t UTF-16"#, #"printf 'Report\rx,y\r1,2\r'"#,
+  ])
+  func `the advised command removes a title`(writer: String) throws {
+    let refusal = try run("\(writer) >a; publish <a")
+    let filter = try #require(refusal.error.firstMatch(of: #/remove it with ([^;]+);/#)).1
+    let result = try run("cat a | \(filter) | publish")
+    #expect(result.status == 0, "\(result.error)")
+    try expect(drain(queue).map(\.text), equals: [#"{"x":"1","y":"2"}"#])
+  }
+
   @Test func `rows wait in the spool`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }

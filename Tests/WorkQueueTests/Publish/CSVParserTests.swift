@@ -138,6 +138,25 @@ private func parse(
     try #expect(warnings(table).map { $0.contains(#/^line 2 .* another order.* -f/#) } == [true])
   }
 
+  @Test(
+    arguments: [
+      (",Report,\na,b,c\n", nil), ("sep=;\nReport;\na;b\n", nil), ("Report;\na;b\n", ";"),
+      ("Report|\na|b\n", nil),
+    ] as [(String, Character?)])
+  func `a title between empty cells is refused, and no separator is advised`(
+    table: String, separator: Character?
+  ) {
+    let reason = refusal(Array(table.utf8), CSVOptions(separator: separator?.asciiValue))
+    #expect(reason.contains(#/tail -n .*; otherwise, name the other columns$/#))
+  }
+
+  @Test func `a single name is no title if it is the last, or has no value to its right`() throws {
+    try expect(
+      parse(Array(",a,\n0,x,\n1\n".utf8)),
+      equals: [#"{"1":"0","a":"x"}"#, "line 3 of stdin: 1 cell, but the header has 3"])
+    try expect(parse(Array(",a\n0,x,y\n".utf8)), equals: ["line 2 of stdin: 3 cells, but the header has 2"])
+  }
+
   @Test func `a row without end is refused`() {
     var options = CSVOptions()
     options.sizeLimit = 8
