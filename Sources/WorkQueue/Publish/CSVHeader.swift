@@ -10,6 +10,8 @@ struct CSVHeader {
   let lines: ClosedRange<Int>
   /// The separator, or nil if the header is one cell and nothing else names a separator.
   let separator: UInt8?
+  /// Whether the header has a quote, which shows that its table is CSV.
+  let hasQuote: Bool
   /// The padding of the rows below the header.
   let rowPadding: CSVRow.Padding
   /// The lines of the header as they were written, with a `sep=` line if there was one.
@@ -46,6 +48,7 @@ struct CSVHeader {
     let namedIndices = givenNames.indices.filter { !givenNames[$0].isEmpty }
     soleNameIndex = namedIndices.count > 1 ? nil : namedIndices.first ?? 0
     lines = row.firstLine...row.lastLine
+    hasQuote = row.text.contains(CSVRow.quote)
     rowPadding = row.paddingBelow
     requiredNames = Array(names[...(namedIndices.last ?? 0)])
     text = separatorLine + row.text + [UInt8(ascii: "\n")]

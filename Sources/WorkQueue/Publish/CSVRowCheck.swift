@@ -2,7 +2,8 @@
 enum CSVRowCheck {
   /// Returns why a row of UTF-8 fails on its own, or nil if it fits the header.
   static func failureReason(for row: CSVRow, below header: CSVHeader) -> String? {
-    syntaxReason(for: row) ?? cellCountReason(for: row, below: header)
+    syntaxReason(for: row) ?? joinedRowsReason(for: row, below: header)
+      ?? cellCountReason(for: row, below: header)
   }
 
   static func syntaxReason(for row: CSVRow) -> String? {
@@ -14,9 +15,30 @@ enum CSVRowCheck {
     }
   }
 
+  /// Returns why a row over several lines may be several rows of mysql, psql or sqlite3, which write quotes as text.
+  private static func joinedRowsReason(for row: CSVRow, below header: CSVHeader) -> String? {
+    guard row.lastLine > row.firstLine, header.names.count > 1, !header.hasQuote,
+      let separator = header.separator, separator == UInt8(ascii: "\t") || separator == CSVRow.pipe
+    else { return nil }
+    let lines = row.text.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
+    let hasEmptyLine = lines.count <= row.lastLine - row.firstLine
+    let areRows = lines.allSatisfy { line in
+      line.first != separator && line.count(where: { $0 == separator }) == header.names.count - 1
+    }
+    guard areRows, !hasEmptyLine else { return nil }
+    return
+      "quotes join these lines, although each looks like a row; if quotes are only text here, export the table as "
+      + "CSV; if the lines are one row, quote the header's names, which makes the table CSV"
+  }
+
   private static func cellCountReason(for row: CSVRow, below header: CSVHeader) -> String? {
     guard !header.cellCounts.contains(row.cellCount) else { return nil }
-    return
+    let reason =
       "\(row.cellCount) \(row.cellCount == 1 ? "cell" : "cells"), but the header has \(header.names.count)"
+    let extraCount = row.cellCount - header.names.count
+    // Such a row still fails, because a stray separator within a row whose last value is empty looks the same.
+    guard extraCount > 0, !row.hasValue(from: header.names.count) else { return reason }
+    return reason
+      + "; if every row ends with a separator, add \(extraCount == 1 ? "one" : "\(extraCount)") to the header"
   }
 }

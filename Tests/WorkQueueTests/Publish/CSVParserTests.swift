@@ -91,7 +91,8 @@ private func parse(
     try expect(
       parse(Array(table.utf8)),
       equals: [
-        "line 2 of stdin: 1 cell, but the header has 2", "lines 4-5 of stdin: 3 cells, but the header has 2",
+        "line 2 of stdin: 1 cell, but the header has 2",
+        "lines 4-5 of stdin: 3 cells, but the header has 2; if every row ends with a separator, add one to the header",
         "line 6 of stdin: text after a closing quote; double each quote inside quotes", #"{"a":"1","b":"2"}"#,
         "line 9 of stdin: a quote opens and never closes, so all later lines belong to its row",
       ])
@@ -157,6 +158,27 @@ private func parse(
     try expect(parse(Array(",a\n0,x,y\n".utf8)), equals: ["line 2 of stdin: 3 cells, but the header has 2"])
   }
 
+  @Test(arguments: [("a,b\n1,2,,\n", "add 2 to the header"), ("a,b\n1,2,3,\n", "the header has 2")])
+  func `only empty extra cells get the advice to extend the header`(table: String, end: String) throws {
+    try #expect(parse(Array(table.utf8)).first?.hasSuffix(end) == true)
+  }
+
+  @Test(arguments: [
+    "id\ttitle\n1\t\"Heroes\n2\tLow\n3\tsingle 12\"\n", "id|title\r\n1|\"Heroes\r\n2|Low\r\n3|12\"\r\n",
+    "title|id\n\"Heroes|1\nLow|2\n3|12\"\n",
+  ])
+  func `rows that a quote of a database joins fail`(table: String) throws {
+    try #expect(parse(Array(table.utf8)).map { $0.hasPrefix("lines 2-4 of stdin: quotes join") } == [true])
+  }
+
+  @Test(arguments: [
+    "\"a\"\t\"b\"\n1\t\"x\n2\ty\"\n", "a,b\n1,\"x\n2,y\"\n", "a\tb\n1\t\"x\ny\"\n", "a\tb\n1\t\"x\n\ty\"\n",
+    "a|b\n1|\"x\n\n2|y\"\n", "sep=|\na\n\"x\ny\"\n",
+  ])
+  func `other rows over several lines are tasks`(table: String) throws {
+    try #expect(parse(Array(table.utf8)).map { $0.hasPrefix("{") } == [true])
+  }
+
   @Test func `a row without end is refused`() {
     var options = CSVOptions()
     options.sizeLimit = 8
@@ -197,6 +219,9 @@ private func parse(
         rows = [["".join(random.choices('a0ä€🧀,;\t"\\ \r\n', k=random.randint(0, 5))) for _ in names]
                 for _ in range(random.randint(1, 6))]
         dialect = dict(delimiter=random.choice(",;\t"), quoting=random.choice([csv.QUOTE_MINIMAL, csv.QUOTE_ALL]))
+        if dialect["delimiter"] == "\t":
+            # Without a quote in the header, a row whose lines each look like a row would fail.
+            names[0] += '"'
         lines = []
         for row in [names] + rows:
             # Older versions quote only the characters of their line ending, so that is replaced afterwards.
