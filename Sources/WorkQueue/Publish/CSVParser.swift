@@ -20,9 +20,6 @@ struct CSVParser {
     let splitAtPipes: CSVRow
   }
 
-  private static let encodingReason: String =
-    "not UTF-8; convert the table, for example with iconv -f WINDOWS-1252 -t UTF-8"
-
   private let options: CSVOptions
   private let inputName: String
   /// The header of an earlier input, below which the texts of the records must be readable.
@@ -80,7 +77,7 @@ struct CSVParser {
       try readHeader(row)
       return nil
     }
-    let doubt = Self.isUTF8(row.text) ? titleReason(for: row, below: header) : Self.encodingReason
+    let doubt = Self.isUTF8(row.text) ? titleReason(for: row, below: header) : encodingReason
     if let doubt, returnedCount == 0 { throw refusal(doubt, at: row) }
     guard !options.onlyChecks else { return nil }
     if readRepeatedHeader(row) { return nil }
@@ -118,7 +115,7 @@ struct CSVParser {
     }
     if let reason = TextEncoding.unreadableReason(firstLine: row.text) { throw CSVRefusal(reason: reason) }
     // UTF-16 without a byte order mark can be valid UTF-8, but has NUL bytes.
-    guard Self.isUTF8(row.text), !row.text.contains(0) else { throw refusal(Self.encodingReason, at: row) }
+    guard Self.isUTF8(row.text), !row.text.contains(0) else { throw refusal(encodingReason, at: row) }
     let splitRow = CSVScanner.rescan(row, separator: CSVRow.pipe, padding: .aroundNames)
     let hasSeparator = scanner.separator != nil || row.cellCount > 1
     guard !hasSeparator, let splitRow, splitRow.cellCount > 1, splitRow.syntaxError == nil else {
@@ -209,6 +206,14 @@ struct CSVParser {
   private static func lines(of row: CSVRow) -> String {
     if case .unclosedQuote(let line) = row.syntaxError { return "line \(line)" }
     return row.firstLine == row.lastLine ? "line \(row.firstLine)" : "lines \(row.firstLine)-\(row.lastLine)"
+  }
+
+  private var encodingReason: String {
+    guard transcoder.isUTF16 else {
+      return "not UTF-8; convert the table, for example with iconv -f WINDOWS-1252 -t UTF-8"
+    }
+    return
+      "only the table's beginning is UTF-16; before you append rows, convert it with iconv -f UTF-16 -t UTF-8"
   }
 
   private static func isUTF8(_ text: [UInt8]) -> Bool {

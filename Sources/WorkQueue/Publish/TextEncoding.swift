@@ -13,8 +13,6 @@ package enum TextEncoding {
   }
 
   private static var newline: UInt8 { UInt8(ascii: "\n") }
-  /// The ASCII characters from the tab to the last printable character.
-  private static var asciiText: ClosedRange<UInt8> { UInt8(ascii: "\t")...UInt8(ascii: "~") }
 
   private static let utf8ByteOrderMark: [UInt8] = [0xef, 0xbb, 0xbf]
   private static let utf32LittleEndianByteOrderMark: [UInt8] = [0xff, 0xfe, 0, 0]
@@ -50,7 +48,9 @@ package enum TextEncoding {
   static func transcodeToUTF8(utf16 input: [UInt8]) -> [UInt8]? {
     if input.starts(with: utf32LittleEndianByteOrderMark) { return input }
     let isBigEndian = input[0] == 0xfe
-    if !isBigEndian, endsWithASCIILine(littleEndianUTF16: input) { return nil }
+    var ending = UTF16Ending()
+    ending.append(input)
+    if !isBigEndian, ending.isASCIILine { return nil }
     // head(1) cuts the input after the first of the two bytes of a newline.
     let lacksHalfOfNewline = !input.count.isMultiple(of: 2) && input.last == newline
     let bytes = lacksHalfOfNewline ? input + [0] : input
@@ -60,13 +60,6 @@ package enum TextEncoding {
       return isBigEndian ? unit : unit.byteSwapped
     }
     return String(validating: units, as: UTF16.self).map { Array($0.utf8) }
-  }
-
-  /// Returns whether a program has appended a line of ASCII, which would decode as a few Chinese characters.
-  private static func endsWithASCIILine(littleEndianUTF16 input: [UInt8]) -> Bool {
-    let asciiCount = input.reversed().prefix { asciiText.contains($0) }.count
-    let followsUTF16Newline = input.dropLast(asciiCount).suffix(2) == [newline, 0]
-    return asciiCount > 2 && input.last == newline && followsUTF16Newline
   }
 
   /// Returns why an input that begins with this line cannot be read as UTF-8, or nil if it can.

@@ -14,6 +14,7 @@ struct UTF8Transcoder {
   private var encoding: Encoding = .undecided
   /// The beginning of a byte order mark or of a character.
   private var pendingBytes: [UInt8] = []
+  private var ending: UTF16Ending = UTF16Ending()
 
   var isUTF16: Bool {
     if case .utf16 = encoding { true } else { false }
@@ -22,6 +23,7 @@ struct UTF8Transcoder {
   /// Returns the text that the next chunk completes; an empty chunk is the end of the stream.
   mutating func transcode(_ chunk: [UInt8]) -> [UInt8] {
     if encoding == .unchanged { return chunk }
+    ending.append(chunk)
     var bytes = (pendingBytes + chunk)[...]
     pendingBytes = []
     if encoding == .undecided, bytes.count >= Self.maxMarkLength || chunk.isEmpty {
@@ -37,9 +39,12 @@ struct UTF8Transcoder {
     case .utf16(let isBigEndian):
       let text = Self.takeCharacters(fromUTF16: &bytes, isBigEndian: isBigEndian)
       pendingBytes = Array(bytes)
+      guard chunk.isEmpty else { return text }
       // head(1) cuts its input after the first of the two bytes of a newline, which does no harm.
-      let endsWithinCharacter = chunk.isEmpty && !bytes.isEmpty && bytes != [UInt8(ascii: "\n")]
-      return endsWithinCharacter ? text + [Self.invalidByte] : text
+      let endsWithinCharacter = !bytes.isEmpty && bytes != [UInt8(ascii: "\n")]
+      // Appended ASCII decodes to no line ending, so the caller has not completed the line that gets the invalid byte.
+      let endsWithASCII = !isBigEndian && ending.isASCIILine
+      return endsWithinCharacter || endsWithASCII ? text + [Self.invalidByte] : text
     }
   }
 

@@ -179,6 +179,20 @@ private func parse(
     try #expect(parse(Array(table.utf8)).map { $0.hasPrefix("{") } == [true])
   }
 
+  @Test(arguments: ["b.jpeg2\n", "b.jpeg\n", "b.jpg\r\nc.jpg\r\n"])
+  func `ASCII after UTF-16 fails, and the rows before it stream`(appended: String) throws {
+    let start = try #require("\u{feff}file\r\n漢字\r\n".data(using: .utf16LittleEndian))
+    let table = Array(start) + Array(appended.utf8)
+    for size in [1, 3, 1000] {
+      let records = try parse(table) { size }
+      #expect(records.dropLast() == [#"{"file":"漢字"}"#])
+      #expect(records.last?.hasPrefix("line 3 of stdin: only the table's beginning is UTF-16") == true)
+    }
+    var options = CSVOptions()
+    options.onlyChecks = true
+    #expect(refusal(table, options).hasPrefix("line 3: only"))
+  }
+
   @Test func `a row without end is refused`() {
     var options = CSVOptions()
     options.sizeLimit = 8
