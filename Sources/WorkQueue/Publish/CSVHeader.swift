@@ -27,8 +27,9 @@ struct CSVHeader {
       let first = Self.quoted(separator: separators[0])
       let second = Self.quoted(separator: other)
       throw CSVRefusal(
-        reason: "the header has both \(first) and \(second) (choose the separator: --csv=\(first) or "
-          + "--csv=\(second))")
+        reason:
+          "the header has both \(first) and \(second) (is the header missing? If not, choose the "
+          + "separator: --csv=\(first) or --csv=\(second))")
     }
     let givenNames = Self.givenNames(in: row)
     let names = givenNames.enumerated().map { $1.isEmpty ? String($0 + 1) : $1 }
@@ -41,7 +42,7 @@ struct CSVHeader {
         reason: "columns \(earlier + 1) and \(index + 1) are both named "
           + String(decoding: jsonNames[index], as: UTF8.self)
           + (isNumbered ? ", because an unnamed column gets its number" : "")
-          + " (give each column its own name in the first row)")
+          + " (is the header missing? If not, give each column its own name)")
     }
     self.names = names
     self.separator = separator ?? separators.first

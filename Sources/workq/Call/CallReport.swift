@@ -65,7 +65,8 @@ final class CallReport {
         hasWarnedAboutDelimiter = true
         let isLines = delimiter == [UInt8(ascii: "\n")]
         let fault = isLines ? "has several lines" : "contains the delimiter"
-        let remedy = isLines ? "--null or --json" : "--json"
+        let mayUseNull = isLines && !settings.publish.input.isCSV && !settings.publish.input.isJSONLines
+        let remedy = mayUseNull ? "--null or --json" : "--json"
         console.warning("the reply to record \(call.number) \(fault) (to tell replies apart, use \(remedy))")
       }
       // A blank line of --jsonl is not a call. It is printed as a blank line, so that replies keep their line numbers.

@@ -106,7 +106,8 @@ struct Publish {
     source: inout PublishInput, publisher: inout Publisher, wait: PublishWait?, brokers: BrokerList
   ) throws {
     var failure = source.tally.failure(
-      at: brokers.locations, isBatch: isBatch, isRetryEnabled: publishSettings.retryTimeout > .zero)
+      at: brokers.locations, isBatch: isBatch, isRetryEnabled: publishSettings.retryTimeout > .zero,
+      partialAdvice: adviceForFailedRows)
     do throws(Failure) {
       try source.finish()
     } catch {
@@ -125,6 +126,13 @@ struct Publish {
     if let failure { throw failure }
     // Close stdout first, so that a program that reads it need not wait until the connection is closed.
     StandardStreams.closeStdout()
+  }
+
+  /// The advice for a table that was published in part, which a user is likely to correct and publish again.
+  private var adviceForFailedRows: String? {
+    guard publishSettings.input.isCSV, publishSettings.input.failedRecordsPath == nil else { return nil }
+    return "publish only the missing rows again, because the whole table would double the others "
+      + "(next time, collect them with --failed-to)"
   }
 
   /// Returns the queues whose ready tasks `--unless-waiting` counts, or nil without that option.

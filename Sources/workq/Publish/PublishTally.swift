@@ -111,7 +111,11 @@ struct PublishTally {
 
 extension PublishTally {
   /// Returns the failure with which the command exits, or nil if all tasks were published or spooled.
-  func failure(at location: String, isBatch: Bool, isRetryEnabled: Bool = true) -> Failure? {
+  ///
+  /// The message ends with `partialAdvice` if some records were accepted, and others have failed.
+  func failure(at location: String, isBatch: Bool, isRetryEnabled: Bool = true, partialAdvice: String? = nil)
+    -> Failure?
+  {
     guard abortError != nil || failedCount > 0 || readFailure != nil else { return nil }
     guard isBatch else { return failureOfOnlyTask(at: location) }
     var reason = readFailure?.message
@@ -123,9 +127,10 @@ extension PublishTally {
       reason = "\(abortError.sentence)\(hint)"
     }
     let counts = "\(publishedCount) published\(spooledSuffix), \(failedCount + oversizedCount) not"
-    return Failure(
-      publishedCount + spooledCount > 0 ? .partiallyPublished : exitStatus,
-      message: summary(counts: "\(location): \(counts)", reason: reason))
+    let message = summary(counts: "\(location): \(counts)", reason: reason)
+    guard publishedCount + spooledCount > 0 else { return Failure(exitStatus, message: message) }
+    guard failedCount > 0, let partialAdvice else { return Failure(.partiallyPublished, message: message) }
+    return Failure(.partiallyPublished, message: "\(message); \(partialAdvice)")
   }
 
   /// The text that says how far the command had come when a signal stopped it.

@@ -89,6 +89,25 @@ import Testing
     try expect(drain(queue).map(\.text), equals: [#"{"x":"1","y":"2"}"#])
   }
 
+  @Test(arguments: [
+    ("x,y\n1,2\n3\n", "", true), ("x,y\n3\n", "", false), ("x,y\n1,2\n3\n", "--failed-to rest", false),
+  ])
+  func `--failed-to is advised if a table is published in part`(
+    table: String, option: String, isAdvised: Bool
+  ) throws {
+    let result = try run("publish \(option) <a", files: ["a": table])
+    #expect(result.error.contains("--failed-to") == isAdvised, "\(result.error)")
+  }
+
+  @Test(arguments: [("--csv", "x\n1\n"), ("--jsonl", #"{"body":"1"}"#)])
+  func `call advises no option that it refuses`(option: String, input: String) throws {
+    try Program.workq("declare", queue).succeed()
+    let replier = try worker(queue, ["--reply", "--count", "1"], script: "seq 2").start()
+    let result = try run(#""$0" call \#(option) -q "$1" --timeout 2m <a"#, files: ["a": input])
+    #expect(result.error.hasSuffix("(to tell replies apart, use --json)\n"), "\(result.error)")
+    try expect(replier.end().status, equals: 0)
+  }
+
   @Test func `rows wait in the spool`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }

@@ -67,6 +67,7 @@ private func parse(
   }
 
   @Test(arguments: [
+    ("1,1\n", "is the header missing?"), ("1,5;2\n", "is the header missing?"),
     ("a,b, a\n", #"columns 1 and 3 are both named "a""#), (",0,1\n", "an unnamed column gets its number"),
     ("a,b\tc\n", #"--csv=',' or --csv='\t'"#), ("Title\na,b\n", "tail -n +2"),
     ("\nTitle;;\na;b;c\n", "tail -n +3"), ("name\nAda\nDoe, Jo\n", #"single column, use --csv='\t'"#),
