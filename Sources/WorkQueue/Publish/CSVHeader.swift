@@ -1,5 +1,7 @@
 /// The columns of a table, which turn a row into a JSON object.
-struct CSVHeader {
+///
+/// The header is a class, because the parser would otherwise copy all of its arrays for each row.
+final class CSVHeader {
   /// The name of each column, which is its number if the header gives it no name.
   let names: [String]
   /// The names without the unnamed columns at the end, which spreadsheets add for cells that were once in use.
