@@ -41,9 +41,9 @@ final class StalledFileTests {
     let script = "[ $task != first ] || head -c 10000000 /dev/zero"
     let worker = try startAndFreeze(["-j", "2", "--count", "2"] + mode, script: script)
     try publish(["second"], to: queue)
-    try waitUntil("ps shows the first task, and the worker has the second task or has returned it") {
+    try waitUntil("ps shows both tasks") {
       let list = try Program.workq("ps", queue, "--json").run().output
-      return try list.contains("first") && (list.contains("second") || consumers(of: queue) == 0)
+      return list.contains("first") && list.contains("second")
     }
     #expect(!worker.hasStarted(2))
     #expect(!worker.error.contains("done"), "\(worker.error)")
@@ -144,20 +144,19 @@ final class StalledFileTests {
     #expect(result.error.ranges(of: "m.prom' stalls").count == 1, "\(result.error)")
   }
 
-  @Test(arguments: [[], ["--batch", "1"]])
-  func `a long stall returns the unstarted tasks, and its end lets the worker consume again`(mode: [String])
-    throws
-  {
-    let worker = try worker(queue, ["-v", "-j", "2", "--output-dir", directory] + mode, script: "cat").start()
-    try worker.wait(for: .consuming)
+  /// Cancelling the subscription would delete this queue with its tasks.
+  @Test func `a worker keeps its subscription and its tasks during a long stall`() throws {
+    try Program.workq("declare", queue, "--type", "classic", "--auto-delete").succeed()
+    let worker = try worker(queue, ["--count", "2", "--output-dir", directory], script: "cat").start()
+    try waitUntil("the worker consumes") { try consumers(of: queue) == 1 }
     try disk.freeze()
     try publish(["a", "b"], to: queue)
-    try waitUntil("the worker has cancelled its subscription") { try consumers(of: queue) == 0 }
-    try expectWaiting(in: queue, equals: 2)
+    try worker.waitForError(".log' stalls")
+    let stallTime = ContinuousClock.now
+    try waitUntil("the stall has lasted for long") { .now - stallTime > .seconds(11) }
+    try expect(consumers(of: queue), equals: 1)
     try disk.thaw()
-    try Program.workq("wait", queue).succeed()
-    worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
-    try expect(fileSizes().count, equals: 2)
+    try expect(fileSizes(), equals: [1, 1])
   }
 }

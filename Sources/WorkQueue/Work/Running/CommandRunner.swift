@@ -56,10 +56,8 @@ extension CommandRunner {
   var hasProcesses: Bool { !pool.isEmpty }
   /// Whether every job is kept by the unkillable process of a command that has finished.
   var areAllJobsLost: Bool { pool.areAllJobsLost }
-  /// Since when no process can start, because a file of `--output-dir` stalls; nil without a stall.
-  var outputStallStartTime: Instant? { pool.outputDirectory?.thread.stallStartTime }
-  /// Whether a free job waits for the file of its next process.
-  var isCreatingOutputFile: Bool { pool.outputDirectory?.isCreatingFile == true }
+  /// Whether no process can start, because a file of `--output-dir` stalls.
+  var isOutputStalled: Bool { pool.outputDirectory?.thread.stalledPath != nil }
 
   /// Reports the files whose output is lost, because the worker exits now.
   func reportIncompleteFiles() { pool.reportIncompleteFiles() }

@@ -16,8 +16,6 @@ final class TaskScheduler {
 
   /// A worker that has run a task for this long, or has finished no short task for this long, expects redeliveries to be claimed.
   private static let longTaskAge: Duration = .seconds(30)
-  /// How long a stall of `--output-dir` may keep unstarted tasks in this worker.
-  private static let maxStallWait: Duration = .seconds(10)
   /// How long commands may take to exit after a second signal before they are killed, and again after that.
   private static let exitTimeout: Duration = .seconds(1)
 
@@ -142,7 +140,7 @@ final class TaskScheduler {
     guard hasRoom, gates.gate(of: task.queue).admitsDeliveries else { return settler.release(task) }
     // A task that has to wait here could reach the delivery limit by a lost connection, so a copy resets its count now.
     var mustWait: Bool {
-      tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.outputStallStartTime != nil
+      tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
     }
     if isNearDeliveryLimit(task.history), mustWait {
       settler.replace(task, recording: task.history.recordedStarts)
@@ -242,24 +240,8 @@ final class TaskScheduler {
       run(task, plan: plan)
     }
     runner.dispatch()
-    if let commandRunner {
-      commandRunner.tidyUp()
-      throttleIfStalled(commandRunner)
-    }
+    commandRunner?.tidyUp()
     if remainingStarts <= 0, !shutdown.isUnderway { shutdown.begin(.limitReached) }
-  }
-
-  /// Closes the gate when a long stall keeps a free job from starting, and opens the gate when the stall ends.
-  ///
-  /// A worker whose jobs are all busy stays subscribed, because cancelling would promote the next consumer of a queue with
-  /// a single active consumer.
-  private func throttleIfStalled(_ commandRunner: any CommandRunner) {
-    let deadline: Instant = commandRunner.outputStallStartTime.map { $0 + Self.maxStallWait } ?? .never
-    let isLongStall: Bool = environment.timer.isDueOrSchedule(deadline)
-    let isStalled: Bool = isLongStall && (throttle.isOutputStalled || commandRunner.isCreatingOutputFile)
-    guard isStalled != throttle.isOutputStalled else { return }
-    throttle.isOutputStalled = isStalled
-    environment.timer.setNeedsAnotherPass()
   }
 
   /// Returns whether a task with recorded starts may start, although it may crash this worker.

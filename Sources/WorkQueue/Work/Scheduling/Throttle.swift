@@ -1,7 +1,7 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Holds back the starts of tasks from all queues, for five reasons.
+/// Holds back the starts of tasks from all queues, for four reasons.
 ///
 /// 1. `--rate` limits the starts in a period.
 /// 2. `--pause-after` is a circuit breaker. After that many failures in a row, no task starts until a delay has passed.
@@ -9,7 +9,6 @@ internal import SystemSupport
 /// 3. During an outage the command cannot be run at all, for example because fork(2) fails. Starts are retried with
 ///    back-off.
 /// 4. Every job is kept by a process that SIGKILL does not end, which may last for days.
-/// 5. The file system of `--output-dir` has stalled for long.
 ///
 /// Only the scheduler changes the throttle.
 package final class Throttle {
@@ -79,8 +78,6 @@ package final class Throttle {
   private var outage: Outage? { didSet { updateIsFailing() } }
   /// Whether unkillable processes keep all jobs, so that other workers should get the tasks.
   var areAllJobsLost: Bool = false { didSet { updateIsFailing() } }
-  /// Whether a stall of `--output-dir` has lasted so long that other workers should get the tasks.
-  var isOutputStalled: Bool = false { didSet { updateIsFailing() } }
   /// Whether the command keeps failing (`--pause-after`), or cannot be run at all.
   ///
   /// This is stored, because the worker asks for the gate several times for each task.
@@ -98,7 +95,7 @@ package final class Throttle {
 
   var gate: Gate {
     guard isFailing || rate != nil else { return .open }
-    if areAllJobsLost || isOutputStalled { return .requeuesUnstarted }
+    if areAllJobsLost { return .requeuesUnstarted }
     if let outage, !timer.isDueOrSchedule(outage.retryTime) { return .requeuesUnstarted }
     if let pause, !timer.isDueOrSchedule(pause.probeTime) { return .requeuesUnstarted }
     // The probe may be waiting for its batch, and must not be requeued.
@@ -120,9 +117,7 @@ package final class Throttle {
     if isFailing { pause?.probeNumber = taskNumber }
   }
 
-  private func updateIsFailing() {
-    isFailing = pause != nil || outage != nil || areAllJobsLost || isOutputStalled
-  }
+  private func updateIsFailing() { isFailing = pause != nil || outage != nil || areAllJobsLost }
 
   // MARK: Outages
 
