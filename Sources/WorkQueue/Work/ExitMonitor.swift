@@ -11,6 +11,9 @@ internal import SystemSupport
 /// 2. It then cancels the subscriptions. `basic.cancel-ok` follows all deliveries, so if none has come, a second zero
 ///    is final.
 ///
+/// A throttled worker cannot take the first step, and may have just requeued more tasks than the queue applies in seconds. So it
+/// verifies a count of zero with `basic.get`, whose response follows the nacks, and then counts once more.
+///
 /// The stories drain-of-late-task and drain-of-returned-task show the races.
 final class ExitMonitor<Source: MonitoredConsumer> {
   enum Verdict {
@@ -35,6 +38,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     var wantsTasks: Bool = true
     /// How many counts of zero were not believed.
     var doubtCount: Int = 0
+    /// Whether `basic.get` was sent since the last count that found tasks.
+    var hasVerifiedZero: Bool = false
 
     /// Whether the queues should have subscriptions.
     var expectsSubscriptions: Bool { wantsTasks && readySince != nil }
@@ -128,6 +133,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     }
     if idlePeriod.nextCountTime == nil { scheduleCountUnlessEmpty(requeueDeadline: requeueDeadline) }
     guard let nextCountTime = idlePeriod.nextCountTime else { return .limitReached }
+    // The count behind a `basic.get` waits for the response, by which a busy queue has caught up.
+    guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
 
     let areSubscriptionsSteady = consumers.allSatisfy {
       idlePeriod.expectsSubscriptions ? $0.isSubscribed : $0.isUnsubscribed
@@ -141,9 +148,10 @@ final class ExitMonitor<Source: MonitoredConsumer> {
 
   /// Sets the time of the next count, unless the last counts prove that the queues are empty.
   private func scheduleCountUnlessEmpty(requeueDeadline: Instant) {
+    let isThrottled = idlePeriod.readySince == nil
     if consumers.contains(where: { $0.readyCount > 0 }) {
-      let isThrottled = idlePeriod.readySince == nil
       idlePeriod.wantsTasks = true
+      idlePeriod.hasVerifiedZero = false
       idlePeriod.nextCountTime =
         timer.turnTime + (isThrottled ? Self.throttledCountInterval : Self.countInterval)
       return
@@ -160,6 +168,11 @@ final class ExitMonitor<Source: MonitoredConsumer> {
       idlePeriod.wantsTasks = false
       idlePeriod.nextCountTime = timer.turnTime
       timer.setNeedsAnotherPass()
+    } else if isThrottled, !idlePeriod.hasVerifiedZero, tasks.unpublishableCount == 0 {
+      // A refused `basic.get` would requeue the unpublishable tasks, which make this run fail anyway.
+      idlePeriod.hasVerifiedZero = true
+      idlePeriod.nextCountTime = timer.turnTime
+      for consumer in consumers { consumer.verifyEmptyStatus() }
     }
   }
 

@@ -14,8 +14,12 @@ import Testing
     var retries = RetryCalendar()
     var requeueDeadline = Instant.past
 
-    init(_ setLimits: (inout RunLimits) -> Void) {
-      worker = WorkerFixture { setLimits(&$0.limits) }
+    convenience init(_ setLimits: (inout RunLimits) -> Void) {
+      self.init(worker: WorkerFixture { setLimits(&$0.limits) })
+    }
+
+    init(worker: WorkerFixture) {
+      self.worker = worker
       consumer = FakeConsumer(worker.queues[0])
       consumer.isSubscribed = true
       monitor = ExitMonitor(
@@ -34,7 +38,7 @@ import Testing
     @discardableResult
     func count(ready: UInt32, consumers: UInt32 = 1) throws -> ExitMonitor<FakeConsumer>.Verdict {
       evaluate(after: .milliseconds(250))
-      try #require(consumer.isStatusPending)
+      try #require(consumer.isDeclarePending)
       consumer.respond(ready: ready, consumers: consumers)
       return evaluate()
     }
@@ -82,6 +86,36 @@ import Testing
     #expect(scene.monitor.wantsTasks)
     try scene.count(ready: 0)
     #expect(!scene.monitor.wantsTasks)
+  }
+
+  /// Returns a drain that has cancelled its subscription, because a failure has begun a pause of `--pause-after`.
+  private func makeThrottledDrain() -> Scene {
+    let worker = WorkerFixture { options in
+      options.limits.drains = true
+      options.failuresBeforePause = 1
+    }
+    _ = worker.throttle.recordResult(
+      taskNumber: 1, isFirstAttempt: true, message: Message(body: []), isSuccess: false)
+    let scene = Scene(worker: worker)
+    scene.consumer.isSubscribed = false
+    return scene
+  }
+
+  /// A quorum queue counts the cancelled consumer until it has applied the nacks.
+  @Test(arguments: [0, 59_998] as [UInt32], [0, 1] as [UInt32])
+  func `a throttled drain verifies a count of zero with a get, and then counts again`(
+    readyCount: UInt32, consumerCount: UInt32
+  )
+    throws
+  {
+    let scene = makeThrottledDrain()
+    try expect(scene.count(ready: 0, consumers: consumerCount), equals: .keepRunning)
+    #expect(scene.consumer.isGetPending)
+    #expect(scene.evaluate(after: .seconds(1)) == .keepRunning)
+    #expect(!scene.consumer.isDeclarePending, "the queue may still be busy")
+    scene.consumer.isGetPending = false
+    try expect(
+      scene.count(ready: readyCount, consumers: 0), equals: readyCount == 0 ? .limitReached : .keepRunning)
   }
 
   @Test(arguments: [true, false])

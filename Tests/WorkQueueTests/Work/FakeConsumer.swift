@@ -15,18 +15,22 @@ final class FakeConsumer: MonitoredConsumer {
   var hasFilledPrefetch = false
   var lastActivityTime = Instant.past
   private(set) var status: Queue.Status?
-  private(set) var isStatusPending = false
+  private(set) var isDeclarePending = false
+  var isGetPending = false
 
   init(_ queue: TaskQueue) { self.queue = queue }
 
   var isUnsubscribed: Bool { !isSubscribed }
+  var isStatusPending: Bool { isDeclarePending || isGetPending }
 
-  func requestStatus() { isStatusPending = true }
+  func requestStatus() { isDeclarePending = true }
+
+  func verifyEmptyStatus() { isGetPending = true }
 
   /// Responds to the pending passive declare.
   func respond(ready: UInt32, consumers: UInt32 = 1) {
-    precondition(isStatusPending, "no passive declare is pending")
-    isStatusPending = false
+    precondition(isDeclarePending, "no passive declare is pending")
+    isDeclarePending = false
     status = Queue.Status(name: queue.name, readyCount: ready, consumerCount: consumers)
   }
 }

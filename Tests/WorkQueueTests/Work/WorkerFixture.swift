@@ -15,6 +15,7 @@ final class WorkerFixture {
   let environment: WorkerEnvironment
   let tasks: TaskTable
   let shutdown: Shutdown
+  let throttle: Throttle
   let gates: Gates
   let sourceBroker: SourceBroker
   let registryWriter = QueueRegistryWriter(Connection.Options())
@@ -41,7 +42,7 @@ final class WorkerFixture {
     ) { [recording] in recording.events.append($0) }
     tasks = TaskTable(timer: clock)
     shutdown = Shutdown(gracePeriod: options.gracePeriod, timer: clock)
-    let throttle = Throttle(
+    throttle = Throttle(
       rate: options.rate, pauseAfter: options.failuresBeforePause, policy: options.retryPolicy, timer: clock)
     gates = Gates(queues: environment.queues, shutdown: shutdown, throttle: throttle)
     sourceBroker = SourceBroker(configuredBrokers: brokers)

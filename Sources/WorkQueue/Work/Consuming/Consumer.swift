@@ -27,6 +27,8 @@ final class Consumer: MonitoredConsumer {
     var hasFoundQueue: Bool = false
     /// Until when orphaned tasks may be redelivered here, after which other workers have them; `never` until connected.
     var redeliveryDeadline: Instant = .never
+    /// Whether the `basic.get` of `verifyEmptyStatus()` awaits its response.
+    var isGetPending: Bool = false
   }
 
   /// How long redeliveries are awaited after connecting, and how long after subscribing.
@@ -112,7 +114,7 @@ final class Consumer: MonitoredConsumer {
   @inline(__always) var hasPendingBarrier: Bool {
     connection?.hasPendingBarrier == true || (queue.pendingAcks.needsBarrier && !queue.pendingAcks.isEmpty)
   }
-  var isStatusPending: Bool { connectionManager.isStatusPending }
+  var isStatusPending: Bool { connectionManager.isStatusPending || session.isGetPending }
 
   /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
   func abandonRedeliveryWait() { session.redeliveryDeadline = .past }
@@ -306,6 +308,11 @@ final class Consumer: MonitoredConsumer {
       lastActivityTime = environment.timer.turnTime
       connectionManager.recordDelivery()
       return .delivered(delivery)
+    case .getResponse(let delivery):
+      session.isGetPending = false
+      guard let delivery else { break }
+      connectionManager.recordDelivery()
+      return .delivered(delivery)
     case .listenerDelivered(let request):
       return .controlRequest(request)
     case .listenerClosed(let error):
@@ -328,13 +335,17 @@ final class Consumer: MonitoredConsumer {
       resetSession()
       try handleRefusedSubscription(error)
       return .sessionEnded
+    case .channelClosed where session.isGetPending:
+      // A quorum queue with a single active consumer refuses `basic.get`. The next passive declare reports any real fault.
+      resetSession()
+      return .sessionEnded
     case .channelClosed(let error, _):
       let timeout = sourceBroker.learnConsumerTimeout(from: error)
       reportInterruption(
         .channelClosed(error, runningCount: tasks.count(.running, of: queue), consumerTimeout: timeout))
       resetSession()
       return .sessionEnded
-    case .opened, .getResponse, .barrierReached, .confirmed, .returned, .blocked, .unblocked:
+    case .opened, .barrierReached, .confirmed, .returned, .blocked, .unblocked:
       break
     }
     return nil
@@ -452,6 +463,13 @@ final class Consumer: MonitoredConsumer {
   // MARK: The queue's status
 
   func requestStatus() { connectionManager.requestStatus() }
+
+  func verifyEmptyStatus() {
+    assert(isConnected && !isStatusPending, "only a status that has arrived on this connection is verified")
+    session.isGetPending = true
+    // Sending fails only for a name that is too long, and a queue of this name was found.
+    try? connection?.get(queue: queue.name)
+  }
 
   private func requestStatusIfDue() {
     if isUnusedByChoice,

@@ -28,10 +28,12 @@ protocol MonitoredConsumer: AnyObject {
 
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
   var status: Queue.Status? { get }
-  /// Whether a passive declare awaits its response.
+  /// Whether a passive declare or the `basic.get` of `verifyEmptyStatus()` awaits its response.
   var isStatusPending: Bool { get }
   /// Sends a passive declare to update `status`, unless one is pending.
   func requestStatus()
+  /// Sends `basic.get`, to which even a busy queue responds truthfully; a task that it fetches is a delivery like any other.
+  func verifyEmptyStatus()
 }
 
 extension MonitoredConsumer {

@@ -18,12 +18,16 @@ import Testing
     try expectWaiting(in: queue, equals: 2)
   }
 
-  @Test func `a drain does not wait for the time of the next start when no task waits`() throws {
+  /// The last queue refuses the `basic.get` that verifies its count.
+  @Test(.everyVersion, arguments: [["classic"], ["quorum"], ["quorum", "--single-active-consumer"]])
+  func `a drain does not wait for the time of the next start when no task waits`(type: [String]) throws {
+    try Program.workq(["declare", queue, "--type"] + type).succeed()
     try publish(["a"], to: queue)
     let start = ContinuousClock.now
     let result = try worker(queue, ["--rate", "5/h", "--drain"], script: "cat").run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.output == "a")
+    #expect(!result.error.contains("closed the channel"), "\(result.error)")
     #expect(start.duration(to: .now) < .seconds(300), "the next start would be in 12 minutes")
   }
 
