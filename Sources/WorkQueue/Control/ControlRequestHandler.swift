@@ -52,8 +52,7 @@ struct ControlRequestHandler: ~Copyable {
       matchingTasks = activeTasks(of: queue) { $0 == argument }
       for task in matchingTasks { task.cancellers.append((caller: caller, address: brokerAddress)) }
     case .pause:
-      if let event = queue.pauses.recordPause(by: argument) { environment.report(event) }
-      scheduler.requeueIfGated(queue)
+      handlePause(of: queue, by: argument)
       pausers[argument + queue.name] = Pauser(queue: queue, caller: caller, brokerAddress: brokerAddress)
     case .resume:
       if let event = queue.pauses.recordResume(by: argument) { environment.report(event) }
@@ -67,6 +66,20 @@ struct ControlRequestHandler: ~Copyable {
       scheduler.cancel(matchingTasks)
     }
     responder.enqueue(reply, to: caller, at: brokerAddress)
+  }
+
+  /// Begins or renews a pause, unless the pausing process cannot learn that a task is still running.
+  ///
+  /// `workq pause` takes a consumer that vanishes without a reply for a worker that has exited. So a worker whose replies are
+  /// refused ends the pause, and consumes again. The first request is always obeyed, because its reply may be accepted.
+  private func handlePause(of queue: TaskQueue, by pauserID: String) {
+    let isRenewal = pausers[pauserID + queue.name] != nil
+    if isRenewal, let refusal = responder.refusal, tasks.count(.running, of: queue) > 0 {
+      if let event = queue.pauses.abandon(after: refusal) { environment.report(event) }
+      return
+    }
+    if let event = queue.pauses.recordPause(by: pauserID) { environment.report(event) }
+    scheduler.requeueIfGated(queue)
   }
 
   /// Sends a last reply to each pausing process, and closes the responder; call this when no task is running any more.

@@ -47,6 +47,10 @@ final class ControlResponder {
   private var closeDeadline: Instant = .never
   /// When the broker's last refusal of the log-in or of a publish stops being recent.
   private var refusalExpiry: Instant = .past
+  /// The credentials with which `connection` was opened.
+  private var login: Address?
+  /// Why the broker has refused the last log-in or publish for good; nil once it has accepted a message.
+  private(set) var refusal: AMQPError?
 
   init(connectionOptions: Connection.Options) {
     var options = connectionOptions
@@ -97,14 +101,14 @@ final class ControlResponder {
     guard let connection else { return }
     do throws(AMQPError) {
       while let event = try connection.nextEvent(within: .zero) {
-        if case .channelClosed(let error, _) = event { recordIfRefusal(error) }
+        if case .barrierReached = event { refusal = nil }
+        guard case .channelClosed(let error, _) = event else { continue }
+        // A missing permission makes the login cache read its file, which may name another user by now.
+        if currentLogin != login { return reconnect() }
+        recordIfRefusal(error)
       }
       if connection.isOpen, !unsentReplies.isEmpty {
-        guard connection.blockedReason == nil else {
-          dropConnection()
-          nextAttemptTime = .past
-          return
-        }
+        guard connection.blockedReason == nil else { return reconnect() }
         if isLastChance || !connection.hasPendingBarrier {
           try publishReplies(on: connection, isLastChance: isLastChance)
         }
@@ -149,10 +153,20 @@ final class ControlResponder {
     guard let brokerAddress, !unsentReplies.isEmpty else { return }
     do throws(AMQPError) {
       connection = try Connection(to: brokerAddress, options: options)
+      login = currentLogin
       closeDeadline = .after(Self.idleTimeout)
     } catch {
       scheduleRetry(after: error)
     }
+  }
+
+  /// The credentials that a new connection would try first.
+  private var currentLogin: Address? { brokerAddress.flatMap { options.loginCache?.currentLogin(for: $0) } }
+
+  /// Drops the connection, so that the remaining replies get a new one.
+  private func reconnect() {
+    dropConnection()
+    nextAttemptTime = .past
   }
 
   private func scheduleRetry(after error: AMQPError) {
@@ -165,6 +179,7 @@ final class ControlResponder {
   }
 
   private func recordIfRefusal(_ error: AMQPError) {
+    if !error.isTransient { refusal = error }
     if error.kind == .accessRefused { refusalExpiry = .after(Self.refusalLifetime) }
   }
 

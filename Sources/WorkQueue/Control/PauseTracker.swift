@@ -55,6 +55,16 @@ struct PauseTracker {
   /// - Returns: The event to report, if this has ended the last lease.
   mutating func recordResume(by processID: String) -> WorkerEvent? { recordResume(by: Pauser(id: processID)) }
 
+  /// Ends all leases, because the broker refuses the worker's replies.
+  ///
+  /// - Returns: The event to report, if the queue was paused.
+  mutating func abandon(after refusal: AMQPError) -> WorkerEvent? {
+    guard isPaused else { return nil }
+    leases = [:]
+    hasLostPauser = false
+    return .pauseIgnored(queue: workQueue, refusal: refusal)
+  }
+
   private mutating func recordPause(by pauser: Pauser) -> WorkerEvent? {
     let event: WorkerEvent? = isPaused ? nil : .pausedByRequest(queue: workQueue, pauser: pauser.id)
     if pauser != .unknown { hasLostPauser = false }

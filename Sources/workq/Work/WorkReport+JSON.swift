@@ -119,6 +119,8 @@ extension WorkReport {
     case .resumedAfterFailures: [.event: "unpaused"]
     case .pausedByRequest(let queue, _): [.event: "fleet_paused", .queue: queue]
     case .resumedByRequest(let queue, _): [.event: "fleet_resumed", .queue: queue]
+    case .pauseIgnored(let queue, let refusal):
+      [.event: "fleet_resumed", .queue: queue, .error: refusal.detail]
     case .controlDelayed(let queue, let reason):
       [.event: "control_unavailable", .queue: queue, .error: reason]
     case .controlRestored(let queue): [.event: "control_available", .queue: queue]

@@ -100,6 +100,55 @@ import Testing
     try waitUntil("the output is published (\(worker.error))") { try waiting(in: next) == 1 }
   }
 
+  /// Starts a worker with the task "long", and waits until the worker listens for control requests.
+  private func startListeningWorker(urlFile: TemporaryFile) throws -> RunningProgram {
+    try publish(["long"], to: queue)
+    let worker = try worker(queue, ["--url-file", urlFile.path], script: script).start()
+    try worker.waitForOutput("long")
+    try waitUntil("the worker has a control queue with a consumer") {
+      try Broker.shared.queues().contains { try $0.hasPrefix("\(queue).worker.") && isConsumed($0) }
+    }
+    return worker
+  }
+
+  private func isConsumed(_ controlQueue: String) throws -> Bool {
+    try Broker.shared.evaluate(
+      """
+      {ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"\(controlQueue)">>)),
+      length(rabbit_amqqueue:consumers(Q))
+      """) == "1"
+  }
+
+  @Test(.everyVersion, arguments: [true, false])
+  func `pause fails beside the running task of a worker whose answers are refused`(isLoginRefused: Bool)
+    throws
+  {
+    let file = try TemporaryFile(url(password: "old"))
+    let worker = try startListeningWorker(urlFile: file)
+    if isLoginRefused {
+      try changePasswordAtBroker()
+    } else {
+      try Broker.shared.setPermissions(of: user, write: "^$")
+    }
+    let result = try Program.workq("pause", queue, "--", "echo", "overlap").run()
+    #expect(result.status == 1, "\(result.error)")
+    #expect(result.output == "")
+    #expect(result.error.contains("1 consumer does not answer"), "\(result.error)")
+    #expect(worker.error.ranges(of: "ignoring the pause").count == 1, "\(worker.error)")
+  }
+
+  @Test func `a worker answers pause as the new user of its file when the old one may not write`() throws {
+    let file = try TemporaryFile(url(password: "old"))
+    let worker = try startListeningWorker(urlFile: file)
+    try Broker.shared.url.write(toFile: file.path, atomically: false, encoding: .utf8)
+    try Broker.shared.setPermissions(of: user, write: "^$")
+    let pause = try Program.workq("pause", queue, "--json", "--", "true").start()
+    try pause.waitForOutput(#""event":"waiting""#)
+    try gate.write("\n")
+    try expect(pause.end().status, equals: 0)
+    #expect(!worker.error.contains("ignoring the pause"), "\(worker.error)")
+  }
+
   @Test func `wait opens its further connections with the new password of its file`() throws {
     try publish(["a"], to: queue)
     let wait = try Program.workq(["wait", queue] + login).start()
