@@ -212,13 +212,15 @@ final class CopyPublisher {
       outbox.connector.dropConnectionIfBrokersChanged()
     }
     let delay = outbox.scheduleRetry(of: publish, after: error)
-    let operation = "publish the copy of task \(publish.task.number) to '\(publish.receivingQueue)'"
-    reportDelay(AMQPError(.preconditionFailed, operation: operation, detail: error.detail), retryDelay: delay)
+    reportDelay(error, of: publish, retryDelay: delay)
   }
 
   /// Schedules a reconnect after an error of the connection, and ends the publishes that are not sent again.
   func handleDisconnect(_ error: AMQPError, emit: (Event) -> Void) {
     let wasOpen = outbox.isOpen
+    // One queue without a leader can hold up the whole channel, and then has the oldest unconfirmed publish.
+    let isConfirmTimeout = error.kind == .timedOut && error.operation == outbox.options.operation
+    let overduePublish = isConfirmTimeout ? outbox.backlog.window.oldestAwaited : nil
     let delay = outbox.handleDisconnect(error)
     let orphanedPublishes = outbox.backlog.removeUnsent { $0.isAwaited && $0.task.lacksDelivery }
     for publish in orphanedPublishes { emit(.orphaned(publish)) }
@@ -240,7 +242,7 @@ final class CopyPublisher {
     } else if isFatal(error) {
       return fail(with: error, emit: emit)
     }
-    reportDelay(error, retryDelay: delay)
+    reportDelay(error, of: overduePublish, retryDelay: delay)
   }
 
   /// Returns the refusal of the log-in if it has lasted for `maxPasswordWait`, and lets that time begin again.
@@ -273,7 +275,8 @@ final class CopyPublisher {
     emit(.fatal(error))
   }
 
-  private func reportDelay(_ error: AMQPError, retryDelay: Duration?) {
+  /// Reports that publishes are delayed, and names the queue of the publish that has met the error, if there is one.
+  private func reportDelay(_ error: AMQPError, of publish: TaskPublish?, retryDelay: Duration?) {
     let taskCount = tasks.publishingCount
     if let delayReport, delayReport.reason == error.detail,
       taskCount < Self.repeatedReportFactor * delayReport.taskCount
@@ -281,6 +284,8 @@ final class CopyPublisher {
       return
     }
     delayReport = DelayReport(reason: error.detail, taskCount: taskCount)
-    environment.report(.publishingDelayed(error, taskCount: taskCount, retryDelay: retryDelay ?? .zero))
+    let operation = publish.map { "publish the copy of task \($0.task.number) to '\($0.receivingQueue)'" }
+    let namedError = AMQPError(error.kind, operation: operation ?? error.operation, detail: error.detail)
+    environment.report(.publishingDelayed(namedError, taskCount: taskCount, retryDelay: retryDelay ?? .zero))
   }
 }
