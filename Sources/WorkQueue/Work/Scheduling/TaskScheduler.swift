@@ -3,7 +3,8 @@ internal import SystemSupport
 
 /// Admits deliveries, starts tasks when they may start, and passes the results of their attempts to the settler.
 ///
-/// The scheduler knows nothing of connections. It owns the runner and the throttle.
+/// The scheduler knows nothing of connections. It owns the runner and the throttle, and leaves the runner's processes to
+/// `ProcessMonitor`.
 final class TaskScheduler {
   /// What a delivery has turned out to be.
   enum Arrival {
@@ -16,8 +17,6 @@ final class TaskScheduler {
 
   /// A worker that has run a task for this long, or has finished no short task for this long, expects redeliveries to be claimed.
   private static let longTaskAge: Duration = .seconds(30)
-  /// How long commands may take to exit after a second signal before they are killed, and again after that.
-  private static let exitTimeout: Duration = .seconds(1)
 
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
@@ -30,7 +29,7 @@ final class TaskScheduler {
   private let log: AttemptLog
   private let runner: any TaskRunner
   /// The runner if it has processes; nil if the work is simulated.
-  private let commandRunner: (any CommandRunner)?
+  let commandRunner: (any CommandRunner)?
   private var poisonDetector: PoisonDetector
   private var newlineGuard: NewlineGuard
   private var fieldGuard: FieldGuard
@@ -296,30 +295,6 @@ final class TaskScheduler {
   // MARK: Running tasks
 
   var nextDeadline: Instant { log.hasResults ? .past : runner.nextDeadline }
-  /// Whether a process of the command is left, including a resident process without tasks, or output of a process.
-  var hasProcesses: Bool { commandRunner?.hasProcesses == true }
-
-  func watch(on loop: inout EventLoop) { commandRunner?.watch(on: &loop) }
-
-  /// Reads what the commands have written to those of their descriptors that are ready.
-  func readFromCommands(_ ready: DescriptorSet) { commandRunner?.read(ready) }
-
-  /// Reaps the children that have exited, including those inherited from commands or as PID 1 of a container.
-  ///
-  /// Call this before `advance()`: after the worker was stalled, a command that has exited in time must not count as
-  /// timed out.
-  func reapChildren() {
-    while let change = ChildProcess.pollStateChange() {
-      switch change {
-      case .exited(let pid):
-        let wasCommand = commandRunner?.reap(pid: pid) ?? false
-        if !wasCommand { ChildProcess.reap(pid) }
-      case .stopped(let pid, let signal):
-        guard let task = commandRunner?.oldestTask(ofProcess: pid) else { continue }
-        environment.report(.commandStopped(task, signal: signal))
-      }
-    }
-  }
 
   /// Applies the time limits of running tasks, and settles the tasks that have finished.
   func advance() {
@@ -432,43 +407,6 @@ final class TaskScheduler {
     releasePrefetched()
     runner.interrupt()
     processResults()
-  }
-
-  /// Asks resident processes to exit, once no task is left for them.
-  func closeIdleProcesses() { commandRunner?.closeIdleProcesses() }
-
-  /// Reports the files of `--output-dir` whose output is lost, because the worker exits now.
-  func reportIncompleteFiles() { commandRunner?.reportIncompleteFiles() }
-
-  /// Interrupts all tasks, and blocks until the commands have exited.
-  ///
-  /// Commands get SIGKILL after a second at most, or as soon as `receiveStopSignal` returns true.
-  func terminateCommands(signals: borrowing Signals, receiveStopSignal: () -> Bool) {
-    interrupt()
-    var deadline = Instant.after(min(Self.exitTimeout, environment.options.command?.killAfter ?? .zero))
-    var hasKilled = false
-    while true {
-      if tasks.runningCount == 0 {
-        closeIdleProcesses()
-        guard hasProcesses else { return }
-      }
-      let hasNewSignal = receiveStopSignal()
-      if hasKilled, deadline.hasPassed {
-        commandRunner?.abandonProcesses()
-        return
-      }
-      if !hasKilled, hasNewSignal || deadline.hasPassed {
-        ProcessGroup.killAll()
-        hasKilled = true
-        deadline = .after(Self.exitTimeout)
-      }
-      // No SIGCHLD reports the exit of another user's process, so the groups are polled.
-      let nextPoll = min(Instant.after(Self.exitTimeout / 10), nextDeadline)
-      EventLoop.wait(for: [signals.descriptor, signals.childDescriptor], until: min(deadline, nextPoll))
-      signals.takeChildEvent()
-      reapChildren()
-      advance()
-    }
   }
 
   /// Stops prefetched and running tasks for `workq cancel`; they are parked, unless they succeed before the signal
