@@ -44,10 +44,6 @@ final class CopyPublisher {
 
   /// How long the broker may take to confirm a publish.
   private static let confirmTimeout: Duration = .seconds(30)
-  /// How long the broker may refuse the log-in before a service takes no tasks; a new password takes a moment to reach its file.
-  private static let maxLoginRefusalDuration: Duration = .seconds(60)
-  /// How long the broker may refuse the log-in before a service that waits for its file gives up its deliveries.
-  private static let maxPasswordWait: Duration = .seconds(180)
   /// A delay with the same reason is reported again when it holds up this many times as many tasks.
   private static let repeatedReportFactor: Int = 10
 
@@ -57,6 +53,7 @@ final class CopyPublisher {
   private var outbox: Outbox<TaskPublish>
   /// Gets the queues that receive copies, and the queues that are created for outputs.
   private let registryWriter: QueueRegistryWriter
+  private let loginMonitor: LoginRefusalMonitor
   /// The broker that the pending publishes go to.
   private var brokerAddress: Address?
   private var delayReport: DelayReport?
@@ -64,21 +61,18 @@ final class CopyPublisher {
   private(set) var isInUse: Bool = false
   /// Whether the event `fatal` was emitted.
   private(set) var hasFailed: Bool = false
-  /// Since when the broker has refused the log-in for the pending publishes; nil if it has not.
-  private var loginRefusedSince: Instant?
-  /// The broker's refusal of the log-in, while that has lasted so long that only a new password may help.
-  private(set) var lastingLoginRefusal: AMQPError?
   /// When the broker last confirmed a publish other than a reply.
   private(set) var lastConfirmTime: Instant
 
   init(
     environment: WorkerEnvironment, tasks: TaskTable, sourceBroker: SourceBroker,
-    registryWriter: QueueRegistryWriter
+    registryWriter: QueueRegistryWriter, loginMonitor: LoginRefusalMonitor
   ) {
     self.environment = environment
     self.tasks = tasks
     self.sourceBroker = sourceBroker
     self.registryWriter = registryWriter
+    self.loginMonitor = loginMonitor
     lastConfirmTime = environment.timer.currentTime()
     let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
     outbox = Outbox(options) { [report = environment.report] event in
@@ -150,10 +144,7 @@ final class CopyPublisher {
       handleDisconnect(error, emit: emit)
     }
     outbox.disconnectIfIdle(timer: environment.timer)
-    if outbox.isOpen || outbox.pendingCount == 0 {
-      loginRefusedSince = nil
-      lastingLoginRefusal = nil
-    }
+    if outbox.isOpen || outbox.pendingCount == 0 { loginMonitor.reset() }
     if let delayReport, outbox.pendingCount == 0 {
       self.delayReport = nil
       // Without a confirm, the delayed publishes were only cancelled.
@@ -238,28 +229,11 @@ final class CopyPublisher {
 
     guard outbox.pendingCount > 0, tasks.publishingCount > 0 else { return }
     if !wasOpen, error.kind == .accessRefused {
-      recordLoginRefusal(error)
+      loginMonitor.recordRefusal(error)
     } else if isFatal(error) {
       return fail(with: error, emit: emit)
     }
     reportDelay(error, of: overduePublish, retryDelay: delay)
-  }
-
-  /// Returns the refusal of the log-in if it has lasted for `maxPasswordWait`, and lets that time begin again.
-  func takeOverdueLoginRefusal() -> AMQPError? {
-    guard let since = loginRefusedSince, environment.timer.isDueOrSchedule(since + Self.maxPasswordWait)
-    else { return nil }
-    loginRefusedSince = nil
-    return lastingLoginRefusal
-  }
-
-  private func recordLoginRefusal(_ error: AMQPError) {
-    let now = environment.timer.currentTime()
-    let since = loginRefusedSince ?? now
-    loginRefusedSince = since
-    // A bounded run does not wait until somebody corrects the password, except while it waits for its commands anyway.
-    let isLasting = environment.options.limits.isBounded || now - since >= Self.maxLoginRefusalDuration
-    if isLasting { lastingLoginRefusal = error }
   }
 
   /// Returns whether an error ends the worker: a bounded run does not wait until somebody corrects a queue or a

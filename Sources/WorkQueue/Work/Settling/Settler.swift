@@ -21,6 +21,7 @@ final class Settler {
   private let gates: Gates
   private let sourceBroker: SourceBroker
   let planner: Planner
+  let loginMonitor: LoginRefusalMonitor
   let publisher: CopyPublisher
   let completions: CompletionOutbox
   /// The retries that this worker has scheduled, and that have not come back to it.
@@ -45,8 +46,10 @@ final class Settler {
     parkingReporter = ParkingReporter(environment: environment)
     planner = Planner(
       policy: environment.options.retryPolicy, outputRouting: environment.options.outputRouting)
+    loginMonitor = LoginRefusalMonitor(environment: environment, tasks: tasks, shutdown: shutdown)
     publisher = CopyPublisher(
-      environment: environment, tasks: tasks, sourceBroker: sourceBroker, registryWriter: registryWriter)
+      environment: environment, tasks: tasks, sourceBroker: sourceBroker, registryWriter: registryWriter,
+      loginMonitor: loginMonitor)
     completions = CompletionOutbox(
       OutboxOptions(
         brokers: sourceBroker.publishingTargets,
@@ -397,46 +400,13 @@ final class Settler {
     publisher.advance(emit: handle)
     parkingReporter.reportOverdueResults()
     if hadFailed { return releaseUnpublished() }
-    if publisher.lastingLoginRefusal != nil || shutdown.pendingFailure != nil { applyLoginRefusal() }
+    let givesUp = loginMonitor.stopWorkerIfRefused()
+    if givesUp { releaseUnpublished() }
     publishesBeforeRun.removeAll { !$0.isAwaited }
     for publish in publishesBeforeRun where environment.timer.isDueOrSchedule(publish.confirmDeadline) {
       let reason = "the broker did not confirm the copy in time"
       handleFailure(CopyPublisher.Failure(branch: .late, reason: reason), of: publish)
     }
-  }
-
-  /// Lets no task start while the broker keeps refusing the publisher's log-in, and stops the worker once none runs.
-  ///
-  /// A password in the environment cannot change, but a supervisor starts the next worker with the new one.
-  private func applyLoginRefusal() {
-    let refusal = publisher.lastingLoginRefusal
-    if refusal != shutdown.pendingFailure {
-      let isNews = shutdown.pendingFailure == nil && (tasks.runningCount > 0 || waitsForNewPassword)
-      shutdown.pendingFailure = refusal
-      if isNews, let refusal {
-        environment.report(
-          .loginRefused(refusal, runningCount: tasks.runningCount, waitsForFile: waitsForNewPassword))
-      }
-    }
-    guard let refusal, tasks.runningCount == 0, tasks.publishingCount > 0, !waitsForNewPassword else {
-      return
-    }
-    shutdown.begin(.failure(refusal))
-    releaseUnpublished()
-  }
-
-  /// Returns the refusal of the log-in once, when finished tasks have waited so long for it that others should get them.
-  func takeOverdueLoginRefusal() -> AMQPError? {
-    guard environment.options.acksAfterRun, tasks.isOnlyPublishing else { return nil }
-    return publisher.takeOverdueLoginRefusal()
-  }
-
-  /// Whether the worker outlasts a refused log-in, because it has no exit option and its password is in a file.
-  private var waitsForNewPassword: Bool {
-    guard !environment.options.limits.isBounded else { return false }
-    // With `--no-ack`, the exit would lose the tasks that wait for their copies, so any file is worth the wait.
-    return environment.options.acksAfterRun
-      ? environment.brokers.canRenewPassword : environment.brokers.canChange
   }
 
   private func begin(_ publish: TaskPublish) {
