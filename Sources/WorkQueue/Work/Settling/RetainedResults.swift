@@ -9,7 +9,7 @@ internal import SystemSupport
 /// a result, because a worker never learns that another worker has acked the task. So the results are limited in number
 /// and size, and the tasks' bodies are not retained.
 ///
-/// The settler retains a result when its task stops awaiting the redelivery, which is after a minute or at a shutdown. A
+/// `ResultRetainer` adds a result when its task stops awaiting the redelivery, which is after a minute or at a shutdown. A
 /// retained result is not a task that the worker holds: it does not appear in `ps`, and does not delay the worker's exit.
 struct RetainedResults {
   /// What the worker remembers about a task that it has run.

@@ -27,7 +27,7 @@ final class Settler {
   /// The retries that this worker has scheduled, and that have not come back to it.
   private(set) var retryCalendar: RetryCalendar = RetryCalendar()
   private var recentRequeues: RecentRequeues = RecentRequeues()
-  private var retainedResults: RetainedResults = RetainedResults()
+  private let retainer: ResultRetainer
   private var parkingReporter: ParkingReporter
   /// The results of cancelled tasks, until `takeSettledCancellations()` returns them.
   private var cancelledResults: [AttemptResult] = []
@@ -46,6 +46,8 @@ final class Settler {
     parkingReporter = ParkingReporter(environment: environment)
     planner = Planner(
       policy: environment.options.retryPolicy, outputRouting: environment.options.outputRouting)
+    retainer = ResultRetainer(
+      environment: environment, tasks: tasks, sourceBroker: sourceBroker, planner: planner)
     loginMonitor = LoginRefusalMonitor(environment: environment, tasks: tasks, shutdown: shutdown)
     publisher = CopyPublisher(
       environment: environment, tasks: tasks, sourceBroker: sourceBroker, registryWriter: registryWriter,
@@ -136,7 +138,8 @@ final class Settler {
       if task.delivery.isIdentifiable {
         tasks.awaitRedelivery(of: task, plan: plan)
       } else {
-        discardResult(ofAnonymous: task)
+        retainer.recordDiscardedResult(ofAnonymous: task)
+        finish(task, with: .nackRequeue, countingAs: .orphaned)
       }
       return
     }
@@ -330,61 +333,18 @@ final class Settler {
   func stopAwaitingRedeliveries(of queue: TaskQueue, after age: Duration = .zero) {
     guard queue.orphanCount > 0 else { return }
     for task in tasks.settling(.awaitingRedelivery) where task.queue === queue {
-      // An old failure must not outlive a reconnect for long; see `isWorthRetaining(_:)`.
-      let searchTime = task.result?.decision == .ack ? max(age, Claim.answerTimeout) : Claim.answerTimeout
-      let searchDeadline = task.keeperSearchStart.map { $0 + searchTime } ?? .past
-      guard environment.timer.isDueOrSchedule(max(task.endTime + age, searchDeadline)) else { continue }
-      if let result = task.result, isWorthRetaining(result), let plan = task.plan {
-        let entry = RetainedResults.Entry.result(RetainedResult(result, plan: plan))
-        retainedResults.insert(entry, for: task.delivery, from: queue.name)
-      }
+      guard retainer.isRedeliveryOverdue(for: task, after: age) else { continue }
+      retainer.retainResult(of: task)
       finish(task, with: .nackRequeue, countingAs: .orphaned)
     }
-  }
-
-  /// Returns whether a result may settle a redelivery that comes hours later.
-  ///
-  /// A success always may. By then, another worker may have parked a failed task, and an operator may have retried it,
-  /// which an old failure would undo. So a failure is retained only if the task could otherwise never end.
-  private func isWorthRetaining(_ result: AttemptResult) -> Bool {
-    switch result.decision {
-    case .ack: true
-    case .release: false
-    case .retry, .requeue, .park, .drop: hasOutlastedConsumerTimeout(result.task)
-    }
-  }
-
-  private func hasOutlastedConsumerTimeout(_ task: HeldTask) -> Bool {
-    task.endTime - task.deliveryTime >= sourceBroker.consumerTimeout.limit
-  }
-
-  /// Discards the result of an orphaned task whose redelivery could not be told apart from an equal task.
-  private func discardResult(ofAnonymous task: HeldTask) {
-    if !task.queue.isConsumed { task.queue.hasUnreportedResults = true }
-    if hasOutlastedConsumerTimeout(task) {
-      retainedResults.insert(.anonymous, for: task.delivery, from: task.queue.name)
-    }
-    finish(task, with: .nackRequeue, countingAs: .orphaned)
   }
 
   /// Takes over the redelivery of a task that this worker has run earlier, so that the command does not start again.
   ///
   /// - Returns: Whether the worker had retained anything about the task, and now holds it.
   func settleFromRetainedResult(_ delivery: Delivery, from queue: TaskQueue) -> Bool {
-    guard let entry = retainedResults.removeEntry(for: delivery, from: queue.name) else { return false }
-    let task = HeldTask(delivery, from: queue, at: environment.timer.currentTime())
-    tasks.add(task)
-    switch entry {
-    case .result(let result):
-      result.restore(to: task)
-      queue.counts.settledAfterRedelivery += 1
-      environment.report(.reattached(task, hasEnded: true))
-      follow(result.plan, for: task)
-    case .anonymous:
-      task.needsIdentity = true
-      // The recorded starts are cleared, because the task has run to its end without crashing this worker.
-      replace(task, recording: 0)
-    }
+    guard let (task, plan) = retainer.restoreTask(for: delivery, from: queue) else { return false }
+    follow(plan, for: task)
     return true
   }
 
