@@ -1,7 +1,7 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The connection on which one queue is consumed: its reconnects, the queue's setup, its acks and holds, and its close.
+/// The connection on which one queue is consumed: its reconnects, the queue's setup and status, and its close.
 ///
 /// `Consumer` owns it, and keeps the subscription that runs over it. The small members that the loop calls in every turn
 /// are inlined, because the calls would show in the benchmark's count of instructions.
@@ -35,19 +35,13 @@ final class ConnectionManager {
   private let shutdown: Shutdown
   private let sourceBroker: SourceBroker
   private let registryWriter: QueueRegistryWriter
+  private let ackSender: AckSender
   private var connector: ReconnectingConnection
 
   /// When the queue was found on the current connection; nil before.
   private var connectedSince: Instant?
   /// Whether the user was told about the current connection.
   private var isAnnounced: Bool = false
-  /// The connection's `readCount` when an ack or nack was last sent; nil before the first.
-  private var readCountAtLastAck: Int?
-  /// Nil unless long tasks need a transaction on the current connection.
-  private var holdSchedule: HoldSchedule?
-  /// When an ack or nack was last sent.
-  private var lastAckTime: Instant = .past
-  private var heldCountAtLastAck: Int = 0
   /// The response to the last passive declare, less the deliveries since; nil before the first, and after a failed one.
   private(set) var status: Queue.Status?
   private(set) var isStatusPending: Bool = false
@@ -63,7 +57,7 @@ final class ConnectionManager {
 
   init(
     queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown,
-    sourceBroker: SourceBroker, registryWriter: QueueRegistryWriter
+    sourceBroker: SourceBroker, registryWriter: QueueRegistryWriter, ackSender: AckSender
   ) {
     self.queue = queue
     self.environment = environment
@@ -71,6 +65,7 @@ final class ConnectionManager {
     self.shutdown = shutdown
     self.sourceBroker = sourceBroker
     self.registryWriter = registryWriter
+    self.ackSender = ackSender
     lastStatusRequestTime = environment.timer.currentTime()
     // The first connection is tried only once, unless the options give a time for reconnecting.
     let retryTimeout = environment.options.reconnectTimeout ?? .zero
@@ -134,7 +129,7 @@ final class ConnectionManager {
     registryWriter.registerConsumedQueue(queue.name)
     switch timeoutRemedy {
     case .request: sourceBroker.recordRequestedTimeout()
-    case .transaction: holdSchedule = HoldSchedule()
+    case .transaction: ackSender.enableHolds()
     case nil: break
     }
     connectedSince = environment.timer.turnTime
@@ -213,7 +208,7 @@ final class ConnectionManager {
     if hasFlushedQueue { environment.timer.setNeedsAnotherPass() }
   }
 
-  // MARK: Acks and the queue's status
+  // MARK: The queue's status
 
   /// Sends a passive declare to update `status`, unless one is pending.
   func requestStatus() {
@@ -230,51 +225,11 @@ final class ConnectionManager {
     status = newStatus
   }
 
-  /// Subtracts a delivered task from the known ready counts, and schedules its hold.
+  /// Subtracts a delivered task from the known ready counts.
   func recordDelivery() {
-    holdSchedule?.recordDelivery(at: environment.timer.turnTime)
     if let readyCount = status?.readyCount, readyCount > 0 { status?.readyCount = readyCount - 1 }
     if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
     queue.hasDeliverySinceCount = true
-  }
-
-  /// Sends the queue's buffered acks, nacks and rejects, and holds the other deliveries if one of them is old.
-  ///
-  /// With `collectsNacks`, nacks stay in the buffer until something else must be sent.
-  func flushAcks(collectsNacks: Bool = false) {
-    let hasAcks = !queue.pendingAcks.isEmpty
-    let isHoldCheckDue = environment.timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
-    guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
-    if collectsNacks, queue.pendingAcks.hasOnlyNacks, !isHoldCheckDue { return }
-    let oldestTask = tasks.oldestUnacked(of: queue)
-    // In transaction mode, acks end the hold, so each flush decides anew.
-    let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
-    let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
-    queue.pendingAcks.flush(
-      to: connection, oldestUnsettledTag: oldestTask?.delivery.tag.number, holdsRest: holdsRest)
-    guard hasAcks else { return }
-    readCountAtLastAck = connection.readCount
-    lastAckTime = environment.timer.turnTime
-    heldCountAtLastAck = tasks.heldCount
-  }
-
-  /// Returns whether settlements stay in the buffer, because earlier rounds of the transaction are in flight.
-  ///
-  /// A stopping worker has only its running tasks left to settle, and closes the connection behind their rounds.
-  private func mustAwaitCommit(on connection: Connection) -> Bool {
-    guard connection.pendingCommitCount > 0, !shutdown.isUnderway else { return false }
-    let wait: Duration = CommitPacing.wait(
-      pendingCommitCount: connection.pendingCommitCount, heldCount: tasks.heldCount,
-      heldCountAtLastRound: heldCountAtLastAck, isReading: tasks.isBelowByteLimit)
-    return !environment.timer.isDueOrSchedule(lastAckTime + wait)
-  }
-
-  /// Returns whether to hold the deliveries now.
-  private func checkHold(oldestTask: HeldTask?) -> Bool {
-    // The next pass schedules the wake-up for the next check.
-    environment.timer.setNeedsAnotherPass()
-    let now = environment.timer.turnTime
-    return holdSchedule?.check(oldestDeliveryTime: oldestTask?.deliveryTime, now: now) == true
   }
 
   // MARK: Disconnecting
@@ -286,8 +241,6 @@ final class ConnectionManager {
   func reset() {
     connectedSince = nil
     isAnnounced = false
-    readCountAtLastAck = nil
-    holdSchedule = nil
     status = nil
     isStatusPending = false
   }
@@ -348,20 +301,9 @@ final class ConnectionManager {
   /// outage, silence therefore counts only if the broker owed a response or a heartbeat. The exit code of a bounded run
   /// vouches for its tasks, so there any doubt counts.
   private func mayHaveLostAcks(to error: AMQPError) -> Bool {
-    guard let connection, queue.pendingAcks.hasFlushedResults,
-      readCountAtLastAck == connection.readCount
-    else { return false }
+    guard let connection, ackSender.isBrokerSilentSinceResults(on: connection) else { return false }
     if environment.options.limits.isBounded { return true }
     return isStatusPending || error.kind == .timedOut || connection.hasMissedHeartbeats
-  }
-
-  /// Returns whether so many acks may be outstanding that closing the channel could lose some of them.
-  func mayBrokerBufferAcks(prefetch: UInt16) -> Bool {
-    // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be
-    // outstanding.
-    let maxOutstandingAcks: Int = min(
-      queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
-    return maxOutstandingAcks > Connection.maxUnbufferedAcks
   }
 
   /// Closes the connection when the broker has processed all acks, after `closeTimeout`, or at the next signal.
@@ -371,7 +313,7 @@ final class ConnectionManager {
   func close(prefetch: UInt16) -> Bool {
     defer { connector.dropConnection() }
     guard let connection else { return true }
-    var hasQueueProcessedAcks = !mayBrokerBufferAcks(prefetch: prefetch)
+    var hasQueueProcessedAcks = !ackSender.mayBrokerBufferAcks(prefetch: prefetch)
 
     func attemptClose(by deadline: Instant) -> Bool {
       if !hasQueueProcessedAcks {

@@ -41,6 +41,7 @@ final class Consumer: MonitoredConsumer {
 
   let queue: TaskQueue
   let connectionManager: ConnectionManager
+  private let ackSender: AckSender
   private let environment: WorkerEnvironment
   private let tasks: TaskTable
   private let shutdown: Shutdown
@@ -81,9 +82,10 @@ final class Consumer: MonitoredConsumer {
     self.shutdown = shutdown
     self.gates = gates
     self.sourceBroker = sourceBroker
+    ackSender = AckSender(queue: queue, timer: environment.timer, tasks: tasks, shutdown: shutdown)
     connectionManager = ConnectionManager(
       queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker,
-      registryWriter: registryWriter)
+      registryWriter: registryWriter, ackSender: ackSender)
     listener = ControlListener(
       workQueue: queue.name, isEnabled: environment.options.acceptsControlRequests, report: environment.report
     )
@@ -136,14 +138,14 @@ final class Consumer: MonitoredConsumer {
   /// Whether kept deliveries should be returned by `closeChannel()`, because a nack could put them behind a backlog.
   var returnsByClosingChannel: Bool {
     sourceBroker.version?.requeuesAtTail == true
-      && !connectionManager.mayBrokerBufferAcks(prefetch: subscription.prefetch)
+      && !ackSender.mayBrokerBufferAcks(prefetch: subscription.prefetch)
   }
 
   /// Ends the session behind the buffered acks; the caller must remove the queue's unacked tasks from the table.
   func closeChannel() throws(AMQPError) {
     // The log has a task before its ack.
     environment.report(.flushPoint)
-    connectionManager.flushAcks()
+    flushAllAcks()
     assert(queue.pendingAcks.isEmpty, "buffered acks would be lost")
     try connection?.closeChannel()
     resetSession()
@@ -195,6 +197,7 @@ final class Consumer: MonitoredConsumer {
     acceptsConsumerTimeout = true
     isInterruptionReported = false
     connectionManager.reset()
+    ackSender.reset()
     queue.pauses.handleDisconnect()
   }
 
@@ -250,8 +253,12 @@ final class Consumer: MonitoredConsumer {
   /// Over a slow network, each read has too few deliveries for `AckBuffer` to combine their nacks. Above the byte limit,
   /// nothing is collected, because the worker would not read `basic.cancel-ok`.
   func flushAcks() {
-    connectionManager.flushAcks(collectsNacks: subscription.hasManyLateDeliveries && tasks.isBelowByteLimit)
+    ackSender.flush(
+      to: connection, collectsNacks: subscription.hasManyLateDeliveries && tasks.isBelowByteLimit)
   }
+
+  /// Sends the buffered settlements without collecting nacks, because the channel is about to close.
+  func flushAllAcks() { ackSender.flush(to: connection) }
 
   /// Whether to postpone `basic.cancel` during a shutdown, or before the shutdown for a pending failure.
   ///
@@ -306,11 +313,13 @@ final class Consumer: MonitoredConsumer {
     case .delivered(let delivery):
       subscription.recordDelivery()
       lastActivityTime = environment.timer.turnTime
+      ackSender.recordDelivery()
       connectionManager.recordDelivery()
       return .delivered(delivery)
     case .getResponse(let delivery):
       session.isGetPending = false
       guard let delivery else { break }
+      ackSender.recordDelivery()
       connectionManager.recordDelivery()
       return .delivered(delivery)
     case .listenerDelivered(let request):

@@ -122,7 +122,7 @@ import Testing
         events.append(event)
       }
       try consumer.reconcile(demand: wantsTasks ? .upTo(1) : .nothing, lastConfirmTime: .past)
-      consumer.connectionManager.flushAcks()
+      consumer.flushAllAcks()
       var loop = EventLoop()
       loop.watch(consumer.connection)
       loop.wait(until: .after(.milliseconds(5)))

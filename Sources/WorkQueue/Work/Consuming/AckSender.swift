@@ -1,0 +1,95 @@
+internal import AMQP
+internal import SystemSupport
+
+/// Decides when the acks, nacks and rejects of a queue are sent, and when its other deliveries are held.
+///
+/// The task table fills the queue's `AckBuffer`. `CommitPacing` can delay a flush, and `HoldSchedule` can ask for one.
+final class AckSender {
+  private let queue: TaskQueue
+  private let timer: LoopTimer
+  private let tasks: TaskTable
+  private let shutdown: Shutdown
+  /// The connection's `readCount` when an ack or nack was last sent; nil before the first.
+  private var readCountAtLastAck: Int?
+  /// Nil unless long tasks need a transaction on the current connection.
+  private var holdSchedule: HoldSchedule?
+  /// When an ack or nack was last sent.
+  private var lastAckTime: Instant = .past
+  private var heldCountAtLastAck: Int = 0
+
+  init(queue: TaskQueue, timer: LoopTimer, tasks: TaskTable, shutdown: Shutdown) {
+    self.queue = queue
+    self.timer = timer
+    self.tasks = tasks
+    self.shutdown = shutdown
+  }
+
+  /// Lets old deliveries be held in a transaction, until `reset()`.
+  func enableHolds() { holdSchedule = HoldSchedule() }
+
+  /// Schedules the hold of a delivery that has just arrived.
+  func recordDelivery() { holdSchedule?.recordDelivery(at: timer.turnTime) }
+
+  /// Forgets the state that belongs to the current connection.
+  func reset() {
+    readCountAtLastAck = nil
+    holdSchedule = nil
+  }
+
+  // MARK: Sending
+
+  /// Sends the queue's buffered acks, nacks and rejects, and holds the other deliveries if one of them is old.
+  ///
+  /// With `collectsNacks`, nacks stay in the buffer until something else must be sent.
+  func flush(to connection: Connection?, collectsNacks: Bool = false) {
+    let hasAcks = !queue.pendingAcks.isEmpty
+    let isHoldCheckDue = timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
+    guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
+    if collectsNacks, queue.pendingAcks.hasOnlyNacks, !isHoldCheckDue { return }
+    let oldestTask = tasks.oldestUnacked(of: queue)
+    // In transaction mode, acks end the hold, so each flush decides anew.
+    let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
+    let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
+    queue.pendingAcks.flush(
+      to: connection, oldestUnsettledTag: oldestTask?.delivery.tag.number, holdsRest: holdsRest)
+    guard hasAcks else { return }
+    readCountAtLastAck = connection.readCount
+    lastAckTime = timer.turnTime
+    heldCountAtLastAck = tasks.heldCount
+  }
+
+  /// Returns whether settlements stay in the buffer, because earlier rounds of the transaction are in flight.
+  ///
+  /// A stopping worker has only its running tasks left to settle, and closes the connection behind their rounds.
+  private func mustAwaitCommit(on connection: Connection) -> Bool {
+    guard connection.pendingCommitCount > 0, !shutdown.isUnderway else { return false }
+    let wait: Duration = CommitPacing.wait(
+      pendingCommitCount: connection.pendingCommitCount, heldCount: tasks.heldCount,
+      heldCountAtLastRound: heldCountAtLastAck, isReading: tasks.isBelowByteLimit)
+    return !timer.isDueOrSchedule(lastAckTime + wait)
+  }
+
+  /// Returns whether to hold the deliveries now.
+  private func checkHold(oldestTask: HeldTask?) -> Bool {
+    // The next pass schedules the wake-up for the next check.
+    timer.setNeedsAnotherPass()
+    let now = timer.turnTime
+    return holdSchedule?.check(oldestDeliveryTime: oldestTask?.deliveryTime, now: now) == true
+  }
+
+  // MARK: Acks that may be lost
+
+  /// Returns whether results were sent in this session, and nothing has arrived from the broker since the last flush.
+  func isBrokerSilentSinceResults(on connection: Connection) -> Bool {
+    queue.pendingAcks.hasFlushedResults && readCountAtLastAck == connection.readCount
+  }
+
+  /// Returns whether so many acks may be outstanding that closing the channel could lose some of them.
+  func mayBrokerBufferAcks(prefetch: UInt16) -> Bool {
+    // The broker processes earlier acks before it delivers beyond the prefetch, so no more than that many can be
+    // outstanding.
+    let maxOutstandingAcks: Int = min(
+      queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
+    return maxOutstandingAcks > Connection.maxUnbufferedAcks
+  }
+}
