@@ -11,6 +11,8 @@ final class ConnectionManager {
     let error: AMQPError
     /// The time until the next attempt; nil if there is none.
     let retryDelay: Duration?
+    /// Whether the broker may not have read the acks of finished tasks.
+    let mayHaveLostResults: Bool
     /// Whether the user was told about the connection, and so must be told about its loss.
     fileprivate let wasAnnounced: Bool
     /// The number of finished tasks whose acks were still buffered.
@@ -248,9 +250,7 @@ final class ConnectionManager {
   /// Drops the connection after an error, and schedules the next attempt; the caller then reports the result.
   func scheduleReconnect(after error: AMQPError) -> Disconnect {
     let unsentResultCount = queue.pendingAcks.resultCount
-    if unsentResultCount > 0 || mayHaveLostAcks(to: error) {
-      queue.hasUnreportedResults = true
-    }
+    let mayHaveLostResults = unsentResultCount > 0 || mayHaveLostAcks(to: error)
     let wasStable = connectedSince.map { $0 + Self.minStableDuration <= environment.timer.turnTime } ?? false
     if wasStable { connector.recordSuccess() }
 
@@ -271,7 +271,8 @@ final class ConnectionManager {
       delay = .zero
     }
     return Disconnect(
-      error: error, retryDelay: delay, wasAnnounced: isAnnounced, unsentResultCount: unsentResultCount)
+      error: error, retryDelay: delay, mayHaveLostResults: mayHaveLostResults, wasAnnounced: isAnnounced,
+      unsentResultCount: unsentResultCount)
   }
 
   /// Reports a lost connection, or a failed attempt unless that only repeats the last report.

@@ -71,6 +71,10 @@ final class Consumer: MonitoredConsumer {
   private var isQueueMissing: Bool = false
   /// Whether an attempt to reconnect has failed since the queue was last found.
   private var isInOutage: Bool = false
+  /// Whether a connection has ended, since the queue was last found, whose last acks the broker may not have read.
+  private var mayHaveLostResults: Bool = false
+  /// The queue's `discardedResultCount` when the queue was last found.
+  private var discardedCountWhenFound: Int = 0
 
   init(
     queue: TaskQueue, environment: WorkerEnvironment, tasks: TaskTable, shutdown: Shutdown, gates: Gates,
@@ -117,6 +121,12 @@ final class Consumer: MonitoredConsumer {
     connection?.hasPendingBarrier == true || (queue.pendingAcks.needsBarrier && !queue.pendingAcks.isEmpty)
   }
   var isStatusPending: Bool { connectionManager.isStatusPending || session.isGetPending }
+  /// Whether results of finished tasks were lost with a connection, and the broker has not been reached since.
+  ///
+  /// The broker redelivers these tasks. A worker that exits meanwhile must not report success.
+  var hasUnreportedResults: Bool {
+    mayHaveLostResults || queue.discardedResultCount > discardedCountWhenFound
+  }
 
   /// Stops waiting for the redeliveries of orphaned tasks, because other workers have them.
   func abandonRedeliveryWait() { session.redeliveryDeadline = .past }
@@ -175,6 +185,7 @@ final class Consumer: MonitoredConsumer {
   func handleDisconnect(_ error: AMQPError) -> ConnectionManager.Disconnect {
     if wasConnected, !isConnected { isInOutage = true }
     let disconnect = connectionManager.scheduleReconnect(after: error)
+    if disconnect.mayHaveLostResults { mayHaveLostResults = true }
     dropConnection(after: error)
     connectionManager.report(disconnect)
     return disconnect
@@ -461,7 +472,8 @@ final class Consumer: MonitoredConsumer {
 
   private func didFindQueue() {
     session.hasFoundQueue = true
-    queue.hasUnreportedResults = false
+    mayHaveLostResults = false
+    discardedCountWhenFound = queue.discardedResultCount
     guard !isConnected else { return }
     listener.scheduleStart(isReconnect: wasConnected)
     connectionManager.didFindQueue()

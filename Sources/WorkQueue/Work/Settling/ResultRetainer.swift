@@ -34,7 +34,7 @@ final class ResultRetainer {
 
   /// Records that a result is discarded, because the task's redelivery could not be told apart from an equal task.
   func recordDiscardedResult(ofAnonymous task: HeldTask) {
-    if !task.queue.isConsumed { task.queue.hasUnreportedResults = true }
+    if !task.queue.isConsumed { task.queue.discardedResultCount += 1 }
     if hasOutlastedConsumerTimeout(task) {
       results.insert(.anonymous, for: task.delivery, from: task.queue.name)
     }
