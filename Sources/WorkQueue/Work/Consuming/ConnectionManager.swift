@@ -123,21 +123,28 @@ final class ConnectionManager {
   /// - Throws: Why no broker accepts the connection.
   func failOver(after error: AMQPError) throws(AMQPError) { try connector.startNextAttempt(after: error) }
 
-  /// Records that the queue was found on the current connection.
-  func didFindQueue() {
+  /// Makes the current connection count as established, because the queue was found on it.
+  ///
+  /// From then on, the worker's further connections go to this broker, and the registry lists the queue.
+  func establish() {
     assert(!isConnected, "a connection is established once")
     if let connection { sourceBroker.recordLogin(connection.address) }
     useForPublishing()
     registryWriter.registerConsumedQueue(queue.name)
+    applyTimeoutRemedy()
+    connectedSince = environment.timer.turnTime
+    wasConnected = true
+    // One of several queues may not be consumed for a long time, so finding it must count as the first success.
+    if environment.hasMultipleQueues { connector.retryTimeout = environment.options.reconnectTimeout }
+  }
+
+  /// Prepares what keeps this broker's consumer timeout from taking long tasks.
+  private func applyTimeoutRemedy() {
     switch timeoutRemedy {
     case .request: sourceBroker.recordRequestedTimeout()
     case .transaction: ackSender.enableHolds()
     case nil: break
     }
-    connectedSince = environment.timer.turnTime
-    wasConnected = true
-    // One of several queues may not be consumed for a long time, so finding it must count as the first success.
-    if environment.hasMultipleQueues { connector.retryTimeout = environment.options.reconnectTimeout }
   }
 
   /// Records that the broker has accepted a `basic.consume`.

@@ -476,7 +476,7 @@ final class Consumer: MonitoredConsumer {
     discardedCountWhenFound = queue.discardedResultCount
     guard !isConnected else { return }
     listener.scheduleStart(isReconnect: wasConnected)
-    connectionManager.didFindQueue()
+    connectionManager.establish()
     queue.pauses.renewAfterConnect()
     environment.timer.setNeedsAnotherPass()
   }
