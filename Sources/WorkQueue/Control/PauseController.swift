@@ -52,6 +52,16 @@ package struct PauseController: ~Copyable {
     package init() {}
   }
 
+  /// Whether the command may start.
+  private enum Readiness {
+    /// No task is running, and no task can start; `ignoredCount` consumers have not replied.
+    case ready(ignoredCount: Int)
+    /// A task may still run, or a reply may still come.
+    case waiting
+    /// The command will never start.
+    case failed(ExitReason)
+  }
+
   /// The time between two pause requests while the controller waits for running tasks.
   private static let requestIntervalWhileBusy: Duration = .milliseconds(300)
   /// The time between two pause requests after all tasks have finished.
@@ -162,7 +172,13 @@ package struct PauseController: ~Copyable {
     // After `connection.blocked`, the broker responds to no more queue requests, so the status is not awaited.
     guard connection.blockedReason != nil || queues.allSatisfy(\.hasCurrentStatus) else { return nil }
     if !isPaused {
-      if let reason = try startCommandIfReady(on: connection) { return reason }
+      switch try updateReadiness(on: connection) {
+      case .waiting: break
+      case .failed(let reason): return reason
+      case .ready(let ignoredCount):
+        beginPause(ignoredCount: ignoredCount)
+        if let reason = startCommand() { return reason }
+      }
     }
     if connection.blockedReason != nil {
       // The next request needs a new connection. The blocked connection is kept until the reply timeout, because the
@@ -187,11 +203,13 @@ package struct PauseController: ~Copyable {
     }
   }
 
-  /// Starts the command if no task is running any more, and no task can start.
-  ///
-  /// - Returns: The reason to exit, if the command will never start.
-  private mutating func startCommandIfReady(on connection: Connection) throws(AMQPError) -> ExitReason? {
-    var isReady = true
+  // MARK: Waiting for the workers
+
+  private var workerCount: Int { Set(queues.flatMap(\.workers.replies).map(\.workerID)).count }
+
+  /// Judges the replies and the counts of all queues, and reports the running tasks if their number has changed.
+  private mutating func updateReadiness(on connection: Connection) throws(AMQPError) -> Readiness {
+    var areQueuesReady = true
     for index in queues.indices {
       // Just before the next request, no reply is on its way that the closed channel would lose.
       if isRequestDue { try queues[index].workers.detectTypeIfNeeded(on: connection) }
@@ -199,40 +217,33 @@ package struct PauseController: ~Copyable {
         on: connection, ignoringUnresponsiveConsumers: options.ignoresUnresponsiveConsumers)
       switch readiness {
       case .ready: break
-      case .busy: isReady = false
+      case .busy: areQueuesReady = false
       case .unresponsiveConsumers(let count):
-        return .unresponsiveConsumers(count, queue: queues[index].workers.queue)
+        return .failed(.unresponsiveConsumers(count, queue: queues[index].workers.queue))
       }
     }
-    let runningCount = queues.reduce(0) { $0 + $1.workers.runningCount }
-    let workerCount = Set(queues.flatMap(\.workers.replies).map(\.workerID)).count
-    if isReady {
-      let vanishedCount = queues.reduce(0) { $0 + $1.vanishedConsumerCount }
-      var ignoredCount = 0
-      if options.ignoresUnresponsiveConsumers {
-        ignoredCount = queues.reduce(vanishedCount) { $0 + $1.workers.unresponsiveConsumerCount }
-      } else if vanishedCount > 0 {
-        guard let vanishedConsumersExitTime else {
-          return try probeForFreeConnection(beside: connection).map {
-            .workersMayBeUnheard(vanishedCount, $0)
-          }
-        }
-        guard vanishedConsumersExitTime.hasPassed else { return nil }
-      }
-      isPaused = true
-      let otherQueues = Set(queues.flatMap(\.workers.replies).flatMap(\.otherActiveQueues))
-      report(
-        .paused(
-          workerCount: workerCount, ignoredCount: ignoredCount,
-          continuingQueues: otherQueues.subtracting(options.queues).sorted()))
-      return startCommand()
-    }
+    if areQueuesReady { return try accountForSilentConsumers(on: connection) }
     vanishedConsumersExitTime = nil
+    let runningCount = queues.reduce(0) { $0 + $1.workers.runningCount }
     if runningCount > 0, runningCount != lastRunningCount {
       report(.waitingForTasks(runningCount: runningCount, workerCount: workerCount))
     }
     lastRunningCount = runningCount
-    return exitReasonIfTimedOut(runningCount: runningCount)
+    return exitReasonIfTimedOut(runningCount: runningCount).map(Readiness.failed) ?? .waiting
+  }
+
+  /// Decides whether the consumers that have never replied keep the command from starting, once all queues are ready.
+  private mutating func accountForSilentConsumers(on connection: Connection) throws(AMQPError) -> Readiness {
+    let vanishedCount = queues.reduce(0) { $0 + $1.vanishedConsumerCount }
+    if options.ignoresUnresponsiveConsumers {
+      return .ready(ignoredCount: queues.reduce(vanishedCount) { $0 + $1.workers.unresponsiveConsumerCount })
+    }
+    guard vanishedCount > 0 else { return .ready(ignoredCount: 0) }
+    if let vanishedConsumersExitTime {
+      return vanishedConsumersExitTime.hasPassed ? .ready(ignoredCount: 0) : .waiting
+    }
+    guard let refusal = try probeForFreeConnection(beside: connection) else { return .waiting }
+    return .failed(.workersMayBeUnheard(vanishedCount, refusal))
   }
 
   /// Opens and closes a second connection, which shows whether a worker could have opened one for its reply.
@@ -262,6 +273,18 @@ package struct PauseController: ~Copyable {
       return .unresponsiveConsumers(workers.unresponsiveConsumerCount, queue: workers.queue)
     }
     return .timedOut(runningCount: runningCount)
+  }
+
+  // MARK: The pause
+
+  /// Records and reports that all workers have paused.
+  private mutating func beginPause(ignoredCount: Int) {
+    isPaused = true
+    let otherQueues = Set(queues.flatMap(\.workers.replies).flatMap(\.otherActiveQueues))
+    report(
+      .paused(
+        workerCount: workerCount, ignoredCount: ignoredCount,
+        continuingQueues: otherQueues.subtracting(options.queues).sorted()))
   }
 
   /// Starts the command, if there is one.
