@@ -1,5 +1,5 @@
-# The first keeper is lost at once, and the next one has missed the first claim. The claimant used to wait ten seconds with its
-# next claim, because a keeper had answered.
+# The first keeper is lost at once, and the next one has missed the first claim. Although a keeper has answered, the claimant
+# repeats its claim soon enough for the next keeper, so the task starts only once.
 RabbitMQ 4.0.5
 0 queue q quorum
 0 service claimant: workq work -q q -- true

@@ -1,6 +1,6 @@
 # At most one copy of a task arrives late when an alarm ends: the one that was sent before the worker heard of it.
 #
-# Each return left one more on the way, and the task ran once for each.
+# The later returns of the task send no copy during the alarm, because the task would run once for each.
 RabbitMQ 4.0.5, latency 0.00001-0.00002, confirms 0.0001-0.01, seed 16492328
 0 queue q quorum
 0 service worker: workq work -q q -- true
