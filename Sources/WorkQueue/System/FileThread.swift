@@ -38,8 +38,8 @@ package final class FileThread {
   private let mailbox: Mailbox = Mailbox()
   private let hasThread: Bool
   private var pendingJobs: Fifo<PendingJob> = Fifo()
-  /// Since when the oldest pending job has been the oldest.
-  private var jobStartTime: Instant = .past
+  /// When the oldest pending job counts as stalled.
+  private var stallTime: Instant = .never
   /// The file that was reported as stalled, until no job is pending.
   private var reportedPath: FilePath?
   /// The file of the job that has taken too long, as of the last `poll()`.
@@ -50,10 +50,6 @@ package final class FileThread {
   package init() { hasThread = Self.startThread(serving: mailbox) }
 
   package var isIdle: Bool { pendingJobs.isEmpty }
-  /// When the oldest pending job counts as stalled.
-  private var stallTime: Instant { jobStartTime + Self.stallTimeout }
-  /// When the job of `stalledPath` began; nil while no job stalls.
-  var stallStartTime: Instant? { stalledPath == nil ? nil : jobStartTime }
   /// When to call `poll()` if the descriptor of `watch(on:)` does not become readable before.
   var nextDeadline: Instant {
     guard !isIdle, stalledPath == nil else { return .never }
@@ -67,7 +63,7 @@ package final class FileThread {
     on path: FilePath, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
   ) {
     let result = ResultBox<Value>()
-    if isIdle { jobStartTime = .now }
+    if isIdle { stallTime = .after(Self.stallTimeout) }
     pendingJobs.append(
       PendingJob(path: path) { result.value.withLock { $0 }.map { value in { completion(value) } } })
     let job: @Sendable () -> Void = {
@@ -85,7 +81,7 @@ package final class FileThread {
     if hasThread { Self.reset(mailbox.resultCounter) }
     while let completion = pendingJobs.first?.takeCompletion() {
       _ = pendingJobs.popFirst()
-      jobStartTime = .now
+      stallTime = .after(Self.stallTimeout)
       if stalledPath.take() != nil { lastStallEndTime = .now }
       completion()
     }
