@@ -96,6 +96,14 @@ import Testing
     }
   }
 
+  @Test func `the program's long help lists every exit code`() {
+    let codes: [Int32] = (0...255).filter { ExitStatus(rawValue: $0) != nil }
+    let lines = Help.text(for: nil, isShort: false).split(separator: "\n")
+    let section = lines.drop { $0 != "Exit codes:" }
+    let listed: [Int32] = section.compactMap { line in Int32(line.split(separator: " ")[0]) }
+    #expect(listed == codes)
+  }
+
   @Test func `workq(1) explains every exit code, and other pages explain no unknown code`() throws {
     let codes = Set((0...255).filter { ExitStatus(rawValue: $0) != nil })
     try expect(ManualPage("workq.1").exitCodes, equals: codes)

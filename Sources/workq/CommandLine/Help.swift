@@ -29,6 +29,24 @@ enum Help {
     For the whole tutorial, with real commands, run: man workq-tutorial
     It is also the first chapter of docs/manual.md in the source of workq.
     """
+  private static let exitCodes: String = """
+    Exit codes:
+      0      Success
+      1      A task or a call has failed
+      3      Some tasks were published or moved, but not all
+      64     Usage error in the command line, the URL or another setting
+      65     A task is invalid, too large or unroutable
+      66     A file cannot be read, or others can read a file with a secret
+      69     No connection to the broker
+      70     Unexpected reply from the broker, a failed system call, or a bug
+      73     The spool or another file cannot be written
+      74     Reading stdin or writing stdout failed
+      75     Temporary failure, such as a timeout, a full queue or an exceeded limit
+      77     Access refused: check the user, password, virtual host and permissions
+      78     A queue is missing, has other properties or does not support this
+      128+N  Killed by signal N
+    For a subcommand's own cases, see its manual, such as: man workq-work
+    """
 
   private static let subcommandColumnWidth: Int = 10
   /// The indentation of the text below an option's heading in the help of `--help`.
@@ -99,7 +117,8 @@ enum Help {
         "For the first steps, run: workq help tutorial",
       ]
     }
-    return lines + (Invocation.commonOptionGroups + [.program]).flatMap(section)
+    lines += (Invocation.commonOptionGroups + [.program]).flatMap(section)
+    return lines + ["", exitCodes]
   }
 
   private static func section(_ group: OptionGroup) -> [String] {
