@@ -85,7 +85,8 @@ extension Work {
       options: [
         .value(
           "max-attempts", valueName: "n", common: true, default: "5",
-          summary: "Park a task after this many failed attempts", details: "0 means no limit.",
+          summary: "Attempts for each task; 1 means no retries",
+          details: "If all of them fail, the task is parked. 0 means no limit.",
           apply: OptionValue.integer(in: 0...Int.max) { $0.work.worker.retryPolicy.maxAttempts = $1 }),
         .value(
           "retry-delay", valueName: "duration", common: true, default: "10s",
