@@ -22,7 +22,7 @@ extension QueueSetupEvent {
       console.warning("\(serverVersion) may not treat '\(queue)' as a quorum queue; then \(risk)")
     case .fellBackToLegacyName(let queue, let legacyName, let reason):
       console.warning(
-        "cannot declare queue '\(queue)': \(reason); using '\(legacyName)', as workq 1.0 does, so \(risk) "
+        "cannot declare queue '\(queue)': \(reason); using '\(legacyName)' instead, so \(risk) "
           + "(to avoid this, grant permission to configure and read '\(queue)')")
     }
   }

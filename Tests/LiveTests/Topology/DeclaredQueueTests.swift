@@ -86,11 +86,11 @@ import Testing
     let publish = try Program.workq("publish", "--lines", "--delay", "300ms", "-q", queue).at(user)
       .run(input: Array("1\n2\n".utf8))
     #expect(publish.status == 0, "\(publish.error)")
-    #expect(publish.error.ranges(of: "using '\(queue).delay.300', as workq 1.0 does").count == 1)
+    #expect(publish.error.ranges(of: "using '\(queue).delay.300' instead").count == 1)
     let options = ["--count", "4", "--max-attempts", "2", "--retry-delay", "300ms"]
     let work = try worker(queue, options, script: "exit 1").at(user).run()
     #expect(work.error.contains("0 done, 2 parked; "), "\(work.error)")
-    #expect(work.error.ranges(of: "using '\(queue).retry.300', as workq 1.0 does").count == 1)
+    #expect(work.error.ranges(of: "using '\(queue).retry.300' instead").count == 1)
     #expect(work.error.contains("grant permission to configure and read '\(queue).retry.300ms'"))
   }
 
