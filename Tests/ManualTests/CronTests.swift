@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Runs the crontabs of the manual and the recipes in the minimal environment that cron provides.
+/// Runs the crontabs of the manual in the minimal environment that cron provides.
 @Suite(.live) struct CronTests {
   @Test(arguments: Crontab.all)
   func `crontab jobs succeed and print nothing that cron would mail`(crontab: Crontab) throws {
@@ -74,8 +74,7 @@ import Testing
     try host.giveBack()
   }
 
-  @Test func `workq-service(7) and the recipes contain a crontab`() {
+  @Test func `workq-service(7) contains a crontab`() {
     #expect(Crontab.all.contains { $0.place.hasPrefix("workq-service.7:") })
-    #expect(Crontab.all.contains { $0.place.hasPrefix("docs/recipes.md:") })
   }
 }

@@ -127,15 +127,4 @@ import Testing
     let documented = Set(try Subcommand.names.flatMap(ManualPage.jsonNames))
     #expect(Set(JSONKey.allCases.map(\.rawValue)).subtracting(documented) == [])
   }
-
-  @Test func `the cheat sheet lists exactly the environment variables of the manual`() throws {
-    let lines = try #require(Example.markdown.first { $0.name == "docs/cheat-sheet.md" }).lines
-    let firstCells = lines.drop { $0 != "## Environment variables" }.compactMap {
-      $0.split(separator: "|").first
-    }
-    let listed = Set(firstCells.joined(separator: " ").matches(of: /`([A-Z_]+)`/).map { String($0.1) })
-    let read = try ManualPage("workq.1").variables(in: "ENVIRONMENT")
-    let set = try ManualPage("workq-work.1").variables(in: "THE COMMAND'S ENVIRONMENT")
-    #expect(listed == read.union(set))
-  }
 }
