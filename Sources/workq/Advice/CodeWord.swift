@@ -5,10 +5,15 @@ internal import WorkQueue
 ///
 /// The interpreter can be anywhere in the command line, because any program may be a launcher like sudo(8).
 struct CodeWord {
+  /// Programs that run another program, which may be in another directory or on another machine.
+  private static let launchers: Set<String> = [
+    "chroot", "doas", "docker", "env", "flock", "nsenter", "podman", "ssh", "sudo", "systemd-run",
+  ]
   /// Programs that launch no other program, and whose options resemble those that introduce code.
   private static let nonLaunchers: Set<String> = ["grep", "rg", "tar"]
+  private static let containerPrograms: Set<String> = ["docker", "podman"]
   /// The options of `docker run` and `podman run` whose value often has the name of an interpreter, as in `-u node`.
-  private static let containerNameOptions: Set<String> = ["-u", "--user", "--name"]
+  private static let containerNameOptions: Set<String> = ["-u", "--user", "--name", "-w", "--workdir"]
 
   /// The name of the program that gets the code, such as "sh".
   let program: String
@@ -35,21 +40,41 @@ struct CodeWord {
 
   /// Returns false if a word with the name of an interpreter is evidently data, as in `docker run -w /app/nodejs`.
   private static func mayBeProgram(_ word: String, after earlierWords: [String]) -> Bool {
-    let callerWords = CommandScript.withoutLaunchers(earlierWords)
-    guard let caller = callerWords.first, let previous = callerWords.last else { return true }
-    if nonLaunchers.contains(CommandScript.basename(of: caller)) { return false }
     let name = CommandScript.basename(of: word)
-    if InlineCode.posixShells.contains(name) { return true }
-    if word.hasPrefix("-") { return false }
-    let mayBeOptionValue = previous.hasPrefix("-") && previous != "--" && !previous.contains("=")
-    guard mayBeOptionValue else { return true }
-    // The option may also be a flag, as in `sudo -E /usr/bin/node`.
-    if word.hasPrefix("/") || word.hasPrefix(".") {
-      return word.hasSuffix("bin/\(name)") || (try? ProgramPath.checkExecutable(word.octets)) != nil
+    guard let previous = earlierWords.last, !InlineCode.posixShells.contains(name) else { return true }
+    let callerWords = withoutLocalLaunchers(earlierWords)
+    let caller = CommandScript.basename(of: callerWords.first ?? "")
+    if nonLaunchers.contains(caller) || word.hasPrefix("-") { return false }
+    // The options of `docker run` end at the image, after which they are those of the container's command.
+    if containerPrograms.contains(caller), droppingOptions(callerWords.dropFirst(2)).isEmpty {
+      return !containerNameOptions.contains(previous)
     }
-    let runsContainer = callerWords.contains {
-      ["docker", "podman"].contains(CommandScript.basename(of: $0))
+    let isPath = word.hasPrefix("/") || word.hasPrefix(".")
+    let isLaunched = earlierWords.contains { launchers.contains(CommandScript.basename(of: $0)) }
+    guard isPath, mayTakeValue(previous), !isLaunched else { return true }
+    // The option of an unknown program may also be a flag, before the program that it runs.
+    return word.hasSuffix("bin/\(name)") || (try? ProgramPath.checkExecutable(word.octets)) != nil
+  }
+
+  /// Removes a prefix such as `nice` or `sudo -u app` from a command, and returns nothing if its end is uncertain.
+  private static func withoutLocalLaunchers(_ command: [String]) -> ArraySlice<String> {
+    let words = CommandScript.withoutLaunchers(command)[...]
+    // In `env -C /data/tar`, the first remaining word is no program.
+    if let last = command.dropLast(words.count).last, mayTakeValue(last) { return [] }
+    return words.first == "sudo" ? droppingOptions(words.dropFirst()) : words
+  }
+
+  /// Removes the leading options from some arguments, each with the word that may be its value.
+  private static func droppingOptions(_ arguments: ArraySlice<String>) -> ArraySlice<String> {
+    var remaining = arguments
+    while let option = remaining.first, option.hasPrefix("-") {
+      remaining.removeFirst()
+      if mayTakeValue(option), remaining.first?.hasPrefix("-") == false { remaining.removeFirst() }
     }
-    return !(runsContainer && containerNameOptions.contains(previous))
+    return remaining
+  }
+
+  private static func mayTakeValue(_ word: String) -> Bool {
+    word.hasPrefix("-") && word != "--" && !word.contains("=")
   }
 }

@@ -20,7 +20,8 @@ struct WrappedCode {
       return code(ofSu: arguments)
     // Users also give this name to their own files.
     case "script" where ["script", "/usr/bin/script", "/bin/script"].contains(command[index]):
-      let isProgram = CommandScript.withoutLaunchers(Array(command[..<index])).isEmpty
+      let caller = CommandScript.withoutLaunchers(Array(command[..<index])).first
+      let isProgram = caller.map { CommandScript.basename(of: $0) == "flock" } ?? true
       return isProgram ? code(in: arguments, valueLetters: "BEIOTmot") : []
     default:
       return []
@@ -44,6 +45,10 @@ struct WrappedCode {
   /// Finds the code in the options of su, or else in the words after `--`, which su passes to the shell.
   private static func code(ofSu arguments: ArraySlice<String>) -> [WrappedCode] {
     let ownCode = code(in: arguments.prefix { $0 != "--" }, valueLetters: "gGsuw")
+    // In `-c -- CODE`, su takes the dashes for the value, and the shell then runs the next word.
+    if ownCode.last?.word == "", let word = arguments.drop(while: { $0 != "--" }).dropFirst().first {
+      return ownCode + [WrappedCode(option: "-c", word: word)]
+    }
     guard ownCode.isEmpty else { return ownCode }
     // The user's name may come first. A path is the shell's script, and the later words are that script's arguments.
     let shellArguments = arguments.drop { $0 != "--" }.dropFirst()

@@ -37,7 +37,13 @@ import Testing
     ("sudo -E /opt/venv/bin/python -c {}", "python -c"), ("sudo -u app /opt/node -e {}", "node -e"),
     ("systemd-run --user node -e {}", "node -e"), ("find . -exec /busybox/sh -c {} ;", "sh -c"),
     ("docker run --rm library/node -e {}", "node -e"), ("docker run -u node image node -e {}", "node -e"),
-    ("kubectl exec pod -- /opt/node -e {}", "node -e"),
+    ("kubectl exec pod -- /opt/node -e {}", "node -e"), ("env -C py -i ./python3 -c {}", "python3 -c"),
+    ("ssh host sudo -E /opt/py/python3 -c {}", "python3 -c"), ("env -C /data/tar sh -c {}", "sh -c"),
+    ("flock /run/lock/tar python3 -c {}", "python3 -c"), ("flock L script -c {}", "script -c"),
+    ("su u -c -- {}", "su -c"), ("docker exec rg python3 -c {}", "python3 -c"),
+    ("kubectl exec rg -- python3 -c {}", "python3 -c"), ("ssh tar python3 -c {}", "python3 -c"),
+    ("docker exec -it c setsid -w python3 -c {}", "python3 -c"),
+    ("env -C /data/tar python3 -c {}", "python3 -c"),
   ])
   func `refuses a placeholder in code`(command: String, option: String) {
     let failure = #expect(throws: Failure.self) { try parse(command) }
@@ -56,6 +62,8 @@ import Testing
     "flock L wget -c {}", "flock locks/{}.lock -c true", "tar -x -f /data/fish -C {}", "tar xf fish -C {}",
     "docker run -w /app/nodejs -e FILE={} image", "docker run --workdir=/app/nodejs -e FILE={} image",
     "docker run -u node -e FILE={} image", "git -C ./python -c user.name={} commit", "rg -t ruby -e {}",
+    "sudo -u app tar -x -f /data/fish -C {}", "sudo docker run -w /app/nodejs -e FILE={} image",
+    "sudo npm run script -- -c {}", "ssh host python3 script -c {}",
   ])
   func `accepts a placeholder in data`(command: String) {
     #expect(throws: Never.self) { try parse(command) }
@@ -68,7 +76,7 @@ import Testing
     let nodejs = directory.appending(path: "nodejs").path
     try FileManager.default.createDirectory(atPath: nodejs, withIntermediateDirectories: true)
     try FileManager.default.createSymbolicLink(atPath: node, withDestinationPath: "/bin/true")
-    #expect(throws: Failure.self) { try parse("sudo -E \(node) -e {}") }
-    #expect(throws: Never.self) { try parse("docker run -w \(nodejs) -e FILE={} image") }
+    #expect(throws: Failure.self) { try parse("wrapper -E \(node) -e {}") }
+    #expect(throws: Never.self) { try parse("wrapper -w \(nodejs) -e FILE={}") }
   }
 }
