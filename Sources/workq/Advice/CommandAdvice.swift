@@ -116,16 +116,18 @@ struct CommandAdvice {
   /// The warning for the code of `sh -c` that never looks at its task.
   ///
   /// The usual cause is code in double quotes, whose `$1` the user's own shell has replaced with nothing. The signs
-  /// of that are a word for `$0`, or a space at the end of the code. Without them, the code may run a program that needs
-  /// only the task's variables.
+  /// of that are a word for `$0`, a space at the end of the code, or only programs such as rm(1). Without them, the code may
+  /// run a program that needs only the task's variables.
   private var ignoredArgumentWarning: String? {
     guard !hasTaskOnInput, let script, script.isInline, script.shellScript?.mayFindTask == false else {
       return nil
     }
     let wordsThroughCode = command.dropLast(script.trailingWords.count)
+    let isPlain =
+      script.shellScript?.commands.allSatisfy { PlaceholderAdvice.plainPrograms.contains($0.name) } == true
     // In `--argument -- bash -c`, the task is the code. In `env FILE={} sh -c CODE`, the task is in a variable.
     guard let code = wordsThroughCode.last, !code.hasPrefix("-"),
-      !script.trailingWords.isEmpty || code.hasSuffix(" "),
+      !script.trailingWords.isEmpty || code.hasSuffix(" ") || isPlain,
       wordsThroughCode.allSatisfy({ work.firstPlaceholder(in: $0) == nil })
     else { return nil }
     return

@@ -9,10 +9,10 @@ struct PlaceholderAdvice {
   private static let programsWithBraces: Set<String> = [
     "curl", "fd", "fdfind", "find", "jq", "parallel", "xargs",
   ]
-  /// Common programs that have no templates, so that a path such as `out/{name}` is a mistake.
+  /// Common programs that have no templates and know no variables of workq, so that a path such as `out/{name}` is a mistake.
   ///
   /// Any other program may fill in such a path itself, as map tools do with `{z}/{x}/{y}.png`.
-  private static let programsWithoutTemplates: Set<String> = [
+  static let plainPrograms: Set<String> = [
     "convert", "cp", "curl", "ffmpeg", "ln", "magick", "mkdir", "mv", "rm", "rsync", "scp", "touch", "wget",
   ]
   private static let fieldsAdvice: String = "for a field of a JSON task, use --fields"
@@ -46,7 +46,7 @@ struct PlaceholderAdvice {
 
   private var hasProgramWithoutTemplates: Bool {
     let program = CommandScript.withoutLaunchers(command).prefix(1)
-    return Self.names(anyOf: Self.programsWithoutTemplates, in: Array(program))
+    return Self.names(anyOf: Self.plainPrograms, in: Array(program))
   }
 
   private var missingOptionWarning: String? {

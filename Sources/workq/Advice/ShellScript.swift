@@ -105,7 +105,7 @@ struct ShellScript {
   }
 
   private var testsForTerminal: Bool {
-    commands.contains { Self.testCommands.contains($0.name) && $0.words.contains("-t") }
+    commands.contains { Self.testCommands.contains($0.name) && $0.words.contains(["-t", "0"]) }
   }
 
   /// Whether the shell's option `-e` is turned on before the last `read`, and not turned off.

@@ -80,7 +80,8 @@ import Testing
     ("-c", "set -eu; IFS=, read -r a b"), ("-ec", "read x; date"), ("-c", "set -o errexit; read x"),
     ("-c", "read x || exit 0"), ("-c", "read x || { echo no; exit 1; }"), ("-c", "read x && date"),
     ("-c", "if read x; then date; fi"), ("-c", "die() { exit 1; }; read x || die"),
-    ("-c", "if ! read x; then exit 0; fi"), ("-c", "x=$(read line && echo $line)"),
+    ("-c", "[ -t 1 ] && COLOUR=1; read x || exit 0"), ("-c", "if ! read x; then exit 0; fi"),
+    ("-c", "x=$(read line && echo $line)"),
   ])
   func `a single read whose status counts needs a newline`(option: String, script: String) throws {
     let advice = try advice([], ["sh", option, script])
@@ -99,6 +100,7 @@ import Testing
     try expectReason(["-I"], ["sh", "-c", "sha1sum ", "sh", "{}"], contains: "uses no argument")
     try expectReason(["--argument"], ["sh", "-c", "./handler "], contains: "uses no argument")
     try expectReason(["--argument"], ["sh", "-c", "gzip data/", "sh"], contains: "uses no argument")
+    try expectReason(["--argument"], ["sh", "-c", "rm -rf /data/"], contains: "uses no argument")
     for code in [
       "echo $0", "echo ${X:-$2}", "echo $WORKQ_MESSAGE_ID", "cat <<END\n$1\nEND", ". ./job",
       "for f; do :; done",
