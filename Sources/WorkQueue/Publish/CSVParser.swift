@@ -150,7 +150,10 @@ struct CSVParser {
       throw refusal(
         reason + (mayBeSeparator ? ", or name another separator with --csv=SEPARATOR" : ""), at: row)
     }
-    let header = try CSVHeader(row, separator: scanner.separator, below: separatorLine)
+    // The first row of `--failed-to` may lack the `|`, so that file must name this separator.
+    let isPipeGuessed = undecidedHeader != nil && scanner.separator == CSVRow.pipe
+    let header = try CSVHeader(
+      row, separator: scanner.separator, below: isPipeGuessed ? Array("sep=|\n".utf8) : separatorLine)
     if let commonHeader, commonHeader.names != header.names {
       throw CSVRefusal(
         reason: "its columns differ from those of the first table, and the file of --failed-to has only one "

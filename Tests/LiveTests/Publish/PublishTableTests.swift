@@ -59,6 +59,13 @@ import Testing
     try expect(drain(queue).count, equals: 2)
   }
 
+  @Test func `failed rows with pipes keep their columns, even if the first of them has no pipe`() throws {
+    let result = try run(
+      "publish -f a --failed-to rest; publish -f rest; cat rest", files: ["a": "x|y\n1|2\n3\n"])
+    #expect(result.output == "sep=|\nx|y\n3\n")
+    try expect(drain(queue).map(\.text), equals: [#"{"x":"1","y":"2"}"#])
+  }
+
   @Test(arguments: ["-f plain -f spaced", "-f spaced -f plain"])
   func `failed rows keep their values below a header with other spaces`(inputs: String) throws {
     let result = try run(
