@@ -10,6 +10,8 @@ struct ControlRequestHandler: ~Copyable {
     /// The direct reply-to token of the process.
     let caller: String
     let brokerAddress: Address
+    /// Whether the worker was consuming the queue at the first request of the process.
+    let hasSeenConsumer: Bool
   }
 
   /// The highest instance ID, up to which every integer is exact as a floating-point number in JSON.
@@ -52,8 +54,10 @@ struct ControlRequestHandler: ~Copyable {
       matchingTasks = activeTasks(of: queue) { $0 == argument }
       for task in matchingTasks { task.cancellers.append((caller: caller, address: brokerAddress)) }
     case .pause:
+      let hasSeenConsumer = pausers[argument + queue.name]?.hasSeenConsumer ?? queue.isConsumed
       handlePause(of: queue, by: argument)
-      pausers[argument + queue.name] = Pauser(queue: queue, caller: caller, brokerAddress: brokerAddress)
+      pausers[argument + queue.name] = Pauser(
+        queue: queue, caller: caller, brokerAddress: brokerAddress, hasSeenConsumer: hasSeenConsumer)
     case .resume:
       if let event = queue.pauses.recordResume(by: argument) { environment.report(event) }
       pausers[argument + queue.name] = nil
@@ -72,9 +76,10 @@ struct ControlRequestHandler: ~Copyable {
   ///
   /// `workq pause` takes a consumer that vanishes without a reply for a worker that has exited. So a worker whose replies are
   /// refused ends the pause, and consumes again. The first request is always obeyed, because its reply may be accepted.
+  /// A worker that was not consuming stays paused, because `workq pause` would not notice it, and start its command anyway.
   private func handlePause(of queue: TaskQueue, by pauserID: String) {
-    let isRenewal = pausers[pauserID + queue.name] != nil
-    if isRenewal, let refusal = responder.refusal, tasks.count(.running, of: queue) > 0 {
+    let wouldBeNoticed = pausers[pauserID + queue.name]?.hasSeenConsumer == true
+    if wouldBeNoticed, let refusal = responder.refusal, tasks.count(.running, of: queue) > 0 {
       if let event = queue.pauses.abandon(after: refusal) { environment.report(event) }
       return
     }

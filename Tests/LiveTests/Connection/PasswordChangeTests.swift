@@ -101,9 +101,9 @@ import Testing
   }
 
   /// Starts a worker with the task "long", and waits until the worker listens for control requests.
-  private func startListeningWorker(urlFile: TemporaryFile) throws -> RunningProgram {
+  private func startListeningWorker(urlFile: TemporaryFile, options: [String] = []) throws -> RunningProgram {
     try publish(["long"], to: queue)
-    let worker = try worker(queue, ["--url-file", urlFile.path], script: script).start()
+    let worker = try worker(queue, ["--url-file", urlFile.path] + options, script: script).start()
     try worker.waitForOutput("long")
     try waitUntil("the worker has a control queue with a consumer") {
       try Broker.shared.queues().contains { try $0.hasPrefix("\(queue).worker.") && isConsumed($0) }
@@ -135,6 +135,19 @@ import Testing
     #expect(result.output == "")
     #expect(result.error.contains("1 consumer does not answer"), "\(result.error)")
     #expect(worker.error.ranges(of: "ignoring the pause").count == 1, "\(worker.error)")
+  }
+
+  @Test func `a worker whose answers are refused stays paused if pause cannot see it as a consumer`() throws {
+    let file = try TemporaryFile(url(password: "old"))
+    let urgent = try emptyQueue("urgent")
+    let worker = try startListeningWorker(
+      urlFile: file, options: ["-q", urgent, "--also", queue, "-j", "2", "--output", "passthrough"])
+    try publish(["long", "long"], to: urgent)
+    try waitUntil("the worker serves only the first queue") { try consumers(of: queue) == 0 }
+    try Broker.shared.setPermissions(of: user, write: "^$")
+    // The request is repeated every second while the command runs.
+    try Program.workq("pause", queue, "--", "sleep", "3").succeed()
+    #expect(!worker.error.contains("ignoring the pause"), "\(worker.error)")
   }
 
   @Test func `a worker answers pause as the new user of its file when the old one may not write`() throws {
