@@ -270,6 +270,7 @@ package final class QueueBrowser {
       }
     }
     pendingAcks = AckBuffer()
+    replacementPolicy?.isSecondReading = true
     summary.visitedCount = summary.movedCount
     summary.transformFailureCount = 0
   }

@@ -17,6 +17,8 @@ struct ReplacementPolicy {
   let readyCount: Int
   /// Whether the browser receives all ready tasks in any case.
   let receivesWholeQueue: Bool
+  /// Whether the browser reads the queue a second time, so that even one earlier delivery may have reached the limit.
+  var isSecondReading: Bool = false
   /// Whether a task was replaced, and all tasks behind it are replaced, too, in order to keep the order of the queue.
   ///
   /// In a small queue, the browser receives the remaining tasks for that purpose alone.
@@ -31,7 +33,7 @@ struct ReplacementPolicy {
       readyCount <= Self.maxSmallQueueTaskCount
       && readyCount * task.message.body.count <= Self.maxSmallQueueByteCount
     let isNearLimit =
-      history.deliveryCount >= Self.deliveryCountThreshold
+      isSecondReading || history.deliveryCount >= Self.deliveryCountThreshold
       || history.recordedStarts >= DeliveryHistory.maxRecordedStarts
     replacesAllRemaining = isQueueSmall || (receivesWholeQueue && isNearLimit)
     return isQueueSmall || isNearLimit

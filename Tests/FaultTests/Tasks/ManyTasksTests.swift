@@ -53,8 +53,8 @@ import Testing
     try expect(tasks(in: "source"), equals: numbers)
   }
 
-  @Test func `at the user's limit on channels, the move begins again, and moves no task twice`() throws {
-    try fill(numbers, options: ["--type", "quorum"])
+  @Test func `at the user's limit on channels, the move begins again, and loses or doubles no task`() throws {
+    try fill(numbers, options: ["--type", "quorum", "--delivery-limit", "1"])
     let user = freshQueue("user")
     try Broker.shared.addUser(user, password: "secret")
     defer { try? Broker.shared.deleteUser(user) }
