@@ -82,6 +82,7 @@ import Testing
     try session.press("workq publish --pri", shows: "--priority", "--print-id")
     try session.press("workq declare --type ", shows: "classic", "quorum", "stream")
     try session.press("workq publish --file ta", shows: "workq publish --file tasks.txt")
+    try session.press("workq work --log \"js", shows: "workq work --log \"json")
     // Joined to the option.
     try session.press("workq work --output=t", shows: "workq work --output=tagged")
     try session.press("workq work --output=", shows: "passthrough", "tagged", "grouped")
@@ -116,6 +117,8 @@ import Testing
         (try? session.press(typed, shows: completed, within: 5)) != nil
       }
     }
+    guard shell.testDescription == "bash" else { return }
+    try session.press("workq status \"x", then: "END", shows: "workq status \"xEND")
   }
 
   @Test(arguments: ["bash": "workq.bash", "zsh": "_workq", "fish": "workq.fish"])
