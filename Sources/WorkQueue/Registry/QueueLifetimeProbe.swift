@@ -7,7 +7,7 @@ package import AMQP
 /// arguments of a quorum queue come before `x-expires` (`rabbit_amqqueue:assert_equivalence`; `QueueListingTests`).
 ///
 /// The probe needs the permission to configure the queue, and misses an expiry that a policy sets.
-enum QueueLifetimeProbe {
+package enum QueueLifetimeProbe {
   private static let propertiesOfTemporaryQueues: [String] = ["durable", "auto_delete", "x-expires"]
   /// An argument that only streams have.
   ///
@@ -24,6 +24,16 @@ enum QueueLifetimeProbe {
     guard case .failure(let error) = response else { return false }
     if let mismatch = error.mismatch { return propertiesOfTemporaryQueues.contains(mismatch.property) }
     return error.reason == .invalidProperty(invalidArgument)
+  }
+
+  /// Returns whether a durable queue is deleted when its last consumer ends; false if the user may not find that out.
+  package static func isAutoDelete(_ queue: String, on connection: Connection) throws(AMQPError) -> Bool {
+    do throws(AMQPError) {
+      try connection.perform(request(for: queue))
+      return false
+    } catch  where [.preconditionFailed, .accessRefused].contains(error.kind) {
+      return error.mismatch?.property == "auto_delete"
+    }
   }
 }
 

@@ -14,6 +14,8 @@ struct FilteredPurge {
   private var sources: [QueueBrowser.Options] = []
   /// The first queue that is not searched because its tasks cannot be counted.
   private var firstError: AMQPError?
+  /// The named queues that have no consumer.
+  private var unconsumedQueues: [String] = []
 
   /// Creates the purge for the readings of some families, of which only the work queues are searched without `--all`.
   init(_ settings: Settings, readingsByFamily: [[QueueReading]]) {
@@ -22,6 +24,7 @@ struct FilteredPurge {
     idSelection = IDSelection(settings.move.filter.messageIDs)
     for readings in readingsByFamily {
       let queue = readings[0]
+      if queue.status?.consumerCount == 0 { unconsumedQueues.append(queue.member.name) }
       let related = settings.purge.includesRelatedQueues ? readings.dropFirst().filter(\.mayHoldTasks) : []
       // The queues are searched in the order in which tasks pass through them, so that a due task is not missed.
       let ordered =
@@ -54,6 +57,13 @@ struct FilteredPurge {
   func run(on connection: inout Connection) throws {
     // Nothing is removed, because the queue that cannot be searched may have the task that an abbreviation means.
     if let firstError { throw firstError }
+    for queue in unconsumedQueues where try QueueLifetimeProbe.isAutoDelete(queue, on: connection) {
+      throw Failure(
+        .configuration,
+        message:
+          "\(connection.address.location): cannot search '\(queue)': it has --auto-delete, so reading it would "
+          + "delete it with all its tasks (start a worker first)")
+    }
     if asksFirst {
       let counts = try countChosenTasks(on: connection)
       guard counts.contains(where: { $0 > 0 }) else { return reportUnmatchedFilter(chosenCount: 0) }

@@ -89,6 +89,14 @@ import Testing
     #expect(id.contains(/has the id '7c1e55a0' .*add --all.*workq cancel/), "\(id)")
   }
 
+  @Test(.everyVersion) func `a queue that reading would delete is not searched`() throws {
+    try host.workq("declare", "mail", "--type", "classic", "--auto-delete").succeed()
+    try publish(["ann", "bob"], to: "mail", at: host.broker)
+    let result = try host.workq("purge", "mail", "--grep", "bob", "--dry-run").run()
+    #expect(result.status == 78, "\(result.error)")
+    try expectWaiting(in: "mail", at: host.broker, equals: 2)
+  }
+
   @Test func `a shared failed queue keeps the tasks of other work queues`() throws {
     for queue in ["mail", "post"] {
       try publish(["bob's \(queue)"], to: queue, at: host.broker)
