@@ -1,7 +1,7 @@
 # Completions of workq for bash: the program itself says what can follow.
 
 _workq() {
-  local current=${COMP_WORDS[COMP_CWORD]} words=() places=() offers=() isJoined='' word index offer
+  local current=${COMP_WORDS[COMP_CWORD]} words=() places=() offers=() isJoined='' word index offer quoted
   # bash takes "=" and ":" for words of their own.
   for ((index = 1; index <= COMP_CWORD; index++)); do
     word=${COMP_WORDS[index]}
@@ -30,10 +30,13 @@ _workq() {
     *)
       # "compgen -W" would expand the names of queues and the ids of tasks, which other people choose.
       word=${words[-1]#--*=} COMPREPLY=()
+      word=${word#[\"\']} current=${current#[\"\']}
       for offer in "${offers[@]%%$'\t'*}"; do
         [[ $offer && $offer == "$word"* ]] || continue
-        printf -v offer %q "${offer:${#word} - ${#current}}"
-        COMPREPLY+=("$offer")
+        offer=${offer:${#word} - ${#current}}
+        printf -v quoted %q "$offer"
+        # After an opening quote, the escapes would be wrong.
+        [[ ${words[-1]} == *[\"\']* && $quoted != "$offer" ]] || COMPREPLY+=("$quoted")
       done ;;
   esac
 }
