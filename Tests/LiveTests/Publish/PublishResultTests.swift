@@ -176,8 +176,10 @@ import Testing
       try expect(Program.workq("publish", "--delay", "1s", "-q", queue, body).run().status, equals: 0)
     }
     let arguments = try Broker.shared.arguments(ofQueue: delayQueue(of: queue, by: .seconds(1)))
+    let expiryDays = try Broker.shared.version < RabbitMQVersion(4, 0) ? 60 : 61
     for argument in [
-      #"{"x-message-ttl",1000}"#, #"{"x-expires",5184001000}"#, #"{"x-dead-letter-exchange",<<>>}"#,
+      #"{"x-message-ttl",1000}"#, #"{"x-expires",\#(expiryDays * 86_400_000 + 1000)}"#,
+      #"{"x-dead-letter-exchange",<<>>}"#,
       #"{"x-dead-letter-routing-key",<<"\#(queue)">>}"#,
       #"{"x-dead-letter-strategy",<<"at-least-once">>}"#,
     ] { #expect(arguments.contains(argument)) }
