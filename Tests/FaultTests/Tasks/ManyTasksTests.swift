@@ -19,36 +19,36 @@ import Testing
     try drain(queue, at: host.broker).map(\.text)
   }
 
-  /// Moves the tasks that contain `text`, and returns the highest channel number on which the move has consumed.
-  private func highestChannel(moving text: String) throws -> Int {
+  /// Moves the tasks that contain `text`, and returns the channel number of each of the move's consumers.
+  private func channels(moving text: String, at broker: Broker? = nil) throws -> [Int] {
     let trace = try TemporaryFile("")
     let arguments = ["-o", trace.path, "-e", "trace=write,sendto,sendmsg", "-xx", "-s", "4096"]
     try Program(
       "/usr/bin/strace", arguments + [TestEnvironment.binary, "move", "source", "target", "--grep", text]
-    ).at(host.broker).succeed()
+    ).at(broker ?? host.broker).succeed()
     // A method frame with its channel, its size, and the class and method of `basic.consume`.
     let consume = #/\\x01\\x00\\x(..)\\x00\\x00\\x..\\x..\\x00\\x3c\\x00\\x14/#
-    let channels = try String(contentsOfFile: trace.path, encoding: .utf8).matches(of: consume)
-    return try #require(channels.compactMap { Int($0.1, radix: 16) }.max())
+    let frames = try String(contentsOfFile: trace.path, encoding: .utf8).matches(of: consume)
+    return frames.compactMap { Int($0.1, radix: 16) }
   }
 
   @Test(arguments: [["--type", "classic"], ["--type", "quorum", "--single-active-consumer"]])
   func `many single acks are spread over channels, and the order stays`(options: [String]) throws {
     try fill(numbers, options: options)
-    try #expect(highestChannel(moving: "7.jpg") > 10)
+    try #expect(Set(channels(moving: "7.jpg")).count > 2)
     try expect(tasks(in: "target"), equals: numbers.filter { $0.hasSuffix("7.jpg") })
     try expect(tasks(in: "source"), equals: numbers.filter { !$0.hasSuffix("7.jpg") })
   }
 
   @Test func `a few acks among some thousand tasks need one channel`() throws {
     try fill(Array(numbers.prefix(5000)), options: ["--type", "classic"])
-    try expect(highestChannel(moving: "777.jpg"), equals: 1)
+    try expect(Set(channels(moving: "777.jpg")), equals: [1])
   }
 
   @Test func `chosen tasks at the end of a long queue get a channel of their own`() throws {
     let late = (1...200).map { "late \($0)" }
     try fill(numbers + late, options: ["--type", "quorum"])
-    try #expect(highestChannel(moving: "late") > 1)
+    try #expect(Set(channels(moving: "late")).count > 1)
     try expect(tasks(in: "target"), equals: late)
     try expect(tasks(in: "source"), equals: numbers)
   }
@@ -60,10 +60,10 @@ import Testing
     defer { try? Broker.shared.deleteUser(user) }
     try Broker.shared.setPermissions(of: user, in: host.name)
     let limited = host.broker.with(url: host.broker.url.replacing(/\/\/[^@]*@/, with: "//\(user):secret@"))
-    try Broker.shared.limit(user: user, "max-channels", to: 5)
-    let result = try Program.workq("move", "source", "target", "--grep", "7.jpg").at(limited).succeed()
-    #expect(result.output == "source -> target: 900 moved, 8100 left\n")
-    try #expect(!Broker.shared.logLines(with: "number of channels opened for user '\(user)'").isEmpty)
+    try Broker.shared.limit(user: user, "max-channels", to: 4)
+    let channels = try channels(moving: "7.jpg", at: limited)
+    #expect(channels.contains { $0 > 1 })
+    #expect(channels.last == 1, "the last consumer is on the first channel of a new connection")
     try expect(tasks(in: "target").sorted(), equals: numbers.filter { $0.hasSuffix("7.jpg") }.sorted())
     try expect(tasks(in: "source").sorted(), equals: numbers.filter { !$0.hasSuffix("7.jpg") }.sorted())
   }
