@@ -1,3 +1,5 @@
+internal import WorkQueue
+
 /// The values of all options and operands of a command line, with their defaults.
 struct Settings: Equatable {
   var connection: ConnectionSettings = ConnectionSettings()
@@ -9,6 +11,8 @@ struct Settings: Equatable {
   var queueFamily: QueueFamilySettings = QueueFamilySettings()
   var peek: PeekSettings = PeekSettings()
   var move: MoveSettings = MoveSettings()
+  /// The tasks that `--id`, `--grep` and `--match` choose, and the `--count` of a move.
+  var filter: TaskFilter = TaskFilter()
   /// Whether `--all-queues` was given.
   var selectsAllQueues: Bool = false
   /// The time between two readings of `--watch`, or nil if the option was not given.

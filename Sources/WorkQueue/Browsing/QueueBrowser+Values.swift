@@ -2,43 +2,54 @@ package import AMQP
 internal import SystemSupport
 
 extension QueueBrowser {
-  /// The queue to browse, and which of its tasks to move where.
+  /// What a browser does with the tasks that it visits.
+  package enum Purpose {
+    /// All tasks stay in the source; with `maxCount`, only so many are visited.
+    case look(maxCount: Int = .max)
+    /// The selected tasks are moved to another queue.
+    ///
+    /// With `keepsAttempts`, a task keeps its failure headers. The output of `transformCommand` replaces its body.
+    case move(to: String, keepsAttempts: Bool, transformCommand: Command.Options?)
+    /// The selected tasks are acked without a copy.
+    case remove
+  }
+
+  /// The queue to browse, and what to do with which of its tasks.
   package struct Options {
-    /// How many tasks are visited beyond twice the initial ready count, if `maxVisitCount` allows that.
+    /// How many tasks are visited beyond twice the initial ready count, by a look.
     private static let maxExtraVisitCount: Int = 1000
     private static let contentionPollInterval: Duration = .milliseconds(20)
 
     package var source: String
     /// Whether the source is a failed queue, whatever its name is.
     package var isFailedQueue: Bool
-    /// The highest number of tasks to visit; without it, the browser visits the tasks that are ready at the start.
-    package var maxVisitCount: Int?
-    /// The queue to which the selected tasks are moved.
-    package var target: String?
-    /// Whether the selected tasks are acked without a copy; without this and a `target`, all tasks stay in the source.
-    package var removesSelectedTasks: Bool = false
-    package var filter: Filter = Filter()
-    /// The command that transforms the body of each moved task; without it, bodies are moved unchanged.
-    package var transformCommand: Command.Options?
+    package var purpose: Purpose
+    /// The tasks that are moved or removed; a look visits the other tasks, too.
+    package var filter: TaskFilter = TaskFilter()
 
-    package init(from source: String, maxVisitCount: Int? = nil, isFailedQueue: Bool = false) {
+    package init(_ purpose: Purpose, from source: String, isFailedQueue: Bool = false) {
+      self.purpose = purpose
       self.source = source
-      self.maxVisitCount = maxVisitCount
       self.isFailedQueue = isFailedQueue
+    }
+
+    var target: String? { if case .move(let target, _, _) = purpose { target } else { nil } }
+    var transformCommand: Command.Options? {
+      if case .move(_, _, let command) = purpose { command } else { nil }
     }
 
     /// Returns how many tasks to visit in a queue that had `readyCount` ready tasks at the start.
     func visitCount(forReadyCount readyCount: Int) -> Int {
       // With a limit, the browser also visits tasks that arrive later, but not for ever while the queue is being
       // filled.
-      if let maxVisitCount { return min(maxVisitCount, 2 * readyCount + Self.maxExtraVisitCount) }
+      if case .look(let maxCount) = purpose { return min(maxCount, 2 * readyCount + Self.maxExtraVisitCount) }
       let count = filter.includesAll ? min(filter.maxCount ?? readyCount, readyCount) : readyCount
       // The broker may report a ready count of 0 although the queue has tasks.
       return max(1, count)
     }
 
     /// Whether the selected tasks leave the source.
-    var takesTasks: Bool { target != nil || removesSelectedTasks }
+    var takesTasks: Bool { if case .look = purpose { false } else { true } }
 
     /// Whether so many tasks may leave the source that the cost of their acks matters.
     var mayTakeManyTasks: Bool {
@@ -68,79 +79,6 @@ extension QueueBrowser {
 
     /// The operation that an error names if a copy cannot be published.
     var operationDescription: String { "move to queue '\(target ?? source)'" }
-  }
-
-  /// Which tasks are moved, and whether they keep their attempts.
-  package struct Filter: Equatable, Sendable {
-    /// The highest number of tasks to move; without it, all selected tasks that are ready at the start are moved.
-    package var maxCount: Int?
-    /// The headers that a task must have, with their values.
-    package var requiredHeaders: [FieldTable.Entry] = []
-    /// The texts that a task must all contain, each in its body or in what its headers say about its last failure.
-    package var requiredTexts: [String] = []
-    /// The message IDs of which a task must have one, unless the set is empty.
-    package var messageIDs: Set<String> = []
-    /// The work queue from which a task must have been parked, if that matters.
-    package var workQueue: String?
-    /// Whether a task whose headers name no work queue counts as parked from `workQueue`.
-    package var includesUnknownOrigin: Bool = true
-    /// Whether a moved task keeps its count of attempts and its other failure headers.
-    package var keepsAttempts: Bool = false
-
-    package init() {}
-
-    /// Whether the filter selects every task, up to `maxCount`.
-    package var includesAll: Bool {
-      requiredHeaders.isEmpty && requiredTexts.isEmpty && messageIDs.isEmpty && workQueue == nil
-    }
-
-    /// Returns whether the filter selects a task.
-    ///
-    /// Scalar headers are also compared as text, so that a header with the number 5 matches "5".
-    package func includes(_ message: Message) -> Bool {
-      if let workQueue {
-        let isFromWorkQueue = message.workQueue.map { $0 == workQueue } ?? includesUnknownOrigin
-        guard isFromWorkQueue else { return false }
-      }
-      guard messageIDs.isEmpty || message.properties.messageID.map(messageIDs.contains) == true else {
-        return false
-      }
-      let hasHeaders: Bool = requiredHeaders.allSatisfy { required in
-        guard let value = message.properties.headers?[required.name] else { return false }
-        if value == required.value { return true }
-        return value.scalarText != nil && value.scalarText == required.value.scalarText
-      }
-      return hasHeaders && containsRequiredTexts(message)
-    }
-
-    private func containsRequiredTexts(_ message: Message) -> Bool {
-      guard !requiredTexts.isEmpty else { return true }
-      let headers: FieldTable? = message.properties.headers
-      // The reason and the error line that users see can differ from the headers, which may have colour codes.
-      let failureTexts: [String?] = [
-        LastFailure(headers: headers).reason, headers?[TaskHeaders.reason]?.scalarText,
-        TaskHeaders.errorLine(in: headers), headers?[TaskHeaders.stderr]?.scalarText,
-      ]
-      let parts: [[UInt8]] = failureTexts.compactMap { $0?.octets } + [message.body]
-      let missingTexts = requiredTexts.filter { text in !parts.contains { $0[...].contains(text: text) } }
-      guard !missingTexts.isEmpty else { return true }
-      // Without an escape, the strings of a JSON body are in the body as they are.
-      guard message.body.contains(UInt8(ascii: "\\")), let json = try? JSONParser.parse(message.body) else {
-        return false
-      }
-      return missingTexts.allSatisfy { Self.containsString(with: $0, in: json) }
-    }
-
-    /// Returns whether any string in a JSON value, including the names of members, contains a text.
-    private static func containsString(with text: String, in value: JSONValue) -> Bool {
-      switch value {
-      case .text(let string): string.octets[...].contains(text: text)
-      case .array(let elements): elements.contains { containsString(with: text, in: $0) }
-      case .object(let members):
-        members.contains { containsString(with: text, in: .array([.text($0.key), $0.value])) }
-      default: false
-      }
-    }
   }
 
   /// Why a browser has stopped.

@@ -68,7 +68,6 @@ package final class QueueBrowser {
     report: @escaping (Event) -> Void = { _ in }
   ) {
     let readyCount = Int(status.readyCount)
-    assert(options.target == nil || !options.removesSelectedTasks, "a task is either moved or removed")
     self.options = options
     self.report = report
     isSourceDelayQueue = DelayQueue.isDelayQueueName(options.source)
@@ -307,9 +306,12 @@ package final class QueueBrowser {
 
   /// Publishes a copy of `message` to the target; `task` is acked when that copy is confirmed.
   private func move(_ task: Delivery, as message: Message) throws(AMQPError) {
+    guard case .move(let target, let keepsAttempts, _) = options.purpose else {
+      preconditionFailure("only a move has a target")
+    }
     summary.unconfirmedCount += 1
-    let copy = message.copyForMove(keepingAttempts: options.filter.keepsAttempts)
-    outbox.add(BrowserPublish(.move, original: task, message: copy, to: options.target ?? options.source))
+    let copy = message.copyForMove(keepingAttempts: keepsAttempts)
+    outbox.add(BrowserPublish(.move, original: task, message: copy, to: target))
     try outbox.flush()
   }
 

@@ -25,3 +25,20 @@ package struct QueueReading: Equatable, Sendable {
     return status.readyCount + status.consumerCount > 0
   }
 }
+
+/// The readings of the queues of one `QueueFamily`.
+package struct FamilyReading: Equatable, Sendable {
+  /// The reading of the work queue, which may be missing.
+  package let work: QueueReading
+  /// The readings of the retry, delay and failed queues that are known to exist, in this order.
+  package var related: [QueueReading]
+
+  package init(work: QueueReading, related: [QueueReading] = []) {
+    assert(work.member.role == .work, "a family is read with its work queue")
+    self.work = work
+    self.related = related
+  }
+
+  package var workQueue: String { work.member.name }
+  package var all: [QueueReading] { [work] + related }
+}

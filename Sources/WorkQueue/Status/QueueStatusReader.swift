@@ -32,24 +32,29 @@ package struct QueueStatusReader {
 
   /// Returns the readings of `readFamilies(on:)` as one list, in which each queue occurs only once.
   package mutating func readQueues(on connection: inout Connection) throws(AMQPError) -> [QueueReading] {
-    Self.distinctReadings(in: try readFamilies(on: &connection))
+    Self.distinctReadings(in: try readMembers(on: &connection).joined())
   }
 
-  /// Returns the readings of some families as one list, in which each queue occurs only once.
-  package static func distinctReadings(in readingsByFamily: [[QueueReading]]) -> [QueueReading] {
+  /// Returns the readings of some families without repetitions, because families can share a failed queue.
+  package static func distinctReadings(in allReadings: some Sequence<QueueReading>) -> [QueueReading] {
     var seenNames: Set<String> = []
     var readings: [QueueReading] = []
-    for reading in readingsByFamily.joined() {
+    for reading in allReadings {
       let isNew = seenNames.insert(reading.member.name).inserted
       if isNew { readings.append(reading) }
     }
     return readings
   }
 
-  /// Returns, for each family, the reading of the work queue even if it is missing, and then the existing other queues.
+  /// Returns a reading for each family, which must include its work queue.
   ///
   /// `connection` is replaced with a new connection if a queue is unavailable, because the broker may have closed it.
-  package mutating func readFamilies(on connection: inout Connection) throws(AMQPError) -> [[QueueReading]] {
+  package mutating func readFamilies(on connection: inout Connection) throws(AMQPError) -> [FamilyReading] {
+    try readMembers(on: &connection).map { FamilyReading(work: $0[0], related: Array($0.dropFirst())) }
+  }
+
+  /// Returns, for each family, the reading of the work queue even if it is missing, and then the existing other queues.
+  private mutating func readMembers(on connection: inout Connection) throws(AMQPError) -> [[QueueReading]] {
     let isDiscoveryDue = nextDiscoveryTime.hasPassed
     if isDiscoveryDue {
       knownMembers = families.map(\.members)

@@ -18,14 +18,14 @@ package struct QueueSummary: Equatable {
   /// Combines the readings of a family with the `replies` of its workers, which are nil if these could not be asked.
   ///
   /// Without `knowsRegistry`, finding no retry queue or no delay queue does not show that there is none.
-  package init(readings: [QueueReading], replies: [ControlReply]?, knowsRegistry: Bool) {
+  package init(readings: FamilyReading, replies: [ControlReply]?, knowsRegistry: Bool) {
     func readyCount(of role: QueueFamily.Role) -> Int? {
-      let chosen = readings.filter { $0.member.role == role }
+      let chosen = readings.related.filter { $0.member.role == role }
       guard chosen.allSatisfy({ $0.status != nil }) else { return nil }
       guard knowsRegistry || role == .failed || !chosen.isEmpty else { return nil }
       return chosen.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
     }
-    reading = readings[0]
+    reading = readings.work
     let workload = Workload(readings: readings, repliesByQueue: [reading.member.name: replies ?? []])
     waitingCount = reading.status == nil ? nil : workload.waitingCount
     let haveAllReplied = reading.error == nil && workload.silentConsumerCounts[workload.workQueue] == nil
@@ -61,7 +61,8 @@ package struct QueueSummary: Equatable {
         repliesByQueue[queue, default: []].append(reply)
         // A worker that is paused, or busy with another queue, is no consumer, and may reply after all consumers.
         let haveConsumersReplied = workQueues.allSatisfy {
-          Workload(readings: [$0], repliesByQueue: repliesByQueue).silentConsumerCounts.isEmpty
+          Workload(readings: FamilyReading(work: $0), repliesByQueue: repliesByQueue).silentConsumerCounts
+            .isEmpty
         }
         if haveConsumersReplied { deadline = min(lastDeadline, .after(lateReplyTimeout)) }
       default: break

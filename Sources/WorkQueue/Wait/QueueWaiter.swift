@@ -137,7 +137,7 @@ package final class QueueWaiter {
     let replyDeadline = try counter.beginCount(replyTimeout: Self.replyTimeout)
     let requestTime = Instant.now
     recordSuccess()
-    let workQueueReadings = counter.workloads.map { $0.readings[0] }
+    let workQueueReadings = counter.workloads.map(\.readings.work)
     if let error = workQueueReadings.compactMap(\.error).first(where: { !$0.isTransient }) { throw error }
     let missingQueues = workQueueReadings.filter(\.isMissing).map(\.member.name)
     guard missingQueues.isEmpty else { return .missingQueues(missingQueues) }

@@ -2,8 +2,7 @@ package import AMQP
 
 /// The tasks of one work queue, as far as the ready counts of its family and the replies of its workers show them.
 package struct Workload: Equatable {
-  /// The reading of the work queue, followed by the readings of its related queues that are known to exist.
-  package let readings: [QueueReading]
+  package let readings: FamilyReading
   /// The replies of the work queue's workers.
   let workers: [ControlReply]
   /// For each queue of the family, the number of its consumers that have not replied, if there are any.
@@ -16,14 +15,13 @@ package struct Workload: Equatable {
   ///
   /// `silentWorkerCounts` has the workers that had tasks and no longer reply, which need not be consumers any more.
   init(
-    readings: [QueueReading], repliesByQueue: [String: [ControlReply]],
+    readings: FamilyReading, repliesByQueue: [String: [ControlReply]],
     silentWorkerCounts: [String: Int] = [:]
   ) {
-    assert(readings.first?.member.role == .work, "the first reading is that of the work queue")
     self.readings = readings
-    workers = repliesByQueue[readings[0].member.name] ?? []
+    workers = repliesByQueue[readings.workQueue] ?? []
     var silentCounts: [String: Int] = [:]
-    for reading in readings {
+    for reading in readings.all {
       let name = reading.member.name
       // On a classic queue, a cancelled consumer hides a silent one, but only while its tasks keep the workload busy.
       let replyingCount = (repliesByQueue[name] ?? []).reduce(0) {
@@ -36,11 +34,11 @@ package struct Workload: Equatable {
     silentConsumerCounts = silentCounts
   }
 
-  package var workQueue: String { readings[0].member.name }
+  package var workQueue: String { readings.workQueue }
 
   /// The work queue with the related queues that were read.
   var family: QueueFamily {
-    QueueFamily(workQueue: workQueue, relatedNames: readings.dropFirst().map(\.member.name))
+    QueueFamily(workQueue: workQueue, relatedNames: readings.related.map(\.member.name))
   }
 
   // MARK: Counts
@@ -55,7 +53,7 @@ package struct Workload: Equatable {
   package var remainingCount: Int { waitingCount + runningCount + scheduledCount }
   package var hasTasks: Bool { remainingCount > 0 }
   /// Why one of the queues cannot be counted at present, if that is so.
-  package var countError: AMQPError? { readings.lazy.compactMap(\.error).first }
+  package var countError: AMQPError? { readings.all.lazy.compactMap(\.error).first }
 
   /// Whether a worker uses `--retry-by broker`, whose retries are in no count.
   var hasBrokerRetries: Bool { workers.contains { $0.retriesByBroker == true } }
@@ -74,7 +72,7 @@ package struct Workload: Equatable {
   }
 
   private func readyCount(of role: QueueFamily.Role) -> Int {
-    readings.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
+    readings.all.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
   }
 
   // MARK: Stalls

@@ -17,7 +17,7 @@ final class WorkloadCounter {
   private(set) var survey: WorkerSurvey
   /// The work queues, each with its related queues that existed at the last reading.
   private var knownFamilies: [QueueFamily]
-  private var readingsByFamily: [[QueueReading]] = []
+  private var readingsByFamily: [FamilyReading] = []
   private var repliesByQueue: [String: [ControlReply]] = [:]
   private var seenWorkers: SeenWorkers = SeenWorkers()
   /// Why the last search may have missed queues: the registry cannot be read, or a queue in it may not be inspected.
@@ -58,7 +58,7 @@ final class WorkloadCounter {
     update(readingsByFamily: try reader.readFamilies(on: &connection))
 
     // A related queue can have workers, too, such as one that sends an alert for each parked task.
-    let consumedReadings = readingsByFamily.joined().filter {
+    let consumedReadings = readingsByFamily.flatMap(\.all).filter {
       $0.member.role == .work || ($0.status?.consumerCount ?? 0) > 0
     }
     return try survey.ask(
@@ -88,7 +88,7 @@ final class WorkloadCounter {
     }
   }
 
-  private func update(readingsByFamily: [[QueueReading]]) {
+  private func update(readingsByFamily: [FamilyReading]) {
     self.readingsByFamily = readingsByFamily
     knownFamilies = workloads.map(\.family)
   }
@@ -105,16 +105,14 @@ final class WorkloadCounter {
 
     // RabbitMQ 4.3 refuses a passive declare without a permission, whether or not the queue exists. So a refusal
     // matters only for a queue that the registry lists.
-    func isForbidden(_ reading: QueueReading) -> Bool {
-      reading.member.role != .work && reading.error?.kind == .accessRefused
-    }
+    func isForbidden(_ reading: QueueReading) -> Bool { reading.error?.kind == .accessRefused }
     for (index, family) in resolveFamilies(registry).enumerated() {
       let registeredNames = family.knownNames
-      let forbidden = permittedReadings[index].first {
+      let forbidden = permittedReadings[index].related.first {
         isForbidden($0) && registeredNames.contains($0.member.name)
       }
       searchError = searchError ?? forbidden?.error
-      permittedReadings[index].removeAll(where: isForbidden)
+      permittedReadings[index].related.removeAll(where: isForbidden)
     }
     update(readingsByFamily: permittedReadings)
   }

@@ -155,7 +155,7 @@ struct DefaultQueueAdvice {
   ) throws(AMQPError) -> [String] {
     var statusReader = QueueStatusReader(families: families, verifiesEmptyQueues: false)
     let readingsByFamily = try statusReader.readFamilies(on: &connection)
-    return readingsByFamily.filter { $0.contains(where: reader.findsSubject) }.map { $0[0].member.name }
+    return readingsByFamily.filter { $0.all.contains(where: reader.findsSubject) }.map(\.workQueue)
   }
 
   /// Returns the line that names the other queues, and the command for them.
@@ -177,7 +177,9 @@ struct DefaultQueueAdvice {
     case .pause: return "for them: \(Pause(settings: settings).suggestedCommand(for: queues))"
     }
     // A suggested `retry` without the user's filters would retry all tasks.
-    guard settings.move == MoveSettings() else { return "for them, add \(arguments) to this command" }
+    guard settings.move == MoveSettings(), settings.filter == TaskFilter() else {
+      return "for them, add \(arguments) to this command"
+    }
     return "for them: \(settings.connection.suggestedCommand(reader.rawValue, arguments))"
   }
 }

@@ -18,8 +18,9 @@ struct DelayedTaskAdvice {
 
   /// Counts the delayed tasks, and prints a line with the `remedy` for each work queue that has some.
   func report(remedy: String, on connection: inout Connection, console: Console) throws(AMQPError) {
-    var reader = QueueStatusReader(families: families, verifiesEmptyQueues: false)
-    for (family, readings) in zip(families, try reader.readFamilies(on: &connection)) {
+    for family in families {
+      var reader = QueueStatusReader(families: [family], verifiesEmptyQueues: false)
+      let readings = try reader.readQueues(on: &connection)
       let count = readings.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
       if count > 0 {
         let tasks =

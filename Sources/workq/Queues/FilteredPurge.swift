@@ -18,14 +18,14 @@ struct FilteredPurge {
   private var unconsumedQueues: [String] = []
 
   /// Creates the purge for the readings of some families, of which only the work queues are searched without `--all`.
-  init(_ settings: Settings, readingsByFamily: [[QueueReading]]) {
+  init(_ settings: Settings, readingsByFamily: [FamilyReading]) {
     self.settings = settings
     console = settings.output.console
-    idSelection = IDSelection(settings.move.filter.messageIDs)
+    idSelection = IDSelection(settings.filter.messageIDs)
     for readings in readingsByFamily {
-      let queue = readings[0]
+      let queue = readings.work
       if queue.status?.consumerCount == 0 { unconsumedQueues.append(queue.member.name) }
-      let related = settings.purge.includesRelatedQueues ? readings.dropFirst().filter(\.mayHoldTasks) : []
+      let related = settings.purge.includesRelatedQueues ? readings.related.filter(\.mayHoldTasks) : []
       // The queues are searched in the order in which tasks pass through them, so that a due task is not missed.
       let ordered =
         related.filter { $0.member.role != .failed } + [queue] + related.filter { $0.member.role == .failed }
@@ -40,8 +40,8 @@ struct FilteredPurge {
       return
     }
     let isFailedQueue = reading.member.role == .failed || RelatedQueueNames.isFailedQueue(name)
-    var source = QueueBrowser.Options(from: name, isFailedQueue: isFailedQueue)
-    source.filter = settings.move.filter
+    var source = QueueBrowser.Options(.look(), from: name, isFailedQueue: isFailedQueue)
+    source.filter = settings.filter
     // A failed queue with another name than `QUEUE.failed` may also have the tasks of other work queues.
     if reading.member.role == .failed, name != RelatedQueueNames(of: workQueue).failedQueue {
       source.filter.workQueue = workQueue
@@ -51,7 +51,7 @@ struct FilteredPurge {
     if !isRepeated { sources.append(source) }
   }
 
-  private var isDryRun: Bool { settings.move.isDryRun }
+  private var isDryRun: Bool { settings.purge.isDryRun }
   private var asksFirst: Bool { !isDryRun && !settings.purge.skipsConfirmation }
 
   func run(on connection: inout Connection) throws {
@@ -89,7 +89,6 @@ struct FilteredPurge {
   private func countChosenTasks(on connection: Connection) throws -> [Int] {
     var idsBySource: [[String?]] = []
     for var source in sources {
-      source.maxVisitCount = .max
       source.filter.messageIDs = []
       var ids: [String?] = []
       let summary = try QueueBrowser.browse(source, on: connection) { [filter = source.filter] task in
@@ -110,8 +109,7 @@ struct FilteredPurge {
     let bufferedConsole = console.buffered()
     var list = TaskList(printLine: bufferedConsole.print)
     var results: [(queue: String, chosenCount: Int, otherCount: Int)] = []
-    for var source in resolvedSources {
-      source.maxVisitCount = .max
+    for source in resolvedSources {
       var chosenCount = 0
       let summary = try QueueBrowser.browse(source, on: connection) { [source] task in
         idSelection.record(task, filter: source.filter)
@@ -134,7 +132,7 @@ struct FilteredPurge {
   private func removeTasks(on connection: inout Connection) throws -> Int {
     var removedCount = 0
     for var source in resolvedSources {
-      source.removesSelectedTasks = true
+      source.purpose = .remove
       let status = try source.waitForSourceStatus(on: connection)
       let browser = QueueBrowser(source, on: connection, status: status)
       let exitReason: QueueBrowser.ExitReason
@@ -196,9 +194,9 @@ struct FilteredPurge {
     let remedies =
       settings.purge.includesRelatedQueues
       ? [] : ["to search retries, delayed and parked tasks, too, add --all"]
-    if !settings.move.filter.messageIDs.isEmpty {
+    if !settings.filter.messageIDs.isEmpty {
       idSelection.warnAboutUnmatchedIDs(
-        in: places, filter: settings.move.filter,
+        in: places, filter: settings.filter,
         remedies: remedies + ["to stop a running task, use workq cancel"],
         console: console)
     } else if chosenCount == 0 {

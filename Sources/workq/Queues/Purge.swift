@@ -7,8 +7,8 @@ struct Purge {
   let settings: Settings
   private var purgeSettings: PurgeSettings { settings.purge }
   private var verb: String { purgeSettings.deletesQueue ? "delete" : "purge" }
-  private var isDryRun: Bool { settings.move.isDryRun }
-  private var hasFilter: Bool { !settings.move.filter.includesAll }
+  private var isDryRun: Bool { purgeSettings.isDryRun }
+  private var hasFilter: Bool { !settings.filter.includesAll }
 
   func run() throws {
     let names = try settings.resolveQueueNames()
@@ -31,7 +31,7 @@ struct Purge {
       // All queues are checked first, so that nothing is removed if one name is misspelt.
       try checkExistence(of: names, readingsByFamily: readingsByFamily, registry: registry)
       if purgeSettings.isConditional {
-        for queue in readingsByFamily.map({ $0[0] }) where !queue.isMissing {
+        for queue in readingsByFamily.map(\.work) where !queue.isMissing {
           try checkDeleteConditions(for: queue.member.name, on: &connection, console: console)
         }
       }
@@ -47,14 +47,14 @@ struct Purge {
         readingsByFamily, on: &connection, console: console
       ) {
         readings, connection in
-        let queue = readings[0]
+        let queue = readings.work
         var related: [QueueReading] = []
-        for reading in readings.dropFirst() where !handledNames.contains(reading.member.name) {
+        for reading in readings.related where !handledNames.contains(reading.member.name) {
           handledNames.insert(reading.member.name)
           related.append(reading)
         }
         let name = queue.member.name
-        let hasRelatedQueues = readings.count > 1
+        let hasRelatedQueues = !readings.related.isEmpty
         if queue.isMissing, !hasRelatedQueues {
           try removeStaleName(name, on: connection, console: console)
           return
@@ -100,11 +100,11 @@ struct Purge {
 
   /// Throws if a named queue is missing, unless `--all` has found related queues or a name that it has left behind.
   private func checkExistence(
-    of names: [String], readingsByFamily: [[QueueReading]], registry: QueueRegistry.Entries
+    of names: [String], readingsByFamily: [FamilyReading], registry: QueueRegistry.Entries
   ) throws(AMQPError) {
-    for (name, readings) in zip(names, readingsByFamily) where readings[0].isMissing {
+    for (name, readings) in zip(names, readingsByFamily) where readings.work.isMissing {
       let hasStaleName = purgeSettings.deletesQueue && registry[name] != nil
-      if purgeSettings.includesRelatedQueues, readings.count > 1 || hasStaleName { continue }
+      if purgeSettings.includesRelatedQueues, !readings.related.isEmpty || hasStaleName { continue }
       let advice = hasStaleName ? " (to remove its name from the list of queues, add --all)" : ""
       throw AMQPError(
         .notFound, operation: "\(verb) queue '\(name)'", detail: "there is no such queue\(advice)")

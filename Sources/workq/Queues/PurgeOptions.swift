@@ -3,6 +3,7 @@ internal import WorkQueue
 /// The options of `workq purge`.
 struct PurgeSettings: Equatable {
   var skipsConfirmation: Bool = false
+  var isDryRun: Bool = false
   /// Whether the queue is deleted, and not only emptied (`--delete`).
   var deletesQueue: Bool = false
   var ifEmpty: Bool = false
@@ -37,13 +38,13 @@ extension Purge {
         """,
       optionGroups: {
         [
-          optionGroup, OptionGroup(title: "Choosing tasks", options: Move.filterOptions),
+          optionGroup, OptionGroup(title: "Choosing tasks", options: TaskFilter.options),
           QueueFamilySettings.optionGroup,
         ]
       },
       validate: { (settings) throws(UsageError) in
         // An unset variable in a script must not look like a task that is already gone.
-        try throwUsageError(if: settings.move.filter.messageIDs.contains(""), reason: "--id: the id is empty")
+        try throwUsageError(if: settings.filter.messageIDs.contains(""), reason: "--id: the id is empty")
       },
       run: { try Purge(settings: $0).run() })
   }
@@ -62,7 +63,7 @@ extension Purge {
           excludes: [
             "if-empty": "only the deletion checks that", "if-unused": "only the deletion checks that",
           ]
-        ) { $0.move.isDryRun = true },
+        ) { $0.purge.isDryRun = true },
         .flag(
           "delete", common: true, summary: "Delete the queue, too",
           excludes: ["id": deletionReason, "grep": deletionReason, "match": deletionReason]

@@ -64,7 +64,7 @@ struct Status {
       var reader = QueueStatusReader(
         families: selection.families, reportsAccessErrors: thresholds.hasThresholds || showsSummary)
       let readingsByFamily = try reader.readFamilies(on: &connection)
-      let allReadings = QueueStatusReader.distinctReadings(in: readingsByFamily)
+      let allReadings = QueueStatusReader.distinctReadings(in: readingsByFamily.flatMap(\.all))
       let readings = visibleReadings(among: allReadings)
       if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) {
         if showsSummary {

@@ -13,19 +13,19 @@ struct StatusSummary {
   ///
   /// An alarm blocks the connection afterwards, so this must be its last use.
   func report(
-    _ readingsByFamily: [[QueueReading]], of selection: QueueSelection, on connection: Connection,
+    _ readingsByFamily: [FamilyReading], of selection: QueueSelection, on connection: Connection,
     to console: Console
   ) throws(AMQPError) {
     let families = zip(selection.families, readingsByFamily).map(withoutForbiddenGuesses).filter(isVisible)
     var repliesByQueue: [String: [ControlReply]]?
     do throws(AMQPError) {
-      repliesByQueue = try QueueSummary.askWorkers(of: families.map { $0[0] }, on: connection)
+      repliesByQueue = try QueueSummary.askWorkers(of: families.map(\.work), on: connection)
     } catch  where error.kind != .interrupted {
       console.debug("cannot ask the workers: \(error.detail)")
     }
     let summaries = families.map { readings in
       QueueSummary(
-        readings: readings, replies: repliesByQueue.map { $0[readings[0].member.name] ?? [] },
+        readings: readings, replies: repliesByQueue.map { $0[readings.workQueue] ?? [] },
         knowsRegistry: selection.contents != nil)
     }
     if console.isJSON {
@@ -39,19 +39,20 @@ struct StatusSummary {
   /// Leaves out the forbidden retry queues and delay queues that are only guesses, where these need not exist.
   ///
   /// The documented permissions do not cover the names of workq 1.0, and RabbitMQ 4.3 refuses them even if they are missing.
-  private func withoutForbiddenGuesses(family: QueueFamily, readings: [QueueReading]) -> [QueueReading] {
-    readings.filter { reading in
+  private func withoutForbiddenGuesses(family: QueueFamily, readings: FamilyReading) -> FamilyReading {
+    let related = readings.related.filter { reading in
       let isLegacyGuess = reading.member.hasLegacyName && !family.knownNames.contains(reading.member.name)
       return !isLegacyGuess || reading.error?.kind != .accessRefused
     }
+    return FamilyReading(work: readings.work, related: related)
   }
 
   /// Returns whether a family gets a row, for which a queue that the user has not named must exist or have left tasks.
-  private func isVisible(_ readings: [QueueReading]) -> Bool {
+  private func isVisible(_ readings: FamilyReading) -> Bool {
     guard settings.targetsAllQueues else { return true }
-    let queue = readings[0]
+    let queue = readings.work
     if !queue.isMissing, !settings.shouldHide(queue) { return true }
-    return readings.dropFirst().contains { $0.mayHoldTasks && !settings.shouldHide($0) }
+    return readings.related.contains { $0.mayHoldTasks && !settings.shouldHide($0) }
   }
 
   private static func cells(for summary: QueueSummary) -> [String] {

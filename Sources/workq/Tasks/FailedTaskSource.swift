@@ -14,11 +14,11 @@ struct FailedTaskSource {
   let member: QueueFamily.Member
   /// The reason why the queue's tasks cannot be counted at present, if there is one.
   let error: AMQPError?
-  let filter: QueueBrowser.Filter
+  let filter: TaskFilter
 
   /// The options with which a browser visits all tasks of the queue.
   var browserOptions: QueueBrowser.Options {
-    QueueBrowser.Options(from: member.name, maxVisitCount: .max, isFailedQueue: member.role == .failed)
+    QueueBrowser.Options(.look(), from: member.name, isFailedQueue: member.role == .failed)
   }
 }
 
@@ -52,26 +52,25 @@ extension Settings {
     let readingsByFamily = try reader.readFamilies(on: &connection)
     var search = FailedTaskSearch()
     for (family, readings) in zip(families, readingsByFamily) {
-      let hasNoRelatedQueues = readings.count == 1
-      if !targetsAllQueues, !hasOnlyFailedQueueName, hasNoRelatedQueues,
-        readings[0].isMissing || RelatedQueueNames.isFailedQueue(family.workQueue)
+      if !targetsAllQueues, !hasOnlyFailedQueueName, readings.related.isEmpty,
+        readings.work.isMissing || RelatedQueueNames.isFailedQueue(family.workQueue)
       {
         throw missingQueueFailure(family.workQueue, at: connection.address.location, subcommand: subcommand)
       }
       guard family.workQueue != queueFamily.failedQueue else {
         throw Failure(.usage, message: "--failed-queue cannot be the queue itself, '\(family.workQueue)'")
       }
-      if readings.contains(where: { $0.member.role == .failed && shouldHide($0) }) {
+      if readings.related.contains(where: { $0.member.role == .failed && shouldHide($0) }) {
         // RabbitMQ 4.3 also refuses access to a default queue that does not exist.
-        let isOnlyGuessed = family.workQueue == ConnectionSettings.defaultQueue && readings[0].status == nil
+        let isOnlyGuessed = family.workQueue == ConnectionSettings.defaultQueue && readings.work.status == nil
         if !isOnlyGuessed { search.forbiddenWorkQueues.append(family.workQueue) }
-      } else if !readings.allSatisfy(\.isMissing) {
+      } else if !readings.all.allSatisfy(\.isMissing) {
         search.existingWorkQueues.append(family.workQueue)
       }
-      var filter = move.filter
+      var filter = filter
       // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.
       filter.workQueue = hasOnlyFailedQueueName && subcommand == .failed ? nil : family.workQueue
-      for reading in readings.reversed() where reading.member.role != .work {
+      for reading in readings.related.reversed() {
         let member = reading.member
         guard reading.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
         guard !shouldHide(reading) else { continue }

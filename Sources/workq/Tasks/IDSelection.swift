@@ -22,7 +22,7 @@ final class IDSelection {
     }
   }
 
-  /// The message IDs for a `QueueBrowser.Filter`, which are none without `--id`.
+  /// The message IDs for a `TaskFilter`, which are none without `--id`.
   var messageIDs: Set<String> { Set(typedIDs.map(messageID)) }
 
   private func messageID(for typedID: TypedID) -> String { resolvedIDs[typedID] ?? typedID.text }
@@ -37,8 +37,7 @@ final class IDSelection {
     throws
   {
     guard hasAbbreviations else { return }
-    for var source in sources {
-      source.maxVisitCount = .max
+    for source in sources {
       let summary = try QueueBrowser.browse(source, on: connection, visit: collectID)
       ReplacementReport.report(summary, queue: source.source, to: console)
     }
@@ -62,7 +61,7 @@ final class IDSelection {
   }
 
   /// Records a task that a move has visited.
-  func record(_ task: Delivery, filter: QueueBrowser.Filter) {
+  func record(_ task: Delivery, filter: TaskFilter) {
     guard let id = task.message.properties.messageID, filter.messageIDs.contains(id) else { return }
     if filter.includes(task.message) { foundIDs.insert(id) }
   }
@@ -71,7 +70,7 @@ final class IDSelection {
   ///
   /// `--quiet` does not hide the warning, because the exit code is 0 although a task was not moved.
   func warnAboutUnmatchedIDs(
-    in sources: String, filter: QueueBrowser.Filter, remedies: [String] = [], console: Console
+    in sources: String, filter: TaskFilter, remedies: [String] = [], console: Console
   ) {
     let unmatchedIDs = typedIDs.filter { !foundIDs.contains(messageID(for: $0)) }
     guard !unmatchedIDs.isEmpty else { return }

@@ -22,7 +22,7 @@ struct Peek {
       bufferedConsole = console.buffered()
       DefaultQueueAdvice(settings, for: .peek).report(near: connection)
       let options = QueueBrowser.Options(
-        from: queue, maxVisitCount: peekSettings.isRaw ? 1 : peekSettings.maxCount)
+        .look(maxCount: peekSettings.isRaw ? 1 : peekSettings.maxCount), from: queue)
       var shownCount = 0
       var rawBody: [UInt8]?
       var list = TaskList(printLine: bufferedConsole.print)

@@ -140,7 +140,7 @@ struct Wait {
   /// A failed queue with another name than `QUEUE.failed` may be shared, so its tasks are browsed for their origin.
   private func countParkedTasks(of workload: Workload) throws -> Int {
     var parkedCount = 0
-    for reading in workload.readings where reading.member.role == .failed {
+    for reading in workload.readings.related where reading.member.role == .failed {
       let readyCount = Int(reading.status?.readyCount ?? 0)
       let name = reading.member.name
       if readyCount == 0 || name == RelatedQueueNames(of: workload.workQueue).failedQueue {
@@ -155,13 +155,13 @@ struct Wait {
   private func countTasks(from workQueue: String, inSharedQueue failedQueue: String, readyCount: Int) throws
     -> Int
   {
-    var filter = QueueBrowser.Filter()
+    var filter = TaskFilter()
     filter.workQueue = workQueue
     filter.includesUnknownOrigin = failedQueue == settings.queueFamily.failedQueue
     var count = 0
     try settings.withConnection(for: "wait", by: deadline) { connection, _ in
       count = 0
-      let options = QueueBrowser.Options(from: failedQueue, maxVisitCount: .max, isFailedQueue: true)
+      let options = QueueBrowser.Options(.look(), from: failedQueue, isFailedQueue: true)
       let summary = try QueueBrowser.browse(options, on: connection) { task in
         if filter.includes(task.message) { count += 1 }
       }

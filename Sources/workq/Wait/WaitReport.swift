@@ -82,7 +82,7 @@ final class WaitReport {
   /// Returns a text such as "3 parked"; nil if the failed queues are empty.
   private static func parkedText(for workloads: [Workload]) -> String? {
     var countsByQueue: [String: Int] = [:]
-    for reading in workloads.flatMap(\.readings) where reading.member.role == .failed {
+    for reading in workloads.flatMap(\.readings.related) where reading.member.role == .failed {
       if let count = reading.status?.readyCount, count > 0 { countsByQueue[reading.member.name] = Int(count) }
     }
     guard !countsByQueue.isEmpty else { return nil }

@@ -72,7 +72,7 @@ struct DryRun {
       // The closure runs again if the broker fails and there is another broker to try.
       tasks = []
       DefaultQueueAdvice(settings, for: .work).report(near: connection)
-      let options = QueueBrowser.Options(from: queue, maxVisitCount: maxCount)
+      let options = QueueBrowser.Options(.look(maxCount: maxCount), from: queue)
       let summary = try QueueBrowser.browse(options, on: connection) { tasks.append($0) }
       ReplacementReport.report(summary, queue: queue, to: console)
       readyCount = summary.initialReadyCount

@@ -25,7 +25,8 @@ import Testing
     ).map {
       QueueReading(member: $0, status: Queue.Status(name: $0.name, readyCount: $1, consumerCount: 0))
     }
-    let workload = Workload(readings: readings, repliesByQueue: [:])
+    let workload = Workload(
+      readings: FamilyReading(work: readings[0], related: Array(readings.dropFirst())), repliesByQueue: [:])
     #expect(WaitReport.progressText(for: [workload], timeLeft: .seconds(5)) == text)
   }
 }

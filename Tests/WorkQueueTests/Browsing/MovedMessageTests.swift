@@ -72,7 +72,7 @@ import Testing
     var message = Message(body: [])
     message.properties.headers = ["other": required]
     message.properties.headers?["h"] = found
-    var filter = QueueBrowser.Filter()
+    var filter = TaskFilter()
     filter.requiredHeaders = [FieldTable.Entry(name: "h", value: required)]
     #expect(filter.includes(message) == matches)
   }

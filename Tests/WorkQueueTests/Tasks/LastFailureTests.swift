@@ -54,7 +54,7 @@ import Testing
   ) {
     let message = message(headers, deadLetteredBy: deathQueues)
     #expect(message.workQueue == queue)
-    var filter = QueueBrowser.Filter()
+    var filter = TaskFilter()
     for workQueue in ["mail", "other"] {
       filter.workQueue = workQueue
       #expect(filter.includes(message) == (queue == nil || queue == workQueue))

@@ -18,7 +18,10 @@ import Testing
         status: count.map { Queue.Status(name: member.name, readyCount: $0, consumerCount: 0) },
         error: count == nil ? AMQPError(.unavailable, operation: "inspect", detail: "down") : nil)
     }
-    return [Workload(readings: readings, repliesByQueue: [:])]
+    return [
+      Workload(
+        readings: FamilyReading(work: readings[0], related: Array(readings.dropFirst())), repliesByQueue: [:])
+    ]
   }
 
   @Test(

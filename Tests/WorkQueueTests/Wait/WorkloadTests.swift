@@ -9,7 +9,7 @@ extension Workload {
   init(readyCount: UInt32 = 0, consumerCount: UInt32 = 0, workers: [ControlReply] = []) {
     let status = Queue.Status(name: "q", readyCount: readyCount, consumerCount: consumerCount)
     let reading = QueueReading(member: QueueFamily.Member(name: "q", role: .work), status: status)
-    self.init(readings: [reading], repliesByQueue: ["q": workers])
+    self.init(readings: FamilyReading(work: reading), repliesByQueue: ["q": workers])
   }
 }
 

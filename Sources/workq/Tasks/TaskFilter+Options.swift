@@ -1,0 +1,35 @@
+internal import AMQP
+internal import WorkQueue
+
+extension TaskFilter {
+  /// The options that choose tasks.
+  static var options: [Option] {
+    [
+      .value(
+        "id", valueName: "id", repeats: true, common: true, summary: "Only the task with this message id",
+        details: "The first eight characters of a random id are enough if they are unique. Can be repeated."
+      ) { (settings, value) throws(UsageError) in
+        settings.filter.messageIDs.insert(try OptionValue.parseShortString(value))
+      },
+      .value(
+        "match", valueName: "header=value", repeats: true, common: true,
+        summary: "Only tasks with this header", details: "Can be repeated; then all headers must match."
+      ) { (settings, value) throws(UsageError) in
+        settings.filter.requiredHeaders.append(
+          try OptionValue.parseTableEntry(value, acceptedForms: "HEADER=VALUE"))
+      },
+      .value(
+        "grep", valueName: "text", repeats: true, common: true,
+        summary: "Only tasks whose body or error has this text",
+        details: """
+          workq searches the body, the decoded strings of a JSON body, the reason, the error line and the kept \
+          end of stderr. The text is not a pattern, and case matters. Can be repeated; then all texts must \
+          occur. To only search, add --dry-run.
+          """
+      ) { (settings, value) throws(UsageError) in
+        guard !value.isEmpty else { throw UsageError("the text is empty") }
+        settings.filter.requiredTexts.append(value)
+      },
+    ]
+  }
+}
