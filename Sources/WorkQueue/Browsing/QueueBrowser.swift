@@ -6,12 +6,10 @@ internal import SystemSupport
 ///
 /// 1. A moved task is acked only after the broker has confirmed its copy in the target. Whatever stops the browser, no
 ///    task is lost. At worst, a task whose copy was in flight is in both queues.
-/// 2. `QueueScan` requeues all other tasks at the end, in their order. Their next consumer sees them as redelivered.
+/// 2. `ScanRequeue` returns all other tasks at the end, in their order. Their next consumer sees them as redelivered.
 /// 3. A task that a requeue could bring to a delivery limit is replaced by a copy at the tail of the queue, as
 ///    `ReplacementPolicy` decides. Such copies are published while the scan has no consumer, which would receive them.
-/// 4. The delivery count of a task is only visible in a delivery, after which the task must be replaced or requeued
-///    once more. So if the broker counts every requeue, as RabbitMQ does up to 4.2, a test publish first shows whether
-///    copies can be published (`PeekTests`, "looks of a user who may only read lose no task").
+/// 4. Where copies may be needed, no task is received before a `PublishCheck` has ended.
 /// 5. With a transform command, each task is received only when it is its turn; see `BodyTransformer`.
 /// 6. If a parked task is moved back to its work queue, a `publish --wait` that waits for the task learns of it.
 /// 7. The first signal stops the browser when the copies in flight are confirmed. The second signal stops it at once.
@@ -55,8 +53,7 @@ package final class QueueBrowser {
   private var replacementPolicy: ReplacementPolicy?
   /// The copies of tasks that stay in the source, which are published when the scan has no consumer.
   private var unsentReplacements: Fifo<BrowserPublish> = Fifo()
-  /// Whether no task may be received yet, because it is not known whether copies can be published.
-  private var isAwaitingTestPublish: Bool = false
+  private var publishCheck: PublishCheck = PublishCheck()
   private let transformer: BodyTransformer?
 
   /// The connection to the source, which the browser replaces if it exceeds the user's limit on channels.
@@ -138,8 +135,7 @@ package final class QueueBrowser {
   ///   consumer; `timedOut`; or the reason why copies cannot be published, if the queue could drop a task without them.
   package func run(visit: (Delivery) -> Void = { _ in }) throws(AMQPError) -> ExitReason {
     let signals = try Self.catchSignals()
-    isAwaitingTestPublish = replacementPolicy?.serverVersion?.countsEveryRequeue == true
-    if isAwaitingTestPublish { enqueueTestPublishes() }
+    if replacementPolicy?.serverVersion?.countsEveryRequeue == true { publishCheck.begin(in: &outbox) }
     let deadline = sourceConnection.options.deadline
     var loop = EventLoop()
     do throws(AMQPError) {
@@ -160,7 +156,7 @@ package final class QueueBrowser {
         signals.takeChildEvent()
         for signal in signals.readSignals() {
           if case .stopped = exitReason { return .killed(signal: signal) }
-          if isAwaitingTestPublish { return .stopped(signal: signal) }
+          if publishCheck.isPending { return .stopped(signal: signal) }
           exitReason = .stopped(signal: signal)
           transformer?.interrupt()
           report(.stopping(unconfirmed: summary.unconfirmedCount))
@@ -200,7 +196,7 @@ package final class QueueBrowser {
     if !pendingAcks.isEmpty { try sendAcks() }
     if !mayReadSource { sourceConnection.keepAlive() }
     guard scan.isFinished, hasNoPendingWork else { return .waiting }
-    try scan.requeueUnacked(afterAckCount: pendingAcks.flushedMethodCount)
+    try scan.requeue.perform(afterAckCount: pendingAcks.flushedMethodCount)
     outbox.disconnect()
     completions.finish(within: Self.completionTimeout)
     return .finished
@@ -230,7 +226,7 @@ package final class QueueBrowser {
 
   /// Whether to read from the source connection; not reading it holds back further deliveries.
   private var mayReadSource: Bool {
-    guard !isAwaitingTestPublish, !scan.isFinished, transformer?.isBusy != true else { return false }
+    guard !publishCheck.isPending, !scan.isFinished, transformer?.isBusy != true else { return false }
     // The next consumer starts only when all copies are confirmed.
     if scan.isIdle { return hasNoPendingWork }
     guard isMove, shouldVisitMore else { return true }
@@ -352,16 +348,6 @@ package final class QueueBrowser {
     scan.isIdle && outbox.pendingCount < Self.maxUnconfirmedReplacements
   }
 
-  /// Adds two messages with an empty routing key to the outbox, which are unroutable because no queue has an empty name.
-  ///
-  /// During an alarm, the broker still processes the first message, and its confirm can arrive before
-  /// `connection.blocked`. The broker reads the second message only when the alarm is over (`DeliveryLimitTests`).
-  private func enqueueTestPublishes() {
-    for _ in 1...2 {
-      outbox.add(BrowserPublish(.testPublish, original: nil, message: Message(body: []), to: ""))
-    }
-  }
-
   /// Publishes copies and handles their confirms.
   ///
   /// An error ends a move. Any other browser continues without replacements, if that is safe.
@@ -374,41 +360,20 @@ package final class QueueBrowser {
       }
       try outbox.flush()
       while let (publish, error) = try outbox.nextResult() { try handlePublishResult(publish, error: error) }
-      try advanceTestPublish()
+      try publishCheck.advance(with: outbox, waitsForAlarm: isMove)
     } catch {
       guard !isMove else { throw error }
       try giveUpReplacements(after: error)
     }
   }
 
-  /// Stops waiting for the test publishes when the broker has confirmed both.
-  ///
-  /// A move waits for the end of an alarm, as a publisher does. For any other browser, an alarm is an error.
-  private func advanceTestPublish() throws(AMQPError) {
-    guard isAwaitingTestPublish else { return }
-    if !isMove, let reason = outbox.connector.connection?.blockedReason {
-      throw AMQPError(
-        .unavailable, operation: AMQPError.publishOperation, detail: "the broker blocks publishers: \(reason)"
-      )
-    }
-    if outbox.pendingCount == 0 { isAwaitingTestPublish = false }
-  }
-
   /// Continues to browse without publishing, unless the test publish has failed for a queue that may be a quorum queue.
   private func giveUpReplacements(after error: AMQPError) throws(AMQPError) {
-    if isAwaitingTestPublish {
-      let type = try sourceConnection.detectType(ofQueue: options.source)
-      // The type of a quorum queue with a long name cannot be detected.
-      if type == nil || type == "quorum" {
-        let operation = "read quorum queue '\(options.source)' without permission to publish copies of its "
-        throw AMQPError(
-          error.kind, operation: operation + "tasks, because its delivery limit counts each reading",
-          detail: error.detail)
-      }
+    if publishCheck.isPending {
+      try publishCheck.giveUp(after: error, queue: options.source, on: sourceConnection)
     } else {
       summary.replacementFailureReason = error.detail
     }
-    isAwaitingTestPublish = false
     replacementPolicy = nil
     unsentReplacements = Fifo()
     _ = outbox.shutDownNow()

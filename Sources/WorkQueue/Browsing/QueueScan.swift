@@ -1,7 +1,7 @@
 internal import AMQP
 internal import SystemSupport
 
-/// Receives the first tasks of a queue in order, and requeues the unacked tasks at their original positions.
+/// Receives the first tasks of a queue in order, and holds the unacked tasks for a `ScanRequeue`.
 ///
 /// The tasks are received by a sequence of consumers rather than by `basic.get`, because a quorum queue makes a
 /// consumer of each `basic.get`, which takes a minute for 100,000 tasks.
@@ -64,9 +64,6 @@ struct QueueScan {
   /// The offset that gives all consumer numbers four digits, so that the consumer tags sort in the order of the
   /// numbers.
   private static let consumerTagOffset: Int = 1000
-
-  /// How long to wait for a requeue if the queue has other consumers, which take the requeued tasks at once.
-  private static let requeueTimeoutWithConsumers: Duration = .milliseconds(100)
 
   let connection: Connection
   private let queue: String
@@ -381,7 +378,7 @@ struct QueueScan {
 
   /// The prefetch that lets a late consumer hold as many tasks as all earlier consumers together.
   ///
-  /// This limits the number of consumers that hold tasks, because `requeueUnacked(afterAckCount:)` keeps the order for
+  /// This limits the number of consumers that hold tasks, because `ScanRequeue` keeps the order for
   /// no more than 32 consumers.
   private var minPrefetch: Int { consumerNumber < Self.prefetchGrowthThreshold ? 0 : unacked.count }
 
@@ -405,57 +402,15 @@ struct QueueScan {
     try connection.cancel(consumerTag: consumerTag)
   }
 
-  // MARK: Requeuing
+  // MARK: Ending
 
-  /// Requeues the unacked tasks at their original positions; call this when the scan `isFinished`.
-  ///
-  /// This waits until the broker has applied the requeue, and the `ackCount` acks that were sent before it.
-  ///
-  /// Up to RabbitMQ 4.2 the channel is closed, because `basic.nack` would put the tasks behind all other tasks of a
-  /// queue without a delivery limit (`FailedTests`, "a look at some parked tasks keeps the order of all"). Closing the
-  /// channel puts them at the front: first the tasks of up to 32 consumers in the order of the consumer tags, then the
-  /// tasks from `basic.get`. From RabbitMQ 4.3 on `basic.nack` is used, because only a closed channel counts as a
-  /// failed delivery there.
-  func requeueUnacked(afterAckCount ackCount: Int) throws(AMQPError) {
-    let heldCount = channels.setAsideTaskCounts.reduce(unacked.count, +)
-    let expectedReadyCount = expectedCount - receivedCount + heldCount
-    let closesChannels = BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true
-    let session = connection.session
-    if !channels.setAsideTaskCounts.isEmpty { try connection.sendBarrier() }
-    try waitForPendingBarriers()
-    // The queue applies the acks before these requeues. After them, a `basic.get` would take a task out of its order.
-    let hasQueueAppliedAcks = try channels.requeueSetAsideTasks(
-      of: scannedQueue, byClosing: closesChannels, keepsOrder: !hasOtherConsumers)
-    var extraTask: Delivery?
-    if ackCount > Connection.maxUnbufferedAcks, !hasQueueAppliedAcks {
-      // The broker would lose buffered acks together with the channel. It responds to `basic.get` behind these acks.
-      do throws(AMQPError) {
-        extraTask = try connection.getTask(of: queue, within: rpcTimeout)
-      } catch  where error.kind == .unsupported {
-        // The queue has a single active consumer, and the broker has closed the channel.
-      }
-    }
-    // The passive declares below use other channels, and can overtake the acks. If the process then ended by a signal,
-    // the broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies (story
-    // `stopped-peek`).
-    if ackCount > 0 { try connection.waitForBarrier(by: .after(rpcTimeout)) }
-    if closesChannels {
-      try connection.closeChannel()
-    } else {
-      let lastUnackedTag = unacked.entries.last { $0.element != nil }?.tag
-      for tag in [lastUnackedTag, extraTask?.tag.number].compactMap(\.self) {
-        connection.settle(.init(session: session, number: tag), as: .nackRequeue, multiple: true)
-      }
-    }
-    try scannedQueue.waitForRequeue(
-      untilReadyCount: expectedReadyCount, deadlineWithConsumers: .after(Self.requeueTimeoutWithConsumers))
-  }
-
-  /// Waits until the channel has processed the acks so far, for as long as it keeps responding to the barriers among them.
-  private func waitForPendingBarriers() throws(AMQPError) {
-    while connection.hasPendingBarrier {
-      _ = try connection.nextEvent(gettingFrom: queue, within: rpcTimeout)
-    }
+  /// The tasks to requeue, once the scan `isFinished`.
+  var requeue: ScanRequeue {
+    assert(isFinished, "a consumer would receive the requeued tasks again")
+    return ScanRequeue(
+      queue: scannedQueue, setAsideTaskCounts: channels.setAsideTaskCounts, unackedCount: unacked.count,
+      lastUnackedTag: unacked.entries.last { $0.element != nil }?.tag, hasOtherConsumers: hasOtherConsumers,
+      unreadCount: expectedCount - receivedCount)
   }
 
   /// Returns a scan on one channel of a new connection, after the broker has closed this scan's connection.
@@ -469,7 +424,7 @@ struct QueueScan {
     scan.receivedByteCount = removedCount * averageByteCount
     try scan.scannedQueue.waitForRequeue(
       untilReadyCount: expectedCount - removedCount,
-      deadlineWithConsumers: hasOtherConsumers ? .after(Self.requeueTimeoutWithConsumers) : .never)
+      deadlineWithConsumers: hasOtherConsumers ? .after(ScanRequeue.timeoutWithConsumers) : .never)
     return scan
   }
 }

@@ -1,6 +1,4 @@
-internal import AMQP
-
-/// Decides when a `QueueScan` continues on a further channel, and requeues the tasks of the earlier channels.
+/// Decides when a `QueueScan` continues on a further channel.
 ///
 /// For each ack, RabbitMQ 3.10 to 4.3 searches the channel's unacked deliveries from the oldest. So on one channel,
 /// choosing some of many tasks takes the broker a time that is quadratic in their number (`ManyTasksTests`).
@@ -26,26 +24,5 @@ struct ScanChannels {
     let hasManyTasks = unackedCount >= Self.fullChannelTaskCount
     return singleAckCount >= Self.manySingleAcks
       ? hasManyTasks || hasManyConsumers : hasManyTasks && hasManyConsumers
-  }
-
-  /// Requeues the tasks of the channels that are set aside, oldest channel first.
-  ///
-  /// A quorum queue orders these tasks by the arrival of their requeues, and channels overtake each other. So with
-  /// `keepsOrder`, each channel waits until the ready count shows the tasks of the channel before it.
-  ///
-  /// - Returns: Whether there were such channels, and the ready count has shown the tasks of all of them.
-  func requeueSetAsideTasks(of queue: ScannedQueue, byClosing closesChannels: Bool, keepsOrder: Bool)
-    throws(AMQPError) -> Bool
-  {
-    guard !setAsideTaskCounts.isEmpty else { return false }
-    var lastReadyCount = keepsOrder ? try queue.fetchStatus().map { Int($0.readyCount) } : nil
-    for taskCount in setAsideTaskCounts {
-      try queue.connection.requeueOldestSetAsideChannel(byClosing: closesChannels)
-      guard let expectedCount = lastReadyCount.map({ $0 + taskCount }) else { continue }
-      let readyCount = try queue.waitForRequeue(untilReadyCount: expectedCount)
-      // If tasks expire, or a worker has started, each further wait would time out, too.
-      lastReadyCount = readyCount >= expectedCount ? readyCount : nil
-    }
-    return lastReadyCount != nil
   }
 }
