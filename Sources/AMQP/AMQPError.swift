@@ -47,6 +47,8 @@ package struct AMQPError: Error, Equatable, Sendable {
     case invalidMessage
     /// The broker does not support the operation for the queue's type (540), or no longer supports it at all (541).
     case unsupported
+    /// workq refuses to read a queue, because the queue would drop the tasks that are requeued.
+    case unsafeToRead
     /// The task or one of its properties is larger than the protocol or the broker allows.
     case tooLarge
     /// The protocol was violated, which is a bug in workq or in the broker.

@@ -32,7 +32,7 @@ enum ExitStatus: Int32 {
       case .unresolvable, .unreachable, .noBroker, .tls, .connectionLost, .connectionRefused: .unavailable
       case .timedOut, .interrupted, .locked, .resourceShortage, .unavailable: .temporaryFailure
       case .accessRefused: .accessRefused
-      case .notFound, .preconditionFailed, .unsupported: .configuration
+      case .notFound, .preconditionFailed, .unsupported, .unsafeToRead: .configuration
       case .unroutable, .invalidMessage, .tooLarge: .dataError
       case .protocolViolation, .systemCall: .software
       }

@@ -61,6 +61,7 @@ struct Failure: Error {
       case .stream: nil
       default: "this type of queue does not support it"
       }
+    case .unsafeToRead: "first move all its tasks to another queue, with 'workq move'"
     case .invalidMessage, .tooLarge: messageSizeHint(for: error)
     case .badAddress, .badFile, .tls, .interrupted, .protocolViolation, .systemCall: nil
     }

@@ -16,8 +16,6 @@ extension QueueBrowser {
 
   /// The queue to browse, and what to do with which of its tasks.
   package struct Options {
-    /// How many tasks are visited beyond twice the initial ready count, by a look.
-    private static let maxExtraVisitCount: Int = 1000
     private static let contentionPollInterval: Duration = .milliseconds(20)
 
     package var source: String
@@ -40,16 +38,22 @@ extension QueueBrowser {
 
     /// Returns how many tasks to visit in a queue that had `readyCount` ready tasks at the start.
     func visitCount(forReadyCount readyCount: Int) -> Int {
-      // With a limit, the browser also visits tasks that arrive later, but not for ever while the queue is being
-      // filled.
-      if case .look(let maxCount) = purpose { return min(maxCount, 2 * readyCount + Self.maxExtraVisitCount) }
-      let count = filter.includesAll ? min(filter.maxCount ?? readyCount, readyCount) : readyCount
+      let maxCount: Int? =
+        switch purpose {
+        case .look(let maxCount): maxCount
+        case .move, .remove: filter.includesAll ? filter.maxCount : nil
+        }
       // The broker may report a ready count of 0 although the queue has tasks.
-      return max(1, count)
+      return max(1, min(maxCount ?? .max, readyCount))
     }
 
     /// Whether the selected tasks leave the source.
     var takesTasks: Bool { if case .look = purpose { false } else { true } }
+
+    /// Whether every task leaves the source, so that tasks are requeued only if something interferes.
+    var takesAllTasks: Bool {
+      takesTasks && filter.includesAll && filter.maxCount == nil && transformCommand == nil
+    }
 
     /// Whether so many tasks may leave the source that the cost of their acks matters.
     var mayTakeManyTasks: Bool {
@@ -57,7 +61,7 @@ extension QueueBrowser {
       return takesTasks && min(idCount, filter.maxCount ?? .max) >= ScanChannels.manySingleAcks
     }
 
-    /// How long to wait for another browser that holds the source's tasks.
+    /// How long to wait for another browser that holds the source's tasks without a `ReadingLock`.
     ///
     /// The timeout is short unless the source is a failed queue, because the consumers of other queues are workers.
     var contentionTimeout: Duration { isFailedQueue ? .seconds(5) : .milliseconds(300) }
@@ -65,7 +69,7 @@ extension QueueBrowser {
     /// Returns the status of the source, after waiting up to `contentionTimeout` for other browsers to finish.
     ///
     /// - Throws: `notFound` if the queue does not exist.
-    package func waitForSourceStatus(on connection: Connection) throws(AMQPError) -> Queue.Status {
+    func waitForSourceStatus(on connection: Connection) throws(AMQPError) -> Queue.Status {
       let deadline = Instant.after(contentionTimeout)
       while let status = try connection.status(ofQueue: source, retryTimeout: connection.options.rpcTimeout) {
         let isUncontended = status.consumerCount == 0 || (status.readyCount > 0 && !isFailedQueue)
@@ -111,9 +115,15 @@ extension QueueBrowser {
     package internal(set) var keepsOrder: Bool = true
     /// Why tasks that should have been replaced were requeued instead, if that has happened.
     package internal(set) var replacementFailureReason: String?
+    /// The number of requeued tasks that are not back in the source, although no consumer was seen that could have them.
+    package internal(set) var missingCount: Int = 0
+    /// Whether the browser has given up waiting for another reader.
+    package internal(set) var hasLockTimedOut: Bool = false
+    /// Whether a task of a delay queue was read so often that the default delivery limit may soon end its delay.
+    package internal(set) var mayEndDelayEarly: Bool = false
 
     /// The number of visited tasks that stay in the source.
-    package var keptCount: Int { visitedCount - movedCount - unconfirmedCount }
+    package var keptCount: Int { max(0, visitedCount - movedCount - unconfirmedCount - missingCount) }
   }
 
   package enum Event: Equatable, Sendable {

@@ -14,6 +14,8 @@ internal import SystemSupport
 /// 6. If a parked task is moved back to its work queue, a `publish --wait` that waits for the task learns of it.
 /// 7. The first signal stops the browser when the copies in flight are confirmed. The second signal stops it at once.
 /// 8. A task of a delay queue is shown and moved without its `expiration`; see `NewDelayQueues`.
+/// 9. The browser first waits for the `ReadingLock`, and looks for `ReadingHazards`. It visits only as many tasks as were
+///    ready then.
 package final class QueueBrowser {
   private enum Progress {
     /// The browser has to wait for an event or a deadline.
@@ -38,8 +40,15 @@ package final class QueueBrowser {
   private static let channelLimitTimeout: Duration = .seconds(5)
   private static let channelLimitRetryDelay: Duration = .milliseconds(100)
 
+  /// The delivery counts at which users are warned of the default limit; a higher count shows that a policy has lifted it.
+  private static let countsNearDefaultLimit: ClosedRange<Int> = 10...20
+
   private let options: Options
+  private let hazards: ReadingHazards
+  private var lock: ReadingLock = .notHeld
   private let isSourceDelayQueue: Bool
+  /// Whether the source is a delay queue whose delivery limit counts readings.
+  private let isSourceLimitedDelayQueue: Bool
   private let report: (Event) -> Void
   private var outbox: Outbox<BrowserPublish>
   private let completions: CompletionOutbox
@@ -59,21 +68,38 @@ package final class QueueBrowser {
   /// The connection to the source, which the browser replaces if it exceeds the user's limit on channels.
   package var sourceConnection: Connection { scan.connection }
 
-  /// Creates a browser for a source that has this `status` now; `report` is called for each event.
+  /// Waits for the browser's turn at the source; `report` is called for each event.
+  ///
+  /// After an error of the browser, close `connection`, which releases the tasks and the lock.
+  ///
+  /// - Throws: `notFound` if the queue does not exist, or `unsafeToRead`.
   package init(
-    _ options: Options, on connection: Connection, status: Queue.Status,
-    report: @escaping (Event) -> Void = { _ in }
-  ) {
+    _ options: Options, on connection: inout Connection, report: @escaping (Event) -> Void = { _ in }
+  ) throws(AMQPError) {
+    // A transform command may take any time, and may read the queue itself.
+    if options.transformCommand == nil { lock = try .acquire(for: options.source, on: &connection) }
+    let status = try options.waitForSourceStatus(on: connection)
+    hazards = try ReadingHazards(of: options.source, status: status, on: connection)
+    if options.takesAllTasks {
+      // The tasks of the last reader are back, and the next reader need not wait for tasks that will be gone.
+      try lock.release(on: connection)
+    } else if let detail = hazards.refusalDetail {
+      throw AMQPError(.unsafeToRead, operation: "read queue '\(options.source)'", detail: detail)
+    }
+    let version = BrokerVersion(serverVersion: connection.serverVersion)
     let readyCount = Int(status.readyCount)
     self.options = options
     self.report = report
     isSourceDelayQueue = DelayQueue.isDelayQueueName(options.source)
-    summary = Summary(initialReadyCount: readyCount, otherConsumerCount: Int(status.consumerCount))
+    isSourceLimitedDelayQueue = DelayQueue(name: options.source)?.limitsReadings(on: version) == true
+    summary = Summary(
+      initialReadyCount: readyCount, otherConsumerCount: Int(status.consumerCount),
+      hasLockTimedOut: lock == .timedOut)
     scan = QueueScan(
       queue: options.source, readyCount: readyCount, hasOtherConsumers: status.consumerCount > 0,
       waitsForOtherConsumers: options.transformCommand != nil,
       maxUsualPrefetch: options.takesTasks ? Self.movePrefetch : QueueScan.defaultMaxUsualPrefetch,
-      mayAckManyTasks: options.mayTakeManyTasks, on: connection)
+      mayAckManyTasks: options.mayTakeManyTasks, usesBasicGet: hazards.isDeletedAfterConsumer, on: connection)
     // Copies are published to the node of the source connection, because that node is known to respond.
     var outboxOptions = OutboxOptions(
       brokers: BrokerList([connection.address]), connectionOptions: connection.options)
@@ -87,10 +113,11 @@ package final class QueueBrowser {
     // reaches the delivery limit there is only dead-lettered to its work queue early.
     guard !isSourceDelayQueue else { return }
     let receivesWholeQueue =
-      options.filter.maxCount == nil && options.visitCount(forReadyCount: readyCount) >= readyCount
+      (!options.takesTasks || options.filter.maxCount == nil)
+      && options.visitCount(forReadyCount: readyCount) >= readyCount
     replacementPolicy = ReplacementPolicy(
-      serverVersion: BrokerVersion(serverVersion: connection.serverVersion), readyCount: readyCount,
-      receivesWholeQueue: receivesWholeQueue)
+      serverVersion: version, readyCount: readyCount, receivesWholeQueue: receivesWholeQueue,
+      deliveryLimit: hazards.deliveryLimit)
   }
 
   /// Visits the tasks in their order, and leaves all of them in the source.
@@ -98,21 +125,20 @@ package final class QueueBrowser {
   /// After a signal, this function requeues the tasks and then ends the process by that signal. If the process died
   /// while it held the tasks, the broker would count a failed delivery for each task.
   ///
-  /// - Throws: `notFound` if the queue does not exist, or an error of `run(visit:)`.
+  /// - Throws: An error of `init(_:on:report:)` or `run(visit:)`.
   package static func browse(
-    _ options: Options, on connection: Connection, visit: (Delivery) -> Void
+    _ options: Options, on connection: inout Connection, visit: (Delivery) -> Void
   ) throws(AMQPError) -> Summary {
     let deadline = Instant.after(options.contentionTimeout)
     while true {
-      let status = try options.waitForSourceStatus(on: connection)
-      let browser = QueueBrowser(options, on: connection, status: status)
+      let browser = try QueueBrowser(options, on: &connection)
       let exitReason = try browser.run(visit: visit)
       switch exitReason {
       case .stopped(let signal), .killed(let signal): Signals.die(by: signal)
       case .complete, .publishFailed: break
       }
       // Another browser may have taken all tasks since the passive declare.
-      let hasMissedAllTasks = browser.summary.visitedCount == 0 && status.readyCount > 0
+      let hasMissedAllTasks = browser.summary.visitedCount == 0 && browser.summary.initialReadyCount > 0
       if !hasMissedAllTasks || deadline.hasPassed { return browser.summary }
     }
   }
@@ -196,7 +222,9 @@ package final class QueueBrowser {
     if !pendingAcks.isEmpty { try sendAcks() }
     if !mayReadSource { sourceConnection.keepAlive() }
     guard scan.isFinished, hasNoPendingWork else { return .waiting }
-    try scan.requeue.perform(afterAckCount: pendingAcks.flushedMethodCount)
+    summary.missingCount = try scan.requeue.perform(
+      afterAckCount: pendingAcks.flushedMethodCount, mayGetExtraTask: hazards.deliveryLimit != 0)
+    try lock.release(on: sourceConnection)
     outbox.disconnect()
     completions.finish(within: Self.completionTimeout)
     return .finished
@@ -256,7 +284,8 @@ package final class QueueBrowser {
     let deadline = Instant.after(Self.channelLimitTimeout)
     while true {
       do throws(AMQPError) {
-        let connection = try Connection.open(to: sourceConnection.address, options: sourceConnection.options)
+        var connection = try Connection.open(to: sourceConnection.address, options: sourceConnection.options)
+        if case .held = lock { lock = try .acquire(for: options.source, on: &connection) }
         scan = try scan.restarted(on: connection, removedCount: summary.movedCount)
         break
       } catch {
@@ -313,8 +342,13 @@ package final class QueueBrowser {
 
   /// Leaves a task in the source, either to be requeued at the end or to be replaced by a copy.
   private func keep(_ task: Delivery) {
-    // A task behind the tasks that were ready at the start may itself be a copy, and is never replaced.
-    guard scan.receivedCount <= summary.initialReadyCount else { return }
+    if isSourceLimitedDelayQueue, Self.countsNearDefaultLimit.contains(task.history.deliveryCount) {
+      summary.mayEndDelayEarly = true
+    }
+    // A task behind the tasks that were ready at the start may itself be a copy, and is replaced only to save it.
+    guard scan.receivedCount <= summary.initialReadyCount || replacementPolicy?.isAtLimit(task) == true else {
+      return
+    }
     let shouldReplace = replacementPolicy?.decideWhetherToReplace(task) ?? false
     if shouldReplace { enqueueReplacement(for: task, purpose: .replacement) }
   }

@@ -4,7 +4,8 @@ internal import SystemSupport
 /// Receives the first tasks of a queue in order, and holds the unacked tasks for a `ScanRequeue`.
 ///
 /// The tasks are received by a sequence of consumers rather than by `basic.get`, because a quorum queue makes a
-/// consumer of each `basic.get`, which takes a minute for 100,000 tasks.
+/// consumer of each `basic.get`, which takes a minute for 100,000 tasks. The exception is a classic queue with auto-delete,
+/// which the end of a consumer would delete, and `basic.get` does not (`HarmlessReadingTests`).
 ///
 /// The broker delivers a further task to a consumer for each ack. If the consumer is cancelled while such a delivery is
 /// in flight, the task never arrives and loses its position in the queue. So a consumer is cancelled only when it holds
@@ -29,7 +30,7 @@ struct QueueScan {
     /// (`QueueScanTests`).
     case awaitingConsumeOk
     case receiving
-    /// Expected tasks have not arrived, and a `basic.get` was sent to find out whether another consumer has taken them.
+    /// A `basic.get` was sent, usually to find out whether another consumer has taken the tasks that have not arrived.
     ///
     /// The response arrives behind all deliveries that are in flight.
     case awaitingGetResponse
@@ -39,6 +40,8 @@ struct QueueScan {
     case awaitingCancelOk(isLast: Bool)
     /// A barrier was sent behind the last acks of a channel that is about to be set aside.
     case awaitingLastAcks
+    /// The scan `usesBasicGet`, and has the response to its last request.
+    case betweenGets
     case done
   }
 
@@ -73,7 +76,9 @@ struct QueueScan {
   private let waitsForOtherConsumers: Bool
   /// The limit of a prefetch, which only `minPrefetch` exceeds.
   private let maxUsualPrefetch: Int
-  private var phase: Phase = .idle
+  /// Whether each task is fetched by `basic.get`, without any consumer.
+  private let usesBasicGet: Bool
+  private var phase: Phase
   /// The number of tasks in the queue as far as it is known, including the tasks that were received.
   private var expectedCount: Int
   private(set) var receivedCount: Int = 0
@@ -102,8 +107,12 @@ struct QueueScan {
 
   init(
     queue: String, readyCount: Int, hasOtherConsumers: Bool = false, waitsForOtherConsumers: Bool = false,
-    maxUsualPrefetch: Int = defaultMaxUsualPrefetch, mayAckManyTasks: Bool = false, on connection: Connection
+    maxUsualPrefetch: Int = defaultMaxUsualPrefetch, mayAckManyTasks: Bool = false,
+    usesBasicGet: Bool = false,
+    on connection: Connection
   ) {
+    self.usesBasicGet = usesBasicGet
+    phase = usesBasicGet ? .betweenGets : .idle
     self.hasOtherConsumers = hasOtherConsumers
     channels = ScanChannels(isEnabled: mayAckManyTasks)
     self.maxUsualPrefetch = maxUsualPrefetch
@@ -126,7 +135,7 @@ struct QueueScan {
     switch phase {
     case .receiving: receivedCount >= expectedCount ? .past : lastProgressTime + Self.deliveryTimeout
     case .awaitingGetResponse: lastProgressTime + rpcTimeout
-    case .idle: .past
+    case .idle, .betweenGets: .past
     case .awaitingConsumeOk, .awaitingStandbyCheck, .awaitingCancelOk, .awaitingLastAcks, .done: .never
     }
   }
@@ -134,7 +143,9 @@ struct QueueScan {
   /// The start of a timeout, which bytes on the connection postpone because a large body arrives in many frames.
   private var lastProgressTime: Instant { max(lastActivityTime, connection.lastProgressAt) }
   private var rpcTimeout: Duration { connection.options.rpcTimeout }
-  private var scannedQueue: ScannedQueue { ScannedQueue(name: queue, connection: connection) }
+  private var scannedQueue: ScannedQueue {
+    ScannedQueue(name: queue, hasOtherConsumers: hasOtherConsumers, connection: connection)
+  }
   private var averageByteCount: Int { max(1, receivedByteCount / max(1, receivedCount)) }
 
   // MARK: Receiving
@@ -148,10 +159,11 @@ struct QueueScan {
   /// - Throws: `unsupported` if the queue is a stream or delivers only to another consumer, or `timedOut`.
   mutating func receiveNext(upTo targetCount: Int, maxPrefetch: Int = .max) throws(AMQPError) -> Delivery? {
     while true {
-      if phase == .idle {
-        try startNextConsumerOrFinish(upTo: targetCount, maxPrefetch: maxPrefetch)
-        if isFinished { return nil }
+      if phase == .idle { try startNextConsumerOrFinish(upTo: targetCount, maxPrefetch: maxPrefetch) }
+      if phase == .betweenGets {
+        if receivedCount < targetCount { try sendGet() } else { phase = .done }
       }
+      if isFinished { return nil }
       if phase == .receiving, consumerUnackedCount >= consumerPrefetch { try cancelConsumer(isLast: false) }
       let event = try pollEvent()
       switch (phase, event) {
@@ -163,9 +175,10 @@ struct QueueScan {
         if isChannelEnding, phase == .receiving { try cancelConsumer(isLast: false) }
         return task
       case (.awaitingGetResponse, .getResponse(let task?)):
-        phase = .receiving
+        phase = usesBasicGet ? .betweenGets : .receiving
         recordDelivery(task, by: .basicGet)
         return task
+      case (.awaitingGetResponse, .getResponse(nil)) where usesBasicGet: phase = .done
       case (.awaitingGetResponse, .getResponse(nil)): try handleEmptyQueue()
       case (.awaitingStandbyCheck, .barrierReached): try recordStandby()
       case (.awaitingLastAcks, .barrierReached) where !connection.hasPendingBarrier: setAsideChannel()
@@ -218,6 +231,11 @@ struct QueueScan {
       let readyCount = try fetchCounts().readyCount
       if readyCount > 0 { return }
     }
+    try sendGet()
+  }
+
+  private mutating func sendGet() throws(AMQPError) {
+    lastActivityTime = .now
     try connection.get(queue: queue)
     phase = .awaitingGetResponse
   }
@@ -409,8 +427,7 @@ struct QueueScan {
     assert(isFinished, "a consumer would receive the requeued tasks again")
     return ScanRequeue(
       queue: scannedQueue, setAsideTaskCounts: channels.setAsideTaskCounts, unackedCount: unacked.count,
-      lastUnackedTag: unacked.entries.last { $0.element != nil }?.tag, hasOtherConsumers: hasOtherConsumers,
-      unreadCount: expectedCount - receivedCount)
+      lastUnackedTag: unacked.entries.last { $0.element != nil }?.tag)
   }
 
   /// Returns a scan on one channel of a new connection, after the broker has closed this scan's connection.
@@ -422,9 +439,8 @@ struct QueueScan {
       waitsForOtherConsumers: waitsForOtherConsumers, maxUsualPrefetch: maxUsualPrefetch, on: newConnection)
     scan.receivedCount = removedCount
     scan.receivedByteCount = removedCount * averageByteCount
-    try scan.scannedQueue.waitForRequeue(
-      untilReadyCount: expectedCount - removedCount,
-      deadlineWithConsumers: hasOtherConsumers ? .after(ScanRequeue.timeoutWithConsumers) : .never)
+    _ = try scan.scannedQueue.waitForRequeue(
+      of: receivedCount - removedCount, besideReadyCount: expectedCount - receivedCount)
     return scan
   }
 }

@@ -3,18 +3,12 @@ internal import SystemSupport
 
 /// Returns the unacked tasks of a finished `QueueScan` to their original positions.
 struct ScanRequeue {
-  /// How long to wait for a requeue if the queue has other consumers, which take the requeued tasks at once.
-  static let timeoutWithConsumers: Duration = .milliseconds(100)
-
   let queue: ScannedQueue
   /// For each channel that is set aside, the number of its unacked tasks, oldest channel first.
   let setAsideTaskCounts: [Int]
   /// The number of unacked tasks on the current channel.
   let unackedCount: Int
   let lastUnackedTag: UInt64?
-  let hasOtherConsumers: Bool
-  /// The number of tasks that the scan has not received.
-  let unreadCount: Int
 
   private var connection: Connection { queue.connection }
   private var rpcTimeout: Duration { connection.options.rpcTimeout }
@@ -29,16 +23,17 @@ struct ScanRequeue {
   /// channel puts them at the front: first the tasks of up to 32 consumers in the order of the consumer tags, then the
   /// tasks from `basic.get`. From RabbitMQ 4.3 on `basic.nack` is used, because only a closed channel counts as a
   /// failed delivery there.
-  func perform(afterAckCount ackCount: Int) throws(AMQPError) {
-    let heldCount = setAsideTaskCounts.reduce(unackedCount, +)
-    let expectedReadyCount = unreadCount + heldCount
+  ///
+  /// - Returns: The number of tasks that have not come back, although the queue has no consumer.
+  func perform(afterAckCount ackCount: Int, mayGetExtraTask: Bool) throws(AMQPError) -> Int {
     let session = connection.session
     if !setAsideTaskCounts.isEmpty { try connection.sendBarrier() }
     try waitForPendingBarriers()
+    var results = try requeueSetAsideTasks()
     // The queue applies the acks before these requeues. After them, a `basic.get` would take a task out of its order.
-    let hasQueueAppliedAcks = try requeueSetAsideTasks(keepsOrder: !hasOtherConsumers)
+    let hasQueueAppliedAcks = results.contains(.complete)
     var extraTask: Delivery?
-    if ackCount > Connection.maxUnbufferedAcks, !hasQueueAppliedAcks {
+    if ackCount > Connection.maxUnbufferedAcks, !hasQueueAppliedAcks, mayGetExtraTask {
       // The broker would lose buffered acks together with the channel. It responds to `basic.get` behind these acks.
       do throws(AMQPError) {
         extraTask = try connection.getTask(of: queue.name, within: rpcTimeout)
@@ -50,15 +45,17 @@ struct ScanRequeue {
     // the broker would drop the unprocessed acks, and their tasks would be in the queue beside their copies (story
     // `stopped-peek`).
     if ackCount > 0 { try connection.waitForBarrier(by: .after(rpcTimeout)) }
-    if closesChannels {
-      try connection.closeChannel()
-    } else {
+    let taskCount = unackedCount + (extraTask == nil ? 0 : 1)
+    let lastResult = try queue.requeue(taskCount: taskCount) { () throws(AMQPError) in
+      guard !closesChannels else { return try connection.closeChannel() }
       for tag in [lastUnackedTag, extraTask?.tag.number].compactMap(\.self) {
         connection.settle(.init(session: session, number: tag), as: .nackRequeue, multiple: true)
       }
     }
-    try queue.waitForRequeue(
-      untilReadyCount: expectedReadyCount, deadlineWithConsumers: .after(Self.timeoutWithConsumers))
+    results.append(lastResult)
+    return results.reduce(0) { sum, result in
+      if case .missing(let count) = result { sum + count } else { sum }
+    }
   }
 
   /// Waits until the channel has processed the acks so far, for as long as it keeps responding to the barriers among them.
@@ -70,22 +67,22 @@ struct ScanRequeue {
 
   /// Requeues the tasks of the channels that are set aside, oldest channel first.
   ///
-  /// A quorum queue orders these tasks by the arrival of their requeues, and channels overtake each other. So with
-  /// `keepsOrder`, each channel waits until the ready count shows the tasks of the channel before it.
-  ///
-  /// - Returns: Whether there were such channels, and the ready count has shown the tasks of all of them.
-  private func requeueSetAsideTasks(keepsOrder: Bool)
-    throws(AMQPError) -> Bool
-  {
-    guard !setAsideTaskCounts.isEmpty else { return false }
-    var lastReadyCount = keepsOrder ? try queue.fetchStatus().map { Int($0.readyCount) } : nil
-    for taskCount in setAsideTaskCounts {
-      try connection.requeueOldestSetAsideChannel(byClosing: closesChannels)
-      guard let expectedCount = lastReadyCount.map({ $0 + taskCount }) else { continue }
-      let readyCount = try queue.waitForRequeue(untilReadyCount: expectedCount)
-      // If tasks expire, or a worker has started, each further wait would time out, too.
-      lastReadyCount = readyCount >= expectedCount ? readyCount : nil
+  /// A quorum queue orders these tasks by the arrival of their requeues, and channels overtake each other. So each
+  /// channel waits until the ready count shows the tasks of the channel before it (`ManyTasksTests`).
+  private func requeueSetAsideTasks() throws(AMQPError) -> [ScannedQueue.RequeueResult] {
+    var results: [ScannedQueue.RequeueResult] = []
+    var taskCounts = setAsideTaskCounts[...]
+    var channelCount = 1
+    while !taskCounts.isEmpty {
+      let result = try queue.requeue(taskCount: taskCounts.prefix(channelCount).reduce(0, +)) {
+        () throws(AMQPError) in
+        for _ in 1...channelCount { try connection.requeueOldestSetAsideChannel(byClosing: closesChannels) }
+      }
+      results.append(result)
+      taskCounts.removeFirst(channelCount)
+      // If the queue drops tasks, the wait for each further channel would time out, too, so these go together.
+      if case .missing = result { channelCount = taskCounts.count }
     }
-    return lastReadyCount != nil
+    return results
   }
 }

@@ -3,11 +3,27 @@ internal import SystemSupport
 
 /// Counts the tasks of the queue of a `QueueScan` by passive declares, although the scan keeps that queue busy.
 struct ScannedQueue {
+  /// What the ready count shows about a requeue.
+  enum RequeueResult: Equatable {
+    case complete
+    /// Tasks are not ready, but consumers may have them, or their delay may be over.
+    case unknown
+    /// Tasks are not ready although the queue has no consumer, or the queue is gone.
+    case missing(count: Int)
+  }
+
   /// How long to wait for the ready count to rise further after a requeue.
   private static let requeueTimeout: Duration = .seconds(5)
-  private static let requeuePollInterval: Duration = .milliseconds(20)
+  /// How long to wait for a requeue beside other consumers, which may take the requeued tasks at once.
+  private static let timeoutWithConsumers: Duration = .milliseconds(100)
+  /// How long to wait for a requeue beside consumers that were not there before, and may be the scan's own.
+  private static let timeoutWithNewConsumers: Duration = .seconds(1)
+  /// By how much each requeued task extends the timeouts with consumers.
+  private static let timeoutPerTask: Duration = .microseconds(400)
 
   let name: String
+  /// Whether the queue had consumers before the scan began.
+  let hasOtherConsumers: Bool
   let connection: Connection
 
   /// Declares the queue passively, and returns nil if it does not exist.
@@ -22,27 +38,40 @@ struct ScannedQueue {
     }
   }
 
-  /// Polls the queue until it has the expected number of ready tasks, or until that number stops rising.
-  ///
-  /// Consumers take requeued tasks at once, so from `deadlineWithConsumers` on, the wait also ends if there is a consumer.
-  ///
-  /// - Returns: The last ready count.
-  @discardableResult
-  func waitForRequeue(
-    untilReadyCount expectedCount: Int, deadlineWithConsumers: Instant = .never
-  ) throws(AMQPError) -> Int {
+  /// Calls `send`, which requeues `taskCount` tasks, and waits until the queue has them.
+  func requeue(taskCount: Int, by send: () throws(AMQPError) -> Void) throws(AMQPError) -> RequeueResult {
+    let readyCount = taskCount > 0 ? try fetchStatus()?.readyCount : nil
+    try send()
+    return try waitForRequeue(of: taskCount, besideReadyCount: Int(readyCount ?? 0))
+  }
+
+  /// Polls the queue until its ready count has risen from `otherCount` by `taskCount`, or has stopped rising.
+  func waitForRequeue(of taskCount: Int, besideReadyCount otherCount: Int) throws(AMQPError) -> RequeueResult
+  {
+    let baseTimeout = hasOtherConsumers ? Self.timeoutWithConsumers : Self.timeoutWithNewConsumers
+    let deadlineWithConsumers = Instant.after(baseTimeout + Self.timeoutPerTask * taskCount)
     var deadline = Instant.after(Self.requeueTimeout)
-    var highestReadyCount = 0
+    var backoff = Backoff(from: .milliseconds(2), to: .milliseconds(20))
+    var returnedCount = 0
     while let status = try fetchStatus() {
-      let readyCount = Int(status.readyCount)
-      if readyCount > highestReadyCount {
-        highestReadyCount = readyCount
+      let isRising = Int(status.readyCount) - otherCount > returnedCount
+      if isRising {
+        returnedCount = Int(status.readyCount) - otherCount
         deadline = .after(Self.requeueTimeout)
       }
-      let isConsumed = status.consumerCount > 0 && deadlineWithConsumers.hasPassed
-      if readyCount >= expectedCount || deadline.hasPassed || isConsumed { return readyCount }
-      _ = try connection.nextEvent(within: Self.requeuePollInterval)
+      if returnedCount >= taskCount { return .complete }
+      // Beside workers, the count never shows all tasks.
+      if hasOtherConsumers, !isRising, 2 * returnedCount >= taskCount { return .complete }
+      if hasOtherConsumers || status.consumerCount > 0 {
+        if min(deadline, deadlineWithConsumers).hasPassed { return .unknown }
+      } else if DelayQueue.isDelayQueueName(name) {
+        // A quorum queue counts the scan's cancelled consumers until it has their tasks, so the other tasks were due.
+        return .unknown
+      } else if deadline.hasPassed {
+        return .missing(count: taskCount - returnedCount)
+      }
+      _ = try connection.nextEvent(within: backoff.nextDelay(jitter: 1))
     }
-    return 0
+    return .missing(count: taskCount)
   }
 }

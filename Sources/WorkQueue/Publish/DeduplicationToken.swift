@@ -46,11 +46,7 @@ package struct DeduplicationToken: Equatable, Sendable {
 
   /// Returns the declaration of the exclusive queue that serves as the lock, because only one connection can own it.
   func lockQueue(pair: Int) -> Queue {
-    let name = names.lockQueue(periodMilliseconds: period.milliseconds, digest: digest, pair: pair)
-    var queue = Queue(name: name, arguments: ["x-queue-type": .text("classic")])
-    queue.isExclusive = true
-    queue.isDurable = false
-    return queue
+    .exclusive(named: names.lockQueue(periodMilliseconds: period.milliseconds, digest: digest, pair: pair))
   }
 
   /// Returns the token's message for a task that was published.

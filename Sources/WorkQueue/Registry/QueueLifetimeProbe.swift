@@ -1,12 +1,12 @@
 package import AMQP
 
-/// Finds out whether an existing queue is temporary, which no response of AMQP says.
+/// Finds out the properties by which a queue ends or drops tasks, which no response of AMQP has.
 ///
 /// The probe declares the queue without properties, and the broker's refusal names the first property that differs.
 /// RabbitMQ 3.10 to 4.3 compare the properties of temporary queues before all others, except that the dead-letter
 /// arguments of a quorum queue come before `x-expires` (`rabbit_amqqueue:assert_equivalence`; `QueueListingTests`).
 ///
-/// The probe needs the permission to configure the queue, and misses an expiry that a policy sets.
+/// The probe needs the permission to configure the queue, and misses what a policy sets. The broker logs each refusal.
 package enum QueueLifetimeProbe {
   private static let propertiesOfTemporaryQueues: [String] = ["durable", "auto_delete", "x-expires"]
   /// An argument that only streams have.
@@ -14,6 +14,8 @@ package enum QueueLifetimeProbe {
   /// The broker ignores it when it compares another kind of queue, and refuses to create a queue with the probe's value.
   /// So the probe cannot bring back a queue that was just deleted.
   private static let invalidArgument: String = "x-max-age"
+  /// The limit for the declares of one probe, which is more than RabbitMQ has properties to compare.
+  private static let maxDeclareCount: Int = 30
 
   static func request(for queue: String) -> QueueRequest {
     .declare(Queue(name: queue, arguments: [invalidArgument: .text("none")]))
@@ -26,14 +28,44 @@ package enum QueueLifetimeProbe {
     return error.reason == .invalidProperty(invalidArgument)
   }
 
-  /// Returns whether a durable queue is deleted when its last consumer ends; false if the user may not find that out.
-  package static func isAutoDelete(_ queue: String, on connection: Connection) throws(AMQPError) -> Bool {
-    do throws(AMQPError) {
-      try connection.perform(request(for: queue))
-      return false
-    } catch  where [.preconditionFailed, .accessRefused].contains(error.kind) {
-      return error.mismatch?.property == "auto_delete"
+  /// Learns the declaration of a queue, by adopting the value that each refusal names and declaring the queue again.
+  ///
+  /// - Returns: The properties that were learnt, and whether these are all. A missing permission hides all properties,
+  ///   and a long name pushes the values of arguments out of the refusal.
+  package static func learnDeclaration(
+    of name: String, includingArguments: Bool = true, on connection: Connection
+  )
+    throws(AMQPError) -> (queue: Queue, isComplete: Bool)
+  {
+    var queue = Queue(name: name)
+    for _ in 1...maxDeclareCount {
+      var probe = queue
+      probe.arguments[invalidArgument] = .text("none")
+      do throws(AMQPError) {
+        try connection.perform(.declare(probe))
+        return (queue, true)
+      } catch  where [.preconditionFailed, .accessRefused].contains(error.kind) {
+        guard let mismatch = error.mismatch else { break }
+        switch mismatch.property {
+        case "durable": queue.isDurable = false
+        case "auto_delete": queue.isAutoDelete = true
+        case let argument:
+          guard includingArguments, let value = currentValue(in: mismatch), queue.arguments[argument] != value
+          else { return (queue, false) }
+          queue.arguments[argument] = value
+        }
+      }
     }
+    return (queue, false)
+  }
+
+  /// Returns the value of an argument, whose type is inferred because not every refusal names it.
+  private static func currentValue(in mismatch: PropertyMismatch) -> FieldValue? {
+    guard let quoted = mismatch.currentValue, quoted.hasPrefix("'") else { return nil }
+    let text = String(quoted.dropFirst().dropLast())
+    // The name of an exchange or a queue may look like a number.
+    if mismatch.property.hasPrefix("x-dead-letter-") { return .text(text) }
+    return Int64(text).map(FieldValue.int64) ?? Bool(text).map(FieldValue.boolean) ?? .text(text)
   }
 }
 

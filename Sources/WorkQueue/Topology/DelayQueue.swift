@@ -127,6 +127,12 @@ package struct DelayQueue: Hashable, Sendable {
     return queue
   }
 
+  /// Returns whether the queue has a delivery limit that counts readings; see `declaration(on:)`.
+  func limitsReadings(on version: BrokerVersion?) -> Bool {
+    guard let version else { return false }
+    return week == nil && version.hasDefaultDeliveryLimit && version.countsEveryRequeue
+  }
+
   /// The declaration that workq 1.0 makes if classic is the default type.
   ///
   /// A legacy queue for `--delay` expires an hour plus its delay after the last declare.

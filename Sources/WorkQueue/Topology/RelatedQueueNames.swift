@@ -1,3 +1,5 @@
+internal import SystemSupport
+
 /// The names of the queues that belong to a work queue, all of which begin with the work queue's name.
 ///
 /// Users' permissions and policies match these names, and other versions of workq look for them, so none may change.
@@ -36,7 +38,7 @@ package struct RelatedQueueNames: Equatable, Sendable {
   package var workerPrefix: String { workQueue + Self.workerSeparator }
   /// The name of the `PauseMarkerQueue`.
   var pauseMarker: String { workerPrefix + "0" }
-  /// The beginning of the names of the queues of `--once-per`.
+  /// The beginning of the names of the queues of `--once-per`, and of each `ReadingLock`.
   package var oncePrefix: String { "\(workQueue).once." }
 
   /// Returns a new name for a control queue or a completion queue, which belongs to one process.
@@ -50,6 +52,11 @@ package struct RelatedQueueNames: Equatable, Sendable {
   /// Returns the name of the lock that guards `tokenQueue(periodMilliseconds:digest:pair:)`.
   func lockQueue(periodMilliseconds: Int64, digest: String, pair: Int) -> String {
     tokenQueue(periodMilliseconds: periodMilliseconds, digest: digest, pair: pair) + ".lock"
+  }
+
+  /// Returns the name of the `ReadingLock` of any queue, on which all readers agree whatever their options are.
+  static func readingLock(for queue: String) -> String {
+    "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)read.\(queue.octets.digest).lock"
   }
 
   /// Returns a name for a `DefinitionFlush` that the permission for retry queues covers.
@@ -75,6 +82,9 @@ package struct RelatedQueueNames: Equatable, Sendable {
     let delayQueue = DelayQueue(name: name) ?? DelayQueue(legacyName: name)
     return delayQueue?.workQueue ?? workQueue(ofFailedQueue: name) ?? name
   }
+
+  /// Returns whether a name is that of a retry queue, a delay queue or a `failedQueue`.
+  package static func isRelatedQueue(_ name: String) -> Bool { workQueue(of: name) != name }
 
   /// Returns whether `makeRandomName()` can return this name, which has the same form since workq 2.0.
   static func isRandomName(_ name: String) -> Bool {

@@ -14,8 +14,6 @@ struct FilteredPurge {
   private var sources: [QueueBrowser.Options] = []
   /// The first queue that is not searched because its tasks cannot be counted.
   private var firstError: AMQPError?
-  /// The named queues that have no consumer.
-  private var unconsumedQueues: [String] = []
 
   /// Creates the purge for the readings of some families, of which only the work queues are searched without `--all`.
   init(_ settings: Settings, readingsByFamily: [FamilyReading]) {
@@ -24,7 +22,6 @@ struct FilteredPurge {
     idSelection = IDSelection(settings.filter.messageIDs)
     for readings in readingsByFamily {
       let queue = readings.work
-      if queue.status?.consumerCount == 0 { unconsumedQueues.append(queue.member.name) }
       let related = settings.purge.includesRelatedQueues ? readings.related.filter(\.mayHoldTasks) : []
       // The queues are searched in the order in which tasks pass through them, so that a due task is not missed.
       let ordered =
@@ -57,21 +54,14 @@ struct FilteredPurge {
   func run(on connection: inout Connection) throws {
     // Nothing is removed, because the queue that cannot be searched may have the task that an abbreviation means.
     if let firstError { throw firstError }
-    for queue in unconsumedQueues where try QueueLifetimeProbe.isAutoDelete(queue, on: connection) {
-      throw Failure(
-        .configuration,
-        message:
-          "\(connection.address.location): cannot search '\(queue)': it has --auto-delete, so reading it would "
-          + "delete it with all its tasks (start a worker first)")
-    }
     if asksFirst {
-      let counts = try countChosenTasks(on: connection)
+      let counts = try countChosenTasks(on: &connection)
       guard counts.contains(where: { $0 > 0 }) else { return reportUnmatchedFilter(chosenCount: 0) }
       guard console.promptYesOrNo(question(counts: counts, at: connection.address.location)) else { return }
     } else {
-      try idSelection.resolveAbbreviations(in: sources, on: connection, console: console)
+      try idSelection.resolveAbbreviations(in: sources, on: &connection, console: console)
     }
-    let chosenCount = try isDryRun ? listTasks(on: connection) : removeTasks(on: &connection)
+    let chosenCount = try isDryRun ? listTasks(on: &connection) : removeTasks(on: &connection)
     reportUnmatchedFilter(chosenCount: chosenCount)
   }
 
@@ -86,12 +76,12 @@ struct FilteredPurge {
   // MARK: Reading the queues
 
   /// Resolves the IDs, and returns the number of chosen tasks in each source; no task is held afterwards.
-  private func countChosenTasks(on connection: Connection) throws -> [Int] {
+  private func countChosenTasks(on connection: inout Connection) throws -> [Int] {
     var idsBySource: [[String?]] = []
     for var source in sources {
       source.filter.messageIDs = []
       var ids: [String?] = []
-      let summary = try QueueBrowser.browse(source, on: connection) { [filter = source.filter] task in
+      let summary = try QueueBrowser.browse(source, on: &connection) { [filter = source.filter] task in
         idSelection.collectID(of: task)
         if filter.includes(task.message) { ids.append(task.message.properties.messageID) }
       }
@@ -104,20 +94,20 @@ struct FilteredPurge {
   }
 
   /// Prints the chosen tasks below the names of their queues, and returns their number.
-  private func listTasks(on connection: Connection) throws -> Int {
+  private func listTasks(on connection: inout Connection) throws -> Int {
     // The output is buffered, because a slow reader, such as less(1), must not delay the requeue of the tasks.
     let bufferedConsole = console.buffered()
     var list = TaskList(printLine: bufferedConsole.print)
     var results: [(queue: String, chosenCount: Int, otherCount: Int)] = []
     for source in resolvedSources {
       var chosenCount = 0
-      let summary = try QueueBrowser.browse(source, on: connection) { [source] task in
+      let summary = try QueueBrowser.browse(source, on: &connection) { [source] task in
         idSelection.record(task, filter: source.filter)
         guard source.filter.includes(task.message) else { return }
         if !console.isJSON, !console.isQuiet { list.add(task, section: source.source) }
         chosenCount += 1
       }
-      results.append((source.source, chosenCount, summary.visitedCount - chosenCount))
+      results.append((source.source, chosenCount, max(0, summary.keptCount - chosenCount)))
       reportUnseenTasks(summary, of: source)
     }
     list.flush()
@@ -133,8 +123,7 @@ struct FilteredPurge {
     var removedCount = 0
     for var source in resolvedSources {
       source.purpose = .remove
-      let status = try source.waitForSourceStatus(on: connection)
-      let browser = QueueBrowser(source, on: connection, status: status)
+      let browser = try QueueBrowser(source, on: &connection)
       let exitReason: QueueBrowser.ExitReason
       do throws(AMQPError) {
         exitReason = try browser.run { [filter = source.filter] in idSelection.record($0, filter: filter) }
@@ -183,7 +172,7 @@ struct FilteredPurge {
   private func reportUnseenTasks(
     _ summary: QueueBrowser.Summary, of source: QueueBrowser.Options, mentionsConsumers: Bool = true
   ) {
-    ReplacementReport.report(summary, queue: source.source, to: console)
+    ReadingReport.report(summary, queue: source.source, to: console)
     guard mentionsConsumers, summary.otherConsumerCount > 0 else { return }
     console.warning("tasks of '\(source.source)' that its consumers have received are not searched")
   }

@@ -18,7 +18,7 @@ struct Status {
     if thresholds.requestsSummary { return true }
     guard Console.stdoutIsTerminal, !output.isJSON, !thresholds.hasThresholds else { return false }
     let names = (try? settings.connection.queueNames(settings.operands)) ?? []
-    return names.allSatisfy { RelatedQueueNames.workQueue(of: $0) == $0 }
+    return !names.contains(where: RelatedQueueNames.isRelatedQueue)
   }
 
   func run() throws {

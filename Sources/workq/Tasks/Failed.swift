@@ -31,7 +31,7 @@ struct Failed {
           if let error = source.error { throw error }
           var summary = summariesByWorkQueue[source.workQueue] ?? FailureSummary()
           let count = try browse(
-            source, summary: &summary, list: &list, on: connection, console: bufferedConsole)
+            source, summary: &summary, list: &list, on: &connection, console: bufferedConsole)
           summariesByWorkQueue[source.workQueue] = summary
           if role == .retry {
             retryCount += count
@@ -70,13 +70,13 @@ struct Failed {
   /// Adds the failed tasks of one source to the summary or the list, or prints them as JSON, and returns their number.
   private func browse(
     _ source: FailedTaskSource, summary: inout FailureSummary, list: inout TaskList,
-    on connection: Connection,
+    on connection: inout Connection,
     console bufferedConsole: Console
   ) throws -> Int {
     let member = source.member
     var matchingCount = 0
     var otherCount = 0
-    let result = try QueueBrowser.browse(source.browserOptions, on: connection) { task in
+    let result = try QueueBrowser.browse(source.browserOptions, on: &connection) { task in
       guard source.filter.includes(task.message) else {
         otherCount += 1
         return
@@ -90,7 +90,7 @@ struct Failed {
       }
       matchingCount += 1
     }
-    ReplacementReport.report(result, queue: member.name, to: output.console)
+    ReadingReport.report(result, queue: member.name, to: output.console)
     if member.role == .failed, result.visitedCount < result.initialReadyCount {
       output.console.warning(
         "saw only \(result.visitedCount) of \(result.initialReadyCount) tasks in '\(member.name)': "

@@ -33,13 +33,15 @@ final class IDSelection {
   /// Scans the sources if any ID may be an abbreviation, and leaves their tasks where they are.
   ///
   /// - Throws: A usage failure if an abbreviation is not unique.
-  func resolveAbbreviations(in sources: [QueueBrowser.Options], on connection: Connection, console: Console)
+  func resolveAbbreviations(
+    in sources: [QueueBrowser.Options], on connection: inout Connection, console: Console
+  )
     throws
   {
     guard hasAbbreviations else { return }
     for source in sources {
-      let summary = try QueueBrowser.browse(source, on: connection, visit: collectID)
-      ReplacementReport.report(summary, queue: source.source, to: console)
+      let summary = try QueueBrowser.browse(source, on: &connection, visit: collectID)
+      ReadingReport.report(summary, queue: source.source, to: console)
     }
     try resolveAmongCollectedIDs()
   }

@@ -26,7 +26,7 @@ struct Peek {
       var shownCount = 0
       var rawBody: [UInt8]?
       var list = TaskList(printLine: bufferedConsole.print)
-      let summary = try QueueBrowser.browse(options, on: connection) { task in
+      let summary = try QueueBrowser.browse(options, on: &connection) { task in
         shownCount += 1
         if peekSettings.isRaw {
           rawBody = task.message.body
@@ -40,7 +40,7 @@ struct Peek {
         }
       }
       list.flush()
-      ReplacementReport.report(summary, queue: queue, to: console)
+      ReadingReport.report(summary, queue: queue, to: console)
       bufferedConsole.flush()
       if peekSettings.isRaw {
         guard let rawBody else {

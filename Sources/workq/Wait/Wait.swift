@@ -159,12 +159,13 @@ struct Wait {
     filter.workQueue = workQueue
     filter.includesUnknownOrigin = failedQueue == settings.queueFamily.failedQueue
     var count = 0
-    try settings.withConnection(for: "wait", by: deadline) { connection, _ in
+    try settings.withConnection(for: "wait", by: deadline) { connection, console in
       count = 0
       let options = QueueBrowser.Options(.look(), from: failedQueue, isFailedQueue: true)
-      let summary = try QueueBrowser.browse(options, on: connection) { task in
+      let summary = try QueueBrowser.browse(options, on: &connection) { task in
         if filter.includes(task.message) { count += 1 }
       }
+      ReadingReport.report(summary, queue: failedQueue, to: console)
       guard count > 0 || summary.visitedCount >= readyCount else {
         throw AMQPError(
           .unavailable, operation: "count the parked tasks in '\(failedQueue)'",

@@ -40,6 +40,17 @@ import Testing
     try expect(tasks(in: "source"), equals: numbers.filter { !$0.hasSuffix("7.jpg") })
   }
 
+  @Test func `the order of a quorum queue stays beside a worker`() throws {
+    try fill(numbers, options: ["--type", "quorum"])
+    let running = try worker("source", ["-v", "--grace", "0s"], script: "exec sleep 600").at(host.broker)
+      .start()
+    try running.waitForStart(of: 1)
+    try host.workq("purge", "source", "--grep", "7.jpg", "--force").succeed()
+    try expect(tasks(in: "source"), equals: numbers.dropFirst().filter { !$0.hasSuffix("7.jpg") })
+    running.signal(SIGTERM)
+    try expect(running.end().status, equals: 0)
+  }
+
   @Test func `a few acks among some thousand tasks need one channel`() throws {
     try fill(Array(numbers.prefix(5000)), options: ["--type", "classic"])
     try expect(Set(channels(moving: "777.jpg")), equals: [1])

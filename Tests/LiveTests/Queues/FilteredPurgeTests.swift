@@ -89,11 +89,11 @@ import Testing
     #expect(id.contains(/has the id '7c1e55a0' .*add --all.*workq cancel/), "\(id)")
   }
 
-  @Test(.everyVersion) func `a queue that reading would delete is not searched`() throws {
+  @Test(.everyVersion) func `a queue with auto-delete survives a search`() throws {
     try host.workq("declare", "mail", "--type", "classic", "--auto-delete").succeed()
     try publish(["ann", "bob"], to: "mail", at: host.broker)
     let result = try host.workq("purge", "mail", "--grep", "bob", "--dry-run").run()
-    #expect(result.status == 78, "\(result.error)")
+    #expect(result.outputLines.last == "mail: 1 would be removed, 1 left", "\(result.error)")
     try expectWaiting(in: "mail", at: host.broker, equals: 2)
   }
 

@@ -1,0 +1,38 @@
+internal import AMQP
+
+/// The properties of a queue by which a reading would lose its tasks, as far as `QueueLifetimeProbe` can learn them.
+struct ReadingHazards {
+  /// The delivery limit from which a queue that refuses copies is read, because a warning then precedes any loss.
+  private static let minLimitWithoutCopies: Int = 5
+
+  /// Whether the broker would delete the queue when the first consumer of a `QueueScan` ends.
+  private(set) var isDeletedAfterConsumer: Bool = false
+  /// How many requeues a task survives, if the queue has a limit that counts the requeues of a reading.
+  private(set) var deliveryLimit: Int?
+  /// Why no task of the queue may be requeued, if that is so.
+  private(set) var refusalDetail: String?
+
+  /// Probes a queue, unless the answer cannot matter or the queue is a retry, delay or failed queue of workq.
+  init(of name: String, status: Queue.Status, on connection: Connection) throws(AMQPError) {
+    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    let countsRequeues = version?.countsEveryRequeue == true
+    guard !RelatedQueueNames.isRelatedQueue(name), countsRequeues || status.consumerCount == 0 else { return }
+    let queue = try QueueLifetimeProbe.learnDeclaration(
+      of: name, includingArguments: countsRequeues, on: connection
+    ).queue
+    isDeletedAfterConsumer = queue.isAutoDelete && status.consumerCount == 0
+
+    guard let limit = queue.arguments["x-delivery-limit"]?.integer.map({ Int(clamping: $0) }) else { return }
+    // A negative limit is none from RabbitMQ 4.0 on, and acts like 0 before (`HarmlessReadingTests`).
+    guard limit >= 0 || version?.hasDefaultDeliveryLimit == false else { return }
+    deliveryLimit = max(0, limit)
+    guard status.readyCount > 0 else { return }
+    let isFull = status.readyCount >= (queue.arguments["x-max-length"]?.integer ?? .max)
+    let refusesCopies = isFull && queue.arguments["x-overflow"]?.text == "reject-publish"
+    if limit <= 0 {
+      refusalDetail = "its delivery limit of \(limit) drops each task that is read"
+    } else if limit < Self.minLimitWithoutCopies, refusesCopies {
+      refusalDetail = "its delivery limit of \(limit) counts each reading, and it is too full for copies"
+    }
+  }
+}

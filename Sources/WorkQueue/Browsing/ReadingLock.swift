@@ -1,0 +1,49 @@
+internal import AMQP
+internal import SystemSupport
+
+/// Lets the readers of a queue take turns, because each would miss the tasks that another holds, and shuffle them.
+///
+/// The lock is an exclusive queue on the connection that holds the tasks, so a reader that dies releases both. A reader
+/// that cannot get the lock reads without it.
+enum ReadingLock: Equatable {
+  case held(name: String)
+  /// The lock is released or not wanted, or the broker has refused it, as for a missing permission.
+  case notHeld
+  /// Another reader has kept the lock for all of `timeout`.
+  case timedOut
+
+  private static let timeout: Duration = .seconds(30)
+
+  /// Waits for the lock of a queue; `connection` is replaced if the broker refuses the lock by closing it.
+  static func acquire(for queue: String, on connection: inout Connection) throws(AMQPError) -> ReadingLock {
+    let name = RelatedQueueNames.readingLock(for: queue)
+    let deadline = Instant.after(timeout)
+    var backoff = Backoff(from: .milliseconds(20), to: .milliseconds(500))
+    while !deadline.hasPassed {
+      do throws(AMQPError) {
+        try connection.perform(.declare(.exclusive(named: name)))
+        return .held(name: name)
+      } catch  where error.kind == .locked {
+        connection.options.logVerbose("another command is reading '\(queue)'; waiting for it")
+        // Waiting for an event, instead of sleeping, keeps the heartbeats going.
+        _ = try connection.nextEvent(within: backoff.nextDelay())
+      } catch {
+        if error.isCausedByRequest {
+          connection = try .open(to: connection.address, options: connection.options)
+        } else if [.connectionLost, .timedOut, .interrupted].contains(error.kind) {
+          throw error
+        }
+        connection.options.logVerbose("reading '\(queue)' without a lock: \(error.detail)")
+        return .notHeld
+      }
+    }
+    return .timedOut
+  }
+
+  /// Releases the lock if it is held.
+  mutating func release(on connection: Connection) throws(AMQPError) {
+    guard case .held(let name) = self else { return }
+    self = .notHeld
+    try connection.perform(.delete(name))
+  }
+}
