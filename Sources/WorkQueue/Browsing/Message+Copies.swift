@@ -44,7 +44,7 @@ extension Delivery {
   func copy(forTailOf queue: String) -> Message {
     var copy = replacement(in: queue, starts: history.recordedStarts)
     guard let lastDeath = DeathRecord.all(in: message.properties.headers).first,
-      !DelayQueue.isDelayQueueName(lastDeath.queue)
+      !lastDeath.isEndOfDelay
     else { return copy }
     var headers = copy.properties.headers ?? FieldTable()
     headers[TaskHeaders.queue] = headers[TaskHeaders.queue] ?? .text(lastDeath.queue)

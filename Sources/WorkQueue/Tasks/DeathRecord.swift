@@ -31,6 +31,9 @@ package struct DeathRecord: Equatable, Sendable {
   /// Whether the message had reached `queue` through the default exchange.
   var wasPublishedDirectlyToQueue: Bool { exchange.isEmpty && routingKey == queue }
 
+  /// Whether `queue` is a retry or delay queue of workq, so that the record is no sign of a failure.
+  var isEndOfDelay: Bool { DelayQueue.isDelayQueueName(queue) || DelayQueue(legacyName: queue) != nil }
+
   /// Why the broker has dead-lettered the task, as text for the user.
   package var explanation: String {
     switch reason {

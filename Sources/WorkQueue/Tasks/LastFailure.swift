@@ -20,7 +20,7 @@ package struct LastFailure: Equatable, Sendable {
     exitStatus = headers?[TaskHeaders.exitStatus]?.scalarText.flatMap { Int($0) }
     signal = headers?[TaskHeaders.signal]?.scalarText.flatMap { Int($0) }
     attemptCount = headers?.count(forHeader: TaskHeaders.attempts) ?? 0
-    let lastDeath = DeathRecord.all(in: headers).first
+    let lastDeath = DeathRecord.all(in: headers).first { !$0.isEndOfDelay }
     let lastTime = headers?[TaskHeaders.lastFailure]?.timestampSeconds ?? lastDeath?.firstTime
     firstFailureTime = headers?[TaskHeaders.firstFailure]?.timestampSeconds ?? lastTime
     lastFailureTime = lastTime

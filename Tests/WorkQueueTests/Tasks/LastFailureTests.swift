@@ -61,6 +61,15 @@ import Testing
     }
   }
 
+  @Test(arguments: ["mail.delay.1000ms.2026w53", "mail.retry.1000ms", "mail.delay.1000"])
+  func `the end of a delay is no reason, and is not searched`(queue: String) {
+    let task = message([:], deadLetteredBy: [queue])
+    #expect(LastFailure(headers: task.properties.headers).reason == nil)
+    var filter = TaskFilter()
+    filter.requiredTexts = ["1000"]
+    #expect(!filter.includes(task))
+  }
+
   /// A copy has no `x-death` header, so workq's own headers must carry the queue and the reason.
   @Test func `a copy for the end of a failed queue still says where its task came from, and why`() {
     let task = Delivery(
