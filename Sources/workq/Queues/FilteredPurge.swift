@@ -9,60 +9,46 @@ internal import WorkQueue
 struct FilteredPurge {
   private let settings: Settings
   private let console: Console
-  private let idSelection: IDSelection
-  /// The queues to search, each with its filter, whose IDs are not resolved.
-  private var sources: [QueueBrowser.Options] = []
-  /// The first queue that is not searched because its tasks cannot be counted.
-  private var firstError: AMQPError?
+  private var search: TaskSearch
 
-  /// Creates the purge for the readings of some families, of which only the work queues are searched without `--all`.
-  init(_ settings: Settings, readingsByFamily: [FamilyReading]) {
+  init(_ settings: Settings) {
     self.settings = settings
     console = settings.output.console
-    idSelection = IDSelection(settings.filter.messageIDs)
-    for readings in readingsByFamily {
-      let queue = readings.work
-      let related = settings.purge.includesRelatedQueues ? readings.related.filter(\.mayHoldTasks) : []
-      // The queues are searched in the order in which tasks pass through them, so that a due task is not missed.
-      let ordered =
-        related.filter { $0.member.role != .failed } + [queue] + related.filter { $0.member.role == .failed }
-      for reading in ordered where !reading.isMissing { addSource(reading, of: queue.member.name) }
-    }
+    search = TaskSearch(settings)
   }
 
-  private mutating func addSource(_ reading: QueueReading, of workQueue: String) {
-    let name = reading.member.name
-    guard reading.error == nil else {
-      firstError = firstError ?? reading.error
-      return
-    }
-    let isFailedQueue = reading.member.role == .failed || RelatedQueueNames.isFailedQueue(name)
-    var source = QueueBrowser.Options(.look(), from: name, isFailedQueue: isFailedQueue)
-    source.filter = settings.filter
-    // A failed queue with another name than `QUEUE.failed` may also have the tasks of other work queues.
-    if reading.member.role == .failed, name != RelatedQueueNames(of: workQueue).failedQueue {
-      source.filter.workQueue = workQueue
-      source.filter.includesUnknownOrigin = name == settings.queueFamily.failedQueue
-    }
-    let isRepeated = sources.contains { $0.source == name && $0.filter == source.filter }
-    if !isRepeated { sources.append(source) }
-  }
-
+  private var idSelection: IDSelection { search.idSelection }
+  /// The queues to search, each with its filter, whose IDs are not resolved.
+  private var sources: [QueueBrowser.Options] { search.queues.map { $0.browserOptions(for: .look()) } }
   private var isDryRun: Bool { settings.purge.isDryRun }
-  private var asksFirst: Bool { !isDryRun && !settings.purge.skipsConfirmation }
+  private var asksFirst: Bool { settings.purge.asksFirst }
 
-  func run(on connection: inout Connection) throws {
-    // Nothing is removed, because the queue that cannot be searched may have the task that an abbreviation means.
-    if let firstError { throw firstError }
+  /// Purges some families, which `readAgain` reads once more after the question, because tasks may have failed meanwhile.
+  mutating func run(
+    _ families: [FamilyReading], on connection: inout Connection,
+    readAgain: (inout Connection) throws -> [FamilyReading]
+  ) throws {
+    if settings.queueFamily.namesDelays, !settings.purge.includesRelatedQueues {
+      console.alwaysWarn("--delay has no effect without --all, so delayed tasks are not searched")
+    }
+    try chooseQueues(among: families)
     if asksFirst {
       let counts = try countChosenTasks(on: &connection)
       guard counts.contains(where: { $0 > 0 }) else { return reportUnmatchedFilter(chosenCount: 0) }
       guard console.promptYesOrNo(question(counts: counts, at: connection.address.location)) else { return }
+      try chooseQueues(among: readAgain(&connection))
     } else {
       try idSelection.resolveAbbreviations(in: sources, on: &connection, console: console)
     }
     let chosenCount = try isDryRun ? listTasks(on: &connection) : removeTasks(on: &connection)
     reportUnmatchedFilter(chosenCount: chosenCount)
+  }
+
+  private mutating func chooseQueues(among families: [FamilyReading]) throws(AMQPError) {
+    search.chooseQueues(
+      among: settings.purge.includesRelatedQueues ? families : families.map { FamilyReading(work: $0.work) })
+    // Nothing is removed, because the queue that cannot be searched may have the task that an abbreviation means.
+    if let error = search.queues.compactMap(\.reading.error).first { throw error }
   }
 
   private var resolvedSources: [QueueBrowser.Options] {
@@ -78,19 +64,14 @@ struct FilteredPurge {
   /// Resolves the IDs, and returns the number of chosen tasks in each source; no task is held afterwards.
   private func countChosenTasks(on connection: inout Connection) throws -> [Int] {
     var idsBySource: [[String?]] = []
-    for var source in sources {
-      source.filter.messageIDs = []
+    for source in sources {
       var ids: [String?] = []
-      let summary = try QueueBrowser.browse(source, on: &connection) { [filter = source.filter] task in
-        idSelection.collectID(of: task)
-        if filter.includes(task.message) { ids.append(task.message.properties.messageID) }
-      }
+      let summary = try search.look(source, on: &connection) { ids.append($0.message.properties.messageID) }
       idsBySource.append(ids)
-      reportUnseenTasks(summary, of: source)
+      try warnAboutConsumers(summary, of: source.source, on: connection)
     }
     try idSelection.resolveAmongCollectedIDs()
-    let chosenIDs = idSelection.messageIDs
-    return idsBySource.map { ids in ids.count { chosenIDs.isEmpty || $0.map(chosenIDs.contains) == true } }
+    return idsBySource.map { $0.count(where: idSelection.includes) }
   }
 
   /// Prints the chosen tasks below the names of their queues, and returns their number.
@@ -101,14 +82,13 @@ struct FilteredPurge {
     var results: [(queue: String, chosenCount: Int, otherCount: Int)] = []
     for source in resolvedSources {
       var chosenCount = 0
-      let summary = try QueueBrowser.browse(source, on: &connection) { [source] task in
+      let summary = try search.look(source, on: &connection) { task in
         idSelection.record(task, filter: source.filter)
-        guard source.filter.includes(task.message) else { return }
         if !console.isJSON, !console.isQuiet { list.add(task, section: source.source) }
         chosenCount += 1
       }
       results.append((source.source, chosenCount, max(0, summary.keptCount - chosenCount)))
-      reportUnseenTasks(summary, of: source)
+      try warnAboutConsumers(summary, of: source.source, on: connection)
     }
     list.flush()
     bufferedConsole.flush()
@@ -137,7 +117,8 @@ struct FilteredPurge {
       switch exitReason {
       case .complete, .publishFailed:
         printResult(source.source, count: summary.movedCount, otherCount: summary.keptCount)
-        reportUnseenTasks(summary, of: source, mentionsConsumers: !asksFirst)
+        ReadingReport.report(summary, queue: source.source, to: console)
+        if !asksFirst { try warnAboutConsumers(summary, of: source.source, on: browser.sourceConnection) }
       case .stopped(let signal), .killed(let signal):
         console.warning(
           "stopped: removed up to \(NumberFormat.taskCount(removedCount)); chosen tasks may remain")
@@ -168,13 +149,18 @@ struct FilteredPurge {
       json: object, orText: "\(queue): \(count) \(isDryRun ? "would be " : "")removed\(remainder)")
   }
 
-  /// Reports the replacements of a reading, and that the tasks of other consumers were not searched.
-  private func reportUnseenTasks(
-    _ summary: QueueBrowser.Summary, of source: QueueBrowser.Options, mentionsConsumers: Bool = true
-  ) {
-    ReadingReport.report(summary, queue: source.source, to: console)
-    guard mentionsConsumers, summary.otherConsumerCount > 0 else { return }
-    console.warning("tasks of '\(source.source)' that its consumers have received are not searched")
+  /// Says that the tasks of other consumers were not searched, and how to keep workers from starting the chosen tasks.
+  private func warnAboutConsumers(
+    _ summary: QueueBrowser.Summary, of queue: String, on connection: Connection
+  ) throws(AMQPError) {
+    guard summary.otherConsumerCount > 0, !console.isQuiet else { return }
+    let warning = "tasks of '\(queue)' that its consumers have received are not searched"
+    guard !RelatedQueueNames.isRelatedQueue(queue) else { return console.warning(warning) }
+    // A pause cancels the consumers, after which the broker may delete a temporary queue.
+    let declaration = try QueueLifetimeProbe.learnDeclaration(of: queue, on: connection)
+    guard declaration.isComplete, !declaration.queue.isTemporary else { return console.warning(warning) }
+    let pause = settings.connection.suggestedCommand("pause", Quoted.queueArgument(queue))
+    console.warning("\(warning) (to keep workers from starting tasks meanwhile: \(pause) -- workq purge ...)")
   }
 
   /// Names the IDs that were not found, or says that no task matches; `--quiet` hides neither.

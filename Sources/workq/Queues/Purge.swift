@@ -12,7 +12,7 @@ struct Purge {
 
   func run() throws {
     let names = try settings.resolveQueueNames()
-    guard purgeSettings.skipsConfirmation || isDryRun || Self.canPrompt else {
+    guard !purgeSettings.asksFirst || Self.canPrompt else {
       throw Failure(
         .usage,
         message: "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")
@@ -23,11 +23,7 @@ struct Purge {
       let contents = try settings.readRegistry(on: connection, console: console).contents
       let registry = contents?.entries ?? [:]
       DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
-      let registeredNames = settings.queueFamily.registeredNames(
-        in: contents ?? RegistryContents(), includingListedDelays: hasFilter)
-      var reader = QueueStatusReader(
-        families: names.map { family(of: $0, registeredNames: registeredNames[$0] ?? []) })
-      let readingsByFamily = try reader.readFamilies(on: &connection)
+      let readingsByFamily = try readFamilies(of: names, registry: contents, on: &connection)
       // All queues are checked first, so that nothing is removed if one name is misspelt.
       try checkExistence(of: names, readingsByFamily: readingsByFamily, registry: registry)
       if purgeSettings.isConditional {
@@ -37,7 +33,8 @@ struct Purge {
       }
       hasBegun = true
       if hasFilter {
-        try FilteredPurge(settings, readingsByFamily: readingsByFamily).run(on: &connection)
+        var purge = FilteredPurge(settings)
+        try purge.run(readingsByFamily, on: &connection) { try readFamiliesAgain(of: names, on: &$0) }
         if contents == nil { warnAboutUnlistedDelays(to: console) }
         return
       }
@@ -48,20 +45,25 @@ struct Purge {
       ) {
         readings, connection in
         let queue = readings.work
-        var related: [QueueReading] = []
-        for reading in readings.related where !handledNames.contains(reading.member.name) {
-          handledNames.insert(reading.member.name)
-          related.append(reading)
-        }
+        var related = readings.related.filter { !handledNames.contains($0.member.name) }
+        defer { handledNames.formUnion(related.map(\.member.name)) }
         let name = queue.member.name
         let hasRelatedQueues = !readings.related.isEmpty
         if queue.isMissing, !hasRelatedQueues {
           try removeStaleName(name, on: connection, console: console)
           return
         }
-        let isConfirmed = try purgeFamily(of: queue, related: related, on: &connection, console: console)
+        guard try confirm(queue, related: related, at: connection.address.location, console: console) else {
+          return
+        }
+        if purgeSettings.asksFirst, purgeSettings.includesRelatedQueues {
+          related = try readFamiliesAgain(of: [name], on: &connection).flatMap(\.related).filter {
+            !handledNames.contains($0.member.name)
+          }
+        }
+        try purgeFamily(of: queue, related: related, on: &connection, console: console)
         // A running worker creates the queue again.
-        guard isConfirmed, !isDryRun, purgeSettings.deletesQueue, registry[name] != nil,
+        guard !isDryRun, purgeSettings.deletesQueue, registry[name] != nil,
           (queue.status?.consumerCount ?? 0) == 0
         else { return }
         let leavesQueues =
@@ -75,6 +77,24 @@ struct Purge {
   }
 
   // MARK: Choosing the queues
+
+  private func readFamilies(of names: [String], registry: RegistryContents?, on connection: inout Connection)
+    throws(AMQPError) -> [FamilyReading]
+  {
+    let registeredNames = settings.queueFamily.registeredNames(
+      in: registry ?? RegistryContents(), includingListedDelays: hasFilter)
+    var reader = QueueStatusReader(
+      families: names.map { family(of: $0, registeredNames: registeredNames[$0] ?? []) })
+    return try reader.readFamilies(on: &connection)
+  }
+
+  /// Reads the registry and the families after the question, during which a task may have failed into a new queue.
+  private func readFamiliesAgain(of names: [String], on connection: inout Connection) throws(AMQPError)
+    -> [FamilyReading]
+  {
+    let registry = try settings.readRegistry(on: connection, console: settings.output.console).contents
+    return try readFamilies(of: names, registry: registry, on: &connection)
+  }
 
   /// Returns a work queue with its retry, delay and failed queues, as far as their names are known.
   private func family(of name: String, registeredNames: Set<String>) -> QueueFamily {
@@ -92,7 +112,7 @@ struct Purge {
   /// The registry does not prove that, because anybody can add to it, and work queues can share a failed queue.
   private func belongsExclusively(_ member: QueueFamily.Member, to queue: String) -> Bool {
     member.role == .failed
-      ? [RelatedQueueNames(of: queue).failedQueue, settings.queueFamily.failedQueue].contains(member.name)
+      ? settings.queueFamily.isOwnFailedQueue(member.name, of: queue)
       : member.name.hasPrefix("\(queue).")
   }
 
@@ -166,18 +186,23 @@ struct Purge {
 
   // MARK: Removing
 
-  /// Purges or deletes one work queue, and with `--all` its related queues, and returns false if the user declines.
-  private func purgeFamily(
-    of queue: QueueReading, related: [QueueReading], on connection: inout Connection, console: Console
-  ) throws -> Bool {
-    let name = queue.member.name
-    let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
+  /// Says which queues remain, asks if that is needed, and returns whether to go on.
+  private func confirm(_ queue: QueueReading, related: [QueueReading], at location: String, console: Console)
+    throws(AMQPError) -> Bool
+  {
+    let ownQueues = related.filter { belongsExclusively($0.member, to: queue.member.name) }
     if let error = queue.error, !purgeSettings.deletesQueue { throw error }
     if !purgeSettings.includesRelatedQueues { warnAboutRemainingQueues(ownQueues, to: console) }
-    if !purgeSettings.skipsConfirmation, !isDryRun {
-      let prompt = confirmationPrompt(for: queue, related: ownQueues, location: connection.address.location)
-      guard console.promptYesOrNo(prompt) else { return false }
-    }
+    guard purgeSettings.asksFirst else { return true }
+    return console.promptYesOrNo(confirmationPrompt(for: queue, related: ownQueues, location: location))
+  }
+
+  /// Purges or deletes one work queue, and with `--all` its related queues.
+  private func purgeFamily(
+    of queue: QueueReading, related: [QueueReading], on connection: inout Connection, console: Console
+  ) throws {
+    let name = queue.member.name
+    let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
     // The delay queues can dead-letter tasks to the work queue at any time. So the work queue is deleted first, and
     // these tasks find no queue, or it is purged last, and they are removed with the rest.
     if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: connection, console: console) }
@@ -192,7 +217,6 @@ struct Purge {
         "not \(verb)d, because other queues may use it: \(Self.describe(sharedQueues)) "
           + "(to \(verb) it, too, use --failed-queue)")
     }
-    return true
   }
 
   /// Removes the name of a queue of which nothing else is left.
@@ -354,6 +378,9 @@ struct Purge {
       purgeSettings.deletesQueue
       ? "Delete '\(name)' at \(location) with \(tasks) and those that workers hold"
       : "Remove \(tasks) of '\(name)' at \(location)"
+    if settings.queueFamily.namesDelays, !purgeSettings.includesRelatedQueues {
+      return "\(action), but not the delayed tasks (--delay needs --all)?"
+    }
     guard purgeSettings.includesRelatedQueues, !related.isEmpty else { return "\(action)?" }
     return "\(action), and \(Self.describe(related))?"
   }

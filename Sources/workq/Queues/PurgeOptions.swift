@@ -11,6 +11,7 @@ struct PurgeSettings: Equatable {
   /// Whether the queue's retry, delay and failed queues are purged or deleted, too (`--all`).
   var includesRelatedQueues: Bool = false
 
+  var asksFirst: Bool { !skipsConfirmation && !isDryRun }
   /// Whether the queue is deleted only on a condition.
   var isConditional: Bool { ifEmpty || ifUnused }
 }
@@ -45,6 +46,14 @@ extension Purge {
       validate: { (settings) throws(UsageError) in
         // An unset variable in a script must not look like a task that is already gone.
         try throwUsageError(if: settings.filter.messageIDs.contains(""), reason: "--id: the id is empty")
+        // Wrappers override --queue, so the last one counts. The parser would only tell a terminal.
+        guard settings.operands.isEmpty, let queue = settings.connection.queue,
+          settings.replacedQueues.contains(where: { $0 != queue })
+        else { return }
+        settings.replacedQueues = []
+        settings.warnings.append(
+          "--queue was given twice; using the last one, '\(queue)' (to purge several queues, name them without --queue)"
+        )
       },
       run: { try Purge(settings: $0).run() })
   }
@@ -77,7 +86,9 @@ extension Purge {
           needs: ["delete"]
         ) { $0.purge.ifUnused = true },
         .flag(
-          "all", common: true, summary: "Include its retry, delay and failed queues",
+          "all", common: true, summary: "Also retries, parked tasks, and those of --delay",
+          details:
+            "A filter searches all delayed tasks. Without a filter, only the delays of --delay are covered.",
           excludes: ["if-empty": "--all deletes tasks that wait"]
         ) { $0.purge.includesRelatedQueues = true },
       ])

@@ -14,6 +14,8 @@ struct QueueFamilySettings: Equatable {
   /// The value of `--failed-queue`, or nil for the work queue's name with ".failed".
   private(set) var failedQueue: String?
 
+  /// Whether `--delay` was given.
+  var namesDelays: Bool { includesListedDelays || !delays.isEmpty }
   /// The workers' delay before the first retry.
   var retryDelay: Duration { retryPolicy.initialDelay }
 
@@ -37,6 +39,11 @@ struct QueueFamilySettings: Equatable {
     return QueueFamily(
       workQueue: queue, retryDelays: policy.possibleDelays, delays: delays, failedQueue: failedQueue,
       registeredNames: includedNames, now: WallClock.secondsSince1970)
+  }
+
+  /// Returns whether a failed queue belongs to a work queue by its name or by `--failed-queue`, not only by the registry.
+  func isOwnFailedQueue(_ name: String, of workQueue: String) -> Bool {
+    name == failedQueue || name == RelatedQueueNames(of: workQueue).failedQueue
   }
 
   /// Warns if `--failed-queue` names a missing queue, because the name may be misspelt.

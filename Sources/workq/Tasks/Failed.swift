@@ -25,10 +25,10 @@ struct Failed {
       var parkedCounts: [String: Int] = [:]
       var retryCount = 0
       func browseSources(withRole role: QueueFamily.Role) throws -> Failure? {
-        let matchingSources = search.sources.filter { $0.member.role == role }
+        let matchingSources = search.sources.filter { $0.role == role }
         return try settings.forEachContinuingOnFailure(matchingSources, on: &connection, console: console) {
           source, connection in
-          if let error = source.error { throw error }
+          if let error = source.reading.error { throw error }
           var summary = summariesByWorkQueue[source.workQueue] ?? FailureSummary()
           let count = try browse(
             source, summary: &summary, list: &list, on: &connection, console: bufferedConsole)
@@ -36,7 +36,7 @@ struct Failed {
           if role == .retry {
             retryCount += count
           } else if count > 0 {
-            parkedCounts[source.member.name, default: 0] += count
+            parkedCounts[source.name, default: 0] += count
           }
         }
       }
@@ -69,14 +69,14 @@ struct Failed {
 
   /// Adds the failed tasks of one source to the summary or the list, or prints them as JSON, and returns their number.
   private func browse(
-    _ source: FailedTaskSource, summary: inout FailureSummary, list: inout TaskList,
+    _ source: SearchedQueue, summary: inout FailureSummary, list: inout TaskList,
     on connection: inout Connection,
     console bufferedConsole: Console
   ) throws -> Int {
-    let member = source.member
+    let member = source.reading.member
     var matchingCount = 0
     var otherCount = 0
-    let result = try QueueBrowser.browse(source.browserOptions, on: &connection) { task in
+    let result = try QueueBrowser.browse(source.browserOptions(for: .look()), on: &connection) { task in
       guard source.filter.includes(task.message) else {
         otherCount += 1
         return

@@ -1,11 +1,14 @@
 internal import AMQP
 internal import WorkQueue
 
-/// The tasks that the `--id` options of `move`, `retry` and `purge` select.
+/// The tasks that the `--id` options of a subcommand select.
 ///
 /// An abbreviated UUID is looked up before any task moves, because only a scan of all sources shows that it is unique.
 final class IDSelection {
   private let typedIDs: [TypedID]
+  private let typedTexts: Set<String>
+  /// The IDs that may be abbreviations, by their first characters.
+  private var abbreviations: [Substring: [TypedID]] = [:]
   /// The whole message ID for each abbreviation that `resolveAbbreviations(in:on:console:)` has found.
   private var resolvedIDs: [TypedID: String] = [:]
   /// The selected IDs that a move has found in a source.
@@ -17,8 +20,11 @@ final class IDSelection {
 
   init(_ typedIDs: Set<String>) {
     self.typedIDs = typedIDs.sorted().map(TypedID.init)
+    typedTexts = typedIDs
     for id in self.typedIDs where id.mayBeAbbreviation {
-      similarIDs[id.text.prefix(TypedID.minAbbreviationLength)] = []
+      let beginning = id.text.prefix(TypedID.minAbbreviationLength)
+      similarIDs[beginning] = []
+      abbreviations[beginning, default: []].append(id)
     }
   }
 
@@ -26,6 +32,14 @@ final class IDSelection {
   var messageIDs: Set<String> { Set(typedIDs.map(messageID)) }
 
   private func messageID(for typedID: TypedID) -> String { resolvedIDs[typedID] ?? typedID.text }
+
+  /// Returns whether the user may mean a task with this ID, which is true of every task without `--id`.
+  func includes(_ id: String?) -> Bool {
+    guard !typedIDs.isEmpty else { return true }
+    guard let id else { return false }
+    let candidates = abbreviations[id.prefix(TypedID.minAbbreviationLength)] ?? []
+    return typedTexts.contains(id) || candidates.contains { $0.matches(id) && (resolvedIDs[$0] ?? id) == id }
+  }
 
   /// Whether any ID may be an abbreviation, which only a scan of all sources can resolve.
   var hasAbbreviations: Bool { !similarIDs.isEmpty }

@@ -146,29 +146,25 @@ struct Wait {
       if readyCount == 0 || name == RelatedQueueNames(of: workload.workQueue).failedQueue {
         parkedCount += readyCount
       } else {
-        parkedCount += try countTasks(from: workload.workQueue, inSharedQueue: name, readyCount: readyCount)
+        parkedCount += try countTasks(
+          in: SearchedQueue(reading, of: workload.workQueue, settings: settings), readyCount: readyCount)
       }
     }
     return parkedCount
   }
 
-  private func countTasks(from workQueue: String, inSharedQueue failedQueue: String, readyCount: Int) throws
-    -> Int
-  {
-    var filter = TaskFilter()
-    filter.workQueue = workQueue
-    filter.includesUnknownOrigin = failedQueue == settings.queueFamily.failedQueue
+  private func countTasks(in failedQueue: SearchedQueue, readyCount: Int) throws -> Int {
     var count = 0
     try settings.withConnection(for: "wait", by: deadline) { connection, console in
       count = 0
-      let options = QueueBrowser.Options(.look(), from: failedQueue, isFailedQueue: true)
+      let options = failedQueue.browserOptions(for: .look())
       let summary = try QueueBrowser.browse(options, on: &connection) { task in
-        if filter.includes(task.message) { count += 1 }
+        if options.filter.includes(task.message) { count += 1 }
       }
-      ReadingReport.report(summary, queue: failedQueue, to: console)
+      ReadingReport.report(summary, queue: failedQueue.name, to: console)
       guard count > 0 || summary.visitedCount >= readyCount else {
         throw AMQPError(
-          .unavailable, operation: "count the parked tasks in '\(failedQueue)'",
+          .unavailable, operation: "count the parked tasks in '\(failedQueue.name)'",
           detail: "somebody else reads the queue, too")
       }
     }

@@ -97,13 +97,58 @@ import Testing
     try expectWaiting(in: "mail", at: host.broker, equals: 2)
   }
 
-  @Test func `a shared failed queue keeps the tasks of other work queues`() throws {
+  @Test(arguments: ["bad", "mail.failed"])
+  func `a shared failed queue keeps the tasks of other work queues`(failedQueue: String) throws {
     for queue in ["mail", "post"] {
       try publish(["bob's \(queue)"], to: queue, at: host.broker)
-      _ = try worker(queue, ["--drain", "--failed-queue", "bad"], script: "exit 65").at(host.broker).run()
+      _ = try worker(queue, ["--drain", "--failed-queue", failedQueue], script: "exit 65").at(host.broker)
+        .run()
     }
     try host.workq("purge", "mail", "--all", "--grep", "bob", "-f").succeed()
-    try expect(tasks(in: "bad"), equals: ["bob's post"])
+    try expect(tasks(in: failedQueue), equals: ["bob's post"])
+  }
+
+  @Test(arguments: [["--grep", "bob"], []])
+  func `a task that fails during the question is removed, too`(filter: [String]) throws {
+    try publish(["bob"], to: "mail", at: host.broker)
+    let purge = try Program.workq(["purge", "mail", "--all"] + filter).at(host.broker).inTerminal().start()
+    try purge.waitForOutput("[y/N]")
+    try worker("mail", ["--drain", "--retry-delay", "1h"], script: "exit 1").at(host.broker).succeed()
+    try purge.type("y\n")
+    try expect(purge.end().status, equals: 0)
+    try expect(tasks(in: retries), equals: [])
+  }
+
+  @Test(arguments: ["--durable", "--auto-delete", "--expires=1h"])
+  func `the warning about consumers suggests a pause only for a lasting queue`(property: String) throws {
+    try host.workq("declare", "mail", property).succeed()
+    try publish(["ann", "bob"], to: "mail", at: host.broker)
+    let running = try worker("mail", ["-v", "--grace", "0s"], script: "exec sleep 600").at(host.broker)
+      .start()
+    try running.waitForStart(of: 1)
+    let warning = try host.workq("purge", "mail", "--grep", "bob", "-f").succeed().error
+    #expect(warning.contains("that its consumers have received are not searched"))
+    #expect(warning.contains("workq pause mail -- workq purge ...") == (property == "--durable"))
+    running.signal(SIGTERM)
+    try expect(running.end().status, equals: 0)
+  }
+
+  @Test func `--delay without --all says that the delayed tasks stay`() throws {
+    try host.workq("publish", "-q", "mail", "--delay", "7h", "bob").succeed()
+    let filtered = try host.workq("purge", "mail", "--delay", "7h", "--grep", "bob", "-f").succeed()
+    #expect(filtered.error.contains("--delay has no effect without --all"))
+    let purge = try host.workq("purge", "mail", "--delay", "7h").inTerminal().start()
+    try purge.waitForOutput("but not the delayed tasks (--delay needs --all)? [y/N]")
+    try purge.type("y\n")
+    try expect(purge.end().status, equals: 0)
+    try expect(tasks(in: delays), equals: ["bob"])
+  }
+
+  @Test func `a script is told that only its last --queue is purged`() throws {
+    for queue in ["mail", "post"] { try publish(["bob"], to: queue, at: host.broker) }
+    let result = try host.workq("purge", "-q", "mail", "-q", "post", "-f").succeed()
+    #expect(result.output == "post: 1 removed\n")
+    #expect(result.error.contains("--queue was given twice; using the last one, 'post'"))
   }
 
   @Test(.long) func `publish --wait learns that its task is gone`() throws {

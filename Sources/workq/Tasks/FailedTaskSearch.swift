@@ -1,30 +1,15 @@
 internal import AMQP
 internal import WorkQueue
 
-/// A retry queue or a failed queue, with the filter that selects the failed tasks of one work queue in it.
-struct FailedTaskSource {
+/// Where failed tasks may be, and where the search for them has looked.
+struct FailedTaskSearch {
   /// The subcommands that read failed tasks, with their names on the command line.
   enum Reader: String {
     case failed
     case retry
   }
 
-  let workQueue: String
-  /// The queue that holds the tasks.
-  let member: QueueFamily.Member
-  /// The reason why the queue's tasks cannot be counted at present, if there is one.
-  let error: AMQPError?
-  let filter: TaskFilter
-
-  /// The options with which a browser visits all tasks of the queue.
-  var browserOptions: QueueBrowser.Options {
-    QueueBrowser.Options(.look(), from: member.name, isFailedQueue: member.role == .failed)
-  }
-}
-
-/// Where failed tasks may be, and where the search for them has looked.
-struct FailedTaskSearch {
-  var sources: [FailedTaskSource] = []
+  var sources: [SearchedQueue] = []
   /// The work queues that exist, or have a related queue that does.
   var existingWorkQueues: [String] = []
   /// The work queues that were not named, and whose failed queues the user may not inspect.
@@ -45,7 +30,7 @@ extension Settings {
   /// - Throws: A failure if the name of the work queue seems to be misspelt, or is the name of a failed queue.
   func findFailedTaskSources(
     in families: [QueueFamily], on connection: inout Connection, console: Console,
-    subcommand: FailedTaskSource.Reader
+    subcommand: FailedTaskSearch.Reader
   ) throws -> FailedTaskSearch {
     try queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
     var reader = QueueStatusReader(families: families, reportsAccessErrors: true)
@@ -67,9 +52,6 @@ extension Settings {
       } else if !readings.all.allSatisfy(\.isMissing) {
         search.existingWorkQueues.append(family.workQueue)
       }
-      var filter = filter
-      // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.
-      filter.workQueue = hasOnlyFailedQueueName && subcommand == .failed ? nil : family.workQueue
       for reading in readings.related.reversed() {
         let member = reading.member
         guard reading.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
@@ -77,19 +59,17 @@ extension Settings {
         // A forbidden retry queue whose name is a guess may not exist at all.
         let isGuessed = member.role == .retry && !family.knownNames.contains(member.name)
         if reading.error?.kind == .accessRefused, isGuessed { continue }
-        // A task that does not name its work queue is included only in queues that certainly belong to this family. Any
-        // other dead-letter queue may be a work queue, too, and have tasks of its own.
-        let failedQueues = [queueFamily.failedQueue, RelatedQueueNames(of: family.workQueue).failedQueue]
-        filter.includesUnknownOrigin = member.role == .retry || failedQueues.contains(member.name)
-        search.sources.append(
-          FailedTaskSource(workQueue: family.workQueue, member: member, error: reading.error, filter: filter))
+        var source = SearchedQueue(reading, of: family.workQueue, settings: self)
+        // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.
+        if hasOnlyFailedQueueName, subcommand == .failed { source.filter.workQueue = nil }
+        search.sources.append(source)
       }
     }
     return search
   }
 
   private func missingQueueFailure(
-    _ queue: String, at location: String, subcommand: FailedTaskSource.Reader
+    _ queue: String, at location: String, subcommand: FailedTaskSearch.Reader
   ) -> Failure {
     let failedQueue = RelatedQueueNames(of: queue).failedQueue
     guard let workQueue = RelatedQueueNames.workQueue(ofFailedQueue: queue) else {

@@ -1,0 +1,52 @@
+internal import AMQP
+internal import WorkQueue
+
+/// Finds the tasks that `--id`, `--grep` and `--match` choose in the queues of some families.
+struct TaskSearch {
+  let idSelection: IDSelection
+  /// The queues to search, in the order in which tasks pass through them, so that a task that becomes due is not missed.
+  private(set) var queues: [SearchedQueue] = []
+  private let settings: Settings
+
+  init(_ settings: Settings) {
+    self.settings = settings
+    idSelection = IDSelection(settings.filter.messageIDs)
+  }
+
+  /// Sets `queues` to the existing work queues, and to those of their related queues that may hold tasks.
+  mutating func chooseQueues(among families: [FamilyReading]) {
+    queues = []
+    for family in families {
+      let related = family.related.filter(\.mayHoldTasks)
+      let ordered =
+        related.filter { $0.member.role != .failed } + [family.work]
+        + related.filter { $0.member.role == .failed }
+      for reading in ordered where !reading.isMissing {
+        let queue = SearchedQueue(reading, of: family.workQueue, settings: settings)
+        // A shared failed queue is searched once for each work queue, unless the user has named it, too.
+        let isCovered = queues.contains {
+          $0.name == queue.name && ($0.role == .work || $0.filter == queue.filter)
+        }
+        if !isCovered { queues.append(queue) }
+      }
+    }
+  }
+
+  /// Visits the chosen tasks of a queue, and leaves all tasks where they are.
+  ///
+  /// An abbreviated ID that is not resolved yet chooses each task whose ID begins with it.
+  func look(_ options: QueueBrowser.Options, on connection: inout Connection, visit: (Delivery) -> Void)
+    throws(AMQPError) -> QueueBrowser.Summary
+  {
+    var filter = options.filter
+    filter.messageIDs = []
+    let summary = try QueueBrowser.browse(options, on: &connection) { task in
+      idSelection.collectID(of: task)
+      if idSelection.includes(task.message.properties.messageID), filter.includes(task.message) {
+        visit(task)
+      }
+    }
+    ReadingReport.report(summary, queue: options.source, to: settings.output.console)
+    return summary
+  }
+}
