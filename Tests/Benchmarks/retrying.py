@@ -1,14 +1,19 @@
-"""What `workq retry` is measured at."""
+"""What `workq retry` and `workq peek` are measured at."""
 
+import time
 from collections.abc import Callable
 
 from contest import Claim, Contest
-from stage import Queue, run, workq
+from stage import BUILD, Failed, Queue, peak_memory, run, workq
 
 
 def contests(scaled: Callable[[int], int]) -> dict[str, Callable[[], Contest]]:
     """By key; each is made, with its queues, when its turn has come."""
-    return {"choose": lambda: choosing(scaled(4_000) * 10)}
+    return {
+        "choose": lambda: choosing(scaled(4_000) * 10),
+        "search": lambda: searching(scaled(100_000)),
+        "list": lambda: listing(scaled(100) * 10, scaled(100_000) * 10),  # last, because its tasks stay in the broker
+    }
 
 
 def choosing(count: int) -> Contest:
@@ -30,6 +35,60 @@ def choosing(count: int) -> Contest:
     return Contest(
         {"tenth": rate(count // 10, "--grep", "0x"), "all": rate(count)},
         [Claim(what, "tenth", "all", at_least=1, unit="/s")],
+        times=0.5,
+        warms_up=False,
+    )
+
+
+def expect_rows(count: int) -> None:
+    """Fails unless the last table has so many tasks, whose bodies end with a quotation mark."""
+    found = (BUILD / "table").read_text().count("'\n")
+    if found != count:
+        raise Failed(f"the table has {found} tasks instead of {count}")
+
+
+def listing(few: int, many: int) -> Contest:
+    """The time of `peek --all`, which reads only the head of a queue."""
+
+    def milliseconds(count: int) -> Callable[[], float]:
+        queue = Queue(f"list-{count}")
+        queue.fill(count)
+
+        def turn() -> float:
+            result = run(workq("peek", queue.name, "--all"), stdout=BUILD / "table")
+            expect_rows(10)
+            queue.has(count)
+            return result.seconds * 1000
+
+        return turn
+
+    what = f"peek --all on {many:,} waiting tasks / on {few:,}"
+    return Contest({"many": milliseconds(many), "few": milliseconds(few)}, [Claim(what, "many", "few", at_most=1.5)])
+
+
+def searching(count: int) -> Contest:
+    """The time and memory of a search for the last task, beside the dry run of a purge with the same filter."""
+    queue = Queue("search")
+
+    def figures(*words: str) -> Callable[[], dict[str, float]]:
+        def turn() -> dict[str, float]:
+            queue.fill(count)
+            started = time.perf_counter()
+            memory = peak_memory(workq(*words, queue.name, "--all", "--grep", f"{count - 1:016d}"), stdout=BUILD / "table")
+            seconds = time.perf_counter() - started
+            expect_rows(1)
+            queue.has(count)
+            return {"time": seconds * 1000, "memory": memory}
+
+        return turn
+
+    what = f"peek --all --grep among {count:,} tasks"
+    return Contest(
+        {"peek": figures("peek"), "purge": figures("purge", "--dry-run")},
+        [
+            Claim(f"{what} / purge --dry-run", "peek.time", "purge.time", at_most=1),
+            Claim(f"{what}: memory", "peek.memory", at_most=30, unit="MB"),
+        ],
         times=0.5,
         warms_up=False,
     )

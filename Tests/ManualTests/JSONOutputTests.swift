@@ -80,6 +80,7 @@ import Testing
     Line(0, "work -q QUEUE --drain --fake --dot 0", before: publish),
     Line(0, "work -q QUEUE --drain --retry-delay 1h -- ls /nonexistent", before: publish),
     Line(0, "peek QUEUE", before: publish),
+    Line(0, "peek QUEUE --all --delay 1h", before: "publish -q QUEUE --delay 1h task"),
     Line(0, "move QUEUE QUEUE.to", before: publish, "declare QUEUE.to"),
     Line(0, "declare QUEUE --type quorum --dead-letter"),
     Line(0, "purge --force --delete QUEUE", before: publish),

@@ -178,6 +178,12 @@ package struct ControlTaskInfo: Equatable, Sendable {
   /// The `BodyExcerpt` of a body that fills `bodyPrefix`; always nil up to workq 2.0.
   package var bodyExcerpt: String?
 
+  /// Whether `bodyPrefix` is the body itself, which is not cut, and has neither a hidden password nor replaced bytes.
+  package var hasWholeBody: Bool {
+    bodyExcerpt == nil && bodyPrefix.utf8.count < Self.maxBodyPartLength && !bodyPrefix.contains(":xxx@")
+      && !bodyPrefix.unicodeScalars.contains("\u{fffd}")
+  }
+
   package init() {}
 
   fileprivate init?(json values: JSONValue) {

@@ -177,7 +177,8 @@ struct DefaultQueueAdvice {
     case .pause: return "for them: \(Pause(settings: settings).suggestedCommand(for: queues))"
     }
     // A suggested `retry` without the user's filters would retry all tasks.
-    guard settings.move == MoveSettings(), settings.filter == TaskFilter() else {
+    guard settings.move == MoveSettings(), settings.filter == TaskFilter(), !settings.peek.includesAllStates
+    else {
       return "for them, add \(arguments) to this command"
     }
     return "for them: \(settings.connection.suggestedCommand(reader.rawValue, arguments))"

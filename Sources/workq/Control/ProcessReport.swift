@@ -221,10 +221,13 @@ struct ProcessReport: WatchReport {
 
 extension ControlTaskInfo {
   /// Returns the task's body as `TaskName` shortens it.
-  func name(width: Int) -> String {
+  func name(width: Int) -> String { TaskName.plain(knownBody, width: width) }
+
+  /// The body, with an ellipsis for each part that the worker has left out.
+  var knownBody: [UInt8] {
     // A worker of workq 2.0 sends only the beginning of a long body, whose end must not pass for the body's end.
     let mayBeCut = bodyPrefix.utf8.count >= Self.maxBodyPartLength
-    return TaskName.plain(Array((bodyExcerpt ?? bodyPrefix + (mayBeCut ? "…" : "")).utf8), width: width)
+    return Array((bodyExcerpt ?? bodyPrefix + (mayBeCut ? "…" : "")).utf8)
   }
 }
 

@@ -57,6 +57,8 @@ enum JSONKey: String, CaseIterable {
   case done
   /// Tasks that were dropped.
   case dropped
+  /// When a retry or a delayed task moves to its work queue.
+  case due
   /// Why something failed.
   case error
   /// The line of stderr that says why the command has failed.
@@ -142,7 +144,7 @@ enum JSONKey: String, CaseIterable {
   case signal
   /// Tasks that have ended and will be redelivered.
   case stale
-  /// State of a task: waiting, running, stale, parked, done or redelivered.
+  /// State of a task: waiting, running, scheduled, delayed, stale, parked, done or redelivered.
   case state
   /// What the command wrote to stderr.
   case stderr

@@ -166,16 +166,17 @@ struct FilteredPurge {
   /// Names the IDs that were not found, or says that no task matches; `--quiet` hides neither.
   private func reportUnmatchedFilter(chosenCount: Int) {
     let places = sources.isEmpty ? "these queues" : Quoted.names(sources.map(\.source))
-    let remedies =
-      settings.purge.includesRelatedQueues
-      ? [] : ["to search retries, delayed and parked tasks, too, add --all"]
+    var remedies = [settings.overviewRemedy(for: search.queues.first?.workQueue ?? "QUEUE")]
+    if !settings.purge.includesRelatedQueues {
+      remedies.insert("to search retries, delayed and parked tasks, too, add --all", at: 0)
+    }
     if !settings.filter.messageIDs.isEmpty {
       idSelection.warnAboutUnmatchedIDs(
         in: places, filter: settings.filter,
         remedies: remedies + ["to stop a running task, use workq cancel"],
         console: console)
     } else if chosenCount == 0 {
-      console.alwaysWarn("no task in \(places) matches" + remedies.map { " (\($0))" }.joined())
+      console.alwaysWarn("no task in \(places) matches" + idSelection.advice(with: remedies))
     }
   }
 }

@@ -39,13 +39,12 @@ extension Purge {
         """,
       optionGroups: {
         [
-          optionGroup, OptionGroup(title: "Choosing tasks", options: TaskFilter.options),
+          optionGroup, TaskFilter.optionGroup,
           QueueFamilySettings.optionGroup,
         ]
       },
       validate: { (settings) throws(UsageError) in
-        // An unset variable in a script must not look like a task that is already gone.
-        try throwUsageError(if: settings.filter.messageIDs.contains(""), reason: "--id: the id is empty")
+        try settings.filter.validateIDs()
         // Wrappers override --queue, so the last one counts. The parser would only tell a terminal.
         guard settings.operands.isEmpty, let queue = settings.connection.queue,
           settings.replacedQueues.contains(where: { $0 != queue })

@@ -20,7 +20,9 @@ struct Failed {
       let families = selection.families.map { $0.filtered(byRoles: .work, .retry, .failed) }
       let search = try settings.findFailedTaskSources(
         in: families, on: &connection, console: console, subcommand: .failed)
-      var list = TaskList(printLine: bufferedConsole.print)
+      var list = TaskList(
+        layout: Terminal.stdoutWidth == nil ? TaskList.usualLayout : TaskList.layoutWithState,
+        printLine: bufferedConsole.print)
       var summariesByWorkQueue: [String: FailureSummary] = [:]
       var parkedCounts: [String: Int] = [:]
       var retryCount = 0
@@ -86,7 +88,8 @@ struct Failed {
       } else if output.isJSON {
         bufferedConsole.print(PeekReport.json(task, queue: member.name))
       } else {
-        list.add(task, section: settings.targetsAllQueues ? member.name : nil)
+        list.add(
+          task, state: ListedState(member.role), section: settings.targetsAllQueues ? member.name : nil)
       }
       matchingCount += 1
     }

@@ -57,7 +57,7 @@ extension FailureSummary {
 
   private static func sampleLines(of group: Group, width: Int?) -> [String] {
     let lines = group.samples.map { sample in
-      TaskPreview(sample.task, maxBodyWidth: width ?? maxSampleBodyWidth).text(width: width)
+      TaskPreview(sample.task.message, maxBodyWidth: width ?? maxSampleBodyWidth).text(width: width)
     }
     return group.hasOtherErrorLines ? lines + ["and other messages (to see all, add --list)"] : lines
   }

@@ -82,13 +82,28 @@ final class IDSelection {
     if filter.includes(task.message) { foundIDs.insert(id) }
   }
 
+  /// Records a task that a search has shown without resolving the abbreviations.
+  func recordShownTask(id: String?) {
+    guard let id, !typedIDs.isEmpty else { return }
+    let candidates = abbreviations[id.prefix(TypedID.minAbbreviationLength)] ?? []
+    foundIDs.formUnion([id] + candidates.filter { $0.matches(id) }.map(\.text))
+  }
+
+  private var unmatchedIDs: [TypedID] { typedIDs.filter { !foundIDs.contains(messageID(for: $0)) } }
+
+  /// Returns the remedies in parentheses for the end of a message, and before them one for an ID that is too short.
+  func advice(with remedies: [String]) -> String {
+    let isTooShort = unmatchedIDs.contains(where: \.isTooShort)
+    let all = (isTooShort ? ["give at least eight characters of a random id"] : []) + remedies
+    return all.isEmpty ? "" : " (\(all.joined(separator: "; ")))"
+  }
+
   /// Names the IDs that have selected no task in `sources`; call this only if all tasks were visited.
   ///
   /// `--quiet` does not hide the warning, because the exit code is 0 although a task was not moved.
   func warnAboutUnmatchedIDs(
     in sources: String, filter: TaskFilter, remedies: [String] = [], console: Console
   ) {
-    let unmatchedIDs = typedIDs.filter { !foundIDs.contains(messageID(for: $0)) }
     guard !unmatchedIDs.isEmpty else { return }
     var conditions: [String] = []
     if !filter.requiredHeaders.isEmpty { conditions.append("these headers") }
@@ -96,11 +111,8 @@ final class IDSelection {
     let subject: String =
       conditions.isEmpty ? "no task" : "no task with \(conditions.joined(separator: " and "))"
     let noun = unmatchedIDs.count == 1 ? "id" : "ids"
-    let isTooShort = unmatchedIDs.contains(where: \.isTooShort)
-    let remedies = (isTooShort ? ["give at least eight characters of a random id"] : []) + remedies
-    let advice = remedies.isEmpty ? "" : " (\(remedies.joined(separator: "; ")))"
     let names = Quoted.names(unmatchedIDs.map(\.text), limit: .max)
-    console.alwaysWarn("\(subject) in \(sources) has the \(noun) \(names)\(advice)")
+    console.alwaysWarn("\(subject) in \(sources) has the \(noun) \(names)\(advice(with: remedies))")
   }
 }
 

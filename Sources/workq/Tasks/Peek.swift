@@ -3,15 +3,24 @@ internal import WorkQueue
 
 /// The options of `workq peek`.
 struct PeekSettings: Equatable {
-  var maxCount: Int = 10
+  private static let defaultCount: Int = 10
+
+  /// The value of `--count`, which is `Int.max` for "all".
+  var maxCount: Int?
   /// Whether only the body of the first task is written, byte for byte (`--raw`).
   var isRaw: Bool = false
+  /// Whether running, scheduled, delayed and parked tasks are shown, too (`--all`).
+  var includesAllStates: Bool = false
+
+  /// Returns the highest number of tasks to show, which with `--all` applies to each state.
+  func shownCount(hasFilter: Bool) -> Int { isRaw ? 1 : maxCount ?? (hasFilter ? .max : Self.defaultCount) }
 }
 
 /// `workq peek`: shows the ready tasks of a queue, and requeues them.
 struct Peek {
   let settings: Settings
   private var peekSettings: PeekSettings { settings.peek }
+  private var console: Console { settings.output.console }
 
   func run() throws {
     guard let queue = try settings.resolveQueueNames().first else { return }
@@ -21,52 +30,85 @@ struct Peek {
       connection, console in
       bufferedConsole = console.buffered()
       DefaultQueueAdvice(settings, for: .peek).report(near: connection)
-      let options = QueueBrowser.Options(
-        .look(maxCount: peekSettings.isRaw ? 1 : peekSettings.maxCount), from: queue)
-      var shownCount = 0
-      var rawBody: [UInt8]?
-      var list = TaskList(printLine: bufferedConsole.print)
-      let summary = try QueueBrowser.browse(options, on: &connection) { task in
-        shownCount += 1
-        if peekSettings.isRaw {
-          rawBody = task.message.body
-        } else if settings.output.isJSON {
-          bufferedConsole.print(PeekReport.json(task, queue: queue))
-        } else if settings.listsTasks {
-          list.add(task)
-        } else {
-          if shownCount > 1 { bufferedConsole.print("") }
-          PeekReport.lines(task, number: shownCount).forEach(bufferedConsole.print)
-        }
-      }
-      list.flush()
-      ReadingReport.report(summary, queue: queue, to: console)
-      bufferedConsole.flush()
-      if peekSettings.isRaw {
-        guard let rawBody else {
-          throw Failure(
-            .temporaryFailure, message: "\(connection.address.location): no task waits in '\(queue)'")
-        }
-        console.print(bytes: rawBody)
-        return
-      }
-      if shownCount == 0 { console.warning("no task waits in '\(queue)'") }
-      // If fewer tasks than --count were shown, workers have taken the rest meanwhile, so the hint would not help.
-      if summary.initialReadyCount > shownCount, shownCount == peekSettings.maxCount {
-        let readyCount = NumberFormat.grouped(summary.initialReadyCount)
-        console.warning("showed \(shownCount) of \(readyCount) waiting tasks (for more, use --count)")
+      if peekSettings.includesAllStates {
+        var overview = TaskOverview(settings, of: queue, printingTo: bufferedConsole)
+        try overview.run(on: &connection)
+      } else {
+        try showTasks(of: queue, on: &connection, to: bufferedConsole)
       }
     }
+  }
+
+  private func showTasks(of queue: String, on connection: inout Connection, to bufferedConsole: Console)
+    throws
+  {
+    let hasFilter = !settings.filter.includesAll
+    let maxCount = peekSettings.shownCount(hasFilter: hasFilter)
+    var options = QueueBrowser.Options(.look(maxCount: hasFilter ? .max : maxCount), from: queue)
+    options.filter = settings.filter
+    let search = TaskSearch(settings)
+    var chosenCount = 0
+    var rawBody: [UInt8]?
+    var list = TaskList(printLine: bufferedConsole.print)
+    let summary = try search.look(options, on: &connection) { task in
+      search.idSelection.recordShownTask(id: task.message.properties.messageID)
+      chosenCount += 1
+      guard chosenCount <= maxCount else { return }
+      if peekSettings.isRaw {
+        rawBody = task.message.body
+      } else if settings.output.isJSON {
+        bufferedConsole.print(PeekReport.json(task, queue: queue))
+      } else if settings.listsTasks {
+        list.add(task)
+      } else {
+        if chosenCount > 1 { bufferedConsole.print("") }
+        PeekReport.lines(task, number: chosenCount).forEach(bufferedConsole.print)
+      }
+    }
+    list.flush()
+    bufferedConsole.flush()
+    if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
+    if peekSettings.isRaw {
+      guard let rawBody else {
+        throw Failure(
+          .temporaryFailure, message: "\(connection.address.location): no task waits in '\(queue)'")
+      }
+      return console.print(bytes: rawBody)
+    }
+    if chosenCount == 0 { console.warning("no task waits in '\(queue)'") }
+    // If fewer tasks than --count were shown, workers have taken the rest meanwhile, so the hint would not help.
+    let totalCount = hasFilter ? chosenCount : summary.initialReadyCount
+    guard totalCount > maxCount, chosenCount >= maxCount else { return }
+    let tasks = "\(NumberFormat.grouped(totalCount)) \(hasFilter ? "matching" : "waiting") tasks"
+    console.warning("showed \(maxCount) of \(tasks) (for more, use --count)")
+  }
+
+  /// Throws if no task matches, and otherwise names the IDs that were not found.
+  private func reportUnmatchedFilter(_ idSelection: IDSelection, chosenCount: Int, in queue: String)
+    throws(Failure)
+  {
+    let remedies =
+      RelatedQueueNames.isRelatedQueue(queue)
+      ? [] : ["to search running, scheduled, delayed and parked tasks, too, add --all"]
+    guard chosenCount > 0 else {
+      throw Failure(
+        .tasksFailed, message: "no task that waits in '\(queue)' matches\(idSelection.advice(with: remedies))"
+      )
+    }
+    idSelection.warnAboutUnmatchedIDs(
+      in: "'\(queue)'", filter: settings.filter, remedies: remedies, console: console)
   }
 }
 
 extension Peek {
   static var subcommand: Subcommand {
     Subcommand(
-      name: "peek", summary: "Show waiting tasks without taking them", operands: .list("queue", atMost: 1),
+      name: "peek", summary: "Show or search tasks without taking them", operands: .list("queue", atMost: 1),
       examples: """
+        $ workq peek mail --all                     tasks in every state, and when due
+        $ workq peek mail --all --grep bob          where is this task?
         $ workq peek task_queue.failed              why tasks were parked
-        $ workq peek -c 1000 --json | jq .body
+        $ workq peek -c all --json | jq .body
         $ workq peek -c 100 --list                  a line for each task
         $ workq peek --raw > task                   the next task's body, byte for byte
         """,
@@ -74,12 +116,20 @@ extension Peek {
         workq prints the first waiting tasks of a queue: properties, headers, the start of the body, and why \
         a task failed. To read the tasks, it receives them and requeues them in the same order, so workers \
         see them as redelivered.
+        With --all, it prints a line for each task that is running, waiting, scheduled for retry, delayed or \
+        parked. --id, --grep and --match search whole queues; if no task matches, the exit code is 1.
         Up to RabbitMQ 4.2, a quorum queue counts this as a failed delivery. workq replaces tasks with \
         copies before a delivery limit drops them, so the user must be permitted to publish. Long bodies and \
         headers are cut; to see them in full, use --json or --raw.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      optionGroups: { [optionGroup] },
+      optionGroups: { [optionGroup, TaskFilter.optionGroup, QueueFamilySettings.optionGroup] },
+      validate: { (settings) throws(UsageError) in
+        try settings.filter.validateIDs()
+        try throwUsageError(
+          if: settings.queueFamily != QueueFamilySettings() && !settings.peek.includesAllStates,
+          reason: "the names of other queues need --all")
+      },
       run: { try Peek(settings: $0).run() })
   }
 
@@ -87,10 +137,20 @@ extension Peek {
     OptionGroup(
       title: "Peek options",
       options: [
+        .flag(
+          "all", common: true, summary: "List the tasks in all states, with their due times",
+          excludes: ["raw": ""]
+        ) { $0.peek.includesAllStates = true },
         .value(
-          "count", short: "c", valueName: "n", common: true, default: "10",
-          summary: "Maximum number of tasks to show",
-          apply: OptionValue.integer(in: 1...Int.max) { $0.peek.maxCount = $1 }),
+          "count", short: "c", valueName: "n", complete: .keyword("all"), common: true, default: "10",
+          summary: "Maximum number of tasks, or 'all'",
+          details: "With --all, this applies to each state. With a filter, the default is all matches."
+        ) { (settings, value) throws(UsageError) in
+          guard let count = value == "all" ? .max : Int(value), count >= 1 else {
+            throw UsageError("invalid number '\(Quoted.escaped(value))'", advice: "use 1 or more, or 'all'")
+          }
+          settings.peek.maxCount = count
+        },
         TaskList.option,
         .flag(
           "raw", common: true, summary: "Write the first body to stdout, byte for byte",

@@ -9,7 +9,7 @@ enum PeekReport {
   /// The text shows at most this number of bytes of the body and of each header.
   private static let maxDisplayedBytes: Int = 4096
   /// The start of the year 10000 in seconds since 1970, from which on a year has more than four digits.
-  private static let startOfYear10000: UInt64 = 253_402_300_800
+  static let startOfYear10000: UInt64 = 253_402_300_800
   /// The headers that workers add to a failed task, with their labels, in the order in which they are shown.
   private static let labelsByHeader: KeyValuePairs<String, String> = [
     TaskHeaders.attempts: "attempts",
@@ -118,10 +118,15 @@ enum PeekReport {
   /// Returns the task as an object that `publish --jsonl` accepts.
   ///
   /// That command publishes the task to `queue` again, and ignores the key `delivery`.
-  static func json(_ task: Delivery, queue: String) -> JSONObject {
+  static func json(_ task: Delivery, queue: String, state: ListedState? = nil, dueTime: Int? = nil)
+    -> JSONObject
+  {
     let properties = task.message.properties
+    var delivery = deliveryJSON(of: task)
+    delivery[.state] = state?.jsonName
+    delivery[.due] = dueTime.map(WallClock.iso8601(secondsSince1970:))
     var object: JSONObject = [
-      .queue: queue, .delivery: deliveryJSON(of: task), .ttl: properties.expiration.map { "\($0)ms" },
+      .queue: queue, .delivery: delivery, .ttl: properties.expiration.map { "\($0)ms" },
       .persistent: properties.deliveryMode == .persistent,
     ]
     for property in Message.Properties.Property.allCases {
@@ -131,6 +136,18 @@ enum PeekReport {
     }
     object.setBytes(task.message.body, textKey: .body, base64Key: .bodyBase64)
     return object
+  }
+
+  /// Returns what a worker tells of a running task, without a `body`, so that a part is never published as the whole.
+  static func json(running task: ControlTaskInfo, queue: String) -> JSONObject {
+    let delivery: JSONObject = [
+      .state: ListedState.running.jsonName, .redelivered: task.isRedelivered,
+      .attempt: task.attempt > 1 ? task.attempt - 1 : nil,
+    ]
+    return [
+      .queue: queue, .messageID: task.messageID, .bodyStart: TaskName.start(of: Array(task.bodyPrefix.utf8)),
+      .delivery: delivery.addingLegacyKeys(of: .peek),
+    ]
   }
 
   /// Returns the object that says how the task has come to its queue.

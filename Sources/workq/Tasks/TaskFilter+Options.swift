@@ -2,6 +2,13 @@ internal import AMQP
 internal import WorkQueue
 
 extension TaskFilter {
+  static var optionGroup: OptionGroup { OptionGroup(title: "Choosing tasks", options: options) }
+
+  /// Refuses an empty ID, because an unset variable in a script must not look like a task that is gone.
+  func validateIDs() throws(UsageError) {
+    try throwUsageError(if: messageIDs.contains(""), reason: "--id: the id is empty")
+  }
+
   /// The options that choose tasks.
   static var options: [Option] {
     [
@@ -24,7 +31,7 @@ extension TaskFilter {
         details: """
           workq searches the body, the decoded strings of a JSON body, the reason, the error line and the kept \
           end of stderr. The text is not a pattern, and case matters. Can be repeated; then all texts must \
-          occur. To only search, add --dry-run.
+          occur.
           """
       ) { (settings, value) throws(UsageError) in
         guard !value.isEmpty else { throw UsageError("the text is empty") }

@@ -1,24 +1,26 @@
 internal import AMQP
 internal import WorkQueue
 
-/// Prints a table with a line for each task, for `failed --list`, `peek --list` and a dry run of `move` and `retry`.
+/// Prints a table with a line for each task, for `failed --list`, `peek --list`, `peek --all` and dry runs.
 ///
 /// At a terminal, the columns are as narrow as their contents allow, and the bodies get the rest of the width. The
 /// table is printed in pages, so that its memory does not grow with the queue. A later page can only widen a column.
 struct TaskList {
-  private struct Row {
+  struct Row {
     /// The line that precedes the row, if the row is the first of a section.
-    let sectionTitle: String?
+    var sectionTitle: String?
     /// The cells of all columns but the last.
-    let cells: [Column: String]
+    var cells: [Column: String]
     let preview: TaskPreview
     /// The host and the path of the file with the output of the last attempt.
     let outputLocation: String?
   }
 
-  private enum Column: String, CaseIterable {
+  enum Column: String {
+    case state = "STATE"
     case id = "ID"
     case age = "AGE"
+    case due = "DUE"
     case attempts = "ATTEMPTS"
     case reason = "REASON"
 
@@ -26,23 +28,22 @@ struct TaskList {
     var fixedWidth: Int {
       switch self {
       case .id: 36
-      case .age: 7
+      case .state, .age: 7
+      case .due: 10
       case .attempts: 8
       case .reason: 22
       }
     }
 
-    /// The width of the narrowest terminal that gets the column.
-    var minTerminalWidth: Int {
-      switch self {
-      case .id, .reason: 0
-      case .age: 60
-      case .attempts: 100
-      }
-    }
-
     var isRightAligned: Bool { self == .age || self == .attempts }
   }
+
+  /// The columns of a table, each with the width of the narrowest terminal that gets it.
+  typealias Layout = KeyValuePairs<Column, Int>
+
+  static let usualLayout: Layout = [.id: 0, .age: 60, .attempts: 100, .reason: 0]
+  static let layoutWithState: Layout = [.state: 0, .id: 0, .age: 70, .attempts: 100, .reason: 0]
+  static let layoutWithDueTime: Layout = [.state: 0, .id: 0, .due: 0, .attempts: 80, .reason: 60]
 
   private static let pageSize: Int = 1000
   /// The width of the longest body in a pipe, which is room for any path (PATH_MAX) and two quotation marks.
@@ -62,35 +63,55 @@ struct TaskList {
   private var lastSection: String?
 
   init(
-    width: Int? = Terminal.stdoutWidth, now: Int = WallClock.secondsSince1970,
+    layout: Layout = usualLayout, width: Int? = Terminal.stdoutWidth, now: Int = WallClock.secondsSince1970,
     printLine: @escaping (String) -> Void
   ) {
     self.width = width
     self.now = now
     self.printLine = printLine
-    columns = Column.allCases.filter { (width ?? .max) >= $0.minTerminalWidth }
+    columns = layout.filter { (width ?? .max) >= $0.value }.map(\.key)
     for column in columns { columnWidths[column] = width == nil ? column.fixedWidth : column.rawValue.count }
   }
 
   /// Adds a task, below the name of its `section` if that differs from the section of the previous task.
-  mutating func add(_ task: Delivery, section: String? = nil) {
-    let properties = task.message.properties
+  mutating func add(_ task: Delivery, state: ListedState = .waiting, section: String? = nil) {
+    var row = row(for: task.message, state: state)
+    if section != lastSection { row.sectionTitle = section.map { "\(Quoted.escaped($0)):" } }
+    lastSection = section
+    add(row)
+  }
+
+  mutating func add(_ row: Row) {
+    page.append(row)
+    if page.count == Self.pageSize { flush() }
+  }
+
+  /// Returns the row of a running task, whose ATTEMPTS are the earlier ones, as in all other rows.
+  func row(forRunning task: ControlTaskInfo) -> Row {
+    var message = Message(body: task.knownBody)
+    message.properties.messageID = task.messageID
+    var row = row(for: message, state: .running)
+    row.cells[.attempts] = "\(max(1, task.attempt) - 1)"
+    return row
+  }
+
+  /// Returns the row of a task; `dueTime` is in seconds since 1970.
+  func row(for task: Message, state: ListedState, dueTime: Int? = nil) -> Row {
+    let properties = task.properties
+    let due = dueTime.map { $0 > now ? "in \(Duration.seconds($0 - now).formatted)" : "now" }
     let failure = LastFailure(headers: properties.headers)
     let age = (failure.lastFailureTime ?? properties.timestamp).map { time in
       Duration.seconds(max(0, now - Int(clamping: time))).formatted
     }
     let reason = failure.reason.map(Quoted.escaped) ?? "-"
     let cells: [Column: String] = [
+      .state: state.rawValue, .due: due ?? (state.hasDueTime ? "?" : "-"),
       .id: properties.messageID.map(idCell) ?? "-", .age: age ?? "-", .attempts: "\(failure.attemptCount)",
       .reason: width == nil ? reason : reason.ellipsizedInMiddle(toWidth: Column.reason.fixedWidth),
     ]
-    let sectionTitle = section == lastSection ? nil : section.map { "\(Quoted.escaped($0)):" }
-    lastSection = section
     let preview = TaskPreview(task, maxBodyWidth: width ?? Self.maxBodyWidth)
     let outputLocation = TaskHeaders.outputLocation(in: properties.headers).map(Quoted.escaped)
-    page.append(
-      Row(sectionTitle: sectionTitle, cells: cells, preview: preview, outputLocation: outputLocation))
-    if page.count == Self.pageSize { flush() }
+    return Row(cells: cells, preview: preview, outputLocation: outputLocation)
   }
 
   /// Prints the tasks that were added since the last call, and before the first task the heading.

@@ -80,9 +80,9 @@ struct TaskPreview {
   private let errorLine: String?
 
   /// Creates the preview of a task, with at most `maxBodyWidth` columns of its body.
-  init(_ task: Delivery, maxBodyWidth: Int) {
-    body = TaskName.quoted(task.message.body, width: maxBodyWidth)
-    errorLine = TaskHeaders.errorLine(in: task.message.properties.headers).map(Quoted.escaped)
+  init(_ task: Message, maxBodyWidth: Int) {
+    body = TaskName.quoted(task.body, width: maxBodyWidth)
+    errorLine = TaskHeaders.errorLine(in: task.properties.headers).map(Quoted.escaped)
   }
 
   /// Returns the preview in `width` columns, of which a long body gets at least half; nil means no limit.

@@ -27,7 +27,8 @@ import Testing
   /// Runs every reader, and expects the same tasks afterwards; `isRefused` if the readers must exit with 78.
   private func expectReadersToKeepTasks(isRefused: Bool = false) throws {
     let readers = [
-      "peek q", "work q --dry-run -- true", "peek q --raw", "move q other --dry-run",
+      "peek q", "work q --dry-run -- true", "peek q --raw", "peek q --all", "peek q --grep 7",
+      "move q other --dry-run",
       "move q other --grep absent",
       "purge q --grep 7 --dry-run", "purge q --id 00000000-0000 --force", "failed other --failed-queue q",
       "retry other --failed-queue q --grep absent", "move q other --count 20",

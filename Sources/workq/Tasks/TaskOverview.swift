@@ -1,0 +1,205 @@
+internal import AMQP
+internal import WorkQueue
+
+/// `workq peek --all`: prints a line for each task of a work queue, whatever its state is.
+///
+/// The retry and delay queues are read first, as `TaskSearch` orders them, and their lines are kept to be sorted. All other
+/// lines are printed as their tasks arrive, so that the memory does not grow with those queues.
+struct TaskOverview {
+  private enum Line {
+    case row(TaskList.Row)
+    case json(String)
+  }
+
+  private let settings: Settings
+  private let workQueue: String
+  private let console: Console
+  private let bufferedConsole: Console
+  private var search: TaskSearch
+  private var list: TaskList
+  private var linesToSort: [ListedState: [(dueTime: Int?, line: Line)]] = [:]
+  private var shownCounts: [ListedState: Int] = [:]
+  /// The numbers of tasks that `--count` leaves out.
+  private var omittedCounts: [ListedState: Int] = [:]
+  /// Whether the omitted parked tasks may include those of other work queues.
+  private var hasSharedFailedQueue: Bool = false
+  /// The tasks that could not be searched, as phrases for the last line.
+  private var gaps: [String] = []
+  /// The failure of the first queue that could not be read.
+  private var failure: Failure?
+
+  init(_ settings: Settings, of workQueue: String, printingTo bufferedConsole: Console) {
+    self.settings = settings
+    self.workQueue = workQueue
+    self.bufferedConsole = bufferedConsole
+    console = settings.output.console
+    search = TaskSearch(settings)
+    list = TaskList(layout: TaskList.layoutWithDueTime, printLine: bufferedConsole.print)
+  }
+
+  private var hasFilter: Bool { !settings.filter.includesAll }
+  private var maxCount: Int { settings.peek.shownCount(hasFilter: hasFilter) }
+
+  mutating func run(on connection: inout Connection) throws {
+    let family = try readFamily(on: &connection)
+    search.chooseQueues(among: [family])
+    try readQueues(withRoles: [.retry, .delay], on: &connection)
+    if !family.work.isMissing { showRunningTasks(near: connection) }
+    try readQueues(withRoles: [.work], on: &connection)
+    for state in ListedState.allCases {
+      let entries = linesToSort[state, default: []].sorted { ($0.dueTime ?? .max) < ($1.dueTime ?? .max) }
+      for entry in entries { show(entry.line, state: state) }
+    }
+    try readQueues(withRoles: [.failed], on: &connection)
+    list.flush()
+    bufferedConsole.flush()
+    reportOmittedTasks()
+    try reportResult()
+  }
+
+  // MARK: Reading
+
+  private mutating func readFamily(on connection: inout Connection) throws(AMQPError) -> FamilyReading {
+    let names = settings.queueFamily
+    try names.warnIfFailedQueueIsMissing(on: connection, console: console)
+    let registry = try settings.readRegistry(on: connection, console: console).contents
+    if registry == nil, !names.namesDelays {
+      gaps.append("delayed tasks (without the list of queues, give their delays with --delay)")
+    }
+    let registeredNames = names.registeredNames(
+      in: registry ?? RegistryContents(), includingListedDelays: true)
+    let family = names.family(of: workQueue, registeredNames: registeredNames[workQueue] ?? [])
+    var reader = QueueStatusReader(families: [family.includingAllRetryQueues], reportsAccessErrors: true)
+    var reading = try reader.readFamilies(on: &connection)[0]
+    // RabbitMQ 4.3 refuses a forbidden name even if no such queue exists, so a refused guess is no error.
+    let refusedGuesses = reading.related.filter {
+      $0.error?.kind == .accessRefused && !family.knownNames.contains($0.member.name)
+    }
+    reading.related.removeAll(where: refusedGuesses.contains)
+    if refusedGuesses.contains(where: { !$0.member.hasLegacyName }) {
+      gaps.append("the queues for which the user lacks a permission")
+    }
+    guard !reading.all.allSatisfy(\.isMissing) else {
+      throw AMQPError(
+        .notFound, operation: "get tasks of queue '\(workQueue)'", detail: "there is no such queue")
+    }
+    return reading
+  }
+
+  private mutating func readQueues(withRoles roles: [QueueFamily.Role], on connection: inout Connection)
+    throws
+  {
+    let queues = search.queues.filter { roles.contains($0.role) }
+    let newFailure = try settings.forEachContinuingOnFailure(queues, on: &connection, console: console) {
+      try read($0, on: &$1)
+    }
+    guard let newFailure else { return }
+    if failure == nil { failure = newFailure } else { console.warning(newFailure.message) }
+    // The broker may have closed the connection, and otherwise the connection still has the queue's lock.
+    connection.close()
+    connection = try .open(to: connection.address, options: connection.options)
+  }
+
+  private mutating func read(_ queue: SearchedQueue, on connection: inout Connection) throws(AMQPError) {
+    if let error = queue.reading.error { throw error }
+    let state = ListedState(queue.role)
+    let options = queue.browserOptions(for: .look(maxCount: hasFilter ? .max : maxCount))
+    var chosenCount = 0
+    let summary: QueueBrowser.Summary
+    do throws(AMQPError) {
+      summary = try search.look(options, on: &connection) { task in
+        search.idSelection.recordShownTask(id: task.message.properties.messageID)
+        chosenCount += 1
+        // The first tasks of a retry or delay queue are due first, so the later ones need not be sorted.
+        if chosenCount <= maxCount { add(task, from: queue) } else { omittedCounts[state, default: 0] += 1 }
+      }
+    } catch  where error.reason == .singleActiveConsumer && queue.reading.status?.readyCount == 0 {
+      // The queue has only refused the `basic.get` that verifies its emptiness.
+      return
+    }
+    guard !hasFilter, summary.visitedCount == maxCount else { return }
+    omittedCounts[state, default: 0] += max(0, summary.initialReadyCount - maxCount)
+    if chosenCount < maxCount || !queue.filter.includesUnknownOrigin { hasSharedFailedQueue = true }
+  }
+
+  // MARK: Lines
+
+  private mutating func add(_ task: Delivery, from queue: SearchedQueue) {
+    let state = ListedState(queue.role)
+    let dueTime = queue.reading.member.dueTime(of: task.message)
+    let line: Line =
+      console.isJSON
+      ? .json(PeekReport.json(task, queue: queue.name, state: state, dueTime: dueTime).serialized)
+      : .row(list.row(for: task.message, state: state, dueTime: dueTime))
+    if state.hasDueTime {
+      linesToSort[state, default: []].append((dueTime, line))
+    } else {
+      show(line, state: state)
+    }
+  }
+
+  private mutating func showRunningTasks(near connection: Connection) {
+    let workers = WorkerSearch(
+      queue: workQueue, filter: settings.filter, idSelection: search.idSelection, near: connection)
+    gaps += workers.gaps
+    for task in workers.tasks {
+      search.idSelection.recordShownTask(id: task.messageID)
+      let line: Line =
+        console.isJSON
+        ? .json(PeekReport.json(running: task, queue: workQueue).serialized)
+        : .row(list.row(forRunning: task))
+      show(line, state: .running)
+    }
+  }
+
+  /// Prints a line, or only counts it if its state has reached `--count`.
+  private mutating func show(_ line: Line, state: ListedState) {
+    guard shownCounts[state, default: 0] < maxCount else {
+      omittedCounts[state, default: 0] += 1
+      return
+    }
+    shownCounts[state, default: 0] += 1
+    switch line {
+    case .row(let row): list.add(row)
+    case .json(let text): bufferedConsole.print(text)
+    }
+  }
+
+  // MARK: Messages
+
+  private func reportOmittedTasks() {
+    let parts: [String] = ListedState.allCases.compactMap { state in
+      guard let count = omittedCounts[state], count > 0 else { return nil }
+      let bound = state == .parked && hasSharedFailedQueue ? "up to " : ""
+      return "\(bound)\(NumberFormat.grouped(count)) more \(count == 1 ? "is" : "are") \(state.phrase)"
+    }
+    if !parts.isEmpty { console.warning("\(parts.joined(separator: ", ")) (to see them, add --count all)") }
+  }
+
+  /// Says what was not found and what was not searched, and throws unless the exit code is 0.
+  private func reportResult() throws(Failure) {
+    let gapText =
+      gaps.isEmpty ? nil : "not \(hasFilter ? "searched" : "shown"): \(gaps.joined(separator: "; "))"
+    if failure == nil, hasFilter {
+      guard !shownCounts.isEmpty else {
+        let message = "found no matching task of '\(workQueue)'\(search.idSelection.advice(with: []))"
+        throw Failure(.tasksFailed, message: [message, gapText].compactMap(\.self).joined(separator: "; "))
+      }
+      search.idSelection.warnAboutUnmatchedIDs(
+        in: "the searched places", filter: settings.filter, console: console)
+    }
+    if let gapText { console.warning(gapText) }
+    if let failure { throw failure }
+    if shownCounts.isEmpty, omittedCounts.values.allSatisfy({ $0 == 0 }), gaps.isEmpty {
+      console.warning("'\(workQueue)' has no tasks")
+    }
+  }
+}
+
+extension Settings {
+  /// Returns the remedy for a message that has not found a task in a queue.
+  func overviewRemedy(for queue: String) -> String {
+    let argument = Quoted.queueArgument(RelatedQueueNames.workQueue(of: queue))
+    return "to see all tasks: \(connection.suggestedCommand("peek", argument, "--all"))"
+  }
+}
