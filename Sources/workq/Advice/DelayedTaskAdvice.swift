@@ -1,7 +1,7 @@
 internal import AMQP
 internal import WorkQueue
 
-/// Says how many delayed tasks `wait` or `purge` has left alone, as far as the registry lists their queues.
+/// Says how many delayed tasks `wait`, `purge` or `retry` has left alone, as far as the registry lists their queues.
 struct DelayedTaskAdvice {
   /// Each work queue that has listed delay queues, with only those queues.
   private let families: [QueueFamily]

@@ -119,6 +119,7 @@ struct Publish {
       let spoolNote = spooledCount > 0 ? "; \(NumberFormat.taskCount(spooledCount)) spooled" : ""
       console.warning(progress.summary(published: source.tally.publishedCount) + spoolNote)
     }
+    if source.tally.publishedCount > 0 { source.report.reportDueTime() }
     if source.tally.abortError == nil, source.tally.publishedCount > 0, let wait {
       publisher.close(by: wait.deadline)
       failure = wait.waitForCompletions(at: brokers.locations, publishFailure: failure)

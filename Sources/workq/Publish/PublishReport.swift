@@ -28,6 +28,17 @@ struct PublishReport {
     }
   }
 
+  /// Tells a person when the last task of `--delay` is due, except with `--jsonl`, whose records can have other delays.
+  func reportDueTime() {
+    guard settings.publish.hasDelay, let delay = settings.publish.delay.map(DelayQueue.roundedDelay) else {
+      return
+    }
+    guard Console.stdoutIsTerminal, !settings.publish.input.isJSONLines else { return }
+    let due = WallClock.localTime(
+      secondsSince1970: WallClock.secondsSince1970 + Int(delay.components.seconds))
+    console.terminalNote("due in \(delay.formatted), on \(due.date) at \(due.timeOfDay)")
+  }
+
   /// Returns a body as the tutorial's publisher prints it, or both ends of a long body with its length.
   static func sentText(of body: [UInt8]) -> String {
     let maxBytes = 100

@@ -90,7 +90,7 @@ extension QueueFamilySettings {
       details: "The default is `QUEUE.failed`.", apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
   }
 
-  private static var delayOption: Option {
+  static var delayOption: Option {
     .value(
       "delay", valueName: "duration", complete: .keyword("all"), repeats: true, common: true,
       summary: "A delay of published tasks, or 'all'",

@@ -57,7 +57,8 @@ extension Settings {
         guard reading.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
         guard !shouldHide(reading) else { continue }
         // A forbidden retry queue whose name is a guess may not exist at all.
-        let isGuessed = member.role == .retry && !family.knownNames.contains(member.name)
+        let isGuessed =
+          (member.role == .retry || member.hasLegacyName) && !family.knownNames.contains(member.name)
         if reading.error?.kind == .accessRefused, isGuessed { continue }
         var source = SearchedQueue(reading, of: family.workQueue, settings: self)
         // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.

@@ -10,11 +10,14 @@ enum WallClock {
   static var secondsSince1970: Int { time(nil) }
 
   /// The current time of day in the user's time zone, such as "09:05:00".
-  static var localTimeOfDay: String {
-    var now = time(nil)
+  static var localTimeOfDay: String { localTime(secondsSince1970: secondsSince1970).timeOfDay }
+
+  /// Formats a time in the user's time zone, such as "2026-11-30" and "09:05:00".
+  static func localTime(secondsSince1970 seconds: Int) -> (date: String, timeOfDay: String) {
+    var time = time_t(seconds)
     var parts = unsafe tm()
-    unsafe localtime_r(&now, &parts)
-    return unsafe joinZeroPadded([parts.tm_hour, parts.tm_min, parts.tm_sec], separator: ":")
+    unsafe localtime_r(&time, &parts)
+    return unsafe format(parts)
   }
 
   /// The current time in ISO 8601 and UTC, to the second.
@@ -25,10 +28,15 @@ enum WallClock {
     var time = time_t(seconds)
     var parts = unsafe tm()
     unsafe gmtime_r(&time, &parts)
+    let (date, timeOfDay) = unsafe format(parts)
+    return "\(date)T\(timeOfDay)Z"
+  }
+
+  private static func format(_ parts: tm) -> (date: String, timeOfDay: String) {
     let year = unsafe parts.tm_year + baseYear
     let date = unsafe joinZeroPadded([year, parts.tm_mon + 1, parts.tm_mday], separator: "-")
     let timeOfDay = unsafe joinZeroPadded([parts.tm_hour, parts.tm_min, parts.tm_sec], separator: ":")
-    return "\(date)T\(timeOfDay)Z"
+    return (date, timeOfDay)
   }
 
   /// Parses an ISO 8601 time with a time zone, and returns nil for any other text or for a time before 1970.

@@ -134,4 +134,31 @@ import Testing
     #expect(screen.contains(/retry +1 /))
     try expect(rows(workq("failed mail --list").succeed()).first, equals: "ID|AGE|ATTEMPTS|REASON|BODY")
   }
+
+  @Test func `retry starts delayed tasks only with --delay, and then no others`() throws {
+    try fillRelatedQueues()
+    try #expect(workq("retry mail --now --id 7h").succeed().error.contains("add --delay all"))
+    for options in ["mail --delay all", "--all-queues --now --delay all"] {
+      try expect(workq("retry \(options)").run().status, equals: 64)
+    }
+    try workq("retry mail --now --delay all --dry-run").succeed()
+    try workq("retry mail --now --delay all --grep absent").succeed()
+    try workq("retry mail --now --delay 7h").succeed()
+    try expect(values(of: "body", in: peek("--json")), equals: ["7h"])
+    try workq("retry mail --now --delay all").succeed()
+    try expect(values(of: "state", in: peek("--all --json")), equals: ["waiting", "waiting", "scheduled", "parked"])
+  }
+
+  @Test func `publish --delay tells only a terminal when the task is due`() throws {
+    let publish = workq("publish -q mail --delay 2h task")
+    try #expect(publish.inTerminal().succeed().output.contains(/due in 2 h, on \d{4}-\d\d-\d\d at \d\d:\d\d:\d\d/))
+    try expect(publish.succeed().error, equals: "")
+  }
+
+  @Test func `commands that find no task name the list`() throws {
+    try workq("declare mail").succeed()
+    for line in ["retry mail", "purge mail --grep absent --force", "purge mail --id absent --force"] {
+      try #expect(workq(line).run().error.contains("workq peek mail --all"), "\(line)")
+    }
+  }
 }
