@@ -12,6 +12,12 @@ package struct QueueWorkers: Sendable {
     case undetectable
   }
 
+  /// Whether any worker was listening for a request.
+  private enum Routing {
+    case routed
+    case unroutable
+  }
+
   /// How long to wait for a further reply, which includes the time that a worker needs to open a connection for it.
   static let defaultReplyTimeout: Duration = .seconds(1)
   /// How long to wait for a further reply if the queue has more than `manyConsumersThreshold` consumers.
@@ -26,6 +32,8 @@ package struct QueueWorkers: Sendable {
   /// The number of network round trips that are added to a reply timeout.
   private static let roundTripsPerReply: Int = 6
   private static let maxCollectDuration: Duration = .seconds(10)
+  /// The number of queues from which all workers are asked, because the routing keys of a request must fit into a frame.
+  private static let maxRoutingKeyCount: Int = 100
 
   package let queue: String
   /// The latest reply of each worker.
@@ -218,30 +226,20 @@ package struct QueueWorkers: Sendable {
       usualTimeout: seeksTask ? soughtTaskReplyTimeout : defaultReplyTimeout, on: connection)
     let shortTimeout =
       queue == nil ? allQueuesReplyTimeout + connection.roundTripTime * roundTripsPerReply : lateReplyTimeout
-    let deadline = Instant.after(maxCollectDuration)
-    var nextReplyDeadline = Instant.after(fullTimeout)
-    var isUnroutable = false
     let operation = queue.map { "ask the workers of '\($0)'" } ?? "ask all workers"
-    while !isUnroutable {
-      let timeout = min(nextReplyDeadline, deadline).remaining ?? .zero
-      guard let event = try connection.nextEvent(within: timeout) else { break }
-      if case .returned = event { isUnroutable = true }
-      if case .channelClosed(let error, _) = event {
-        throw AMQPError(error.kind, operation: operation, detail: error.detail)
-      }
-      // A late reply to an earlier request on this connection may be about another queue.
-      guard let name = queueName(inReply: event) ?? queue, queue == nil || name == queue else { continue }
-      let reply = try workersByQueue[name, default: QueueWorkers(queue: name)].handle(event)
-      guard reply != nil else { continue }
+    let routing = try receiveReplies(
+      into: &workersByQueue, onlyOf: queue, within: maxCollectDuration, firstTimeout: fullTimeout,
+      operation: operation, on: connection
+    ) { workersByQueue in
       // A consumer that has not replied may be a slow worker or another program, so it gets the full timeout.
       let isComplete =
         seeksTask
         ? workersByQueue.values.contains { $0.replies.contains { !$0.tasks.isEmpty } }
         : queue == nil || workersByQueue.values.allSatisfy(\.haveAllConsumersReplied)
-      nextReplyDeadline = .after(isComplete ? shortTimeout : fullTimeout)
+      return isComplete ? shortTimeout : fullTimeout
     }
 
-    if !isUnroutable, let reason = connection.blockedReason,
+    if routing == .routed, let reason = connection.blockedReason,
       workersByQueue.values.allSatisfy({ $0.replies.isEmpty && $0.unresponsiveConsumerCount > 0 })
     {
       throw AMQPError(
@@ -257,6 +255,54 @@ package struct QueueWorkers: Sendable {
     forQueue queue: String?, on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
     try collect(forQueue: queue, idPrefix: ControlRequest.unusedIDPrefix, on: &connection)
+  }
+
+  /// Asks the workers of all these work queues with one request, and returns their replies by queue after a second at most.
+  ///
+  /// - Returns: The replies, or nil during an alarm, in which a worker may be unable to reply.
+  /// - Throws: `accessRefused` if the user may not publish the request.
+  package static func collectStates(
+    consumerCountsByQueue consumerCounts: [String: Int], on connection: Connection
+  ) throws(AMQPError) -> [String: [ControlReply]]? {
+    guard !consumerCounts.isEmpty else { return [:] }
+    let asked: [String?] = consumerCounts.count < maxRoutingKeyCount ? consumerCounts.keys.sorted() : [nil]
+    let request = ControlRequest(.list, argument: ControlRequest.unusedIDPrefix)
+    try send(request, routingKeys: asked.map(ControlRequest.routingKey), on: connection)
+    let fullTimeout = replyTimeout(consumerCount: 0, on: connection)
+    let shortTimeout = replyTimeout(consumerCount: 0, usualTimeout: allQueuesReplyTimeout, on: connection)
+    var workersByQueue: [String: QueueWorkers] = [:]
+    let routing = try receiveReplies(
+      into: &workersByQueue, onlyOf: nil, within: fullTimeout, firstTimeout: fullTimeout,
+      operation: "ask the workers", on: connection
+    ) { workersByQueue in
+      // A worker that is paused, or busy with another queue, is no consumer, and may reply after all consumers.
+      let haveConsumersReplied = consumerCounts.allSatisfy {
+        $0.value <= (workersByQueue[$0.key]?.replies.consumerCount ?? 0)
+      }
+      return haveConsumersReplied ? shortTimeout : fullTimeout
+    }
+    return routing == .routed && connection.blockedReason != nil ? nil : workersByQueue.mapValues(\.replies)
+  }
+
+  /// Receives the replies to a request, for as long as each follows the last within the time that `nextTimeout` returns.
+  private static func receiveReplies(
+    into workersByQueue: inout [String: QueueWorkers], onlyOf queue: String?, within duration: Duration,
+    firstTimeout: Duration, operation: String, on connection: Connection,
+    nextTimeout: ([String: QueueWorkers]) -> Duration
+  ) throws(AMQPError) -> Routing {
+    let deadline = Instant.after(duration)
+    var nextReplyDeadline = Instant.after(firstTimeout)
+    while let event = try connection.nextEvent(within: min(nextReplyDeadline, deadline).remaining ?? .zero) {
+      if case .returned = event { return .unroutable }
+      if case .channelClosed(let error, _) = event {
+        throw AMQPError(error.kind, operation: operation, detail: error.detail)
+      }
+      // A late reply to an earlier request on this connection may be about another queue.
+      guard let name = queueName(inReply: event) ?? queue, queue == nil || name == queue else { continue }
+      let reply = try workersByQueue[name, default: QueueWorkers(queue: name)].handle(event)
+      if reply != nil { nextReplyDeadline = .after(nextTimeout(workersByQueue)) }
+    }
+    return .routed
   }
 
   /// Returns the queue that a reply names, if the event has delivered such a reply.
@@ -300,6 +346,9 @@ package struct QueueWorkers: Sendable {
 }
 
 extension [ControlReply] {
+  /// The number of the workers' consumers, including the cancelled ones that a quorum queue still counts.
+  var consumerCount: Int { reduce(0) { $0 + ($1.isConsuming ? 1 : 0) + $1.cancelledConsumerCount } }
+
   /// The number of running tasks, which is at least the number of kept deliveries, whose claimants may be unable to reply.
   var runningCount: Int {
     Swift.max(reduce(0) { $0 + $1.runningCount }, reduce(0) { $0 + $1.keptCount })

@@ -1,11 +1,7 @@
-package import AMQP
-internal import SystemSupport
+internal import AMQP
 
 /// The tasks of one work queue in all places, as `status --summary` shows them; a count is nil if it is unknown.
 package struct QueueSummary: Equatable {
-  /// The number of queues from which all workers are asked, because the routing keys of a request must fit into a frame.
-  private static let maxRoutingKeyCount: Int = 100
-
   /// The reading of the work queue.
   package let reading: QueueReading
   /// The tasks that are ready in the work queue, or prefetched by a worker that has replied.
@@ -33,41 +29,5 @@ package struct QueueSummary: Equatable {
     retryCount = workload.hasBrokerRetries ? nil : readyCount(of: .retry)
     delayedCount = readyCount(of: .delay)
     parkedCount = readyCount(of: .failed)
-  }
-
-  /// Asks the workers of all these work queues with one request, and returns their replies by queue after a second at most.
-  ///
-  /// - Returns: The replies, or nil during an alarm, in which a worker may be unable to reply.
-  /// - Throws: `accessRefused` if the user may not publish the request.
-  package static func askWorkers(of workQueues: [QueueReading], on connection: Connection) throws(AMQPError)
-    -> [String: [ControlReply]]?
-  {
-    guard !workQueues.isEmpty else { return [:] }
-    let asked: [String?] = workQueues.count < maxRoutingKeyCount ? workQueues.map(\.member.name) : [nil]
-    let request = ControlRequest(.list, argument: ControlRequest.unusedIDPrefix)
-    try QueueWorkers.send(request, routingKeys: asked.map(ControlRequest.routingKey), on: connection)
-    let lastDeadline = Instant.after(QueueWorkers.replyTimeout(consumerCount: 0, on: connection))
-    let lateReplyTimeout = QueueWorkers.replyTimeout(
-      consumerCount: 0, usualTimeout: QueueWorkers.allQueuesReplyTimeout, on: connection)
-    var deadline = lastDeadline
-    var repliesByQueue: [String: [ControlReply]] = [:]
-    while let event = try connection.nextEvent(within: deadline.remaining ?? .zero) {
-      switch event {
-      case .returned: return [:]
-      case .blocked: return nil
-      case .channelClosed(let error, _): throw error
-      case .delivered(let delivery):
-        guard let reply = ControlReply(delivery.message), let queue = reply.queue else { continue }
-        repliesByQueue[queue, default: []].append(reply)
-        // A worker that is paused, or busy with another queue, is no consumer, and may reply after all consumers.
-        let haveConsumersReplied = workQueues.allSatisfy {
-          Workload(readings: FamilyReading(work: $0), repliesByQueue: repliesByQueue).silentConsumerCounts
-            .isEmpty
-        }
-        if haveConsumersReplied { deadline = min(lastDeadline, .after(lateReplyTimeout)) }
-      default: break
-      }
-    }
-    return repliesByQueue
   }
 }

@@ -24,9 +24,7 @@ package struct Workload: Equatable {
     for reading in readings.all {
       let name = reading.member.name
       // On a classic queue, a cancelled consumer hides a silent one, but only while its tasks keep the workload busy.
-      let replyingCount = (repliesByQueue[name] ?? []).reduce(0) {
-        $0 + ($1.isConsuming ? 1 : 0) + $1.cancelledConsumerCount
-      }
+      let replyingCount = repliesByQueue[name]?.consumerCount ?? 0
       let silentCount = max(
         Int(reading.status?.consumerCount ?? 0) - replyingCount, silentWorkerCounts[name] ?? 0)
       if silentCount > 0 { silentCounts[name] = silentCount }

@@ -19,7 +19,9 @@ struct StatusSummary {
     let families = zip(selection.families, readingsByFamily).map(withoutForbiddenGuesses).filter(isVisible)
     var repliesByQueue: [String: [ControlReply]]?
     do throws(AMQPError) {
-      repliesByQueue = try QueueSummary.askWorkers(of: families.map(\.work), on: connection)
+      let consumerCounts = families.map { ($0.workQueue, Int($0.work.status?.consumerCount ?? 0)) }
+      repliesByQueue = try QueueWorkers.collectStates(
+        consumerCountsByQueue: Dictionary(consumerCounts, uniquingKeysWith: max), on: connection)
     } catch  where error.kind != .interrupted {
       console.debug("cannot ask the workers: \(error.detail)")
     }
