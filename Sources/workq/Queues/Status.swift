@@ -17,6 +17,8 @@ struct Status {
   private var showsSummary: Bool {
     if thresholds.requestsSummary { return true }
     guard Console.stdoutIsTerminal, !output.isJSON, !thresholds.hasThresholds else { return false }
+    // A terminal that cannot show a screen gets the lines of a pipe.
+    guard settings.watchInterval == nil || Console.stdoutSupportsRedraw else { return false }
     let names = (try? settings.connection.queueNames(settings.operands)) ?? []
     return !names.contains(where: RelatedQueueNames.isRelatedQueue)
   }
@@ -30,15 +32,16 @@ struct Status {
   }
 
   private func watch(every interval: Duration) throws {
-    var families: [QueueFamily] = []
+    var selection = QueueSelection(families: [], contents: nil, lacksRegistry: false)
     try settings.withConnection(for: "status") { connection, console in
-      let selection = try settings.selectQueues(on: connection, console: console)
+      selection = try selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
       if settings.selectsAllQueues { selection.reportMissingRegistry(to: console) }
-      families = selection.families
     }
     let names = try settings.resolveWorkQueueNames()
-    var reader = QueueStatusReader(families: families)
+    var reader = QueueStatusReader(families: selection.families, reportsAccessErrors: showsSummary)
+    var workerConnection: Connection?
+    defer { workerConnection?.close() }
     var nextRefreshTime = Instant.after(Self.registryRefreshInterval)
     try settings.watch(for: "status", every: interval, report: StatusScreen(interval: interval)) {
       (connection) throws(AMQPError) in
@@ -46,13 +49,43 @@ struct Status {
       if nextRefreshTime.hasPassed {
         nextRefreshTime = .after(Self.registryRefreshInterval)
         let registry = try? QueueRegistry.read(at: connection.address, options: connection.options)
-        let currentFamilies = registry.map { settings.families(of: names, registry: $0) }
-        if let currentFamilies, currentFamilies != families {
-          families = currentFamilies
-          reader = QueueStatusReader(families: currentFamilies)
+        let families = registry.map {
+          settings.families(of: names, registry: $0, includingListedDelays: showsSummary)
+        }
+        if let families, families != selection.families {
+          selection = QueueSelection(families: families, contents: registry, lacksRegistry: false)
+          reader = QueueStatusReader(families: families, reportsAccessErrors: showsSummary)
         }
       }
-      return visibleReadings(among: try reader.readQueues(on: &connection))
+      let readingsByFamily = try reader.readFamilies(on: &connection)
+      var readings = visibleReadings(
+        among: QueueStatusReader.distinctReadings(in: readingsByFamily.flatMap(\.all)))
+      guard showsSummary else { return (readings, nil) }
+      // The summary has a question mark for a forbidden queue, whose name may be only a guess.
+      readings.removeAll { $0.member.role != .work && $0.error?.kind == .accessRefused }
+      try refresh(&workerConnection, near: connection)
+      let usableConnection = workerConnection?.blockedReason == nil ? workerConnection : nil
+      return (
+        readings,
+        try StatusSummary(settings: settings).summarize(
+          readingsByFamily, of: selection, askingOn: usableConnection)
+      )
+    }
+  }
+
+  /// Keeps a second connection open for asking the workers, because an alarm blocks a connection that publishes.
+  ///
+  /// The connection is nil while the broker refuses it. Reading its events drops late replies, and notices an alarm's end.
+  private func refresh(_ workerConnection: inout Connection?, near connection: Connection) throws(AMQPError) {
+    let wasOpen = workerConnection != nil
+    do throws(AMQPError) {
+      if !wasOpen { workerConnection = try .open(to: connection.address, options: connection.options) }
+      while try workerConnection?.nextEvent(within: .zero) != nil {}
+    } catch  where error.kind != .interrupted {
+      output.console.debug("cannot ask the workers: \(error.detail)")
+      workerConnection = nil
+      // During a long interval, the connection misses its heartbeats.
+      if wasOpen { try refresh(&workerConnection, near: connection) }
     }
   }
 
@@ -68,8 +101,9 @@ struct Status {
       let readings = visibleReadings(among: allReadings)
       if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) {
         if showsSummary {
-          try StatusSummary(settings: settings).report(
-            readingsByFamily, of: selection, on: connection, to: console)
+          let summaries = try StatusSummary(settings: settings).summarize(
+            readingsByFamily, of: selection, askingOn: connection)
+          StatusSummary.print(summaries, to: console)
         } else {
           report(readings, to: console)
         }
@@ -252,9 +286,9 @@ extension Status {
         .flag(
           "summary", common: true, summary: "Print one row for each work queue",
           details: """
-            This is the default at a terminal, except with --json, --watch, a limit, or the name of a retry, delay \
+            This is the default at a terminal, except with --json, a limit, or the name of a retry, delay \
             or failed queue.
-            """, excludes: ["watch": "", "max-waiting": "", "min-consumers": "", "max-failed": ""]
+            """, excludes: ["max-waiting": "", "min-consumers": "", "max-failed": ""]
         ) { $0.status.requestsSummary = true },
         Settings.watchOption(atLeast: .milliseconds(100)),
         .value(

@@ -6,6 +6,7 @@ struct StatusScreen: WatchReport {
   static let footnote: String = "not counted: running tasks (see workq ps), and delayed tasks without --delay"
   /// The width that is reserved for the columns with numbers.
   private static let countColumnsWidth: Int = 32
+  private static let summaryColumnsWidth: Int = 63
   private static let minLabelWidth: Int = 12
 
   /// The broker's address, which is empty before the first reading.
@@ -14,13 +15,18 @@ struct StatusScreen: WatchReport {
   var timeText: String = ""
   let interval: Duration
   var readings: [QueueReading] = []
+  /// The rows of `--summary`, which take the place of those for `readings`.
+  var summaries: [QueueSummary]?
   /// The recent ready counts of each queue that could be counted in the last reading, by the queue's name.
   var histories: [String: RateEstimator] = [:]
   /// The reason why the numbers are out of date, if they are.
   var connectionWarning: String?
 
-  mutating func record(_ readings: [QueueReading], at time: Duration, from address: Address) {
-    self.readings = readings
+  mutating func record(
+    _ reading: (queues: [QueueReading], summaries: [QueueSummary]?), at time: Duration, from address: Address
+  ) {
+    readings = reading.queues
+    summaries = reading.summaries
     location = address.location
     timeText = WallClock.localTimeOfDay
     let previousHistories = histories
@@ -33,6 +39,7 @@ struct StatusScreen: WatchReport {
   }
 
   func printReading(to console: Console) {
+    if let summaries { return StatusSummary.print(summaries, to: console) }
     for reading in readings {
       let rate = histories[reading.member.name]?.ratePerSecond
       if console.isJSON {
@@ -49,15 +56,36 @@ struct StatusScreen: WatchReport {
 
   func lines(columns: Int, rows: Int) -> [ScreenLine] {
     guard !location.isEmpty else { return [] }
+    return ScreenLine.layOutScreen(
+      title: "\(location)  \(timeText), every \(interval.formatted), Ctrl-C ends",
+      table: summaries.map { summaryTable($0, columns: columns) } ?? queueTable(columns: columns),
+      notes: notes(), footer: summaries == nil ? [Self.footnote] : [], columns: columns, rows: rows)
+  }
+
+  /// Returns the table of `status`, with a last column for the change of the waiting tasks.
+  private func summaryTable(_ summaries: [QueueSummary], columns: Int) -> [String] {
+    let labelWidth = max(Self.minLabelWidth, columns - Self.summaryColumnsWidth)
+    let headings = StatusSummary.headings + ["CHANGE"]
+    let table = summaries.map { summary in
+      let cells = StatusSummary.cells(for: summary)
+      return [cells[0].ellipsizedInMiddle(toWidth: labelWidth)] + cells.dropFirst() + [
+        rateCell(for: summary.reading)
+      ]
+    }
+    return Table.lines([headings] + table, rightAligned: 1..<headings.count)
+  }
+
+  private func rateCell(for reading: QueueReading) -> String {
+    histories[reading.member.name]?.ratePerSecond.map(NumberFormat.signedRate) ?? ""
+  }
+
+  private func queueTable(columns: Int) -> [String] {
     // In a narrow terminal, the labels are shortened so that the counts stay visible.
     let labelWidth = max(Self.minLabelWidth, columns - Self.countColumnsWidth)
     let table = readings.map { reading in
       [Self.rowLabel(for: reading).ellipsizedInMiddle(toWidth: labelWidth)] + countCells(for: reading)
     }
-    return ScreenLine.layOutScreen(
-      title: "\(location)  \(timeText), every \(interval.formatted), Ctrl-C ends",
-      table: Table.lines([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + table, rightAligned: 1..<4),
-      notes: notes(), footer: [Self.footnote], columns: columns, rows: rows)
+    return Table.lines([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + table, rightAligned: 1..<4)
   }
 
   /// Returns the warnings below the table, about the connection, errors, missing consumers and parked tasks.
@@ -104,8 +132,7 @@ struct StatusScreen: WatchReport {
 
   private func countCells(for reading: QueueReading) -> [String] {
     guard let status = reading.status else { return [reading.isMissing ? "missing" : "unknown", "", ""] }
-    let rate = histories[reading.member.name]?.ratePerSecond.map(NumberFormat.signedRate) ?? ""
     let consumers = reading.member.role == .work || status.consumerCount > 0 ? "\(status.consumerCount)" : ""
-    return [NumberFormat.grouped(status.readyCount), rate, consumers]
+    return [NumberFormat.grouped(status.readyCount), rateCell(for: reading), consumers]
   }
 }

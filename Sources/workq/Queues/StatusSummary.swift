@@ -3,33 +3,37 @@ internal import WorkQueue
 
 /// The output of `status --summary`, which has one row for each work queue.
 struct StatusSummary {
-  private static let headings: [String] = [
+  static let headings: [String] = [
     "QUEUE", "WAITING", "RUNNING", "RETRY", "DELAYED", "PARKED", "CONSUMERS",
   ]
 
   let settings: Settings
 
-  /// Asks the workers of the families for their running tasks, and prints the rows.
+  /// Asks the workers of the families for their running tasks, and returns the rows.
   ///
-  /// An alarm blocks the connection afterwards, so this must be its last use.
-  func report(
-    _ readingsByFamily: [FamilyReading], of selection: QueueSelection, on connection: Connection,
-    to console: Console
-  ) throws(AMQPError) {
+  /// An alarm blocks the connection afterwards. Without a connection, the running tasks are unknown.
+  func summarize(
+    _ readingsByFamily: [FamilyReading], of selection: QueueSelection, askingOn connection: Connection?
+  ) throws(AMQPError) -> [QueueSummary] {
     let families = zip(selection.families, readingsByFamily).map(withoutForbiddenGuesses).filter(isVisible)
     var repliesByQueue: [String: [ControlReply]]?
     do throws(AMQPError) {
       let consumerCounts = families.map { ($0.workQueue, Int($0.work.status?.consumerCount ?? 0)) }
-      repliesByQueue = try QueueWorkers.collectStates(
-        consumerCountsByQueue: Dictionary(consumerCounts, uniquingKeysWith: max), on: connection)
+      if let connection {
+        repliesByQueue = try QueueWorkers.collectStates(
+          consumerCountsByQueue: Dictionary(consumerCounts, uniquingKeysWith: max), on: connection)
+      }
     } catch  where error.kind != .interrupted {
-      console.debug("cannot ask the workers: \(error.detail)")
+      settings.output.console.debug("cannot ask the workers: \(error.detail)")
     }
-    let summaries = families.map { readings in
+    return families.map { readings in
       QueueSummary(
         readings: readings, replies: repliesByQueue.map { $0[readings.workQueue] ?? [] },
         knowsRegistry: selection.contents != nil)
     }
+  }
+
+  static func print(_ summaries: [QueueSummary], to console: Console) {
     if console.isJSON {
       for summary in summaries { console.print(Self.jsonObject(for: summary)) }
     } else {
@@ -57,7 +61,7 @@ struct StatusSummary {
     return readings.related.contains { $0.mayHoldTasks && !settings.shouldHide($0) }
   }
 
-  private static func cells(for summary: QueueSummary) -> [String] {
+  static func cells(for summary: QueueSummary) -> [String] {
     let isMissing = summary.reading.isMissing
     let counts = [summary.runningCount, summary.retryCount, summary.delayedCount, summary.parkedCount]
     let consumerCount = summary.reading.status.map { Int($0.consumerCount) }

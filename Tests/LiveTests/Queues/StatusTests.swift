@@ -226,7 +226,7 @@ import Testing
     #expect(screen.contains("1 task is parked (to see why: workq failed \(queue))"))
     try publish(7, to: queue)
     try terminal.waitFor("7 tasks and the missing consumer") {
-      $0.contains(#/w-\S+ +7 +\+/#) && $0.contains("'\(queue)' has no consumers")
+      $0.contains(#/w-\S+ +7 +0 +0 +0 +1 +0 +\+/#) && $0.contains("'\(queue)' has no consumers")
     }
     try expect(terminal.screen().ranges(of: "QUEUE").count, equals: 1)
     try terminal.resize(columns: 40, rows: 6)

@@ -20,7 +20,8 @@ import Testing
   }
 
   private func withBusyWorker(_ options: String..., body: () throws -> Void) throws {
-    let running = try worker("mail", ["--grace", "0s"] + options, script: "exec sleep 600").at(host.broker).start()
+    let running = try worker("mail", ["--grace", "0s"] + options, script: "exec sleep 600").at(host.broker)
+      .start()
     try waitUntil("the worker answers") { try workq("ps mail --json").run().output.contains("running") }
     try body()
     running.signal(SIGTERM)
@@ -37,7 +38,9 @@ import Testing
     return try #require(result)
   }
 
-  private func rows(_ result: Program.Result) -> [String] { result.outputLines.map { $0.replacing(/\ \ +/, with: "|") } }
+  private func rows(_ result: Program.Result) -> [String] {
+    result.outputLines.map { $0.replacing(#/  +/#, with: "|") }
+  }
 
   private func values(of key: String, in result: Program.Result) throws -> [String] {
     try result.outputLines.compactMap { line in
@@ -52,14 +55,20 @@ import Testing
     try withBusyWorker {
       let table = try peek("--all")
       #expect(table.error == "")
-      #expect(rows(table) == [
-        "STATE|ID|DUE|ATTEMPTS|REASON|BODY", "running|a|-|0|-|'a'", "waiting|b|-|0|-|'b'", "retry|1|in 5 h|1|exit status 1|'1'",
-        "delayed|2h|in 2 h|0|-|'2h'", "delayed|7h|in 7 h|0|-|'7h'", "parked|65|-|1|exit status 65|'65'",
-      ])
+      #expect(
+        rows(table) == [
+          "STATE|ID|DUE|ATTEMPTS|REASON|BODY", "running|a|-|0|-|'a'", "waiting|b|-|0|-|'b'",
+          "retry|1|in 5 h|1|exit status 1|'1'",
+          "delayed|2h|in 2 h|0|-|'2h'", "delayed|7h|in 7 h|0|-|'7h'", "parked|65|-|1|exit status 65|'65'",
+        ])
       let json = try peek("--all --json")
-      try expect(values(of: "state", in: json), equals: ["running", "waiting", "scheduled", "delayed", "delayed", "parked"])
+      try expect(
+        values(of: "state", in: json),
+        equals: ["running", "waiting", "scheduled", "delayed", "delayed", "parked"])
       let restored = try workq("publish --jsonl --json").run(input: json.outputBytes)
-      try expect(values(of: "event", in: restored).sorted(), equals: ["failed"] + Array(repeating: "published", count: 5))
+      try expect(
+        values(of: "event", in: restored).sorted(),
+        equals: ["failed"] + Array(repeating: "published", count: 5))
     }
   }
 
@@ -70,7 +79,8 @@ import Testing
       {"body":"early","delay":"3h","timestamp":"2026-01-01T00:00:00Z"}
       """
     try workq("publish -q mail --jsonl").succeed(input: Array(records.utf8))
-    try expect(values(of: "due", in: peek("--all --json")), equals: ["2026-01-01T03:00:00Z", "2026-01-02T02:00:00Z"])
+    try expect(
+      values(of: "due", in: peek("--all --json")), equals: ["2026-01-01T03:00:00Z", "2026-01-02T02:00:00Z"])
     try expect(rows(peek("--all")).map { $0.split(separator: "|")[2] }, equals: ["DUE", "now", "now", "?"])
   }
 
@@ -89,7 +99,9 @@ import Testing
     try publish((1...30).map { "task-\($0)" }, to: "mail", at: host.broker)
     let id = try workq("publish -q mail --delay 2h -H to=bob --print-id late").succeed().output.prefix(8)
     try expect(peek("--grep task-2 --json").outputLines.count, equals: 11)
-    try expect(peek("--grep task-2 --count 2").error, equals: "workq: showed 2 of 11 matching tasks (for more, use --count)\n")
+    try expect(
+      peek("--grep task-2 --count 2").error,
+      equals: "workq: showed 2 of 11 matching tasks (for more, use --count)\n")
     try expect(peek("--grep 30 --raw").output, equals: "task-30")
     for filter in ["--id \(id)", "--match to=bob", "--grep late"] {
       let missed = try peek(filter)
@@ -115,7 +127,9 @@ import Testing
     }
   }
 
-  @Test(.everyVersion) func `a queue that cannot be read gives its exit code, and the others are listed`() throws {
+  @Test(.everyVersion) func `a queue that cannot be read gives its exit code, and the others are listed`()
+    throws
+  {
     try fillRelatedQueues()
     try workq("purge mail --delete --force").succeed()
     try workq("declare mail --type stream").succeed()
@@ -130,8 +144,8 @@ import Testing
   @Test func `failed --list has the states only at a terminal`() throws {
     try fillRelatedQueues()
     let screen = try workq("failed mail --list").inTerminal().succeed().output
-    #expect(screen.contains(/parked +65 /))
-    #expect(screen.contains(/retry +1 /))
+    #expect(screen.contains(#/parked +65 /#))
+    #expect(screen.contains(#/retry +1 /#))
     try expect(rows(workq("failed mail --list").succeed()).first, equals: "ID|AGE|ATTEMPTS|REASON|BODY")
   }
 
@@ -146,12 +160,14 @@ import Testing
     try workq("retry mail --now --delay 7h").succeed()
     try expect(values(of: "body", in: peek("--json")), equals: ["7h"])
     try workq("retry mail --now --delay all").succeed()
-    try expect(values(of: "state", in: peek("--all --json")), equals: ["waiting", "waiting", "scheduled", "parked"])
+    try expect(
+      values(of: "state", in: peek("--all --json")), equals: ["waiting", "waiting", "scheduled", "parked"])
   }
 
   @Test func `publish --delay tells only a terminal when the task is due`() throws {
     let publish = workq("publish -q mail --delay 2h task")
-    try #expect(publish.inTerminal().succeed().output.contains(/due in 2 h, on \d{4}-\d\d-\d\d at \d\d:\d\d:\d\d/))
+    try #expect(
+      publish.inTerminal().succeed().output.contains(/due in 2 h, on \d{4}-\d\d-\d\d at \d\d:\d\d:\d\d/))
     try expect(publish.succeed().error, equals: "")
   }
 
@@ -160,5 +176,17 @@ import Testing
     for line in ["retry mail", "purge mail --grep absent --force", "purge mail --id absent --force"] {
       try #expect(workq(line).run().error.contains("workq peek mail --all"), "\(line)")
     }
+  }
+
+  @Test func `status --watch --summary counts every state again and again`() throws {
+    try fillRelatedQueues()
+    try publish(["task"], to: "mail", at: host.broker)
+    let watch = try workq("status mail --watch=200ms --summary").start()
+    try waitUntil("the task waits") { watch.output.contains(/mail +1 +0 +1 +2 +1 +0\n/) }
+    try withBusyWorker {
+      try waitUntil("the task runs") { watch.output.contains(/mail +0 +1 +1 +2 +1 +1\n/) }
+    }
+    watch.signal(SIGTERM)
+    try expect(watch.end().status, equals: 0)
   }
 }
