@@ -101,8 +101,7 @@ import Testing
 
   @Test func `how a command runs knows nothing of the worker`() throws {
     let texts = try ["Work", "Tasks", "Broker"].flatMap { try Self.sources("WorkQueue/\($0)").values }
-    // A command gets its task's trace in the environment.
-    let types = Set(texts.flatMap(Self.declaredTypes)).subtracting(["TraceContext"]).union(["LoopTimer"])
+    let types = Set(texts.flatMap(Self.declaredTypes)).union(["LoopTimer"])
     #expect(types.contains("WorkerEnvironment"))
     for (file, text) in try Self.sources("WorkQueue/Processes") {
       let code = text.replacing(#/(?m)//.*$/#, with: "")
