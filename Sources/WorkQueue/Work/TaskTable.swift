@@ -221,19 +221,23 @@ final class TaskTable {
   /// A message without an id and a timestamp could also be a newer task with the same content. Such a delivery matches
   /// only if exactly one equal task is still running. Each run settles one delivery, so two equal tasks still run
   /// twice.
-  func orphan(matching delivery: Delivery, from queue: TaskQueue) -> HeldTask? {
+  func orphanedTask(redeliveredAs delivery: Delivery, from queue: TaskQueue) -> HeldTask? {
     guard queue.orphanCount > 0, delivery.history.wasDeliveredBefore else { return nil }
     guard let candidates = orphansByFingerprint[delivery.fingerprint(in: queue.name)] else { return nil }
+    // Different tasks can share a fingerprint. Their replacements are compared, because a replacement lacks the headers
+    // that a redelivery changes.
     let content = delivery.replacement(in: queue.name, starts: 0)
-    let isIdentifiable = delivery.isIdentifiable
-    var match: HeldTask?
-    for task in candidates.reversed() where isIdentifiable || task.state == .running {
-      guard task.delivery.replacement(in: queue.name, starts: 0) == content else { continue }
-      if isIdentifiable { return task }
-      guard match == nil else { return nil }
-      match = task
+    func hasSameContent(_ task: HeldTask) -> Bool {
+      task.delivery.replacement(in: queue.name, starts: 0) == content
     }
-    return match
+    if delivery.isIdentifiable { return candidates.last(where: hasSameContent) }
+    var onlyRunningTask: HeldTask?
+    for task in candidates.reversed() where task.state == .running && hasSameContent(task) {
+      let isAmbiguous = onlyRunningTask != nil
+      if isAmbiguous { return nil }
+      onlyRunningTask = task
+    }
+    return onlyRunningTask
   }
 
   /// Attaches a redelivery to an orphaned task, which can then be acked again.

@@ -21,8 +21,9 @@ final class WaitReport {
     case .counted(let workloads):
       if output.isJSON { workloads.forEach(printIfChanged) }
       guard output.showsProgress else { return }
-      let timeLeft = estimateTimeLeft(
-        remainingCount: workloads.reduce(0) { $0 + $1.remainingCount }, at: .now)
+      let remainingCount = workloads.reduce(0) { $0 + $1.remainingCount }
+      recordPeak(remainingCount: remainingCount, at: .now)
+      let timeLeft = estimateTimeLeft(remainingCount: remainingCount, at: .now)
       ProgressLine.draw(Self.progressText(for: workloads, timeLeft: timeLeft))
     case .outage(let event):
       event.report(to: console)
@@ -56,11 +57,15 @@ final class WaitReport {
     ])
   }
 
-  /// Records a count, and returns how long the remaining tasks take at the average rate so far; nil until one has ended.
+  /// Makes a count the start of the estimate if it is the highest so far.
+  func recordPeak(remainingCount: Int, at now: Instant) {
+    if remainingCount > peak.count { peak = (count: remainingCount, time: now) }
+  }
+
+  /// Returns how long the remaining tasks take at the average rate so far; nil until one has ended.
   ///
   /// The rate of the last seconds would say nothing about tasks of an hour.
   func estimateTimeLeft(remainingCount: Int, at now: Instant) -> Duration? {
-    if remainingCount > peak.count { peak = (count: remainingCount, time: now) }
     let endedCount = peak.count - remainingCount
     return endedCount > 0 ? (now - peak.time) * (Double(remainingCount) / Double(endedCount)) : nil
   }

@@ -11,7 +11,9 @@ import Testing
     let report = WaitReport(output: OutputSettings())
     let counts = [(minute: 0, left: 4), (10, 10), (40, 10), (70, 8), (130, 2)]
     let estimates = counts.map { minute, left in
-      report.estimateTimeLeft(remainingCount: left, at: .past + .seconds(60 * minute))?.formatted
+      let now = Instant.past + .seconds(60 * minute)
+      report.recordPeak(remainingCount: left, at: now)
+      return report.estimateTimeLeft(remainingCount: left, at: now)?.formatted
     }
     #expect(estimates == [nil, nil, nil, "4 h", "30 min"])
   }

@@ -33,13 +33,13 @@ import Testing
     let task = run(delivery(1))
     tasks.orphanTasks(of: queue)
     let redelivery = delivery(2)
-    let found = try #require(tasks.orphan(matching: redelivery, from: queue))
+    let found = try #require(tasks.orphanedTask(redeliveredAs: redelivery, from: queue))
     #expect(found === task)
     #expect(task.isOrphaned)
     tasks.reattach(task, redelivery: redelivery)
     #expect(!task.isOrphaned)
     #expect(tasks.runningCount == 1)
-    #expect(tasks.orphan(matching: redelivery, from: queue) == nil, "an equal task runs, too")
+    #expect(tasks.orphanedTask(redeliveredAs: redelivery, from: queue) == nil, "an equal task runs, too")
     tasks.settle(task, as: .ack)
     #expect(queue.pendingAcks.takeAll(oldestUnsettledTag: nil).map(\.tag) == [redelivery.tag])
   }
@@ -51,23 +51,24 @@ import Testing
       delivery(2, body: "b"), delivery(2, id: "other", body: "a"), delivery(2, time: 2, body: "a"),
       delivery(2, body: "a", isRedelivered: false),
     ]
-    for other in others { #expect(tasks.orphan(matching: other, from: queue) == nil) }
-    #expect(tasks.orphan(matching: delivery(2, body: "a"), from: TaskQueue("r")) == nil)
-    #expect(tasks.orphan(matching: delivery(2, body: "a"), from: queue) != nil)
+    for other in others { #expect(tasks.orphanedTask(redeliveredAs: other, from: queue) == nil) }
+    #expect(tasks.orphanedTask(redeliveredAs: delivery(2, body: "a"), from: TaskQueue("r")) == nil)
+    #expect(tasks.orphanedTask(redeliveredAs: delivery(2, body: "a"), from: queue) != nil)
   }
 
   @Test func `a task without an id is reattached to the only equal task, while that task runs`() {
     let first = run(delivery(1, id: nil))
     tasks.orphanTasks(of: queue)
     let redelivery = delivery(2, id: nil)
-    #expect(tasks.orphan(matching: redelivery, from: queue) === first)
+    #expect(tasks.orphanedTask(redeliveredAs: redelivery, from: queue) === first)
     let second = run(delivery(2, id: nil))
     tasks.orphanTasks(of: queue)
-    #expect(tasks.orphan(matching: redelivery, from: queue) == nil, "which one is not known")
+    #expect(tasks.orphanedTask(redeliveredAs: redelivery, from: queue) == nil, "which one is not known")
     tasks.settle(second, as: .nackRequeue)
     tasks.awaitRedelivery(of: first, plan: .settle(.ack, as: .done))
     #expect(
-      tasks.orphan(matching: redelivery, from: queue) == nil, "it could be a newer task that says the same")
+      tasks.orphanedTask(redeliveredAs: redelivery, from: queue) == nil,
+      "it could be a newer task that says the same")
   }
 
   @Test func `only runs are remembered`() {
@@ -83,7 +84,7 @@ import Testing
     tasks.orphanTasks(of: queue)
     for (index, orphan) in orphans.enumerated() {
       let redelivery = delivery(2, id: nil, body: "\(index)")
-      try #require(tasks.orphan(matching: redelivery, from: queue) === orphan)
+      try #require(tasks.orphanedTask(redeliveredAs: redelivery, from: queue) === orphan)
       tasks.reattach(orphan, redelivery: redelivery)
     }
     #expect(queue.orphanCount == 0)

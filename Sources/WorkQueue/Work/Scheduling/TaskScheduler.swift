@@ -91,7 +91,7 @@ final class TaskScheduler {
   /// Takes a delivery; a task for which the worker has no room is released at once.
   func receive(_ rawDelivery: Delivery, from queue: TaskQueue) -> Arrival {
     let delivery = rawDelivery.resettingAttemptsIfParked
-    if let orphan = tasks.orphan(matching: delivery, from: queue) {
+    if let orphan = tasks.orphanedTask(redeliveredAs: delivery, from: queue) {
       reattach(delivery, to: orphan)
       return .redeliveryOfOwnTask
     }

@@ -14,9 +14,14 @@ struct ParkingReporter {
 
   init(environment: WorkerEnvironment) { self.environment = environment }
 
-  /// Defers the report of a result if its task is to be parked now; call this before `WorkerEvent.attemptEnded`.
-  mutating func deferIfParking(_ result: AttemptResult) {
-    guard result.decision == .park, !result.isOrphaned else { return }
+  /// Holds back the log line of an attempt whose task is about to be parked, so that the line can say "parked" truthfully.
+  ///
+  /// Call this before reporting `WorkerEvent.attemptEnded`, for which the log prints no line if `isReportDeferred` is set.
+  /// The line follows with `WorkerEvent.deferredResult`, at the failed queue's confirm or after `maxDelay`.
+  mutating func deferReportUntilParked(_ result: AttemptResult) {
+    // An orphaned task may have to wait for its redelivery before it is parked, which can take any time.
+    let isParkedNow = result.decision == .park && !result.isOrphaned
+    guard isParkedNow else { return }
     result.isReportDeferred = true
     results.append(result)
   }

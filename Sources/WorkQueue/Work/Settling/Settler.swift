@@ -124,7 +124,7 @@ final class Settler {
     result.apply(verdict)
     if task.hasStarted { task.queue.attemptCounts.recordDuration(result.duration) }
     if task.isCancelled { cancelledResults.append(result) }
-    parkingReporter.deferIfParking(result)
+    parkingReporter.deferReportUntilParked(result)
     environment.report(.attemptEnded(task, result))
     task.result = result
     follow(planner.plan(after: result, on: sourceBroker.version), for: task)
