@@ -32,7 +32,7 @@ enum Help {
   private static let exitCodes: String = """
     Exit codes:
       0      Success
-      1      A task or a call has failed
+      1      A task or a call has failed, or a task was not found
       3      Some tasks were published or moved, but not all
       64     Usage error in the command line, the URL or another setting
       65     A task is invalid, too large or unroutable
@@ -109,8 +109,12 @@ enum Help {
     var lines = ["\(programSummary).", "", programExamples, ""]
     lines.append("Usage: workq [options] subcommand [options] [arguments]")
     if !isShort { lines += [""] + HelpMarkup.lines(programDescription, indent: 0) }
-    lines += ["", "Subcommands:"]
-    lines += Subcommand.all.map { "  \($0.name.padded(to: subcommandColumnWidth))\($0.summary)" }
+    for section in Subcommand.Section.allCases {
+      lines += ["", "\(section.rawValue):"]
+      lines += Subcommand.all(in: section).map {
+        "  \($0.name.padded(to: subcommandColumnWidth))\($0.summary)"
+      }
+    }
     guard !isShort else {
       return lines + [
         "", "For a subcommand's options, run: workq <subcommand> -h (all details: --help)",

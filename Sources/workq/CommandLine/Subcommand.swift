@@ -16,9 +16,18 @@ struct Subcommand {
     case queuesAndCommand
   }
 
+  /// A group of subcommands in the help, whose raw value is its heading.
+  enum Section: String, CaseIterable {
+    case core = "Subcommands"
+    case inspection = "See what is going on"
+    case tasks = "Correct tasks"
+    case scripts = "Wait for workers"
+  }
+
   /// An entry of the table of subcommands.
   private struct Entry {
     let name: String
+    let section: Section
     let make: @Sendable () -> Subcommand
   }
 
@@ -43,24 +52,28 @@ struct Subcommand {
   ///
   /// A subcommand is built only when it is needed, because building its options takes time.
   private static let table: [Entry] = [
-    Entry(name: "publish") { Publish.subcommand },
-    Entry(name: "work") { Work.subcommand },
-    Entry(name: "call") { Call.subcommand },
-    Entry(name: "wait") { Wait.subcommand },
-    Entry(name: "status") { Status.subcommand },
-    Entry(name: "failed") { Failed.subcommand },
-    Entry(name: "retry") { Retry.subcommand },
-    Entry(name: "peek") { Peek.subcommand },
-    Entry(name: "move") { Move.subcommand },
-    Entry(name: "declare") { Declare.subcommand },
-    Entry(name: "purge") { Purge.subcommand },
-    Entry(name: "ps") { ProcessList.subcommand },
-    Entry(name: "cancel") { Cancel.subcommand },
-    Entry(name: "pause") { Pause.subcommand },
+    Entry(name: "publish", section: .core) { Publish.subcommand },
+    Entry(name: "work", section: .core) { Work.subcommand },
+    Entry(name: "declare", section: .core) { Declare.subcommand },
+    Entry(name: "purge", section: .core) { Purge.subcommand },
+    Entry(name: "status", section: .inspection) { Status.subcommand },
+    Entry(name: "peek", section: .inspection) { Peek.subcommand },
+    Entry(name: "failed", section: .inspection) { Failed.subcommand },
+    Entry(name: "ps", section: .inspection) { ProcessList.subcommand },
+    Entry(name: "retry", section: .tasks) { Retry.subcommand },
+    Entry(name: "move", section: .tasks) { Move.subcommand },
+    Entry(name: "cancel", section: .tasks) { Cancel.subcommand },
+    Entry(name: "wait", section: .scripts) { Wait.subcommand },
+    Entry(name: "call", section: .scripts) { Call.subcommand },
+    Entry(name: "pause", section: .scripts) { Pause.subcommand },
   ]
 
   static var names: [String] { table.map(\.name) }
   static var all: [Subcommand] { table.map { $0.make() } }
+
+  static func all(in section: Section) -> [Subcommand] {
+    table.filter { $0.section == section }.map { $0.make() }
+  }
 
   static func named(_ name: String) -> Subcommand? { table.first { $0.name == name }?.make() }
 
