@@ -82,7 +82,10 @@ import Testing
     #expect(folderNames.subtracting(page.matches(of: /\w+/).map { $0.0 }) == [])
 
     let types = try Self.sources("").values.flatMap(Self.declaredTypes)
-    let namedTypes = Set(page.matches(of: /`([A-Z][a-z]\w+)`/).map { $0.1 })
+    let guide = try String(contentsOfFile: "\(directory)/../CONTRIBUTING.md", encoding: .utf8)
+ let testFiles = try FileManager.default.subpathsOfDirectory(atPath: "\(directory)/../Tests")
+ let suites = testFiles.compactMap { $0.firstMatch(of: /(\w+Tests)\.swift/)?.1 }
+ let namedTypes = Set((page + guide).matches(of: /`([A-Z][a-z]\w+)`/).map { $0.1 }).subtracting(suites)
     #expect(namedTypes.contains("Settler"))
     #expect(namedTypes.subtracting(types).subtracting(folderNames) == [])
   }
