@@ -4,7 +4,10 @@ import Foundation
 public struct Program {
   public var path: String
   public var arguments: [String]
-  public var environment = ProcessInfo.processInfo.environment
+  /// The developer's locale is replaced, because tests read the messages and numbers that other programs print.
+  public var environment: [String: String] = ProcessInfo.processInfo.environment.filter {
+    !$0.key.hasPrefix("LC_") && $0.key != "LANGUAGE"
+  }.merging(["LANG": "C.UTF-8"]) { _, fixed in fixed }
   /// Whether the program runs in a terminal, into which `RunningProgram.type(_:)` types.
   private(set) var isTerminal = false
 
