@@ -14,6 +14,8 @@ private let childEventDescriptor = Atomic<Int32>(-1)
 private let firstStopSignal = Atomic<Int32>(0)
 /// When the last stop signal that was not ignored arrived, in nanoseconds of the monotonic clock, or 0 before that.
 private let lastStopNanoseconds = Atomic<Int64>(0)
+/// Whether a terminal has sent SIGINT.
+private let hasTerminalInterrupt: Atomic<Bool> = Atomic(false)
 /// Whether SIGCHLD has arrived since `takeChildEvent()`.
 private let hasChildEvent = Atomic<Bool>(false)
 /// The process that has installed the handler.
@@ -104,6 +106,7 @@ package struct Signals: ~Copyable {
     ownerPID.store(getpid(), ordering: .relaxed)
     signalsUntilInterrupt.store(signalCount, ordering: .relaxed)
     firstStopSignal.store(Self.noSignal, ordering: .relaxed)
+    hasTerminalInterrupt.store(false, ordering: .relaxed)
     lastStopNanoseconds.store(0, ordering: .relaxed)
     Interruption.install(connectDescriptor: descriptor, requestDescriptor: requestInterruptDescriptor)
 
@@ -136,6 +139,9 @@ package struct Signals: ~Copyable {
     let number = firstStopSignal.load(ordering: .relaxed)
     return number == noSignal ? nil : number
   }
+
+  /// Whether somebody has pressed Ctrl-C; a SIGINT that a process has sent does not count.
+  package static var wasInterruptedAtTerminal: Bool { hasTerminalInterrupt.load(ordering: .relaxed) }
 
   /// Sets the number of further stop signals after which requests to the broker are interrupted.
   package static func interruptRequests(afterSignalCount count: Int) {
@@ -173,13 +179,13 @@ package struct Signals: ~Copyable {
     exit(signalExitStatusBase + number)
   }
 
-  /// Installs `handleSignal(_:)` for a signal, and returns whether sigaction(2) has succeeded.
+  /// Installs `handleSignal(_:isFromKernel:)` for a signal, and returns whether sigaction(2) has succeeded.
   private static func installHandler(for number: Int32, restartsSystemCalls: Bool) -> Bool {
     var action = sigaction()
-    action.sa_flags = restartsSystemCalls ? SA_RESTART : 0
-    unsafe action.__sigaction_handler.sa_handler = { number in
+    action.sa_flags = SA_SIGINFO | (restartsSystemCalls ? SA_RESTART : 0)
+    unsafe action.__sigaction_handler.sa_sigaction = { number, information, _ in
       let savedErrno = errno
-      handleSignal(number)
+      handleSignal(number, isFromKernel: unsafe csystem_is_from_kernel(information))
       errno = savedErrno
     }
     return unsafe sigaction(number, &action, nil) == 0
@@ -195,7 +201,7 @@ package struct SignalSetupError: Error {
 }
 
 /// Records a signal and wakes the event loop; everything in this function must be async-signal-safe.
-private func handleSignal(_ number: Int32) {
+private func handleSignal(_ number: Int32, isFromKernel: Bool) {
   guard number != SIGCHLD else {
     var increment: UInt64 = 1
     _ = unsafe write(childEventDescriptor.load(ordering: .relaxed), &increment, Signals.eventCounterSize)
@@ -205,6 +211,8 @@ private func handleSignal(_ number: Int32) {
   }
   // Until its exec(2), a child of `Spawner` shares this handler and its state. A child gets no SIGCHLD by then.
   guard getpid() == ownerPID.load(ordering: .relaxed) else { return }
+  // A duplicate counts here, because a launcher that forwards Ctrl-C may be faster than the terminal.
+  if number == SIGINT, isFromKernel { hasTerminalInterrupt.store(true, ordering: .relaxed) }
   let isStopSignal = (stopSignalMask.load(ordering: .relaxed) & Signals.maskBit(of: number)) != 0
   if isStopSignal {
     let now = Instant.now.nanoseconds
