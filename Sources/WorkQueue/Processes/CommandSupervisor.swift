@@ -47,6 +47,8 @@ final class CommandSupervisor<Member: CommandRun> {
   var isStopping: Bool = false
   /// Whether `interruptAll()` was called, after which output that cannot be forwarded at once is discarded.
   private(set) var isInterrupted: Bool = false
+  /// The processes whose output was forwarded to a stdout that had lost its reader during a stop.
+  private(set) var pidsWithLostOutput: Set<pid_t> = []
   private var cachedProcessTable: (table: ProcessTable, expiry: Instant)?
 
   /// Creates a supervisor, and raises the limit on open descriptors for `concurrency` commands at a time.
@@ -250,7 +252,7 @@ final class CommandSupervisor<Member: CommandRun> {
     for run in draining {
       if mustAwaitFile(run) { break }
       if isInterrupted { byteBudget = CommandOutput.maxBytesPerTurn }
-      let forwardResult = run.child.output.drain(byteBudget: &byteBudget, into: outputSink)
+      let forwardResult = run.child.output.drain(byteBudget: &byteBudget) { forward($1, of: run, to: $0) }
       if forwardResult == .incomplete {
         guard isInterrupted else { break }
         // The rest of the output is lost, so the run must count as interrupted, which makes its task run again.
@@ -312,6 +314,11 @@ final class CommandSupervisor<Member: CommandRun> {
     draining.first?.child.output.watch(on: &loop)
   }
 
+  private func forward(_ bytes: ArraySlice<UInt8>, of run: Member, to stream: OutputStream) {
+    outputSink(stream, bytes)
+    if stream == .stdout, OutputRelay.isStdoutBrokenDuringStop { pidsWithLostOutput.insert(run.child.pid) }
+  }
+
   private func removeFromPollGroup(_ run: Member) {
     if run.isInPollGroup { pollGroup.remove(run.child.readEnds) }
     run.isInPollGroup = false
@@ -333,7 +340,7 @@ final class CommandSupervisor<Member: CommandRun> {
   func readOutput(_ ready: DescriptorSet) {
     draining.first?.child.output.unblockIfWritable(ready)
     for run in possiblyReadyMembers(ready) {
-      run.child.output.readIfReady(ready, into: outputSink)
+      run.child.output.readIfReady(ready) { forward($1, of: run, to: $0) }
       if !run.child.isReadingOutput { removeFromPollGroup(run) }
     }
   }

@@ -20,6 +20,8 @@ package enum RunResult: Error, Equatable {
   case noResult(String)
   /// The command was stopped because the worker had to exit, by workq or by a signal to both.
   case interrupted
+  /// The command has ended during a stop, but its output is lost, because the worker's stdout had no reader.
+  case outputLost
   /// The command was terminated or not started, because `workq cancel` has cancelled the task.
   case cancelled
   /// The task cannot be passed to the command, or its output cannot be published, for this reason.
@@ -51,7 +53,7 @@ package enum RunResult: Error, Equatable {
   /// Whether the result does not show if the command works, because workq has stopped the command or could not run it.
   var isInconclusive: Bool {
     switch self {
-    case .interrupted, .timedOutInStall, .cancelled, .unrunnable: true
+    case .interrupted, .outputLost, .timedOutInStall, .cancelled, .unrunnable: true
     case .simulated, .exited, .signalled, .timedOut, .noResult, .invalidTask, .attemptsExceeded, .workersDied,
       .callerGone:
       false
@@ -80,6 +82,7 @@ package enum RunResult: Error, Equatable {
     case .timedOut(let timeout): "timed out after \(Self.formattedTimeout(timeout))"
     case .timedOutInStall: "timed out, but its output file had stalled"
     case .interrupted: "stopped because the worker exits"
+    case .outputLost: "its output is lost"
     case .cancelled: "cancelled"
     case .noResult(let reason), .invalidTask(let reason), .unrunnable(let reason, _): reason
     case .callerGone: "nobody waits for the reply any more"

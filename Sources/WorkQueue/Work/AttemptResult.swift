@@ -56,8 +56,7 @@ package final class AttemptResult {
     case .workersDied(let starts): task.attempt - 1 + starts
     case .cancelled where !task.hasStarted: task.attempt - 1
     case .simulated, .exited, .signalled, .timedOut, .timedOutInStall, .noResult, .interrupted, .cancelled,
-      .invalidTask,
-      .callerGone, .unrunnable:
+      .outputLost, .invalidTask, .callerGone, .unrunnable:
       includingThisOne ? task.attempt : task.attempt - 1
     }
   }
@@ -70,6 +69,9 @@ package final class AttemptResult {
   var failureReason: String { reportedReason ?? runResult.description }
 
   var hasOversizedOutput: Bool { output.count > CommandOutput.maxCapturedStdoutSize }
+
+  /// Replaces the command's result before the decision, so that the task is requeued without using an attempt.
+  func recordLostOutput() { runResult = .outputLost }
 
   /// Records what becomes of the task.
   func decide(_ decision: Decision, isProbe: Bool) {

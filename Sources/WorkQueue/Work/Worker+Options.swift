@@ -32,6 +32,8 @@ extension Worker {
     package var concurrency: Int = 1
     /// Whether a task is acked after its run; otherwise (`--no-ack`) it is acked when it starts.
     package var acksAfterRun: Bool = true
+    /// Whether the result of each task is written to stdout, which must happen before the task's ack (`--json`).
+    package var writesJobLog: Bool = false
     /// The command that does the work; nil means that the work is simulated.
     package var command: Command.Options?
     /// How long simulated work takes for each dot in a task.

@@ -27,6 +27,8 @@ struct Console {
   private enum StdoutErrorPolicy {
     /// The program exits at once.
     case exit
+    /// The program exits at once, unless the reader is gone after a stop signal, which is kept in `stdoutErrorNumber`.
+    case exitUnlessStopping
     /// The error is kept in `stdoutErrorNumber`, and further lines are dropped.
     case record
   }
@@ -62,8 +64,10 @@ struct Console {
     let capacity: Int
     let errorPolicy: StdoutErrorPolicy
     var hasFlushed: Bool = false
-    /// The errno of the first failed write, which is only set with the policy `record`.
+    /// The errno of the first failed write, unless that has ended the program.
     var errorNumber: Int32?
+    /// Whether the program must exit if the next flush fails, even during a stop.
+    var isFlushRequired: Bool = false
 
     init(capacity: Int, errorPolicy: StdoutErrorPolicy) {
       self.capacity = capacity
@@ -80,7 +84,15 @@ struct Console {
   /// way.
   func recordingStdoutError() -> Console { Console(settings, bufferCapacity: 0, errorPolicy: .record) }
 
-  /// The errno of the first failed write to stdout, if the console comes from `recordingStdoutError()`.
+  /// Returns a console that drops its output if stdout has no reader after a stop signal, so that commands can finish.
+  func survivingReaderDuringStop() -> Console {
+    Console(settings, bufferCapacity: stdoutBuffer.capacity, errorPolicy: .exitUnlessStopping)
+  }
+
+  /// Makes the program exit if the next line cannot be written, even during a stop.
+  func requireNextLine() { stdoutBuffer.isFlushRequired = true }
+
+  /// The errno of the first failed write to stdout that the console has survived.
   var stdoutErrorNumber: Int32? { stdoutBuffer.errorNumber }
 
   /// Whether any line has been written from the buffer to stdout.
@@ -91,13 +103,14 @@ struct Console {
     guard !stdoutBuffer.bytes.isEmpty else { return }
     stdoutBuffer.hasFlushed = true
     switch stdoutBuffer.errorPolicy {
-    case .exit:
-      Self.writeOrExit(stdoutBuffer.bytes, to: STDOUT_FILENO, startsLine: true)
+    case .exit, .exitUnlessStopping:
+      writeOrExit(stdoutBuffer.bytes, to: STDOUT_FILENO, startsLine: true)
     case .record:
       if stdoutBuffer.errorNumber == nil {
         stdoutBuffer.errorNumber = ProgressLine.write(stdoutBuffer.bytes, to: STDOUT_FILENO)
       }
     }
+    stdoutBuffer.isFlushRequired = false
     stdoutBuffer.bytes.removeAll(keepingCapacity: stdoutBuffer.capacity > 0)
   }
 
@@ -122,13 +135,13 @@ struct Console {
   /// Writes another program's output, byte for byte.
   func relay(_ bytes: ArraySlice<UInt8>, to stream: OutputStream) {
     flush()
-    Self.writeOrExit(Array(bytes), to: stream.rawValue)
+    writeOrExit(Array(bytes), to: stream.rawValue)
   }
 
   /// Writes an object of `--log json` to stderr.
   func logJSON(_ object: JSONObject) {
     flush()
-    Self.writeOrExit(Array("\(object.serialized)\n".utf8), to: STDERR_FILENO, startsLine: true)
+    writeOrExit(Array("\(object.serialized)\n".utf8), to: STDERR_FILENO, startsLine: true)
   }
 
   /// Reports progress.
@@ -171,10 +184,10 @@ struct Console {
   ///
   /// Open connections keep sending heartbeats while the program waits for the user.
   func promptYesOrNo(_ question: String) -> Bool {
-    Self.writeOrExit(Array("\(question) [y/N] ".utf8), to: STDERR_FILENO)
+    writeOrExit(Array("\(question) [y/N] ".utf8), to: STDERR_FILENO)
     _ = Interruption.waitSendingHeartbeats(for: STDIN_FILENO, events: POLLIN)
     guard let input = readLine() else {
-      Self.writeOrExit([UInt8(ascii: "\n")], to: STDERR_FILENO)
+      writeOrExit([UInt8(ascii: "\n")], to: STDERR_FILENO)
       return false
     }
     ProgressLine.didEchoNewline()
@@ -195,7 +208,7 @@ struct Console {
       name = "\u{1b}[\(color)m\(name)\u{1b}[0m"
     }
     let time = settings.hasTimestamps ? "\(WallClock.iso8601) " : ""
-    Self.writeOrExit(Array("\(priority)\(time)\(name) \(text)\n".utf8), to: STDERR_FILENO, startsLine: true)
+    writeOrExit(Array("\(priority)\(time)\(name) \(text)\n".utf8), to: STDERR_FILENO, startsLine: true)
   }
 
   /// Returns advice such as "; press Ctrl-C to exit" for the end of a message; empty in the journal, whose reader has no
@@ -224,14 +237,14 @@ struct Console {
   }
 
   /// Writes all bytes, and exits the program if stdout cannot be written.
-  private static func writeOrExit(_ bytes: [UInt8], to descriptor: Int32, startsLine: Bool = false) {
+  private func writeOrExit(_ bytes: [UInt8], to descriptor: Int32, startsLine: Bool = false) {
     guard let errorNumber = ProgressLine.write(bytes, to: descriptor, startsLine: startsLine) else { return }
     // There is nowhere to report a failure of stderr.
     guard descriptor == STDOUT_FILENO else { return }
     // A terminal that was closed has no reader who could miss the output, and its SIGHUP stops a worker in an orderly
     // way.
     let isClosedTerminal = errorNumber == EIO && OutputRelay.isStdoutTerminal
-    if !isClosedTerminal { exitAfterStdoutError(errorNumber) }
+    if !isClosedTerminal { handleStdoutError(errorNumber) }
   }
 
   /// Exits if the reader of stdout is gone, as a write to stdout would.
@@ -239,7 +252,13 @@ struct Console {
   /// A command that shares workq's stdout fails when it writes there. Without this check, a worker would go on until it
   /// has parked every task.
   func exitIfStdoutIsBroken() {
-    if OutputRelay.hasStdoutLostReader { Self.exitAfterStdoutError(EPIPE) }
+    if OutputRelay.hasStdoutLostReader { handleStdoutError(EPIPE) }
+  }
+
+  private func handleStdoutError(_ errorNumber: Int32) {
+    let maySurvive: Bool = stdoutBuffer.errorPolicy == .exitUnlessStopping && !stdoutBuffer.isFlushRequired
+    guard maySurvive, OutputRelay.isStdoutBrokenDuringStop else { Self.exitAfterStdoutError(errorNumber) }
+    stdoutBuffer.errorNumber = errorNumber
   }
 
   /// Kills all commands and exits, silently by SIGPIPE if the reader is gone, and otherwise with a message.

@@ -17,6 +17,7 @@ final class LossReport {
   private var nextKillWarningTime: Instant = .past
   /// The queue for which an output was last dropped.
   private var lastUndeliverableQueue: String?
+  private var hasReportedBrokenStdout: Bool = false
 
   init(runsShellLines: Bool, currentTime: @escaping () -> Instant = { .now }) {
     self.runsShellLines = runsShellLines
@@ -69,6 +70,16 @@ final class LossReport {
     return
       "\(subject)killed a background process that the command had left running\(count) (after '&', end the "
       + "script with 'wait'; instead of '>(...)', use a pipe and 'set -o pipefail'\(shellHint))"
+  }
+
+  /// Returns the warning that stdout has lost its reader during a stop, only at the first call.
+  func takeBrokenStdoutWarning(requeuesTasks: Bool) -> String? {
+    guard !hasReportedBrokenStdout else { return nil }
+    hasReportedBrokenStdout = true
+    let consequence: String =
+      requeuesTasks ? "those whose output is lost are requeued" : "their output is lost"
+    return
+      "stdout has lost its reader: running tasks finish, but \(consequence) (to let tee survive Ctrl-C, use 'tee -i')"
   }
 
   /// Returns the message that the output of a task could not be published for `--reply` or `--then`.

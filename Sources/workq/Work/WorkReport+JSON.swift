@@ -165,7 +165,7 @@ extension WorkReport {
       switch (result.isOrphaned, result.decision, result.runResult) {
       case (true, _, _): "stale"
       case (_, .ack, _): "done"
-      case (_, _, .interrupted), (_, _, .timedOutInStall): "interrupted"
+      case (_, _, .interrupted), (_, _, .outputLost), (_, _, .timedOutInStall): "interrupted"
       default: "failed"
       }
     switch result.runResult {

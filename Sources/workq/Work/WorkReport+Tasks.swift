@@ -47,7 +47,9 @@ extension WorkReport {
     let consequence =
       (orphanedSuffix(for: result) ?? "; \(decisionText(for: result))") + task.outputFileSuffix
     if runResult == .interrupted { return "stopped after \(duration)\(consequence)" }
-    if runResult == .timedOutInStall { return "\(runResult.description)\(consequence)" }
+    if runResult == .timedOutInStall || runResult == .outputLost {
+      return "\(runResult.description)\(consequence)"
+    }
     if runResult == .cancelled {
       return "cancelled\(task.hasStarted ? " after \(duration)" : "")\(consequence)"
     }

@@ -24,17 +24,23 @@ struct WorkReport {
     self.output = output
     self.options = options
     isSimulated = options.command == nil
-    console = output.console.buffered(capacity: Self.consoleBufferSize)
+    console = output.console.buffered(capacity: Self.consoleBufferSize).survivingReaderDuringStop()
     lossReport = LossReport(runsShellLines: options.command?.program == .shell)
     batchResults = if case .batch = options.command?.mode { BatchResultGrouper() } else { nil }
   }
 
+  /// Whether output was dropped during a stop, because stdout had lost its reader.
+  var hasDroppedOutput: Bool { console.stdoutErrorNumber != nil }
+
   func report(_ event: WorkerEvent) {
     switch event {
-    case .attemptEnded(_, let result):
+    case .attemptEnded(let task, let result):
       // A command that writes to workq's stdout itself may have failed only because the reader of stdout is gone.
       if result.decision != .ack, options.command?.outputMode == .passthrough {
         console.exitIfStdoutIsBroken()
+      }
+      if result.runResult == .outputLost || (hasDroppedOutput && task.hasStarted) {
+        lossReport.takeBrokenStdoutWarning(requeuesTasks: options.acksAfterRun).map(console.alwaysWarn)
       }
     case .longTask, .deferredResult, .parkedLate:
       break
@@ -63,7 +69,9 @@ struct WorkReport {
   /// Prints an event in each of the formats that the options select.
   private func log(_ event: WorkerEvent) {
     if output.isJSON, var object = jsonObject(for: event) {
-      if case .attemptEnded(let task, _) = event {
+      if case .attemptEnded(let task, let result) = event {
+        // If the reader leaves after this decision, only an exit prevents the ack of a task that the log lacks.
+        if result.decision == .ack, options.acksAfterRun { console.requireNextLine() }
         Self.addBody(task.delivery.message.body, to: &object)
         // A task whose command was not started has no output.
         if task.hasStarted {

@@ -37,4 +37,51 @@ import Testing
     let terminal = try start(#"exec "$@""#, options: ["--drain"], script: "kill -INT $PPID")
     try expect(terminal.end().status, equals: 0)
   }
+
+  /// Presses Ctrl-C on `workq work | tee` while the tasks run, and lets the commands continue when tee has died.
+  private func interruptPipeline(tasks: [String], options: [String], script: String) throws -> String {
+    try publish(tasks, to: queue)
+    let reader = "trap : INT; sh -c 'echo reading; exec tee'; exec <&-; echo reader gone"
+    let terminal = try start(
+      #"trap : INT; "$@" | { \#(reader); }; echo "status $PIPESTATUS""#,
+      options: ["--jobs=\(tasks.count)", "--max-attempts=1"] + options,
+      script: "read task; read x <'\(gate.path)'; \(script)")
+    try terminal.waitForOutput("reading")
+    try terminal.waitForOutput(": started", count: tasks.count)
+    try terminal.type("\u{3}")
+    try terminal.waitForOutput("reader gone")
+    try gate.write(String(repeating: "\n", count: tasks.count))
+    let screen = try terminal.end().output
+    #expect(screen.ranges(of: "'tee -i'").count == 1, "\(screen)")
+    #expect(screen.contains("status 141"), "\(screen)")
+    return screen
+  }
+
+  @Test(arguments: [
+    "--output=grouped", "--output=tagged", "--output=passthrough", "--batch=1", "--resident=lines",
+  ])
+  func `when Ctrl-C ends tee, only the task whose output is lost returns`(option: String) throws {
+    let screen = try interruptPipeline(
+      tasks: ["loud", "silent"], options: [option], script: "[ $task = silent ] || echo result; echo 0 >&3")
+    #expect(screen.contains("silent: done"), "\(screen)")
+    #expect(screen.contains("loud: its output is lost; requeued"), "\(screen)")
+    try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test func `when Ctrl-C ends tee, a failure that stdout has not caused still counts`() throws {
+    _ = try interruptPipeline(
+      tasks: ["loud", "silent"], options: [], script: "[ $task = loud ] && echo result")
+    try expectWaiting(in: "\(queue).failed", equals: 1)
+  }
+
+  @Test func `when Ctrl-C ends the reader of the job log, a task finishes and returns`() throws {
+    let screen = try interruptPipeline(tasks: ["a"], options: ["--json"], script: "echo survived >&2")
+    #expect(screen.contains("survived"), "\(screen)")
+    try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test func `when Ctrl-C ends tee, a task of --no-ack that fails is not lost`() throws {
+    _ = try interruptPipeline(tasks: ["a"], options: ["--no-ack"], script: "echo result")
+    try expectWaiting(in: "\(queue).failed", equals: 1)
+  }
 }

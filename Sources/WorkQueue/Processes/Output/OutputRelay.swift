@@ -60,6 +60,9 @@ package struct OutputRelay: Sendable {
     return Int32(entry.revents) & (POLLERR | POLLHUP) != 0
   }
 
+  /// Whether a stop signal has arrived and the reader of stdout is gone, as after Ctrl-C on `workq work | tee log`.
+  package static var isStdoutBrokenDuringStop: Bool { Signals.stopSignal != nil && hasStdoutLostReader }
+
   /// Returns whether two descriptors refer to the same file or terminal, so that the order of their writes matters.
   private static func areSameFile(_ first: Int32, _ second: Int32) -> Bool {
     if isatty(first) == 1 && isatty(second) == 1 {

@@ -59,6 +59,14 @@ extension CommandRunner {
   /// Whether no process can start, because a file of `--output-dir` stalls.
   var isOutputStalled: Bool { pool.outputDirectory?.thread.stalledPath != nil }
 
+  /// Returns whether a stdout without a reader has cost an attempt its output, or may have made the command fail.
+  func isHarmedByBrokenStdout(_ result: AttemptResult, outputRouting: OutputRouting) -> Bool {
+    if let pid = result.task.commandPID, pool.supervisor.pidsWithLostOutput.contains(pid) { return true }
+    let sharesStdout: Bool =
+      pool.command.options.outputMode == .passthrough && !outputRouting.needsOutput(of: result.task.delivery)
+    return sharesStdout && !pool.isSuccess(result.runResult)
+  }
+
   /// Reports the files whose output is lost, because the worker exits now.
   func reportIncompleteFiles() { pool.reportIncompleteFiles() }
 

@@ -322,8 +322,9 @@ final class TaskScheduler {
 
   private func process(_ result: AttemptResult) {
     let task = result.task
+    if OutputRelay.isStdoutBrokenDuringStop, mustRunAgainForOutput(result) { result.recordLostOutput() }
     switch result.runResult {
-    case .interrupted:
+    case .interrupted, .outputLost:
       abortedCount += 1
     case .timedOutInStall:
       abortedCount += 1
@@ -341,6 +342,15 @@ final class TaskScheduler {
     guard saysWhetherCommandWorks else { return throttle.forgetProbe(task.number) }
     if policyDecision != .ack { countFailure(of: task) }
     updateThrottle(after: task, policyDecision: policyDecision, isProbe: isProbe)
+  }
+
+  /// Returns whether a task must be requeued because stdout has lost its reader; the output may be the task's result.
+  private func mustRunAgainForOutput(_ result: AttemptResult) -> Bool {
+    let options = environment.options
+    // With `--no-ack`, a task that is released is lost, so its result stands.
+    guard options.acksAfterRun, result.task.hasStarted, !result.runResult.isInconclusive else { return false }
+    return options.writesJobLog
+      || commandRunner?.isHarmedByBrokenStdout(result, outputRouting: options.outputRouting) == true
   }
 
   /// Backs off if the command may become runnable again, and otherwise begins the shutdown.
