@@ -37,7 +37,8 @@ import Testing
 
   @Test func `workq-work(1) explains exactly the environment variables that a command receives`() throws {
     let names = Set(
-      TaskEnvironment.taskVariableNames + TaskEnvironment.processVariableNames + ["WORKQ_HEADER_NAME"])
+      TaskEnvironment.taskVariableNames + TaskEnvironment.processVariableNames
+        + TaskEnvironment.pagerVariableNames + ["WORKQ_HEADER_NAME"])
     try expect(ManualPage("workq-work.1").variables(in: "THE COMMAND'S ENVIRONMENT"), equals: names)
   }
 

@@ -40,6 +40,16 @@ package final class Command {
   let inputBuilder: InputBuilder
   /// The environment variables that all processes share, each terminated by a NUL.
   private let environment: [UInt8]
+  /// The shared variables for a process at a pseudo-terminal, where a pager would wait for a key for ever.
+  private lazy var environmentWithoutPager: [UInt8] = {
+    let prefixes: [String] = TaskEnvironment.pagerVariableNames.map { "\($0)=" }
+    let others = environment.split(separator: 0).filter { entry in
+      !prefixes.contains { entry.starts(with: $0.utf8) }
+    }
+    var bytes: [UInt8] = others.flatMap { Array($0) + [0] }
+    for prefix in prefixes { bytes += "\(prefix)cat\0".utf8 }
+    return bytes
+  }()
   private let spawner: Spawner
   /// Whether the program existed when this object was created.
   private let wasProgramFound: Bool
@@ -116,8 +126,9 @@ package final class Command {
         capturesStdout: setup.capturesStdout, file: setup.outputFile)
 
       lastStartID += 1
+      let shared: [UInt8] = output.isStdoutPseudoTerminal ? environmentWithoutPager : environment
       let pid = try spawner.spawn(
-        arguments, environment: makeEnvironment(adding: variables, setup: setup),
+        arguments, environment: makeEnvironment(adding: variables, to: shared, setup: setup),
         descriptors: [stdin, output.writeEnds.stdout, output.writeEnds.stderr, resultChannel.writeEnd])
       hasStarted = true
       let child = ChildProcess(
@@ -135,10 +146,10 @@ package final class Command {
   }
 
   /// Returns the whole environment of a process, with a single allocation because this runs for each task.
-  private func makeEnvironment(adding variables: [UInt8], setup: Setup) -> [UInt8] {
+  private func makeEnvironment(adding variables: [UInt8], to shared: [UInt8], setup: Setup) -> [UInt8] {
     var bytes: [UInt8] = []
-    bytes.reserveCapacity(environment.count + variables.count + Self.maxProcessVariablesSize)
-    bytes += environment
+    bytes.reserveCapacity(shared.count + variables.count + Self.maxProcessVariablesSize)
+    bytes += shared
     bytes += variables
     bytes += TaskEnvironment.startIDPrefix
     bytes += String(lastStartID).utf8

@@ -84,4 +84,16 @@ import Testing
     _ = try interruptPipeline(tasks: ["a"], options: ["--no-ack"], script: "echo result")
     try expectWaiting(in: "\(queue).failed", equals: 1)
   }
+
+  @Test(arguments: [("", "-j1", "cat cat"), ("", "-j2", "less more"), ("| cat", "-j1", "less more")])
+  func `only a command at a pseudo-terminal gets cat as its pager`(pipe: String, jobs: String, pagers: String)
+    throws
+  {
+    try publish(["a"], to: queue)
+    let terminal = try start(
+      #"PAGER=less GIT_PAGER=more "$@" \#(pipe)"#, options: ["--count=1", jobs],
+      script: "echo $PAGER $GIT_PAGER")
+    let screen = try terminal.end().output
+    #expect(screen.contains(pagers), "\(screen)")
+  }
 }

@@ -21,6 +21,8 @@ package struct TaskEnvironment {
   static let processVariableNames: [String] = [
     "WORKQ_RESULT_FD", "WORKQ_BATCH", slotVariableName, startIDVariableName, brokerVariableName,
   ]
+  /// The names of the variables that are set to `cat` for a command at a pseudo-terminal.
+  static let pagerVariableNames: [String] = ["PAGER", "GIT_PAGER"]
   private static let slotVariableName: String = "WORKQ_SLOT"
   /// What precedes the number of a slot in an environment.
   static let slotPrefix: [UInt8] = Array("\(slotVariableName)=".utf8)

@@ -131,6 +131,11 @@ final class CommandOutput {
     return (stdout?.ends.write ?? STDOUT_FILENO, stderr?.ends.write ?? STDERR_FILENO)
   }
 
+  /// Whether the command's stdout is a pseudo-terminal of workq, on which nobody can type.
+  var isStdoutPseudoTerminal: Bool {
+    relay.isTerminal && mode == .passthrough && stdoutBuffer == nil && writeEnds.stdout != STDOUT_FILENO
+  }
+
   var stderrExcerpt: StderrExcerpt { stderrRecorder.excerpt }
   var readEnds: [Int32] { sources.map(\.ends.read) }
   /// Whether buffered output was lost because it could not be written to the disk.

@@ -23,7 +23,8 @@ package struct OutputRelay: Sendable {
   let stream: OutputStream
   /// Whether workq's stdout and stderr are the same file or terminal, so that the channel carries both.
   package let mergesStdoutAndStderr: Bool
-  private let isTerminal: Bool
+  /// Whether the channel is a pseudo-terminal.
+  let isTerminal: Bool
 
   init(stdout: Int32, stderr: Int32) {
     mergesStdoutAndStderr = Self.areSameFile(stdout, stderr)
