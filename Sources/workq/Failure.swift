@@ -35,6 +35,13 @@ struct Failure: Error {
     }
   }
 
+  /// Prints the failure on stderr, and with `--json` also on stdout.
+  func report(to console: Console) {
+    let text: String = message.withoutPasswords
+    console.error(text, exitCode: exitCode)
+    if console.isJSON { console.print([.error: text, .code: exitCode]) }
+  }
+
   private static let shortageHint: String = "try again later, or raise the limit: ulimit -n"
 
   /// Returns what the user can do about an error, or nil if there is no general advice.

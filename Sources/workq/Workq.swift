@@ -40,11 +40,9 @@ enum Workq {
     }
   }
 
-  /// Reports a failure on stderr, and with `--json` also on stdout, and exits with its code.
+  /// Reports a failure, and exits with its code.
   private static func exit(with failure: Failure, output: OutputSettings) -> Never {
-    let message = failure.message.withoutPasswords
-    output.console.error(message, exitCode: failure.exitCode)
-    if output.isJSON { output.console.print([.error: message, .code: failure.exitCode]) }
+    failure.report(to: output.console)
     Glibc.exit(failure.exitCode)
   }
 }

@@ -4,10 +4,24 @@ internal import WorkQueue
 /// `workq cancel`: stops a running task, wherever it runs, and parks it.
 struct Cancel {
   let settings: Settings
+  let typedID: TypedID
 
-  private var typedID: TypedID { TypedID(settings.control.taskIDPrefix ?? "") }
+  /// Cancels the tasks one after the other, even if some cannot be cancelled, and throws the last failure.
+  private static func cancelEach(_ settings: Settings) throws {
+    var lastFailure: Failure?
+    for id in settings.control.taskIDPrefixes {
+      do {
+        try Cancel(settings: settings, typedID: TypedID(id)).run()
+      } catch let failure as Failure {
+        // A broker that is unreachable fails in the same way for each task.
+        if failure.message != lastFailure?.message { lastFailure?.report(to: settings.output.console) }
+        lastFailure = failure
+      }
+    }
+    if let lastFailure { throw lastFailure }
+  }
 
-  func run() throws {
+  private func run() throws {
     var hasSentCancel = false
     try settings.withConnection(for: "cancel", isRepeatable: !hasSentCancel) { connection, console in
       var workers = try findWorkers(on: &connection)
@@ -160,16 +174,18 @@ extension Cancel {
       optionGroups: { [optionGroup] },
       validate: { (settings) throws(UsageError) in
         // Without --id, the last operand is the id, and an operand before it is the queue.
-        if settings.control.taskIDPrefix == nil, let id = settings.operands.last {
+        if settings.control.taskIDPrefixes.isEmpty, let id = settings.operands.last {
           settings.operands.removeLast()
-          settings.control.taskIDPrefix = try OptionValue.parseShortString(id)
+          settings.control.taskIDPrefixes = [try OptionValue.parseShortString(id)]
         }
-        guard settings.operands.count < 2 else { throw UsageError("cancel takes one task") }
-        guard settings.control.taskIDPrefix?.isEmpty == false else {
+        guard settings.operands.count < 2 else {
+          throw UsageError("cancel takes one queue", advice: "put --id before each id")
+        }
+        guard !settings.control.taskIDPrefixes.isEmpty, !settings.control.taskIDPrefixes.contains("") else {
           throw UsageError("cancel needs a task", advice: "add its id, which 'workq ps' shows")
         }
       },
-      run: { try Cancel(settings: $0).run() })
+      run: { try cancelEach($0) })
   }
 
   private static var optionGroup: OptionGroup {
@@ -177,10 +193,12 @@ extension Cancel {
       title: "Cancel options",
       options: [
         .value(
-          "id", valueName: "id", complete: .runningTaskIDs, common: true,
-          summary: "The task's message id, or a random id's beginning"
+          "id", valueName: "id", complete: .runningTaskIDs, repeats: true, common: true,
+          summary: "The task's message id, or a random id's beginning",
+          details: "Several tasks are cancelled one after the other."
         ) { (settings, value) throws(UsageError) in
-          settings.control.taskIDPrefix = try OptionValue.parseShortString(value)
+          let id: String = try OptionValue.parseShortString(value)
+          if !settings.control.taskIDPrefixes.contains(id) { settings.control.taskIDPrefixes.append(id) }
         },
         .value(
           "timeout", valueName: "duration", common: true, default: "30s",

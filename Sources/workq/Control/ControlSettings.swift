@@ -2,8 +2,8 @@
 struct ControlSettings: Equatable {
   /// The only worker that `ps` shows, given as a host, a process id or "host:pid" (`--worker`).
   var workerFilter: String?
-  /// The message id of the task to cancel, or the beginning of that id.
-  var taskIDPrefix: String?
+  /// The message ids of the tasks to cancel, or the beginnings of these ids.
+  var taskIDPrefixes: [String] = []
   /// How long `cancel` waits for the task's command to end.
   var cancelTimeout: Duration = .seconds(30)
   /// How long `pause` waits for the running tasks to end, or nil for no limit.

@@ -433,4 +433,16 @@ import Testing
     #expect(result.error.contains("the task is not parked") == !isOtherAWorker, "\(result.error)")
     try expect(exists("\(queue).failed"), equals: isOtherAWorker)
   }
+
+  @Test func `cancel tries each id, and fails if any task is missing`() throws {
+    let worker = try worker(queue, ["-j", "3"], script: "read y <'\(gate.path)'").start()
+    for id in ["a", "b", "c"] { try Program.workq("publish", "-q", queue, "--message-id", id, id).succeed() }
+    _ = try running(["a", "b", "c"])
+    let result = try cancel(arguments: "--id=x", "--id=a", "--id=y", "--id=b")
+    #expect(result.status == 1)
+    for id in ["x", "y"] { #expect(result.error.contains("has a task '\(id)'"), "\(result.error)") }
+    try expect(parked().map(\.body).sorted(), equals: ["a", "b"])
+    try expect(cancel(arguments: "--id=c", "--id=c").status, equals: 0)
+    #expect(worker.isRunning)
+  }
 }
