@@ -4,7 +4,6 @@ extension Duration {
     let milliseconds: Double
   }
 
-  /// The units in the order in which they are tried; "ms" comes first because it also ends with "s".
   private static let units: [Unit] = [
     Unit(suffix: "ms", milliseconds: 1),
     Unit(suffix: "s", milliseconds: 1000),
@@ -15,18 +14,29 @@ extension Duration {
   /// A parsed duration must be shorter than this, so that its microseconds fit into an `Int64`.
   private static let millisecondsLimit: Double = 1e15
 
-  /// Parses a duration as a user types it, such as `500ms`, `30s`, `1.5m`, `2h` or `1d`.
+  /// Parses a duration as a user types it, such as `500ms`, `30s`, `1.5m`, `2h`, `1d` or `1h30m`.
   ///
-  /// A number without a unit means seconds.
+  /// A single number without a unit means seconds. Several parts each need a unit, from the largest to the smallest.
   package init?(argument: String) {
-    let unit = Self.units.first { argument.hasSuffix($0.suffix) } ?? Unit(suffix: "", milliseconds: 1000)
-    let number = argument.dropLast(unit.suffix.count)
     let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
-    guard number.utf8.allSatisfy({ digits.contains($0) || $0 == UInt8(ascii: ".") }),
-      let value = Double(number), value * unit.milliseconds < Self.millisecondsLimit
-    else { return nil }
+    func isNumeric(_ byte: UInt8) -> Bool { digits.contains(byte) || byte == UInt8(ascii: ".") }
+    var rest = (argument.utf8.allSatisfy(isNumeric) ? argument + "s" : argument).utf8[...]
+    var milliseconds: Double = 0
+    var previousUnitLength: Double = .infinity
+    while !rest.isEmpty {
+      let number = rest.prefix(while: isNumeric)
+      let suffix = rest[number.endIndex...].prefix { !isNumeric($0) }
+      guard let value = Double(Substring(number)),
+        let unit = Self.units.first(where: { $0.suffix.utf8.elementsEqual(suffix) }),
+        unit.milliseconds < previousUnitLength
+      else { return nil }
+      milliseconds += value * unit.milliseconds
+      previousUnitLength = unit.milliseconds
+      rest = rest[suffix.endIndex...]
+    }
+    guard milliseconds < Self.millisecondsLimit else { return nil }
     // The product is rounded, because 1.001 * 1000 is a little less than 1001 in floating point.
-    self = .microseconds(Int64((value * unit.milliseconds * 1000).rounded()))
+    self = .microseconds(Int64((milliseconds * 1000).rounded()))
   }
 
   /// The duration in whole milliseconds, rounded down.

@@ -40,6 +40,28 @@ enum TaskWordAdvice {
     }
   }
 
+  /// Adds a warning to the settings for each unit of a duration that has become a word of the task.
+  static func reportSplitDurations(_ settings: inout Settings) {
+    for split in settings.layout.splitDurations {
+      let typed: String = "--\(split.option) \(split.number)"
+      settings.warnings.append(
+        "\(typed) means \(split.number) s, and '\(split.word)' is part of the task "
+          + "(for a unit, write \(typed)\(split.unit); otherwise, put -- before the task)")
+    }
+  }
+
+  /// Returns the suffix of a duration for the name of a unit, such as "h" for "hours".
+  static func unit(named word: String) -> String? {
+    switch word.lowercased() {
+    case "ms", "millisecond", "milliseconds": "ms"
+    case "s", "sec", "secs", "second", "seconds": "s"
+    case "m", "min", "mins", "minute", "minutes": "m"
+    case "h", "hr", "hrs", "hour", "hours": "h"
+    case "d", "day", "days": "d"
+    default: nil
+    }
+  }
+
   /// Returns whether an option's attached value is probably the rest of a random id that begins with a dash.
   ///
   /// One in 64 ids in Base64 for URLs begins so, such as the video id `-DskcreVRcY`. Only the options that accept any

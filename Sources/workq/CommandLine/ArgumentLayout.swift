@@ -17,6 +17,16 @@ struct ArgumentLayout: Equatable {
     let option: String
   }
 
+  /// A duration whose unit was typed as a separate word, as in `--delay 2 hours`.
+  struct SplitDuration: Equatable {
+    /// The long name of the option.
+    let option: String
+    let number: String
+    let word: String
+    /// The suffix that the word stands for, such as "h".
+    let unit: String
+  }
+
   private(set) var optionsBeforeFirstWord: [String] = []
   private(set) var optionsAfterFirstWord: [String] = []
   /// The options that have a word before them, and another word between them and `--`.
@@ -26,6 +36,7 @@ struct ArgumentLayout: Equatable {
   /// The words that directly follow an option whose optional value was omitted, by the option's long name.
   private(set) var wordsAfterOmittedValues: [String: String] = [:]
   private(set) var idsReadAsOptions: [MisreadID] = []
+  private(set) var splitDurations: [SplitDuration] = []
 
   /// Records the option that `scanner` has just returned.
   mutating func record(
@@ -47,6 +58,11 @@ struct ArgumentLayout: Equatable {
     case .optionalInNextWord:
       guard let value, !scanner.currentArgument.contains("=") else { break }
       detachedValues[option.longName] = DetachedValue(text: value, isFollowedByWord: nextWord != nil)
+    case .required where option.valueName == "duration":
+      guard let value, value.last?.isNumber == true, let nextWord,
+        let unit = TaskWordAdvice.unit(named: nextWord)
+      else { break }
+      splitDurations.append(SplitDuration(option: option.longName, number: value, word: nextWord, unit: unit))
     case .none, .required, .optional:
       break
     }

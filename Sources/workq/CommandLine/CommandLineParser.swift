@@ -43,7 +43,10 @@ struct CommandLineParser {
     try Option.validateCombination(givenOptions)
     try subcommand.validate(&settings)
     reportReplacedQueues(in: subcommand)
-    if acceptsTaskWords { TaskWordAdvice.reportOptionsInTask(&settings) }
+    if acceptsTaskWords {
+      TaskWordAdvice.reportOptionsInTask(&settings)
+      TaskWordAdvice.reportSplitDurations(&settings)
+    }
     // Whoever writes `--` has put the task behind it.
     if acceptsTaskWords, !scanner.isPastOptions { TaskWordAdvice.reportIDsReadAsOptions(&settings) }
     return .run(subcommand, settings)

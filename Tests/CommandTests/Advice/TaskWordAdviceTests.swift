@@ -84,4 +84,17 @@ import Testing
     #expect(subjects(settings.terminalNotes) == ["-qw4W9WgXcQ is an option"])
     #expect(settings.unsuppressedWarnings == [])
   }
+
+  @Test(
+    arguments: [
+      ("publish --delay 2 hours", ["--delay 2h"]), ("publish job --ttl=1.5 Min", ["--ttl 1.5m"]),
+      ("call --timeout 5 minutes job", ["--timeout 5m"]), ("publish --delay 2 -- hours", []),
+      ("publish --delay 2s hours", []), ("publish --delay 2 count hours", []),
+      ("work --timeout 2 hours -- cat", []),
+    ] as [(String, [String])])
+  func `a unit that has become a word of the task gets a warning`(line: String, remedies: [String]) throws {
+    let warnings = try CommandLines.settings(line.split(separator: " ").map(String.init)).warnings
+    #expect(warnings.count == remedies.count)
+    for (warning, remedy) in zip(warnings, remedies) { #expect(warning.contains("write \(remedy);")) }
+  }
 }

@@ -10,7 +10,8 @@ import WorkQueue
   @Test(
     arguments: [
       ("500ms", 500), ("30s", 30_000), ("5m", 300_000), ("2h", 7_200_000), ("1d", 86_400_000), ("7", 7000),
-      ("0", 0), ("1.5s", 1500), ("0.25", 250), ("0.5ms", 0.5),
+      ("0", 0), ("1.5s", 1500), ("0.25", 250), ("0.5ms", 0.5), ("1h30m", 5_400_000),
+      ("1d1m1.5s2ms", 86_461_502),
     ] as [(String, Double)])
   func `parses a duration with a unit, or a bare number as seconds`(text: String, milliseconds: Double) {
     #expect(Duration(argument: text) == .milliseconds(milliseconds))
@@ -18,7 +19,7 @@ import WorkQueue
 
   @Test(arguments: [
     "", "s", "ms", "-1", "-1s", "+1", "1 s", " 1", "1x", "1sm", "1e3", "0x10", "nan", "inf", "1.2.3", ".",
-    "99999999999999999999d", "١",
+    "99999999999999999999d", "١", "1h30", "30m1h", "3d4d", "1h 30m", "1hm",
   ])
   func `refuses a malformed or too large duration`(text: String) {
     #expect(Duration(argument: text) == nil)
