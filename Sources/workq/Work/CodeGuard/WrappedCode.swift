@@ -2,6 +2,9 @@
 ///
 /// Unlike the interpreters of `InlineCode`, these programs accept the option for their code after an operand.
 struct WrappedCode {
+  /// The short options of su and runuser that take a value, apart from `-c`.
+  private static let suValueLetters: String = "gGsuw"
+
   /// The option that introduces the code, such as "--command".
   let option: String
   /// The word that contains the code.
@@ -44,17 +47,35 @@ struct WrappedCode {
 
   /// Finds the code in the options of su, or else in the words after `--`, which su passes to the shell.
   private static func code(ofSu arguments: ArraySlice<String>) -> [WrappedCode] {
-    let ownCode = code(in: arguments.prefix { $0 != "--" }, valueLetters: "gGsuw")
+    let ownCode = code(in: arguments.prefix { $0 != "--" }, valueLetters: suValueLetters)
     // In `-c -- CODE`, su takes the dashes for the value, and the shell then runs the next word.
     if ownCode.last?.word == "", let word = arguments.drop(while: { $0 != "--" }).dropFirst().first {
       return ownCode + [WrappedCode(option: "-c", word: word)]
     }
     guard ownCode.isEmpty else { return ownCode }
-    // The user's name may come first. A path is the shell's script, and the later words are that script's arguments.
-    let shellArguments = arguments.drop { $0 != "--" }.dropFirst()
-      .drop { $0 == "-" || !($0.hasPrefix("-") || $0.contains("/")) }
+    // The shell gets the words after the user's name, and takes the first operand among them for its script.
+    var shellArguments = operands(ofSu: arguments).drop { $0 == "-" }
+    if shellArguments.first?.hasPrefix("-") == false { shellArguments.removeFirst() }
     guard let code = InlineCode(program: "sh", arguments: shellArguments) else { return [] }
     return code.arguments.map { WrappedCode(option: code.option, word: $0) }
+  }
+
+  /// Returns the words that are neither options of su nor their values.
+  private static func operands(ofSu arguments: ArraySlice<String>) -> [String] {
+    var operands: [String] = []
+    var remaining = arguments
+    while let word = remaining.popFirst(), word != "--" {
+      guard word.hasPrefix("-") else {
+        operands.append(word)
+        continue
+      }
+      let takesNextWord: Bool =
+        word.hasPrefix("--")
+        ? abbreviates(word, anyOf: ["--group", "--supp-group", "--shell", "--whitelist-environment"])
+        : word.drop { !suValueLetters.contains($0) }.count == 1
+      if takesNextWord { remaining = remaining.dropFirst() }
+    }
+    return operands + remaining
   }
 
   /// Finds each spelling that getopt_long(3) accepts; `valueLetters` are the other short options with a value.
