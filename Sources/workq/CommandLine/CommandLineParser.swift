@@ -97,9 +97,15 @@ struct CommandLineParser {
       subcommand = found
       scanner = OptionScanner(arguments: scanner.remainingArguments, options: found.options)
     case .workerCommand where !scanner.isPastOptions:
+      if let queueOperand {
+        let queues: String = "\(Quoted.shellWord(queueOperand)) --also \(Quoted.shellWord(word))"
+        throw UsageError(
+          "unexpected argument '\(Quoted.escaped(word))'",
+          advice: "for a second queue, write: work \(queues); for a command, put -- before it")
+      }
       // The word names the queue only if a command follows, or if `--shell` or `--fake` makes a command unnecessary.
       // Otherwise, the word may be a command that lacks its `--`.
-      guard queueOperand == nil, ["--", "--shell", "--fake"].contains(where: arguments.contains) else {
+      guard ["--", "--shell", "--fake"].contains(where: arguments.contains) else {
         throw UsageError(
           "unexpected argument '\(Quoted.escaped(word))'",
           advice:

@@ -54,6 +54,15 @@ enum Suggestion {
     if name == "--colsep" {
       return UsageError(reason, advice: "use 'workq publish --csv', and then 'workq work --fields'")
     }
+    if ["--ack", "--manual-ack"].contains(name) {
+      return UsageError(
+        reason,
+        advice: "leave it out: 'workq work' acknowledges each task after its work, unless you add --no-ack")
+    }
+    if name == "--delivery-mode" {
+      return UsageError(
+        reason, advice: "leave it out: 'workq publish' makes tasks persistent, unless you add --transient")
+    }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.longName] + $0.aliases }

@@ -128,4 +128,17 @@ import WorkQueue
     }
     #expect(String(decoding: bytes, as: UTF8.self) == masked)
   }
+
+  @Test(arguments: [
+    ("work --ack", "unless you add --no-ack"), ("work --manual-ack", "unless you add --no-ack"),
+    ("publish --delivery-mode=2 x", "unless you add --transient"),
+    ("work high low -- cat", "work high --also low"),
+  ])
+  func `says what to write instead of a beginner's guess`(line: String, hint: String) {
+    let failure = #expect(throws: Failure.self) {
+      try Invocation.parse(line.split(separator: " ").map(String.init))
+    }
+    #expect(failure?.status == .usage)
+    #expect(failure?.message.contains(hint) == true)
+  }
 }
