@@ -176,11 +176,13 @@ struct Declare {
   }
 
   private func report(_ status: Queue.Status, isNew: Bool, to console: Console) {
+    // Scripts match the plural.
+    let noun: String = status.consumerCount == 1 && Console.stdoutIsTerminal ? "consumer" : "consumers"
     console.print(
       json: [
         .queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount, .created: isNew,
       ],
-      orText: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) consumers")
+      orText: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) \(noun)")
   }
 }
 

@@ -63,4 +63,13 @@ import Testing
     #expect(declare.error.contains("queue '\(queue)' exists with other properties"))
     #expect(declare.error.contains("its --durable is 'true'"), "\(declare.error)")
   }
+
+  @Test func `one consumer is singular only at a terminal`() throws {
+    let queue = try emptyQueue("singular")
+    let worker = try worker(queue, script: "cat").start()
+    let declare = Program.workq("declare", queue)
+    try waitUntil("the worker consumes") { try declare.succeed().output.hasSuffix(" 1 consumers\n") }
+    try expect(declare.inTerminal().succeed().output, equals: "\(queue): 0 waiting, 1 consumer\r\n")
+    #expect(worker.isRunning)
+  }
 }
