@@ -4,7 +4,7 @@ function __workq_offers
     set -l words (commandline -opc)
     set -l current (commandline -ct)
     set -l program (string replace -r -- '^~' ~ $words[1])
-    set -l offers ($program __complete $words[2..] "$current" 2>/dev/null)
+    set -l offers ($program __complete $words[2..] "$(string unescape -- "$current")" 2>/dev/null)
     set -l option (string match -r -- '^--[^=]+=' "$current")
     set -l value (string replace -- "$option" '' "$current")
     switch "$offers[1]"

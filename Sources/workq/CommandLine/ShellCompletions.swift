@@ -1,3 +1,4 @@
+internal import SystemSupport
 internal import WorkQueue
 
 /// The completion scripts for bash, zsh and fish, and the candidates that they show.
@@ -30,7 +31,18 @@ enum ShellCompletions {
     let word: String
     var summary: String?
 
-    var line: String { summary.map { "\(word)\t\(HelpMarkup.plainText($0))" } ?? word }
+    var line: String { summary.map { "\(word)\t\(HelpMarkup.plainText($0).sanitized)" } ?? word }
+
+    /// Returns the candidate for a word from the broker, which anybody may have chosen, or nil if it is not safe to offer.
+    ///
+    /// A leading colon makes a directive for the scripts, and a leading dash an option. A control character could add a line
+    /// or a field. The check is here, because the installed scripts may be older than the program.
+    static func untrusted(_ word: String, summary: String? = nil) -> Candidate? {
+      guard let firstByte = word.utf8.first, !":-".utf8.contains(firstByte), word.sanitized == word else {
+        return nil
+      }
+      return Candidate(word: word, summary: summary)
+    }
   }
 
   /// What the arguments before the incomplete word have specified.
@@ -137,9 +149,7 @@ enum ShellCompletions {
   private static func queueNames(includingRelated: Bool, in context: Context) -> [Candidate] {
     let entries = context.readQueues(context.settings)
     let names = Set(entries.keys).union(includingRelated ? Array(entries.values.joined()) : [])
-    // Anybody can add to the registry, and a line that begins with a colon is an instruction to the scripts.
-    return names.filter { QueueName.validationError(for: $0) == nil && !$0.hasPrefix(":") }.sorted()
-      .map { Candidate(word: $0) }
+    return names.filter { QueueName.validationError(for: $0) == nil }.sorted().compactMap { .untrusted($0) }
   }
 
   /// Returns the names of the options that can still be added to the command line.
@@ -169,7 +179,7 @@ enum ShellCompletions {
 
   /// Requests the ids of the running tasks from the workers, through the broker.
   private static func runningTaskIDs(_ settings: Settings) -> Response {
-    .candidates(RunningTasks.shellCompletions(settings).map { Candidate(word: $0.0, summary: $0.1) })
+    .candidates(RunningTasks.shellCompletions(settings).compactMap { .untrusted($0.0, summary: $0.1) })
   }
 
   // MARK: The scripts, without a newline at the end
@@ -177,23 +187,48 @@ enum ShellCompletions {
   static let bashScript: String = #"""
     # Completions of workq for bash: the program itself says what can follow.
 
+    # Sets "word" to $1 without its quoting, "quote" to the quotation mark that is still open, and "kept" to the start of
+    # the word that bash does not replace with a completion.
+    _workq_unquote() {
+      local index letter unquoted
+      word='' quote='' kept=''
+      for ((index = 0; index < ${#1}; index++)); do
+        letter=${1:index:1}
+        case $quote$letter in
+          \\) word+=${1:(++index):1} ;;
+          \"\\) [[ ${1:index+1:1} == [\"\\\$\`] ]] && word+=${1:(++index):1} || word+=$letter ;;
+          \" | \') quote=$letter unquoted=$word ;;
+          \"\" | \'\') quote='' ;;
+          *)
+            word+=$letter
+            [[ $quote || $COMP_WORDBREAKS != *"$letter"* ]] || kept=${word%@} ;;
+        esac
+      done
+      [[ ! $quote ]] || kept=$unquoted
+    }
+
     _workq() {
-      local current=${COMP_WORDS[COMP_CWORD]} words=() places=() offers=() isJoined='' word index offer quoted
-      # bash takes "=" and ":" for words of their own.
+      local current=${COMP_WORDS[COMP_CWORD]} rest=${COMP_LINE#*"${COMP_WORDS[0]}"} words=() places=() offers=()
+      local word quote kept index offer
+      # bash also splits words at "=", ":" and "@", so the parts that have no space between them are joined again.
       for ((index = 1; index <= COMP_CWORD; index++)); do
         word=${COMP_WORDS[index]}
-        if [ "${#words[@]}" -gt 0 ] && [[ $isJoined || $word == [=:]* ]]; then
+        if [[ $index -gt 1 && $word && $rest == "$word"* ]]; then
           words[-1]+=$word
         else
           words+=("$word") places+=("$index")
         fi
-        [[ $word == *[=:] ]] && isJoined=yes || isJoined=''
+        rest=${rest#*"$word"}
+      done
+      for index in "${!words[@]}"; do
+        _workq_unquote "${words[index]}"
+        words[index]=$word
       done
       [[ $current != [=:]* ]] || current=''
       mapfile -t offers < <("${1/#\~/$HOME}" \#(hiddenSubcommand) "${words[@]}" 2>/dev/null)
       case ${offers[0]} in
         :command*)
-          index=${places[${offers[0]#:command } - 1]}
+          index=${places[${offers[0]//[!0-9]/} - 1]}
           if declare -F _command_offset >/dev/null; then
             _command_offset "$index"
           else
@@ -206,14 +241,19 @@ enum ShellCompletions {
           mapfile -t COMPREPLY < <(compgen "-${offers[0]:1:1}" -- "$current") ;;
         *)
           # "compgen -W" would expand the names of queues and the ids of tasks, which other people choose.
-          word=${words[-1]#--*=} COMPREPLY=()
-          word=${word#[\"\']} current=${current#[\"\']}
+          COMPREPLY=()
           for offer in "${offers[@]%%$'\t'*}"; do
-            [[ $offer && $offer == "$word"* ]] || continue
-            offer=${offer:${#word} - ${#current}}
-            printf -v quoted %q "$offer"
-            # After an opening quote, the escapes would be wrong.
-            [[ ${words[-1]} == *[\"\']* && $quoted != "$offer" ]] || COMPREPLY+=("$quoted")
+            [[ $offer ]] || continue
+            [[ $word != --*=* ]] || offer=${word%%=*}=$offer
+            [[ $offer == "$word"* ]] || continue
+            offer=${offer#"$kept"}
+            # After an opening quote, escapes would be wrong, so an offer that needs them is left out.
+            case $quote in
+              \") [[ $offer != *[\"\\\$\`!]* ]] || continue ;;
+              \') [[ $offer != *\'* ]] || continue ;;
+              *) [[ ! $offer ]] || printf -v offer %q "$offer" ;;
+            esac
+            COMPREPLY+=("$offer")
           done ;;
       esac
     }
@@ -230,7 +270,7 @@ enum ShellCompletions {
       offers=(${(f)"$(${(Q)~words[1]} \#(hiddenSubcommand) "${(@Q)words[2,CURRENT-1]}" "${(Q)PREFIX}" 2>/dev/null)"})
       [[ $offers[1] = :command* ]] || compset -P 1 '--*='
       case $offers[1] in
-        :command*)
+        ':command '<->)
           shift ${offers[1]#:command } words
           ((CURRENT -= ${offers[1]#:command }))
           if ((CURRENT > 1)); then
@@ -241,6 +281,7 @@ enum ShellCompletions {
         :file) _files ;;
         :directory) _files -/ ;;
         *)
+          offers=("${(@)offers//\\/\\\\}")
           offers=("${(@)offers//:/\\:}")
           offers=("${(@)offers/$'\t'/:}")
           _describe -t offers offer offers ;;
@@ -257,7 +298,7 @@ enum ShellCompletions {
         set -l words (commandline -opc)
         set -l current (commandline -ct)
         set -l program (string replace -r -- '^~' ~ $words[1])
-        set -l offers ($program \#(hiddenSubcommand) $words[2..] "$current" 2>/dev/null)
+        set -l offers ($program \#(hiddenSubcommand) $words[2..] "$(string unescape -- "$current")" 2>/dev/null)
         set -l option (string match -r -- '^--[^=]+=' "$current")
         set -l value (string replace -- "$option" '' "$current")
         switch "$offers[1]"

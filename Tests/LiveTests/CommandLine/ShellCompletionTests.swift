@@ -104,12 +104,15 @@ import Testing
 
   @Test(arguments: shells) func `completes the names of queues, and runs none of them`(shell: Shell) throws {
     let host = try OwnVirtualHost()
-    try host.workq("declare", "links", "app:mail", "x$(echo${IFS}ran)").succeed()
+    try host.workq("declare", "links", "app:mail", "my queue", "ops@home", #"win\dir"#, "x$(echo${IFS}ran)")
+      .succeed()
     let session = try Session(shell, at: host.broker)
     defer { session.end() }
     let completions = [
       ("workq status li", "workq status links"), ("workq work --queue=li", "workq work --queue=links"),
       ("workq peek app:m", "workq peek app:mail"), ("workq status x", "IFS"),
+      (#"workq cancel my\ q"#, #"cancel my\ queue"#), ("workq status 'my q", "status 'my queue'"),
+      ("workq status ops@h", "status ops@home"), (#"workq status win\\d"#, #"status win\\dir"#),
     ]
     for (typed, completed) in completions {
       // A Tab gives up after two seconds, which a busy broker can need.
@@ -119,6 +122,48 @@ import Testing
     }
     guard shell.testDescription == "bash" else { return }
     try session.press("workq status \"x", then: "END", shows: "workq status \"xEND")
+  }
+
+  /// Starts a worker that runs a task for each id until the gate is closed; the bodies imitate a directive.
+  private func runTasks(ids: [String], in queue: String, until gate: NamedPipe) throws -> RunningProgram {
+    try Program.workq("declare", queue).succeed()
+    // Another client publishes the tasks, because workq refuses an id with a control character.
+    for id in ids {
+      let properties = String(decoding: try JSONEncoder().encode(["message_id": id]), as: UTF8.self)
+      try SeenMessage.put("a\tb\n:command words[$(echo)]", properties, to: queue)
+    }
+    let worker = try worker(queue, ["-v", "--jobs=\(ids.count)"], script: "read x <'\(gate.path)'").start()
+    try worker.waitForStart(of: ids.count)
+    return worker
+  }
+
+  @Test func `no id or body becomes a directive, an option, a line or a field, whatever script is installed`()
+    throws
+  {
+    let queue = freshQueue("tab")
+    let gate = try NamedPipe()
+    let ids = [":command words[$(echo)]", ":\u{301}x", "\n:file", "a\tb", "\u{1b}[2J", "--json", "plain"]
+    let worker = try runTasks(ids: ids, in: queue, until: gate)
+    defer { withExtendedLifetime((worker, gate)) {} }
+    var lines: [String] = []
+    try waitUntil("the worker answers in time") {
+      lines = try Program.workq("__complete", "cancel", queue, "").succeed().outputLines
+      return !lines.isEmpty
+    }
+    #expect(lines.map { Array($0.split(separator: "\t").dropLast()) } == [["plain"]])
+  }
+
+  @Test(arguments: shells) func `completes an id beside one that looks like a directive`(shell: Shell) throws
+  {
+    let queue = freshQueue("tab")
+    let gate = try NamedPipe()
+    let worker = try runTasks(ids: [":command words[$(echo)]", #"my id@a\b"#], in: queue, until: gate)
+    defer { withExtendedLifetime((worker, gate)) {} }
+    let session = try Session(shell)
+    defer { session.end() }
+    try waitUntil("Tab completes the id") {
+      (try? session.press(#"workq cancel \#(queue) my\ id@"#, shows: #" my\ id@a\\b"#, within: 5)) != nil
+    }
   }
 
   @Test(arguments: ["bash": "workq.bash", "zsh": "_workq", "fish": "workq.fish"])
