@@ -23,7 +23,7 @@ import Testing
     try host.giveBack()
     // The worker's command writes its task to a file.
     let report = try String(contentsOf: home.appending(path: "report"), encoding: .utf8)
-    #expect(report.hasPrefix("report"))
+    #expect(report.hasPrefix("sales"))
   }
 
   @Test(arguments: Crontab.all)
