@@ -50,10 +50,8 @@ extension QueueBrowser {
     /// Whether the selected tasks leave the source.
     var takesTasks: Bool { if case .look = purpose { false } else { true } }
 
-    /// Whether every task leaves the source, so that tasks are requeued only if something interferes.
-    var takesAllTasks: Bool {
-      takesTasks && filter.includesAll && filter.maxCount == nil && transformCommand == nil
-    }
+    /// Whether every visited task leaves the source, so that tasks are requeued only if something interferes.
+    var takesEveryVisitedTask: Bool { takesTasks && filter.includesAll && transformCommand == nil }
 
     /// Whether so many tasks may leave the source that the cost of their acks matters.
     var mayTakeManyTasks: Bool {

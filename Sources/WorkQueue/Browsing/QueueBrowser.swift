@@ -80,12 +80,11 @@ package final class QueueBrowser {
     if options.transformCommand == nil { lock = try .acquire(for: options.source, on: &connection) }
     let status = try options.waitForSourceStatus(on: connection)
     hazards = try ReadingHazards(of: options.source, status: status, on: connection)
-    if options.takesAllTasks {
-      // The tasks of the last reader are back, and the next reader need not wait for tasks that will be gone.
-      try lock.release(on: connection)
-    } else if let detail = hazards.refusalDetail {
+    if let detail = hazards.refusalDetail, !options.takesEveryVisitedTask {
       throw AMQPError(.unsafeToRead, operation: "read queue '\(options.source)'", detail: detail)
     }
+    // The tasks of the last reader are back, and the next reader need not wait for tasks that will all be gone.
+    if options.takesEveryVisitedTask, options.filter.maxCount == nil { try lock.release(on: connection) }
     let version = BrokerVersion(serverVersion: connection.serverVersion)
     let readyCount = Int(status.readyCount)
     self.options = options
@@ -430,7 +429,7 @@ package final class QueueBrowser {
     switch publish.purpose {
     case .replacement:
       summary.replacedCount += 1
-      summary.keepsOrder = replacementPolicy?.replacesAllRemaining == true
+      summary.keepsOrder = replacementPolicy?.replacesAllRemaining == true && exitReason == nil
     case .move:
       summary.movedCount += 1
       reportRetryToWaiter(of: original.message)

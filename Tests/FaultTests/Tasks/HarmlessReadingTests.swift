@@ -31,14 +31,15 @@ import Testing
       "move q other --dry-run",
       "move q other --grep absent",
       "purge q --grep 7 --dry-run", "purge q --id 00000000-0000 --force", "failed other --failed-queue q",
-      "retry other --failed-queue q --grep absent", "move q other --count 20",
+      "retry other --failed-queue q --grep absent",
     ]
     for reader in readers {
       let result = try workq(reader).run()
       #expect(result.status == (isRefused ? 78 : 0), "\(reader): \(result.error)")
       #expect(!result.error.contains("did not come back"), "\(reader)")
     }
-    try expectWaiting(in: "q", at: host.broker, equals: numbers.count - (isRefused ? 0 : 20))
+    try workq("move q other --count 20").succeed()
+    try expectWaiting(in: "q", at: host.broker, equals: numbers.count - 20)
     try workq("move q other").succeed()
     try expect(tasks(in: "other").sorted(), equals: numbers.sorted())
   }
@@ -66,7 +67,7 @@ import Testing
   @Test(
     .everyVersion,
     arguments: ["--delivery-limit 0", "--delivery-limit 4 --max-length 1100 --overflow reject-publish"])
-  func `where copies cannot help, only a move of all tasks is permitted`(properties: String) throws {
+  func `where copies cannot help, only a move without a filter is permitted`(properties: String) throws {
     try fill("--type quorum \(properties)")
     try expectReadersToKeepTasks(isRefused: Self.countsReadings)
   }
