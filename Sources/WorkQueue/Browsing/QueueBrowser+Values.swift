@@ -64,11 +64,12 @@ extension QueueBrowser {
     /// The timeout is short unless the source is a failed queue, because the consumers of other queues are workers.
     var contentionTimeout: Duration { isFailedQueue ? .seconds(5) : .milliseconds(300) }
 
-    /// Returns the status of the source, after waiting up to `contentionTimeout` for other browsers to finish.
+    /// Returns the status of the source, after waiting until `deadline` at most for other browsers to finish.
     ///
     /// - Throws: `notFound` if the queue does not exist.
-    func waitForSourceStatus(on connection: Connection) throws(AMQPError) -> Queue.Status {
-      let deadline = Instant.after(contentionTimeout)
+    func waitForSourceStatus(on connection: Connection, by deadline: Instant) throws(AMQPError)
+      -> Queue.Status
+    {
       while let status = try connection.status(ofQueue: source, retryTimeout: connection.options.rpcTimeout) {
         let isUncontended = status.consumerCount == 0 || (status.readyCount > 0 && !isFailedQueue)
         if isUncontended || deadline.hasPassed { return status }
@@ -125,6 +126,8 @@ extension QueueBrowser {
   }
 
   package enum Event: Equatable, Sendable {
+    /// Another reader has kept the browser waiting for so long that a person would wonder.
+    case waitingForLock
     /// The target has confirmed another task, so that this number of the expected total is moved.
     case moved(Int, of: Int)
     /// The transform command has failed for the task with this body, which stays in the source.

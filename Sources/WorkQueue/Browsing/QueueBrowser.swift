@@ -74,11 +74,15 @@ package final class QueueBrowser {
   ///
   /// - Throws: `notFound` if the queue does not exist, or `unsafeToRead`.
   package init(
-    _ options: Options, on connection: inout Connection, report: @escaping (Event) -> Void = { _ in }
+    _ options: Options, on connection: inout Connection, report: @escaping (Event) -> Void
   ) throws(AMQPError) {
+    // The wait for the lock counts, or readers in a row would each wait anew for the same consumer.
+    let contentionDeadline = Instant.after(options.contentionTimeout)
     // A transform command may take any time, and may read the queue itself.
-    if options.transformCommand == nil { lock = try .acquire(for: options.source, on: &connection) }
-    let status = try options.waitForSourceStatus(on: connection)
+    if options.transformCommand == nil {
+      lock = try .acquire(for: options.source, on: &connection) { report(.waitingForLock) }
+    }
+    let status = try options.waitForSourceStatus(on: connection, by: contentionDeadline)
     hazards = try ReadingHazards(of: options.source, status: status, on: connection)
     if let detail = hazards.refusalDetail, !options.takesEveryVisitedTask {
       throw AMQPError(.unsafeToRead, operation: "read queue '\(options.source)'", detail: detail)
@@ -126,11 +130,12 @@ package final class QueueBrowser {
   ///
   /// - Throws: An error of `init(_:on:report:)` or `run(visit:)`.
   package static func browse(
-    _ options: Options, on connection: inout Connection, visit: (Delivery) -> Void
+    _ options: Options, on connection: inout Connection, report: @escaping (Event) -> Void,
+    visit: (Delivery) -> Void
   ) throws(AMQPError) -> Summary {
     let deadline = Instant.after(options.contentionTimeout)
     while true {
-      let browser = try QueueBrowser(options, on: &connection)
+      let browser = try QueueBrowser(options, on: &connection, report: report)
       let exitReason = try browser.run(visit: visit)
       switch exitReason {
       case .stopped(let signal), .killed(let signal): Signals.die(by: signal)
@@ -284,7 +289,9 @@ package final class QueueBrowser {
     while true {
       do throws(AMQPError) {
         var connection = try Connection.open(to: sourceConnection.address, options: sourceConnection.options)
-        if case .held = lock { lock = try .acquire(for: options.source, on: &connection) }
+        if case .held = lock {
+          lock = try .acquire(for: options.source, on: &connection) { report(.waitingForLock) }
+        }
         scan = try scan.restarted(on: connection, removedCount: summary.movedCount)
         break
       } catch {

@@ -9,22 +9,33 @@ enum ReadingLock: Equatable {
   case held(name: String)
   /// The lock is released or not wanted, or the broker has refused it, as for a missing permission.
   case notHeld
-  /// Another reader has kept the lock for all of `timeout`.
+  /// Another reader has kept the lock for as long as this reader can wait.
   case timedOut
 
   private static let timeout: Duration = .seconds(30)
+  private static let noticeDelay: Duration = .seconds(2)
 
   /// Waits for the lock of a queue; `connection` is replaced if the broker refuses the lock by closing it.
-  static func acquire(for queue: String, on connection: inout Connection) throws(AMQPError) -> ReadingLock {
+  ///
+  /// `reportWait` is called once if the wait exceeds `noticeDelay`.
+  static func acquire(for queue: String, on connection: inout Connection, reportWait: () -> Void)
+    throws(AMQPError) -> ReadingLock
+  {
     let name = RelatedQueueNames.readingLock(for: queue)
-    let deadline = Instant.after(timeout)
+    // A command with a time limit keeps half of its time for the reading.
+    let deadline = Instant.after(
+      min(timeout, connection.options.deadline.remaining.map { $0 / 2 } ?? timeout))
+    var noticeTime = Instant.after(noticeDelay)
     var backoff = Backoff(from: .milliseconds(20), to: .milliseconds(500))
     while !deadline.hasPassed {
       do throws(AMQPError) {
         try connection.perform(.declare(.exclusive(named: name)))
         return .held(name: name)
       } catch  where error.kind == .locked {
-        connection.options.logVerbose("another command is reading '\(queue)'; waiting for it")
+        if noticeTime.hasPassed {
+          noticeTime = .never
+          reportWait()
+        }
         // Waiting for an event, instead of sleeping, keeps the heartbeats going.
         _ = try connection.nextEvent(within: backoff.nextDelay())
       } catch {

@@ -103,7 +103,9 @@ struct FilteredPurge {
     var removedCount = 0
     for var source in resolvedSources {
       source.purpose = .remove
-      let browser = try QueueBrowser(source, on: &connection)
+      let browser = try QueueBrowser(source, on: &connection) { [name = source.source] event in
+        if event == .waitingForLock { ReadingReport.reportWait(for: name, to: console) }
+      }
       let exitReason: QueueBrowser.ExitReason
       do throws(AMQPError) {
         exitReason = try browser.run { [filter = source.filter] in idSelection.record($0, filter: filter) }

@@ -78,7 +78,9 @@ struct Failed {
     let member = source.reading.member
     var matchingCount = 0
     var otherCount = 0
-    let result = try QueueBrowser.browse(source.browserOptions(for: .look()), on: &connection) { task in
+    let result = try QueueBrowser.browse(
+      source.browserOptions(for: .look()), on: &connection, console: output.console
+    ) { task in
       guard source.filter.includes(task.message) else {
         otherCount += 1
         return
@@ -93,7 +95,6 @@ struct Failed {
       }
       matchingCount += 1
     }
-    ReadingReport.report(result, queue: member.name, to: output.console)
     if member.role == .failed, result.visitedCount < result.initialReadyCount {
       output.console.warning(
         "saw only \(result.visitedCount) of \(result.initialReadyCount) tasks in '\(member.name)': "

@@ -54,8 +54,7 @@ final class IDSelection {
   {
     guard hasAbbreviations else { return }
     for source in sources {
-      let summary = try QueueBrowser.browse(source, on: &connection, visit: collectID)
-      ReadingReport.report(summary, queue: source.source, to: console)
+      try QueueBrowser.browse(source, on: &connection, console: console, visit: collectID)
     }
     try resolveAmongCollectedIDs()
   }

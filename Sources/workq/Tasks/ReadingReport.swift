@@ -1,3 +1,4 @@
+internal import AMQP
 internal import Synchronization
 internal import WorkQueue
 
@@ -33,11 +34,30 @@ enum ReadingReport {
     }
   }
 
+  static func reportWait(for queue: String, to console: Console) {
+    console.terminalNote("waiting for another command that reads '\(queue)'")
+  }
+
   private static func warnOnceAboutDelays(in queue: String, to console: Console) {
     let hasWarned = hasWarnedAboutDelays.exchange(true, ordering: .relaxed)
     guard !hasWarned else { return }
     console.warning(
       "tasks of '\(queue)' were read ten times or more, and the 21st reading starts a task early "
         + "(for a policy that prevents this, see \(manualSection))")
+  }
+}
+
+extension QueueBrowser {
+  /// Calls `browse(_:on:report:visit:)` with a `ReadingReport`.
+  @discardableResult
+  static func browse(
+    _ options: Options, on connection: inout Connection, console: Console, visit: (Delivery) -> Void
+  ) throws(AMQPError) -> Summary {
+    func report(_ event: Event) {
+      if event == .waitingForLock { ReadingReport.reportWait(for: options.source, to: console) }
+    }
+    let summary = try browse(options, on: &connection, report: report, visit: visit)
+    ReadingReport.report(summary, queue: options.source, to: console)
+    return summary
   }
 }

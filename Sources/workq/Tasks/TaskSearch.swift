@@ -40,13 +40,11 @@ struct TaskSearch {
   {
     var filter = options.filter
     filter.messageIDs = []
-    let summary = try QueueBrowser.browse(options, on: &connection) { task in
+    return try QueueBrowser.browse(options, on: &connection, console: settings.output.console) { task in
       idSelection.collectID(of: task)
       if idSelection.includes(task.message.properties.messageID), filter.includes(task.message) {
         visit(task)
       }
     }
-    ReadingReport.report(summary, queue: options.source, to: settings.output.console)
-    return summary
   }
 }

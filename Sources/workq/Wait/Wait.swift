@@ -158,10 +158,9 @@ struct Wait {
     try settings.withConnection(for: "wait", by: deadline) { connection, console in
       count = 0
       let options = failedQueue.browserOptions(for: .look())
-      let summary = try QueueBrowser.browse(options, on: &connection) { task in
+      let summary = try QueueBrowser.browse(options, on: &connection, console: console) { task in
         if options.filter.includes(task.message) { count += 1 }
       }
-      ReadingReport.report(summary, queue: failedQueue.name, to: console)
       guard count > 0 || summary.visitedCount >= readyCount else {
         throw AMQPError(
           .unavailable, operation: "count the parked tasks in '\(failedQueue.name)'",

@@ -73,8 +73,7 @@ struct DryRun {
       tasks = []
       DefaultQueueAdvice(settings, for: .work).report(near: connection)
       let options = QueueBrowser.Options(.look(maxCount: maxCount), from: queue)
-      let summary = try QueueBrowser.browse(options, on: &connection) { tasks.append($0) }
-      ReadingReport.report(summary, queue: queue, to: console)
+      let summary = try QueueBrowser.browse(options, on: &connection, console: console) { tasks.append($0) }
       readyCount = summary.initialReadyCount
     }
     return (tasks, readyCount)

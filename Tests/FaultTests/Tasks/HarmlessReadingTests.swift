@@ -135,6 +135,10 @@ import Testing
     let first = try startSlowly("peek q --count 1000 --heartbeat 0", through: proxy)
     first.signal(SIGSTOP)
     defer { first.signal(SIGKILL) }
+    let person = try workq("peek q").inTerminal().start()
+    try person.waitForOutput("waiting for another command that reads 'q'")
+    try person.type("\u{3}")
+    try expect(person.end().status, equals: 128 + SIGINT)
     let second = try workq("peek q --raw --quiet").succeed()
     #expect(second.output == "1001")
     #expect(second.error.contains("stopped waiting for another command that reads 'q'"))
