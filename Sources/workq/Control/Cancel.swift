@@ -131,7 +131,7 @@ struct Cancel {
     let looksLikeBody: Bool = typedID.text.contains(where: "./ ".contains)
     let id = typedID.isTooShort || looksLikeBody ? "ID" : Quoted.escaped(Quoted.shellWord(typedID.text))
     let purge = settings.connection.suggestedCommand("purge", Quoted.queueArgument(queue), "--all --id", id)
-    return "to remove a task that still waits: \(purge)"
+    return "\(settings.overviewRemedy(for: queue)); to remove a task that still waits: \(purge)"
   }
 
   /// Prints what has become of the task on one worker, unless the task had ended before the request arrived.

@@ -138,13 +138,14 @@ extension Peek {
       title: "Peek options",
       options: [
         .flag(
-          "all", common: true, summary: "List the tasks in all states, with their due times",
+          "all", common: true, summary: "List the tasks in all states, with due times",
           excludes: ["raw": ""]
         ) { $0.peek.includesAllStates = true },
         .value(
-          "count", short: "c", valueName: "n", complete: .keyword("all"), common: true, default: "10",
-          summary: "Maximum number of tasks, or 'all'",
-          details: "With --all, this applies to each state. With a filter, the default is all matches."
+          "count", short: "c", valueName: "n", complete: .keyword("all"), common: true,
+          summary: "Show so many tasks instead of 10, or 'all'",
+          details:
+            "With --all, the number applies to each state. A filter shows all matches unless you give a number."
         ) { (settings, value) throws(UsageError) in
           guard let count = value == "all" ? .max : Int(value), count >= 1 else {
             throw UsageError("invalid number '\(Quoted.escaped(value))'", advice: "use 1 or more, or 'all'")
@@ -153,7 +154,7 @@ extension Peek {
         },
         TaskList.option,
         .flag(
-          "raw", common: true, summary: "Write the first body to stdout, byte for byte",
+          "raw", common: true, summary: "Write the first body to stdout, unchanged",
           details: "If no task waits, the exit code is 75.", excludes: ["json": "", "list": ""]
         ) { $0.peek.isRaw = true },
       ])

@@ -41,6 +41,13 @@ struct TaskOverview {
   private var maxCount: Int { settings.peek.shownCount(hasFilter: hasFilter) }
 
   mutating func run(on connection: inout Connection) throws {
+    guard !RelatedQueueNames.isRelatedQueue(workQueue), workQueue != settings.queueFamily.failedQueue else {
+      throw Failure(
+        .usage,
+        message:
+          "--all needs a work queue, not a retry, delay or failed queue (\(settings.overviewRemedy(for: workQueue)))"
+      )
+    }
     let family = try readFamily(on: &connection)
     search.chooseQueues(among: [family])
     try readQueues(withRoles: [.retry, .delay], on: &connection)
@@ -103,7 +110,10 @@ struct TaskOverview {
   private mutating func read(_ queue: SearchedQueue, on connection: inout Connection) throws(AMQPError) {
     if let error = queue.reading.error { throw error }
     let state = ListedState(queue.role)
-    let options = queue.browserOptions(for: .look(maxCount: hasFilter ? .max : maxCount))
+    // The head of a failed queue with another name than `QUEUE.failed` may have only the tasks of other work queues.
+    let mayBeShared = queue.role == .failed && queue.name != RelatedQueueNames(of: workQueue).failedQueue
+    let readsWholeQueue = hasFilter || mayBeShared
+    let options = queue.browserOptions(for: .look(maxCount: readsWholeQueue ? .max : maxCount))
     var chosenCount = 0
     let summary: QueueBrowser.Summary
     do throws(AMQPError) {
@@ -117,9 +127,9 @@ struct TaskOverview {
       // The queue has only refused the `basic.get` that verifies its emptiness.
       return
     }
-    guard !hasFilter, summary.visitedCount == maxCount else { return }
+    guard !readsWholeQueue, summary.visitedCount == maxCount else { return }
     omittedCounts[state, default: 0] += max(0, summary.initialReadyCount - maxCount)
-    if chosenCount < maxCount || !queue.filter.includesUnknownOrigin { hasSharedFailedQueue = true }
+    if chosenCount < maxCount { hasSharedFailedQueue = true }
   }
 
   // MARK: Lines

@@ -97,7 +97,10 @@ import Testing
     try expect(Program.workq(check).at(night.broker).inTerminal().run().status, equals: 78)
     try Program.workq("declare", "task_queue").at(night.broker).succeed()
     let retry = try night.run("retry", inTerminal: true)
-    #expect(retry.output.hasSuffix("no task is parked in 'task_queue.failed'\r\n"), "\(retry.output)")
+    #expect(
+      retry.output.hasSuffix(
+        "no task is parked in 'task_queue.failed' (to see all tasks: workq peek task_queue --all)\r\n"),
+      "\(retry.output)")
     try #expect(night.run("status", "fetch").output.contains("\nfetch.failed "))
     try Program.workq("publish", "-q", "task_queue.failed", "parked").at(night.broker).succeed()
     for isPerson in [true, false] {

@@ -151,7 +151,9 @@ import Testing
     let queue = try emptyQueue()
     let result = try Program.workq("retry", queue).run()
     #expect(result.status == 0)
-    #expect(result.error == "workq: no task is parked in '\(queue).failed'\n")
+    #expect(
+      result.error
+        == "workq: no task is parked in '\(queue).failed' (to see all tasks: workq peek \(queue) --all)\n")
     let json = try Program.workq("retry", queue, "--json").run()
     #expect(json.output == #"{"from":"\#(queue).failed","left":0,"moved":0,"to":"\#(queue)"}"# + "\n")
   }

@@ -105,8 +105,10 @@ import Testing
     for arguments in [["move", failedQueue, queue], ["retry", queue]] {
       let error = try Program.workq(arguments + options).succeed().error
       #expect(error.contains("no task in '\(failedQueue)' has the ids "), "\(error)")
+      let list = arguments[0] == "retry" ? "; to see all tasks: workq peek \(queue) --all" : ""
       #expect(
-        error.contains("'deadbeef' and 'feed' (give at least eight characters of a random id)"), "\(error)")
+        error.contains("'deadbeef' and 'feed' (give at least eight characters of a random id\(list))"),
+        "\(error)")
     }
   }
 

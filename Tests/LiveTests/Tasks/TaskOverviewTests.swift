@@ -72,13 +72,16 @@ import Testing
     }
   }
 
-  @Test func `delayed tasks come by their due time, which needs a plausible timestamp`() throws {
+  @Test func `delayed tasks come by their due time, which needs a timestamp`() throws {
     let records = """
-      {"body":"unknown","delay":"1h","timestamp":9000000000000}
       {"body":"late","delay":"2h","timestamp":"2026-01-02T00:00:00Z"}
       {"body":"early","delay":"3h","timestamp":"2026-01-01T00:00:00Z"}
       """
     try workq("publish -q mail --jsonl").succeed(input: Array(records.utf8))
+    try Peer.amqp(
+      "publish", "-r", delayQueue(of: "mail", by: .seconds(7200)), "-b", "unknown", at: host.broker
+    ).succeed()
+    try expectWaiting(in: delayQueue(of: "mail", by: .seconds(7200)), at: host.broker, equals: 2)
     try expect(
       values(of: "due", in: peek("--all --json")), equals: ["2026-01-01T03:00:00Z", "2026-01-02T02:00:00Z"])
     try expect(rows(peek("--all")).map { $0.split(separator: "|")[2] }, equals: ["DUE", "now", "now", "?"])
@@ -141,6 +144,15 @@ import Testing
     #expect(!search.error.contains("no matching task"))
   }
 
+  @Test func `parked tasks are listed behind those of another queue`() throws {
+    for queue in ["post", "mail"] {
+      try publish([queue], to: queue, at: host.broker)
+      _ = try worker(queue, ["--drain", "--failed-queue", "bad"], script: "exit 65").at(host.broker).run()
+    }
+    try expect(values(of: "body", in: peek("--all --count 1 --json")), equals: ["mail"])
+    try expect(workq("peek mail.failed --all").run().status, equals: 64)
+  }
+
   @Test func `failed --list has the states only at a terminal`() throws {
     try fillRelatedQueues()
     let screen = try workq("failed mail --list").inTerminal().succeed().output
@@ -173,7 +185,10 @@ import Testing
 
   @Test func `commands that find no task name the list`() throws {
     try workq("declare mail").succeed()
-    for line in ["retry mail", "purge mail --grep absent --force", "purge mail --id absent --force"] {
+    for line in [
+      "cancel mail 0b5c4a1e", "retry mail", "purge mail --grep absent --force",
+      "purge mail --id absent --force",
+    ] {
       try #expect(workq(line).run().error.contains("workq peek mail --all"), "\(line)")
     }
   }
