@@ -257,7 +257,8 @@ extension Publish {
           }
         },
         .value(
-          "unless-waiting", valueName: "n", summary: "Publish nothing if <n> or more tasks are waiting",
+          "unless-waiting", valueName: "n", common: true,
+          summary: "Publish nothing if <n> or more tasks are waiting",
           details:
             "The exit code is then 0. Running tasks, and tasks that are scheduled for retry, are not counted.",
           excludes: ["exchange": "--unless-waiting counts the tasks in a queue, and --exchange names none"],

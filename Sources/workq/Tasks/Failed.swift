@@ -190,7 +190,7 @@ extension Failed {
       description: """
         workq counts the tasks in the failed queue by reason. For each reason it prints the times of the \
         first and the last failure, and up to three different errors, each with its latest task. An error is \
-        the last line of stderr, apart from blank lines and the end of a stack trace. Failed tasks that \
+        usually the last line of stderr; blank lines and the end of a stack trace are skipped. Failed tasks that \
         are scheduled for retry are shown, too.
         To read the tasks, workq receives them all, and requeues them in the same order. For 100,000 tasks, \
         this takes some seconds. Up to RabbitMQ 4.2, the user must also be permitted to publish; see \

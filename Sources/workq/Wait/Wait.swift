@@ -183,7 +183,7 @@ extension Wait {
         """,
       description: """
         workq returns when no task of the queues is waiting, running or scheduled for retry, whoever has \
-        published it. The exit code is 0, or 1 if tasks are parked then. It is 75 if workq cannot tell \
+        published it. The exit code is 0, or 1 if any task is parked. It is 75 if workq cannot tell \
         whether tasks are left.
         To wait for delayed tasks, too, add --delay all. AMQP does not show retries that a full work queue \
         has refused, and retries that the broker delays (--retry-by broker). \

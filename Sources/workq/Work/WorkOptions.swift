@@ -213,7 +213,7 @@ extension Work {
           "metrics", valueName: "file", summary: "Write metrics for Prometheus to this file",
           details: """
             The textfile collector of node_exporter reads `*.prom`. The worker replaces the file every 15 \
-            seconds, and when it exits. For alerts, see workq-service(7).
+            seconds, and when it exits. For alerts, see `docs/recipes.md`.
             """,
           apply: OptionValue.path { $0.work.metricsPath = $1 }),
         .value(
