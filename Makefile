@@ -58,7 +58,7 @@ SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service \
 
 .DEFAULT_GOAL = help
 .PHONY: help deps deps-build deps-test deps-package deps-recording deps-bench demo recording broker bench soak day build \
-  build-tests release release-check simulate test test-faults test-version test-all test-unit test-one test-package test-speed coverage record \
+  build-tests release release-check simulate test test-slow test-faults test-version test-all test-unit test-one test-package test-speed coverage record \
   record-help man completions format lint size install uninstall deb dist packages needs-version clean
 .NOTPARALLEL:
 
@@ -81,14 +81,17 @@ broker: deps release ## start a private RabbitMQ, and print the WORKQ_URL to set
 	  echo "To stop the broker and delete its tasks, press Ctrl-C here."; \
 	  exec tail --pid=$$make -f /dev/null' || [ $$? = 130 ]
 
-test: ## check the sources, and run the tests on a private broker, in 9 minutes after their build (STRICT=1, SANITIZE=)
+test: ## check the sources, and run the tests on a private broker, in 4 minutes after their build (STRICT=1, SANITIZE=)
 	@missing=$$(Tests/Scripts/install-packages --missing $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)) || exit 1; \
-	echo "On two cores, this takes 9 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')."; \
+	echo "On two cores, this takes 4 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')."; \
 	[ -z "$$missing" ] || echo "First, it installs these packages, which takes a minute: $$missing."
 	@$(MAKE) --no-print-directory deps-test
 	@lint=0 tests=0; $(MAKE) --no-print-directory lint || lint=1; $(MAKE) --no-print-directory build-tests || exit 1; \
-	Tests/Scripts/run live --skip '^FaultTests[.]' || tests=1; \
+	WORKQ_TEST_SLOW=0 Tests/Scripts/run live --skip '^FaultTests[.]' || tests=1; \
 	[ $$lint = 0 ] || echo "'make lint' has failed: see its messages above the tests"; exit $$((lint | tests))
+
+test-slow: deps-test build-tests ## run the tests that 'make test' leaves out for their time, such as the saved stories
+	@WORKQ_TEST_SLOW=1 Tests/Scripts/run slow --skip '^FaultTests[.]'
 
 test-faults: deps-test build-tests release ## test the release build with faults of brokers, clusters and networks, in 6 minutes
 	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/Scripts/run faults --filter '^FaultTests[.]'
@@ -124,8 +127,10 @@ test-one: build-tests ## run only the tests whose suite or name matches NAME, wi
 test-package: packages ## install, run and remove the package and the archive in a fresh system, and test the unit under systemd
 	packaging/try-packages $(PACKAGES)/$(PACKAGE) $(PACKAGES)/$(ARCHIVE) $(PACKAGES)
 
+# Of the build's lines of progress, every hundredth is shown.
 build-tests:
-	SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) -Xswiftc -warnings-as-errors
+	@set -o pipefail; SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) -Xswiftc -warnings-as-errors \
+	  | while IFS= read -r line; do [[ $$line == \[[0-9]*/* ]] && ((++steps % 100)) || printf '%s\n' "$$line"; done
 
 record: record-help man completions ## update all generated files: expected help, manual, completions, benchmark figures
 

@@ -1,4 +1,4 @@
-# A pull request must pass `make test` and the fault tests. What lands on main, and what is released, must pass all that
+# A pull request must pass `make test` and the slow and fault tests. What lands on main, and what is released, must pass all that
 # .ci/run has, which adds the package, the speed and every supported RabbitMQ. No test gets a second try.
 name: test
 
@@ -26,7 +26,7 @@ jobs:
           persist-credentials: false
       - run: apt-get update && apt-get install --yes --no-install-recommends make
       - if: github.event_name == 'pull_request'
-        run: make test test-faults STRICT=1 WHOLE=1
+        run: make test test-slow test-faults STRICT=1 WHOLE=1
       - if: github.event_name != 'pull_request'
         run: ONLY_INSTALLED=1 .ci/run
 

@@ -43,6 +43,6 @@ jobs:
         with:
           persist-credentials: false
       - run: apt-get update && apt-get install --yes --no-install-recommends make
-      - run: make test SANITIZE="$SANITIZER" STRICT=1
+      - run: make test test-slow SANITIZE="$SANITIZER" STRICT=1
         env:
           SANITIZER: ${{ matrix.sanitizer }}

@@ -75,18 +75,20 @@ import Testing
 
   private static let publish = "publish -q QUEUE task"
 
-  @Test(arguments: [
-    Line(0, "publish -q QUEUE task"), Line(0, "publish -q QUEUE --lines", input: "a\nb\n"),
-    Line(0, "work -q QUEUE --drain --fake --dot 0", before: publish),
-    Line(0, "work -q QUEUE --drain --retry-delay 1h -- ls /nonexistent", before: publish),
-    Line(0, "peek QUEUE", before: publish),
-    Line(0, "peek QUEUE --all --delay 1h", before: "publish -q QUEUE --delay 1h task"),
-    Line(0, "move QUEUE QUEUE.to", before: publish, "declare QUEUE.to"),
-    Line(0, "declare QUEUE --type quorum --dead-letter"),
-    Line(0, "purge --force --delete QUEUE", before: publish),
-    Line(0, "publish -q QUEUE --unless-waiting 1 task", before: publish),
-    Line(0, "status -v QUEUE", before: publish),
-  ])
+  @Test(
+    .slow,
+    arguments: [
+      Line(0, "publish -q QUEUE task"), Line(0, "publish -q QUEUE --lines", input: "a\nb\n"),
+      Line(0, "work -q QUEUE --drain --fake --dot 0", before: publish),
+      Line(0, "work -q QUEUE --drain --retry-delay 1h -- ls /nonexistent", before: publish),
+      Line(0, "peek QUEUE", before: publish),
+      Line(0, "peek QUEUE --all --delay 1h", before: "publish -q QUEUE --delay 1h task"),
+      Line(0, "move QUEUE QUEUE.to", before: publish, "declare QUEUE.to"),
+      Line(0, "declare QUEUE --type quorum --dead-letter"),
+      Line(0, "purge --force --delete QUEUE", before: publish),
+      Line(0, "publish -q QUEUE --unless-waiting 1 task", before: publish),
+      Line(0, "status -v QUEUE", before: publish),
+    ])
   func `prints only JSON objects when the command succeeds`(line: Line) throws {
     try run(line.on(freshQueue("json")))
   }

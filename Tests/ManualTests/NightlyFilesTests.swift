@@ -62,7 +62,7 @@ import Testing
     try host.giveBack()
   }
 
-  @Test func `each night without a worker has a mail, and the files are queued once`() throws {
+  @Test(.slow) func `each night without a worker has a mail, and the files are queued once`() throws {
     let host = try takeHost()
     let firstMail = try mail(at: host.url, limit: "5s")
     #expect(firstMail.contains("2 tasks not done"), "\(firstMail)")

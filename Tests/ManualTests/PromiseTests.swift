@@ -15,14 +15,18 @@ import Testing
   }
 
   /// The source of the file that declares a suite; nil if there is no such suite.
-  private static func source(ofSuite name: Substring) throws -> String? {
+  private static func source(ofSuite name: Substring, below folder: String = "") throws -> String? {
     let directory = "\(TestEnvironment.repository)/Tests"
     let paths = try FileManager.default.subpathsOfDirectory(atPath: directory)
-    let sources = try paths.filter { $0.hasSuffix("/\(name).swift") }.map { try text("Tests/\($0)") }
+    let sources = try paths.filter { $0.hasPrefix(folder) && $0.hasSuffix("/\(name).swift") }.map {
+      try text("Tests/\($0)")
+    }
     return sources.first { $0.contains("struct \(name)") || $0.contains("class \(name)") }
   }
 
-  @Test func `each promise of the README has a heading with tests that exist`() throws {
+  @Test func `each promise of the README has a heading with tests that exist, and one is in make test`()
+    throws
+  {
     let promises = try Self.section("What you can rely on", of: "README.md")
       .matches(of: #/\n- \*\*([^*]+?)\.?\*\*/#).map { String($0.1) }
     let proofs = try Self.text("docs/promises.md")
@@ -32,11 +36,15 @@ import Testing
     for proof in proofs {
       let items = proof.filter { $0.hasPrefix("- ") }
       #expect(!items.isEmpty, "'\(proof[0])' names no test")
+      var hasQuickTest = false
       for item in items {
         let (_, suite, test) = try #require(item.wholeMatch(of: #/- `(\w+)`: (`.+`)/#), "\(item)").output
-        let exists = try Self.source(ofSuite: suite)?.contains("func \(test)(") ?? false
-        #expect(exists, "\(suite) has no test \(test)")
+        let parts = try Self.source(ofSuite: suite)?.components(separatedBy: "func \(test)(") ?? []
+        try #require(parts.count > 1, "\(suite) has no test \(test)")
+        let isSlow = parts[0].components(separatedBy: "@Test").last?.contains(".slow") == true
+        if !isSlow, try Self.source(ofSuite: suite, below: "FaultTests") == nil { hasQuickTest = true }
       }
+      #expect(hasQuickTest, "'make test' has no test for '\(proof[0])'")
     }
   }
 

@@ -23,13 +23,15 @@ import Testing
   }
 
   /// Each argument has a language, the beginning of its statement that does the work, and code that fails before it.
-  @Test(arguments: [
-    ("sh", "printf ", #"{ [ "$task" != bad ] || ! printf 'one\ntwo\n' >&2; } && "#),
-    ("python3", "print(", #"assert task["body"] != "bad", "one\ntwo" * 1000; "#),
-    ("awk", #"print "task"#, #"if ($0 == "bad") { print "one\ntwo" > "/dev/stderr"; exit 1 }; "#),
-    ("perl", #"print "task"#, #"die "one\ntwo" if $task eq "bad"; "#),
-    ("node", "console.log", #"if (task.body == 'bad') throw Error('one\ntwo'); "#),
-  ])
+  @Test(
+    .slow,
+    arguments: [
+      ("sh", "printf ", #"{ [ "$task" != bad ] || ! printf 'one\ntwo\n' >&2; } && "#),
+      ("python3", "print(", #"assert task["body"] != "bad", "one\ntwo" * 1000; "#),
+      ("awk", #"print "task"#, #"if ($0 == "bad") { print "one\ntwo" > "/dev/stderr"; exit 1 }; "#),
+      ("perl", #"print "task"#, #"die "one\ntwo" if $task eq "bad"; "#),
+      ("node", "console.log", #"if (task.body == 'bad') throw Error('one\ntwo'); "#),
+    ])
   func `an error of several lines fails only its own task`(language: String, work: String, failure: String)
     throws
   {

@@ -17,8 +17,11 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
     self.limit = limit
   }
 
-  /// Skips a test that needs a broker if there is none, or if this run repeats only version-dependent tests.
+  /// Skips a test that needs a broker if there is none, and a test that is not among those of this run.
   public func prepare(for test: Test) async throws {
+    let isSlow = test.traits.contains { $0 is SlowTest }
+    let isChosen = test.isSuite || isSlow == (TestEnvironment.runsSlowTests ?? isSlow)
+    try await ConditionTrait.enabled(if: isChosen, "another target runs it").prepare(for: test)
     let isLive = turn == .live || ["LiveTests", "FaultTests"].contains(test.sourceLocation.moduleName)
     guard isLive && turn != .units else { return }
     try await ConditionTrait.enabled(if: TestEnvironment.hasBroker, "'make test' runs it, with a broker")
@@ -77,6 +80,14 @@ extension Trait where Self == TestPool {
 public struct LongTest: SuiteTrait, TestTrait {
   public let isRecursive = true
   let urgency: Int
+}
+
+/// Marks tests that `make test` leaves to `make test-slow`.
+public struct SlowTest: TestTrait {}
+
+extension Trait where Self == SlowTest {
+  /// Marks a test outside `FaultTests` whose cases take more than ten seconds together.
+  public static var slow: Self { SlowTest() }
 }
 
 /// Marks tests whose result may depend on the version of RabbitMQ.

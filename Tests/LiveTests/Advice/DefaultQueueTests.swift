@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test func `pause names the workers that it does not pause, also if task_queue is missing`() throws {
+  @Test(.slow) func `pause names the workers that it does not pause, also if task_queue is missing`() throws {
     // The queue is not in the registry, so only its worker's reply shows it.
     try host.workq("declare", "mail", "--expires", "1h").succeed()
     let worker = try worker("mail", script: "true").at(host.broker).start()

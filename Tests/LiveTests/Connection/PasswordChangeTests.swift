@@ -119,7 +119,7 @@ import Testing
       """) == "1"
   }
 
-  @Test(.everyVersion, arguments: [true, false])
+  @Test(.slow, .everyVersion, arguments: [true, false])
   func `pause fails beside the running task of a worker whose answers are refused`(isLoginRefused: Bool)
     throws
   {
@@ -162,7 +162,7 @@ import Testing
     #expect(!worker.error.contains("ignoring the pause"), "\(worker.error)")
   }
 
-  @Test func `wait opens its further connections with the new password of its file`() throws {
+  @Test(.slow) func `wait opens its further connections with the new password of its file`() throws {
     try publish(["a"], to: queue)
     let wait = try Program.workq(["wait", queue] + login).start()
     try wait.waitForError("no worker")
@@ -217,7 +217,7 @@ import Testing
     return (worker, next)
   }
 
-  @Test(.long, arguments: [PasswordSource.file, .variable, .pipe, .systemdCredential])
+  @Test(.slow, .long, arguments: [PasswordSource.file, .variable, .pipe, .systemdCredential])
   func `a worker that cannot log in for its outputs exits with 77 when its command has ended`(
     source: PasswordSource
   ) throws {
@@ -256,7 +256,7 @@ import Testing
     try expect(worker.end().status, equals: 0)
   }
 
-  @Test(.long, arguments: [[], ["--no-ack"]])
+  @Test(.slow, .long, arguments: [[], ["--no-ack"]])
   func `a worker without an exit option keeps its outputs until its file has the new password`(
     options: [String]
   ) throws {

@@ -19,7 +19,8 @@ import Testing
     return worker
   }
 
-  @Test(.long, .everyVersion) func `pause waits for the tasks of several cancelled consumers`() throws {
+  @Test(.slow, .long, .everyVersion) func `pause waits for the tasks of several cancelled consumers`() throws
+  {
     let worker = try startBusyWorker(queueType: "quorum")
     // This limit is longer than the eight seconds in which a consumer must answer.
     let timedOut = try Program.workq("pause", queue, "--timeout", "10s", "--", "echo", "ran").run()
@@ -38,7 +39,7 @@ import Testing
     #expect(result.output == "ran\n", "\(result.error)")
   }
 
-  @Test(.everyVersion, arguments: ["classic", "quorum"])
+  @Test(.slow, .everyVersion, arguments: ["classic", "quorum"])
   func `a cancelled consumer does not hide another program's consumer`(queueType: String) throws {
     let worker = try startBusyWorker(queueType: queueType)
     defer { try? gate.write("\n") }

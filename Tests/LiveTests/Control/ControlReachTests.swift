@@ -16,7 +16,8 @@ import Testing
     try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker") }
   }
 
-  @Test(.everyVersion) func `workers that start during a pause, for one task or a drain, wait for its end`()
+  @Test(.slow, .everyVersion)
+  func `workers that start during a pause, for one task or a drain, wait for its end`()
     throws
   {
     let gate = try NamedPipe()

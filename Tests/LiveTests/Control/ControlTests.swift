@@ -186,7 +186,7 @@ import Testing
     try expectWaiting(in: queue, equals: 0)
   }
 
-  @Test(.everyVersion) func `a pause keeps a classic queue that expires`() throws {
+  @Test(.slow, .everyVersion) func `a pause keeps a classic queue that expires`() throws {
     let queue = freshQueue("kept")
     let worker = try Peer.keepInUse(queue, type: "classic", expiresAfter: 4) {
       let worker = try TestSupport.worker(queue, script: "cat; echo").start()
@@ -283,7 +283,7 @@ import Testing
     try worker.wait(for: .pauseOver)
   }
 
-  @Test(.long) func `pause does not begin while a task runs whose worker cannot be heard`() throws {
+  @Test(.slow, .long) func `pause does not begin while a task runs whose worker cannot be heard`() throws {
     let worker = try worker(queue, [], script: "read x; read y <'\(gate.path)'").start()
     try publish(["a"], to: queue)
     _ = try running(["a"])
@@ -303,7 +303,7 @@ import Testing
     try expect(pause.end().status, equals: 0)
   }
 
-  @Test(.long) func `pause pauses a worker, too, that starts while it waits`() throws {
+  @Test(.slow, .long) func `pause pauses a worker, too, that starts while it waits`() throws {
     let worker = try worker(queue, [], script: "read x; read y <'\(gate.path)'").start()
     try publish(["a"], to: queue)
     _ = try running(["a"])
@@ -368,7 +368,7 @@ import Testing
     #expect(consumer.isRunning)
   }
 
-  @Test(.long) func `a worker goes on by itself when the pause was killed`() throws {
+  @Test(.slow, .long) func `a worker goes on by itself when the pause was killed`() throws {
     let worker = try worker(queue, [], script: "cat").start()
     try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker on") }
     let pause = try Program.workq("pause", queue).start()

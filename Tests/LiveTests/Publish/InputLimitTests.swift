@@ -3,7 +3,7 @@ import Testing
 
 /// Input that is far beyond what a broker accepts; the tests take turns, because a record without end needs memory.
 @Suite(.live, .serialized) struct InputLimitTests {
-  @Test(arguments: ["publish", "publish --lines", "call --lines"])
+  @Test(.slow, arguments: ["publish", "publish --lines", "call --lines"])
   func `a record without end is refused`(command: String) throws {
     let result = try shell(#"head -c 600M /dev/zero | "$0" \#(command) -q "$1""#, freshQueue()).run()
     #expect(result.status == 65, "\(result.error)")
@@ -22,7 +22,7 @@ import Testing
     #expect(result.error.contains("the rest of stdin were not read, and are not in 'rest'"))
   }
 
-  @Test func `too many headers are refused within a limit on processor time`() throws {
+  @Test(.slow) func `too many headers are refused within a limit on processor time`() throws {
     let headers = (0..<100_000).map { #""\#($0)":1"# }.joined(separator: ",")
     let result = try shell(#"ulimit -t 30; "$0" publish --jsonl -q "$1""#, freshQueue())
       .run(input: Array(#"{"body":"x","headers":{\#(headers)}}"#.utf8))

@@ -150,7 +150,7 @@ import Testing
   }
 
   @Test(
-    .disabled(if: TestEnvironment.isSanitized, "a sanitizer needs memory of its own"),
+    .slow, .disabled(if: TestEnvironment.isSanitized, "a sanitizer needs memory of its own"),
     .disabled(if: TestEnvironment.measuresCoverage, "the counters of lines need memory of their own"),
     arguments: [[], ["--no-confirm"]])
   func `the memory of publish does not grow with its input`(options: [String]) throws {
@@ -217,7 +217,7 @@ import Testing
     #expect(head.error == "status 141\n", "\(head.error)")
   }
 
-  @Test(arguments: [(">/dev/full", false), ("| head -n 1", true)])
+  @Test(.slow, arguments: [(">/dev/full", false), ("| head -n 1", true)])
   func `every record is published, spooled or in the file of --failed-to when stdout cannot be written`(
     output: String, spools: Bool
   ) throws {

@@ -106,7 +106,7 @@ import Testing
 
   // MARK: Progress
 
-  @Test func `publish shows progress and a summary only on a terminal and without --quiet`() throws {
+  @Test(.slow) func `publish shows progress and a summary only on a terminal and without --quiet`() throws {
     let queue = freshQueue()
     let lines = try TemporaryFile(String(repeating: "x\n", count: 30_000))
     let publish = try Program.workq("publish", "-l", "-f", lines.path, "-q", queue).inTerminal().run()

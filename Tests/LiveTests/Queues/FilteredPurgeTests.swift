@@ -151,7 +151,7 @@ import Testing
     #expect(result.error.contains("--queue was given twice; using the last one, 'post'"))
   }
 
-  @Test(.long) func `publish --wait learns that its task is gone`() throws {
+  @Test(.slow, .long) func `publish --wait learns that its task is gone`() throws {
     try host.workq("declare", "mail").succeed()
     let publisher = try host.workq("publish", "-q", "mail", "-H", "to=bob", "--wait", "hello").start()
     try waitUntil("the task waits") { try waiting(in: "mail", at: host.broker) == 1 }

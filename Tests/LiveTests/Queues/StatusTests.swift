@@ -258,7 +258,7 @@ import Testing
     try terminal.waitFor("the shell at the end") { !$0.contains("WAITING") }
   }
 
-  @Test func `status --watch shows a new failed queue and a new retry queue within seconds`() throws {
+  @Test(.slow) func `status --watch shows a new failed queue and a new retry queue within seconds`() throws {
     let queue = freshQueue()
     try declare(queue)
     let watch = try Program.workq("status", "--json", "--watch", "500ms", queue).start()
@@ -270,7 +270,7 @@ import Testing
     try expect(watch.end().status, equals: 0)
   }
 
-  @Test func `status --watch shows a queue that has its first failure later`() throws {
+  @Test(.slow) func `status --watch shows a queue that has its first failure later`() throws {
     let queue = freshQueue()
     let watch = try Program.workq("status", "--all-queues", "--json", "--watch", "500ms").start()
     try watch.waitForOutput("\n")

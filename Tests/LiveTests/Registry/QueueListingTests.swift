@@ -175,7 +175,7 @@ import Testing
     try expect(remove.run().status, equals: 78)
   }
 
-  @Test func `reads the list although the broker needs more than a second for each response`() throws {
+  @Test(.slow) func `reads the list although the broker needs more than a second for each response`() throws {
     try host.workq("declare", "listed").succeed()
     try waitUntilListed("listed")
     let proxy = try FaultProxy(to: host.broker)

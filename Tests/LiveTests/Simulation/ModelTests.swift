@@ -16,7 +16,7 @@ struct ModelTests {
     !(TestEnvironment.isRepetition && sameOnAll.contains($0))
   }
 
-  @Test(.everyVersion, arguments: stories)
+  @Test(.slow, .everyVersion, arguments: stories)
   func `a story ends in the model as it does with RabbitMQ`(name: String) throws {
     let path = "\(Self.directory)/\(name)"
     let story = try Story(text: String(contentsOfFile: path, encoding: .utf8))

@@ -12,21 +12,33 @@ struct SimulationTests {
   /// Each stored story reproduces a bug that was fixed.
   ///
   /// Each story is a separate test case, so that it has its own limit of processor time.
-  @Test(arguments: stories) func `all is well in a story that is kept`(name: String) throws {
+  @Test(.slow, arguments: stories) func `all is well in a story that is kept`(name: String) throws {
+    try play(name)
+  }
+
+  @Test func `long tasks start once through outages`() throws { try play("claimed-through-outages.story") }
+
+  private func play(_ name: String) throws {
     let result = try runSimulator(["stories", "\(Self.directory)/\(name)"])
     #expect(result.output == "")
     #expect(result.status == 0)
   }
 
-  /// `make test-all` plays 200 more random stories.
+  /// `make test-all` plays 215 more random stories.
   ///
   /// If a seed fails, `make simulate SEED=N` prints its story, and `SHORTEN=N` finds a shorter story to store.
-  @Test(arguments: [1, 6, 11, 16]) func `all is well in random stories`(first: Int) throws {
+  @Test func `all is well in random stories`() throws { try playFiveSeeds(from: 1) }
+
+  @Test(.slow, arguments: [6, 11, 16]) func `all is well in further random stories`(first: Int) throws {
+    try playFiveSeeds(from: first)
+  }
+
+  private func playFiveSeeds(from first: Int) throws {
     let result = try runSimulator(["seeds", "\(first)", "\(first + 4)"])
     #expect(result.output == "5 stories, 0 wrong\n")
   }
 
-  @Test func `a simulation without end fails at its limit of processor time`() throws {
+  @Test(.slow) func `a simulation without end fails at its limit of processor time`() throws {
     let failure = #expect(throws: Program.Failed.self) {
       try runSimulator(["seeds", "1", "1000000000", "a text that no story has"], processorSeconds: 2)
     }

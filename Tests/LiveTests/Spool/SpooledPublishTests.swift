@@ -40,13 +40,14 @@ import Testing
     try expect(segments(), equals: [])
   }
 
-  @Test func `stores large tasks in files of their own, which later publishes read one by one`() throws {
+  @Test(.slow) func `stores large tasks in files of their own, which later publishes read one by one`() throws
+  {
     let file = try TemporaryFile(String(repeating: "x", count: 9 << 20))
     try expect(publish(["-f", file.path, "-f", file.path], isAway: true).run().status, equals: 0)
     try expect(segments().count, equals: 2)
   }
 
-  @Test func `a signal that stops --flush-spool is reported, with what stays`() throws {
+  @Test(.slow) func `a signal that stops --flush-spool is reported, with what stays`() throws {
     let lines = (1...20_000).map { "\($0)\n" }.joined()
     try expect(publish(["-l"], isAway: true).run(input: Array(lines.utf8)).status, equals: 0)
     let proxy = try FaultProxy(to: .shared)

@@ -122,7 +122,8 @@ import Testing
   }
 
   /// This test also covers `peek`, which browses a queue in the same way.
-  @Test(.everyVersion) func `loses no task when it is killed, and keeps the order unless that is repeated`()
+  @Test(.slow, .everyVersion)
+  func `loses no task when it is killed, and keeps the order unless that is repeated`()
     throws
   {
     let queue = try parked(1200)

@@ -127,7 +127,7 @@ import Testing
     try expect(bodies("\(queue).failed"), equals: ["1", "2", "0"])
   }
 
-  @Test func `a command of retry --through that ignores TERM is killed`() throws {
+  @Test(.slow) func `a command of retry --through that ignores TERM is killed`() throws {
     let queue = try parked(1)
     let file = try TemporaryFile("")
     let script = "trap '' TERM; rm '\(file.path)'; while :; do sleep 0.1; done"

@@ -4,7 +4,7 @@ import Testing
 
 /// Tests the subcommands that read a queue, while another consumer is its single active consumer.
 @Suite(.live, .everyVersion) struct SingleActiveConsumerTests {
-  @Test(arguments: ["classic", "quorum"])
+  @Test(.slow, arguments: ["classic", "quorum"])
   func `every reader refuses with 78, and the worker gets its tasks in order`(type: String) throws {
     let queue = freshQueue()
     let target = try emptyQueue()

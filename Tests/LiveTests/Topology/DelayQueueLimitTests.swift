@@ -22,7 +22,7 @@ import WorkQueue
     }
   }
 
-  @Test func `25 removals leave the other tasks delayed`() throws {
+  @Test(.slow) func `25 removals leave the other tasks delayed`() throws {
     let tasks = (1...27).map { "<\($0)>" }
     try Program.workq("publish", "-l", "-q", queue, "--delay", "7h")
       .succeed(input: Array(tasks.joined(separator: "\n").utf8))

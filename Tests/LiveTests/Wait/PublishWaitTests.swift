@@ -280,7 +280,7 @@ import Testing
     _ = try worker.end()
   }
 
-  @Test(.everyVersion, .long) func `tasks that are purged from a quorum queue end the wait`() throws {
+  @Test(.slow, .everyVersion, .long) func `tasks that are purged from a quorum queue end the wait`() throws {
     try Program.workq("declare", "--type", "quorum", queue).succeed()
     let pipe = try NamedPipe()
     let worker = try work([], "echo started; read line <'\(pipe.path)'")
@@ -295,7 +295,7 @@ import Testing
     withExtendedLifetime(worker) {}
   }
 
-  @Test func `counts tasks that were purged as lost`() throws {
+  @Test(.slow) func `counts tasks that were purged as lost`() throws {
     let publish = try publish(3)
     try waitUntil("the tasks are there") { try exists(queue) && waiting(in: queue) == 3 }
     try Program.workq("purge", "--force", queue).succeed()
@@ -304,9 +304,11 @@ import Testing
     #expect(result.error.contains("records 1-3 (lost: no queue contains it, and"), "\(result.error)")
   }
 
-  @Test(arguments: [
-    (delay: "15s", "true"), ("0s", "sleep 15"), ("0s", "[ $WORKQ_ATTEMPT = 2 ]"),
-  ])
+  @Test(
+    .slow,
+    arguments: [
+      (delay: "15s", "true"), ("0s", "sleep 15"), ("0s", "[ $WORKQ_ATTEMPT = 2 ]"),
+    ])
   func `waits for tasks that run, wait for a retry or are delayed`(delay: String, script: String) throws {
     let publish = try publish(1, "--delay", delay)
     let worker = try work(["--max-attempts", "2", "--retry-delay", "15s"], script)
@@ -325,7 +327,7 @@ import Testing
     #expect(result.error.contains(rest), "\(result.error)")
   }
 
-  @Test(.long) func `says that another program may not say how tasks end`() throws {
+  @Test(.slow, .long) func `says that another program may not say how tasks end`() throws {
     try Program.workq("declare", queue).succeed()
     let consumer = try Peer.exclusiveConsumer(of: queue)
     let publish = try publish(1)

@@ -50,7 +50,7 @@ import Testing
     #expect(last.hasPrefix(#"{"event":"ended","parked":0,"queue":"\#(queue)","time":"#))
   }
 
-  @Test func `waits for the task of a worker that no longer consumes`() throws {
+  @Test(.slow) func `waits for the task of a worker that no longer consumes`() throws {
     try publish(["task"], to: queue)
     let worker = try worker(queue, ["--verbose", "-j", "2"], script: gatedScript).start()
     try worker.wait(for: .started)
@@ -66,7 +66,8 @@ import Testing
     try expect(wait.end().status, equals: 0)
   }
 
-  @Test(.everyVersion) func `does not forget the task of a worker that neither consumes nor answers`() throws
+  @Test(.slow, .everyVersion) func `does not forget the task of a worker that neither consumes nor answers`()
+    throws
   {
     try publish(["task"], to: queue)
     let worker = try worker(queue, ["--verbose", "-j", "2"], script: gatedScript).start()
@@ -83,7 +84,7 @@ import Testing
     try expect(worker.end().status, equals: 0)
   }
 
-  @Test func `follows tasks from one named queue to the next`() throws {
+  @Test(.slow) func `follows tasks from one named queue to the next`() throws {
     let next = try emptyQueue("next")
     try publish(["1", "2", "3"], to: queue)
     let wait = try startWait(next, queue)
@@ -143,7 +144,7 @@ import Testing
     withExtendedLifetime(consumer) {}
   }
 
-  @Test(.everyVersion, arguments: [("read", "read the list of queues"), ("write", "ask the workers")])
+  @Test(.slow, .everyVersion, arguments: [("read", "read the list of queues"), ("write", "ask the workers")])
   func `does not vouch for what a permission hides, unless --force`(right: String, operation: String) throws {
     // The registry exists once a worker has parked a task.
     let other = freshQueue("other")
@@ -160,7 +161,9 @@ import Testing
     }
   }
 
-  @Test(.everyVersion) func `asks for missing queues at most a few times, however long it waits`() throws {
+  @Test(.slow, .everyVersion) func `asks for missing queues at most a few times, however long it waits`()
+    throws
+  {
     try publish(Array(repeating: "task", count: 20), to: queue)
     let wait = try startWait()
     let worker = try worker(queue, ["--rate", "2/s"], script: "true").start()
@@ -193,7 +196,7 @@ import Testing
     withExtendedLifetime(worker) {}
   }
 
-  @Test(arguments: [false, true])
+  @Test(.slow, arguments: [false, true])
   func `shows at a terminal the tasks that fail meanwhile, and the time left`(isShared: Bool) throws {
     try publish(["1", "2", "3"], to: queue)
     let options = ["--retry-delay", "1h"] + (isShared ? ["--failed-queue", freshQueue("shared")] : [])

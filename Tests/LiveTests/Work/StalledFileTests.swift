@@ -54,7 +54,7 @@ final class StalledFileTests {
     try expect(fileSizes().sorted(), equals: [0, 10_000_000])
   }
 
-  @Test(arguments: [[], ["--batch", "1"]])
+  @Test(.slow, arguments: [[], ["--batch", "1"]])
   func `the timeout of a blocked command uses no attempt`(mode: [String]) throws {
     let options = ["--timeout", "15s", "--max-attempts", "1", "--count", "1"] + mode
     let worker = try startAndFreeze(options, script: "head -c 10000000 /dev/zero")
@@ -64,7 +64,7 @@ final class StalledFileTests {
     try expect(worker.end().status, equals: 75)
   }
 
-  @Test(.long, arguments: [10, 10_000_000])
+  @Test(.slow, .long, arguments: [10, 10_000_000])
   func `a short stall does not excuse a timeout`(byteCount: Int) throws {
     let options = ["--timeout", "30s", "--max-attempts", "1", "--count", "1"]
     let worker = try startAndFreeze(options, script: "head -c \(byteCount) /dev/zero; sleep 600")
@@ -72,7 +72,8 @@ final class StalledFileTests {
     try expect(worker.end().status, equals: 1)
   }
 
-  @Test func `a stall at the timeout excuses a command with little output, which may use the same mount`()
+  @Test(.slow)
+  func `a stall at the timeout excuses a command with little output, which may use the same mount`()
     throws
   {
     let options = ["--timeout", "15s", "--max-attempts", "1", "--count", "1"]
@@ -82,7 +83,8 @@ final class StalledFileTests {
     try expect(worker.end().status, equals: 75)
   }
 
-  @Test func `an earlier stall excuses a timeout if it has blocked the command for half of its time`() throws
+  @Test(.slow) func `an earlier stall excuses a timeout if it has blocked the command for half of its time`()
+    throws
   {
     let options = ["--timeout", "20s", "--max-attempts", "1", "--count", "1"]
     let worker = try startAndFreeze(options, script: "head -c 10000000 /dev/zero; sleep 600")
@@ -145,7 +147,7 @@ final class StalledFileTests {
   }
 
   /// Cancelling the subscription would delete this queue with its tasks.
-  @Test func `a worker keeps its subscription and its tasks during a long stall`() throws {
+  @Test(.slow) func `a worker keeps its subscription and its tasks during a long stall`() throws {
     try Program.workq("declare", queue, "--type", "classic", "--auto-delete").succeed()
     let worker = try worker(queue, ["--count", "2", "--output-dir", directory], script: "cat").start()
     try waitUntil("the worker consumes") { try consumers(of: queue) == 1 }

@@ -53,7 +53,7 @@ import Testing
   ///
   /// If the broker has sent more, the end of the stream is behind unread tasks, so the worker may notice the lost
   /// connection only at the next heartbeat.
-  @Test(arguments: [17, 20])
+  @Test(.slow, arguments: [17, 20])
   func `a worker with its memory full of tasks notices a lost connection while commands run`(tasks: Int)
     throws
   {
@@ -93,7 +93,7 @@ import Testing
     try waitUntil("the broker has the tasks again") { try waiting(in: queue) == 10 }
   }
 
-  @Test func `a worker that has only tasks to return does not wait for those in flight`() throws {
+  @Test(.slow) func `a worker that has only tasks to return does not wait for those in flight`() throws {
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
     try publishLarge(10)

@@ -4,7 +4,7 @@ import Testing
 
 /// When and how a worker stops.
 @Suite(.live) struct WorkStopTests {
-  @Test func `faked work that takes no time counts for --idle-timeout`() throws {
+  @Test(.slow) func `faked work that takes no time counts for --idle-timeout`() throws {
     let queue = freshQueue()
     try expect(Program.workq("declare", queue).run().status, equals: 0)
     let worker = try Program.workq("work", "-q", queue, "--fake", "--idle-timeout", "5s").start()
@@ -439,7 +439,7 @@ import Testing
     try waitUntil("the command is gone") { !isAlive(pid) }
   }
 
-  @Test(arguments: [[], ["--batch", "1"]])
+  @Test(.slow, arguments: [[], ["--batch", "1"]])
   func `a command that exits while the worker is stopped was not too slow`(options: [String]) throws {
     let queue = freshQueue()
     try publish(["a", "b"], to: queue)

@@ -8,7 +8,7 @@ import Testing
   private let bulk = freshQueue("bulk")
   private var warning: String { "queue '\(bulk)' has vanished, and had" }
 
-  @Test(.everyVersion)
+  @Test(.slow, .everyVersion)
   func `a drain fails when a quorum queue expires while another queue keeps the worker busy`()
     throws
   {

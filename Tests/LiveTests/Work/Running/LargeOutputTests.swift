@@ -8,9 +8,11 @@ import Testing
   private let size = 18 << 20
   private var flood: String { #"head -c \#(size) /dev/zero | tr '\0' x"# }
 
-  @Test(arguments: [
-    (["--then", freshQueue("next")], "more than 16 MiB"), (["--json"], #""truncated":true"#),
-  ])
+  @Test(
+    .slow,
+    arguments: [
+      (["--then", freshQueue("next")], "more than 16 MiB"), (["--json"], #""truncated":true"#),
+    ])
   func `stores only one byte more than can be used`(options: [String], message: String) throws {
     try publish(["a"], to: queue)
     // A write beyond this limit on the size of a file would fail.

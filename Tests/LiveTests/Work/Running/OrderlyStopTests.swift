@@ -45,7 +45,7 @@ import Testing
     return (worker, group, try Program.workq("cancel", queue, "model", "--timeout", "2m").start())
   }
 
-  @Test(arguments: Stop.allCases, modes)
+  @Test(.slow, arguments: Stop.allCases, modes)
   func `a program below a script has time to save its work`(stop: Stop, mode: [String]) throws {
     let script = "read task; \(train); echo next step"
     let (worker, _, canceller) = try stopTraining(by: stop, ["--kill-after", "1h"] + mode, script: script)
@@ -58,7 +58,7 @@ import Testing
     if let canceller { try expect(canceller.end().status, equals: 0) }
   }
 
-  @Test(arguments: Stop.allCases)
+  @Test(.slow, arguments: Stop.allCases)
   func `a step in a process group of its own is stopped before its task is settled`(stop: Stop) throws {
     // The gate stays closed, so the step outlives TERM, and needs KILL.
     let script = "timeout 1h \(train); echo next step"
@@ -195,7 +195,7 @@ import Testing
     #expect(isAlive("\(group)"))
   }
 
-  @Test(arguments: Stop.allCases, modes)
+  @Test(.slow, arguments: Stop.allCases, modes)
   func `a stop reaches what a command has left at its exit`(stop: Stop, mode: [String]) throws {
     // The script ends when `train` has set its trap, which it does before it prints its first line. A resident
     // command is started once more.

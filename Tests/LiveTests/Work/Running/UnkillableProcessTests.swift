@@ -23,7 +23,8 @@ final class UnkillableProcessTests {
     """
   }
 
-  @Test func `a successful task is acked, and the next one waits in the queue until the job is free`() throws
+  @Test(.slow) func `a successful task is acked, and the next one waits in the queue until the job is free`()
+    throws
   {
     let worker = try worker(queue, ["-v", "--drain"], script: scriptThatLeavesAProcess).start()
     try worker.waitForError("(touch) has not ended 10 s after KILL")
@@ -38,14 +39,14 @@ final class UnkillableProcessTests {
     #expect(result.error.contains(": 2 done"), "\(result.error)")
   }
 
-  @Test func `a worker at its limit does not wait for a job for its last batch`() throws {
+  @Test(.slow) func `a worker at its limit does not wait for a job for its last batch`() throws {
     let options = ["--count", "2", "--batch", "1", "--prefetch", "2"]
     let result = try worker(queue, options, script: scriptThatLeavesAProcess).run()
     #expect(result.error.contains(": 1 done, 1 requeued"), "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
   }
 
-  @Test(arguments: [[], ["--batch", "1"], ["--resident=lines"]])
+  @Test(.slow, arguments: [[], ["--batch", "1"], ["--resident=lines"]])
   func `a task that has timed out is settled only when the worker stops`(mode: [String]) throws {
     let options = ["-v", "--timeout", "5s", "--kill-after", "1s", "--max-attempts", "1"] + mode
     let worker = try worker(queue, options, script: "read task; exec touch \(disk.path)/file").start()

@@ -215,7 +215,7 @@ import Testing
     #expect(result.error.contains("3 done, 1 parked"), "\(result.error)")
   }
 
-  @Test(.long) func `reports a possible cause once when no result arrives for 30 s`() throws {
+  @Test(.slow, .long) func `reports a possible cause once when no result arrives for 30 s`() throws {
     let queue = freshQueue()
     try publish(["a", "b"], to: queue)
     // The command does not flush its output, not even when its stdin is closed.

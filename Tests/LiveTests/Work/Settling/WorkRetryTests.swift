@@ -178,7 +178,7 @@ import Testing
     try expectWaiting(in: queue, at: host.broker, equals: 0)
   }
 
-  @Test(.long) func `publishes a retry again when the broker does not confirm it in time`() throws {
+  @Test(.slow, .long) func `publishes a retry again when the broker does not confirm it in time`() throws {
     let host = try OwnVirtualHost()
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
