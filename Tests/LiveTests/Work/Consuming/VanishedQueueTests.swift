@@ -8,7 +8,8 @@ import Testing
   private let bulk = freshQueue("bulk")
   private var warning: String { "queue '\(bulk)' has vanished, and had" }
 
-  @Test(.slow, .everyVersion)
+  /// The test runs alone, because a queue that a busy broker needs over a second to delete looks as if it was purged.
+  @Test(.alone, .slow, .everyVersion)
   func `a drain fails when a quorum queue expires while another queue keeps the worker busy`()
     throws
   {
