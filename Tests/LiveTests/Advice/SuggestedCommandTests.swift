@@ -12,7 +12,7 @@ import Testing
   private func workq(_ arguments: String...) -> Program { Program.workq(arguments + ["--vhost", host.name]) }
 
   private func suggestion(in message: String) throws -> [String] {
-    let match = try #require(message.matches(of: #/: workq ([^)]*)\)/#).last, "\(message)")
+    let match = try #require(message.matches(of: #/: workq ([^;)]*)\)/#).last, "\(message)")
     return match.1.split(separator: " ").map(String.init)
   }
 
