@@ -84,9 +84,9 @@ import Testing
 
     let types = try Self.sources("").values.flatMap(Self.declaredTypes)
     let guide = try String(contentsOfFile: "\(directory)/../CONTRIBUTING.md", encoding: .utf8)
- let testFiles = try FileManager.default.subpathsOfDirectory(atPath: "\(directory)/../Tests")
- let suites = testFiles.compactMap { $0.firstMatch(of: /(\w+Tests)\.swift/)?.1 }
- let namedTypes = Set((page + guide).matches(of: /`([A-Z][a-z]\w+)`/).map { $0.1 }).subtracting(suites)
+    let testFiles = try FileManager.default.subpathsOfDirectory(atPath: "\(directory)/../Tests")
+    let suites = testFiles.compactMap { $0.firstMatch(of: /(\w+Tests)\.swift/)?.1 }
+    let namedTypes = Set((page + guide).matches(of: /`([A-Z][a-z]\w+)`/).map { $0.1 }).subtracting(suites)
     #expect(namedTypes.contains("Settler"))
     #expect(namedTypes.subtracting(types).subtracting(folderNames) == [])
   }

@@ -99,9 +99,11 @@ package struct QueueFamily: Equatable, Sendable {
   }
 
   /// Adds `QUEUE.failed` to the members, but not to `knownNames`.
- mutating func addGuessedFailedQueue() { members += Self.members(named: [RelatedQueueNames(of: workQueue).failedQueue]) }
+  mutating func addGuessedFailedQueue() {
+    members += Self.members(named: [RelatedQueueNames(of: workQueue).failedQueue])
+  }
 
-/// Returns the members for some names, without the names that are too long for a queue.
+  /// Returns the members for some names, without the names that are too long for a queue.
   private static func members(named names: some Sequence<String>) -> [Member] {
     names.filter { $0.utf8.count <= maxQueueNameLength }.map { Member(parsingName: $0) }
   }

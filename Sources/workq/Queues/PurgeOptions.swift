@@ -85,7 +85,7 @@ extension Purge {
           needs: ["delete"]
         ) { $0.purge.ifUnused = true },
         .flag(
-          "all", common: true, summary: "Also retries, parked tasks, and those of --delay",
+          "all", common: true, summary: "Also retries and parked tasks; see --delay",
           details:
             "A filter searches all delayed tasks. Without a filter, only the delays of --delay are covered.",
           excludes: ["if-empty": "--all deletes tasks that wait"]
