@@ -37,38 +37,41 @@ import Testing
 
   private static let fail = "workq publish -q $q --message-id 7 x; workq work -q $q --drain --quiet"
 
-  @Test(arguments: [
-    Reader(
-      script: "workq publish -q $q --json --message-id 7 x", keys: "status message_id bytes",
-      values: "published 7 1"),
-    Reader(
-      script: "echo no | workq publish -q $q --jsonl --json", keys: "status record", event: "failed",
-      values: "failed 1"),
-    Reader(
-      script: "workq publish -q $q --delay 1m x; workq status $q --delay 1m --json | grep '\"delay\"'",
-      keys: "role delay_ms waiting", values: "delay 60000 1"),
-    Reader(
-      script: "workq publish -q $q --delay 1h x; workq status $q.delay.3600000 --json", keys: "waiting",
-      values: "1"),
-    Reader(
-      script: "\(fail) --on-failure park -- false 2>&-; workq peek $q.failed --json",
-      keys: "delivery.attempts delivery.reason", values: "1 exit status 1"),
-    Reader(
-      script: "\(fail) --json -- false", keys: "settlement exit_status", event: "failed", values: "retry 1"),
-    Reader(
-      script: "\(fail) --json -- false", keys: "retried handed_back tasks_in_vain", event: "stopped",
-      values: "1 0 0"),
-    Reader(script: "\(fail) --json --dot 0", keys: "task body", event: "received", values: "1 x"),
-    Reader(
-      script: "workq work -q $q --drain --log json -- cat 2>&1", keys: "event", event: "waiting",
-      values: "waiting"),
-  ])
+  @Test(
+    .slow,
+    arguments: [
+      Reader(
+        script: "workq publish -q $q --json --message-id 7 x", keys: "status message_id bytes",
+        values: "published 7 1"),
+      Reader(
+        script: "echo no | workq publish -q $q --jsonl --json", keys: "status record", event: "failed",
+        values: "failed 1"),
+      Reader(
+        script: "workq publish -q $q --delay 1m x; workq status $q --delay 1m --json | grep '\"delay\"'",
+        keys: "role delay_ms waiting", values: "delay 60000 1"),
+      Reader(
+        script: "workq publish -q $q --delay 1h x; workq status $q.delay.3600000 --json", keys: "waiting",
+        values: "1"),
+      Reader(
+        script: "\(fail) --on-failure park -- false 2>&-; workq peek $q.failed --json",
+        keys: "delivery.attempts delivery.reason", values: "1 exit status 1"),
+      Reader(
+        script: "\(fail) --json -- false", keys: "settlement exit_status", event: "failed", values: "retry 1"),
+      Reader(
+        script: "\(fail) --json -- false", keys: "retried handed_back tasks_in_vain", event: "stopped",
+        values: "1 0 0"),
+      Reader(script: "\(fail) --json --dot 0", keys: "task body", event: "received", values: "1 x"),
+      Reader(
+        script: "workq work -q $q --drain --log json -- cat 2>&1", keys: "event", event: "waiting",
+        values: "waiting"),
+    ])
   func `a script finds the JSON keys and events of 1.0`(reader: Reader) throws {
     let result = try run(reader.script)
     try expect(reader.read(result.output), equals: [reader.values], "\(result.output)\(result.error)")
   }
 
   @Test(
+    .slow,
     arguments: [
       ("workq publish -q $q x; workq work -q $q --drain --dot 0", 0, " [x] Done"),
       ("workq publish -q $q x; workq work -q $q --drain", 0, " [x] Done"),

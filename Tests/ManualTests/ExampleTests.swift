@@ -4,7 +4,7 @@ import Testing
 
 /// Runs the examples in the manual and README.md.
 @Suite(.live) struct ExampleTests {
-  @Test(arguments: Example.all)
+  @Test(.slow, arguments: Example.all)
   func `an example succeeds and prints the output that it shows`(example: Example) throws {
     let host = try VirtualHost.take()
     let (result, outputs) = try example.run(at: host.url)

@@ -116,20 +116,22 @@ import Testing
     try run(Line(64, commandLine))
   }
 
-  @Test(arguments: [
-    Line(65, "publish -q QUEUE --jsonl", input: "nonsense\n"),
-    Line(3, "publish -q QUEUE --jsonl", input: "{\"body\":\"x\"}\n[]\n"),
-    Line(65, "publish -e amq.direct -r QUEUE x"),
-    Line(78, "work -q QUEUE --no-declare -- true"), Line(78, "status --max-waiting 1 QUEUE"),
-    Line(66, "publish -q QUEUE -f /nonexistent"),
-    Line(73, "publish -q QUEUE --flush-spool --spool=/dev/null/spool"),
-    Line(78, "work -q QUEUE -- /nonexistent/command", before: publish),
-    Line(1, "work -q QUEUE --drain --on-failure park -- ls /nonexistent", before: publish),
-    Line(1, "work -q QUEUE --drain --timeout 100ms --on-failure drop -- sleep 60", before: publish),
-    Line(75, "status --max-waiting 0 QUEUE", before: publish),
-    Line(78, "declare --type quorum QUEUE", before: "declare QUEUE"),
-    Line(75, "purge --force --delete --if-empty QUEUE", before: publish),
-  ])
+  @Test(
+    .slow,
+    arguments: [
+      Line(65, "publish -q QUEUE --jsonl", input: "nonsense\n"),
+      Line(3, "publish -q QUEUE --jsonl", input: "{\"body\":\"x\"}\n[]\n"),
+      Line(65, "publish -e amq.direct -r QUEUE x"),
+      Line(78, "work -q QUEUE --no-declare -- true"), Line(78, "status --max-waiting 1 QUEUE"),
+      Line(66, "publish -q QUEUE -f /nonexistent"),
+      Line(73, "publish -q QUEUE --flush-spool --spool=/dev/null/spool"),
+      Line(78, "work -q QUEUE -- /nonexistent/command", before: publish),
+      Line(1, "work -q QUEUE --drain --on-failure park -- ls /nonexistent", before: publish),
+      Line(1, "work -q QUEUE --drain --timeout 100ms --on-failure drop -- sleep 60", before: publish),
+      Line(75, "status --max-waiting 0 QUEUE", before: publish),
+      Line(78, "declare --type quorum QUEUE", before: "declare QUEUE"),
+      Line(75, "purge --force --delete --if-empty QUEUE", before: publish),
+    ])
   func `prints the failure as a JSON object when a task, a file, a command or a queue causes it`(line: Line)
     throws
   {

@@ -74,7 +74,7 @@ import Testing
     func end() { try? FileManager.default.removeItem(at: root) }
   }
 
-  @Test(arguments: shells)
+  @Test(.slow, arguments: shells)
   func `completes subcommands, options, values, files and commands when Tab is pressed`(shell: Shell) throws {
     let session = try Session(shell)
     defer { session.end() }
@@ -102,7 +102,9 @@ import Testing
     try session.press("workq work -j 2 -- ls --recur", shows: "workq work -j 2 -- ls --recursive")
   }
 
-  @Test(arguments: shells) func `completes the names of queues, and runs none of them`(shell: Shell) throws {
+  @Test(.slow, arguments: shells) func `completes the names of queues, and runs none of them`(shell: Shell)
+    throws
+  {
     let host = try OwnVirtualHost()
     try host.workq("declare", "links", "app:mail", "my queue", "ops@home", #"win\dir"#, "x$(echo${IFS}ran)")
       .succeed()

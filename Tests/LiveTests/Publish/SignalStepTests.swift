@@ -36,7 +36,7 @@ import Testing
     return calls
   }
 
-  @Test func `publish ends by a signal that arrives at any of its system calls`() throws {
+  @Test(.slow) func `publish ends by a signal that arrives at any of its system calls`() throws {
     try expect(Program.workq("declare", queue).run().status, equals: 0)
     let calls = try calls()
     try #require(calls.count > 20)

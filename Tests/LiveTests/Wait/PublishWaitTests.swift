@@ -150,7 +150,9 @@ import Testing
     try expect(publish.end().status, equals: 1)
   }
 
-  @Test func `reports the end of a task while the input goes on, and after the task's own event`() throws {
+  @Test(.slow) func `reports the end of a task while the input goes on, and after the task's own event`()
+    throws
+  {
     let pipe = try NamedPipe()
     let worker = try work()
     let publish = try shell(#"exec "$0" publish -l --wait --json -q "$1" <"$2""#, queue, pipe.path).start()

@@ -89,7 +89,7 @@ import Testing
   /// The broker defers operations on a quorum queue while 32 of them are pending.
   ///
   /// The test makes that likely by running several workers at a time, in several rounds.
-  @Test(.long, .everyVersion)
+  @Test(.slow, .long, .everyVersion)
   func `no task of a quorum queue is lost or repeated when a worker exits at --count`()
     throws
   {

@@ -126,12 +126,14 @@ import Testing
     try expect(exists("\(queue).failed"), equals: false)
   }
 
-  @Test(arguments: [
-    ("exit 143", [], "requeued"), ("exit 130", [], "requeued"), ("kill -HUP $$", [], "requeued"),
-    ("exit 0", [], "done"), ("exit 143", ["--on-exit", "143=ack"], "done"),
-    ("echo 0 >&3; exit 143", [], "done"),
-    ("exit 1", [], "parked"), ("kill -KILL $$", [], "parked"), ("exit 143", ["--no-ack"], "parked"),
-  ])
+  @Test(
+    .slow,
+    arguments: [
+      ("exit 143", [], "requeued"), ("exit 130", [], "requeued"), ("kill -HUP $$", [], "requeued"),
+      ("exit 0", [], "done"), ("exit 143", ["--on-exit", "143=ack"], "done"),
+      ("echo 0 >&3; exit 143", [], "done"),
+      ("exit 1", [], "parked"), ("kill -KILL $$", [], "parked"), ("exit 143", ["--no-ack"], "parked"),
+    ])
   func `after the worker's signal, only the end by a stop signal requeues the task`(
     ending: String, options: [String], outcome: String
   ) throws {

@@ -4,7 +4,7 @@ import Testing
 
 @Suite(.live) struct ResourceUsageTests {
   @Test(
-    .disabled(if: TestEnvironment.isSanitized, "a child inherits the sanitizer's memory"),
+    .slow, .disabled(if: TestEnvironment.isSanitized, "a child inherits the sanitizer's memory"),
     arguments: [[], ["--batch", "1"]])
   func `the job log has the processor time and the memory of each command, not of earlier ones`(
     mode: [String]
