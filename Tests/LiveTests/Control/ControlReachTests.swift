@@ -125,9 +125,12 @@ import Testing
       return command != nil
     }
     let names = [host, "\(host):\(worker.pid)", "\(worker.pid)", command ?? ""]
-    for (name, status) in names.map({ ($0, 0) }) + [("nobody", 1), ("1", 1)] as [(String, Int32)] {
-      try expect(Program.workq("ps", queue, "--worker", name).run().status, equals: status)
+    func status(for name: String) throws -> Int32 {
+      try Program.workq("ps", queue, "--worker", name).run().status
     }
+    // `ps` waits only a second for the answer, which a busy machine can exceed.
+    for name in names { try waitUntil("ps finds the worker by \(name)") { try status(for: name) == 0 } }
+    for name in ["nobody", "1"] { try expect(status(for: name), equals: 1) }
     #expect(worker.isRunning)
   }
 
