@@ -194,8 +194,8 @@ extension Cancel {
       options: [
         .value(
           "id", valueName: "id", complete: .runningTaskIDs, repeats: true, common: true,
-          summary: "The task's message id, or a random id's beginning",
-          details: "Several tasks are cancelled one after the other."
+          summary: "The task's id, as `workq ps` shows it",
+          details: "The beginning of a random id is enough. Several tasks are cancelled one after the other."
         ) { (settings, value) throws(UsageError) in
           let id: String = try OptionValue.parseShortString(value)
           if !settings.control.taskIDPrefixes.contains(id) { settings.control.taskIDPrefixes.append(id) }

@@ -78,7 +78,7 @@ extension Publish {
           "csv", valueName: "separator", common: true, summary: "Read one task from each row of a table",
           details: #"""
             The first row names the columns, and each other row becomes a JSON object. A comma, a semicolon, \#
-            a TAB (`\t`) or `|` is found without <separator>. See TABLES in workq-publish(1).
+            a TAB (`\t`) or `|` is recognised if you give no <separator>. See TABLES in workq-publish(1).
             """#,
           excludes: ["lines": "", "null": "", "delimiter": "", "jsonl": ""]
         ) { (settings, value) throws(UsageError) in
@@ -228,7 +228,8 @@ extension Publish {
         ) { $0.publish.usesConfirms = false },
         .value(
           "confirm-timeout", valueName: "duration", default: "30s",
-          summary: "Maximum time to wait for a confirm", details: "If it takes longer, the exit code is 75.",
+          summary: "Maximum time for the broker to confirm a task",
+          details: "If it takes longer, the exit code is 75.",
           apply: OptionValue.duration { $0.publish.confirmTimeout = $1 }),
         .value(
           "retry-for", valueName: "duration", common: true,

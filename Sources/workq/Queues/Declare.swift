@@ -315,7 +315,8 @@ extension Declare {
         .value(
           "delivery-limit", valueName: "n",
           summary: "Drop or dead-letter a task that is returned more than <n> times",
-          details: "For quorum queues. Workers prevent that if the limit is 10 or more; see workq-queues(7).",
+          details:
+            "For quorum queues. With a limit of 10 or more, workq's workers lose no task to it; see workq-queues(7).",
           apply: setIntegerArgument("x-delivery-limit")),
         .flag(
           "single-active-consumer", summary: "Deliver to one consumer at a time; the others stand by",

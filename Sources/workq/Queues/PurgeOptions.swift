@@ -67,7 +67,7 @@ extension Purge {
         .flag("force", short: "f", common: true, summary: "Do not ask") { $0.purge.skipsConfirmation = true },
         .flag(
           "dry-run", common: true, summary: "Only print what would be removed",
-          details: "The chosen tasks are listed, and otherwise only counted.",
+          details: "With a filter, the tasks are listed; without one, they are only counted.",
           excludes: [
             "if-empty": "only the deletion checks that", "if-unused": "only the deletion checks that",
           ]
@@ -85,7 +85,7 @@ extension Purge {
           needs: ["delete"]
         ) { $0.purge.ifUnused = true },
         .flag(
-          "all", common: true, summary: "Also retries and parked tasks; see --delay",
+          "all", common: true, summary: "Include retries and parked tasks",
           details:
             "A filter searches all delayed tasks. Without a filter, only the delays of --delay are covered.",
           excludes: ["if-empty": "--all deletes tasks that wait"]

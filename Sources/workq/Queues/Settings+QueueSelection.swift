@@ -188,7 +188,7 @@ extension Settings {
     .flag(
       "all-queues", common: true, summary: "Show all queues in the list of queues",
       details: """
-        Without a queue, this is the default at a terminal, except with --json or options that name other queues. \
+        This is the default at a terminal if no argument or option names a queue or delay, except with --json. \
         See workq-queues(7).
         """
     ) { $0.selectsAllQueues = true }

@@ -286,8 +286,7 @@ extension Status {
         .flag(
           "summary", common: true, summary: "Print one row for each work queue",
           details: """
-            This is the default at a terminal, except with --json, a limit, or the name of a retry, delay \
-            or failed queue.
+            This is the default at a terminal, unless you add --json or name a retry, delay or failed queue.
             """, excludes: ["max-waiting": "", "min-consumers": "", "max-failed": ""]
         ) { $0.status.requestsSummary = true },
         Settings.watchOption(atLeast: .milliseconds(100)),

@@ -143,7 +143,7 @@ extension Peek {
         ) { $0.peek.includesAllStates = true },
         .value(
           "count", short: "c", valueName: "n", complete: .keyword("all"), common: true,
-          summary: "Show so many tasks instead of 10, or 'all'",
+          summary: "Show <n> tasks instead of 10, or 'all'",
           details:
             "With --all, the number applies to each state. A filter shows all matches unless you give a number."
         ) { (settings, value) throws(UsageError) in

@@ -85,7 +85,7 @@ extension Work {
           "dry-run", common: true, summary: "Print the first tasks' commands; run nothing",
           details: """
             workq reads ten waiting tasks, or as many as --count says, and leaves them in the queue. Without \
-            --count, it also completes the last batch. If a task would be parked without a run, the \
+            --count, it reads enough to fill the last batch. If a task would be parked without a run, the \
             exit code is 1.
             """, excludes: ["resident": "a resident command has no command line for each task", "fake": ""]
         ) { $0.work.isDryRun = true },

@@ -58,7 +58,7 @@ extension Work {
         .value(
           "kill-after", valueName: "duration", default: "10s",
           summary: "Send KILL to a command that still runs this long after TERM",
-          details: "All its processes have this time, even if the script above them has ended.",
+          details: "The command's child processes get this time, too, even if the command itself has ended.",
           apply: OptionValue.duration { $0.work.command.killAfter = $1 }),
         .value(
           "grace", valueName: "duration",
