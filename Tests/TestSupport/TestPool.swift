@@ -66,6 +66,8 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
 extension Trait where Self == TestPool {
   /// The pool for suites that start no program.
   public static var units: Self { TestPool(.units, limit: 300) }
+  /// The pool for stories of the simulation, which use the processors while `.live` tests wait.
+  public static var simulated: Self { TestPool(.simulated, limit: 1800) }
   /// The pool for suites that start programs, in which three or four tests per core run at the same time.
   public static var live: Self { TestPool(.live, limit: 1800) }
   /// The pool for tests that would fail while others are running; they run one at a time, after all other tests.

@@ -2,17 +2,21 @@ import Foundation
 
 /// The scheduler that decides which tests run at the same time.
 final class Turns: @unchecked Sendable {
-  enum Kind { case units, live, alone }
+  enum Kind { case units, simulated, live, alone }
 
   static let shared = Turns()
   /// The maximum number of concurrent tests of each kind.
   ///
-  /// `.units` tests never block, so one runs per processor. `.live` tests mostly block, so more of them can run. In a
-  /// repetition on another version, many of them hold their turn while they wait for a `DisposableBroker`.
+  /// `.units` and `.simulated` tests only compute, so one of each runs per processor. `.live` tests mostly block, so more
+  /// of them can run. In a repetition on another version, many of them hold their turn while they wait for a
+  /// `DisposableBroker`.
   static let widths: [Kind: Int] = {
     let processors = ProcessInfo.processInfo.activeProcessorCount
     let liveWidth = (TestEnvironment.isRepetition ? 4 : 3) * processors
-    return [.units: processors, .live: TestEnvironment.count("PLACES", liveWidth), .alone: 1]
+    return [
+      .units: processors, .simulated: processors, .live: TestEnvironment.count("PLACES", liveWidth),
+      .alone: 1,
+    ]
   }()
 
   private let lock = NSLock()
@@ -46,7 +50,7 @@ final class Turns: @unchecked Sendable {
   private func startNext() {
     age += 1
     guard running[.alone, default: 0] == 0 else { return }
-    while start(.units) || start(.live) {}
+    while start(.units) || start(.simulated) || start(.live) {}
     guard running.values.allSatisfy({ $0 == 0 }) else { return }
     if isLate && start(.alone) { return }
     // Start the first `.alone` test only after half a second in which no test has arrived or ended, because it may have

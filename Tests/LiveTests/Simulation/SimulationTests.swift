@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Plays stories in which the program runs with a simulated broker, network and clock; see Tests/Simulation.
-@Suite(.live, .disabled(if: TestEnvironment.isSanitized, "a sanitizer replaces system calls, too"))
+@Suite(.simulated, .disabled(if: TestEnvironment.isSanitized, "a sanitizer replaces system calls, too"))
 struct SimulationTests {
   private static let directory = "\(TestEnvironment.repository)/Tests/Simulation/Stories"
 
