@@ -81,9 +81,9 @@ broker: deps release ## start a private RabbitMQ, and print the WORKQ_URL to set
 	  echo "To stop the broker and delete its tasks, press Ctrl-C here."; \
 	  exec tail --pid=$$make -f /dev/null' || [ $$? = 130 ]
 
-test: ## check the sources, and run the tests on a private broker, in 4 minutes after their build (STRICT=1, SANITIZE=)
+test: ## check the sources, and run the tests on a private broker, in 7 minutes after their build (STRICT=1, SANITIZE=)
 	@missing=$$(Tests/Scripts/install-packages --missing $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)) || exit 1; \
-	echo "On two cores, this takes 4 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')."; \
+	echo "On two cores, this takes 7 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')."; \
 	[ -z "$$missing" ] || echo "First, it installs these packages, which takes a minute: $$missing."
 	@$(MAKE) --no-print-directory deps-test
 	@lint=0 tests=0; $(MAKE) --no-print-directory lint || lint=1; $(MAKE) --no-print-directory build-tests || exit 1; \
