@@ -111,7 +111,8 @@ import Testing
     #expect(result.error.contains("2 tasks failed: exit status 64; "), "\(result.error)")
   }
 
-  @Test func `ps shows only one worker, by its host, its number or that of its command`() throws {
+  /// The test runs alone, because `ps` waits only a second for the answer.
+  @Test(.alone) func `ps shows only one worker, by its host, its number or that of its command`() throws {
     let worker = try worker(queue, script: "sleep 60").start()
     try waitForAnswer(queue)
     var name = [CChar](repeating: 0, count: 256)
@@ -125,12 +126,9 @@ import Testing
       return command != nil
     }
     let names = [host, "\(host):\(worker.pid)", "\(worker.pid)", command ?? ""]
-    func status(for name: String) throws -> Int32 {
-      try Program.workq("ps", queue, "--worker", name).run().status
+    for (name, status) in names.map({ ($0, 0) }) + [("nobody", 1), ("1", 1)] as [(String, Int32)] {
+      try expect(Program.workq("ps", queue, "--worker", name).run().status, equals: status)
     }
-    // `ps` waits only a second for the answer, which a busy machine can exceed.
-    for name in names { try waitUntil("ps finds the worker by \(name)") { try status(for: name) == 0 } }
-    for name in ["nobody", "1"] { try expect(status(for: name), equals: 1) }
     #expect(worker.isRunning)
   }
 
