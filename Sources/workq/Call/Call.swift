@@ -139,7 +139,7 @@ extension Call {
         .value(
           "retry-for", valueName: "duration", common: true,
           summary: "Keep trying for this long if sending fails",
-          details: "workq stops trying shortly before --timeout. The task may then run twice.",
+          details: "A task that is sent again may run twice. workq stops trying shortly before --timeout.",
           apply: OptionValue.duration { $0.publish.explicitRetryTimeout = $1 }),
       ])
   }
@@ -149,8 +149,8 @@ extension Call {
     return OptionGroup(
       title: input.title,
       introduction: """
-        To send many tasks, split the input with --lines, --null, --delimiter, --jsonl or --csv. Each part, \
-        called a record in messages, becomes one task. The replies are printed in the order of the input, and \
+        To send many tasks, split the input with --lines, --null, --delimiter, --jsonl or --csv. Each part becomes \
+        one task. Error messages call these parts records. The replies are printed in the order of the input, and \
         separated like the records. If a task fails, an empty reply is printed, and the reason on stderr.
         """,
       options: input.options.filter { $0.longName != "failed-to" })

@@ -67,7 +67,10 @@ extension OptionGroup {
         .value(
           "heartbeat", valueName: "duration", default: "30s",
           summary: "Interval of heartbeats; 0 turns them off",
-          details: "Use whole seconds. If the broker's value is lower, that is used instead.",
+          details: """
+            Heartbeats let workq and the broker notice a dead connection. Use whole seconds. If the broker's value \
+            is lower, that is used instead.
+            """,
           apply: OptionValue.duration { $0.connection.heartbeat = $1 }),
         .value(
           "queue", short: "q", valueName: "name", complete: .workQueues, common: true, default: "task_queue",

@@ -195,7 +195,10 @@ extension Cancel {
         .value(
           "id", valueName: "id", complete: .runningTaskIDs, repeats: true, common: true,
           summary: "The task's id, as `workq ps` shows it",
-          details: "The beginning of a random id is enough. Several tasks are cancelled one after the other."
+          details: """
+            If the id is a UUID, like those that workq generates, its beginning is enough. To cancel several \
+            tasks, one after the other, repeat the option.
+            """
         ) { (settings, value) throws(UsageError) in
           let id: String = try OptionValue.parseShortString(value)
           if !settings.control.taskIDPrefixes.contains(id) { settings.control.taskIDPrefixes.append(id) }

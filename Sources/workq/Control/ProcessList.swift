@@ -85,7 +85,10 @@ extension ProcessList {
         .value(
           "worker", valueName: "host[:pid]",
           summary: "Show only this worker; exit with 1 if it does not answer",
-          details: "Kubernetes can use it as a probe. You can also give only a process id from the table."
+          details: """
+            Kubernetes can use it as a probe. A process id alone is enough, also that of a command in the column \
+            PID.
+            """
         ) { $0.control.workerFilter = $1 },
       ])
   }

@@ -27,8 +27,8 @@ extension Publish {
     OptionGroup(
       title: "Input options",
       introduction: """
-        To publish many tasks, split the input with --lines, --null, --delimiter, --jsonl or --csv. Each \
-        part, called a record in messages, becomes one task.
+        To publish many tasks, split the input with --lines, --null, --delimiter, --jsonl or --csv. Each part \
+        becomes one task. Error messages call these parts records.
         """,
       options: [
         .flag(
@@ -48,8 +48,8 @@ extension Publish {
         .value(
           "delimiter", short: "D", valueName: "text", summary: "Read tasks that end with <text>",
           details: #"""
-            The text can contain `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH`, and is removed from the tasks. To \#
-            split the input before a marker instead, insert a NUL there: \#
+            The text can contain `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH`, and is removed from the tasks. \#
+            If each task begins with a marker such as `>`, put a NUL before it: \#
             `sed '1!s/^>/\x00&/' genes.fasta | workq publish --null`.
             """#,
           excludes: ["lines": "", "null": ""]
@@ -106,8 +106,10 @@ extension Publish {
         .value(
           "failed-to", valueName: "file", complete: .file,
           summary: "If records cannot be published, write them to <file>",
-          details:
-            "You can publish it again. If the connection is lost for good, the file also has the unread input.",
+          details: """
+            To try these records again, publish that file. If the connection is lost for good, the file also has \
+            the unread input.
+            """,
           needs: ["lines", "null", "delimiter", "jsonl", "csv"],
           apply: OptionValue.path { $0.publish.input.failedRecordsPath = $1 }),
       ])
@@ -161,7 +163,8 @@ extension Publish {
           details: "The default is a new UUID for each task."),
         textPropertyOption(.correlationID, valueName: "id", summary: "Id that links the task to others"),
         textPropertyOption(.replyTo, valueName: "queue", summary: "Queue for the reply"),
-        textPropertyOption(.type, valueName: "name", summary: "Kind of task, as a hint for the worker"),
+        textPropertyOption(
+          .type, valueName: "name", summary: "Kind of task; the command gets it in WORKQ_TYPE"),
         textPropertyOption(.appID, valueName: "name", summary: "Name of the sending program"),
         textPropertyOption(
           .userID, valueName: "name", summary: "Name of the sending user",
@@ -206,13 +209,17 @@ extension Publish {
         .value(
           "exchange", short: "e", valueName: "name",
           summary: "Publish to this exchange instead of to the queue",
-          details: "A task that the exchange routes to no queue is not published, and the exit code is 65.",
+          details: """
+            An exchange is RabbitMQ's router, which passes each task on to queues. A task that reaches no queue is \
+            not published, and the exit code is 65.
+            """,
           excludes: ["queue": ""]
         ) { (settings, value) throws(UsageError) in
           settings.publish.exchange = try rejectingControlCharacters(OptionValue.parseShortString(value))
         },
         .value(
-          "routing-key", short: "r", valueName: "key", summary: "Routing key",
+          "routing-key", short: "r", valueName: "key",
+          summary: "Key by which the exchange chooses the queues",
           details: "The default is an empty key.", needs: ["exchange"]
         ) { (settings, value) throws(UsageError) in
           settings.publish.routingKey = try rejectingControlCharacters(OptionValue.parseShortString(value))
@@ -222,7 +229,7 @@ extension Publish {
           details: "Instead, the exit code is 78."
         ) { $0.publish.declaresMissingQueue = false },
         .flag(
-          "no-confirm", summary: "Do not wait for publisher confirms (tasks may be lost)",
+          "no-confirm", summary: "Do not wait for the broker to confirm (tasks may be lost)",
           details:
             "Exit code 0 only means that the broker has read the tasks. No effect with --spool or --failed-to."
         ) { $0.publish.usesConfirms = false },
@@ -243,8 +250,9 @@ extension Publish {
           "wait", valueName: "duration", acceptsNextWord: { (try? OptionValue.parseDuration($0)) != nil },
           common: true, summary: "Wait until workers have done the tasks",
           details: """
-            The exit code is 1 if a task was parked or dropped, and 75 if some are not done <duration> after \
-            the command started. See WAITING FOR THE TASKS in workq-publish(1).
+            The exit code is 1 if a task was parked or dropped. The <duration> is a time limit, counted from the \
+            start of `publish`; if tasks are left then, the exit code is 75. See WAITING FOR THE TASKS in \
+            workq-publish(1).
             """,
           excludes: [
             "exchange": "", "no-confirm": "", "once-per": "", "spool": "", "spool-directory": "",
@@ -268,9 +276,9 @@ extension Publish {
           "once-per", valueName: "duration", common: true,
           summary: "Publish the same task only once in this time",
           details: """
-            If several machines run the same cron job, only the first publishes the task, and the others exit \
-            with 0. Use half the time between two runs, and at least 10 seconds. See ONCE, FROM MANY MACHINES \
-            in workq-publish(1).
+            If several machines run the same cron job, only the first publishes the task, and the others exit with \
+            0. Choose half the job's interval, such as 12h for a daily job. The minimum is 10 seconds. See ONCE, \
+            FROM MANY MACHINES in workq-publish(1).
             """,
           excludes: [
             "exchange": "", "no-confirm": "", "spool": "spooled tasks are published without this check",
@@ -281,7 +289,8 @@ extension Publish {
             value, atLeast: DeduplicationToken.minPeriod, atMost: DeduplicationToken.maxPeriod)
         },
         .value(
-          "once-key", valueName: "text", summary: "Compare <text> instead of the body", needs: ["once-per"]
+          "once-key", valueName: "text", summary: "Recognise the same task by <text>, not by its body",
+          needs: ["once-per"]
         ) { (settings, value) throws(UsageError) in
           guard !value.isEmpty else { throw UsageError("the key is empty") }
           settings.publish.deduplicationKey = value.octets

@@ -248,7 +248,10 @@ extension Declare {
         .value(
           "bind", valueName: "exchange:key", repeats: true, common: true,
           summary: "Bind the queue to this exchange with this key",
-          details: "The exchange must exist. Can be repeated."
+          details: """
+            The queue then also gets the tasks of `publish --exchange` that match the key. The exchange must \
+            exist. Can be repeated.
+            """
         ) { (settings, value) throws(UsageError) in
           guard let binding = Binding(argument: value) else {
             throw UsageError("invalid binding '\(Quoted.escaped(value))'", advice: "use EXCHANGE:KEY")
@@ -268,11 +271,15 @@ extension Declare {
         },
         .flag(
           "transient", summary: "Do not survive a restart of the broker",
-          details: "RabbitMQ 4.3 may refuse such queues (78).", excludes: ["durable": ""]
+          details: "RabbitMQ 4.3 may refuse such queues; the exit code is then 78.", excludes: ["durable": ""]
         ) { $0.declare.queue.isTransient = true },
         .value(
           "type", valueName: "type", complete: .values(QueueSettings.types), common: true,
-          summary: "Type: classic, quorum or stream", details: "`workq work` refuses streams (78).",
+          summary: "Type: classic, quorum or stream",
+          details: """
+            A classic queue is stored on one node, and a quorum queue is replicated in a cluster. A stream keeps \
+            tasks after they are read, so `workq work` refuses it, and exits with 78.
+            """,
           apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
         .value(
           "max-length", valueName: "n", common: true, summary: "Maximum number of waiting tasks",
@@ -303,7 +310,10 @@ extension Declare {
           "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },
           complete: .allQueues, common: true, default: "QUEUE.failed",
           summary: "Send rejected and expired tasks to <queue>",
-          details: "A missing <queue> is created. The next word is its name, unless it begins with a dash."
+          details: """
+            This keeps the tasks that the broker would otherwise discard. A missing <queue> is created. Even \
+            without `=`, a word after this option is read as <queue>, unless it begins with a dash.
+            """
         ) { (settings, value) throws(UsageError) in
           if let value, let reason = QueueName.validationError(for: value) { throw UsageError(reason) }
           settings.declare.queue.deadLetter = QueueSettings.DeadLetterTarget(name: value)
@@ -314,9 +324,11 @@ extension Declare {
           apply: setIntegerArgument("x-max-priority", in: 1...255)),
         .value(
           "delivery-limit", valueName: "n",
-          summary: "Drop or dead-letter a task that is returned more than <n> times",
-          details:
-            "For quorum queues. With a limit of 10 or more, workq's workers lose no task to it; see workq-queues(7).",
+          summary: "Drop a task that is requeued more than <n> times",
+          details: """
+            For quorum queues. To keep such tasks, add --dead-letter. If the limit is 10 or more, workq's workers \
+            keep their tasks from reaching it; see workq-queues(7).
+            """,
           apply: setIntegerArgument("x-delivery-limit")),
         .flag(
           "single-active-consumer", summary: "Deliver to one consumer at a time; the others stand by",
@@ -328,17 +340,19 @@ extension Declare {
           "consumer-timeout", valueName: "duration",
           summary: "Redeliver a task that is not acknowledged in this time",
           details: """
-            This applies to other programs, and to `work --obey-consumer-timeout`. Up to RabbitMQ 4.2, an \
-            existing queue needs a policy instead; if it has both, the lower limit applies.
+            Unlike other clients, workq's workers are exempt, unless they have `--obey-consumer-timeout`. Up to \
+            RabbitMQ 4.2, only a policy of the broker can give this limit to an existing queue. If a queue has two \
+            limits, the lower applies.
             """,
           apply: setDurationArgument("x-consumer-timeout")),
         .value(
           "retry-delay", valueName: "duration",
-          summary: "Delay of the queue's own retries (RabbitMQ 4.3, quorum queues)",
+          summary: "Let the broker delay retries by this time (RabbitMQ 4.3)",
           details: "For `work --retry-by broker`. Needs --type quorum.",
           apply: setDurationArgument("x-delayed-retry-min", atMost: DelayQueue.maxDelay)),
         .value(
-          "retry-max-delay", valueName: "duration", summary: "Maximum delay of the queue's own retries",
+          "retry-max-delay", valueName: "duration",
+          summary: "Maximum time by which the broker delays a retry",
           details: "The default is 1h, or --retry-delay if that is longer. Needs --retry-delay.",
           apply: setDurationArgument("x-delayed-retry-max", atMost: DelayQueue.maxDelay)),
         .flag(
@@ -347,7 +361,10 @@ extension Declare {
         ) { $0.declare.queue.isAutoDelete = true },
         .value(
           "arg", valueName: "k=v", repeats: true, summary: "Any other argument: x-name=text or x-name:=5",
-          details: "`K:=V` is a number, `true` or `false`. Can be repeated."
+          details: """
+            Use this for RabbitMQ's queue arguments that have no option here. With `:=`, the value is a number, \
+            `true` or `false`. Can be repeated.
+            """
         ) { (settings, value) throws(UsageError) in
           settings.declare.queue.extraArguments.append(
             try OptionValue.parseTableEntry(

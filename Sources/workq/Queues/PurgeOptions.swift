@@ -62,7 +62,8 @@ extension Purge {
   private static var optionGroup: OptionGroup {
     OptionGroup(
       title: "Purge options",
-      introduction: "RabbitMQ does not support --if-empty and --if-unused for quorum queues (64).",
+      introduction:
+        "RabbitMQ does not support --if-empty and --if-unused for quorum queues, so the exit code is then 64.",
       options: [
         .flag("force", short: "f", common: true, summary: "Do not ask") { $0.purge.skipsConfirmation = true },
         .flag(
@@ -78,7 +79,8 @@ extension Purge {
         ) { $0.purge.deletesQueue = true },
         .flag(
           "if-empty", common: true, summary: "Delete the queue only if no task waits in it",
-          details: "Not for streams, whose tasks RabbitMQ does not count (78).", needs: ["delete"]
+          details: "RabbitMQ cannot check that for a queue of the type stream, so the exit code is then 78.",
+          needs: ["delete"]
         ) { $0.purge.ifEmpty = true },
         .flag(
           "if-unused", common: true, summary: "Delete the queue only if it has no consumers",
@@ -86,8 +88,10 @@ extension Purge {
         ) { $0.purge.ifUnused = true },
         .flag(
           "all", common: true, summary: "Include retries and parked tasks",
-          details:
-            "A filter searches all delayed tasks. Without a filter, only the delays of --delay are covered.",
+          details: """
+            With --id, --grep or --match, delayed tasks are included, too. Otherwise, they stay unless you add \
+            --delay.
+            """,
           excludes: ["if-empty": "--all deletes tasks that wait"]
         ) { $0.purge.includesRelatedQueues = true },
       ])

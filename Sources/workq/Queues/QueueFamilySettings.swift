@@ -93,8 +93,9 @@ extension QueueFamilySettings {
   static var delayOption: Option {
     .value(
       "delay", valueName: "duration", complete: .keyword("all"), repeats: true, common: true,
-      summary: "A delay of published tasks, or 'all'",
-      details: "`all` stands for the delays in the list of queues. Can be repeated."
+      summary: "Include the tasks with this delay, or 'all'",
+      details:
+        "Give the value of `publish --delay`, or `all` for every delay that workq has recorded. Can be repeated."
     ) { (settings, value) throws(UsageError) in
       guard value == "all" else {
         settings.queueFamily.delays.append(try OptionValue.parseDuration(value))

@@ -186,10 +186,10 @@ extension Settings {
 
   static var allQueuesOption: Option {
     .flag(
-      "all-queues", common: true, summary: "Show all queues in the list of queues",
+      "all-queues", common: true, summary: "Show all queues that workq has recorded",
       details: """
-        This is the default at a terminal if no argument or option names a queue or delay, except with --json. \
-        See workq-queues(7).
+        At a terminal, this is the default if you name no queue. It is not the default with --json or \
+        --failed-queue, or if you give a delay or a limit. See workq-queues(7).
         """
     ) { $0.selectsAllQueues = true }
   }

@@ -298,12 +298,15 @@ extension Status {
           summary: "Exit with 75 if a queue has fewer consumers",
           details: """
             A worker that is busy with another of its queues counts, too. With --all-queues, this checks only \
-            `task_queue` and the queues that have had failures.
+            `task_queue` and the queues in which a task has ever failed; to check another queue, name it.
             """,
           apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.minConsumerCount = $1 }),
         .value(
           "max-failed", valueName: "n", common: true, summary: "Exit with 75 if more tasks are parked",
-          details: "For a named queue, this checks only `QUEUE.failed`, or the queue of --failed-queue.",
+          details: """
+            If you name a queue, this checks `QUEUE.failed`. If its workers park tasks elsewhere, add \
+            --failed-queue.
+            """,
           apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.maxParkedCount = $1 }),
       ])
   }

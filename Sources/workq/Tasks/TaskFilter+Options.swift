@@ -14,13 +14,20 @@ extension TaskFilter {
     [
       .value(
         "id", valueName: "id", repeats: true, common: true, summary: "Only the task with this message id",
-        details: "The first eight characters of a random id are enough if they are unique. Can be repeated."
+        details: """
+          If the id is a UUID, like those that workq generates, its first eight characters are enough, provided \
+          that they are unique. Can be repeated.
+          """
       ) { (settings, value) throws(UsageError) in
         settings.filter.messageIDs.insert(try OptionValue.parseShortString(value))
       },
       .value(
         "match", valueName: "header=value", repeats: true, common: true,
-        summary: "Only tasks with this header", details: "Can be repeated; then all headers must match."
+        summary: "Only tasks with this header",
+        details: """
+          Headers come from `publish --header`, and `workq peek` shows them. Can be repeated; then all headers \
+          must match.
+          """
       ) { (settings, value) throws(UsageError) in
         settings.filter.requiredHeaders.append(
           try OptionValue.parseTableEntry(value, acceptedForms: "HEADER=VALUE"))
@@ -29,9 +36,9 @@ extension TaskFilter {
         "grep", valueName: "text", repeats: true, common: true,
         summary: "Only tasks whose body or error has this text",
         details: """
-          workq searches the body, the decoded strings of a JSON body, the reason, the error line and the kept \
-          end of stderr. The text is not a pattern, and case matters. Can be repeated; then all texts must \
-          occur.
+          In a JSON body, workq also finds text that is written with escapes. For a failed task, it also searches \
+          the reason and the error that `workq failed` shows, and the last 1024 bytes of stderr. The text is not a \
+          pattern, and case matters. Can be repeated; then all texts must occur.
           """
       ) { (settings, value) throws(UsageError) in
         guard !value.isEmpty else { throw UsageError("the text is empty") }

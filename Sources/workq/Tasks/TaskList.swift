@@ -164,8 +164,10 @@ struct TaskList {
   static var option: Option {
     .flag(
       "list", common: true, summary: "Print a line for each task",
-      details:
-        "AGE is the time since the last failure, or since publishing. A narrow terminal gets fewer columns."
+      details: """
+        AGE is the time since the task last failed; if it never has, since it was published. A narrow terminal \
+        gets fewer columns.
+        """
     ) { $0.listsTasks = true }
   }
 }

@@ -21,8 +21,10 @@ extension Settings {
     .optionalValue(
       "watch", valueName: "duration", acceptsNextWord: { $0.first?.isNumber == true }, common: true,
       default: "2s", summary: "Repeat after this time, until Ctrl-C",
-      details:
-        "At least \(minInterval.milliseconds)ms. The next word is read as <duration> if it begins with a digit.",
+      details: """
+        At least \(minInterval.milliseconds)ms. Even without `=`, a word after this option is read as <duration> \
+        if it begins with a digit.
+        """,
       apply: { (settings, value) throws(UsageError) in
         settings.watchInterval = try OptionValue.parseDuration(value ?? "2s", atLeast: minInterval)
       })

@@ -203,8 +203,11 @@ extension Wait {
           apply: OptionValue.duration { $0.wait.timeout = $1 }),
         .flag(
           "force", short: "f", common: true, summary: "Ignore consumers that do not answer",
-          details:
-            "Also ignore a list of queues that cannot be read, and retries that RabbitMQ may hold after a restart."
+          details: """
+            Such consumers are usually other programs, whose running tasks workq cannot see. With this option, \
+            `wait` also ends if it cannot find out which retry queues exist, or if RabbitMQ may still hide retries \
+            after a restart.
+            """
         ) { $0.wait.ignoresDoubts = true },
       ])
   }

@@ -12,10 +12,11 @@ extension Work {
       options: [
         .value(
           "also", valueName: "queue", complete: .workQueues, repeats: true, common: true,
-          summary: "Use this queue when earlier queues are empty",
+          summary: "Use this queue when the main queue is empty",
           details: """
-            Can be repeated: the next task is from the first queue that has one. For short tasks, use \
-            priorities instead; see SEVERAL QUEUES in workq-work(1). Cannot be used with --prefetch 0.
+            Can be repeated: the next task is from the first queue that has one. This slows down very short tasks, \
+            for which `publish --priority` is better; see SEVERAL QUEUES in workq-work(1). Cannot be used with \
+            --prefetch 0.
             """, apply: OptionValue.queue { $0.work.additionalQueues.append($1) }),
         .value(
           "jobs", short: "j", valueName: "n", common: true, default: "1",
@@ -26,9 +27,9 @@ extension Work {
           "prefetch", aliases: ["prefetch-count"], valueName: "n", common: true,
           summary: "Maximum unacknowledged tasks; 0 means no limit",
           details: """
-            The default is --jobs, times --window or --batch, so that a busy worker gets no more (fair \
-            dispatch). With 0, all workers get tasks in turn (round-robin dispatch). With --no-ack and \
-            one queue, the default is ten times as high.
+            By default, a worker gets only as many tasks as it can run at once (fair dispatch). That is --jobs, \
+            multiplied by --window or --batch if you use them. With 0, all workers get tasks in turn (round-robin \
+            dispatch). With --no-ack and one queue, the default is ten times as high.
             """,
           apply: OptionValue.integer(in: 0...UInt16.max) { $0.work.prefetch = $1 }),
         .value(
@@ -49,8 +50,10 @@ extension Work {
         ) { $0.work.worker.acksAfterRun = false },
         .flag(
           "no-declare", summary: "Exit with 78 if the queue is missing, instead of creating it",
-          details:
-            "If the queue is deleted later, the worker waits until it is created again; with --drain or a limit, it exits."
+          details: """
+            If the queue is deleted later, the worker waits until it is created again. With an option such as \
+            --drain or --count, it exits instead.
+            """
         ) { $0.work.worker.declaresMissingQueue = false },
       ])
   }
@@ -68,30 +71,33 @@ extension Work {
           "replace", short: "I", placeholder: "{}", common: true,
           summary: "Replace {} in the arguments with the task",
           details: """
-            If the task is `pets/cat.jpg`, `{}` becomes `pets/cat.jpg`, `{/}` its name `cat.jpg`, `{//}` its \
-            directory `pets`, and without the extension, `{.}` becomes `pets/cat` and `{/.}` becomes `cat`. \
-            Stdin is then empty, unless you add --stdin.
+            For the task `pets/cat.jpg`, `{/}` is the name `cat.jpg`, and `{//}` is the directory `pets`. A dot \
+            removes the extension: `{.}` is `pets/cat`, and `{/.}` is `cat`. Stdin is then empty, unless you add \
+            --stdin.
             """
         ) { $0.work.command.replacement = $0.work.command.replacement ?? .body },
         .flag(
           "fields", common: true, summary: "Replace {name} with that field of a JSON task",
           details: """
-            This is --replace for tasks that are JSON objects, such as the rows of a table. `{name/}`, \
-            `{name//}`, `{name.}` and `{name/.}` are the parts of a path. For literal braces, write `{{` and \
-            `}}`. `${...}` and `%{...}` stay as they are. A task that lacks a field is parked without a run.
+            This is --replace for tasks that are JSON objects, such as the rows of a table. If the field is a \
+            path, `{name/}` is the file's name, and `{name//}` its directory. `{name.}` and `{name/.}` are the \
+            path and the name without the extension. For literal braces, write `{{` and `}}`. `${...}` and \
+            `%{...}` stay as they are. A task that lacks a field is parked without a run.
             """, excludes: ["shell": "", "batch": "", "resident": ""]
         ) { $0.work.command.replacement = .bodyAndFields },
         .flag(
           "dry-run", common: true, summary: "Print the first tasks' commands; run nothing",
           details: """
-            workq reads ten waiting tasks, or as many as --count says, and leaves them in the queue. Without \
-            --count, it reads enough to fill the last batch. If a task would be parked without a run, the \
-            exit code is 1.
+            workq reads ten waiting tasks, or as many as --count says, and leaves them in the queue. With --batch, \
+            the ten are rounded up to whole batches. If a task would be parked without a run, the exit code is 1.
             """, excludes: ["resident": "a resident command has no command line for each task", "fake": ""]
         ) { $0.work.isDryRun = true },
         .flag(
           "stdin", summary: "With --argument, --replace or --fields: pass the task on stdin, too",
-          details: "It also silences the warnings about placeholders, and about a script that uses `$1`."
+          details: """
+            It also tells workq that the command reads stdin, so workq does not warn about placeholders such as \
+            `{}`, or about a script that uses `$1`.
+            """
         ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
           "shell", common: true, summary: "Run each task as a command, with `sh -c`",
@@ -144,9 +150,9 @@ extension Work {
         .flag(
           "pass-url", summary: "Pass the broker's URL to the command",
           details: """
-            By default, the command's environment has neither WORKQ_URL nor the variable that workq read the \
-            URL from. If options such as --vhost or --password-file choose the broker, WORKQ_URL has the \
-            result, with the password.
+            By default, the command's environment has neither WORKQ_URL nor the variable that workq read the URL \
+            from. If options such as --vhost or --password-file change the URL, the command gets the changed URL \
+            in `WORKQ_URL`, with the password.
             """
         ) { $0.work.passesURL = true },
         .flag(
@@ -169,8 +175,9 @@ extension Work {
           summary: "Output mode: passthrough, tagged or grouped",
           details: """
             `passthrough` (the default for one job) prints output at once. `grouped` (the default for several) \
-            prints it when the command has ended, and ends its last line. `tagged` (the default for several \
-            resident commands) begins each line with the number of the task, batch or resident process.
+            prints it when the command has ended, and adds a final newline if there is none. `tagged` (the default \
+            for several resident commands) begins each line with the number of the task, batch or resident \
+            process.
             """,
           apply: OptionValue.choice([
             ("passthrough", .passthrough), ("tagged", .tagged), ("grouped", .grouped),

@@ -96,7 +96,7 @@ extension Work {
           }),
         .value(
           "retry-max-delay", valueName: "duration", default: "1h", summary: "Maximum delay before a retry",
-          details: "If --retry-delay is longer, workq uses that.",
+          details: "If --retry-delay is longer, every retry waits for --retry-delay.",
           apply: OptionValue.duration(atMost: DelayQueue.maxDelay) {
             $0.work.worker.retryPolicy.maxDelay = $1
           }),
@@ -166,8 +166,10 @@ extension Work {
         ) { $0.work.worker.limits.drains = true },
         .flag(
           "wait-for-retries", common: true, summary: "With --drain: also run this worker's retries",
-          details:
-            "If a retry is more than 10 s late, or 200 s after an outage, the worker exits without it.",
+          details: """
+            If a retry has not arrived 10 s after it was due, the worker exits without it. After an outage of the \
+            broker, the worker allows 200 s.
+            """,
           needs: ["drain"]
         ) { $0.work.worker.limits.waitsForRetries = true },
         .flag(
@@ -218,7 +220,7 @@ extension Work {
           apply: OptionValue.path { $0.work.metricsPath = $1 }),
         .value(
           "worker-name", valueName: "name", summary: "The worker's name in the metrics",
-          details: "The default is `HOST:FILE`."
+          details: "The default is `HOST:FILE`, with the name of the file of --metrics."
         ) { $0.work.workerName = $1 },
       ])
   }
