@@ -80,7 +80,7 @@ extension ProcessList {
         Settings.watchOption(atLeast: .milliseconds(500)),
         .flag(
           "all-queues", common: true, summary: "Show the workers of all queues",
-          details: "Without a queue, this is the default at a terminal, except with --json."
+          details: "If you name no queue, this is the default at a terminal, except with --json."
         ) { $0.selectsAllQueues = true },
         .value(
           "worker", valueName: "host[:pid]",

@@ -49,7 +49,7 @@ extension Publish {
           "delimiter", short: "D", valueName: "text", summary: "Read tasks that end with <text>",
           details: #"""
             The text can contain `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH`, and is removed from the tasks. \#
-            If each task begins with a marker such as `>`, put a NUL before it: \#
+            To keep a marker that begins each task, such as `>`, let sed put a NUL before it, and use --null instead: \#
             `sed '1!s/^>/\x00&/' genes.fasta | workq publish --null`.
             """#,
           excludes: ["lines": "", "null": ""]

@@ -278,8 +278,8 @@ extension Status {
     OptionGroup(
       title: "Status options",
       introduction: """
-        For monitoring, --max-waiting, --min-consumers and --max-failed check once, and print nothing on \
-        success, except with --json. Without a queue, they check `task_queue`.
+        For monitoring, --max-waiting, --min-consumers and --max-failed check once, and print nothing on success, \
+        except with --json. If you name no queue, they check `task_queue`.
         """,
       options: [
         Settings.allQueuesOption,
