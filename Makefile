@@ -81,9 +81,9 @@ broker: deps release ## start a private RabbitMQ, and print the WORKQ_URL to set
 	  echo "To stop the broker and delete its tasks, press Ctrl-C here."; \
 	  exec tail --pid=$$make -f /dev/null' || [ $$? = 130 ]
 
-test: ## check the sources, and run the tests on a private broker, in 7 minutes after their build (STRICT=1, SANITIZE=)
+test: ## check the sources, and run the tests on a private broker, in 6 minutes after their build (STRICT=1, SANITIZE=)
 	@missing=$$(Tests/Scripts/install-packages --missing $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)) || exit 1; \
-	echo "On two cores, this takes 7 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 5 more to build the tests')."; \
+	echo "On two cores, this takes 6 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 9 more to build the tests')."; \
 	[ -z "$$missing" ] || echo "First, it installs these packages, which takes a minute: $$missing."
 	@$(MAKE) --no-print-directory deps-test
 	@lint=0 tests=0; $(MAKE) --no-print-directory lint || lint=1; $(MAKE) --no-print-directory build-tests || exit 1; \
@@ -104,7 +104,7 @@ test-speed: release ## count the instructions of a publish and a task, and fail 
 	@Tests/TestSupport/broker run Tests/Benchmarks/instructions
 
 test-all: export WHOLE = 1
-test-all: ## run all of these, and test the package and every RabbitMQ, in 45 minutes (as root, with micromamba; ALL=1)
+test-all: ## run all of these, and test the package and every RabbitMQ, in up to an hour (as root, with micromamba; ALL=1)
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES) valgrind
 	@Tests/Scripts/all
 
