@@ -326,8 +326,8 @@ extension Declare {
           "delivery-limit", valueName: "n",
           summary: "Drop a task that is requeued more than <n> times",
           details: """
-            For quorum queues. To keep such tasks, add --dead-letter. If the limit is 10 or more, workq's workers \
-            keep their tasks from reaching it; see workq-queues(7).
+            For quorum queues. To keep such tasks, create the queue with --dead-letter, too. If the limit is 10 or \
+            more, workq's workers keep their tasks from reaching it; see workq-queues(7).
             """,
           apply: setIntegerArgument("x-delivery-limit")),
         .flag(
@@ -340,9 +340,9 @@ extension Declare {
           "consumer-timeout", valueName: "duration",
           summary: "Redeliver a task that is not acknowledged in this time",
           details: """
-            Unlike other clients, workq's workers are exempt, unless they have `--obey-consumer-timeout`. Up to \
-            RabbitMQ 4.2, only a policy of the broker can give this limit to an existing queue. If a queue has two \
-            limits, the lower applies.
+            Unlike other clients, workq's workers normally prevent that, unless they have \
+            `--obey-consumer-timeout`. Up to RabbitMQ 4.2, only a policy of the broker can give this limit to an \
+            existing queue. If a queue has two limits, the lower applies.
             """,
           apply: setDurationArgument("x-consumer-timeout")),
         .value(

@@ -298,7 +298,8 @@ extension Status {
           summary: "Exit with 75 if a queue has fewer consumers",
           details: """
             A worker that is busy with another of its queues counts, too. With --all-queues, this checks only \
-            `task_queue` and the queues in which a task has ever failed; to check another queue, name it.
+            `task_queue` and the queues that have a retry queue or a failed queue; to check another queue, name \
+            it.
             """,
           apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.minConsumerCount = $1 }),
         .value(

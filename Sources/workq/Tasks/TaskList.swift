@@ -165,8 +165,8 @@ struct TaskList {
     .flag(
       "list", common: true, summary: "Print a line for each task",
       details: """
-        AGE is the time since the task last failed; if it never has, since it was published. A narrow terminal \
-        gets fewer columns.
+        AGE is the time since the task last failed; if no failure is recorded, since it was published. A narrow \
+        terminal gets fewer columns.
         """
     ) { $0.listsTasks = true }
   }

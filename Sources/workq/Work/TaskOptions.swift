@@ -79,9 +79,9 @@ extension Work {
         .flag(
           "fields", common: true, summary: "Replace {name} with that field of a JSON task",
           details: """
-            This is --replace for tasks that are JSON objects, such as the rows of a table. If the field is a \
-            path, `{name/}` is the file's name, and `{name//}` its directory. `{name.}` and `{name/.}` are the \
-            path and the name without the extension. For literal braces, write `{{` and `}}`. `${...}` and \
+            This works like `-I`, but for tasks that are JSON objects, such as the rows of a table. If the field \
+            is a path, `{name/}` is the file's name, and `{name//}` its directory. `{name.}` and `{name/.}` are \
+            the path and the name without the extension. For literal braces, write `{{` and `}}`. `${...}` and \
             `%{...}` stay as they are. A task that lacks a field is parked without a run.
             """, excludes: ["shell": "", "batch": "", "resident": ""]
         ) { $0.work.command.replacement = .bodyAndFields },
