@@ -210,7 +210,7 @@ import Testing
     worker.signal(SIGTERM)
     let result = try worker.end()
     let isDone = result.output.contains(#""event":"done""#)
-    try expect(waiting(in: queue), equals: isDone ? 1 : 2)
+    try expectWaiting(in: queue, equals: isDone ? 1 : 2)
     #expect(isDone, "\(result.output)")
   }
 

@@ -250,7 +250,7 @@ import Testing
       result.outputLines == [" [*] Waiting for messages. To exit press CTRL+C", " [x] Received 'one..'"])
     #expect(result.error == "")
     try waitUntil("no consumer is left") { try consumers(of: queue) == 0 }
-    #expect(try waiting(in: queue) >= 2)
+    try waitUntil("the last two tasks are waiting") { try waiting(in: queue) >= 2 }
   }
 
   @Test(arguments: ["-- echo", "--resident -- sh -c 'while read -r task; do echo; echo 0 >&3; done'"])
