@@ -11,8 +11,12 @@ public struct Drained {
 }
 
 /// Removes all ready tasks from a queue, and returns them in order.
-public func drain(_ queue: String, at broker: Broker = .shared) throws -> [Drained] {
-  let tasks = try Peer.ask("drain", ["queue": queue], at: broker) as? [[String: Any]] ?? []
+///
+/// With `usesGet`, the first task is taken by `basic.get`, which waits for earlier publishes and requeues.
+/// A quorum queue of RabbitMQ 3.10 then sets `x-delivery-count`, even at the first delivery.
+public func drain(_ queue: String, at broker: Broker = .shared, usesGet: Bool = true) throws -> [Drained] {
+  let request: [String: Any] = ["queue": queue, "uses_get": usesGet]
+  let tasks = try Peer.ask("drain", request, at: broker) as? [[String: Any]] ?? []
   return tasks.map { task in
     let body = Data(base64Encoded: task["body"] as? String ?? "") ?? Data()
     return Drained(bytes: Array(body), properties: task["properties"] as? [String: Any] ?? [:])

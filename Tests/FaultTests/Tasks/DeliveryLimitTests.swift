@@ -39,7 +39,7 @@ import Testing
     // varies, because a killed worker may lose an ack.
     #expect((15...20).contains(kills))
     #expect(Set(done) == ["innocent 1", "innocent 2", "innocent 3"])
-    let parked = try drain("\(queue).failed")
+    let parked = try drain("\(queue).failed", usesGet: false)
     #expect(Set(parked.map(\.text)) == ["killer"])
     let headers = parked.first?.properties["headers"] as? [String: Any]
     #expect(headers?["x-workq-starts"] as? Int == 5)
