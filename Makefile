@@ -166,7 +166,7 @@ release: deps-build ## build .build/release/workq, for use
 	exit $${PIPESTATUS[0]}
 
 deps-build:
-	@Tests/Scripts/install-packages $(BUILD_PACKAGES)
+	@Tests/Scripts/install-packages --build $(BUILD_PACKAGES)
 
 deps: ## install the packages for building and the demo (Debian, Ubuntu)
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES)
