@@ -161,7 +161,7 @@ build: ## build .build/debug/workq, for debugging
 
 # The linker's warnings that static programs look names up through shared files are known and harmless.
 release: deps-build ## build .build/release/workq, for use
-	swift build -c release --product workq $(LINK_FLAGS_$(LINK)) $(SMALL_FLAGS) 2>&1 \
+	swift build -c release --product workq -debug-info-format none $(LINK_FLAGS_$(LINK)) $(SMALL_FLAGS) 2>&1 \
 	  | grep --line-buffered -v 'in statically linked applications requires at runtime\|is dangerous, better use' ; \
 	exit $${PIPESTATUS[0]}
 
