@@ -173,7 +173,7 @@ deps: ## install the packages for building and the demo (Debian, Ubuntu)
 
 deps-test: ## install the packages for building, the demo and the tests
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)
-	@Tests/Scripts/unpack-package prometheus .build/prometheus
+	@Tests/Scripts/unpack-package .build/prometheus promtool prometheus
 
 deps-package: ## install the packages for building and packaging
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(PACKAGE_PACKAGES)

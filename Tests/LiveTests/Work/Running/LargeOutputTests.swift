@@ -37,11 +37,8 @@ import Testing
   @Test func `retry --through gives the broker the whole body`() throws {
     try publish(["a"], to: queue)
     _ = try worker(queue, ["--count", "1"], script: "exit 65").run()
-    let retry = try Program.workq("retry", queue, "--through", flood).run()
-    if try Broker.shared.version >= RabbitMQVersion(4, 0) {
-      #expect(retry.error.contains("message size \(size) "), "\(retry.error)")
-    } else {
-      try expect(Peer.amqp("get", "-q", queue).succeed().outputBytes.count, equals: size)
-    }
+    // The tests' broker accepts 128 MiB in every version.
+    try Program.workq("retry", queue, "--through", flood).succeed()
+    try expect(Peer.amqp("get", "-q", queue).succeed().outputBytes.count, equals: size)
   }
 }
