@@ -119,7 +119,7 @@ extension Example {
     let tools = URL(filePath: TestEnvironment.binary).deletingLastPathComponent().path
     shell.environment = [
       "HOME": home.path, "PATH": "\(tools):/usr/local/bin:/usr/bin:/bin", "AMQP_URL": url,
-      "LC_ALL": "C.UTF-8", "TMPDIR": root.path,
+      "LC_ALL": "C.UTF-8", "TMPDIR": root.path, "STATE_DIRECTORY": "\(root.path)/state",
     ]
     let result = try shell.run()
     let outputs = steps.indices.map { number in

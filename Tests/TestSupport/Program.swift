@@ -4,12 +4,26 @@ import Foundation
 public struct Program {
   public var path: String
   public var arguments: [String]
-  /// The developer's locale is replaced, because tests read the messages and numbers that other programs print.
-  public var environment: [String: String] = ProcessInfo.processInfo.environment.filter {
-    !$0.key.hasPrefix("LC_") && $0.key != "LANGUAGE"
-  }.merging(["LANG": "C.UTF-8"]) { _, fixed in fixed }
+  public var environment: [String: String] = Program.baseEnvironment
   /// Whether the program runs in a terminal, into which `RunningProgram.type(_:)` types.
   private(set) var isTerminal = false
+
+  /// The environment of every program, which is the same on a desktop, in CI and in a container.
+  ///
+  /// `run-with-broker` sets most of the inherited variables. Without STATE_DIRECTORY, a worker on an overlay root would
+  /// have no crash marker.
+  private static let baseEnvironment: [String: String] = {
+    let inherited: Set = [
+      "PATH", "HOME", "LINK", "TMPDIR", "AMQP_URL", "XDG_STATE_HOME", "WORKQ_BINARY", "WORKQ_BROKER_ROOT",
+      "WORKQ_TEST_BROKER", "WORKQ_TEST_BROKERS",
+    ]
+    var environment = ProcessInfo.processInfo.environment.filter { inherited.contains($0.key) }
+    environment["LANG"] = "C.UTF-8"
+    environment["SHELL"] = "/bin/sh"
+    environment["TERM"] = "xterm"
+    environment["STATE_DIRECTORY"] = environment["XDG_STATE_HOME"].map { "\($0)/workq" }
+    return environment
+  }()
 
   public init(_ path: String, _ arguments: [String]) {
     self.path = path
@@ -18,17 +32,13 @@ public struct Program {
 
   /// Returns a program that runs the `workq` binary under test.
   ///
-  /// AMQP_URL selects the broker. The developer's other settings are removed from the environment.
+  /// AMQP_URL selects the broker.
   public static func workq(_ arguments: String...) -> Program {
     workq(arguments)
   }
 
   public static func workq(_ arguments: [String]) -> Program {
-    var program = Program(TestEnvironment.binary, arguments)
-    for name in ["WORKQ_URL", "WORKQ_QUEUE", "RABBITMQ_URL", "CLOUDAMQP_URL", "NO_COLOR"] {
-      program.environment[name] = nil
-    }
-    return program
+    Program(TestEnvironment.binary, arguments)
   }
 
   /// Returns this program with AMQP_URL set to the broker's URL.
@@ -57,6 +67,13 @@ public struct Program {
     program.path = "/usr/bin/setpriv"
     program.arguments = ["--reuid=64998", "--regid=64998", "--clear-groups", path] + arguments
     program.environment["HOME"] = "/nonexistent"
+    return program
+  }
+
+  /// Returns this program without any directory for a crash marker, like a worker in a container without a volume.
+  public func withoutCrashMarker() -> Program {
+    var program = self
+    for name in ["STATE_DIRECTORY", "XDG_STATE_HOME", "HOME"] { program.environment[name] = nil }
     return program
   }
 

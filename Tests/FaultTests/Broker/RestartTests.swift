@@ -48,8 +48,10 @@ import Testing
     }
   }
 
-  /// In RabbitMQ 4.3, classic queues have no consumer timeout.
-  @Test(.long, .everyVersion, .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 3)))
+  @Test(
+    .long, .everyVersion,
+    .enabled(
+      if: try Broker.shared.version < RabbitMQVersion(4, 3), "RabbitMQ 4.3 has no timeout in classic queues"))
   func `explains consumer_timeout and warns when the next task approaches it`() throws {
     let broker = try DisposableBroker.get()
     try broker.setConsumerTimeout(milliseconds: 6000, checkedEvery: 1000)
@@ -72,7 +74,10 @@ import Testing
   }
 
   /// The simulation has the stories `consumer-timeout-*` at the real timeout of 30 minutes.
-  @Test(.long, .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 3)))
+  @Test(
+    .long,
+    .enabled(
+      if: try Broker.shared.version < RabbitMQVersion(4, 3), "RabbitMQ 4.3 has no timeout in classic queues"))
   func `a task without an id that outlasts consumer_timeout on two workers ends`() throws {
     let broker = try DisposableBroker.get()
     try broker.setConsumerTimeout(milliseconds: 3000, checkedEvery: 200)

@@ -2,11 +2,8 @@ import Foundation
 import TestSupport
 import Testing
 
-private let canMount =
-  (try? Program("/usr/bin/unshare", ["--mount", "mount", "-t", "tmpfs", "none", "/mnt"]).run())?.status == 0
-
 /// Tests what differs between machines: a host's addresses, the paths of CA certificates, and forbidden system calls.
-@Suite(.live, .enabled(if: canMount, "namespaces are not permitted here"))
+@Suite(.live, .needsNamespaces)
 struct HostTests {
   private let queue = freshQueue("host")
 

@@ -31,7 +31,7 @@ import Testing
     #expect(given.count == variables.count, "a variable is there twice")
     let ours = ProcessInfo.processInfo.environment
     #expect(given["PATH"] == ours["PATH"])
-    #expect(given["LD_PRELOAD"] == ours["LD_PRELOAD"])
+    #expect(given["LD_PRELOAD"] == nil)
     #expect(given["WORKQ_QUEUE"] == queue)
     #expect(given["WORKQ_MESSAGE_ID"] == "x|PATH=/evil")
     for (name, value) in given where value.contains("evil") {

@@ -94,7 +94,7 @@ import Testing
     try expectWaiting(in: queue, equals: 1)
   }
 
-  @Test(.enabled(if: geteuid() == 0, "only root may make a process the first of its own kind"))
+  @Test(.needsNamespaces)
   func `reaps orphaned processes when the worker runs as PID 1`() throws {
     try publish((1...20).map { "\($0)" }, to: queue)
     // setsid moves its child out of the command's process group. PID 1 adopts it when its parent has exited.

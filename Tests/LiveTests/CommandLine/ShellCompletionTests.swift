@@ -34,7 +34,7 @@ import Testing
       let home = root.appending(path: "home")
       try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
       try Data().write(to: home.appending(path: "tasks.txt"))
-      try FileManager.default.copyItem(atPath: "/bin/true", toPath: "\(home.path)/worker")
+      try Program("/bin/cp", ["/bin/true", "\(home.path)/worker"]).succeed()
       try FileManager.default.createDirectory(
         at: home.appending(path: "spooled"), withIntermediateDirectories: true)
       let arguments = [

@@ -1,8 +1,10 @@
 import TestSupport
 import Testing
 
+private var refusesInspection: Bool { get throws { try Broker.shared.version >= RabbitMQVersion(4, 3) } }
+
 /// A user who may not inspect some listed queues, which RabbitMQ 4.3 refuses as it refuses missing ones.
-@Suite(.live, .everyVersion, .enabled(if: try Broker.shared.version >= RabbitMQVersion(4, 3)))
+@Suite(.live, .everyVersion, .enabled(if: try refusesInspection, "RabbitMQ 4.3 came with this refusal"))
 final class ForbiddenQueueTests {
   private let host: OwnVirtualHost
 

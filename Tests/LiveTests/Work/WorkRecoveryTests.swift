@@ -257,10 +257,33 @@ import Testing
   @Test func `tasks that somebody has looked at run as one batch without a home directory`() throws {
     try publish((1...40).map(String.init), to: queue)
     try expect(Program.workq("peek", "-c", "40", queue).run().status, equals: 0)
-    let script = #"exec env -u HOME "$0" work -q "$1" --batch 40 --drain --quiet -- sh -c 'wc -l'"#
-    let runs = try shell(script, queue).run().outputLines.compactMap { Int($0) }
+    let work = worker(queue, ["--batch", "40", "--drain", "--quiet"], script: "wc -l").withoutCrashMarker()
+    let runs = try work.run().outputLines.compactMap { Int($0) }
     #expect(runs.reduce(0, +) == 40)
     #expect(runs.count <= 2, "\(runs)")
+  }
+
+  @Test(arguments: [true, false])
+  func `a redelivered task keeps its place only if the worker has a crash marker`(hasMarker: Bool) throws {
+    try publish(["1", "2", "3"], to: queue)
+    try Peer.borrow(1, from: queue, for: 0)
+    try expectWaiting(in: queue, equals: 3)
+    let work = worker(queue, ["--count", "3"], script: "cat")
+    let result = try (hasMarker ? work : work.withoutCrashMarker()).succeed()
+    #expect(result.output == (hasMarker ? "123" : "231"))
+  }
+
+  @Test func `without STATE_DIRECTORY, crash markers are in the home directory, except in a container`()
+    throws
+  {
+    try publish(["1"], to: queue)
+    try Peer.borrow(1, from: queue, for: 0)
+    let home = try ScratchDirectory()
+    var work = worker(queue, ["--count", "1"], script: "stat -f -c %T /").withoutCrashMarker()
+    work.environment["HOME"] = home.path
+    let isInContainer = try work.succeed().output == "overlayfs\n"
+    #expect(
+      FileManager.default.fileExists(atPath: "\(home.path)/.local/state/workq/workers") != isInContainer)
   }
 
   @Test func `a worker that can retry nothing waits for its running task without a busy loop`() throws {

@@ -179,7 +179,7 @@ final class Player {
     let arguments = storyArguments.filter { !$0.isEmpty }.map { $0.hasPrefix("/") ? directory + $0 : $0 }
     let environment = [
       "WORKQ_URL": "amqp://guest:guest@127.0.0.1", "HOME": directory, "TMPDIR": directory,
-      "PATH": "/usr/bin:/bin",
+      "PATH": "/usr/bin:/bin", "STATE_DIRECTORY": "\(directory)/.local/state/workq",
     ]
     let seed = story.seed &* 1000 &+ UInt64(programs.count)
     let program = Program(

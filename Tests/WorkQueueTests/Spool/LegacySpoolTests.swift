@@ -14,7 +14,12 @@ enum LegacySpool {
   /// Copies the spool to the subdirectory "spool" of a new scratch directory.
   static func copy() throws -> Scratch {
     let scratch = try Scratch()
-    try FileManager.default.copyItem(atPath: directory, toPath: "\(scratch.path)/spool")
+    try FileManager.default.createDirectory(
+      atPath: "\(scratch.path)/spool", withIntermediateDirectories: true)
+    // `copyItem` would also copy the owner and the group, which not every user may do.
+    for name in TestEnvironment.fileNames(in: directory) {
+      try scratch.write(Array(Data(contentsOf: URL(filePath: "\(directory)/\(name)"))), to: "spool/\(name)")
+    }
     return scratch
   }
 
