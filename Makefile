@@ -19,9 +19,10 @@ BENCH_PACKAGES = amqp-tools gcc libc6-dev python3 python3-pika gnuplot-nox time 
 SANITIZE ?=
 # 1: a build of the tests that is faster from nothing and slower after a change, in a directory of its own.
 export WHOLE ?=
-export BUILD = .build$(if $(SANITIZE),/$(SANITIZE))$(if $(WHOLE),/whole)
+export WORKQ_WHOLE = $(filter 1,$(WHOLE))
+export BUILD = .build$(if $(SANITIZE),/$(SANITIZE))$(if $(WORKQ_WHOLE),/whole)
 export TEST_FLAGS = --scratch-path $(BUILD)$(if $(SANITIZE), --sanitize=$(SANITIZE))
-BUILD_FLAGS = $(if $(WHOLE),-debug-info-format none -Xswiftc -index-ignore-system-modules)
+BUILD_FLAGS = $(if $(WORKQ_WHOLE),-debug-info-format none -Xswiftc -index-ignore-system-modules)
 # 1: a test that fails beside others does not run once more, alone.
 export STRICT ?=
 # LeakSanitizer is a tracer, and so is strace, which some tests use.
@@ -113,10 +114,10 @@ coverage: deps-test ## measure which lines the unit and live tests run, in 20 mi
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)
 	@for product in workq simulate SimulatedCalls; do \
-	  SIMULATION=1 swift build -c release $(KEEP_ASSERTIONS) --scratch-path .build/simulation --product $$product || exit 1; done
+	  WORKQ_SIMULATION=1 swift build -c release $(KEEP_ASSERTIONS) --scratch-path .build/simulation --product $$product || exit 1; done
 	@.build/simulation/release/simulate $(if $(SEED),seed $(SEED),$(if $(SHORTEN),shorten $(SHORTEN),$(or $(SECONDS),60)))
 
-test-unit: export UNITS = 1
+test-unit: export WORKQ_UNITS = 1
 test-unit: build-tests ## run the tests that need no broker
 	swift test --skip-build $(TEST_FLAGS)
 
@@ -129,7 +130,7 @@ test-package: packages ## install, run and remove the package and the archive in
 
 # Of the build's lines of progress, every hundredth is shown.
 build-tests:
-	@set -o pipefail; SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) -Xswiftc -warnings-as-errors \
+	@set -o pipefail; WORKQ_SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) -Xswiftc -warnings-as-errors \
 	  | while IFS= read -r line; do [[ $$line == \[[0-9]*/* ]] && ((++steps % 100)) || printf '%s\n' "$$line"; done
 
 record: record-help man completions ## update all generated files: expected help, manual, completions, benchmark figures
