@@ -11,7 +11,8 @@ BUILD_PACKAGES = librabbitmq-dev libssl-dev pkg-config
 BROKER_PACKAGES = rabbitmq-server
 TEST_PACKAGES = amqp-tools openssl python3 python3-pika mandoc strace bsdutils procps binutils zsh fish tmux \
   bash-completion nodejs systemd jq wget shellcheck
-PACKAGE_PACKAGES = debhelper dpkg-dev fakeroot lintian mmdebstrap systemd-container
+FRESH_PACKAGES = mmdebstrap debian-archive-keyring
+PACKAGE_PACKAGES = debhelper dpkg-dev fakeroot lintian systemd-container $(FRESH_PACKAGES)
 BENCH_PACKAGES = amqp-tools gcc libc6-dev python3 python3-pika gnuplot-nox time valgrind strace
 
 # "address" or "thread": the tests, and the program that they run, are watched by that sanitizer, and built in a
@@ -54,13 +55,13 @@ MAN_PAGES = $(notdir $(wildcard man/*.[1-9]))
 SCRIPTS = $(addprefix Tests/Scripts/,run all size make-broker install-packages) Tests/Demo/demo Tests/Demo/recording .ci/run \
   $(addprefix Tests/TestSupport/,broker run-with-broker certificates) \
   $(addprefix packaging/,build-archive build-deb directories try-packages try-page)
-SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service \
-  Tests/Scripts/coverage Tests/Benchmarks/instructions
+SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service packaging/fresh-system \
+  Tests/Scripts/coverage Tests/Scripts/in-container Tests/Benchmarks/instructions
 
 .DEFAULT_GOAL = help
 .PHONY: help deps deps-build deps-test deps-package deps-recording deps-bench demo recording broker bench soak day build \
   build-tests release release-check simulate test test-slow test-faults test-version test-all test-unit test-one test-package test-speed coverage record \
-  record-help man completions format lint size install uninstall deb dist packages needs-version clean
+  test-fresh record-help man completions format lint size install uninstall deb dist packages needs-version clean
 .NOTPARALLEL:
 
 help: ## list what make can do
@@ -104,8 +105,17 @@ test-speed: release ## count the instructions of a publish and a task, and fail 
 	@Tests/Scripts/install-packages $(BROKER_PACKAGES) valgrind
 	@Tests/TestSupport/broker run Tests/Benchmarks/instructions
 
+test-fresh: ## run 'make test' on HEAD in a fresh Debian 13, as under Docker (as root; ALL=1: also the demo, and Debian 12)
+	@Tests/Scripts/install-packages $(FRESH_PACKAGES)
+ifeq ($(filter-out 0,$(ALL)),)
+	Tests/Scripts/in-container trixie test
+else
+	Tests/Scripts/in-container trixie demo test
+	Tests/Scripts/in-container bookworm demo test
+endif
+
 test-all: export WHOLE = 1
-test-all: ## run all of these, and test the package and every RabbitMQ, in up to an hour (as root, with micromamba; ALL=1)
+test-all: ## run the suites, test the package, RabbitMQ 4.0 and 4.3, and build on Debian 13 (as root; ALL=1: everything)
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES) valgrind
 	@Tests/Scripts/all
 
