@@ -1,5 +1,5 @@
 # A pull request must pass `make test` and the slow and fault tests. What lands on main, and what is released, must pass all that
-# .ci/run has, which adds the package, the speed and every supported RabbitMQ. No test gets a second try.
+# .ci/run has, which adds the package and the speed, on every supported RabbitMQ.
 name: test
 
 on:
@@ -29,6 +29,21 @@ jobs:
         run: make test test-slow test-faults STRICT=1 WHOLE=1
       - if: github.event_name != 'pull_request'
         run: ONLY_INSTALLED=1 .ci/run
+
+  # The README's two commands as a new user runs them: without privileges, and with second tries.
+  readme:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: swift:6.3-noble
+      options: --init
+    steps:
+      - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
+        with:
+          persist-credentials: false
+      - run: apt-get update && apt-get install --yes --no-install-recommends make
+      - run: make demo
+      - run: make test
 
   # SwiftPM's own commands, without make's flags. Tests that need a broker are skipped.
   swiftpm:
@@ -81,6 +96,14 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
-      - run: make test-version RABBITMQ="$VERSION_OF_RABBITMQ" STRICT=1 WHOLE=1
+      # Debian testing can replace its RabbitMQ on any day, which must not hold up a release.
+      - run: |
+          root=.build/brokers/$VERSION_OF_RABBITMQ
+          Tests/Scripts/make-broker "$VERSION_OF_RABBITMQ" "$root"
+          if Tests/Scripts/make-broker --moved-on "$VERSION_OF_RABBITMQ" "$root"; then
+            echo "::warning::RabbitMQ $VERSION_OF_RABBITMQ was not tested: give it a new source in Tests/Scripts/make-broker"
+          else
+            make test-version RABBITMQ="$VERSION_OF_RABBITMQ" STRICT=1 WHOLE=1
+          fi
         env:
           VERSION_OF_RABBITMQ: ${{ matrix.version }}

@@ -11,6 +11,20 @@ permissions:
   contents: read
 
 jobs:
+  newest-swift:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: swift:latest
+      options: --init
+    steps:
+      - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
+        with:
+          persist-credentials: false
+      - run: apt-get update && apt-get install --yes --no-install-recommends make
+      - run: make demo
+      - run: make test
+
   floods:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
