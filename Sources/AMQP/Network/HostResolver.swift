@@ -8,6 +8,8 @@ internal import SystemSupport
 /// If a name server is needed, getaddrinfo(3) runs on a thread of its own, which is abandoned if it takes too long. The
 /// thread and the caller share only this object. The thread sets `isDone` after it has stored the result, and the caller
 /// reads the result only after it has seen that. `descriptor` only wakes the caller, because poll(2) orders no memory.
+///
+/// Where `NameServices` needs modules, a `GetentLookup` comes first, and the thread starts only if that finds no address.
 @safe final class HostResolver {
   /// One address of a host, as socket(2) and connect(2) need it.
   struct Endpoint: Equatable, Sendable {
@@ -28,30 +30,45 @@ internal import SystemSupport
   /// Whether the result is final, so that the caller may read it.
   private let isDone: Atomic<Bool> = Atomic(false)
   /// An eventfd(2) that becomes readable when the thread has finished, or nil if no thread was needed.
-  private(set) var descriptor: Int32?
+  private var threadDescriptor: Int32?
+  private var getent: GetentLookup?
 
   init(host: String, port: UInt16) {
     self.host = host
     self.port = port
     // Neither localhost nor an IP address needs a name server.
     let isLocal = host == "localhost"
-    resolve(flags: isLocal ? 0 : AI_NUMERICHOST)
+    if isLocal { NameServices.restrictToBuiltInSources() }
+    resolve(host, flags: isLocal ? 0 : AI_NUMERICHOST)
     if isLocal || lookupStatus == 0 {
       isDone.store(true, ordering: .releasing)
-    } else {
-      let start = startThread()
-      if start == .failed { isDone.store(true, ordering: .releasing) }
+      return
     }
+    if NameServices.needsModules {
+      NameServices.restrictToBuiltInSources()
+      getent = GetentLookup(host: host)
+    }
+    if getent == nil { startBuiltInLookup() }
   }
 
-  deinit { if let descriptor { close(descriptor) } }
+  deinit { if let threadDescriptor { close(threadDescriptor) } }
+
+  /// The descriptor that becomes readable when `pollEndpoints(by:)` should be called, which that call can change.
+  var descriptor: Int32? { getent?.descriptor ?? threadDescriptor }
 
   /// Checks whether the look-up has finished, and returns the host's addresses, or nil while it is still running.
   ///
   /// - Throws: `unresolvable`, also if the look-up has not finished by `deadline`, or `resourceShortage`.
   func pollEndpoints(by deadline: Instant) throws(AMQPError) -> [Endpoint]? {
+    if let addresses = getent?.pollAddresses() {
+      getent = nil
+      for address in addresses { resolve(address, flags: AI_NUMERICHOST) }
+      if !resolvedEndpoints.isEmpty { return resolvedEndpoints }
+      startBuiltInLookup()
+    }
     let hasResult = isDone.load(ordering: .acquiring)
     guard hasResult || deadline.hasPassed else { return nil }
+    getent = nil
     switch hasResult ? lookupStatus : EAI_AGAIN {
     case 0: return resolvedEndpoints
     case EAI_AGAIN:
@@ -67,6 +84,11 @@ internal import SystemSupport
     }
   }
 
+  private func startBuiltInLookup() {
+    let start = startThread()
+    if start == .failed { isDone.store(true, ordering: .releasing) }
+  }
+
   /// Starts the thread that resolves the name.
   ///
   /// If no thread can be started, `lookupStatus` is final when this method returns.
@@ -75,7 +97,7 @@ internal import SystemSupport
     lookupStatus = EAI_MEMORY
     let counter = csystem_event_counter()
     guard counter >= 0 else { return .failed }
-    descriptor = counter
+    threadDescriptor = counter
     let shared = unsafe Unmanaged.passRetained(self).toOpaque()
     var thread = pthread_t()
     let errorCode = unsafe pthread_create(
@@ -90,7 +112,7 @@ internal import SystemSupport
       unsafe Unmanaged<HostResolver>.fromOpaque(shared).release()
       // Old container engines refuse clone3(2), which creates threads, with EPERM (`HostTests`). The name is then
       // resolved on this thread, which blocks until the name server responds.
-      if errorCode == EPERM { resolve(flags: 0) }
+      if errorCode == EPERM { resolve(host, flags: 0) }
       return .failed
     }
     pthread_detach(thread)
@@ -102,20 +124,20 @@ internal import SystemSupport
     var all = sigset_t()
     unsafe sigfillset(&all)
     unsafe pthread_sigmask(SIG_BLOCK, &all, nil)
-    resolve(flags: 0)
+    resolve(host, flags: 0)
     isDone.store(true, ordering: .releasing)
-    if let descriptor { _ = unsafe write(descriptor, [1 as UInt64], MemoryLayout<UInt64>.size) }
+    if let threadDescriptor { _ = unsafe write(threadDescriptor, [1 as UInt64], MemoryLayout<UInt64>.size) }
   }
 
-  /// Calls getaddrinfo(3), and stores its result.
-  private func resolve(flags: Int32) {
+  /// Calls getaddrinfo(3), stores its status, and adds its addresses to `resolvedEndpoints`.
+  private func resolve(_ name: String, flags: Int32) {
     var hints = unsafe addrinfo()
     unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
     unsafe hints.ai_flags = flags
     var first: UnsafeMutablePointer<addrinfo>?
-    lookupStatus = unsafe getaddrinfo(host, String(port), &hints, &first)
+    lookupStatus = unsafe getaddrinfo(name, String(port), &hints, &first)
     guard lookupStatus == 0, let first = unsafe first else { return }
-    resolvedEndpoints = unsafe sequence(first: first) { unsafe $0.pointee.ai_next }.map {
+    resolvedEndpoints += unsafe sequence(first: first) { unsafe $0.pointee.ai_next }.map {
       let bytes = unsafe UnsafeRawBufferPointer(start: $0.pointee.ai_addr, count: Int($0.pointee.ai_addrlen))
       return unsafe Endpoint(
         family: $0.pointee.ai_family, socketType: $0.pointee.ai_socktype, address: [UInt8](bytes))
