@@ -42,9 +42,13 @@ final class TLSSession {
   init(for address: Address, settings: Address.TLSSettings) throws(AMQPError) {
     self.settings = settings
     serverName = settings.serverName ?? address.host
-    guard let context = unsafe SSL_CTX_new(TLS_client_method()), let ssl = unsafe SSL_new(context),
-      let writeBIO = unsafe BIO_new(BIO_s_mem())
-    else { throw Self.outOfMemoryError }
+    guard OpenSSLLibrary.start(), let context = unsafe SSL_CTX_new(TLS_client_method()) else {
+      throw Self.outOfMemoryError
+    }
+    let isConfigured = unsafe !OpenSSLLibrary.ignoresConfiguration || SystemTLSSettings.apply(to: context)
+    guard isConfigured, let ssl = unsafe SSL_new(context), let writeBIO = unsafe BIO_new(BIO_s_mem()) else {
+      throw Self.outOfMemoryError
+    }
     unsafe self.context = context
     unsafe self.ssl = ssl
     unsafe self.writeBIO = writeBIO
@@ -63,7 +67,9 @@ final class TLSSession {
     unsafe SSL_set_options(ssl, Self.noRenegotiationOption)
     let minVersion = Int(TLS1_2_VERSION)
     if unsafe SSL_ctrl(ssl, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, nil) < minVersion {
-      unsafe SSL_ctrl(ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, minVersion, nil)
+      guard unsafe SSL_ctrl(ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, minVersion, nil) == 1 else {
+        throw AMQPError(.tls, operation: "connect", detail: "OpenSSL cannot require TLS 1.2 or later")
+      }
     }
     unsafe SSL_CTX_ctrl(context, SSL_CTRL_SET_SESS_CACHE_MODE, Int(SSL_SESS_CACHE_OFF), nil)
     unsafe SSL_ctrl(ssl, SSL_CTRL_SET_READ_AHEAD, 1, nil)
@@ -72,7 +78,8 @@ final class TLSSession {
     let name = String(serverName.prefix { $0 != "%" })
     let isIPAddress = unsafe X509_VERIFY_PARAM_set1_ip_asc(parameters, name) == 1
     if !isIPAddress {
-      // SNI is sent only for a name, because RFC 6066 forbids an IP address in it.
+      // SNI is sent only for a name, because RFC 6066 forbids an IP address in it. A name that OpenSSL refuses for its
+      // length is not sent, and is still verified.
       _ = unsafe serverName.withCString {
         unsafe SSL_ctrl(
           ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, Int(TLSEXT_NAMETYPE_host_name),
@@ -278,7 +285,11 @@ final class TLSSession {
       // The kind is transient, because the peer may be a proxy whose broker is not ready yet.
       return AMQPError(.noBroker, operation: operation, detail: "the server there does not use TLS")
     case SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_TLSV1_ALERT_PROTOCOL_VERSION, SSL_R_VERSION_TOO_LOW:
-      explanation = "workq supports TLS 1.2 and 1.3, but the broker supports neither"
+      let minVersion = unsafe SSL_ctrl(ssl, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, nil)
+      explanation =
+        minVersion == TLS1_3_VERSION
+        ? "openssl.cnf requires TLS 1.3, which the broker does not support"
+        : "workq supports TLS 1.2 and 1.3, but the broker supports neither"
     case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE where !hasCertificate,
       SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
       explanation = "the broker refused TLS; it may require a client certificate (see --cert and --key)"
