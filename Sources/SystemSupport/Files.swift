@@ -43,6 +43,11 @@ package enum Files {
     return (geteuid() == 0 ? disk.f_bfree : disk.f_bavail) == 0
   }
 
+  /// Returns whether a directory is on an overlay file system, as the files of a container are outside its volumes.
+  package static func isOnOverlay(_ directory: FilePath) -> Bool {
+    unsafe csystem_is_overlay(directory.cString)
+  }
+
   /// Creates an empty unnamed file on the file system of `directory`, or in memory if that fails.
   package static func makeUnnamedFile(in directory: String) throws(SystemError) -> Int32 {
     let file = unsafe csystem_unnamed_file(directory)

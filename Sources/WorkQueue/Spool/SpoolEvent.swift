@@ -5,6 +5,8 @@ package import SystemSupport
 package enum SpoolEvent: Equatable, Sendable {
   /// Tasks are stored in the spool, or stay there, because of this error.
   case keepingTasks(because: AMQPError)
+  /// The first tasks were stored, on an overlay file system, which may be removed with its container.
+  case storedOnOverlay
   /// Another process is replaying the spool, so new tasks are stored behind the tasks that it sends.
   case lockedByAnotherProcess
   /// The spool, or one of its files, could not be replayed. New tasks are published nevertheless.

@@ -49,6 +49,7 @@ package struct SpooledPublish: ~Copyable {
   private var brokerError: AMQPError?
   /// Whether new tasks must be spooled because another process is still publishing older tasks.
   private var isBehindAnotherProcess: Bool = false
+  private var hasStoredTasks: Bool = false
 
   package init(
     options: SpoolOptions, environment: PublishEnvironment = PublishEnvironment(),
@@ -139,7 +140,7 @@ package struct SpooledPublish: ~Copyable {
   }
 
   /// Stores tasks of the source in the spool, and notifies the source whether that has succeeded.
-  private func spool(
+  private mutating func spool(
     _ scope: Scope, of source: inout some SpoolableSource & ~Copyable
   ) throws(SpoolingError) {
     let deadline: Instant? =
@@ -155,6 +156,8 @@ package struct SpooledPublish: ~Copyable {
         try store(tasks, of: &source)
         if let error = unreportedError { report(.keepingTasks(because: error)) }
         unreportedError = nil
+        if !hasStoredTasks, Files.isOnOverlay(options.directory) { report(.storedOnOverlay) }
+        hasStoredTasks = true
         source.recordSpooled(tasks)
       }
       guard !source.hasStoppedReading, let deadline, environment.now() < deadline else { return }

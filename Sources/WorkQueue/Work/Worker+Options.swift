@@ -1,10 +1,6 @@
-internal import CSystem
 package import SystemSupport
 
 extension Worker {
-  /// Whether the process seems to run in a container, because its root directory is an overlay file system.
-  package static var isInContainer: Bool { unsafe csystem_is_overlay("/") }
-
   /// Which tasks a worker takes, what it does with them, and when it exits.
   package struct Options: Equatable {
     // MARK: Consuming

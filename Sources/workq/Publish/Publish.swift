@@ -209,7 +209,7 @@ struct Publish {
       try source.finish()
       let accepted = source.tally.publishedCount + source.tally.spooledCount
       let note = accepted > 0 ? "; published or spooled before that: \(NumberFormat.taskCount(accepted))" : ""
-      throw Failure(failure.status, message: failure.message + note)
+      throw Failure(failure.status, message: failure.message + report.directoryAdvice + note)
     }
   }
 

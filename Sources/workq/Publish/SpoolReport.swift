@@ -9,14 +9,24 @@ struct SpoolReport {
 
   private var console: Console { settings.output.console }
 
+  /// The end of an error of the default spool, whose user may not know that the directory can be chosen.
+  var directoryAdvice: String {
+    let isDefault = settings.publish.spool.directory == nil && spool.directory != ""
+    return isDefault ? " (for another directory, use --spool=DIR)" : ""
+  }
+
   func print(_ event: SpoolEvent) {
     switch event {
     case .keepingTasks(let error):
       printReasonForKeepingTasks(error)
+    case .storedOnOverlay:
+      console.alwaysWarn(
+        "the spool '\(spool.directory)' is on an overlay file system, so its tasks are lost if this container "
+          + "is removed (mount a volume, and name it with --spool=DIR)")
     case .lockedByAnotherProcess:
       console.debug("another publish is using the spool '\(spool.directory)'; storing the tasks there, too")
     case .replayFailed(let error):
-      console.alwaysWarn(Failure(error).message)
+      console.alwaysWarn(Failure(error).message + directoryAdvice)
     case .corruptSegmentQuarantined(let path, let reason):
       console.alwaysWarn("cannot publish the tasks in '\(path)': \(reason)")
     case .rejectedTasksQuarantined(let path, let errors):
