@@ -76,8 +76,7 @@ struct FilteredPurge {
 
   /// Prints the chosen tasks below the names of their queues, and returns their number.
   private func listTasks(on connection: inout Connection) throws -> Int {
-    // The output is buffered, because a slow reader, such as less(1), must not delay the requeue of the tasks.
-    let bufferedConsole = console.buffered()
+    let bufferedConsole = console.deferringOutput()
     var list = TaskList(printLine: bufferedConsole.print)
     var results: [(queue: String, chosenCount: Int, otherCount: Int)] = []
     for source in resolvedSources {

@@ -10,11 +10,10 @@ struct Failed {
   private var output: OutputSettings { settings.output }
 
   func run() throws {
-    // The output is buffered, because a slow reader, such as less(1), must not delay the requeue of the tasks.
-    var bufferedConsole = output.console.buffered()
+    var bufferedConsole = output.console.deferringOutput()
     try settings.withConnection(for: "failed", isRepeatable: !bufferedConsole.hasFlushed) {
       connection, console in
-      bufferedConsole = console.buffered()
+      bufferedConsole = console.deferringOutput()
       let selection = try settings.selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .failed).report(near: connection, registry: selection.registry)
       let families = selection.families.map { $0.filtered(byRoles: .work, .retry, .failed) }

@@ -24,11 +24,10 @@ struct Peek {
 
   func run() throws {
     guard let queue = try settings.resolveQueueNames().first else { return }
-    // The output is buffered, because a slow reader, such as less(1), must not delay the requeue of the tasks.
-    var bufferedConsole = settings.output.console.buffered()
+    var bufferedConsole = settings.output.console.deferringOutput()
     try settings.withConnection(for: "peek", isRepeatable: !bufferedConsole.hasFlushed) {
       connection, console in
-      bufferedConsole = console.buffered()
+      bufferedConsole = console.deferringOutput()
       DefaultQueueAdvice(settings, for: .peek).report(near: connection)
       if peekSettings.includesAllStates {
         var overview = TaskOverview(settings, of: queue, printingTo: bufferedConsole)

@@ -5,7 +5,7 @@ internal import WorkQueue
 
 /// Writes data to stdout and diagnostics to stderr.
 ///
-/// A console is unbuffered unless it comes from `buffered(capacity:)`. Copies of a console share its buffer.
+/// A console is unbuffered unless it comes from `buffered(capacity:)` or `deferringOutput()`. Its copies share its buffer.
 struct Console {
   /// The kind of a diagnostic, which decides its colour, and whose raw value is its syslog(3) priority in the journal.
   private enum Severity: Int {
@@ -29,6 +29,8 @@ struct Console {
     case exit
     /// The program exits at once, unless the reader is gone after a stop signal, which is kept in `stdoutErrorNumber`.
     case exitUnlessStopping
+    /// The program exits at the next `flush()`, until which a full buffer goes to a `DeferredOutput`.
+    case exitAtFlush
     /// The error is kept in `stdoutErrorNumber`, and further lines are dropped.
     case record
   }
@@ -63,6 +65,8 @@ struct Console {
     /// The number of bytes above which the buffer is flushed.
     let capacity: Int
     let errorPolicy: StdoutErrorPolicy
+    /// The lines that precede `bytes`.
+    var deferredOutput: DeferredOutput?
     var hasFlushed: Bool = false
     /// The errno of the first failed write, unless that has ended the program.
     var errorNumber: Int32?
@@ -76,9 +80,15 @@ struct Console {
   }
 
   /// Returns a console that buffers up to `capacity` bytes of lines until `flush()`, or until it writes anything else.
-  func buffered(capacity: Int = 16 << 20) -> Console {
+  func buffered(capacity: Int) -> Console {
     Console(settings, bufferCapacity: capacity, errorPolicy: .exit)
   }
+
+  /// Returns a console for a reader of queues, which calls `flush()` when it has requeued its tasks.
+  ///
+  /// A pager would otherwise keep the tasks from workers, and SIGPIPE would end the reader before it has replaced the tasks
+  /// that are at a delivery limit.
+  func deferringOutput() -> Console { Console(settings, bufferCapacity: 16 << 20, errorPolicy: .exitAtFlush) }
 
   /// Returns a console that drops its lines after stdout has failed, so that the caller can shut down in an orderly
   /// way.
@@ -96,14 +106,15 @@ struct Console {
   var stdoutErrorNumber: Int32? { stdoutBuffer.errorNumber }
 
   /// Whether any line has been written from the buffer to stdout.
-  var hasFlushed: Bool { stdoutBuffer.hasFlushed }
+  var hasFlushed: Bool { stdoutBuffer.hasFlushed || stdoutBuffer.deferredOutput?.isDeferring == false }
 
   /// Writes the buffered lines to stdout.
   func flush() {
+    if let errorNumber = stdoutBuffer.deferredOutput?.flush() { handleStdoutError(errorNumber) }
     guard !stdoutBuffer.bytes.isEmpty else { return }
     stdoutBuffer.hasFlushed = true
     switch stdoutBuffer.errorPolicy {
-    case .exit, .exitUnlessStopping:
+    case .exit, .exitUnlessStopping, .exitAtFlush:
       writeOrExit(stdoutBuffer.bytes, to: STDOUT_FILENO, startsLine: true)
     case .record:
       if stdoutBuffer.errorNumber == nil {
@@ -118,7 +129,11 @@ struct Console {
   func print(_ line: String) {
     stdoutBuffer.bytes.append(contentsOf: line.utf8)
     stdoutBuffer.bytes.append(UInt8(ascii: "\n"))
-    if stdoutBuffer.bytes.count > stdoutBuffer.capacity { flush() }
+    guard stdoutBuffer.bytes.count > stdoutBuffer.capacity else { return }
+    guard stdoutBuffer.errorPolicy == .exitAtFlush else { return flush() }
+    if stdoutBuffer.deferredOutput == nil { stdoutBuffer.deferredOutput = DeferredOutput() }
+    stdoutBuffer.deferredOutput?.append(stdoutBuffer.bytes)
+    stdoutBuffer.bytes.removeAll(keepingCapacity: true)
   }
 
   /// Writes an object of `--json` to stdout.

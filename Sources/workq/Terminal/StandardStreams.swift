@@ -86,12 +86,9 @@ enum StandardStreams {
   /// - Returns: The errno of the failed write(2), or nil if no write has failed.
   static func writeAll(_ bytes: [UInt8], to descriptor: Int32) -> Int32? {
     var unwritten = bytes[...]
-    var status = stat()
     // A pipe or a terminal gets one chunk at a time, because a larger write could block even after poll(2). A regular
     // file gets a single write, so that the lines of several processes do not interleave.
-    let writesAtOnce =
-      unsafe unwritten.count > OutputRelay.chunkSize && fstat(descriptor, &status) == 0
-      && status.st_mode & S_IFMT == S_IFREG
+    let writesAtOnce = unwritten.count > OutputRelay.chunkSize && isRegularFile(descriptor)
     while !unwritten.isEmpty {
       let isWritable = Interruption.waitSendingHeartbeats(for: descriptor, events: POLLOUT)
       guard isWritable else { break }
@@ -105,6 +102,11 @@ enum StandardStreams {
       }
     }
     return nil
+  }
+
+  static func isRegularFile(_ descriptor: Int32) -> Bool {
+    var status = stat()
+    return unsafe fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
   }
 
   /// The number of bytes that are still to be read from stdin, or nil if stdin is not a regular file.
