@@ -9,6 +9,10 @@ package struct QueueReading: Equatable, Sendable {
   package let status: Queue.Status?
   /// Why the tasks of an existing queue cannot be counted at present.
   package let error: AMQPError?
+  /// Whether the user lacks the permission for a retry, delay or failed queue whose name is only a guess.
+  ///
+  /// Such a queue need not exist, because RabbitMQ 4.3 refuses the passive declare either way (`ForbiddenQueueTests`).
+  package internal(set) var isRefusedGuess: Bool = false
 
   package init(member: QueueFamily.Member, status: Queue.Status?, error: AMQPError? = nil) {
     self.member = member

@@ -19,8 +19,7 @@ package struct QueueStatusReader {
 
   /// Creates a reader for some families.
   ///
-  /// Unless `reportsAccessErrors` is set, a delay or failed queue counts as missing if its name is a guess and the user has
-  /// no permission for it: RabbitMQ 4.3 refuses such a passive declare whether or not the queue exists.
+  /// Unless `reportsAccessErrors` is set, a queue that `isRefusedGuess` counts as missing.
   ///
   /// Without `verifiesEmptyQueues`, a quorum queue that has no leader looks empty; see
   /// `Connection.verifiedStatus(ofQueue:response:on:)`.
@@ -131,8 +130,10 @@ package struct QueueStatusReader {
       return QueueReading(member: member, status: status)
     } catch {
       switch error.kind {
-      case .accessRefused where member.role != .work && !reportsAccessErrors && !isKnown(member):
-        return QueueReading(member: member, status: nil)
+      case .accessRefused where member.role != .work && !isKnown(member):
+        var reading = QueueReading(member: member, status: nil, error: reportsAccessErrors ? error : nil)
+        reading.isRefusedGuess = true
+        return reading
       case .unavailable, .locked, .accessRefused:
         // The error concerns only this queue, and the readings of the other queues are still of interest.
         return QueueReading(member: member, status: nil, error: error)

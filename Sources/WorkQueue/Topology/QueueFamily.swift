@@ -54,7 +54,7 @@ package struct QueueFamily: Equatable, Sendable {
   /// The queues that are always looked up.
   package private(set) var members: [Member]
   /// The names of the related queues that are known to have existed, as from the registry; the others are guesses.
-  package private(set) var knownNames: Set<String>
+  var knownNames: Set<String>
   /// The retry queues for each delay, in the order of the attempts.
   ///
   /// The queues for a delay are looked up only if a queue for the previous delay exists.

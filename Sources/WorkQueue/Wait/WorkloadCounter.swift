@@ -103,14 +103,9 @@ final class WorkloadCounter {
     var reader = QueueStatusReader(families: familiesToSearch(registry: registry), reportsAccessErrors: true)
     var permittedReadings = try reader.readFamilies(on: &connection)
 
-    // RabbitMQ 4.3 refuses a passive declare without a permission, whether or not the queue exists. So a refusal
-    // matters only for a queue that the registry lists.
     func isForbidden(_ reading: QueueReading) -> Bool { reading.error?.kind == .accessRefused }
-    for (index, family) in resolveFamilies(registry).enumerated() {
-      let registeredNames = family.knownNames
-      let forbidden = permittedReadings[index].related.first {
-        isForbidden($0) && registeredNames.contains($0.member.name)
-      }
+    for index in permittedReadings.indices {
+      let forbidden = permittedReadings[index].related.first { isForbidden($0) && !$0.isRefusedGuess }
       searchError = searchError ?? forbidden?.error
       permittedReadings[index].related.removeAll(where: isForbidden)
     }
@@ -123,13 +118,17 @@ final class WorkloadCounter {
     for family in knownFamilies {
       extended.entries[family.workQueue, default: []].formUnion(family.members.dropFirst().map(\.name))
     }
-    for family in resolveFamilies(registry) {
+    let listedFamilies = resolveFamilies(registry)
+    for family in listedFamilies {
       // The reader asks for the family's own retry queues only up to the first that is missing, which spares the log.
       let usualNames = family.retryQueuesByDelay.joined().map(\.name)
       let impliedNames = seenWorkers.impliedQueues[family.workQueue]?.subtracting(usualNames) ?? []
       extended.entries[family.workQueue, default: []].formUnion(impliedNames)
     }
-    return resolveFamilies(extended)
+    // The added names remain guesses.
+    var families = resolveFamilies(extended)
+    for (index, listed) in listedFamilies.enumerated() { families[index].knownNames = listed.knownNames }
+    return families
   }
 
   /// Returns the content of the registry, or nil if the registry is missing, or if this sets `searchError`.

@@ -61,7 +61,7 @@ struct Status {
       var readings = visibleReadings(
         among: QueueStatusReader.distinctReadings(in: readingsByFamily.flatMap(\.all)))
       guard showsSummary else { return (readings, nil) }
-      // The summary has a question mark for a forbidden queue, whose name may be only a guess.
+      // The summary has a question mark for a forbidden queue, guessed or not, so the screen needs no note.
       readings.removeAll { $0.member.role != .work && $0.error?.kind == .accessRefused }
       try refresh(&workerConnection, near: connection)
       let usableConnection = workerConnection?.blockedReason == nil ? workerConnection : nil
@@ -198,8 +198,8 @@ struct Status {
     let neededNames =
       countedNames.isEmpty
       ? Set(selection.registry.keys)
-      : Set(selection.families.filter { countedNames.contains($0.workQueue) }.flatMap(\.knownNames))
-    let hidden = readings.first { settings.shouldHide($0) && neededNames.contains($0.member.name) }
+      : Set(selection.families.filter { countedNames.contains($0.workQueue) }.flatMap(\.members).map(\.name))
+    let hidden = readings.first { settings.shouldHide($0) && !$0.isRefusedGuess && neededNames.contains($0.member.name) }
     if let error = hidden?.error { throw error }
   }
 
@@ -214,6 +214,7 @@ struct Status {
     }
     let thresholdCheck = ThresholdCheck(settings: settings, selection: selection)
     // Some users may inspect only the work queue. Without thresholds, "unknown" in the table is enough for the others.
+    // With thresholds, even a refused guess is an error, because monitoring must not pass a check that was not made.
     let neededReadings = readings.filter {
       thresholds.hasThresholds || $0.member.role == .work || $0.error?.kind != .accessRefused
     }

@@ -15,7 +15,7 @@ struct StatusSummary {
   func summarize(
     _ readingsByFamily: [FamilyReading], of selection: QueueSelection, askingOn connection: Connection?
   ) throws(AMQPError) -> [QueueSummary] {
-    let families = zip(selection.families, readingsByFamily).map(withoutForbiddenGuesses).filter(isVisible)
+    let families = readingsByFamily.map(withoutRefusedLegacyNames).filter(isVisible)
     var repliesByQueue: [String: [ControlReply]]?
     do throws(AMQPError) {
       let consumerCounts = families.map { ($0.workQueue, Int($0.work.status?.consumerCount ?? 0)) }
@@ -42,14 +42,11 @@ struct StatusSummary {
     }
   }
 
-  /// Leaves out the forbidden retry queues and delay queues that are only guesses, where these need not exist.
+  /// Leaves out the refused guesses with names of workq 1.0, which the documented permissions do not cover.
   ///
-  /// The documented permissions do not cover the names of workq 1.0, and RabbitMQ 4.3 refuses them even if they are missing.
-  private func withoutForbiddenGuesses(family: QueueFamily, readings: FamilyReading) -> FamilyReading {
-    let related = readings.related.filter { reading in
-      let isLegacyGuess = reading.member.hasLegacyName && !family.knownNames.contains(reading.member.name)
-      return !isLegacyGuess || reading.error?.kind != .accessRefused
-    }
+  /// Other refused guesses stay, so that their count is a question mark instead of a zero that may be wrong.
+  private func withoutRefusedLegacyNames(_ readings: FamilyReading) -> FamilyReading {
+    let related = readings.related.filter { !($0.isRefusedGuess && $0.member.hasLegacyName) }
     return FamilyReading(work: readings.work, related: related)
   }
 

@@ -56,10 +56,8 @@ extension Settings {
         let member = reading.member
         guard reading.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
         guard !shouldHide(reading) else { continue }
-        // A forbidden retry queue whose name is a guess may not exist at all.
-        let isGuessed =
-          (member.role == .retry || member.hasLegacyName) && !family.knownNames.contains(member.name)
-        if reading.error?.kind == .accessRefused, isGuessed { continue }
+        // A refused failed queue is an error even as a guess, because "no failed tasks" could be false.
+        if reading.isRefusedGuess, member.role == .retry || member.hasLegacyName { continue }
         var source = SearchedQueue(reading, of: family.workQueue, settings: self)
         // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.
         if hasOnlyFailedQueueName, subcommand == .failed { source.filter.workQueue = nil }

@@ -78,14 +78,11 @@ struct TaskOverview {
     let family = names.family(of: workQueue, registeredNames: registeredNames[workQueue] ?? [])
     var reader = QueueStatusReader(families: [family.includingAllRetryQueues], reportsAccessErrors: true)
     var reading = try reader.readFamilies(on: &connection)[0]
-    // RabbitMQ 4.3 refuses a forbidden name even if no such queue exists, so a refused guess is no error.
-    let refusedGuesses = reading.related.filter {
-      $0.error?.kind == .accessRefused && !family.knownNames.contains($0.member.name)
-    }
-    reading.related.removeAll(where: refusedGuesses.contains)
-    if refusedGuesses.contains(where: { !$0.member.hasLegacyName }) {
+    // The names of workq 1.0 are no gap, because the documented permissions do not cover them.
+    if reading.related.contains(where: { $0.isRefusedGuess && !$0.member.hasLegacyName }) {
       gaps.append("the queues for which the user lacks a permission")
     }
+    reading.related.removeAll(where: \.isRefusedGuess)
     guard !reading.all.allSatisfy(\.isMissing) else {
       throw AMQPError(
         .notFound, operation: "get tasks of queue '\(workQueue)'", detail: "there is no such queue")
