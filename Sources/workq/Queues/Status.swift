@@ -40,6 +40,7 @@ struct Status {
     }
     let names = try settings.resolveWorkQueueNames()
     var reader = QueueStatusReader(families: selection.families, reportsAccessErrors: showsSummary)
+    var summary = StatusSummary(settings: settings)
     var workerConnection: Connection?
     defer { workerConnection?.close() }
     var nextRefreshTime = Instant.after(Self.registryRefreshInterval)
@@ -63,13 +64,11 @@ struct Status {
       guard showsSummary else { return (readings, nil) }
       // The summary has a question mark for a forbidden queue, guessed or not, so the screen needs no note.
       readings.removeAll { $0.member.role != .work && $0.error?.kind == .accessRefused }
-      try refresh(&workerConnection, near: connection)
+      if !summary.isAskingRefused { try refresh(&workerConnection, near: connection) }
       let usableConnection = workerConnection?.blockedReason == nil ? workerConnection : nil
-      return (
-        readings,
-        try StatusSummary(settings: settings).summarize(
-          readingsByFamily, of: selection, askingOn: usableConnection)
-      )
+      let summaries = try summary.summarize(readingsByFamily, of: selection, askingOn: usableConnection)
+      if summary.isAskingRefused { workerConnection.take()?.close() }
+      return (readings, summaries)
     }
   }
 
@@ -101,8 +100,8 @@ struct Status {
       let readings = visibleReadings(among: allReadings)
       if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) {
         if showsSummary {
-          let summaries = try StatusSummary(settings: settings).summarize(
-            readingsByFamily, of: selection, askingOn: connection)
+          var summary = StatusSummary(settings: settings)
+          let summaries = try summary.summarize(readingsByFamily, of: selection, askingOn: connection)
           StatusSummary.print(summaries, to: console)
         } else {
           report(readings, to: console)
@@ -199,7 +198,9 @@ struct Status {
       countedNames.isEmpty
       ? Set(selection.registry.keys)
       : Set(selection.families.filter { countedNames.contains($0.workQueue) }.flatMap(\.members).map(\.name))
-    let hidden = readings.first { settings.shouldHide($0) && !$0.isRefusedGuess && neededNames.contains($0.member.name) }
+    let hidden = readings.first {
+      settings.shouldHide($0) && !$0.isRefusedGuess && neededNames.contains($0.member.name)
+    }
     if let error = hidden?.error { throw error }
   }
 

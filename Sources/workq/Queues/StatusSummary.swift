@@ -8,11 +8,13 @@ struct StatusSummary {
   ]
 
   let settings: Settings
+  /// Whether the broker has refused to ask the workers, which it would refuse and log again each time.
+  private(set) var isAskingRefused: Bool = false
 
   /// Asks the workers of the families for their running tasks, and returns the rows.
   ///
   /// An alarm blocks the connection afterwards. Without a connection, the running tasks are unknown.
-  func summarize(
+  mutating func summarize(
     _ readingsByFamily: [FamilyReading], of selection: QueueSelection, askingOn connection: Connection?
   ) throws(AMQPError) -> [QueueSummary] {
     let families = readingsByFamily.map(withoutRefusedLegacyNames).filter(isVisible)
@@ -24,6 +26,7 @@ struct StatusSummary {
           consumerCountsByQueue: Dictionary(consumerCounts, uniquingKeysWith: max), on: connection)
       }
     } catch  where error.kind != .interrupted {
+      if error.kind == .accessRefused { isAskingRefused = true }
       settings.output.console.debug("cannot ask the workers: \(error.detail)")
     }
     return families.map { readings in

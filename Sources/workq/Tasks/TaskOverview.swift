@@ -75,8 +75,10 @@ struct TaskOverview {
     }
     let registeredNames = names.registeredNames(
       in: registry ?? RegistryContents(), includingListedDelays: true)
-    let family = names.family(of: workQueue, registeredNames: registeredNames[workQueue] ?? [])
-    var reader = QueueStatusReader(families: [family.includingAllRetryQueues], reportsAccessErrors: true)
+    var family = names.family(of: workQueue, registeredNames: registeredNames[workQueue] ?? [])
+    // The broker logs each wrong guess. But the registry can lack a retry queue, which a search or a save must not miss.
+    if hasFilter || maxCount == .max || registry == nil { family = family.includingAllRetryQueues }
+    var reader = QueueStatusReader(families: [family], reportsAccessErrors: true)
     var reading = try reader.readFamilies(on: &connection)[0]
     // The names of workq 1.0 are no gap, because the documented permissions do not cover them.
     if reading.related.contains(where: { $0.isRefusedGuess && !$0.member.hasLegacyName }) {
