@@ -102,6 +102,8 @@ extension QueueBrowser {
     /// The number of the source's consumers at the start, whose tasks are not visited.
     package internal(set) var otherConsumerCount: Int = 0
     package internal(set) var visitedCount: Int = 0
+    /// The number of visited tasks that were parked from another work queue than that of the filter.
+    package internal(set) var otherWorkQueueCount: Int = 0
     /// The number of tasks whose copies the target has confirmed, or that were removed.
     package internal(set) var movedCount: Int = 0
     /// The number of tasks whose copies are unconfirmed, and which could be in both queues if the process ended now.

@@ -303,6 +303,7 @@ package final class QueueBrowser {
     replacementPolicy?.isSecondReading = true
     summary.visitedCount = summary.movedCount
     summary.transformFailureCount = 0
+    summary.otherWorkQueueCount = 0
   }
 
   private func handleDelivery(_ task: Delivery, visit: (Delivery) -> Void) throws(AMQPError) {
@@ -314,6 +315,7 @@ package final class QueueBrowser {
       return
     }
     summary.visitedCount += 1
+    if options.filter.isFromOtherWorkQueue(task.message) { summary.otherWorkQueueCount += 1 }
     visit(task)
     guard options.takesTasks, options.filter.includes(task.message) else {
       transformer?.recordSkippedTask()

@@ -1,11 +1,11 @@
-internal import AMQP
+package import AMQP
 internal import SystemSupport
 
 /// Lets the readers of a queue take turns, because each would miss the tasks that another holds, and shuffle them.
 ///
 /// The lock is an exclusive queue on the connection that holds the tasks, so a reader that dies releases both. A reader
 /// that cannot get the lock reads without it.
-enum ReadingLock: Equatable {
+package enum ReadingLock: Equatable {
   case held(name: String)
   /// The lock is released or not wanted, or the broker has refused it, as for a missing permission.
   case notHeld
@@ -18,7 +18,7 @@ enum ReadingLock: Equatable {
   /// Waits for the lock of a queue; `connection` is replaced if the broker refuses the lock by closing it.
   ///
   /// `reportWait` is called once if the wait exceeds `noticeDelay`.
-  static func acquire(for queue: String, on connection: inout Connection, reportWait: () -> Void)
+  package static func acquire(for queue: String, on connection: inout Connection, reportWait: () -> Void)
     throws(AMQPError) -> ReadingLock
   {
     let name = RelatedQueueNames.readingLock(for: queue)
@@ -52,7 +52,7 @@ enum ReadingLock: Equatable {
   }
 
   /// Releases the lock if it is held.
-  mutating func release(on connection: Connection) throws(AMQPError) {
+  package mutating func release(on connection: Connection) throws(AMQPError) {
     guard case .held(let name) = self else { return }
     self = .notHeld
     try connection.perform(.delete(name))

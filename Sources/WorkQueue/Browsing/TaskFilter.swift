@@ -27,10 +27,7 @@ package struct TaskFilter: Equatable, Sendable {
   ///
   /// Scalar headers are also compared as text, so that a header with the number 5 matches "5".
   package func includes(_ message: Message) -> Bool {
-    if let workQueue {
-      let isFromWorkQueue = message.workQueue.map { $0 == workQueue } ?? includesUnknownOrigin
-      guard isFromWorkQueue else { return false }
-    }
+    guard !isFromOtherWorkQueue(message) else { return false }
     guard messageIDs.isEmpty || message.properties.messageID.map(messageIDs.contains) == true else {
       return false
     }
@@ -40,6 +37,12 @@ package struct TaskFilter: Equatable, Sendable {
       return value.scalarText != nil && value.scalarText == required.value.scalarText
     }
     return hasHeaders && containsRequiredTexts(message)
+  }
+
+  /// Returns whether a task is left out because it was not parked from `workQueue`.
+  func isFromOtherWorkQueue(_ message: Message) -> Bool {
+    guard let workQueue else { return false }
+    return message.workQueue.map { $0 != workQueue } ?? !includesUnknownOrigin
   }
 
   private func containsRequiredTexts(_ message: Message) -> Bool {

@@ -34,14 +34,14 @@ struct FilteredPurge {
     try chooseQueues(among: families)
     if asksFirst {
       let counts = try countChosenTasks(on: &connection)
-      guard counts.contains(where: { $0 > 0 }) else { return reportUnmatchedFilter(chosenCount: 0) }
+      guard counts.contains(where: { $0 > 0 }) else { return try reportUnmatchedFilter(chosenCount: 0) }
       guard console.promptYesOrNo(question(counts: counts, at: connection.address.location)) else { return }
       try chooseQueues(among: readAgain(&connection))
     } else {
       try idSelection.resolveAbbreviations(in: sources, on: &connection, console: console)
     }
     let chosenCount = try isDryRun ? listTasks(on: &connection) : removeTasks(on: &connection)
-    reportUnmatchedFilter(chosenCount: chosenCount)
+    try reportUnmatchedFilter(chosenCount: chosenCount)
   }
 
   private mutating func chooseQueues(among families: [FamilyReading]) throws(AMQPError) {
@@ -68,7 +68,7 @@ struct FilteredPurge {
       var ids: [String?] = []
       let summary = try search.look(source, on: &connection) { ids.append($0.message.properties.messageID) }
       idsBySource.append(ids)
-      try warnAboutConsumers(summary, of: source.source, on: connection)
+      try reportUnsearchedTasks(summary, of: source.source, on: connection)
     }
     try idSelection.resolveAmongCollectedIDs()
     return idsBySource.map { $0.count(where: idSelection.includes) }
@@ -87,7 +87,7 @@ struct FilteredPurge {
         chosenCount += 1
       }
       results.append((source.source, chosenCount, max(0, summary.keptCount - chosenCount)))
-      try warnAboutConsumers(summary, of: source.source, on: connection)
+      try reportUnsearchedTasks(summary, of: source.source, on: connection)
     }
     list.flush()
     bufferedConsole.flush()
@@ -119,7 +119,7 @@ struct FilteredPurge {
       case .complete, .publishFailed:
         printResult(source.source, count: summary.movedCount, otherCount: summary.keptCount)
         ReadingReport.report(summary, queue: source.source, to: console)
-        if !asksFirst { try warnAboutConsumers(summary, of: source.source, on: browser.sourceConnection) }
+        if !asksFirst { try reportUnsearchedTasks(summary, of: source.source, on: browser.sourceConnection) }
       case .stopped(let signal), .killed(let signal):
         console.warning(
           "stopped: removed up to \(NumberFormat.taskCount(removedCount)); chosen tasks may remain")
@@ -150,10 +150,11 @@ struct FilteredPurge {
       json: object, orText: "\(queue): \(count) \(isDryRun ? "would be " : "")removed\(remainder)")
   }
 
-  /// Says that the tasks of other consumers were not searched, and how to keep workers from starting the chosen tasks.
-  private func warnAboutConsumers(
+  /// Says that the tasks of other queues and consumers were not searched, and how to keep workers from starting the chosen tasks.
+  private func reportUnsearchedTasks(
     _ summary: QueueBrowser.Summary, of queue: String, on connection: Connection
   ) throws(AMQPError) {
+    ReadingReport.reportTasksOfOtherQueues(summary, queue: queue, to: console)
     guard summary.otherConsumerCount > 0, !console.isQuiet else { return }
     let warning = "tasks of '\(queue)' that its consumers have received are not searched"
     guard !RelatedQueueNames.isRelatedQueue(queue) else { return console.warning(warning) }
@@ -165,7 +166,8 @@ struct FilteredPurge {
   }
 
   /// Names the IDs that were not found, or says that no task matches; `--quiet` hides neither.
-  private func reportUnmatchedFilter(chosenCount: Int) {
+  private func reportUnmatchedFilter(chosenCount: Int) throws(Failure) {
+    if chosenCount == 0 { try ReadingReport.checkSearchWasComplete() }
     let places = sources.isEmpty ? "these queues" : Quoted.names(sources.map(\.source))
     var remedies = [settings.overviewRemedy(for: search.queues.first?.workQueue ?? "QUEUE")]
     if !settings.purge.includesRelatedQueues {

@@ -205,11 +205,11 @@ struct Purge {
     let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
     // The delay queues can dead-letter tasks to the work queue at any time. So the work queue is deleted first, and
     // these tasks find no queue, or it is purged last, and they are removed with the rest.
-    if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: connection, console: console) }
+    if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: &connection, console: console) }
     if purgeSettings.includesRelatedQueues {
       try purgeOrDeleteRelated(ownQueues, on: &connection, console: console)
     }
-    if !purgeSettings.deletesQueue { try purgeOrDelete(queue, on: connection, console: console) }
+    if !purgeSettings.deletesQueue { try purgeOrDelete(queue, on: &connection, console: console) }
 
     let sharedQueues = related.filter { !belongsExclusively($0.member, to: name) }
     if purgeSettings.includesRelatedQueues, !sharedQueues.isEmpty {
@@ -254,21 +254,40 @@ struct Purge {
     return isRemoved
   }
 
-  /// Purges or deletes a work queue if it exists, and warns if it has consumers.
-  private func purgeOrDelete(_ queue: QueueReading, on connection: Connection, console: Console) throws {
+  /// Purges or deletes a queue if it exists, and warns if it has consumers; only a work queue has conditions.
+  private func purgeOrDelete(_ queue: QueueReading, on connection: inout Connection, console: Console) throws
+  {
     guard !queue.isMissing else { return }
     guard !isDryRun else { return reportDryRun(queue, to: console) }
+    guard purgeSettings.deletesQueue else { return try purge(queue, on: &connection, console: console) }
     let name = queue.member.name
     let removedCount =
-      try purgeSettings.deletesQueue
-      ? deleteQueue(name, on: connection) : sendRemoval(.purge(name), on: connection)
+      try queue.member.role == .work
+      ? deleteQueue(name, on: connection) : sendRemoval(.delete(name), on: connection)
     report(queue, removedCount: removedCount, to: console)
-    warnIfConsumed(queue, console: console)
+    warnIfConsumed(queue.status, console: console)
   }
 
-  private func warnIfConsumed(_ queue: QueueReading, console: Console) {
-    guard let consumerCount = queue.status?.consumerCount, consumerCount > 0 else { return }
+  /// Purges a queue in turn with its readers, because `queue.purge` leaves the tasks that a reader holds.
+  private func purge(_ queue: QueueReading, on connection: inout Connection, console: Console) throws {
     let name = queue.member.name
+    var lock = try ReadingLock.acquire(for: name, on: &connection) {
+      ReadingReport.reportWait(for: name, to: console)
+    }
+    // The consumer that was seen before may have been a reader.
+    let status = try (queue.status?.consumerCount ?? 0) > 0 ? connection.status(ofQueue: name) : nil
+    report(queue, removedCount: try sendRemoval(.purge(name), on: connection), to: console)
+    if lock == .timedOut {
+      console.alwaysWarn("stopped waiting for another command that reads '\(name)', so tasks may remain")
+    }
+    warnIfConsumed(status, console: console)
+    try lock.release(on: connection)
+  }
+
+  private func warnIfConsumed(_ status: Queue.Status?, console: Console) {
+    guard let name = status?.name, let consumerCount = status?.consumerCount, consumerCount > 0 else {
+      return
+    }
     let holders = consumerCount == 1 ? "its consumer has" : "its \(consumerCount) consumers have"
     console.warning(
       purgeSettings.deletesQueue
@@ -281,13 +300,7 @@ struct Purge {
     _ queues: [QueueReading], on connection: inout Connection, console: Console
   ) throws {
     let failure = try settings.forEachContinuingOnFailure(queues, on: &connection, console: console) {
-      queue, connection in
-      guard !isDryRun else { return reportDryRun(queue, to: console) }
-      let name = queue.member.name
-      let removedCount = try sendRemoval(
-        purgeSettings.deletesQueue ? .delete(name) : .purge(name), on: connection)
-      report(queue, removedCount: removedCount, to: console)
-      warnIfConsumed(queue, console: console)
+      try purgeOrDelete($0, on: &$1, console: console)
     }
     if let failure { throw failure }
   }

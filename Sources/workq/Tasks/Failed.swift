@@ -76,14 +76,10 @@ struct Failed {
   ) throws -> Int {
     let member = source.reading.member
     var matchingCount = 0
-    var otherCount = 0
     let result = try QueueBrowser.browse(
       source.browserOptions(for: .look()), on: &connection, console: output.console
     ) { task in
-      guard source.filter.includes(task.message) else {
-        otherCount += 1
-        return
-      }
+      guard source.filter.includes(task.message) else { return }
       if !settings.listsTasks {
         summary.add(task, in: member)
       } else if output.isJSON {
@@ -101,8 +97,8 @@ struct Failed {
     } else if member.role == .failed, result.otherConsumerCount > 0 {
       output.console.warning("somebody else reads '\(member.name)', too, and may hold more of its tasks")
     }
-    if otherCount > 0, !settings.targetsAllQueues {
-      output.console.info("'\(member.name)' also has \(NumberFormat.taskCount(otherCount)) from other queues")
+    if !settings.targetsAllQueues {
+      ReadingReport.reportTasksOfOtherQueues(result, queue: member.name, to: output.console)
     }
     return matchingCount
   }

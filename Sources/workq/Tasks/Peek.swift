@@ -90,6 +90,7 @@ struct Peek {
       RelatedQueueNames.isRelatedQueue(queue)
       ? [] : ["to search running, scheduled, delayed and parked tasks, too, add --all"]
     guard chosenCount > 0 else {
+      try ReadingReport.checkSearchWasComplete()
       throw Failure(
         .tasksFailed, message: "no task that waits in '\(queue)' matches\(idSelection.advice(with: remedies))"
       )

@@ -4,12 +4,15 @@ internal import WorkQueue
 
 /// Reports what a `QueueBrowser` has done to a queue besides its purpose.
 enum ReadingReport {
-  /// Whether the process has warned that readings can end a delay, because one command reads many queues.
-  private static let hasWarnedAboutDelays: Atomic<Bool> = Atomic(false)
+  /// The queues of which the process has warned that readings can end a delay, because a command may read a queue twice.
+  private static let queuesWithDelayWarning: Mutex<Set<String>> = Mutex([])
+  /// Whether any reading of this process has given up waiting for another reader.
+  private static let hasLockTimedOut: Atomic<Bool> = Atomic(false)
   private static let manualSection: String = "EFFECT ON THE QUEUE in 'man workq-peek'"
 
   static func report(_ summary: QueueBrowser.Summary, queue: String, to console: Console) {
     if summary.hasLockTimedOut {
+      hasLockTimedOut.store(true, ordering: .relaxed)
       console.alwaysWarn(
         "stopped waiting for another command that reads '\(queue)', so tasks may have been missed or reordered"
       )
@@ -34,16 +37,32 @@ enum ReadingReport {
     }
   }
 
+  /// Throws if a search that has matched nothing may have missed its task.
+  static func checkSearchWasComplete() throws(Failure) {
+    guard hasLockTimedOut.load(ordering: .relaxed) else { return }
+    throw Failure(
+      .temporaryFailure, message: "found no matching task, but another command may hold it (try again later)")
+  }
+
+  /// Says how many tasks of a shared failed queue were passed over.
+  static func reportTasksOfOtherQueues(_ summary: QueueBrowser.Summary, queue: String, to console: Console) {
+    guard summary.otherWorkQueueCount > 0 else { return }
+    let bound = summary.visitedCount < summary.initialReadyCount ? "at least " : ""
+    let tasks = NumberFormat.taskCount(summary.otherWorkQueueCount)
+    console.info("'\(queue)' also has \(bound)\(tasks) from other queues")
+  }
+
   static func reportWait(for queue: String, to console: Console) {
     console.terminalNote("waiting for another command that reads '\(queue)'")
   }
 
   private static func warnOnceAboutDelays(in queue: String, to console: Console) {
-    let hasWarned = hasWarnedAboutDelays.exchange(true, ordering: .relaxed)
-    guard !hasWarned else { return }
+    let isFirstWarning = queuesWithDelayWarning.withLock { $0.insert(queue).inserted }
+    guard isFirstWarning else { return }
     console.warning(
-      "tasks of '\(queue)' were read ten times or more, and the 21st reading starts a task early "
-        + "(for a policy that prevents this, see \(manualSection))")
+      "tasks of '\(queue)' were read ten times or more, and the 21st reading starts a task early, so repeated "
+        + "readings can use up its attempts (to watch, use 'workq status --watch'; for a policy that prevents "
+        + "this, see \(manualSection))")
   }
 }
 

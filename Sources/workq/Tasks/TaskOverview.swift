@@ -126,6 +126,7 @@ struct TaskOverview {
       // The queue has only refused the `basic.get` that verifies its emptiness.
       return
     }
+    ReadingReport.reportTasksOfOtherQueues(summary, queue: queue.name, to: console)
     guard !readsWholeQueue, summary.visitedCount == maxCount else { return }
     omittedCounts[state, default: 0] += max(0, summary.initialReadyCount - maxCount)
     if chosenCount < maxCount { hasSharedFailedQueue = true }
@@ -191,6 +192,7 @@ struct TaskOverview {
       gaps.isEmpty ? nil : "not \(hasFilter ? "searched" : "shown"): \(gaps.joined(separator: "; "))"
     if failure == nil, hasFilter {
       guard !shownCounts.isEmpty else {
+        try ReadingReport.checkSearchWasComplete()
         let message = "found no matching task of '\(workQueue)'\(search.idSelection.advice(with: []))"
         throw Failure(.tasksFailed, message: [message, gapText].compactMap(\.self).joined(separator: "; "))
       }
