@@ -111,6 +111,8 @@ extension AMQPError {
     case mismatch(PropertyMismatch)
     /// The broker has waited this long for an ack, and has given up.
     case consumerTimeout(Duration)
+    /// The queue was deleted while workq was reading it.
+    case vanishedQueue
     /// An error in the broker ended the connection.
     case internalError
   }
@@ -121,11 +123,14 @@ extension AMQPError {
   package static let streamDetail: String = "it is a stream, which keeps tasks that are done"
   /// The `detail` of an error whose `reason` is `singleActiveConsumer`, if workq has found that out itself.
   package static let singleActiveConsumerDetail: String = "it delivers only to another consumer"
+  /// The `detail` of an error whose `reason` is `vanishedQueue`.
+  package static let vanishedQueueDetail: String = "it was deleted during the reading, with all its tasks"
 
   /// The reason that the broker's text gives, or nil if the text is not a known one.
   package var reason: Reason? {
     if detail == Self.streamDetail { return .stream }
     if detail == Self.singleActiveConsumerDetail { return .singleActiveConsumer }
+    if detail == Self.vanishedQueueDetail { return .vanishedQueue }
     let fallback: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
     // Most errors do not come from the broker. They return here, because the first use of a regular expression takes a
     // millisecond.

@@ -55,6 +55,8 @@ struct Failure: Error {
     case .accessRefused: accessHint(for: error.reason)
     case .notFound where error.isFromPublish:
       "check the exchange's name; workq does not create exchanges"
+    case .notFound where error.reason == .vanishedQueue:
+      "if it had auto-delete, see EFFECT ON THE QUEUE in 'man workq-peek'"
     case .notFound: "check the name; to create a queue, use 'workq declare'"
     case .preconditionFailed: "use the queue as it is, or delete it and declare it again"
     case .connectionLost, .timedOut, .unavailable: "try again later"

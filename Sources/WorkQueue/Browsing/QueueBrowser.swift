@@ -226,8 +226,14 @@ package final class QueueBrowser {
     if !pendingAcks.isEmpty { try sendAcks() }
     if !mayReadSource { sourceConnection.keepAlive() }
     guard scan.isFinished, hasNoPendingWork else { return .waiting }
-    summary.missingCount = try scan.requeue.perform(
-      afterAckCount: pendingAcks.flushedMethodCount, mayGetExtraTask: hazards.deliveryLimit != 0)
+    do throws(AMQPError) {
+      summary.missingCount = try scan.requeue.perform(
+        afterAckCount: pendingAcks.flushedMethodCount, mayGetExtraTask: hazards.deliveryLimit != 0)
+    } catch {
+      // A queue that ends after all its tasks were taken has lost nothing.
+      let hasTakenAllTasks = options.takesTasks && summary.movedCount >= summary.initialReadyCount
+      guard error.reason == .vanishedQueue, hasTakenAllTasks else { throw error }
+    }
     try lock.release(on: sourceConnection)
     outbox.disconnect()
     completions.finish(within: Self.completionTimeout)

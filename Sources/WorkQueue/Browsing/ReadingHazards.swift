@@ -20,7 +20,9 @@ struct ReadingHazards {
     let queue = try QueueLifetimeProbe.learnDeclaration(
       of: name, includingArguments: countsRequeues, on: connection
     ).queue
-    isDeletedAfterConsumer = queue.isAutoDelete && status.consumerCount == 0
+    // The broker refuses every declare of a name that it has generated. Only classic queues have such names.
+    let mayBeAutoDelete = queue.isAutoDelete || name.hasPrefix("amq.")
+    isDeletedAfterConsumer = mayBeAutoDelete && status.consumerCount == 0
 
     guard let limit = queue.arguments["x-delivery-limit"]?.integer.map({ Int(clamping: $0) }) else { return }
     // A negative limit is none from RabbitMQ 4.0 on, and acts like 0 before (`HarmlessReadingTests`).

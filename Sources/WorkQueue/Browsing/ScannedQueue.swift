@@ -8,7 +8,7 @@ struct ScannedQueue {
     case complete
     /// Tasks are not ready, but consumers may have them, or their delay may be over.
     case unknown
-    /// Tasks are not ready although the queue has no consumer, or the queue is gone.
+    /// Tasks are not ready although the queue has no consumer.
     case missing(count: Int)
   }
 
@@ -46,6 +46,8 @@ struct ScannedQueue {
   }
 
   /// Polls the queue until its ready count has risen from `otherCount` by `taskCount`, or has stopped rising.
+  ///
+  /// - Throws: `notFound` if the queue is gone.
   func waitForRequeue(of taskCount: Int, besideReadyCount otherCount: Int) throws(AMQPError) -> RequeueResult
   {
     let baseTimeout = hasOtherConsumers ? Self.timeoutWithConsumers : Self.timeoutWithNewConsumers
@@ -72,6 +74,6 @@ struct ScannedQueue {
       }
       _ = try connection.nextEvent(within: backoff.nextDelay(jitter: 1))
     }
-    return .missing(count: taskCount)
+    throw AMQPError(.notFound, operation: "read queue '\(name)'", detail: AMQPError.vanishedQueueDetail)
   }
 }

@@ -49,7 +49,7 @@ struct Peek {
     var chosenCount = 0
     var rawBody: [UInt8]?
     var list = TaskList(printLine: bufferedConsole.print)
-    let summary = try search.look(options, on: &connection) { task in
+    func show(_ task: Delivery) {
       search.idSelection.recordShownTask(id: task.message.properties.messageID)
       chosenCount += 1
       guard chosenCount <= maxCount else { return }
@@ -64,15 +64,24 @@ struct Peek {
         PeekReport.lines(task, number: chosenCount).forEach(bufferedConsole.print)
       }
     }
-    list.flush()
-    bufferedConsole.flush()
+    func flush() {
+      list.flush()
+      bufferedConsole.flush()
+      if let rawBody { console.print(bytes: rawBody) }
+    }
+    let summary: QueueBrowser.Summary
+    do throws(AMQPError) {
+      summary = try search.look(options, on: &connection, visit: show)
+    } catch  where error.kind == .notFound {
+      // If the queue has vanished during the reading, the output is all that is left of its tasks.
+      flush()
+      throw error
+    }
+    flush()
     if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
     if peekSettings.isRaw {
-      guard let rawBody else {
-        throw Failure(
-          .temporaryFailure, message: "\(connection.address.location): no task waits in '\(queue)'")
-      }
-      return console.print(bytes: rawBody)
+      guard rawBody == nil else { return }
+      throw Failure(.temporaryFailure, message: "\(connection.address.location): no task waits in '\(queue)'")
     }
     if chosenCount == 0 { console.warning("no task waits in '\(queue)'") }
     // If fewer tasks than --count were shown, workers have taken the rest meanwhile, so the hint would not help.

@@ -20,7 +20,7 @@ enum ReadingReport {
     if summary.missingCount > 0 {
       console.alwaysWarn(
         "\(NumberFormat.taskCount(summary.missingCount)) did not come back to '\(queue)' after the reading; possible "
-          + "causes are a delivery limit, a TTL, a maximum length, auto-delete or another client (see \(manualSection))"
+          + "causes are a delivery limit, a TTL, a maximum length or another client (see \(manualSection))"
       )
     }
     if summary.mayEndDelayEarly { warnOnceAboutDelays(in: queue, to: console) }
