@@ -126,6 +126,8 @@ struct ProcessReport: WatchReport {
   }
 
   /// Makes room for the bodies: first omits the columns that say nothing, then shortens long cells, then omits more.
+  ///
+  /// The names of queues are shortened last, because different queues could then look the same.
   private static func narrow(_ columns: inout [Column], rows: inout [Row], toFit width: Int, widestBody: Int)
   {
     func bodyRoom() -> Int { width - totalWidth(of: columns, rows: rows) }
@@ -133,14 +135,16 @@ struct ProcessReport: WatchReport {
     for (column, usualCell) in usualCells where bodyRoom() < widestBody {
       if rows.allSatisfy({ $0[column] == usualCell }) { columns.removeAll { $0 == column } }
     }
-    for column in [Column.host, .progress, .queue] where bodyRoom() < widestBody {
+    func shorten(_ column: Column) {
       for index in rows.indices {
         rows[index][column] = rows[index][column]?.ellipsizedInMiddle(toWidth: narrowCellWidth)
       }
     }
+    for column in [Column.host, .progress] where bodyRoom() < widestBody { shorten(column) }
     for column in [Column.attempt, .pid, .progress, .host] where bodyRoom() < min(widestBody, minBodyWidth) {
       columns.removeAll { $0 == column }
     }
+    if bodyRoom() < min(widestBody, minBodyWidth) { shorten(.queue) }
   }
 
   /// Returns the width of the columns, each with the two spaces that follow it.

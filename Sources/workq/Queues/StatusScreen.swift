@@ -4,9 +4,10 @@ internal import WorkQueue
 /// The output of `status --watch`, which is a screen at a terminal and a line for each reading elsewhere.
 struct StatusScreen: WatchReport {
   static let footnote: String = "not counted: running tasks (see workq ps), and delayed tasks without --delay"
-  /// The width that is reserved for the columns with numbers.
-  private static let countColumnsWidth: Int = 32
-  private static let summaryColumnsWidth: Int = 63
+  /// The columns that a narrow terminal may lack, from the most to the least important.
+  private static let optionalHeadings: [String] = [
+    "PARKED", "RUNNING", "RETRY", "DELAYED", "CONSUMERS", "CHANGE",
+  ]
   private static let minLabelWidth: Int = 12
 
   /// The broker's address, which is empty before the first reading.
@@ -64,15 +65,22 @@ struct StatusScreen: WatchReport {
 
   /// Returns the table of `status`, with a last column for the change of the waiting tasks.
   private func summaryTable(_ summaries: [QueueSummary], columns: Int) -> [String] {
-    let labelWidth = max(Self.minLabelWidth, columns - Self.summaryColumnsWidth)
-    let headings = StatusSummary.headings + ["CHANGE"]
-    let table = summaries.map { summary in
-      let cells = StatusSummary.cells(for: summary)
-      return [cells[0].ellipsizedInMiddle(toWidth: labelWidth)] + cells.dropFirst() + [
-        rateCell(for: summary.reading)
-      ]
+    let rows = summaries.map { StatusSummary.cells(for: $0) + [rateCell(for: $0.reading)] }
+    return Self.fit([StatusSummary.headings + ["CHANGE"]] + rows, into: columns)
+  }
+
+  /// Lays out a table that begins with QUEUE and WAITING, and drops its other columns before it shortens a name.
+  private static func fit(_ rows: [[String]], into width: Int) -> [String] {
+    let widths = Table.widths(of: rows)
+    let labelWidth = max(minLabelWidth, width - Table.gap.count - widths[1])
+    let candidates = optionalHeadings.compactMap(rows[0].firstIndex).map { column in
+      (column: column, width: widths[column], cells: rows.dropFirst().map { $0[column] })
     }
-    return Table.lines([headings] + table, rightAligned: 1..<headings.count)
+    let countColumns = [1] + Table.fittingColumns(candidates, into: labelWidth - widths[0]).sorted()
+    let fittedRows = rows.map { row in
+      [row[0].ellipsizedInMiddle(toWidth: labelWidth)] + countColumns.map { row[$0] }
+    }
+    return Table.lines(fittedRows, rightAligned: 1..<widths.count)
   }
 
   private func rateCell(for reading: QueueReading) -> String {
@@ -80,12 +88,8 @@ struct StatusScreen: WatchReport {
   }
 
   private func queueTable(columns: Int) -> [String] {
-    // In a narrow terminal, the labels are shortened so that the counts stay visible.
-    let labelWidth = max(Self.minLabelWidth, columns - Self.countColumnsWidth)
-    let table = readings.map { reading in
-      [Self.rowLabel(for: reading).ellipsizedInMiddle(toWidth: labelWidth)] + countCells(for: reading)
-    }
-    return Table.lines([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + table, rightAligned: 1..<4)
+    let rows = readings.map { [Self.rowLabel(for: $0)] + countCells(for: $0) }
+    return Self.fit([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + rows, into: columns)
   }
 
   /// Returns the warnings below the table, about the connection, errors, missing consumers and parked tasks.

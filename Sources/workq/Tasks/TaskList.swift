@@ -5,6 +5,7 @@ internal import WorkQueue
 ///
 /// At a terminal, the columns are as narrow as their contents allow, and the bodies get the rest of the width. The
 /// table is printed in pages, so that its memory does not grow with the queue. A later page can only widen a column.
+/// Columns that would leave the bodies too little room are dropped, and the heading is repeated if a page changes that.
 struct TaskList {
   struct Row {
     /// The line that precedes the row, if the row is the first of a section.
@@ -45,6 +46,9 @@ struct TaskList {
   static let layoutWithState: Layout = [.state: 0, .id: 0, .age: 70, .attempts: 100, .reason: 0]
   static let layoutWithDueTime: Layout = [.state: 0, .id: 0, .due: 0, .attempts: 80, .reason: 60]
 
+  private static let columnsByImportance: [Column] = [.state, .id, .due, .reason, .age, .attempts]
+  /// The width below which a shortened body is useless.
+  private static let minBodyWidth: Int = 16
   private static let pageSize: Int = 1000
   /// The width of the longest body in a pipe, which is room for any path (PATH_MAX) and two quotation marks.
   private static let maxBodyWidth: Int = 4096 + 2
@@ -59,7 +63,8 @@ struct TaskList {
   private let columns: [Column]
   private var columnWidths: [Column: Int] = [:]
   private var page: [Row] = []
-  private var hasPrintedHeading: Bool = false
+  /// The columns of the last heading, or nil before the first page.
+  private var shownColumns: [Column]?
   private var lastSection: String?
 
   init(
@@ -123,10 +128,11 @@ struct TaskList {
         columnWidths[column] = max(columnWidths[column] ?? 0, widestCell)
       }
     }
-    if !hasPrintedHeading {
+    let pageColumns = width.map(fittingColumns) ?? columns
+    if pageColumns != shownColumns {
+      shownColumns = pageColumns
       printLine((leadingCells { $0.rawValue } + "BODY").ellipsizedAtEnd(toWidth: width))
     }
-    hasPrintedHeading = true
     for row in page {
       if let title = row.sectionTitle { printLine(title) }
       let start = leadingCells { row.cells[$0] ?? "" }
@@ -143,6 +149,16 @@ struct TaskList {
     page = []
   }
 
+  /// Returns the columns that leave room for the bodies of the page in a terminal of this width.
+  private func fittingColumns(terminalWidth: Int) -> [Column] {
+    let bodyWidth = page.reduce("BODY".count) { max($0, $1.preview.text(width: terminalWidth).displayWidth) }
+    let candidates = Self.columnsByImportance.filter(columns.contains).map { column in
+      (column: column, width: columnWidths[column] ?? 0, cells: page.map { $0.cells[column] ?? "" })
+    }
+    let room = terminalWidth - min(bodyWidth, Self.minBodyWidth)
+    return columns.filter(Table.fittingColumns(candidates, into: room).contains)
+  }
+
   /// Returns an id in a form that `--id` accepts, so only a UUID is abbreviated.
   private func idCell(_ id: String) -> String {
     let abbreviates = (width ?? .max) < Self.minTerminalWidthForUUIDs && TypedID.isUUID(id)
@@ -151,12 +167,12 @@ struct TaskList {
 
   /// Returns the part of a line before the body, with the spaces that separate it from the body.
   private func leadingCells(_ cell: (Column) -> String) -> String {
-    columns.map { column in
+    (shownColumns ?? []).map { column in
       let columnWidth = columnWidths[column] ?? 0
       let text =
         column.isRightAligned
         ? cell(column).paddedLeft(to: columnWidth) : cell(column).padded(to: columnWidth)
-      return "\(text)  "
+      return text + Table.gap
     }.joined()
   }
 
