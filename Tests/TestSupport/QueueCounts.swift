@@ -1,0 +1,74 @@
+import AMQP
+import Foundation
+import Testing
+
+/// Returns the ready count of a queue.
+///
+/// - Throws: An error if the queue does not exist or the passive declare fails.
+public func waiting(in queue: String, at broker: Broker = .shared) throws -> Int {
+  guard let status = try QueueProbe.status(of: queue, at: broker) else {
+    throw Program.Failed(message: "there is no queue '\(queue)'")
+  }
+  return Int(status.readyCount)
+}
+
+/// Expects a queue to have this ready count within 20 s.
+///
+/// The count is polled, because the broker may respond to a passive declare before it has counted tasks that were
+/// requeued earlier, even by a program that has already exited.
+public func expectWaiting(
+  in queue: String, at broker: Broker = .shared, equals expected: Int,
+  _ comment: @autoclosure () -> Comment? = nil,
+  sourceLocation: SourceLocation = #_sourceLocation
+) throws {
+  _ = try? waitUntil("the tasks are counted", within: 20) { try waiting(in: queue, at: broker) == expected }
+  try expect(waiting(in: queue, at: broker), equals: expected, comment(), sourceLocation: sourceLocation)
+}
+
+/// Returns the consumer count of a queue, or 0 if the queue does not exist.
+public func consumers(of queue: String, at broker: Broker = .shared) throws -> Int {
+  try Int(QueueProbe.status(of: queue, at: broker)?.consumerCount ?? 0)
+}
+
+/// Whether the queue exists.
+public func exists(_ queue: String, at broker: Broker = .shared) throws -> Bool {
+  try QueueProbe.status(of: queue, at: broker) != nil
+}
+
+/// Sends passive `queue.declare` requests from the test process, over connections that stay open.
+///
+/// Tests poll conditions many times a second, so starting a program for each poll would overload the machine.
+private enum QueueProbe {
+  private static let lock = NSLock()
+  /// The open connections by broker URL; guarded by `lock`.
+  nonisolated(unsafe) private static var connections: [String: Open] = [:]
+
+  private final class Open {
+    private var connection: Connection
+
+    init(_ url: String) throws {
+      var options = Connection.Options()
+      options.name = "workq tests"
+      options.heartbeat = .zero
+      connection = try Connection.open(to: Address(url: url), options: options)
+    }
+
+    func status(of queue: String) throws -> Queue.Status? { try connection.status(ofQueue: queue) }
+  }
+
+  static func status(of queue: String, at broker: Broker) throws -> Queue.Status? {
+    try lock.withLock {
+      if let open = connections[broker.url] {
+        do {
+          return try open.status(of: queue)
+        } catch {
+          // The broker may have been stopped since the last request, so try again on a new connection.
+          connections[broker.url] = nil
+        }
+      }
+      let open = try Open(broker.url)
+      connections[broker.url] = open
+      return try open.status(of: queue)
+    }
+  }
+}
