@@ -14,7 +14,7 @@ import Testing
     let result = try worker.end()
     #expect(result.status == 0)
     #expect(result.output.contains(#" [x] Received 'it\'s a "Käse"'"# + "\n"), "\(result.output)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `the tutorial's Python worker receives and acknowledges tasks from publish`() throws {
@@ -26,7 +26,7 @@ import Testing
     #expect(publish.error == "")
     try worker.waitForOutput("Done mode=2")
     #expect(worker.output.contains(#" [x] Received 'it\'s a "Käse"\n'"#))
-    try waitUntil("the task is acknowledged") { try waiting(in: queue) == 0 }
+    try expectEmpty(queue, within: 120)
   }
 
   @Test(.everyVersion)

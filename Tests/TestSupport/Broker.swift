@@ -53,6 +53,14 @@ public struct Broker: Sendable {
   /// The port in the URL.
   public var port: Int { URLComponents(string: url)?.port ?? 0 }
 
+  /// The virtual host in the URL, or in the first of several URLs.
+  var virtualHost: String {
+    let firstURL = String(url.prefix { $0 != "," })
+    let path = URLComponents(string: firstURL)?.percentEncodedPath ?? ""
+    let name = String(path.dropFirst()).removingPercentEncoding ?? ""
+    return name.isEmpty ? "/" : name
+  }
+
   /// The RabbitMQ version of the server.
   public var version: RabbitMQVersion {
     get throws {

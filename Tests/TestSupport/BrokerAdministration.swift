@@ -219,6 +219,25 @@ extension Broker {
       "[{binary_to_list(Name), Value} || {Name, _, Value} <- amqqueue:get_arguments(\(queue(name)))]")
   }
 
+  /// Returns the sum of the ready and the unacked tasks of a classic or quorum queue in the URL's virtual host.
+  ///
+  /// The queue's own process counts both in one step, so a task that is being requeued is never missed. For a quorum
+  /// queue, `rabbit_amqqueue:info` would read statistics that are seconds old.
+  public func taskCount(in name: String) throws -> Int {
+    let answer = try evaluate(
+      """
+      Q = \(queue(name, in: virtualHost)),
+      case amqqueue:get_type(Q) of
+        rabbit_classic_queue -> proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]));
+        rabbit_quorum_queue ->
+          {ok, {_, Count}, _} = ra:leader_query(amqqueue:get_pid(Q), {rabbit_fifo, query_messages_total, []}),
+          Count
+      end
+      """)
+    guard let count = Int(answer) else { throw Program.Failed(message: "no count of '\(name)': \(answer)") }
+    return count
+  }
+
   /// Returns the name of the node that has the leader of a quorum queue.
   public func leader(ofQueue name: String) throws -> String {
     try evaluate("element(2, amqqueue:get_pid(\(queue(name))))")
@@ -242,9 +261,9 @@ extension Broker {
     try evaluate("catch mnesia:sync_log(), [dets:sync(Table) || Table <- dets:all()]")
   }
 
-  /// Returns an Erlang expression for the record of a queue in the default virtual host.
-  private func queue(_ name: String) -> String {
-    "element(2, {ok, _} = rabbit_amqqueue:lookup(rabbit_misc:r(<<\"/\">>, queue, \(binary(name)))))"
+  /// Returns an Erlang expression for the record of a queue.
+  private func queue(_ name: String, in vhost: String = "/") -> String {
+    "element(2, {ok, _} = rabbit_amqqueue:lookup(rabbit_misc:r(\(binary(vhost)), queue, \(binary(name)))))"
   }
 }
 

@@ -12,7 +12,7 @@ public func waiting(in queue: String, at broker: Broker = .shared) throws -> Int
   return Int(status.readyCount)
 }
 
-/// Expects a queue to have this ready count within 20 s.
+/// Expects a queue to have this ready count, which must not be 0, within 20 s.
 ///
 /// The count is polled, because the broker may respond to a passive declare before it has counted tasks that were
 /// requeued earlier, even by a program that has already exited.
@@ -21,8 +21,25 @@ public func expectWaiting(
   _ comment: @autoclosure () -> Comment? = nil,
   sourceLocation: SourceLocation = #_sourceLocation
 ) throws {
+  precondition(expected != 0, "\(sourceLocation): a ready count of 0 misses unacked tasks; use expectEmpty")
   _ = try? waitUntil("the tasks are counted", within: 20) { try waiting(in: queue, at: broker) == expected }
   try expect(waiting(in: queue, at: broker), equals: expected, comment(), sourceLocation: sourceLocation)
+}
+
+/// Expects a queue to have neither ready nor unacked tasks within `limit` seconds.
+///
+/// A ready count of 0 does not show that. It is also 0 while a worker holds the tasks, and for a moment after the worker
+/// has exited without acking them.
+public func expectEmpty(
+  _ queue: String, at broker: Broker = .shared, within limit: Double = 20,
+  sourceLocation: SourceLocation = #_sourceLocation
+) throws {
+  do {
+    try waitUntil("the queue is empty", within: limit) { try broker.taskCount(in: queue) == 0 }
+  } catch is TimedOut {
+    let taskCount = try broker.taskCount(in: queue)
+    #expect(taskCount == 0, "'\(queue)' has ready or unacked tasks", sourceLocation: sourceLocation)
+  }
 }
 
 /// Returns the consumer count of a queue, or 0 if the queue does not exist.

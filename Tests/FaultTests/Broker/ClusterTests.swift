@@ -96,7 +96,7 @@ import Testing
     #expect(Set(all).count == Self.count)
     // The third worker's own node was never down.
     for worker in workers[..<2] { #expect(worker.output.contains(#""event":"reconnected""#)) }
-    try waitUntil("the queue is empty") { try waiting(in: queue, at: nodes[2]) == 0 }
+    try expectEmpty(queue, at: nodes[2], within: 120)
     print("\(all.count - Self.count) of \(Self.count) tasks were done twice")
   }
 

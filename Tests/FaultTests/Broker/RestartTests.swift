@@ -42,7 +42,7 @@ import Testing
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
     #expect(worker.output.ranges(of: "Done").count == 1, "its run counts")
-    try expectWaiting(in: busy, at: broker, equals: 0)
+    try expectEmpty(busy, at: broker)
     try waitUntil("four tasks are in the full queue and its queue of dead letters") {
       try waiting(in: full, at: broker) == 3 && waiting(in: "\(full).failed", at: broker) == 1
     }
@@ -94,7 +94,7 @@ import Testing
     }
     for worker in workers { worker.signal(SIGTERM) }
     for worker in workers { _ = try worker.end() }
-    try expectWaiting(in: queue, at: broker, equals: 0)
+    try expectEmpty(queue, at: broker)
   }
 
   @Test func `status --watch reports a lost connection and reconnects to the broker`() throws {

@@ -23,7 +23,7 @@ import Testing
     let result = try running.end()
     #expect(result.output.contains(String(repeating: "x", count: 200_000)))
     #expect(!result.error.contains("connection lost"), "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(arguments: ["passthrough", "tagged", "grouped"])

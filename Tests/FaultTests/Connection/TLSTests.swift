@@ -315,7 +315,7 @@ import Testing
     let work = try TLSBroker.workq(["work", "--drain", "--batch", "100", "-q", queue, "--", "cat"]).run()
     #expect(work.status == 0, "\(work.error)")
     #expect(work.outputLines == lines)
-    try expectWaiting(in: queue, at: broker, equals: 0)
+    try expectEmpty(queue, at: broker)
   }
 
   @Test func `publishes bodies of sizes around the limits of TLS records and AMQP frames`() throws {
@@ -363,7 +363,7 @@ import Testing
     for said in [worked.error, published.error] {
       #expect(said.ranges(of: "connected to RabbitMQ").count == 1, "\(said)")
     }
-    try expectWaiting(in: queue, at: broker, equals: 0)
+    try expectEmpty(queue, at: broker)
   }
 
   @Test func `the worker reconnects when its connection is cut or stops responding`() throws {

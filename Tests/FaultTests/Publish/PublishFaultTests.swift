@@ -174,6 +174,6 @@ import Testing
       #expect(publish.error == declare.error, "\(publish.error)")
       #expect(!publish.error.contains("geheim"))
     }
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 }

@@ -132,7 +132,7 @@ import Testing
     }
     try FileManager.default.removeItem(atPath: gate.path)
     try waitUntil("all are done") { Set(worker.output.split(separator: "\n").map(String.init)) == Set(tasks) }
-    try waitUntil("the queue is empty") { try waiting(in: queue) == 0 }
+    try expectEmpty(queue, within: 120)
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0)
@@ -148,7 +148,7 @@ import Testing
     let result = try worker(queue, options, script: script).run()
     #expect(result.status == 0)
     #expect(result.outputLines.sorted() == ["a", "b", "c"])
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
     #expect(try isMissing("\(queue).failed"))
   }
 
@@ -285,6 +285,6 @@ import Testing
     #expect(result.error.contains("cannot replace an often redelivered task with a copy"))
     #expect(result.status == 0)
     #expect(result.output == "task\n")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 }

@@ -106,7 +106,7 @@ import Testing
     try broker.raise(.memory)
     defer { try? broker.clear(.memory) }
     let worker = try worker("cat")
-    try waitUntil("the tasks are done") { try waiting(in: queue, at: broker) == 0 }
+    try expectEmpty(queue, at: broker, within: 120)
     try expectIdle(worker)
     try broker.clear(.memory)
     let result = try publish.end()

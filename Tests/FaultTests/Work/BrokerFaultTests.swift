@@ -40,8 +40,7 @@ import Testing
     }
     try waitUntil("all tasks are done (\(workers[0].error))", within: 180) { Set(try done()).count == count }
     try waitUntil("the queues are empty") {
-      try waiting(in: queue, at: broker) == 0
-        && waiting(in: retry, at: broker) == 0
+      try broker.taskCount(in: queue) == 0 && waiting(in: retry, at: broker) == 0
     }
     for worker in workers { worker.signal(SIGTERM) }
     // A worker that has not reconnected yet exits with 75, because it cannot know whether its last acks arrived.
@@ -77,7 +76,7 @@ import Testing
     let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.contains(": 3 done, 2 parked"), "\(result.error)")
-    try expectWaiting(in: queue, at: broker, equals: 0)
+    try expectEmpty(queue, at: broker)
   }
 
   @Test func `publish waits for a disk alarm to clear, or exits with 75 after --confirm-timeout`() throws {

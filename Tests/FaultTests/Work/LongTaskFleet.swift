@@ -65,7 +65,7 @@ final class LongTaskFleet {
     #expect(starts.count == Self.taskCount, "\(results.map(\.error))")
     #expect(doneCounts.reduce(0, +) == Self.taskCount, "\(results.map(\.error))")
     #expect(results.contains { $0.output.contains(#""event":"kept""#) }, "no worker had to keep a task")
-    try expect(waiting(in: queue, at: broker.with(url: String(broker.url.prefix { $0 != "," }))), equals: 0)
+    try expectEmpty(queue, at: broker)
   }
 
   /// Returns the tasks that `workq ps` shows; none while the broker is down.

@@ -44,7 +44,7 @@ import Testing
       try task.gate.write("\n")
       try expect(task.worker.end().status, equals: 0)
       try waitUntil("the broker has closed the channel") { try consumers(of: task.queue, at: broker) == 0 }
-      try expect(drain(task.queue, at: broker).map(\.text), equals: [])
+      try expectEmpty(task.queue, at: broker)
     }
   }
 
@@ -87,7 +87,7 @@ import Testing
     let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.ranges(of: ": started").count == tasks.count)
-    try expect(drain(queue, at: broker).map(\.text), equals: [])
+    try expectEmpty(queue, at: broker)
   }
 }
 
@@ -147,6 +147,6 @@ final class LongTask {
     let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.ranges(of: "long: started").count == 1, "\(result.error)")
-    try expect(drain(queue, at: broker).map(\.text), equals: [])
+    try expectEmpty(queue, at: broker)
   }
 }

@@ -18,7 +18,7 @@ import Testing
     #expect(result.status == 78, "\(result.error)")
     #expect(result.error.contains("inequivalent arg"), "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
-    try expectWaiting(in: other, equals: 0)
+    try expectEmpty(other)
   }
 
   @Test func `a drain finishes running tasks before it exits with 77 when a permission is missing`() throws {

@@ -249,7 +249,7 @@ import Testing
     try broker.thaw()
     let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")
-    try expect(waiting(in: queue, at: broker), equals: 0)
+    try expectEmpty(queue, at: broker)
   }
 
   @Test func `a running task keeps its result although the broker is away for longer than --retry-for`()
@@ -270,7 +270,8 @@ import Testing
     proxy.refuse(false)
     try worker.wait(for: .reconnected)
     try gate.write("\n")
-    try waitUntil("the broker has the result") { try waiting(in: queue) == 0 && consumers(of: queue) == 1 }
+    try expectEmpty(queue, within: 120)
+    try waitUntil("the worker consumes") { try consumers(of: queue) == 1 }
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")

@@ -111,7 +111,7 @@ import Testing
     try expect(worker(queue, options + common + ["--drain"], script: script).run().status, equals: 0)
     let done = records.lines(records.done)
     #expect(Set(done.map(String.init)) == Set(ids))
-    try waitUntil("the queue is empty") { try waiting(in: queue) == 0 }
+    try expectEmpty(queue, within: 120)
     print("\(mode): \(done.count - ids.count) of \(ids.count) tasks were done twice, with \(struck)")
   }
 

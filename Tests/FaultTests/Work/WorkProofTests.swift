@@ -141,7 +141,7 @@ import Testing
       let bodies = try look.run().output.matches(of: /"body":"([^"]*)"/).map { String($0.1) }
       // A task that was published twice is done twice.
       let retries = try waiting(in: retryQueue(of: queue, after: .seconds(1)), at: broker)
-      return try Set(bodies) == bad && retries == 0 && waiting(in: queue, at: broker) == 0
+      return try Set(bodies) == bad && retries == 0 && broker.taskCount(in: queue) == 0
     }
     last.signal(SIGTERM)
     try expect(last.end().status, equals: 0)
@@ -149,7 +149,7 @@ import Testing
     let done = records.done
     #expect(Set(parked) == bad)
     #expect(Set(done) == good)
-    try expectWaiting(in: queue, at: broker, equals: 0)
+    try expectEmpty(queue, at: broker)
     try expect(waiting(in: retryQueue(of: queue, after: .seconds(1)), at: broker), equals: 0)
     print(
       "\(type): \(done.count - Set(done).count) tasks were done twice and \(parked.count - bad.count) parked twice, "

@@ -47,7 +47,7 @@ import Testing
     try #require(parts.count == 2, "\(output)")
     #expect(parts[0].contains("got a"), "\(output)")
     #expect(parts[1].contains("got c"), "\(output)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(arguments: [([], "a\n", false), (["--batch", "9"], "a", false), (["--batch", "9"], "a\nb", true)])

@@ -85,14 +85,14 @@ import Testing
     let late = try call(queue, "--timeout", "2s", "x")
     #expect(late.status == 75, "\(late.error)")
     #expect(late.error.contains("no reply within 2 s"), "\(late.error)")
-    try waitUntil("the task expires") { try waiting(in: queue) == 0 }
+    try expectEmpty(queue, within: 120)
   }
 
   @Test func `exits with 66 and sends nothing when a file cannot be read`() throws {
     let queue = try emptyQueue()
     let result = try call(queue, "-f", TestEnvironment.binary, "-f", "/nonexistent")
     #expect(result.status == 66, "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `exits with 75 when the queue is full, and names the queue of a record`() throws {
@@ -341,7 +341,7 @@ import Testing
     try expect(Program.workq("publish", "-q", queue, "--reply-to", token, "x").run().status, equals: 0)
     let result = try worker(queue, ["--reply", "--drain"], script: "cat").run()
     #expect(result.status == 0, "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   /// Programs that follow the JMS convention reply with the request's message id as the correlation id.

@@ -183,7 +183,7 @@ import Testing
     // On a busy machine every cancel may come too late, so that the failed queue is never created.
     let parked = try exists("\(queue).failed") ? waiting(in: "\(queue).failed") : 0
     #expect(parked + done == count, "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(.slow, .everyVersion) func `a pause keeps a classic queue that expires`() throws {

@@ -108,7 +108,7 @@ import Testing
     #expect(result.status == 77)
     #expect(result.error.contains("cannot declare queue '\(queue).once.3600000ms."), "\(result.error)")
     #expect(result.error.contains("needs permission to configure it"), "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `uses other queues when the one with the mark does not answer`() throws {

@@ -106,7 +106,7 @@ import Testing
     let result = try publish.end()
     #expect(result.status == 128 + SIGTERM)
     #expect(result.error.contains("stopped by SIGTERM: 0 of"), "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(arguments: [("5s", 1), ("600s", 2)])

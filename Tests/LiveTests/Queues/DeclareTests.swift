@@ -209,7 +209,7 @@ import WorkQueue
     #expect(move.status == 77, "\(move.error)")
     #expect(move.error.contains("cannot publish"), "\(move.error)")
     try expectWaiting(in: queue, equals: 1)
-    try expectWaiting(in: other, equals: 0)
+    try expectEmpty(other)
   }
 
   @Test(.everyVersion) func `declare says that it cannot change the consumer timeout of an existing queue`()
@@ -251,7 +251,7 @@ import WorkQueue
     try expect(declare("--type", type, "--dead-letter", "--message-ttl", "1ms", queue).status, equals: 0)
     try expect(Program.workq("publish", "-q", queue, "late").run().status, equals: 0)
     try waitUntil("the task is dead-lettered") { try waiting(in: "\(queue).failed") == 1 }
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
     try expect(Broker.shared.queueTypes()["\(queue).failed"], equals: type)
   }
 

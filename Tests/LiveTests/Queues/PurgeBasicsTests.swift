@@ -15,7 +15,7 @@ import Testing
     #expect(purge.status == 0)
     #expect(purge.error == "")
     #expect(purge.output == "\(queue): 3 removed\n")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `purge exits with 64 and removes nothing without --force and without a terminal`() throws {
@@ -39,7 +39,11 @@ import Testing
     try purge.type(answer)
     let result = try purge.end()
     #expect(result.output.contains("\(queue): 2 removed") == (left == 0))
-    try expectWaiting(in: queue, equals: left)
+    if left == 0 {
+      try expectEmpty(queue)
+    } else {
+      try expectWaiting(in: queue, equals: left)
+    }
   }
 
   @Test func `purge exits with 78 when the queue is missing`() throws {

@@ -237,7 +237,7 @@ import Testing
     let result = try purge.end()
     #expect(result.status == 0)
     #expect(!result.output.contains("\r\n\r\n"), "an empty line follows the answer: \(result.output)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(.everyVersion) func `purge empties a quorum queue and exits with 78 for a stream (540)`() throws {
@@ -257,7 +257,7 @@ import Testing
     try purge.waitForOutput("Remove the tasks of '\(queue).failed' (1 task) at ")
     try purge.type("y\n")
     try expect(purge.end().status, equals: 0)
-    try expect(waiting(in: "\(queue).failed"), equals: 0)
+    try expectEmpty("\(queue).failed")
   }
 
   @Test func `purge --all names the failed queue that it leaves to other queues`() throws {

@@ -45,8 +45,7 @@ import Testing
     #expect(move.status == 0)
     #expect(move.output == "\(source) -> \(target): 300 moved\n")
     #expect(move.error == "")
-    // A quorum queue updates its count a little later.
-    try waitUntil("the source is empty") { try waiting(in: source) == 0 }
+    try expectEmpty(source, within: 120)
     try expect(bodies(target), equals: (0..<300).map(String.init))
   }
 

@@ -125,6 +125,6 @@ import Testing
     #expect(result.status == 1)
     let command = try #require(result.error.firstMatch(of: /to remove a task that still waits: (.*)\)/)).1
     try shell(command.replacing("workq ", with: "\"$0\" ").description + " --force", queue).succeed()
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 }

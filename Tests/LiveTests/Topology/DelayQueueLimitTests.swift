@@ -27,7 +27,7 @@ import WorkQueue
     try Program.workq("publish", "-l", "-q", queue, "--delay", "7h")
       .succeed(input: Array(tasks.joined(separator: "\n").utf8))
     for task in tasks.prefix(25) { try Program.workq("purge", delays, "--grep", task, "-f").succeed() }
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
     try expect(drain(delays).map(\.text), equals: ["<26>", "<27>"])
   }
 

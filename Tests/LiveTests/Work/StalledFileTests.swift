@@ -118,7 +118,7 @@ final class StalledFileTests {
     try waitUntil("the worker has exited") { !isAlive("\(worker.pid)") }
     try disk.thaw()
     try expect(worker.end().status, equals: hasGrace ? 0 : 143)
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `a task whose file cannot be created waits, and a stop requeues it`() throws {

@@ -143,7 +143,7 @@ import Testing
     let result = try worker(queue, ["--drain", "--max-attempts", "1"] + options, script: script).run()
     #expect(result.status == 1, "\(result.error)")
     #expect(result.error.contains("1 task failed: exit status 127"), "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
     try expectWaiting(in: "\(queue).failed", equals: 1)
   }
 

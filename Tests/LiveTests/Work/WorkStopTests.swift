@@ -51,7 +51,7 @@ import Testing
       """
     let result = try shell(script, queue, begun.path).run()
     #expect(!result.error.contains("killed by SIGUSR1"), "\(result.error.suffix(500))")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(.everyVersion) func `the next worker of a single active consumer waits for the last task`() throws {
@@ -277,9 +277,8 @@ import Testing
     let result = try worker(queue, options, script: "true")
       .at(Broker.shared.with(url: proxy.url(of: .shared))).run()
     #expect(result.status == 0)
-    // A quorum queue notices the closed connection later. It would then requeue unacknowledged tasks.
     try waitUntil("its consumer is gone") { try consumers(of: queue) == 0 }
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `Ctrl-C at a terminal interrupts only the worker, not the command`() throws {
@@ -417,7 +416,8 @@ import Testing
       result.error.contains("1 task is still running, and may also start on another worker"))
     #expect(result.error.contains(": 1 done;"))
     // The acknowledgement may still be in the proxy when the worker has exited.
-    try waitUntil("the task is acknowledged") { try waiting(in: queue) == 0 && consumers(of: queue) == 0 }
+    try expectEmpty(queue, within: 120)
+    try waitUntil("its consumer is gone") { try consumers(of: queue) == 0 }
   }
 
   @Test func `the worker stops its commands when the reader of its stdout exits`() throws {

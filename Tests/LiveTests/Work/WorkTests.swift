@@ -25,7 +25,7 @@ import Testing
 
         """)
     #expect(result.error == "workq: stopping\n")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(.everyVersion) func `a worker gets tasks when those with a higher --worker-priority have no room`()

@@ -172,7 +172,7 @@ import Testing
     for queue in [urgent, bulk] { try publish(["1", "2", "3"], to: queue) }
     let result = try worker("--count", "4", "-j", "3", "--rate", "100/s", script: "cat; echo").run()
     #expect(result.outputLines.count == 4)
-    try expectWaiting(in: urgent, equals: 0)
+    try expectEmpty(urgent)
     try expectWaiting(in: bulk, equals: 2)
   }
 

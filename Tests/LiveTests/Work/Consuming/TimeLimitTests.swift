@@ -16,7 +16,7 @@ import Testing
     #expect(result.status == 0)
     #expect(result.output == "long")
     #expect(!result.error.contains("the broker"), "\(result.error)")
-    try expect(waiting(in: queue), equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test(.everyVersion, .enabled(if: try limitsByConsumer(), "RabbitMQ 4.3 came with timeouts of consumers"))

@@ -35,7 +35,7 @@ import Testing
     let result = try worker.end()
     #expect(result.status == 1, "\(result.error)")
     #expect(result.error.hasSuffix("3 tasks may be lost with queue '\(bulk)'\n"), "\(result.error)")
-    try expect(waiting(in: urgent), equals: 0)
+    try expectEmpty(urgent)
   }
 
   @Test func `a drain fails when its own basic.cancel deletes an auto-delete queue with tasks`() throws {

@@ -57,7 +57,7 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
     #expect(result.output == "")
     try expect(peek(next).map(\.body), equals: ["a\nb\nc\n"])
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `--max-failures returns the tasks of a failed batch that were not run alone`() throws {
@@ -81,7 +81,7 @@ import Testing
         "21 22 23",
       ])
     #expect(result.error.contains("23 done; "), "\(result.error)")
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `bisects a failed batch of 500 tasks and parks only the failing one`() throws {
@@ -94,7 +94,7 @@ import Testing
     let parked = try peek("\(queue).failed")
     #expect(parked.map(\.body) == ["bad"])
     #expect(parked.first?.headers["x-workq-attempts"] as? Int == 1)
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
     let count = try String(contentsOfFile: runs.path, encoding: .utf8).split(separator: "\n").count
     #expect(count > 10)
     #expect(count < 22)
@@ -117,7 +117,8 @@ import Testing
     proxy.cut()
     try running.wait(for: .reconnected)
     for _ in 1...3 { try gate.write("\n") }
-    try waitUntil("all are done") { try waiting(in: queue) == 0 && done().hasSuffix("c\nd\n") }
+    try expectEmpty(queue, within: 120)
+    try waitUntil("all are done") { try done().hasSuffix("c\nd\n") }
     running.signal(SIGTERM)
     _ = try running.end()
     let runsOfC = try done().count { $0 == "c" }
@@ -216,7 +217,7 @@ import Testing
       try worker(queue, ["--batch", "4", "--drain"], script: script).run().status == 1
     }
     try expect(peek("\(queue).failed").map(\.body), equals: ["deadly"])
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `a full batch follows a small one`() throws {

@@ -36,7 +36,7 @@ import Testing
     let result = try Program.workq("work", "-q", queue, "--drain", "--", "true").run()
     #expect(result.status == 0)
     #expect(result.error.contains("1 done"))
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `a command that cannot be run stops the worker, and the task is requeued`() throws {

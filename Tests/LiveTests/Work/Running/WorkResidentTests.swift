@@ -179,7 +179,7 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.contains(": 2 done;"), "\(result.error)")
     #expect(result.outputLines == ["a", "b"])
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   // MARK: Timeouts
@@ -346,7 +346,7 @@ import Testing
     let result = try running.end()
     #expect(result.status == 128 + SIGTERM)
     #expect(!isAlive(result.outputLines.first ?? "1"))
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
   }
 
   @Test func `acknowledges consecutive completed tasks together`() throws {
@@ -367,7 +367,7 @@ import Testing
     #expect(result.error.contains("300 done"), "\(result.error)")
     // The frames are for login, consume and cancel, and one ack for every hundred tasks.
     #expect(proxy.framesSent < 30)
-    try expectWaiting(in: queue, at: host.broker, equals: 0)
+    try expectEmpty(queue, at: host.broker)
   }
 
   @Test func `sends SIGTERM, then SIGKILL, to a process that does not exit at the end of stdin`() throws {

@@ -28,7 +28,7 @@ import Testing
     #expect(Date.now.timeIntervalSince(start) >= 0.9)
     let parked = try #require(try SeenMessage.take(from: "\(queue).failed"))
     #expect(parked.headers["x-workq-attempts"] as? Int == 3)
-    try expectWaiting(in: queue, equals: 0)
+    try expectEmpty(queue)
     let copies = retryQueue(of: queue, after: .seconds(10))
     try expect(Program.workq("declare", "--check", copies).run().status, equals: 78)
   }

@@ -59,7 +59,7 @@ import Testing
     let last = headers["x-workq-last-failure"] as? Int
     #expect(try #require(first) <= #require(last))
     let retries = [300, 600].map { retryQueue(of: queue, after: .milliseconds($0)) }
-    for empty in [queue] + retries { try expectWaiting(in: empty, equals: 0) }
+    for empty in [queue] + retries { try expectEmpty(empty) }
   }
 
   @Test func `maps exit statuses and signals to actions`() throws {
@@ -175,7 +175,7 @@ import Testing
     #expect(result.status == 0)
     #expect(result.error.contains("2 scheduled for retry"), "\(result.error)")
     try expect(consumers(of: queue, at: host.broker), equals: 0)
-    try expectWaiting(in: queue, at: host.broker, equals: 0)
+    try expectEmpty(queue, at: host.broker)
   }
 
   @Test(.slow, .long) func `publishes a retry again when the broker does not confirm it in time`() throws {
