@@ -27,7 +27,8 @@ public struct TestPool: SuiteTrait, TestTrait, TestScoping {
     try await ConditionTrait.enabled(if: TestEnvironment.hasBroker, "'make test' runs it, with a broker")
       .prepare(for: test)
     let isNeeded =
-      test.isSuite || !TestEnvironment.isRepetition || test.traits.contains { $0 is VersionDependence }
+      test.isSuite || !TestEnvironment.runsOnlyVersionTests
+      || test.traits.contains { $0 is VersionDependence }
     try await ConditionTrait.enabled(if: isNeeded, "RabbitMQ's version does not matter").prepare(for: test)
   }
 

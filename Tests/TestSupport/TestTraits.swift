@@ -23,7 +23,7 @@ extension Trait where Self == LongTest {
   /// Marks tests that wait for half a minute or more, so that they start before ordinary tests.
   public static var long: Self { LongTest(urgency: 1) }
   /// Marks serialized suites, which take as long as all their tests together, so that they start before `.long` tests.
-  public static var longInAll: Self { LongTest(urgency: 2) }
+  public static var longSerialized: Self { LongTest(urgency: 2) }
 }
 
 extension Trait where Self == VersionDependence {

@@ -12,7 +12,7 @@ final class Turns: @unchecked Sendable {
   /// `DisposableBroker`.
   static let widths: [Kind: Int] = {
     let processors = ProcessInfo.processInfo.activeProcessorCount
-    let liveWidth = (TestEnvironment.isRepetition ? 4 : 3) * processors
+    let liveWidth = (TestEnvironment.runsOnlyVersionTests ? 4 : 3) * processors
     return [
       .units: processors, .simulated: processors, .live: TestEnvironment.count("PLACES", liveWidth),
       .alone: 1,

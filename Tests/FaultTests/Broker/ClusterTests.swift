@@ -3,10 +3,10 @@ import TestSupport
 import Testing
 
 /// Tests queues on a three-node cluster whose nodes are stopped and killed.
-@Suite(.live, .serialized, .longInAll) struct ClusterTests {
+@Suite(.live, .serialized, .longSerialized) struct ClusterTests {
   /// The number of tasks, which is smaller when the test is repeated on other versions, where only the faults matter.
   private static let count = TestEnvironment.count(
-    "CLUSTER_TASKS", TestEnvironment.isRepetition ? 4000 : 10_000)
+    "CLUSTER_TASKS", TestEnvironment.runsOnlyVersionTests ? 4000 : 10_000)
 
   /// RabbitMQ 3.10 nacks every task on a channel whose first task found the queue without a leader.
   ///

@@ -65,7 +65,7 @@ private final class OrdinaryDay {
   static let queue = "team.pictures"
   private static let retryDelay = ["--retry-delay", "300ms"]
   /// The workers' command, which appends each task that is done to the file `done`.
-  private static let job = """
+  private static let taskScript = """
     cd "$0" && task=$(cat)
     case $task in
       flaky) [ "$WORKQ_ATTEMPT" = 2 ] || exit 1 ;;
@@ -92,7 +92,7 @@ private final class OrdinaryDay {
   func run() throws {
     try publishAndInspect()
     let workers = try (1...2).map { _ in
-      try workq(["work", queue] + Self.retryDelay + ["--", "sh", "-c", Self.job, directory]).start()
+      try workq(["work", queue] + Self.retryDelay + ["--", "sh", "-c", Self.taskScript, directory]).start()
     }
     try waitUntil("both workers consume") { try consumers(of: queue, at: broker) == 2 }
     try waitForTasks()

@@ -276,7 +276,7 @@ import Testing
 }
 
 /// Publishing and working over TLS.
-@Suite(.live, .serialized, .longInAll) struct TLSWorkTests {
+@Suite(.live, .serialized, .longSerialized) struct TLSWorkTests {
   private let broker: Broker
   private let queue = freshQueue("secret-work")
 

@@ -188,7 +188,7 @@ import Testing
   /// Only the case with retries is repeated on other versions of RabbitMQ.
   ///
   /// Which tasks the broker keeps depends on its version, but what `publish` does with the other tasks does not.
-  @Test(.long, .everyVersion, arguments: TestEnvironment.isRepetition ? [true] : [true, false])
+  @Test(.long, .everyVersion, arguments: TestEnvironment.runsOnlyVersionTests ? [true] : [true, false])
   func `no confirmed line is lost when the broker is killed`(retries: Bool) throws {
     let count = 8000
     let failed = FileManager.default.temporaryDirectory.appending(path: queue).path

@@ -58,7 +58,7 @@ import Testing
     "--type quorum --consumer-timeout 1h --retry-delay 1h --retry-max-delay 2h",
   ]
 
-  @Test(.everyVersion, arguments: hazards + (TestEnvironment.isRepetition ? [] : otherProperties))
+  @Test(.everyVersion, arguments: hazards + (TestEnvironment.runsOnlyVersionTests ? [] : otherProperties))
   func `every reader keeps the tasks of a queue with any property`(properties: String) throws {
     try fill(properties)
     try expectReadersToKeepTasks()

@@ -4,7 +4,9 @@ import Testing
 
 /// Long tasks whose workers lose their connections; the stories `claimed-*` have many more cases.
 @Suite(.live) struct ClaimTests {
-  @Test(.long, .everyVersion, arguments: TestEnvironment.isRepetition ? ["quorum"] : ["quorum", "classic"])
+  @Test(
+    .long, .everyVersion,
+    arguments: TestEnvironment.runsOnlyVersionTests ? ["quorum"] : ["quorum", "classic"])
   func `long tasks start once through closed connections and a restart of the broker`(type: String) throws {
     let broker = try DisposableBroker.get()
     let fleet = try LongTaskFleet(type: type, at: broker, urls: [broker.url])

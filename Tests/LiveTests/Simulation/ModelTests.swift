@@ -13,7 +13,7 @@ struct ModelTests {
   /// They requeue no task to a quorum queue and make no call, so they use nothing that has changed since 3.10.
   private static let sameOnAll = ["batch", "once", "publisher", "retry"].map { "\($0).story" }
   static let stories = TestEnvironment.fileNames(in: directory, suffix: ".story").filter {
-    !(TestEnvironment.isRepetition && sameOnAll.contains($0))
+    !(TestEnvironment.runsOnlyVersionTests && sameOnAll.contains($0))
   }
 
   @Test(.slow, .everyVersion, arguments: stories)

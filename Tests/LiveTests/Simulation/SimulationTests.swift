@@ -12,7 +12,7 @@ struct SimulationTests {
   /// Each stored story reproduces a bug that was fixed.
   ///
   /// Each story is a separate test case, so that it has its own limit of processor time.
-  @Test(.slow, arguments: stories) func `all is well in a story that is kept`(name: String) throws {
+  @Test(.slow, arguments: stories) func `a saved story breaks no rule`(name: String) throws {
     try play(name)
   }
 
@@ -27,9 +27,9 @@ struct SimulationTests {
   /// `make test-all` plays 215 more random stories.
   ///
   /// If a seed fails, `make simulate SEED=N` prints its story, and `SHORTEN=N` finds a shorter story to store.
-  @Test func `all is well in random stories`() throws { try playFiveSeeds(from: 1) }
+  @Test func `random stories break no rule`() throws { try playFiveSeeds(from: 1) }
 
-  @Test(.slow, arguments: [6, 11, 16]) func `all is well in further random stories`(first: Int) throws {
+  @Test(.slow, arguments: [6, 11, 16]) func `further random stories break no rule`(first: Int) throws {
     try playFiveSeeds(from: first)
   }
 

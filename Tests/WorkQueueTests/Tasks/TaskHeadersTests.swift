@@ -23,10 +23,10 @@ import Testing
     _ delivery: Delivery, _ outcome: RunResult = .exited(3), attempts: Int = 1, stderr: [UInt8] = [],
     after seconds: UInt64 = 0
   ) -> Message {
-    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
-    job.beginAttempt(number: 1, attempt: attempts, at: .now)
+    let task = HeldTask(delivery, from: TaskQueue("q"), at: .now)
+    task.beginAttempt(number: 1, attempt: attempts, at: .now)
     let line = outcome == .exited(3) ? ResultLine(exitStatus: 3, reason: "why") : nil
-    let result = AttemptResult(of: job, runResult: outcome, line: line, stderr: StderrExcerpt(tail: stderr))
+    let result = AttemptResult(of: task, runResult: outcome, line: line, stderr: StderrExcerpt(tail: stderr))
     return delivery.copy(after: result, on: "here", at: 1_700_000_000 + seconds)
   }
 

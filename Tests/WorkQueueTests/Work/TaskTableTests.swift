@@ -19,48 +19,48 @@ import Testing
     return (Array(rejections), Array(acks))
   }
 
-  private func job(_ number: Int = 1, session: Int = 1, bytes: Int = 0) -> HeldTask {
+  private func makeTask(_ number: Int = 1, session: Int = 1, bytes: Int = 0) -> HeldTask {
     let message = Message(body: [UInt8](repeating: 0, count: bytes))
     return HeldTask(Delivery(message, number: number, session: session), from: queue, at: .now)
   }
 
   private func add(_ count: Int) -> [HeldTask] {
     (1...count).map { number in
-      let job = job(number)
-      held.add(job)
-      return job
+      let task = makeTask(number)
+      held.add(task)
+      return task
     }
   }
 
   // MARK: States
 
   @Test func `there is room until 64 MiB of tasks wait, and again when some do not`() {
-    let jobs = (1...3).map { job($0, bytes: 24 << 20) }
-    for job in jobs { held.add(job) }
+    let tasks = (1...3).map { makeTask($0, bytes: 24 << 20) }
+    for task in tasks { held.add(task) }
     #expect(!held.isBelowByteLimit)
-    held.move(jobs[1], to: .publishing)
+    held.move(tasks[1], to: .publishing)
     #expect(held.isBelowByteLimit)
-    held.move(jobs[1], to: .prefetched)
+    held.move(tasks[1], to: .prefetched)
     #expect(!held.isBelowByteLimit)
-    held.settle(jobs[0], as: .nackRequeue)
+    held.settle(tasks[0], as: .nackRequeue)
     #expect(held.isBelowByteLimit)
   }
 
   @Test func `tasks start in the order of delivery, and one that waits again after all others`() {
-    let jobs = add(4)
-    held.move(jobs[0], to: .publishing)
-    held.settle(jobs[2], as: .nackRequeue)
-    held.move(jobs[0], to: .prefetched)
+    let tasks = add(4)
+    held.move(tasks[0], to: .publishing)
+    held.settle(tasks[2], as: .nackRequeue)
+    held.move(tasks[0], to: .prefetched)
     var order: [Int] = []
     while let next = held.nextToStart() {
-      order.append(jobs.firstIndex { $0 === next } ?? -1)
+      order.append(tasks.firstIndex { $0 === next } ?? -1)
       held.move(next, to: .running)
     }
     #expect(order == [1, 3, 0])
   }
 
   @Test func `the number of empty tasks is limited`() {
-    while held.isBelowByteLimit, held.prefetchedCount < 1_000_000 { held.add(job()) }
+    while held.isBelowByteLimit, held.prefetchedCount < 1_000_000 { held.add(makeTask()) }
     #expect(held.prefetchedCount < 200_000)
   }
 
@@ -85,22 +85,22 @@ import Testing
   }
 
   @Test func `finished tasks are acknowledged together, except those after an unfinished one`() {
-    let jobs = add(6)
-    for index in [0, 1, 3, 4] { held.settle(jobs[index], as: .ack) }
+    let tasks = add(6)
+    for index in [0, 1, 3, 4] { held.settle(tasks[index], as: .ack) }
     #expect(acks() == ["2 and all before", "4", "5"])
-    held.settle(jobs[2], as: .ack)
+    held.settle(tasks[2], as: .ack)
     #expect(acks() == ["3"])
     #expect(acks() == [])
   }
 
   @Test func `a requeued task does not prevent an acknowledgement of several`() {
-    let jobs = add(3)
-    held.settle(jobs[1], as: .rejectRequeue)
-    held.settle(jobs[0], as: .ack)
-    held.settle(jobs[2], as: .ack)
+    let tasks = add(3)
+    held.settle(tasks[1], as: .rejectRequeue)
+    held.settle(tasks[0], as: .ack)
+    held.settle(tasks[2], as: .ack)
     let (rejections, acks) = takePendingAcks()
     #expect(rejections.map(\.tag.number) == [2])
-    #expect(acks.map(\.tag) == [jobs[2].delivery.tag])
+    #expect(acks.map(\.tag) == [tasks[2].delivery.tag])
     #expect(acks.map(\.multiple) == [true])
   }
 
@@ -110,7 +110,7 @@ import Testing
     var random = SeededRandom(seed: seed)
     var session = 1
     var delivered = 0
-    var states = [(job: HeldTask, state: TaskState)]()
+    var states = [(task: HeldTask, state: TaskState)]()
     var ends = [Delivery.Tag: Delivery.Disposition]()
     /// What the broker would redeliver, if this session ended.
     var unsettled: Set<Delivery.Tag> = []
@@ -120,32 +120,34 @@ import Testing
       switch Int.random(in: 0..<14, using: &random) {
       case 0..<5:
         delivered += 1
-        let job = job(delivered, session: session)
-        held.add(job)
-        states.append((job, .prefetched))
-        unsettled.insert(job.delivery.tag)
+        let task = makeTask(delivered, session: session)
+        held.add(task)
+        states.append((task, .prefetched))
+        unsettled.insert(task.delivery.tag)
       case 5..<7:
         if let next = held.nextToStart() {
-          #expect(states.first { $0.job === next }?.state == .prefetched)
+          #expect(states.first { $0.task === next }?.state == .prefetched)
           held.move(next, to: .running)
-          for index in states.indices where states[index].job === next { states[index].state = .running }
+          for index in states.indices where states[index].task === next { states[index].state = .running }
         }
       case 7..<9:
         let next = [TaskState.prefetched, .running, .publishing, .unpublishable].randomElement(
           using: &random)!
-        if let index, state != .settled, states[index].job.ackState == .unacked,
+        if let index, state != .settled, states[index].task.ackState == .unacked,
           state.allowsTransition(to: next)
         {
-          held.move(states[index].job, to: next)
+          held.move(states[index].task, to: next)
           states[index].state = next
         }
       case 9..<12:
         if let index, state != .settled {
           let end = [Delivery.Disposition.ack, .nackRequeue, .rejectRequeue, .reject].randomElement(
             using: &random)!
-          held.settle(states[index].job, as: end)
+          held.settle(states[index].task, as: end)
           states[index].state = .settled
-          if states[index].job.delivery.tag.session == session { ends[states[index].job.delivery.tag] = end }
+          if states[index].task.delivery.tag.session == session {
+            ends[states[index].task.delivery.tag] = end
+          }
         }
       case 12 where Int.random(in: 0..<8, using: &random) == 0:
         held.orphanTasks(of: queue)
@@ -165,8 +167,8 @@ import Testing
           #expect(covered.allSatisfy { ends[$0] == .ack })
           unsettled.subtract(covered)
         }
-        let open = states.filter { $0.state != .settled && $0.job.delivery.tag.session == session }
-        #expect(unsettled == Set(open.map(\.job.delivery.tag)), "a task was not settled")
+        let open = states.filter { $0.state != .settled && $0.task.delivery.tag.session == session }
+        #expect(unsettled == Set(open.map(\.task.delivery.tag)), "a task was not settled")
       }
       guard step % 10 == 0 else { continue }
       var counts: [TaskState: Int] = [:]
@@ -184,13 +186,13 @@ import Testing
   @Test func `each of 30,000 tasks is acknowledged once when they end in any order`() {
     let count = 30_000
     var random = SeededRandom(seed: 7)
-    let jobs = add(count)
+    let tasks = add(count)
     var isAcknowledged = [Bool](repeating: false, count: count + 1)
     var isEnded = isAcknowledged
     var reached = 0
     var wrong = 0
     for (index, number) in (1...count).shuffled(using: &random).enumerated() {
-      held.settle(jobs[number - 1], as: .ack)
+      held.settle(tasks[number - 1], as: .ack)
       isEnded[number] = true
       guard index % 100 == 99 else { continue }
       for ack in takePendingAcks().acks {
@@ -210,13 +212,13 @@ import Testing
   }
 
   @Test func `a task is among the settling tasks exactly while its plan waits`() {
-    let jobs = add(3)
-    for index in [2, 0, 1] { held.move(jobs[index], to: .publishing) }
+    let tasks = add(3)
+    for index in [2, 0, 1] { held.move(tasks[index], to: .publishing) }
     #expect(held.settling(.publishing).map(\.sequenceNumber) == [3, 1, 2])
-    held.move(jobs[0], to: .reporting)
-    held.move(jobs[2], to: .prefetched)
-    held.move(jobs[2], to: .publishing)
-    held.settle(jobs[1], as: .ack)
+    held.move(tasks[0], to: .reporting)
+    held.move(tasks[2], to: .prefetched)
+    held.move(tasks[2], to: .publishing)
+    held.settle(tasks[1], as: .ack)
     #expect(held.settling(.publishing).map(\.sequenceNumber) == [3])
     #expect(held.settling(.reporting).map(\.sequenceNumber) == [1])
   }

@@ -264,7 +264,7 @@ import Testing
   /// On other versions this test runs ten times to provoke a race.
   ///
   /// RabbitMQ 4.3 refuses the first consumer of a classic queue, and may deliver to the next consumer at once.
-  @Test(.everyVersion, arguments: 1...(TestEnvironment.isRepetition ? 10 : 1))
+  @Test(.everyVersion, arguments: 1...(TestEnvironment.runsOnlyVersionTests ? 10 : 1))
   func `--count limits the started tasks, and its last batch does not wait for --batch-wait`(turn: Int) throws
   {
     try publish((1...20).map { "\($0)" }, to: queue)

@@ -197,9 +197,9 @@ import Testing
     script.deliver(1)
     try turn { _, events in !events.isEmpty }
     try turn(wantsTasks: false) { consumer, _ in consumer.isUnsubscribed }
-    let job = try #require(worker.tasks.nextToStart())
-    #expect(job.ackState == .unacked)
-    worker.tasks.settle(job, as: .ack)
+    let task = try #require(worker.tasks.nextToStart())
+    #expect(task.ackState == .unacked)
+    worker.tasks.settle(task, as: .ack)
     try turn { [script] _, _ in script.acks == [1] }
   }
 

@@ -8,7 +8,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct PlannerTests {
-  private func job(_ message: Message = Message(body: []), isRedelivered: Bool = false) -> HeldTask {
+  private func makeTask(_ message: Message = Message(body: []), isRedelivered: Bool = false) -> HeldTask {
     HeldTask(Delivery(message, isRedelivered: isRedelivered), from: TaskQueue("q"), at: .now)
   }
 
@@ -17,9 +17,9 @@ import Testing
     _ outcome: RunResult, attempt: Int = 1, _ set: (inout Worker.Options) -> Void = { _ in }
   ) -> Plan {
     let planner = WorkerFixture(configure: set).settler.planner
-    let job = job()
-    job.beginAttempt(number: 1, attempt: attempt, at: .now)
-    let result = AttemptResult(of: job, runResult: outcome)
+    let task = makeTask()
+    task.beginAttempt(number: 1, attempt: attempt, at: .now)
+    let result = AttemptResult(of: task, runResult: outcome)
     result.apply(planner.verdict(on: result, isProbe: false, at: .now))
     return planner.plan(after: result, on: nil)
   }
@@ -49,7 +49,7 @@ import Testing
   }
 
   @Test func `a task that may kill its worker is replaced first, and run as it is if that fails`() {
-    let plan = WorkerFixture().settler.planner.planRun(of: job(isRedelivered: true), recording: 1)
+    let plan = WorkerFixture().settler.planner.planRun(of: makeTask(isRedelivered: true), recording: 1)
     #expect(
       plan
         == .publish(
@@ -63,17 +63,17 @@ import Testing
     broker.stop()
     let worker = WorkerFixture(at: broker.address)
     let settler = worker.settler
-    let job = job()
-    worker.tasks.add(job)
+    let task = makeTask()
+    worker.tasks.add(task)
     settler.follow(
-      .publish(.replyQueueCheck, then: .start, refused: .endWithoutRun(.callerGone), late: .start), for: job)
-    while job.state == .publishing {
+      .publish(.replyQueueCheck, then: .start, refused: .endWithoutRun(.callerGone), late: .start), for: task)
+    while task.state == .publishing {
       settler.advancePublishes()
       var loop = EventLoop()
       settler.watch(on: &loop)
       loop.wait(until: min(settler.nextDeadline, .after(.milliseconds(10))))
     }
-    #expect(job.plan == .start)
+    #expect(task.plan == .start)
   }
 
   /// Two tasks of a batch that has ended, whose output is to be published.
@@ -84,12 +84,12 @@ import Testing
       var message = Message(body: [])
       message.properties.messageID = id
       message.properties.timestamp = 1
-      let job = HeldTask(Delivery(message, number: index + 1), from: queue, at: .now)
-      worker.tasks.add(job)
-      worker.tasks.move(job, to: .running)
+      let task = HeldTask(Delivery(message, number: index + 1), from: queue, at: .now)
+      worker.tasks.add(task)
+      worker.tasks.move(task, to: .running)
       _ = worker.settler.finishAttempt(
-        AttemptResult(of: job, runResult: .exited(0), output: [1], batchOutput: shared), isProbe: false)
-      return job
+        AttemptResult(of: task, runResult: .exited(0), output: [1], batchOutput: shared), isProbe: false)
+      return task
     }
   }
 
@@ -136,17 +136,17 @@ import Testing
     defer { broker.stop() }
     let worker = WorkerFixture(at: broker.address) { $0.outputRouting.nextQueue = "next" }
     let settler = worker.settler
-    let job = endBatch(worker, ids: ["1"])[0]
+    let task = endBatch(worker, ids: ["1"])[0]
     try waitUntil("the output is sent") {
       settler.advancePublishes()
-      return job.currentPublish?.sentAt != .never
+      return task.currentPublish?.sentAt != .never
     }
     worker.tasks.orphanTasks(of: worker.queues[0])
-    #expect(job.state == .publishing)
+    #expect(task.state == .publishing)
     isLost.signal()
     try waitUntil("the broker has declined it") {
       settler.advancePublishes()
-      return job.state == .awaitingRedelivery
+      return task.state == .awaitingRedelivery
     }
     let count = sent.withLock { $0 }
     #expect(count == 1)
@@ -155,9 +155,9 @@ import Testing
   @Test func `a cancelled task is parked when it has failed, whatever else happens to failed tasks`() {
     for action in [RetryPolicy.Action.drop, .retry, .requeue] {
       let planner = WorkerFixture { $0.retryPolicy.failureAction = action }.settler.planner
-      let job = job()
-      job.cancellers.append(("caller", .localDefault))
-      let result = AttemptResult(of: job, runResult: .exited(1))
+      let task = makeTask()
+      task.cancellers.append(("caller", .localDefault))
+      let result = AttemptResult(of: task, runResult: .exited(1))
       #expect(planner.verdict(on: result, isProbe: false, at: .now).decision == .park)
     }
   }
@@ -215,11 +215,11 @@ import Testing
         message.properties.headers = message.properties.headers ?? FieldTable()
         message.properties.headers?["x-delivery-count"] = .int64(Int64(returns))
       }
-      let job = deliver(message, returns > 0)
-      defer { job.result = nil }
-      let mayKill = suspects.screen(job, runningCount: 0) == .mayBePoison
-      let starts = mayKill ? suspects.recordStart(of: job.history, runningCount: 0) : nil
-      var plan = planner.planRun(of: job, recording: starts)
+      let task = deliver(message, returns > 0)
+      defer { task.result = nil }
+      let mayKill = suspects.screen(task, runningCount: 0) == .mayBePoison
+      let starts = mayKill ? suspects.recordStart(of: task.history, runningCount: 0) : nil
+      var plan = planner.planRun(of: task, recording: starts)
       while true {
         plans.append(plan)
         switch plan {
@@ -230,16 +230,16 @@ import Testing
             deaths += 1
             return copies.insert((message, returns + 1), at: 0)
           }
-          plan = end(job, isHit(trouble / 4) ? .interrupted : .exited(habit == .fails ? 1 : 0))
-        case .endWithoutRun(let outcome): plan = end(job, outcome)
+          plan = end(task, isHit(trouble / 4) ? .interrupted : .exited(habit == .fails ? 1 : 0))
+        case .endWithoutRun(let outcome): plan = end(task, outcome)
         case .settle(.ack, _): return
         case .settle, .hold: return copies.insert((message, returns + 1), at: 0)
         case .publish(let destination, let then, let refused, let late):
-          job.plan = plan
+          task.plan = plan
           let isConfirmed = !isHit(trouble)
           // An unconfirmed copy may arrive nevertheless.
           if isConfirmed || Bool.random(using: &random) {
-            let copy = TaskPublish(for: job, to: destination, options: options, at: .now).message
+            let copy = TaskPublish(for: task, to: destination, options: options, at: .now).message
             if destination == .failedQueue { parked += 1 } else { copies.append((copy, 0)) }
           }
           plan = isConfirmed ? then : Bool.random(using: &random) ? refused : late ?? .hold
@@ -247,12 +247,12 @@ import Testing
       }
     }
 
-    private mutating func end(_ job: HeldTask, _ outcome: RunResult) -> Plan {
-      job.beginAttempt(number: runs, attempt: options.retryPolicy.attempt(of: job.delivery), at: .now)
-      let result = AttemptResult(of: job, runResult: outcome)
+    private mutating func end(_ task: HeldTask, _ outcome: RunResult) -> Plan {
+      task.beginAttempt(number: runs, attempt: options.retryPolicy.attempt(of: task.delivery), at: .now)
+      let result = AttemptResult(of: task, runResult: outcome)
       result.apply(planner.verdict(on: result, isProbe: false, at: .now))
       if result.decision == .ack { done += 1 }
-      job.result = result
+      task.result = result
       return planner.plan(after: result, on: nil)
     }
   }
@@ -263,7 +263,7 @@ import Testing
       var steps = 0
       while !life.copies.isEmpty, steps < 300 {
         if steps == 50 { life.trouble = 0 }
-        life.step { job($0, isRedelivered: $1) }
+        life.step { makeTask($0, isRedelivered: $1) }
         steps += 1
         if life.copies.isEmpty, life.done + life.parked == 0 { break }
       }

@@ -19,8 +19,9 @@ import Testing
   }
 
   private func retain(_ delivery: Delivery, outputSize: Int = 0, in results: inout RetainedResults) {
-    let job = HeldTask(delivery, from: TaskQueue("q"), at: .now)
-    let result = AttemptResult(of: job, runResult: .exited(0), output: Array(repeating: 0, count: outputSize))
+    let task = HeldTask(delivery, from: TaskQueue("q"), at: .now)
+    let result = AttemptResult(
+      of: task, runResult: .exited(0), output: Array(repeating: 0, count: outputSize))
     let retained = RetainedResult(result, plan: .settle(.ack, as: .done))
     results.insert(.result(retained), for: delivery, from: "q")
   }
@@ -62,10 +63,10 @@ import Testing
     let ids = ["a", "b", "c", "d"]
     let shared = BatchOutput(taskCount: ids.count)
     for id in ids {
-      let job = HeldTask(delivery(id), from: TaskQueue("q"), at: .now)
+      let task = HeldTask(delivery(id), from: TaskQueue("q"), at: .now)
       let result = AttemptResult(
-        of: job, runResult: .exited(0), output: Array(repeating: 0, count: 100), batchOutput: shared)
-      results.insert(.result(RetainedResult(result, plan: .hold)), for: job.delivery, from: "q")
+        of: task, runResult: .exited(0), output: Array(repeating: 0, count: 100), batchOutput: shared)
+      results.insert(.result(RetainedResult(result, plan: .hold)), for: task.delivery, from: "q")
     }
     expect(ids.filter { takes(delivery($0), &results) }, equals: ids)
   }

@@ -7,7 +7,7 @@ import Testing
 @testable import WorkQueue
 
 /// Tests several processes that use the same spool.
-@Suite(.alone) struct SpoolMeetingTests {
+@Suite(.alone) struct SpoolConcurrencyTests {
   private let scratch: Scratch
   private var directory: String { "\(scratch.path)/spool" }
 

@@ -5,8 +5,8 @@ import Testing
 
 /// Commands that do what their authors mean, which a worker must neither refuse nor warn about.
 ///
-/// Before you add a refusal or a warning, add the right commands that resemble its mistake.
-@Suite(.units) struct RightCommandTests {
+/// Before you add a refusal or a warning, add the correct commands that resemble its mistake.
+@Suite(.units) struct AcceptedCommandTests {
   private static let fromRecipes: [String] = [
     "-I -- convert {} -resize 800x small/{/}",
     "-I -- gzip {}",
@@ -80,7 +80,7 @@ import Testing
   ]
 
   @Test(arguments: fromRecipes + withOptionsLikeThoseForCode + withBracesOfTheirOwn + scripts)
-  func `a right command is accepted in silence`(line: String) throws {
+  func `a correct command is accepted without a warning`(line: String) throws {
     let words = ShellLexer.tokens(of: Array(line.utf8)).compactMap { token -> String? in
       if case .word(let word) = token { word.text } else { nil }
     }
