@@ -12,7 +12,8 @@ import Testing
   /// over.
   @Test func `a wait ends at its deadline although a signal has ended requests`() throws {
     // A FIFO that is open in both directions becomes readable as soon as it is written to, like an eventfd(2).
-    let path = NSTemporaryDirectory() + "workq-interruption-\(UUID().uuidString)"
+    let scratch = try ScratchDirectory()
+    let path = "\(scratch.path)/file"
     try #require(mkfifo(path, 0o600) == 0)
     let request = open(path, O_RDWR)
     unlink(path)

@@ -9,7 +9,7 @@ import Testing
 final class Flood {
   let program: RunningProgram
   private let proxy: FaultProxy
-  private let directory: URL
+  private let directory: ScratchDirectory
   /// The number of connections that the program needs.
   private let connections: Int
 
@@ -26,8 +26,7 @@ final class Flood {
   init(_ arguments: [String], connections: Int, input generator: String = "</dev/null") throws {
     self.connections = connections
     proxy = try FaultProxy(to: .shared)
-    directory = FileManager.default.temporaryDirectory.appending(path: "workq-flood-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+    directory = try ScratchDirectory()
     let broker = Broker.shared.with(url: proxy.url(of: .shared))
     // The option goes directly after the subcommand, because everything after "--" is the command.
     let workq = Program.workq([arguments[0], "--heartbeat", "1s"] + arguments.dropFirst()).at(broker)
@@ -46,7 +45,6 @@ final class Flood {
   deinit {
     program.signal(SIGKILL)
     proxy.stop()
-    try? FileManager.default.removeItem(at: directory)
   }
 
   /// Returns a command line that runs an endless writer at low priority, so that the broker gets processor time.
@@ -143,7 +141,7 @@ final class Flood {
   var events: String { text("events") }
 
   private func text(_ name: String) -> String {
-    let data = try? Data(contentsOf: directory.appending(path: name))
+    let data = try? Data(contentsOf: directory.url.appending(path: name))
     return data.map { String(decoding: $0, as: UTF8.self) } ?? ""
   }
 

@@ -133,10 +133,10 @@ struct FloodTests {
     let publisher = try publisher()
     defer { publisher.program.signal(SIGKILL) }
     try waitUntil("tasks are waiting") { try exists(queue) && waiting(in: queue) > 10_000 }
-    let mark = FileManager.default.temporaryDirectory.appending(path: queue)
-    defer { try? FileManager.default.removeItem(at: mark) }
+    let scratch = try ScratchDirectory()
+    let mark = "\(scratch.path)/mark"
     let script = """
-      mkdir '\(mark.path)' 2>/dev/null && exec sleep 600
+      mkdir '\(mark)' 2>/dev/null && exec sleep 600
       while read -r x; do echo \(result); done >&3
       """
     let options = [

@@ -55,8 +55,8 @@ import Testing
   @Test(.enabled(if: geteuid() == 0, "only root may become a user without other processes"))
   func `the worker keeps a task while it cannot start a process, and runs it later`() throws {
     try publish(["a", "b"], to: queue)
-    let copy = FileManager.default.temporaryDirectory.appending(path: "workq-\(UUID().uuidString)").path
-    defer { try? FileManager.default.removeItem(atPath: copy) }
+    let scratch = try ScratchDirectory()
+    let copy = "\(scratch.path)/workq"
     // That user cannot access the original binary, so the shell copies it. If the test copied it, a program
     // that another test starts at the same time could have the copy open for writing.
     // The command is one of the two allowed processes, so the second task cannot start while the first reads.

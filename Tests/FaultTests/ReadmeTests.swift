@@ -13,9 +13,7 @@ import Testing
     let blocks = readme.matches(of: #/(?s)\n```sh\n(.*?)\n```/#).map { String($0.1) }
     try #require(blocks.count > 2)
     try #require(blocks[0].hasPrefix("make demo "))
-    let home = FileManager.default.temporaryDirectory.appending(path: "workq-readme-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: home) }
+    let home = try ScratchDirectory()
 
     // With this variable, the new broker takes no port from a broker that another test has stopped.
     let first = try Self.terminal(

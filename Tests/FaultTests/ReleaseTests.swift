@@ -31,10 +31,9 @@ import Testing
   }
 
   @Test func `make install puts all files below DESTDIR and PREFIX, and uninstall removes them`() throws {
-    let root = FileManager.default.temporaryDirectory.appending(path: "workq-install-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: root) }
+    let root = try ScratchDirectory()
     try FileManager.default.createDirectory(
-      at: root.appending(path: "opt"), withIntermediateDirectories: true)
+      at: root.url.appending(path: "opt"), withIntermediateDirectories: true)
     func make(_ target: String) throws {
       let arguments = ["-C", TestEnvironment.repository, target, "DESTDIR=\(root.path)", "PREFIX=/opt/w q"]
       let result = try Program("/usr/bin/make", arguments).run()
@@ -64,12 +63,11 @@ import Testing
   }
 
   @Test func `the archive contains the installed files and is reproducible`() throws {
-    let root = FileManager.default.temporaryDirectory.appending(path: "workq-archive-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: root) }
+    let root = try ScratchDirectory()
     let script = "\(TestEnvironment.repository)/packaging/build-archive"
     var archives: [Data] = []
     for directory in ["one", "two"] {
-      let packed = try Program(script, ["7.8.9", root.appending(path: directory).path]).run()
+      let packed = try Program(script, ["7.8.9", root.url.appending(path: directory).path]).run()
       try #require(packed.status == 0, "\(packed.error)")
       archives.append(try Data(contentsOf: URL(filePath: packed.outputLines[0])))
     }

@@ -7,8 +7,8 @@ import Testing
   /// The kernel can wait for a duration or until an absolute time, which could follow the wall clock.
   @Test func `the worker waits for durations only, never until a wall-clock time`() throws {
     let queue = freshQueue("clock")
-    let trace = FileManager.default.temporaryDirectory.appending(path: "workq-\(UUID().uuidString)").path
-    defer { try? FileManager.default.removeItem(atPath: trace) }
+    let scratch = try ScratchDirectory()
+    let trace = "\(scratch.path)/trace"
     let calls = "poll,ppoll,select,pselect6,epoll_wait,nanosleep,clock_nanosleep,futex,timer_create,"
     let strace = ["-f", "-q", "-o", trace, "-e", "trace=\(calls)timerfd_create,setitimer,clock_gettime"]
     try publish(["bad", "."], to: queue)

@@ -6,9 +6,7 @@ import Testing
 @Suite(.live) struct CronTests {
   @Test(arguments: Crontab.all)
   func `crontab jobs succeed and print nothing that cron would mail`(crontab: Crontab) throws {
-    let home = FileManager.default.temporaryDirectory.appending(path: "workq-cron-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: home) }
-    try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
+    let home = try ScratchDirectory()
     let host = try VirtualHost.take()
     #expect(crontab.jobs.contains { $0.contains(#/ publish .*--(spool|once-per)/#) })
     #expect(crontab.jobs.contains { $0.contains(#/ work .*--drain/#) })
@@ -22,7 +20,7 @@ import Testing
     }
     try host.giveBack()
     // The worker's command writes its task to a file.
-    let report = try String(contentsOf: home.appending(path: "report"), encoding: .utf8)
+    let report = try String(contentsOf: home.url.appending(path: "report"), encoding: .utf8)
     #expect(report.hasPrefix("sales"))
   }
 
@@ -30,11 +28,10 @@ import Testing
   func `a crontab's worker fails with a line for cron to mail if its task always fails`(crontab: Crontab)
     throws
   {
-    let home = FileManager.default.temporaryDirectory.appending(path: "workq-cron-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: home) }
+    let home = try ScratchDirectory()
     // The worker's command cannot write its report, because that is a directory.
     try FileManager.default.createDirectory(
-      at: home.appending(path: "report"), withIntermediateDirectories: true)
+      at: home.url.appending(path: "report"), withIntermediateDirectories: true)
     let host = try VirtualHost.take()
     let publish = try #require(crontab.jobs.first)
     try crontab.program(publish, home: home.path, broker: host.url).succeed()
@@ -48,15 +45,13 @@ import Testing
 
   @Test(arguments: Crontab.all)
   func `crontab jobs with --spool keep their tasks while the broker is unreachable`(crontab: Crontab) throws {
-    let home = FileManager.default.temporaryDirectory.appending(path: "workq-cron-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: home) }
-    try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
+    let home = try ScratchDirectory()
     let jobs = crontab.jobs.filter { $0.contains("--spool") }
     for job in jobs {
       let result = try crontab.program(job, home: home.path, broker: "amqp://127.0.0.1:1").run()
       #expect(result.status == 0, "\(job): \(result.error)")
     }
-    let state = home.appending(path: ".local/state/workq/spool").path
+    let state = home.url.appending(path: ".local/state/workq/spool").path
     let files = FileManager.default.enumerator(atPath: state)?.compactMap { $0 as? String } ?? []
     #expect(files.count { $0.hasSuffix(".tasks2") } == jobs.count, "\(files)")
   }

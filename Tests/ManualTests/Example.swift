@@ -110,12 +110,11 @@ extension Example {
   ///
   /// - Returns: the shell's result, and the output of each step.
   func run(at url: String) throws -> (Program.Result, outputs: [(stdout: [String], stderr: [String])]) {
-    let root = FileManager.default.temporaryDirectory.appending(path: "workq-example-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: root) }
-    let home = root.appending(path: "home")
+    let root = try ScratchDirectory()
+    let home = root.url.appending(path: "home")
     try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
-    try Data(script(in: root.path).utf8).write(to: root.appending(path: "script"))
-    var shell = Program("/bin/sh", ["-eu", root.appending(path: "script").path])
+    try Data(script(in: root.path).utf8).write(to: root.url.appending(path: "script"))
+    var shell = Program("/bin/sh", ["-eu", root.url.appending(path: "script").path])
     let tools = URL(filePath: TestEnvironment.binary).deletingLastPathComponent().path
     shell.environment = [
       "HOME": home.path, "PATH": "\(tools):/usr/local/bin:/usr/bin:/bin", "AMQP_URL": url,
@@ -123,7 +122,10 @@ extension Example {
     ]
     let result = try shell.run()
     let outputs = steps.indices.map { number in
-      (Self.lines(root.appending(path: "\(number).out")), Self.lines(root.appending(path: "\(number).err")))
+      (
+        Self.lines(root.url.appending(path: "\(number).out")),
+        Self.lines(root.url.appending(path: "\(number).err"))
+      )
     }
     return (result, outputs)
   }

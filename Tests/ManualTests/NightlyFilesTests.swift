@@ -4,17 +4,16 @@ import Testing
 
 /// Runs the recipes' crontab for a list of files through good and bad nights; cron mails whatever a job prints.
 @Suite(.live) final class NightlyFilesTests {
-  private let home = FileManager.default.temporaryDirectory.appending(path: "workq-cron-\(UUID().uuidString)")
+  private let home: ScratchDirectory
   private let crontab: Crontab
 
   init() throws {
+    home = try ScratchDirectory()
     crontab = try Crontab(#require(Example.shown(marked: "nightly").first))
     try FileManager.default.createDirectory(
-      at: home.appending(path: "inbox"), withIntermediateDirectories: true)
-    for name in ["mon.csv", "tue 2.csv"] { try Data().write(to: home.appending(path: "inbox/\(name)")) }
+      at: home.url.appending(path: "inbox"), withIntermediateDirectories: true)
+    for name in ["mon.csv", "tue 2.csv"] { try Data().write(to: home.url.appending(path: "inbox/\(name)")) }
   }
-
-  deinit { try? FileManager.default.removeItem(at: home) }
 
   /// Returns a virtual host with the queue, as an earlier worker would have left it.
   private func takeHost() throws -> VirtualHost {
@@ -78,7 +77,7 @@ import Testing
     let script = #"[ "${0##*/}" != "tue 2.csv" ] || exit 65; rm "$0""#
     let worker = try startWorker(at: host.url, count: 3, script: script)
     try expect(runNight(at: host.url, limit: "2m").status, equals: 1)
-    try Data().write(to: home.appending(path: "inbox/wed.csv"))
+    try Data().write(to: home.url.appending(path: "inbox/wed.csv"))
     let secondNight = try runNight(at: host.url, limit: "2m")
     #expect(secondNight.status == 0, "\(secondNight.error)")
     #expect(secondNight.error.contains("1 task of 'inbox' is parked"), "\(secondNight.error)")

@@ -42,9 +42,7 @@ import Testing
 
   /// Runs a command in the repository, with a `swift` that only prints this version.
   private static func run(_ command: [String], withSwift version: String) throws -> Program.Result {
-    let tools = FileManager.default.temporaryDirectory.appending(path: "workq-swift-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: tools, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: tools) }
+    let tools = try ScratchDirectory()
     // The shell writes the file. A child of another test could inherit a descriptor of this process, and cause ETXTBSY.
     let script = #"""
       printf '#!/bin/sh\necho "Swift version %s (swift-RELEASE)"\n' "$VERSION" >"$0/swift"

@@ -7,8 +7,7 @@ public final class FreezableDisk {
   /// Whether this process may mount and freeze such a file system.
   public static let isPossible: Bool = geteuid() == 0 && (try? FreezableDisk().freeze()) != nil
 
-  public let path: String = FileManager.default.temporaryDirectory
-    .appending(path: "workq-disk-\(UUID().uuidString)").path
+  public let path: String = ScratchDirectory.uniquePath(prefix: "workq-disk")
 
   public init() throws {
     try run(

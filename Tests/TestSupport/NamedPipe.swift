@@ -6,7 +6,7 @@ public final class NamedPipe {
   private let file: FileHandle
 
   public init() throws {
-    path = FileManager.default.temporaryDirectory.appending(path: "workq-pipe-\(UUID().uuidString)").path
+    path = ScratchDirectory.uniquePath(prefix: "workq-pipe")
     guard mkfifo(path, 0o600) == 0 else { throw POSIXError(.EIO) }
     // The pipe is opened for reading and writing, because open(2) would otherwise wait for a reader.
     file = FileHandle(fileDescriptor: open(path, O_RDWR | O_CLOEXEC), closeOnDealloc: true)

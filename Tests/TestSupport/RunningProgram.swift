@@ -6,7 +6,7 @@ import Foundation
 /// thread, so that a child of a Dispatch thread would not receive SIGINT, SIGTERM or SIGHUP.
 public final class RunningProgram {
   public let pid: Int32
-  private let directory: URL
+  private let directory: ScratchDirectory
   private let description: String
   private let keyboard: FileHandle?
   private var hasSignal = false
@@ -15,11 +15,10 @@ public final class RunningProgram {
 
   init(_ program: Program, input: [UInt8]?) throws {
     description = ([program.path] + program.arguments).joined(separator: " ")
-    directory = FileManager.default.temporaryDirectory.appending(path: "workq-test-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+    directory = try ScratchDirectory()
     var spawn = Spawn()
     if let input {
-      let path = directory.appending(path: "input")
+      let path = directory.url.appending(path: "input")
       try Data(input).write(to: path)
       spawn.open(path.path, O_RDONLY, as: STDIN_FILENO)
       keyboard = nil
@@ -33,14 +32,13 @@ public final class RunningProgram {
       spawn.open("/dev/null", O_RDONLY, as: STDIN_FILENO)
       keyboard = nil
     }
-    spawn.open(directory.appending(path: "output").path, O_WRONLY | O_CREAT, as: STDOUT_FILENO)
-    spawn.open(directory.appending(path: "error").path, O_WRONLY | O_CREAT, as: STDERR_FILENO)
+    spawn.open(directory.url.appending(path: "output").path, O_WRONLY | O_CREAT, as: STDOUT_FILENO)
+    spawn.open(directory.url.appending(path: "error").path, O_WRONLY | O_CREAT, as: STDERR_FILENO)
     pid = try spawn.run(program)
   }
 
   deinit {
     kill()
-    try? FileManager.default.removeItem(at: directory)
   }
 
   public var isRunning: Bool {
@@ -137,6 +135,6 @@ public final class RunningProgram {
   }
 
   private func bytes(_ name: String) -> [UInt8] {
-    (try? Data(contentsOf: directory.appending(path: name))).map { Array($0) } ?? []
+    (try? Data(contentsOf: directory.url.appending(path: name))).map { Array($0) } ?? []
   }
 }

@@ -10,8 +10,7 @@ public final class SmallDisk {
   public let path: String
 
   public convenience init() throws {
-    let directory = FileManager.default.temporaryDirectory
-    try self.init(at: directory.appending(path: "workq-disk-\(UUID().uuidString)").path)
+    try self.init(at: ScratchDirectory.uniquePath(prefix: "workq-disk"))
   }
 
   public init(at path: String) throws {

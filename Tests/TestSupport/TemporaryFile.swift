@@ -21,7 +21,7 @@ public final class TemporaryFile {
   }
 
   private static var freshURL: URL {
-    FileManager.default.temporaryDirectory.appending(path: "workq-test-\(UUID().uuidString)")
+    URL(filePath: ScratchDirectory.uniquePath(prefix: "workq-test"))
   }
 
   deinit {

@@ -2,14 +2,13 @@ import Foundation
 
 /// A terminal whose screen a test can read, provided by a private tmux(1) server that is killed in `deinit`.
 public final class Tmux {
-  private let directory: URL
+  private let directory: ScratchDirectory
   /// Whether Ctrl-C has been pressed before.
   private var isStopping = false
 
   /// Starts `sh`, with the broker's URL and the path of the program under test ($WORKQ) in the environment.
   public init(columns: Int, rows: Int, at broker: Broker = .shared) throws {
-    directory = FileManager.default.temporaryDirectory.appending(path: "workq-tmux-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+    directory = try ScratchDirectory(prefix: "workq-tmux")
     let variables = ["AMQP_URL=\(broker.url)", "WORKQ=\(TestEnvironment.binary)", "NO_COLOR=1"]
     try run(
       ["-f", "/dev/null", "new-session", "-d", "-x", "\(columns)", "-y", "\(rows)"]
@@ -21,7 +20,6 @@ public final class Tmux {
   deinit {
     // The server may already have exited.
     _ = try? Program("/usr/bin/tmux", ["-S", socket, "kill-server"]).run()
-    try? FileManager.default.removeItem(at: directory)
   }
 
   public func type(_ line: String) throws { try send(line + "\n") }
@@ -68,7 +66,7 @@ public final class Tmux {
     try waitFor("the prompt") { $0.split(separator: "\n").last == "ready$" }
   }
 
-  private var socket: String { directory.appending(path: "socket").path }
+  private var socket: String { directory.url.appending(path: "socket").path }
 
   @discardableResult
   private func run(_ arguments: [String]) throws -> String {

@@ -64,19 +64,15 @@ import Testing
   }
 
   /// The directory of this test's certificates.
-  private let directory = NSTemporaryDirectory() + "workq-tls-\(UUID().uuidString)"
+  private let directory: ScratchDirectory
 
   init() throws {
+    directory = try ScratchDirectory()
     // The server lets OpenSSL write to its socket, which raises SIGPIPE if the client has closed it.
     signal(SIGPIPE, SIG_IGN)
-    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
-    let result = try Program("\(TestEnvironment.repository)/Tests/TestSupport/certificates", [directory])
+    let result = try Program("\(TestEnvironment.repository)/Tests/TestSupport/certificates", [directory.path])
       .run()
     try #require(result.status == 0, "\(result.error)")
-  }
-
-  deinit {
-    try? FileManager.default.removeItem(atPath: directory)
   }
 
   /// Returns two connected sockets, of which the client's (`ours`) is non-blocking.
@@ -93,11 +89,11 @@ import Testing
     _ server: inout Server?, buffer: Int32? = nil, _ body: @escaping @Sendable (Server) -> Void
   ) throws -> Transport {
     let (ours, theirs) = try sockets(buffer: buffer)
-    let peer = Server(theirs, certificates: directory)
+    let peer = Server(theirs, certificates: directory.path)
     peer.serve(body)
     server = peer
     var settings = Address.TLSSettings()
-    settings.caFile = FilePath("\(directory)/ca.pem")
+    settings.caFile = FilePath("\(directory.path)/ca.pem")
     let tls = try TLSSession(for: Address(), settings: settings)
     try tls.beginHandshake(on: ours)
     while try !tls.continueHandshake(by: .after(.seconds(60))) {

@@ -73,10 +73,9 @@ import Testing
   }
 
   @Test func `a path after an option is an interpreter only if it can be executed`() throws {
-    let directory = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString)
-    defer { try? FileManager.default.removeItem(at: directory) }
-    let node = directory.appending(path: "node").path
-    let nodejs = directory.appending(path: "nodejs").path
+    let directory = try ScratchDirectory()
+    let node = directory.url.appending(path: "node").path
+    let nodejs = directory.url.appending(path: "nodejs").path
     try FileManager.default.createDirectory(atPath: nodejs, withIntermediateDirectories: true)
     try FileManager.default.createSymbolicLink(atPath: node, withDestinationPath: "/bin/true")
     #expect(throws: Failure.self) { try parse("wrapper -E \(node) -e {}") }

@@ -108,8 +108,8 @@ import Testing
     let queue = freshQueue()
     let home = cluster.nodes[0]
     let other = cluster.nodes[1]
-    let spool = FileManager.default.temporaryDirectory.appending(path: "workq-home-\(UUID().uuidString)").path
-    defer { try? FileManager.default.removeItem(atPath: spool) }
+    let scratch = try ScratchDirectory()
+    let spool = "\(scratch.path)/spool"
     try expect(Program.workq("declare", queue).at(home).run().status, equals: 0)
     let worker = try Program.workq("work", "-q", queue, "--count", "4", "--", "cat").at(other).start()
     try waitUntil("the worker consumes") { try consumers(of: queue, at: other) == 1 }

@@ -78,27 +78,26 @@ private final class OrdinaryDay {
   private let broker: Broker
   private let usesRegistry: Bool
   private let queue = OrdinaryDay.queue
-  private let directory = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString).path
+  private let directory: ScratchDirectory
   private var usedSubcommands: Set<String> = []
 
   init(at broker: Broker, usesRegistry: Bool = true) throws {
+    directory = try ScratchDirectory()
     self.broker = broker
     self.usesRegistry = usesRegistry
-    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
   }
-
-  deinit { try? FileManager.default.removeItem(atPath: directory) }
 
   func run() throws {
     try publishAndInspect()
     let workers = try (1...2).map { _ in
-      try workq(["work", queue] + Self.retryDelay + ["--", "sh", "-c", Self.taskScript, directory]).start()
+      try workq(["work", queue] + Self.retryDelay + ["--", "sh", "-c", Self.taskScript, directory.path])
+        .start()
     }
     try waitUntil("both workers consume") { try consumers(of: queue, at: broker) == 2 }
     try waitForTasks()
     try cancelAndRepair()
     for worker in workers { try stop(worker) }
-    let done = try String(contentsOfFile: "\(directory)/done", encoding: .utf8).split(separator: "\n")
+    let done = try String(contentsOfFile: "\(directory.path)/done", encoding: .utf8).split(separator: "\n")
     #expect(done.sorted() == ["awaited", "broken", "delayed", "endless", "flaky", "once", "plain"])
     try call()
     try moveAndPurge()
@@ -129,11 +128,11 @@ private final class OrdinaryDay {
 
   private func cancelAndRepair() throws {
     try succeed(["publish", "-q", queue, "--message-id", "endless-task", "endless"])
-    try waitUntil("the task runs") { FileManager.default.fileExists(atPath: "\(directory)/started") }
+    try waitUntil("the task runs") { FileManager.default.fileExists(atPath: "\(directory.path)/started") }
     let running = try succeed(["ps", queue, "--json"])
     #expect(running.contains("endless-task"), "\(running)")
     try succeed(["cancel", queue, "endless-task"])
-    try succeed(["pause", queue, "--", "touch", "\(directory)/fixed"])
+    try succeed(["pause", queue, "--", "touch", "\(directory.path)/fixed"])
     try expect(succeed(["retry", queue]), equals: "\(queue).failed -> \(queue): 2 moved\n")
     try succeed(["wait", queue] + Self.retryDelay)
   }

@@ -6,11 +6,12 @@ import Testing
 @Suite(.live) final class UnavailableTests {
   private let vhost = "test-\(UUID().uuidString.prefix(8))"
   private let user = "user-\(UUID().uuidString.prefix(8))"
-  private let directory = FileManager.default.temporaryDirectory
-    .appending(path: "workq-unavailable-\(UUID().uuidString)").path
+  private let scratch: ScratchDirectory
+  private var directory: String { "\(scratch.path)/spool" }
   private let queue = freshQueue("unavailable")
 
   init() throws {
+    scratch = try ScratchDirectory()
     try Broker.shared.addVirtualHost(vhost)
     try Broker.shared.addUser(user, password: "secret")
     try Broker.shared.setPermissions(of: user, in: vhost)
@@ -20,7 +21,6 @@ import Testing
   deinit {
     try? Broker.shared.deleteVirtualHost(vhost)
     try? Broker.shared.deleteUser(user)
-    try? FileManager.default.removeItem(atPath: directory)
   }
 
   /// The shared broker, in this test's virtual host.

@@ -30,8 +30,8 @@ import Testing
   func `keeps the connection while the reader of the command's stderr is blocked`(mode: String) throws {
     let queue = freshQueue()
     try publish(["a"], to: queue)
-    let gate = FileManager.default.temporaryDirectory.appending(path: "workq-gate-\(UUID().uuidString)").path
-    defer { try? FileManager.default.removeItem(atPath: gate) }
+    let scratch = try ScratchDirectory()
+    let gate = "\(scratch.path)/gate"
     let script = "yes xxxxxxxxx | head -c 1000000 >&2; exit 3"
     let options = ["--count", "1", "--on-failure", "park", "--heartbeat", Self.heartbeat, "--output", mode]
     let work = worker(queue, options, script: script)

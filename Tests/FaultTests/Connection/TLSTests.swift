@@ -73,8 +73,8 @@ import Testing
   }
 
   @Test func `reads certificate and key files whose names are not UTF-8`() throws {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-\(UUID().uuidString)").path
-    defer { try? FileManager.default.removeItem(atPath: directory) }
+    let scratch = try ScratchDirectory()
+    let directory = "\(scratch.path)/files"
     let script = #"""
       mkdir "$2" && name=$2/$(printf 'caf\351') && cp "$3" "$name.ca" && cp "$4" "$name.pem" && cp "$5" "$name.key" &&
         "$0" publish -q "$1" -u "$6" --cacert "$name.ca" --cert "$name.pem" --key "$name.key" x &&

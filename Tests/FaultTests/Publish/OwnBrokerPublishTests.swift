@@ -110,8 +110,8 @@ import Testing
   }
 
   @Test func `publish --spool stores tasks during an alarm, and sends none of them twice`() throws {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-\(queue)").path
-    defer { try? FileManager.default.removeItem(atPath: directory) }
+    let scratch = try ScratchDirectory()
+    let directory = "\(scratch.path)/spool"
     try broker.raise(.memory)
     defer { try? broker.clear(.memory) }
     let options = ["-l", "--spool=\(directory)", "--confirm-timeout", "1s"]
@@ -124,8 +124,8 @@ import Testing
   }
 
   @Test func `publish --spool sends none of the stored tasks during an alarm`() throws {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-\(queue)").path
-    defer { try? FileManager.default.removeItem(atPath: directory) }
+    let scratch = try ScratchDirectory()
+    let directory = "\(scratch.path)/spool"
     let lines = Array((1...100).map { "\($0)\n" }.joined().utf8)
     let store = Program.workq(
       "publish", "-q", queue, "-l", "--spool=\(directory)", "-u", "amqp://127.0.0.1:1")
@@ -191,8 +191,8 @@ import Testing
   @Test(.long, .everyVersion, arguments: TestEnvironment.runsOnlyVersionTests ? [true] : [true, false])
   func `no confirmed line is lost when the broker is killed`(retries: Bool) throws {
     let count = 8000
-    let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
-    defer { try? FileManager.default.removeItem(atPath: failed) }
+    let scratch = try ScratchDirectory()
+    let failed = "\(scratch.path)/failed"
     try broker.writeDefinitions()
     // The last line is written only after the kill, so that even a fast broker cannot confirm all lines before it.
     let last = try NamedPipe()

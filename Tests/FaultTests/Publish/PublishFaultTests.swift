@@ -97,8 +97,8 @@ import Testing
   @Test(.long) func `publish exits with 3 and saves records that a lost connection has not confirmed`() throws
   {
     let count = 10_000
-    let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
-    defer { try? FileManager.default.removeItem(atPath: failed) }
+    let scratch = try ScratchDirectory()
+    let failed = "\(scratch.path)/failed"
     // At this rate, publishing all records takes several seconds.
     proxy.set(.limited(500_000))
     let publish = try Program.workq("publish", "-l", "--print-id", "--failed-to", failed, "-q", queue)

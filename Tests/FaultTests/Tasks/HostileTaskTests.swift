@@ -42,7 +42,8 @@ import Testing
   }
 
   @Test func `--argument passes the body as one unchanged argument and executes nothing`() throws {
-    let file = FileManager.default.temporaryDirectory.appending(path: "workq-\(queue)").path
+    let scratch = try ScratchDirectory()
+    let file = "\(scratch.path)/file"
     let bodies = [
       "$(touch \"$PWNED\")", "`touch \"$PWNED\"`", "; touch \"$PWNED\" #", "| touch \"$PWNED\"", "--version",
       "-rf", "--", "'\"\\ \t", "a\nb", "%s%n", "*", "~", "é\u{202e}", "",
@@ -58,7 +59,8 @@ import Testing
   }
 
   @Test func `--shell executes the body but no header and no type`() throws {
-    let file = FileManager.default.temporaryDirectory.appending(path: "workq-\(queue)").path
+    let scratch = try ScratchDirectory()
+    let file = "\(scratch.path)/file"
     let evil = "; touch '\(file)'; $(touch '\(file)')"
     try put("printf '%s' \"$WORKQ_HEADER_X$WORKQ_TYPE\"", ["headers": ["x": evil], "type": evil])
     let result = try Program.workq("work", "-q", queue, "--drain", "--shell").run()

@@ -37,9 +37,11 @@ import Testing
     try publish(["a", "b", "c"], to: queue)
     let script = "read x; read y; \(lines); sleep 600"
     let good = "while read x; do echo 0 >&3; done"
+    let scratch = try ScratchDirectory()
+    let mark = "\(scratch.path)/mark"
     let result = try run(
-      ["-v", "--window", "3"], script: "mkdir '/tmp/\(queue)' 2>/dev/null && { \(script); }; \(good)")
-    try FileManager.default.removeItem(atPath: "/tmp/\(queue)")
+      ["-v", "--window", "3"], script: "mkdir '\(mark)' 2>/dev/null && { \(script); }; \(good)")
+    try #require(FileManager.default.fileExists(atPath: mark))
     #expect(result.status == 1)
     #expect(result.error.contains("[1] a: done"), "\(result.error)")
     #expect(

@@ -8,19 +8,18 @@ final class LongTaskFleet {
 
   let queue = freshQueue("fleet")
   private let broker: Broker
-  private let directory = FileManager.default.temporaryDirectory.appending(path: "workq-\(UUID().uuidString)")
-    .path
+  private let directory: ScratchDirectory
   private var workers: [RunningProgram] = []
 
   /// Starts the workers, each with one of the URLs, and returns when the tasks are old enough for workers to expect claims.
   init(type: String, at broker: Broker, urls: [String]) throws {
+    directory = try ScratchDirectory()
     self.broker = broker
-    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     try Program.workq("declare", "--type", type, queue).at(broker).succeed()
     try publish((1...Self.taskCount).map { "task\($0)" }, to: queue, at: broker)
     let script = """
-      read task; echo $task >>'\(directory)/starts'
-      while [ -d '\(directory)' ] && [ ! -e '\(directory)/end' ]; do sleep 1; done
+      read task; echo $task >>'\(directory.path)/starts'
+      while [ -d '\(directory.path)' ] && [ ! -e '\(directory.path)/end' ]; do sleep 1; done
       """
     for (number, jobs) in [4, 4, 3, 2, 2, 1].enumerated() {
       let options = ["--json", "-j", "\(jobs)", "-u", urls[number % urls.count]]
@@ -34,11 +33,9 @@ final class LongTaskFleet {
     }
   }
 
-  deinit { try? FileManager.default.removeItem(atPath: directory) }
-
   /// The bodies of the tasks, once for each start.
   var starts: [Substring] {
-    (try? String(contentsOfFile: "\(directory)/starts", encoding: .utf8))?.split(separator: "\n") ?? []
+    (try? String(contentsOfFile: "\(directory.path)/starts", encoding: .utf8))?.split(separator: "\n") ?? []
   }
 
   /// Waits until the delivery of each task is with its claimant or a keeper again, and checks that none has started twice.
@@ -56,7 +53,7 @@ final class LongTaskFleet {
 
   /// Ends the tasks, and checks that each was started once, has counted as done, and has left its queue.
   func finish() throws {
-    try #require(FileManager.default.createFile(atPath: "\(directory)/end", contents: nil))
+    try #require(FileManager.default.createFile(atPath: "\(directory.path)/end", contents: nil))
     try Program.workq("wait", queue, "--force", "--timeout", "5m").at(broker).succeed()
     for worker in workers { worker.signal(SIGTERM) }
     let results = try workers.map { try $0.end() }

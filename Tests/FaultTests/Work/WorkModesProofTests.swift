@@ -9,17 +9,16 @@ import Testing
   private static let count = Fuzz.count(500)
   private static let faultCount = Fuzz.count(100)
 
-  /// The files that the commands write to, removed in `deinit`.
+  /// The files that the commands write to.
   private final class Records {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-modes-\(UUID().uuidString)")
+    private let directory: ScratchDirectory
 
     init() throws {
-      try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+      directory = try ScratchDirectory()
     }
-    deinit { try? FileManager.default.removeItem(at: directory) }
 
-    var done: String { directory.appending(path: "done").path }
-    var processes: String { directory.appending(path: "processes").path }
+    var done: String { directory.url.appending(path: "done").path }
+    var processes: String { directory.url.appending(path: "processes").path }
 
     func lines(_ path: String) -> [Substring] {
       (try? String(contentsOfFile: path, encoding: .utf8))?.split(separator: "\n") ?? []

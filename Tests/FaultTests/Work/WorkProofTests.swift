@@ -13,16 +13,15 @@ import Testing
 @Suite(.live, .long) struct WorkProofTests {
   private static let count = 1000
 
-  /// The files that the commands write to, removed in `deinit`.
+  /// The files that the commands write to.
   private final class Records {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-proof-\(UUID().uuidString)")
+    private let directory: ScratchDirectory
 
     init() throws {
-      try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
+      directory = try ScratchDirectory()
     }
-    deinit { try? FileManager.default.removeItem(at: directory) }
 
-    var path: String { directory.appending(path: "done").path }
+    var path: String { directory.url.appending(path: "done").path }
 
     /// The completed tasks, one per line; short appends of several processes do not mix.
     var done: [String] {

@@ -131,11 +131,9 @@ import Testing
     let next = freshQueue()
     try publish(["1", "2"], to: queue)
     let disk = try SmallDisk()
-    let meeting = FileManager.default.temporaryDirectory.appending(path: queue).path
-    try FileManager.default.createDirectory(atPath: meeting, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(atPath: meeting) }
+    let meeting = try ScratchDirectory()
     let script = """
-      read -r n; cd '\(meeting)'; [ $n = 1 ] || until [ -e 1 ]; do sleep 0.05; done
+      read -r n; cd '\(meeting.path)'; [ $n = 1 ] || until [ -e 1 ]; do sleep 0.05; done
       head -c 170000 /dev/zero; : >$n; until [ -e 2 ]; do sleep 0.05; done
       """
     var worker = worker(

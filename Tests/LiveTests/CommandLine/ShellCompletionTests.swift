@@ -25,13 +25,13 @@ import Testing
 
   /// A shell on a terminal with the installed completions.
   private struct Session {
-    private let root = FileManager.default.temporaryDirectory.appending(
-      path: "workq-tab-\(UUID().uuidString)")
+    private let root: ScratchDirectory
     private let terminal: Tmux
 
     init(_ shell: Shell, at broker: Broker = .shared) throws {
+      root = try ScratchDirectory()
       let prefix = "\(root.path)/usr"
-      let home = root.appending(path: "home")
+      let home = root.url.appending(path: "home")
       try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
       try Data().write(to: home.appending(path: "tasks.txt"))
       try Program("/bin/cp", ["/bin/true", "\(home.path)/worker"]).succeed()
@@ -70,14 +70,11 @@ import Testing
       try terminal.press("C-c")
       try result.get()
     }
-
-    func end() { try? FileManager.default.removeItem(at: root) }
   }
 
   @Test(.slow, arguments: shells)
   func `completes subcommands, options, values, files and commands when Tab is pressed`(shell: Shell) throws {
     let session = try Session(shell)
-    defer { session.end() }
     try session.press("workq pu", shows: "publish", "purge")
     try session.press("workq publish --pri", shows: "--priority", "--print-id")
     try session.press("workq declare --type ", shows: "classic", "quorum", "stream")
@@ -109,7 +106,6 @@ import Testing
     try host.workq("declare", "links", "app:mail", "my queue", "ops@home", #"win\dir"#, "x$(echo${IFS}ran)")
       .succeed()
     let session = try Session(shell, at: host.broker)
-    defer { session.end() }
     let completions = [
       ("workq status li", "workq status links"), ("workq work --queue=li", "workq work --queue=links"),
       ("workq peek app:m", "workq peek app:mail"), ("workq status x", "IFS"),
@@ -162,7 +158,6 @@ import Testing
     let worker = try runTasks(ids: [":command words[$(echo)]", #"my id@a\b"#], in: queue, until: gate)
     defer { withExtendedLifetime((worker, gate)) {} }
     let session = try Session(shell)
-    defer { session.end() }
     try waitUntil("Tab completes the id") {
       (try? session.press(#"workq cancel \#(queue) my\ id@"#, shows: #" my\ id@a\\b"#, within: 5)) != nil
     }

@@ -338,8 +338,8 @@ import Testing
   // MARK: Files and messages
 
   @Test func `neither the spool nor a parked task contains the password`() throws {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-\(queue)").path
-    defer { try? FileManager.default.removeItem(atPath: directory) }
+    let scratch = try ScratchDirectory()
+    let directory = "\(scratch.path)/spool"
     var away = Program.workq("publish", "-v", "--spool=\(directory)", "-q", queue, "task")
     away.environment["WORKQ_URL"] = "amqp://keeper:hunter2@127.0.0.1:1"
     let kept = try away.run()

@@ -5,12 +5,10 @@ import Testing
 /// The file of `publish --failed-to`.
 @Suite(.live) final class FailedRecordTests {
   private let queue = freshQueue("failed-to")
-  private let file = FileManager.default.temporaryDirectory.appending(path: "failed-\(UUID().uuidString)")
-    .path
+  private let scratch: ScratchDirectory
+  private var file: String { "\(scratch.path)/failed" }
 
-  deinit {
-    try? FileManager.default.removeItem(atPath: file)
-  }
+  init() throws { scratch = try ScratchDirectory() }
 
   private var contents: String? { try? String(contentsOfFile: file, encoding: .utf8) }
 
@@ -21,7 +19,6 @@ import Testing
 
   @Test func `a link to another place stays when every record is published`() throws {
     try FileManager.default.createSymbolicLink(atPath: file, withDestinationPath: "\(file).there")
-    defer { try? FileManager.default.removeItem(atPath: "\(file).there") }
     try expect(publish([]).status, equals: 0)
     try expect(FileManager.default.destinationOfSymbolicLink(atPath: file), equals: "\(file).there")
   }
@@ -29,8 +26,7 @@ import Testing
   @Test func `publish accepts the file of --failed-to as input and sends the failed records`() throws {
     let queue = freshQueue()
     try Peer.declare(queue, #"{"x-max-length": 2, "x-overflow": "reject-publish"}"#)
-    let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
-    defer { try? FileManager.default.removeItem(atPath: failed) }
+    let failed = "\(scratch.path)/records"
     let records = ["one\n", "", "\u{1}two", "three", "four"]
     let first = try Program.workq("publish", "-0", "-q", queue, "--failed-to", failed)
       .run(input: Array(records.joined(separator: "\0").utf8))

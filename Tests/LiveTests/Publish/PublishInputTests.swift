@@ -134,8 +134,8 @@ import Testing
   }
 
   @Test func `publish reads and writes files whose names are not UTF-8`() throws {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-\(UUID().uuidString)").path
-    defer { try? FileManager.default.removeItem(atPath: directory) }
+    let scratch = try ScratchDirectory()
+    let directory = "\(scratch.path)/files"
     let queue = freshQueue()
     let script = #"""
       mkdir "$2" && cd "$2" && name=$(printf 'caf\351') && printf '{"body":"x"}\nbad\n' >"$name"
@@ -223,9 +223,8 @@ import Testing
   ) throws {
     let queue = freshQueue()
     let failed = try TemporaryFile("")
-    let spool = FileManager.default.temporaryDirectory.appending(path: "workq-spool-\(UUID().uuidString)")
-      .path
-    defer { try? FileManager.default.removeItem(atPath: spool) }
+    let scratch = try ScratchDirectory()
+    let spool = "\(scratch.path)/spool"
     let option = spools ? "\"--spool=$3\"" : ""
     let script = "\"$0\" publish -l --print-id --failed-to \"$2\" \(option) -q \"$1\" \(output)"
     let lines = (1...20_000).map { "\($0)\n" }.joined()

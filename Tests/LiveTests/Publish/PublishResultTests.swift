@@ -78,8 +78,8 @@ import Testing
     let queue = freshQueue()
     try broker.addUser(queue, password: "geheim", configure: "^$")
     let url = broker.url.replacing("guest:guest", with: "\(queue):geheim")
-    let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
-    defer { try? FileManager.default.removeItem(atPath: failed) }
+    let scratch = try ScratchDirectory()
+    let failed = "\(scratch.path)/failed"
     let publish = try Program.workq("publish", "-l", "-q", queue, "--failed-to", failed)
       .at(broker.with(url: url)).run(input: Array("a\nb\nc\n".utf8))
     #expect(publish.status == 77, "\(publish.error)")

@@ -72,9 +72,8 @@ import Testing
 
   @Test(arguments: ["--quiet", "--spool"])
   func `publish ends although its input goes on when stdout cannot be written`(option: String) throws {
-    let spool = FileManager.default.temporaryDirectory.appending(path: "workq-spool-\(UUID().uuidString)")
-      .path
-    defer { try? FileManager.default.removeItem(atPath: spool) }
+    let scratch = try ScratchDirectory()
+    let spool = "\(scratch.path)/spool"
     let publish = try publish(
       "--heartbeat", "0", "--print-id", option == "--spool" ? "--spool=\(spool)" : option,
       output: ">/dev/full")
@@ -134,14 +133,13 @@ import Testing
   }
 
   @Test func `publish keeps the lines it has read in the spool when it is stopped`() throws {
-    let scratch = FileManager.default.temporaryDirectory.appending(path: "workq-spool-\(UUID().uuidString)")
-      .path
-    defer { try? FileManager.default.removeItem(atPath: scratch) }
+    let scratch = try ScratchDirectory()
+    let spool = "\(scratch.path)/spool"
     let nowhere = Broker.shared.with(url: "amqp://guest:guest@127.0.0.1:9")
-    let publish = try publish("--spool=\(scratch)", at: nowhere)
+    let publish = try publish("--spool=\(spool)", at: nowhere)
     try pipe.write(lines(1...3))
     try waitUntil("the lines are in the spool") {
-      ((try? FileManager.default.contentsOfDirectory(atPath: scratch)) ?? []).contains {
+      ((try? FileManager.default.contentsOfDirectory(atPath: spool)) ?? []).contains {
         $0.hasSuffix(".tasks2")
       }
     }
@@ -149,7 +147,7 @@ import Testing
     let result = try publish.end()
     #expect(result.status == 128 + SIGTERM, "\(result.error)")
     #expect(result.error.contains("stopped by SIGTERM: 0 of 3 published, 3 spooled"), "\(result.error)")
-    try expect(Program.workq("publish", "--flush-spool", "--spool=\(scratch)").run().status, equals: 0)
+    try expect(Program.workq("publish", "--flush-spool", "--spool=\(spool)").run().status, equals: 0)
     try expect(drain(queue).map(\.text), equals: ["1", "2", "3"])
   }
 

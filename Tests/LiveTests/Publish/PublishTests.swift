@@ -143,12 +143,12 @@ import Testing
   /// The first round trip pipelines the protocol header, the login and the task, and the second closes the connection.
   @Test func `publish sends a task with one round trip to the broker, and ends with another`() throws {
     let queue = try emptyQueue()
-    let trace = FileManager.default.temporaryDirectory.appending(path: "trace-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: trace) }
-    let arguments = ["-o", trace.path, "-e", "trace=network", TestEnvironment.binary]
+    let scratch = try ScratchDirectory()
+    let trace = "\(scratch.path)/trace"
+    let arguments = ["-o", trace, "-e", "trace=network", TestEnvironment.binary]
     let strace = Program("/usr/bin/strace", arguments + ["publish", "-q", queue, "counted"])
     try #require(try strace.run().status == 0)
-    let lines = try String(contentsOf: trace, encoding: .utf8).split(separator: "\n")
+    let lines = try String(contentsOfFile: trace, encoding: .utf8).split(separator: "\n")
     // From the protocol header on, a receive that follows a send is a round trip.
     let start = try #require(lines.firstIndex { $0.contains("\"AMQP") })
     var waits = 0

@@ -30,8 +30,7 @@ final class StoryPlayer {
   /// The proxies through which the programs connect, by the programs' names.
   private let proxies: [String: FaultProxy]
   /// The directory in which the command creates a subdirectory for each run of a task.
-  private let directory = FileManager.default.temporaryDirectory.appending(
-    path: "workq-story-\(UUID().uuidString)")
+  private let directory: ScratchDirectory
   private let command: TemporaryFile
   private var runs: [Run] = []
   /// The file that exists while the story's time stands still, during which no new command begins its work.
@@ -42,6 +41,7 @@ final class StoryPlayer {
   private var steps: [Step] = []
 
   init(_ story: Story, at server: Broker) throws {
+    directory = try ScratchDirectory()
     let vhost = "story-\(UUID().uuidString.prefix(8))"
     self.story = story
     self.server = server
@@ -53,7 +53,6 @@ final class StoryPlayer {
       proxies[name] = try FaultProxy(to: server)
     }
     self.proxies = proxies
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
     try server.addVirtualHost(
       vhost, defaultQueueType: story.conditions.defaultsToQuorum ? "quorum" : "classic")
   }
@@ -63,7 +62,6 @@ final class StoryPlayer {
     runs = []
     for proxy in proxies.values { proxy.stop() }
     try? server.deleteVirtualHost(vhost)
-    try? FileManager.default.removeItem(at: directory)
     unlink(holdPath)
   }
 
@@ -213,7 +211,7 @@ final class StoryPlayer {
     // The directory "12.3" belongs to the third run of task 12.
     let names = try FileManager.default.contentsOfDirectory(atPath: directory.path)
     for run in names.sorted(by: { ($0.count, $0) < ($1.count, $1) }) {
-      let result = try? String(contentsOf: directory.appending(path: "\(run)/end"), encoding: .utf8)
+      let result = try? String(contentsOf: directory.url.appending(path: "\(run)/end"), encoding: .utf8)
       outcome.runs[Int(run.prefix { $0 != "." }) ?? -1, default: []].append(result ?? "interrupted")
     }
     for (queue, type) in try server.queueTypes(in: vhost) where type != "stream" {

@@ -6,13 +6,11 @@ import Testing
 @Suite(.live) final class SpooledPublishTests {
   static let nowhere = "amqp://guest:guest@127.0.0.1:9"
 
-  let directory = FileManager.default.temporaryDirectory
-    .appending(path: "workq-spool-\(UUID().uuidString)").path
+  private let scratch: ScratchDirectory
+  var directory: String { "\(scratch.path)/spool" }
   let queue = freshQueue("spool")
 
-  deinit {
-    try? FileManager.default.removeItem(atPath: directory)
-  }
+  init() throws { scratch = try ScratchDirectory() }
 
   func publish(_ arguments: [String], isAway: Bool = false) -> Program {
     var program = Program.workq(["publish", "-q", queue, "--spool=\(directory)"] + arguments)
@@ -298,8 +296,7 @@ import Testing
   func `publish exits with 73 when the broker is unreachable and the spool directory unusable`(
     directory: String
   ) throws {
-    let failed = FileManager.default.temporaryDirectory.appending(path: queue).path
-    defer { try? FileManager.default.removeItem(atPath: failed) }
+    let failed = "\(scratch.path)/failed"
     var program = Program.workq(
       "publish", "-l", "--spool=\(directory)", "--failed-to", failed, "-q", queue)
     program.environment["AMQP_URL"] = Self.nowhere

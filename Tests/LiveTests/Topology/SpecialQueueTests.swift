@@ -44,8 +44,8 @@ import Testing
         if os.path.exists(sys.argv[2]): break
       connection.process_data_events(time_limit=1)
       """
-    let done = "\(FileManager.default.temporaryDirectory.path)/\(queue)"
-    defer { try? FileManager.default.removeItem(atPath: done) }
+    let scratch = try ScratchDirectory()
+    let done = "\(scratch.path)/done"
     let client = try Program("/usr/bin/python3", ["-c", script, queue, done]).start()
     try waitUntil("the request has arrived") { client.output.contains("\n") }
     let address = client.output.trimmingCharacters(in: .newlines)

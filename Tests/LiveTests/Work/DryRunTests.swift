@@ -32,7 +32,8 @@ import Testing
   }
 
   @Test func `shows ten tasks, runs and creates nothing, and leaves the tasks in their order`() throws {
-    let path = FileManager.default.temporaryDirectory.appending(path: queue).path
+    let scratch = try ScratchDirectory()
+    let path = "\(scratch.path)/file"
     let tasks = (1...12).map { "touch \(path) # \($0)" }
     try publish(tasks, to: queue)
     let result = try dryRun(

@@ -38,10 +38,8 @@ import Testing
   }
 
   @Test func `systemd-analyze accepts the unit and rates its exposure at 2 of 10 or less`() throws {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "workq-unit-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: directory) }
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-    let file = directory.appending(path: "workq@.service")
+    let directory = try ScratchDirectory()
+    let file = directory.url.appending(path: "workq@.service")
     try Data(try Self.unit().utf8).write(to: file)
     let analyze = "/usr/bin/systemd-analyze"
     let verified = try Program(analyze, ["verify", "--man=no", file.path]).run()

@@ -169,9 +169,8 @@ import Testing
   }
 
   @Test func `prefixes messages with syslog priorities only when stderr is the journal`() throws {
-    let file = FileManager.default.temporaryDirectory.appending(path: "workq-journal-\(UUID().uuidString)")
-      .path
-    defer { try? FileManager.default.removeItem(atPath: file) }
+    let scratch = try ScratchDirectory()
+    let file = "\(scratch.path)/file"
     try publish(["a"], to: queue)
     // JOURNAL_STREAM identifies the file on stderr, as systemd identifies the journal's socket.
     let script = """

@@ -199,8 +199,8 @@ import Testing
 
   @Test func `a task that is done before a second signal has its event`() throws {
     let queue = freshQueue()
-    let ready = "/tmp/\(UUID().uuidString)"
-    defer { try? FileManager.default.removeItem(atPath: ready) }
+    let scratch = try ScratchDirectory()
+    let ready = "\(scratch.path)/ready"
     try publish(["a", "b"], to: queue)
     let script = "echo '#1 0' >&3; : >'\(ready)'; exec sleep 600"
     let worker = try worker(queue, ["-v", "--batch", "2", "--json"], script: script).start()
@@ -423,8 +423,8 @@ import Testing
   @Test func `the worker stops its commands when the reader of its stdout exits`() throws {
     let queue = freshQueue()
     try publish(["a", "b", "c"], to: queue)
-    let file = FileManager.default.temporaryDirectory.appending(path: "workq-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: file) }
+    let scratch = try ScratchDirectory()
+    let file = "\(scratch.path)/file"
     let script = """
       "$0" work -q "$1" -j 2 --prefetch 3 --quiet -- \
         sh -c 'read x; if [ $x = a ]; then echo $$ > "$2"; exec sleep 600; fi
@@ -432,10 +432,11 @@ import Testing
         | true
       """
     let result = try Program(
-      "/bin/sh", ["-c", script, TestEnvironment.binary, queue, file.path]
+      "/bin/sh", ["-c", script, TestEnvironment.binary, queue, file]
     ).run()
     #expect(result.error == "")
-    let pid = try String(contentsOf: file, encoding: .utf8).trimmingCharacters(in: .whitespacesAndNewlines)
+    let pid = try String(contentsOfFile: file, encoding: .utf8).trimmingCharacters(
+      in: .whitespacesAndNewlines)
     try waitUntil("the command is gone") { !isAlive(pid) }
   }
 

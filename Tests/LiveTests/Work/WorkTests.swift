@@ -182,8 +182,8 @@ import Testing
 
   @Test func `reports running tasks as done or dropped when their queue is deleted`() throws {
     let queue = freshQueue()
-    let gate = "/tmp/workq-test-\(freshQueue())"
-    defer { try? FileManager.default.removeItem(atPath: gate) }
+    let scratch = try ScratchDirectory()
+    let gate = "\(scratch.path)/gate"
     try publish("good", "bad", to: queue)
     let script = "until [ -e '\(gate)' ]; do sleep 0.05; done; [ $1 = good ]"
     let worker = try Program.workq(

@@ -7,19 +7,19 @@ import Testing
 
 /// Tests how a program is found and started; `RunningCommandTests` checks its signals and its process group.
 @Suite(.alone) final class SpawnerTests {
-  private let root = FileManager.default.temporaryDirectory.appending(
-    path: "workq-spawn-\(UUID().uuidString)")
+  private let root: ScratchDirectory
   private let nullDevice = open("/dev/null", O_RDWR | O_CLOEXEC)
 
   /// Creates directories that each have a file named `tool`.
   init() throws {
+    root = try ScratchDirectory()
     let tools: [(directory: String, content: String, mode: mode_t)] = [
       ("forbidden", "#!/bin/sh\nexit 1\n", 0o644), ("broken", "#!/no/such/shell\n", 0o755),
       ("text", "exit 2\n", 0o755), ("good", "#!/bin/sh\nexit 7\n", 0o755),
       ("late", "#!/bin/sh\nexit 8\n", 0o755),
     ]
     for tool in tools {
-      let directory = root.appending(path: tool.directory)
+      let directory = root.url.appending(path: tool.directory)
       try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
       try Data(tool.content.utf8).write(to: directory.appending(path: "tool"))
       try #require(chmod(directory.appending(path: "tool").path, tool.mode) == 0)
@@ -28,13 +28,12 @@ import Testing
 
   deinit {
     close(nullDevice)
-    try? FileManager.default.removeItem(at: root)
   }
 
   private func makeSpawner(searching directories: [String]) -> Spawner {
     let previousPath = getenv("PATH").map { String(cString: $0) } ?? ""
     defer { setenv("PATH", previousPath, 1) }
-    setenv("PATH", directories.map { root.appending(path: $0).path }.joined(separator: ":"), 1)
+    setenv("PATH", directories.map { root.url.appending(path: $0).path }.joined(separator: ":"), 1)
     return Spawner(programName: Array("tool".utf8))
   }
 
@@ -66,7 +65,7 @@ import Testing
   @Test func `searches PATH again at each start`() throws {
     let spawner = makeSpawner(searching: ["forbidden", "good"])
     try expect(run(spawner), equals: .exited(7))
-    try #require(chmod(root.appending(path: "forbidden/tool").path, 0o755) == 0)
+    try #require(chmod(root.url.appending(path: "forbidden/tool").path, 0o755) == 0)
     try expect(run(spawner), equals: .exited(1))
   }
 

@@ -12,8 +12,8 @@ enum LegacySpool {
   private static let directory = "\(TestEnvironment.repository)/Tests/WorkQueueTests/SpoolOf1.0"
 
   /// Copies the spool to the subdirectory "spool" of a new scratch directory.
-  static func copy() throws -> Scratch {
-    let scratch = try Scratch()
+  static func copy() throws -> ScratchDirectory {
+    let scratch = try ScratchDirectory.inMemory()
     try FileManager.default.createDirectory(
       atPath: "\(scratch.path)/spool", withIntermediateDirectories: true)
     // `copyItem` would also copy the owner and the group, which not every user may do.
@@ -58,7 +58,7 @@ enum LegacySpool {
 
 /// Tests that a spool of workq 1.0 can be read and replaced.
 @Suite(.alone) struct LegacySpoolTests {
-  private let scratch: Scratch
+  private let scratch: ScratchDirectory
   private var directory: String { "\(scratch.path)/spool" }
 
   init() throws {
@@ -98,7 +98,7 @@ enum LegacySpool {
     let legacySegments = try spool.segments()
     try spool.replace(legacySegments[0], with: [task("rest")])
     try spool.add([task("new")])
-    let names = try scratch.names().filter { !legacySegments.contains($0) }
+    let names = try scratch.names(in: "spool").filter { !legacySegments.contains($0) }
     #expect(names.count == 3)
     for name in names { #expect(name.wholeMatch(of: /[0-9]{20}\.tasks/) == nil, "\(name)") }
     // workq 1.0 considers the numbers of our segments, so that its next segment sorts after them.

@@ -8,11 +8,11 @@ import Testing
 
 /// Tests several processes that use the same spool.
 @Suite(.alone) struct SpoolConcurrencyTests {
-  private let scratch: Scratch
+  private let scratch: ScratchDirectory
   private var directory: String { "\(scratch.path)/spool" }
 
   init() throws {
-    scratch = try Scratch()
+    scratch = try ScratchDirectory.inMemory()
   }
 
   @Test func `only a single process holds the lock, and adding a task needs no lock`() throws {
@@ -53,7 +53,7 @@ import Testing
     let dead = SpoolName.draft(of: SpoolName.segment(7))
     try scratch.write([1, 2, 3], to: "spool/\(dead)")
     try expect(spool.segments(), equals: [])
-    try expect(scratch.names(), equals: [dead, "lock"])
+    try expect(scratch.names(in: "spool"), equals: [dead, "lock"])
     let living = SpoolName.draft(of: SpoolName.segment(8))
     try scratch.write([], to: "spool/\(living)")
     let writer = try Program(
@@ -62,7 +62,7 @@ import Testing
     try writer.waitForOutput("held")
     _ = try spool.lock(until: .now)
     try expect(spool.segments(), equals: [])
-    try expect(scratch.names(), equals: [living, "lock"])
+    try expect(scratch.names(in: "spool"), equals: [living, "lock"])
   }
 
   @Test func `ignores a draft that disappears during the clean-up`() throws {
@@ -76,7 +76,7 @@ import Testing
     try scratch.write([], to: "spool/\(SpoolName.draft(of: SpoolName.segment(7)))")
     _ = try spool.lock(until: .now)
     try expect(spool.segments(), equals: [])
-    try expect(scratch.names(), equals: ["lock"])
+    try expect(scratch.names(in: "spool"), equals: ["lock"])
   }
 
   /// Both writers have the same clock, so that they choose the same names.
@@ -85,7 +85,7 @@ import Testing
     var meeting = 0
     var hasMet = true
     while hasMet {
-      let scratch = try Scratch()
+      let scratch = try ScratchDirectory.inMemory()
       let path = "\(scratch.path)/spool"
       var plain = Disk()
       plain.wallClockNanoseconds = { 1_000 }

@@ -90,7 +90,8 @@ import Testing
   }
 
   private static let callsOfARun: [Disk.SystemCall] = {
-    guard let scratch = try? Scratch(), let disk = try? FailingDisk(backupDirectory: "\(scratch.path)/backup")
+    guard let scratch = try? ScratchDirectory.inMemory(),
+      let disk = try? FailingDisk(backupDirectory: "\(scratch.path)/backup")
     else {
       return []
     }
@@ -100,7 +101,7 @@ import Testing
   }()
 
   @Test func `a run without a crash makes every kind of call, and leaves only the unsent tasks`() throws {
-    let scratch = try Scratch()
+    let scratch = try ScratchDirectory.inMemory()
     var ledger = Ledger()
     try Self.run("\(scratch.path)/spool", Disk(), &ledger)
     try expect(Self.survivors("\(scratch.path)/spool"), equals: [["5", "6"], ["7"]])
@@ -144,7 +145,7 @@ import Testing
       var mask = 0
       var maskCount = 1
       while mask < maskCount {
-        let scratch = try Scratch()
+        let scratch = try ScratchDirectory.inMemory()
         let disk = try FailingDisk(backupDirectory: "\(scratch.path)/backup", deathAt: crashIndex)
         var ledger = Ledger()
         try? Self.run("\(scratch.path)/state/workq/spool", disk.disk, &ledger)

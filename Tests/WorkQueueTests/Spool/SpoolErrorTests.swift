@@ -8,11 +8,11 @@ import Testing
 
 /// Tests a spool with system calls that fail, and with disks that are full or not writable.
 @Suite(.alone) struct SpoolErrorTests {
-  private let scratch: Scratch
+  private let scratch: ScratchDirectory
   private var directory: String { "\(scratch.path)/spool" }
 
   init() throws {
-    scratch = try Scratch()
+    scratch = try ScratchDirectory.inMemory()
   }
 
   // MARK: Calls
@@ -21,7 +21,7 @@ import Testing
   func `adding reports an error and leaves no file when any system call fails`(code: Int32) throws {
     let spool = try Spool(directory: directory)
     try spool.add([task("old")])
-    let before = try scratch.names()
+    let before = try scratch.names(in: "spool")
     var failingIndex = 0
     var hasFailed = true
     while hasFailed {
@@ -40,7 +40,7 @@ import Testing
       #expect(error?.errorNumber == code, "call \(failingIndex): \(String(describing: error))")
       #expect(error?.path.description.hasPrefix(directory) == true)
       #expect(error?.detail == String(cString: strerror(code)))
-      try expect(scratch.names(), equals: before, "call \(failingIndex)")
+      try expect(scratch.names(in: "spool"), equals: before, "call \(failingIndex)")
     }
     #expect(failingIndex > 10)
     try expect(texts(spool), equals: ["old", "new"])
@@ -50,7 +50,7 @@ import Testing
     var failingIndex = 0
     var hasFailed = true
     while hasFailed {
-      let scratch = try Scratch()
+      let scratch = try ScratchDirectory.inMemory()
       let spool = try Spool(directory: "\(scratch.path)/spool")
       try spool.add([task("1"), task("2")])
       let segment = try #require(try spool.segments().first)
@@ -66,7 +66,7 @@ import Testing
       failingIndex += 1
       #expect((error != nil) == hasFailed)
       #expect([["1", "2"], ["2"]].contains(try texts(spool)))
-      try expect(scratch.names(), equals: [segment, "lock"])
+      try expect(scratch.names(in: "spool"), equals: [segment, "lock"])
     }
     #expect(failingIndex > 5)
   }

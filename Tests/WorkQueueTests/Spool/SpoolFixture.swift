@@ -1,5 +1,6 @@
 import AMQP
 import SystemSupport
+import TestSupport
 
 @testable import WorkQueue
 
@@ -11,13 +12,13 @@ final class SpoolFixture {
   static let lost: AMQPError = AMQPError(
     .connectionLost, operation: "publish", detail: "the connection was lost")
 
-  let scratch: Scratch
+  let scratch: ScratchDirectory
   let system: ScriptedEnvironment = ScriptedEnvironment()
   var options: SpoolOptions
   private(set) var events: [SpoolEvent] = []
 
   init() throws {
-    scratch = try Scratch()
+    scratch = try ScratchDirectory.inMemory()
     let directory = FilePath("\(scratch.path)/spool")
     options = SpoolOptions(directory: directory, replayedDirectories: [directory], lockTimeout: .zero)
   }

@@ -7,11 +7,11 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.alone) struct SpoolTests {
-  private let scratch: Scratch
+  private let scratch: ScratchDirectory
   private var directory: String { "\(scratch.path)/spool" }
 
   init() throws {
-    scratch = try Scratch()
+    scratch = try ScratchDirectory.inMemory()
   }
 
   // MARK: Adding and reading
@@ -25,7 +25,7 @@ import Testing
     try spool.replace(segments[1], with: [task("bb")])
     try spool.replace(segments[2], with: [])
     try expect(textsBySegment(spool), equals: [["bb"], ["d", "dd"]])
-    try expect(scratch.names(), equals: [segments[1], segments[3], "lock"])
+    try expect(scratch.names(in: "spool"), equals: [segments[1], segments[3], "lock"])
   }
 
   @Test func `overwrites the file that an interrupted replacement has left`() throws {
@@ -70,7 +70,7 @@ import Testing
     try spool.add([task("1")])
     try expect(textsBySegment(spool), equals: [["1"]])
     try expect(scratch.mode("spool"), equals: 0o750)
-    #expect(try scratch.names().contains("somebody's file"))
+    #expect(try scratch.names(in: "spool").contains("somebody's file"))
   }
 
   @Test func `accepts a symbolic link as the directory, but not as a segment`() throws {
@@ -207,7 +207,7 @@ import Testing
     deep.message.properties.headers = ["h": (0..<1000).reduce(.void) { value, _ in .array([value]) }]
     let error = failure { () throws(SpoolError) in try spool.add([task("y"), deep]) }
     #expect(error?.detail == "the headers are nested too deep")
-    try expect(scratch.names(), equals: ["lock"])
+    try expect(scratch.names(in: "spool"), equals: ["lock"])
   }
 
   // MARK: Directory names

@@ -221,8 +221,8 @@ import Testing
   }
 
   @Test func `a full batch follows a small one`() throws {
-    let gate = "/tmp/\(queue)-gate"
-    defer { try? FileManager.default.removeItem(atPath: gate) }
+    let scratch = try ScratchDirectory()
+    let gate = "\(scratch.path)/gate"
     try publish(["first"], to: queue)
     let options = ["--batch", "4", "--batch-wait", "10ms", "--count", "5", "--prefetch", "8"]
     let script = "echo $WORKQ_BATCH; until [ -e '\(gate)' ]; do sleep 0.05; done"
@@ -236,9 +236,9 @@ import Testing
   }
 
   @Test func `a signal requeues the incomplete batch and lets the running batch finish`() throws {
-    let gate = "/tmp/\(queue)-gate"
+    let scratch = try ScratchDirectory()
+    let gate = "\(scratch.path)/gate"
     let options = ["--batch", "3", "--batch-wait", "1h", "--prefetch", "20"]
-    defer { try? FileManager.default.removeItem(atPath: gate) }
     let script = "echo run; until [ -e '\(gate)' ]; do sleep 0.05; done"
     let running = try worker(queue, options, script: script).start()
     try publish(["a", "b", "c", "d", "e"], to: queue)
@@ -349,10 +349,8 @@ import Testing
 
   @Test func `batches run in parallel`() throws {
     try publish((1...8).map { "\($0)" }, to: queue)
-    let meeting = "/tmp/\(queue)-meeting"
-    try FileManager.default.createDirectory(atPath: meeting, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(atPath: meeting) }
-    let script = "cd '\(meeting)'; : > $$; until [ $(ls | wc -l) = 4 ]; do sleep 0.05; done"
+    let meeting = try ScratchDirectory()
+    let script = "cd '\(meeting.path)'; : > $$; until [ $(ls | wc -l) = 4 ]; do sleep 0.05; done"
     try expect(batch(of: 8, ["--batch", "2", "-j", "4"], script: script).run().status, equals: 0)
   }
 

@@ -20,10 +20,6 @@ import Testing
     }
   }
 
-  private func gate() -> String {
-    FileManager.default.temporaryDirectory.appending(path: "workq-gate-\(UUID().uuidString)").path
-  }
-
   // MARK: Results
 
   @Test func `a result line settles a task like an exit status`() throws {
@@ -163,8 +159,8 @@ import Testing
 
   @Test func `results count although the connection of their tasks was lost`() throws {
     let queue = freshQueue()
-    let gate = gate()
-    defer { try? FileManager.default.removeItem(atPath: gate) }
+    let scratch = try ScratchDirectory()
+    let gate = "\(scratch.path)/gate"
     try publish(["a", "b"], to: queue)
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
@@ -252,8 +248,8 @@ import Testing
   @Test
   func `processes that exit together before their first result count as one failure`() throws {
     let queue = freshQueue()
-    let gate = gate()
-    defer { try? FileManager.default.removeItem(atPath: gate) }
+    let scratch = try ScratchDirectory()
+    let gate = "\(scratch.path)/gate"
     try publish((1...12).map { "\($0)" }, to: queue)
     let script = "[ -e '\(gate)' ] || { sleep 0.3; : > '\(gate)'; exit 1; }; " + loop("echo 0 >&3")
     let result = try resident(queue, ["-j", "6", "--window", "2"], script: script).run()
@@ -313,8 +309,8 @@ import Testing
 
   @Test func `a signal lets the command deliver its results, read the end of stdin and finish`() throws {
     let queue = freshQueue()
-    let gate = gate()
-    defer { try? FileManager.default.removeItem(atPath: gate) }
+    let scratch = try ScratchDirectory()
+    let gate = "\(scratch.path)/gate"
     try publish((1...9).map { "\($0)" }, to: queue)
     let script =
       loop("echo $x; until [ -e '\(gate)' ]; do sleep 0.05; done; echo 0 >&3") + "; sleep 0.3; echo finished"

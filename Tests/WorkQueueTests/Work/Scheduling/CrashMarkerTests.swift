@@ -7,9 +7,9 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.alone) struct CrashMarkerTests {
-  private let scratch: Scratch
+  private let scratch: ScratchDirectory
 
-  init() throws { scratch = try Scratch() }
+  init() throws { scratch = try ScratchDirectory.inMemory() }
 
   @Test func `tells later workers of a dead one, and nobody of those that run or stopped`() {
     let directory = FilePath("\(scratch.path)/q")
