@@ -113,6 +113,8 @@ extension AMQPError {
     case consumerTimeout(Duration)
     /// The queue was deleted while workq was reading it.
     case vanishedQueue
+    /// A queue with the name of a delay queue lacks the arguments of one.
+    case plainDelayQueue
     /// An error in the broker ended the connection.
     case internalError
   }
@@ -125,12 +127,18 @@ extension AMQPError {
   package static let singleActiveConsumerDetail: String = "it delivers only to another consumer"
   /// The `detail` of an error whose `reason` is `vanishedQueue`.
   package static let vanishedQueueDetail: String = "it was deleted during the reading, with all its tasks"
+  /// The end of the `detail` of an error whose `reason` is `plainDelayQueue`.
+  ///
+  /// It includes the remedy, because the summary of a batch shows only details.
+  package static let plainDelayQueueEnding: String =
+    "so its tasks may never become due (rescue them with 'workq move', then delete it with 'workq purge --delete')"
 
   /// The reason that the broker's text gives, or nil if the text is not a known one.
   package var reason: Reason? {
     if detail == Self.streamDetail { return .stream }
     if detail == Self.singleActiveConsumerDetail { return .singleActiveConsumer }
     if detail == Self.vanishedQueueDetail { return .vanishedQueue }
+    if detail.hasSuffix(Self.plainDelayQueueEnding) { return .plainDelayQueue }
     let fallback: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
     // Most errors do not come from the broker. They return here, because the first use of a regular expression takes a
     // millisecond.

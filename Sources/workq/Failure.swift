@@ -58,6 +58,7 @@ struct Failure: Error {
     case .notFound where error.reason == .vanishedQueue:
       "if it had auto-delete, see EFFECT ON THE QUEUE in 'man workq-peek'"
     case .notFound: "check the name; to create a queue, use 'workq declare'"
+    case .preconditionFailed where error.reason == .plainDelayQueue: nil
     case .preconditionFailed: "use the queue as it is, or delete it and declare it again"
     case .connectionLost, .timedOut, .unavailable: "try again later"
     case .connectionRefused: "the broker accepts no new connections at the moment; try again later"

@@ -26,6 +26,19 @@ extension Message {
     if copy.properties.headers?.entries.isEmpty == true { copy.properties.headers = nil }
     return copy
   }
+
+  /// Records the queue, the reason and the time of a dead-lettered task in workq's own headers, unless it has these.
+  ///
+  /// A task that is published again loses the `x-death` of its `originalHeaders`.
+  package mutating func recordLastDeath(in originalHeaders: FieldTable?) {
+    guard let lastDeath = DeathRecord.all(in: originalHeaders).first, !lastDeath.isEndOfDelay else { return }
+    var headers = properties.headers ?? FieldTable()
+    headers[TaskHeaders.queue] = headers[TaskHeaders.queue] ?? .text(lastDeath.queue)
+    headers[TaskHeaders.reason] = headers[TaskHeaders.reason] ?? .text(lastDeath.explanation)
+    headers[TaskHeaders.lastFailure] =
+      headers[TaskHeaders.lastFailure] ?? lastDeath.firstTime.map { .timestamp($0) }
+    properties.headers = headers
+  }
 }
 
 extension Delivery {
@@ -38,20 +51,9 @@ extension Delivery {
   }
 
   /// Returns the copy that replaces a task at the tail of the task's own queue.
-  ///
-  /// A copy has no `x-death` header. So the queue, the reason and the time of a dead-lettered task are recorded in
-  /// workq's own headers, unless the task already has these headers.
   func copy(forTailOf queue: String) -> Message {
     var copy = replacement(in: queue, starts: history.recordedStarts)
-    guard let lastDeath = DeathRecord.all(in: message.properties.headers).first,
-      !lastDeath.isEndOfDelay
-    else { return copy }
-    var headers = copy.properties.headers ?? FieldTable()
-    headers[TaskHeaders.queue] = headers[TaskHeaders.queue] ?? .text(lastDeath.queue)
-    headers[TaskHeaders.reason] = headers[TaskHeaders.reason] ?? .text(lastDeath.explanation)
-    headers[TaskHeaders.lastFailure] =
-      headers[TaskHeaders.lastFailure] ?? lastDeath.firstTime.map { .timestamp($0) }
-    copy.properties.headers = headers
+    copy.recordLastDeath(in: message.properties.headers)
     return copy
   }
 }

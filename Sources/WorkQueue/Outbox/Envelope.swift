@@ -13,12 +13,22 @@ package struct Envelope: Equatable, Sendable {
   package var routingKey: String
   /// How long the message waits in a delay queue before it reaches its work queue.
   package var delay: Duration?
+  /// For a saved parked task, the work queue whose failed queue the routing key names; the spool does not store this.
+  package var parkedFrom: String?
 
   package init(_ message: Message, exchange: String = "", routingKey: String, delay: Duration? = nil) {
     self.message = message
     self.exchange = exchange
     self.routingKey = routingKey
     self.delay = delay
+  }
+
+  /// The retry or delay queue that the routing key names.
+  package var namedDelayQueue: DelayQueue? {
+    guard exchange.isEmpty, let queue = DelayQueue(name: routingKey), !queue.workQueue.isEmpty else {
+      return nil
+    }
+    return queue
   }
 
   /// A value that identifies the destination.

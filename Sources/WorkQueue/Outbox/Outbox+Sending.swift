@@ -80,7 +80,9 @@ extension Outbox {
     }
 
     // A delayed task needs both its delay queue and its work queue to be on disk.
-    if connector.isUnflushed(publish.routingKey) || connector.isUnflushed(publish.queue) {
+    if connector.isUnflushed(publish.routingKey)
+      || connector.isUnflushed(publish.owningWorkQueue ?? publish.queue)
+    {
       return .destinationMustWait
     }
     guard backlog.window.canSend(publish, whileAwaitingReplies: awaitsReplies) else { return .allMustWait }

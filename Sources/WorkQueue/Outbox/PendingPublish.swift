@@ -54,6 +54,9 @@ package class PendingPublish {
     DestinationState.Key(exchange: envelope.exchange, routingKey: queue, requiredQueue: requiredQueue)
   }
 
+  /// The work queue to which `requiredQueue` belongs, if the envelope itself names a retry, delay or failed queue.
+  var owningWorkQueue: String? { nil }
+
   /// Whether a missing queue is created for this message, whatever `OutboxOptions.missingQueuePolicy` is.
   var alwaysCreatesQueue: Bool { false }
 

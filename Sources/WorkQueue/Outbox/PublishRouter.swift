@@ -43,8 +43,17 @@ struct PublishRouter {
 
   /// Returns the queues that must be set up before a message is sent; the message is published to the last of them.
   func requiredQueues(of publish: PendingPublish) -> [QueueSetup.Target] {
-    guard let requiredQueue = publish.requiredQueue else {
+    let owner = publish.owningWorkQueue
+    // With `--no-declare`, a retry, delay or failed queue that the user has named is treated like any other queue.
+    guard let requiredQueue = publish.requiredQueue, owner == nil || missingQueuePolicy == .create else {
       return publish.destinationState.backoff.isQueueMissing ? [workQueue(of: publish)] : []
+    }
+    if let owner {
+      // Publishing to an existing queue needs no permission for that queue, so a refusal counts only after a return.
+      return [
+        .ifPermitted(.queue(owner, type: newQueueType), fallback: owner),
+        publish.returnCount == 0 ? .ifPermitted(requiredQueue, fallback: publish.queue) : requiredQueue,
+      ]
     }
     return publish.envelope.delay == nil ? [requiredQueue] : [workQueue(of: publish), requiredQueue]
   }

@@ -10,6 +10,10 @@ package final class PublishTask: PendingPublish {
   /// Whether the source no longer needs a result, so that the task is neither sent nor sent again.
   package var isCancelled: Bool = false
   override var isAwaited: Bool { !isCancelled }
+  override var owningWorkQueue: String? {
+    guard requiredQueue != nil, envelope.delay == nil else { return nil }
+    return envelope.parkedFrom ?? envelope.namedDelayQueue?.workQueue
+  }
 
   /// Makes a task from an envelope, without the headers that a broker has added to its message.
   ///
@@ -20,10 +24,14 @@ package final class PublishTask: PendingPublish {
     self.inputRecord = inputRecord
     var envelope = envelope
     if envelope.message.properties.headers != nil { envelope.message.removeBrokerHeaders() }
-    let delayQueue: QueueSetup.Target? = envelope.delay.map { delay in
-      let week = ISOWeek(secondsSince1970: time(nil))
-      return .delayQueue(.delay(of: envelope.routingKey, by: delay, in: week))
-    }
-    super.init(envelope, requiredQueue: delayQueue)
+    super.init(envelope, requiredQueue: Self.requiredQueue(for: envelope))
+  }
+
+  private static func requiredQueue(for envelope: borrowing Envelope) -> QueueSetup.Target? {
+    var week: ISOWeek { ISOWeek(secondsSince1970: time(nil)) }
+    if let delay = envelope.delay { return .delayQueue(.delay(of: envelope.routingKey, by: delay, in: week)) }
+    if envelope.parkedFrom != nil { return .failedQueue(envelope.routingKey) }
+    guard let queue = envelope.namedDelayQueue else { return nil }
+    return .delayQueue(queue.successor(in: week))
   }
 }

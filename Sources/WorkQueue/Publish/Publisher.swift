@@ -30,7 +30,7 @@ package struct Publisher: ~Copyable {
   private let options: OutboxOptions
   private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
-  /// Gets the work queues and delay queues that the publisher creates.
+  /// Gets the work queues and delay queues that the publisher creates, and the retry and failed queues that it uses.
   private let registryWriter: QueueRegistryWriter
   /// Until when to wait for confirms, or nil before a signal to stop.
   private var shutdownDeadline: Instant?
@@ -226,6 +226,11 @@ package struct Publisher: ~Copyable {
       // All tasks go to this queue, so the error is treated like an error of the connection.
       outbox.reinsert(task)
       throw error
+    }
+    if error == nil, options.missingQueuePolicy == .create, let workQueue = task.owningWorkQueue,
+      task.envelope.namedDelayQueue?.purpose != .delay
+    {
+      registryWriter.registerRelatedQueue(task.routingKey, of: workQueue)
     }
     guard let error, isWorthRetrying(error), source.retriesTransientFailures else {
       source.handleResult(of: task, error: error)

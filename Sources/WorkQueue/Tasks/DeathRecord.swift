@@ -56,8 +56,12 @@ extension Message {
 }
 
 extension FieldValue {
-  /// The seconds since 1970, if the value is an AMQP timestamp.
+  /// The seconds since 1970, if the value is an AMQP timestamp, or the integer that JSON has made of one.
   var timestampSeconds: UInt64? {
-    if case .timestamp(let seconds) = self { seconds } else { nil }
+    switch self {
+    case .timestamp(let seconds): seconds
+    case .int64(let seconds): UInt64(exactly: seconds)
+    default: nil
+    }
   }
 }

@@ -98,6 +98,11 @@ package struct DelayQueue: Hashable, Sendable {
     return week < ISOWeek(secondsSince1970: now - Int(age.components.seconds))
   }
 
+  /// Returns the queue that takes new tasks for this queue during `week`, because an old week's queue can expire first.
+  func successor(in week: ISOWeek) -> DelayQueue {
+    purpose == .retry ? self : .delay(of: workQueue, by: .milliseconds(delayMilliseconds), in: week)
+  }
+
   package var name: String {
     RelatedQueueNames(of: workQueue).delayQueue(for: purpose, milliseconds: delayMilliseconds, week: week)
   }
@@ -168,6 +173,10 @@ package struct DelayQueue: Hashable, Sendable {
 extension DelayQueue {
   /// Parses the name of a delay queue, and fails for the name of any other queue.
   package init?(name: String) {
+    // `publish` asks for each task, so most names are ruled out without splitting them.
+    let lastByte = name.utf8.last
+    let hasUnit = lastByte == UInt8(ascii: "s") && name.hasSuffix("ms")
+    guard hasUnit || name.utf8.dropLast(2).last == UInt8(ascii: "w") else { return nil }
     var parts = name.split(separator: ".", omittingEmptySubsequences: false)
     let week = parts.last.flatMap { ISOWeek($0) }
     if week != nil { parts.removeLast() }
@@ -186,7 +195,7 @@ extension DelayQueue {
   }
 
   /// Parses the name of a delay queue of workq 1.0, which has no unit after the delay.
-  init?(legacyName: String) { self.init(name: legacyName + "ms") }
+  package init?(legacyName: String) { self.init(name: legacyName + "ms") }
 }
 
 extension Queue {

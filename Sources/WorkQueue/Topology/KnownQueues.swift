@@ -92,9 +92,7 @@ struct KnownQueues {
       let expiry: Instant = queue.timeToLive.map { .after($0) } ?? .never
       cache.entries[setup.target] = Entry(result: .success(queue.name), expiry: expiry)
       if let event = queue.event { reportUnlessRepeated(event) }
-      if queue.isNew, case .delayQueue(let delayQueue) = setup.target, delayQueue.purpose == .delay,
-        queue.name == delayQueue.name
-      {
+      if queue.isNew, let delayQueue = DelayQueue(name: queue.name), delayQueue.purpose == .delay {
         didCreateDelayQueue(delayQueue)
       }
       return queue

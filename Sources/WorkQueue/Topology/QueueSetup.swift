@@ -23,6 +23,8 @@ package final class QueueSetup {
     case existing(String)
     case delayQueue(DelayQueue)
     case failedQueue(String)
+    /// Another target; if the user lacks a permission for its setup, the queue `fallback` is assumed to exist.
+    case ifPermitted(Target, fallback: String)
   }
 
   /// What the owner of a setup must do next.
@@ -95,7 +97,7 @@ private struct SetupProcedure {
   /// Such a queue expires an hour after its last declaration, or later.
   private static let legacyTimeToLive: Duration = .seconds(600)
 
-  let target: QueueSetup.Target
+  var target: QueueSetup.Target
   let serverVersion: String
   var unusedResponseErrors: ArraySlice<AMQPError?>
 
@@ -106,6 +108,13 @@ private struct SetupProcedure {
 
   mutating func run() throws(Step) -> ResolvedQueue {
     switch target {
+    case .ifPermitted(let innerTarget, let fallback):
+      target = innerTarget
+      do throws(Step) {
+        return try run()
+      } catch .failed(let error) where error.kind == .accessRefused {
+        return ResolvedQueue(name: fallback)
+      }
     case .queue(let name, let type, let isKnownMissing):
       return try setUpWorkQueue(name, type: type, isKnownMissing: isKnownMissing)
     case .existing(let name):
@@ -175,7 +184,9 @@ private struct SetupProcedure {
     guard [.preconditionFailed, .unsupported].contains(quorumError.kind) else { throw .failed(quorumError) }
 
     if let classicError = try perform(.declare(quorum.asClassic)) {
-      guard isUsable(despite: classicError, isNew: isNew) else { throw .failed(classicError) }
+      guard isUsable(despite: classicError, isNew: isNew) else {
+        throw .failed(explainingPlainQueue(classicError))
+      }
       return ResolvedQueue(name: name)
     }
     // A mismatch means that a classic queue existed already, and not that the broker refuses quorum queues.
@@ -190,8 +201,20 @@ private struct SetupProcedure {
     if error.kind == .accessRefused { return !isNew }
     guard let mismatch = error.mismatch else { return false }
     // A delay queue may differ only in its expiry, which is shorter if an earlier version of workq has declared it.
-    if case .delayQueue = target { return mismatch.property == "x-expires" }
+    if case .delayQueue = target {
+      return mismatch.property == "x-expires" && mismatch.currentValue != "none"
+    }
     return true
+  }
+
+  /// Rewords the refusal of a delay queue that exists without arguments, as `publish --jsonl` of workq 2.6 creates it.
+  private func explainingPlainQueue(_ error: AMQPError) -> AMQPError {
+    guard let mismatch = error.mismatch, mismatch.currentValue == "none",
+      ["x-expires", "x-message-ttl", "x-dead-letter-exchange"].contains(mismatch.property),
+      case .delayQueue(let queue) = target
+    else { return error }
+    let detail = "'\(queue.name)' has no \(mismatch.property), \(AMQPError.plainDelayQueueEnding)"
+    return AMQPError(error.kind, operation: error.operation, detail: detail)
   }
 
   /// Declares a delay queue as workq 1.0 does, after the broker has refused access to the current name.

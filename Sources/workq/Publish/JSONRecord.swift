@@ -40,17 +40,17 @@ struct JSONRecord {
     if values["routing-key"] != nil && values["exchange"] == nil && template.exchange.isEmpty {
       throw ParseError(reason: "its routing_key needs an exchange")
     }
-    // A task keeps its failure headers if it goes to a failed queue, or back to the queue that `peek` has recorded
-    // under `delivery`. In any other queue it is a new task.
-    var originalRoutingKey: JSONValue?
-    if case .object(let delivery) = values["delivery"] { originalRoutingKey = delivery["routing_key"] }
-    let goesToFailedQueue = RelatedQueueNames.isFailedQueue(template.routingKey)
-    if !goesToFailedQueue, originalRoutingKey != .text(template.routingKey) {
+    let saved = SavedDelivery(values["delivery"])
+    if !saved.keepsFailureHeaders(in: template.routingKey) {
       template.properties.headers?.entries.removeAll { TaskHeaders.isFailureHeader($0.name) }
     }
+    let parkedFrom = saved.restore(&template)
+    template.replaceDelayOfQueue()
     try validate(template)
     let body = try parseBody(bodyValue, isBase64: base64Body != nil)
-    return template.makeEnvelope(body: body, messageIDs: &messageIDs)
+    var envelope = template.makeEnvelope(body: body, messageIDs: &messageIDs)
+    envelope.parkedFrom = parkedFrom
+    return envelope
   }
 
   private static func parseObject(_ line: [UInt8]) throws(ParseError) -> [String: JSONValue] {

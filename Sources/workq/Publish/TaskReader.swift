@@ -11,6 +11,7 @@ struct TaskReader: ~Copyable {
   private let console: Console
   private var messageIDs: MessageIDGenerator = MessageIDGenerator()
   private var hasReportedQueueOverride: Bool = false
+  private var hasReportedWholeDelay: Bool = false
 
   init(
     inputs: [RecordReader.Input], settings inputSettings: InputSettings, template: TaskTemplate,
@@ -53,6 +54,11 @@ struct TaskReader: ~Copyable {
       console.warning(
         "record \(recordNumber) goes to the queue that it names, '\(envelope.routingKey)'; "
           + "--queue is only for records that name none (to use it: jq -c 'del(.queue)')")
+    }
+    if inputSettings.isJSONLines, !hasReportedWholeDelay, envelope.namedDelayQueue != nil {
+      hasReportedWholeDelay = true
+      console.info(
+        "retries and delayed tasks wait for their whole delay again (for another delay, use --delay)")
     }
     if let queue = template.completionQueue {
       var headers = envelope.message.properties.headers ?? FieldTable()

@@ -15,6 +15,7 @@ struct TaskTemplate {
   var delay: Duration?
   /// The queue to which workers publish the tasks' completions, or nil without `--wait`.
   var completionQueue: String?
+  var declaresMissingQueue: Bool = true
 
   /// The reason why the destination is invalid, or nil if it is valid.
   var destinationError: String? {
@@ -24,6 +25,12 @@ struct TaskTemplate {
     let name = DelayQueue.delay(of: routingKey, by: delay, in: ISOWeek(secondsSince1970: time(nil))).name
     return name.utf8.count > Self.maxQueueNameLength
       ? "the queue's name is too long for a delay: '\(name)'" : nil
+  }
+
+  /// Lets a given delay, even of zero, replace that of a retry or delay queue, by publishing to its work queue.
+  mutating func replaceDelayOfQueue() {
+    guard delay != nil, exchange.isEmpty, let queue = DelayQueue(name: routingKey) else { return }
+    routingKey = queue.workQueue
   }
 
   /// Makes a task with this body, and gives it a new message id and a timestamp unless the template has them.
@@ -55,6 +62,8 @@ extension TaskTemplate {
       self.exchange = exchange
       routingKey = publish.routingKey ?? ""
     }
+    declaresMissingQueue = publish.declaresMissingQueue
+    replaceDelayOfQueue()
     if let parent = Environment[TraceContext.parentVariable] {
       if let trace = TraceContext(parent: parent, state: Environment[TraceContext.stateVariable]) {
         trace.add(to: &properties.headers)
