@@ -2,16 +2,21 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// Tells a person whose `--drain` has found no task that tasks are scheduled for retry.
+/// Says after a `--drain` that tasks are scheduled for retry.
+///
+/// A run without tasks says so only to a person, because cron would mail the line. A run with tasks says so if it has
+/// `--wait-for-retries`, which waits only for its own retries, so that its summary looks as if nothing were left.
 ///
 /// An error while looking for these tasks only omits the advice.
 enum ScheduledRetryAdvice {
   /// How long the search may delay the worker's exit.
   private static let timeout: Duration = .seconds(2)
 
-  static func report(for options: Worker.Options, settings: Settings) {
+  static func report(for options: Worker.Options, counts: TaskCounts, settings: Settings) {
     let console = settings.output.console
-    guard Console.stderrIsTerminal, !console.isQuiet, Signals.stopSignal == nil else { return }
+    let isEmptyRun = counts == TaskCounts()
+    let isWanted = isEmptyRun ? Console.stderrIsTerminal : options.limits.waitsForRetries
+    guard options.limits.drains, isWanted, !console.isQuiet, Signals.stopSignal == nil else { return }
     do {
       try settings.withConnection(for: "work", by: .after(timeout)) { connection, _ in
         let registry = try QueueRegistry.read(at: connection.address, options: connection.options)
@@ -24,8 +29,10 @@ enum ScheduledRetryAdvice {
           }
           guard count > 0 else { continue }
           let command = settings.connection.suggestedCommand("retry", Quoted.queueArgument(queue), "--now")
-          console.terminalNote(
-            "no task waits in '\(queue)', but \(NumberFormat.taskCount(count)) \(count == 1 ? "is" : "are") "
+          let tasks = NumberFormat.taskCount(count)
+          let subject = isEmptyRun ? "no task waits in '\(queue)', but \(tasks)" : "\(tasks) of '\(queue)'"
+          console.info(
+            "\(subject) \(count == 1 ? "is" : "are") "
               + "scheduled for retry (to make \(count == 1 ? "it" : "them") due now: \(command))")
         }
       }

@@ -11,7 +11,7 @@ extension Work {
         $ workq work --argument -- ./fetch  the task is the command's last argument
         $ workq work -I -- gzip {}          the task replaces {} in the arguments
         $ workq work --drain --wait-for-retries -- ./resize
-                                            for cron: run all tasks, then exit
+                                            for cron: run the waiting tasks, then exit
         $ workq work                        simulate work (1 s per dot); removes tasks
         """,
       description: """
