@@ -26,6 +26,10 @@ enum Suggestion {
   /// The options of GNU parallel whose equivalent is the output of a worker.
   private static let jobLogOptions: [String] = ["--joblog", "--results"]
 
+  /// There is no option for a time of day, because each different delay needs a queue.
+  static let timeOfDayAdvice: String =
+    "for a time of day, let cron or at(1) publish the task; see 'Run a task at a time of day' in docs/recipes.md"
+
   /// Returns the error for an unknown subcommand, with a synonym or a similar name if there is any.
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.escaped(word))'"
@@ -62,6 +66,15 @@ enum Suggestion {
     if name == "--delivery-mode" {
       return UsageError(
         reason, advice: "leave it out: 'workq publish' makes tasks persistent, unless you add --transient")
+    }
+    if name == "--at", options.contains(where: { $0.longName == "once-per" }) {
+      return UsageError(reason, advice: timeOfDayAdvice)
+    }
+    if ["--grep", "--id"].contains(name), options.contains(where: { $0.longName == "list" }) {
+      return UsageError(
+        reason,
+        advice:
+          "use 'workq peek QUEUE.failed \(name) ...'; with retries, 'workq peek QUEUE --all \(name) ...'")
     }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))

@@ -102,6 +102,8 @@ enum JSONKey: String, CaseIterable {
   case persistent
   /// Id of a process.
   case pid
+  /// Place of the task among the waiting tasks of its queue, from 1.
+  case position
   /// Priority of the task.
   case priority
   /// Progress that a task's command reports.

@@ -152,8 +152,13 @@ extension Publish {
         .value(
           "delay", valueName: "duration", common: true, summary: "Deliver the task only after this delay",
           details:
-            "The broker keeps the task until then. The maximum is 10 years. Cannot be used with --exchange.",
-          apply: OptionValue.duration(atMost: DelayQueue.maxDelay) { $0.publish.delay = $1 }),
+            "The broker keeps the task until then. The maximum is 10 years. Cannot be used with --exchange."
+        ) { (settings, value) throws(UsageError) in
+          try throwUsageError(
+            if: value.contains(":"), reason: "invalid duration '\(Quoted.escaped(value))'",
+            advice: "use 30s, 5m, 2h or 1d; \(Suggestion.timeOfDayAdvice)")
+          settings.publish.delay = try OptionValue.parseDuration(value, atMost: DelayQueue.maxDelay)
+        },
         textPropertyOption(.contentType, short: "C", valueName: "type", summary: "MIME type of the body"),
         textPropertyOption(
           .contentEncoding, valueName: "encoding", summary: "Encoding of the body, such as gzip",

@@ -66,7 +66,9 @@ struct FilteredPurge {
     var idsBySource: [[String?]] = []
     for source in sources {
       var ids: [String?] = []
-      let summary = try search.look(source, on: &connection) { ids.append($0.message.properties.messageID) }
+      let summary = try search.look(source, on: &connection) { task, _ in
+        ids.append(task.message.properties.messageID)
+      }
       idsBySource.append(ids)
       try reportUnsearchedTasks(summary, of: source.source, on: connection)
     }
@@ -81,7 +83,7 @@ struct FilteredPurge {
     var results: [(queue: String, chosenCount: Int, otherCount: Int)] = []
     for source in resolvedSources {
       var chosenCount = 0
-      let summary = try search.look(source, on: &connection) { task in
+      let summary = try search.look(source, on: &connection) { task, _ in
         idSelection.record(task, filter: source.filter)
         if !console.isJSON, !console.isQuiet { list.add(task, section: source.source) }
         chosenCount += 1

@@ -76,14 +76,16 @@ struct Failed {
   ) throws -> Int {
     let member = source.reading.member
     var matchingCount = 0
+    var position = 0
     let result = try QueueBrowser.browse(
       source.browserOptions(for: .look()), on: &connection, console: output.console
     ) { task in
+      position += 1
       guard source.filter.includes(task.message) else { return }
       if !settings.listsTasks {
         summary.add(task, in: member)
       } else if output.isJSON {
-        bufferedConsole.print(PeekReport.json(task, queue: member.name))
+        bufferedConsole.print(PeekReport.json(task, queue: member.name, position: position))
       } else {
         list.add(
           task, state: ListedState(member.role), section: settings.targetsAllQueues ? member.name : nil)

@@ -49,35 +49,34 @@ struct Peek {
     var chosenCount = 0
     var rawBody: [UInt8]?
     var list = TaskList(printLine: bufferedConsole.print)
-    func show(_ task: Delivery) {
-      search.idSelection.recordShownTask(id: task.message.properties.messageID)
-      chosenCount += 1
-      guard chosenCount <= maxCount else { return }
-      if peekSettings.isRaw {
-        rawBody = task.message.body
-      } else if settings.output.isJSON {
-        bufferedConsole.print(PeekReport.json(task, queue: queue))
-      } else if settings.listsTasks {
-        list.add(task)
-      } else {
-        if chosenCount > 1 { bufferedConsole.print("") }
-        PeekReport.lines(task, number: chosenCount).forEach(bufferedConsole.print)
-      }
-    }
-    func flush() {
-      list.flush()
-      bufferedConsole.flush()
-      if let rawBody { console.print(bytes: rawBody) }
-    }
-    let summary: QueueBrowser.Summary
+    var readyCount = 0
+    var missingQueueError: AMQPError?
     do throws(AMQPError) {
-      summary = try search.look(options, on: &connection, visit: show)
-    } catch  where error.kind == .notFound {
+      let summary = try search.look(options, on: &connection) { task, position in
+        search.idSelection.recordShownTask(id: task.message.properties.messageID)
+        chosenCount += 1
+        guard chosenCount <= maxCount else { return }
+        if peekSettings.isRaw {
+          rawBody = task.message.body
+        } else if settings.output.isJSON {
+          bufferedConsole.print(PeekReport.json(task, queue: queue, position: position))
+        } else if settings.listsTasks {
+          list.add(task)
+        } else {
+          if chosenCount > 1 { bufferedConsole.print("") }
+          PeekReport.lines(task, number: position).forEach(bufferedConsole.print)
+        }
+      }
+      readyCount = summary.initialReadyCount
+    } catch {
+      guard error.kind == .notFound else { throw error }
       // If the queue has vanished during the reading, the output is all that is left of its tasks.
-      flush()
-      throw error
+      missingQueueError = error
     }
-    flush()
+    list.flush()
+    bufferedConsole.flush()
+    if let rawBody { console.print(bytes: rawBody) }
+    if let missingQueueError { throw missingQueueError }
     if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
     if peekSettings.isRaw {
       guard rawBody == nil else { return }
@@ -85,7 +84,7 @@ struct Peek {
     }
     if chosenCount == 0 { console.warning("no task waits in '\(queue)'") }
     // If fewer tasks than --count were shown, workers have taken the rest meanwhile, so the hint would not help.
-    let totalCount = hasFilter ? chosenCount : summary.initialReadyCount
+    let totalCount = hasFilter ? chosenCount : readyCount
     guard totalCount > maxCount, chosenCount >= maxCount else { return }
     let tasks = "\(NumberFormat.grouped(totalCount)) \(hasFilter ? "matching" : "waiting") tasks"
     console.warning("showed \(maxCount) of \(tasks) (for more, use --count)")
@@ -126,7 +125,8 @@ extension Peek {
         a task failed. To read the tasks, it receives them and requeues them in the same order, so workers \
         see them as redelivered.
         With --all, it prints a line for each task that is running, waiting, scheduled for retry, delayed or \
-        parked. --id, --grep and --match search whole queues; if no task matches, the exit code is 1.
+        parked. --id, --grep and --match search whole queues; if no task matches, the exit code is 1. \
+        Finished tasks are not kept; `workq work --json` is the log of them.
         Up to RabbitMQ 4.2, a quorum queue counts this as a failed delivery. workq replaces tasks with \
         copies before a delivery limit drops them, so the user must be permitted to publish. Long bodies and \
         headers are cut; to see them in full, use --json or --raw.

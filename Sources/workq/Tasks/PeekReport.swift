@@ -24,7 +24,7 @@ enum PeekReport {
 
   // MARK: Text
 
-  /// Returns a heading with the task's number, followed by its properties, its failures, its headers and its body.
+  /// Returns a heading with the task's place in its queue, followed by its properties, its failures, its headers and its body.
   static func lines(_ task: Delivery, number: Int) -> [String] {
     let deaths = deathRows(of: task)
     let rowsBeforeStderr = propertyRows(of: task) + deaths + failureRows(of: task)
@@ -117,12 +117,15 @@ enum PeekReport {
 
   /// Returns the task as an object that `publish --jsonl` accepts.
   ///
-  /// That command publishes the task to `queue` again, and ignores the key `delivery`.
-  static func json(_ task: Delivery, queue: String, state: ListedState? = nil, dueTime: Int? = nil)
+  /// That command publishes the task to `queue` again; see `SavedDelivery`.
+  static func json(
+    _ task: Delivery, queue: String, position: Int, state: ListedState? = nil, dueTime: Int? = nil
+  )
     -> JSONObject
   {
     let properties = task.message.properties
     var delivery = deliveryJSON(of: task)
+    delivery[.position] = position
     delivery[.state] = state?.jsonName
     delivery[.due] = dueTime.map(WallClock.iso8601(secondsSince1970:))
     var object: JSONObject = [

@@ -9,6 +9,16 @@ extension TaskFilter {
     try throwUsageError(if: messageIDs.contains(""), reason: "--id: the id is empty")
   }
 
+  /// The filter as the options of a command line for a shell.
+  var arguments: String {
+    let ids = messageIDs.sorted().map { "--id \(Quoted.shellWord($0))" }
+    let texts = requiredTexts.map { "--grep \(Quoted.shellWord($0))" }
+    let headers = requiredHeaders.map {
+      "--match \(Quoted.shellWord("\($0.name)=\($0.value.scalarText ?? "")"))"
+    }
+    return (ids + texts + headers).joined(separator: " ")
+  }
+
   /// The options that choose tasks.
   static var options: [Option] {
     [

@@ -25,6 +25,8 @@ struct TaskOverview {
   private var hasSharedFailedQueue: Bool = false
   /// The tasks that could not be searched, as phrases for the last line.
   private var gaps: [String] = []
+  /// The last chosen task that is in a queue, and not in a worker.
+  private var lastTask: (queue: String, id: String?)?
   /// The failure of the first queue that could not be read.
   private var failure: Failure?
 
@@ -61,6 +63,7 @@ struct TaskOverview {
     list.flush()
     bufferedConsole.flush()
     reportOmittedTasks()
+    suggestDetailsOfOnlyMatch()
     try reportResult()
   }
 
@@ -116,11 +119,15 @@ struct TaskOverview {
     var chosenCount = 0
     let summary: QueueBrowser.Summary
     do throws(AMQPError) {
-      summary = try search.look(options, on: &connection) { task in
+      summary = try search.look(options, on: &connection) { task, position in
         search.idSelection.recordShownTask(id: task.message.properties.messageID)
         chosenCount += 1
         // The first tasks of a retry or delay queue are due first, so the later ones need not be sorted.
-        if chosenCount <= maxCount { add(task, from: queue) } else { omittedCounts[state, default: 0] += 1 }
+        if chosenCount <= maxCount {
+          add(task, at: position, from: queue)
+        } else {
+          omittedCounts[state, default: 0] += 1
+        }
       }
     } catch  where error.reason == .singleActiveConsumer && queue.reading.status?.readyCount == 0 {
       // The queue has only refused the `basic.get` that verifies its emptiness.
@@ -134,12 +141,15 @@ struct TaskOverview {
 
   // MARK: Lines
 
-  private mutating func add(_ task: Delivery, from queue: SearchedQueue) {
+  private mutating func add(_ task: Delivery, at position: Int, from queue: SearchedQueue) {
+    lastTask = (queue.name, task.message.properties.messageID)
     let state = ListedState(queue.role)
     let dueTime = queue.reading.member.dueTime(of: task.message)
     let line: Line =
       console.isJSON
-      ? .json(PeekReport.json(task, queue: queue.name, state: state, dueTime: dueTime).serialized)
+      ? .json(
+        PeekReport.json(task, queue: queue.name, position: position, state: state, dueTime: dueTime)
+          .serialized)
       : .row(list.row(for: task.message, state: state, dueTime: dueTime))
     if state.hasDueTime {
       linesToSort[state, default: []].append((dueTime, line))
@@ -186,6 +196,21 @@ struct TaskOverview {
     if !parts.isEmpty { console.warning("\(parts.joined(separator: ", ")) (to see them, add --count all)") }
   }
 
+  /// Gives a person the command that shows all of the one task that a filter has found.
+  private func suggestDetailsOfOnlyMatch() {
+    let matchCount = shownCounts.values.reduce(0, +) + omittedCounts.values.reduce(0, +)
+    guard hasFilter, matchCount == 1, !console.isJSON, let lastTask else { return }
+    // An ID comes from the publisher, so only a UUID is certain to be unique and fit to paste.
+    var filter = settings.filter
+    if let id = lastTask.id, TypedID.isUUID(id) {
+      filter = TaskFilter()
+      filter.messageIDs = [id]
+    }
+    let command = settings.connection.suggestedCommand(
+      "peek", Quoted.queueArgument(lastTask.queue), filter.arguments)
+    console.terminalNote("to see all of this task: \(command)")
+  }
+
   /// Says what was not found and what was not searched, and throws unless the exit code is 0.
   private func reportResult() throws(Failure) {
     let gapText =
@@ -194,7 +219,10 @@ struct TaskOverview {
       guard !shownCounts.isEmpty else {
         try ReadingReport.checkSearchWasComplete()
         let message = "found no matching task of '\(workQueue)'\(search.idSelection.advice(with: []))"
-        throw Failure(.tasksFailed, message: [message, gapText].compactMap(\.self).joined(separator: "; "))
+        throw Failure(
+          .tasksFailed,
+          message: [message, gapText, "finished tasks are not kept"].compactMap(\.self).joined(
+            separator: "; "))
       }
       search.idSelection.warnAboutUnmatchedIDs(
         in: "the searched places", filter: settings.filter, console: console)

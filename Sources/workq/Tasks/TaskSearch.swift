@@ -32,18 +32,20 @@ struct TaskSearch {
     }
   }
 
-  /// Visits the chosen tasks of a queue, and leaves all tasks where they are.
+  /// Visits the chosen tasks of a queue with their positions, counted from 1, and leaves all tasks where they are.
   ///
   /// An abbreviated ID that is not resolved yet chooses each task whose ID begins with it.
-  func look(_ options: QueueBrowser.Options, on connection: inout Connection, visit: (Delivery) -> Void)
+  func look(_ options: QueueBrowser.Options, on connection: inout Connection, visit: (Delivery, Int) -> Void)
     throws(AMQPError) -> QueueBrowser.Summary
   {
     var filter = options.filter
     filter.messageIDs = []
+    var position = 0
     return try QueueBrowser.browse(options, on: &connection, console: settings.output.console) { task in
+      position += 1
       idSelection.collectID(of: task)
       if idSelection.includes(task.message.properties.messageID), filter.includes(task.message) {
-        visit(task)
+        visit(task, position)
       }
     }
   }

@@ -33,7 +33,7 @@ import Testing
   private func read(_ headers: FieldTable) {
     let task = task(Array("body".utf8), isRedelivered: true) { $0.headers = headers }
     _ = PeekReport.lines(task, number: 1)
-    _ = PeekReport.json(task, queue: "q").serialized
+    _ = PeekReport.json(task, queue: "q", position: 1).serialized
     var list = TaskList(width: 80) { _ in }
     list.add(task)
     list.flush()

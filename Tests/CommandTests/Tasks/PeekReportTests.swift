@@ -61,7 +61,7 @@ import Testing
     let line = PeekReport.lines(long, number: 1).first { $0.contains("header mine") }
     #expect(line?.hasSuffix("é… (10,000 bytes)") == true)
     #expect(line?.count ?? 0 < 2100)
-    #expect(PeekReport.json(long, queue: "q").serialized.contains(text))
+    #expect(PeekReport.json(long, queue: "q", position: 1).serialized.contains(text))
   }
 
   @Test func `peek prints an x-death header unchanged when its format is unknown`() {
@@ -86,7 +86,7 @@ import Testing
   }
 
   private func object(_ task: Delivery) throws -> [String: Any] {
-    let line = PeekReport.json(task, queue: "q").serialized
+    let line = PeekReport.json(task, queue: "q", position: 1).serialized
     return try #require(try JSONSerialization.jsonObject(with: Data(line.utf8)) as? [String: Any])
   }
 
