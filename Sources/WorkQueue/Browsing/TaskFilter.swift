@@ -57,7 +57,9 @@ package struct TaskFilter: Equatable, Sendable {
     let missingTexts = requiredTexts.filter { text in !parts.contains { $0[...].contains(text: text) } }
     guard !missingTexts.isEmpty else { return true }
     // Without an escape, the strings of a JSON body are in the body as they are.
-    guard message.body.contains(UInt8(ascii: "\\")), let json = try? JSONParser.parse(message.body) else {
+    guard message.body.contains(UInt8(ascii: "\\")),
+      let json = try? JSONParser.parse(JSONParser.skippingByteOrderMark(message.body))
+    else {
       return false
     }
     return missingTexts.allSatisfy { Self.containsString(with: $0, in: json) }

@@ -30,6 +30,12 @@ package struct JSONParser {
     self.checksOnlySyntax = checksOnlySyntax
   }
 
+  /// Returns the body of a task without the byte order mark that .NET writes before its JSON.
+  static func skippingByteOrderMark(_ body: [UInt8]) -> [UInt8] {
+    let mark = "\u{feff}".utf8
+    return body.starts(with: mark) ? Array(body.dropFirst(mark.count)) : body
+  }
+
   /// Parses a text that consists of exactly one JSON value.
   package static func parse(_ bytes: [UInt8]) throws(Malformed) -> JSONValue {
     var parser = JSONParser(bytes)

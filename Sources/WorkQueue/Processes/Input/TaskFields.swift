@@ -18,7 +18,7 @@ package struct TaskFields {
   init(body: [UInt8], neededFor placeholder: String?) throws(RunResult) {
     let members: [JSONParser.Member]
     do throws(JSONParser.Malformed) {
-      members = try JSONParser.parseMembers(body)
+      members = try JSONParser.parseMembers(JSONParser.skippingByteOrderMark(body))
     } catch {
       let consequence = placeholder.map { "so it has no field \(Self.quoted($0)) (\(Self.braceAdvice))" }
       throw .invalidTask("the task is not a JSON object, \(consequence ?? "which --fields needs")")
