@@ -5,11 +5,13 @@ public enum TestEnvironment {
   /// Whether the tests run with a private broker.
   static var hasBroker: Bool { ProcessInfo.processInfo.environment["WORKQ_TEST_BROKER"] != nil }
   /// Whether this run repeats only the version-dependent tests, on another RabbitMQ than the installed one.
-  public static let runsOnlyVersionTests = ProcessInfo.processInfo.environment["WORKQ_TEST_REPETITION"] != nil
+  public static let runsOnlyVersionTests =
+    ProcessInfo.processInfo.environment["WORKQ_TEST_ONLY_VERSION"] != nil
   /// Whether this run has only the tests with the trait `.slow`, or only the others; nil if it has both.
   static let runsSlowTests = ProcessInfo.processInfo.environment["WORKQ_TEST_SLOW"].map { $0 == "1" }
   /// Whether the tests run all their cases (`ALL=1`), and not only the cases that a change is most likely to break.
-  public static let runsAll = ProcessInfo.processInfo.environment["ALL"] != nil
+  public static let runsAll =
+    ProcessInfo.processInfo.environment["ALL"].map { $0 != "" && $0 != "0" } ?? false
   /// The path of the `workq` binary under test.
   public static var binary: String { value("WORKQ_BINARY") }
   /// The directory that contains the test executable.
