@@ -77,15 +77,18 @@ import Testing
   @Test(
     .long,
     .enabled(
-      if: try Broker.shared.version < RabbitMQVersion(4, 3), "RabbitMQ 4.3 has no timeout in classic queues"))
-  func `a task without an id that outlasts consumer_timeout on two workers ends`() throws {
+      if: try Broker.shared.version < RabbitMQVersion(4, 3), "RabbitMQ 4.3 has no timeout in classic queues"),
+    arguments: [true, false])
+  func `a task without an id that outlasts consumer_timeout on two workers ends`(hasMarker: Bool) throws {
     let broker = try DisposableBroker.get()
     try broker.setConsumerTimeout(milliseconds: 3000, checkedEvery: 200)
     defer { try? broker.setConsumerTimeout() }
     let queue = freshQueue()
     try Program.workq("declare", queue).at(broker).succeed()
+    // Without a crash marker, a copy can reach the first worker during its run, which only --verbose reports.
+    let work = worker(queue, ["--verbose", "--obey-consumer-timeout"], script: "sleep 4").at(broker)
     let workers = try (1...2).map { _ in
-      try worker(queue, ["--obey-consumer-timeout"], script: "sleep 4").at(broker).start()
+      try (hasMarker ? work : work.withoutCrashMarker()).start()
     }
     for worker in workers { try worker.wait(for: .consuming) }
     try Peer.amqp("publish", "--routing-key", queue, "--body", "video", at: broker).succeed()
