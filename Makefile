@@ -55,7 +55,7 @@ MAN_PAGES = $(notdir $(wildcard man/*.[1-9]))
 SCRIPTS = $(addprefix Tests/Scripts/,run all size make-broker install-packages) Tests/Demo/demo Tests/Demo/recording .ci/run \
   $(addprefix Tests/TestSupport/,broker run-with-broker certificates) \
   $(addprefix packaging/,build-archive build-deb directories try-packages try-page)
-SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service packaging/fresh-system \
+SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service packaging/try-desktop packaging/fresh-system \
   Tests/Scripts/coverage Tests/Scripts/in-container Tests/Benchmarks/instructions
 
 .DEFAULT_GOAL = help

@@ -24,7 +24,7 @@ import Testing
   }
 
   /// The limit leaves room for new code beside today's 17 MB, but not for the 5 MB of FoundationEssentials.
-  @Test(.disabled(if: ProcessInfo.processInfo.environment["LINK"] == "dynamic"))
+  @Test(.needsStaticBuild)
   func `the static binary is smaller than 20 MB`() throws {
     let attributes = try FileManager.default.attributesOfItem(atPath: TestEnvironment.binary)
     #expect(try #require(attributes[.size] as? Int) < 20_000_000)

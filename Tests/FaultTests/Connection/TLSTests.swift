@@ -161,6 +161,35 @@ import Testing
         """)
   }
 
+  @Test(.needsStaticBuild, arguments: ["MinProtocol", "TLS.MinProtocol"])
+  func `obeys MinProtocol in an OpenSSL configuration with unknown lines and providers`(key: String) throws {
+    let configuration = try TemporaryFile(
+      """
+      config_diagnostics = 1
+      openssl_conf = init
+      [init]
+      providers = providers
+      ssl_conf = ssl
+      [providers]
+      fips = active
+      [active]
+      activate = 1
+      [ssl]
+      system_default = policy
+      [policy]
+      Unknown = yes
+      \(key) = TLSv1.3
+      DTLS.MinProtocol = DTLSv1.2
+      """)
+    var program = try TLSBroker.workq(["publish", "-q", queue, "task"])
+    program.environment["OPENSSL_CONF"] = configuration.path
+    try program.succeed()
+    let port = try peer("server", "c.maximum_version = ssl.TLSVersion.TLSv1_2")
+    program.environment["AMQP_URL"] = "amqps://localhost:\(port)"
+    let result = try program.run()
+    #expect(result.error.contains("requires TLS 1.3"), "\(result.error)")
+  }
+
   @Test(arguments: ["TLSv1_2", "TLSv1_3"])
   func `suggests --cert and --key when the peer requires a client certificate`(version: String) throws {
     let port = try peer(

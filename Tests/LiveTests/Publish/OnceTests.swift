@@ -143,4 +143,21 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
     try expectWaiting(in: queue, equals: 2)
   }
+
+  /// The static release build ignores the file, and the debug build has no digest with it.
+  @Test(.everyVersion) func `different tasks are not taken for one where OpenSSL lacks its FIPS provider`()
+    throws
+  {
+    let queue = try emptyQueue()
+    let configuration = try TemporaryFile(
+      "openssl_conf=init\n[init]\nalg_section=algorithms\n[algorithms]\ndefault_properties=fips=yes\n")
+    let isStatic = try !Program("/usr/bin/readelf", ["-d", TestEnvironment.binary]).succeed().output.contains(
+      "NEEDED")
+    for task in ["a", "b"] {
+      var publish = Program.workq("publish", "-q", queue, "--once-per", "1h", task)
+      publish.environment["OPENSSL_CONF"] = configuration.path
+      try expect(publish.run().status, equals: isStatic ? 0 : 78)
+    }
+    try expect(drain(queue).map(\.text), equals: isStatic ? ["a", "b"] : [])
+  }
 }
