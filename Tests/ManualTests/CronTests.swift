@@ -6,7 +6,7 @@ import Testing
 @Suite(.live) struct CronTests {
   @Test(arguments: Crontab.all)
   func `crontab jobs succeed and print nothing that cron would mail`(crontab: Crontab) throws {
-    let home = try ScratchDirectory()
+    let home = try ScratchDirectory.inMemory()
     let host = try VirtualHost.take()
     #expect(crontab.jobs.contains { $0.contains(#/ publish .*--(spool|once-per)/#) })
     #expect(crontab.jobs.contains { $0.contains(#/ work .*--drain/#) })
@@ -28,7 +28,7 @@ import Testing
   func `a crontab's worker fails with a line for cron to mail if its task always fails`(crontab: Crontab)
     throws
   {
-    let home = try ScratchDirectory()
+    let home = try ScratchDirectory.inMemory()
     // The worker's command cannot write its report, because that is a directory.
     try FileManager.default.createDirectory(
       at: home.url.appending(path: "report"), withIntermediateDirectories: true)
@@ -45,7 +45,7 @@ import Testing
 
   @Test(arguments: Crontab.all)
   func `crontab jobs with --spool keep their tasks while the broker is unreachable`(crontab: Crontab) throws {
-    let home = try ScratchDirectory()
+    let home = try ScratchDirectory.inMemory()
     let jobs = crontab.jobs.filter { $0.contains("--spool") }
     for job in jobs {
       let result = try crontab.program(job, home: home.path, broker: "amqp://127.0.0.1:1").run()

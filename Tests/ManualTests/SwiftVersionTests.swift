@@ -13,7 +13,8 @@ import Testing
   }
 
   @Test(arguments: [
-    "README.md", "CONTRIBUTING.md", "docs/install.md", "Containerfile", ".github/workflows/test.yml",
+    "README.md", "CONTRIBUTING.md", "docs/install.md", "docs/containers.md", "Containerfile",
+    ".github/workflows/test.yml",
     ".github/workflows/weekly.yml", ".github/workflows/release.yml",
   ])
   func `a page or an image names the version of the manifest`(path: String) throws {
@@ -38,6 +39,23 @@ import Testing
   func `the promised Swift and later ones are accepted`(version: String) throws {
     let result = try Self.run(["Tests/Scripts/install-packages", "--missing"], withSwift: version)
     #expect(result.status == 0, "\(result.error)")
+  }
+
+  @Test(arguments: [("static", true, false), ("static", false, true), ("dynamic", false, false)])
+  func `without dpkg, a build needs only the libraries`(link: String, hasArchives: Bool, isRefused: Bool)
+    throws
+  {
+    let script = #"""
+      tools=${PATH%%:*}
+      for tool in bash dirname realpath sed sort uname xargs; do ln -s "$(command -v $tool)" "$tools"; done
+      ln -s /bin/true "$tools/clang"
+      printf '#!/bin/sh\necho %s\n' "$tools" >"$tools/pkg-config"; chmod +x "$tools/pkg-config"
+      ! \#(hasArchives) || touch "$tools/librabbitmq.a" "$tools/libssl.a"
+      PATH=$tools LINK=\#(link) exec Tests/Scripts/install-packages --build librabbitmq-dev
+      """#
+    let result = try Self.run(["sh", "-ec", script], withSwift: "6.3")
+    #expect(result.status == (isRefused ? 1 : 0), "\(result.error)")
+    #expect(result.error.contains("LINK=dynamic") == isRefused)
   }
 
   /// Runs a command in the repository, with a `swift` that only prints this version.

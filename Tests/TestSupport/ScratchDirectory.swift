@@ -23,6 +23,8 @@ public final class ScratchDirectory: Sendable {
   }
 
   /// Creates a directory in memory if possible, because thousands of syncs are slow on a disk, and wear it out.
+  ///
+  /// A spool also needs such a directory to be silent in a container, where TMPDIR is on an overlay file system.
   public static func inMemory() throws -> ScratchDirectory {
     let files = FileManager.default
     let memory = "/dev/shm"

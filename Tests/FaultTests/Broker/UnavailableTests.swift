@@ -11,7 +11,7 @@ import Testing
   private let queue = freshQueue("unavailable")
 
   init() throws {
-    scratch = try ScratchDirectory()
+    scratch = try ScratchDirectory.inMemory()
     try Broker.shared.addVirtualHost(vhost)
     try Broker.shared.addUser(user, password: "secret")
     try Broker.shared.setPermissions(of: user, in: vhost)

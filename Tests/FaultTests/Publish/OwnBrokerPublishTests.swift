@@ -110,7 +110,7 @@ import Testing
   }
 
   @Test func `publish --spool stores tasks during an alarm, and sends none of them twice`() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try ScratchDirectory.inMemory()
     let directory = "\(scratch.path)/spool"
     try broker.raise(.memory)
     defer { try? broker.clear(.memory) }
@@ -124,7 +124,7 @@ import Testing
   }
 
   @Test func `publish --spool sends none of the stored tasks during an alarm`() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try ScratchDirectory.inMemory()
     let directory = "\(scratch.path)/spool"
     let lines = Array((1...100).map { "\($0)\n" }.joined().utf8)
     let store = Program.workq(
@@ -191,7 +191,7 @@ import Testing
   @Test(.long, .everyVersion, arguments: TestEnvironment.runsOnlyVersionTests ? [true] : [true, false])
   func `no confirmed line is lost when the broker is killed`(retries: Bool) throws {
     let count = 8000
-    let scratch = try ScratchDirectory()
+    let scratch = try ScratchDirectory.inMemory()
     let failed = "\(scratch.path)/failed"
     try broker.writeDefinitions()
     // The last line is written only after the kill, so that even a fast broker cannot confirm all lines before it.

@@ -10,7 +10,7 @@ import Testing
   var directory: String { "\(scratch.path)/spool" }
   let queue = freshQueue("spool")
 
-  init() throws { scratch = try ScratchDirectory() }
+  init() throws { scratch = try ScratchDirectory.inMemory() }
 
   func publish(_ arguments: [String], isAway: Bool = false) -> Program {
     var program = Program.workq(["publish", "-q", queue, "--spool=\(directory)"] + arguments)
