@@ -20,8 +20,23 @@ _workq_unquote() {
   [[ ! $quote ]] || kept=$unquoted
 }
 
+# Completes the path in "word" by the options $1 of compgen.
+_workq_files() {
+  local option='' index path
+  [[ $word != -*=* ]] || option=${word%%=*}=
+  mapfile -t COMPREPLY < <(compgen "$1" -- "${word#"$option"}")
+  compopt -o filenames
+  [[ ${kept#"$option"} ]] || return 0
+  # bash replaces only the part after a colon, by which it cannot tell a directory.
+  for index in "${!COMPREPLY[@]}"; do
+    path=${COMPREPLY[index]}
+    [[ ! -d $path ]] || { path+=/ && compopt -o nospace; }
+    COMPREPLY[index]=${path#"${kept#"$option"}"}
+  done
+}
+
 _workq() {
-  local current=${COMP_WORDS[COMP_CWORD]} rest=${COMP_LINE#*"${COMP_WORDS[0]}"} words=() places=() offers=()
+  local rest=${COMP_LINE#*"${COMP_WORDS[0]}"} words=() places=() offers=()
   local word quote kept index offer
   # bash also splits words at "=", ":" and "@", so the parts that have no space between them are joined again.
   for ((index = 1; index <= COMP_CWORD; index++)); do
@@ -37,7 +52,6 @@ _workq() {
     _workq_unquote "${words[index]}"
     words[index]=$word
   done
-  [[ $current != [=:]* ]] || current=''
   mapfile -t offers < <("${1/#\~/$HOME}" __complete "${words[@]}" 2>/dev/null)
   case ${offers[0]} in
     :command*)
@@ -45,13 +59,11 @@ _workq() {
       if declare -F _command_offset >/dev/null; then
         _command_offset "$index"
       else
-        compopt -o filenames
-        [ "$index" -lt "$COMP_CWORD" ] && word=-f || word=-fc
-        mapfile -t COMPREPLY < <(compgen "$word" -- "$current")
+        [ "$index" -lt "$COMP_CWORD" ] && offer=-f || offer=-fc
+        _workq_files "$offer"
       fi ;;
     :file | :directory)
-      compopt -o filenames
-      mapfile -t COMPREPLY < <(compgen "-${offers[0]:1:1}" -- "$current") ;;
+      _workq_files "-${offers[0]:1:1}" ;;
     *)
       # "compgen -W" would expand the names of queues and the ids of tasks, which other people choose.
       COMPREPLY=()

@@ -32,4 +32,24 @@ public final class OwnVirtualHost {
   public func logLines(with text: String) throws -> [String] {
     try Broker.shared.logLines(with: text).filter { $0.contains(name) }
   }
+
+  /// Runs a script that stops at its first error, in an empty directory, with `workq` on its PATH.
+  ///
+  /// `user` is this virtual host with another login.
+  @discardableResult
+  public func sh(_ script: String, as user: Broker? = nil) throws -> Program.Result {
+    let directory = try ScratchDirectory.inMemory()
+    return try shell(#"set -e; cd "$1"; PATH=${0%/*}:$PATH; "# + script, directory.path, at: user ?? broker)
+      .succeed()
+  }
+
+  /// Calls `body` with this virtual host as a new user with these permissions sees it.
+  public func withUser(configure: String, write: String, read: String, _ body: (Broker) throws -> Void) throws
+  {
+    let user = freshQueue("user")
+    try Broker.shared.addUser(user, password: "secret")
+    defer { try? Broker.shared.deleteUser(user) }
+    try Broker.shared.setPermissions(of: user, configure: configure, write: write, read: read, in: name)
+    try body(broker.with(url: broker.url.replacing("guest:guest@", with: "\(user):secret@")))
+  }
 }

@@ -40,6 +40,15 @@ private func history(_ readyCounts: [UInt32]) -> RateEstimator {
       connectionWarning: connectionWarning)
   }
 
+  @Test func `a long name costs the empty columns first`() {
+    let name = "production-images-resize-high"
+    var screen = screen()
+    let family = FamilyReading(work: reading(name, .work, 5, 2))
+    screen.summaries = [QueueSummary(readings: family, replies: [], knowsRegistry: true)]
+    let rows = screen.lines(columns: 70, rows: 24)[2...3].map { $0.text.replacing(#/ +/#, with: " ") }
+    #expect(rows == ["QUEUE WAITING RUNNING PARKED CONSUMERS", "\(name) 5 ? 0 2"])
+  }
+
   @Test func `the status screen lists each queue with its retry and failed queues, and notes`() {
     let lines = screen().lines(columns: 80, rows: 24)
     #expect(

@@ -44,6 +44,13 @@ import Testing
     #expect(lines([task(id: id)], width: 80)[1].hasPrefix("\(id)  "))
   }
 
+  @Test(arguments: [(46, "ID REASON BODY"), (60, "ID BODY"), (70, "AGE REASON BODY")])
+  func `a long id costs columns or is left out, so that the body stays`(length: Int, headings: String) {
+    let table = lines([task(id: String(repeating: "5", count: length))], width: 80)
+    #expect(table[0].split(separator: " ").joined(separator: " ") == headings)
+    #expect(table[1].hasSuffix("'resize cat.jpg'"))
+  }
+
   @Test(arguments: [200, 80, 50, 20]) func `a task line is as wide as the terminal`(width: Int) {
     let table = lines([task(String(repeating: "x", count: 300), stderr: "bad header")], width: width)
     #expect(table[0].count <= width)

@@ -88,13 +88,15 @@ import Testing
     #expect(result.error.contains("10 tasks did not come back to 'q'"))
   }
 
-  @Test(.everyVersion) func `readings warn once before the default limit ends a long delay`() throws {
+  @Test(.everyVersion) func `readings warn once for each queue before the default limit ends a long delay`()
+    throws
+  {
     for delay in ["40d", "50d"] { try workq("publish -q q --delay \(delay) task").succeed() }
     let warningCounts = try (1...11).map { _ in
       try workq("purge q --all --grep task --dry-run").succeed().error.ranges(of: "a policy").count
     }
     let isLimited = try Self.countsReadings && Broker.shared.version >= RabbitMQVersion(4, 0)
-    #expect(warningCounts == Array(repeating: 0, count: 10) + [isLimited ? 1 : 0])
+    #expect(warningCounts == Array(repeating: 0, count: 10) + [isLimited ? 2 : 0])
   }
 
   @Test(.everyVersion) func `purges at the same time remove their tasks, and keep the order`() throws {
@@ -142,6 +144,56 @@ import Testing
     let second = try workq("peek q --raw --quiet").succeed()
     #expect(second.output == "1001")
     #expect(second.error.contains("stopped waiting for another command that reads 'q'"))
+  }
+
+  @Test(.long) func `behind a suspended reader, a search without a match exits with 75, and purge warns`()
+    throws
+  {
+    try fill("--type classic")
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let first = try startSlowly("peek q --count all --heartbeat 0", through: proxy)
+    first.signal(SIGSTOP)
+    defer { first.signal(SIGKILL) }
+    let lines = ["peek q --grep 777", "peek q --all --grep 777", "purge q --grep 777 --force"]
+    let searches = try lines.map { try workq($0).start() }
+    let purge = try workq("purge q --force --quiet").succeed()
+    #expect(purge.error.contains("so tasks may remain"))
+    for search in searches { try expect(search.end().status, equals: 75) }
+  }
+
+  @Test(.everyVersion) func `a plain purge waits for the tasks that a reader holds`() throws {
+    try fill("--type classic")
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let reader = try startSlowly("peek q --count all", through: proxy)
+    let purge = try workq("purge q --force").inTerminal().start()
+    try purge.waitForOutput("waiting for another command")
+    proxy.set(.normal)
+    try expect(reader.end().status, equals: 0)
+    try #expect(purge.end().output.hasSuffix("q: 1100 removed\r\n"))
+  }
+
+  @Test(.everyVersion) func `an auto-delete queue with a generated name survives`() throws {
+    let result = try host.sh(
+      """
+      queue=$(/usr/bin/python3 -c 'import os, pika
+      channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()
+      print(channel.queue_declare("", durable=True, auto_delete=True).method.queue)')
+      seq 20 | workq publish -l -q "$queue"
+      for round in 1 2; do workq peek "$queue" --count all --json | wc -l; done
+      """)
+    #expect(result.outputLines == ["20", "20"])
+  }
+
+  @Test(.everyVersion) func `a queue that vanishes during a reading is an error`() throws {
+    try fill("--auto-delete")
+    try host.withUser(configure: "^$", write: ".*", read: ".*") { user in
+      let result = try workq("peek q --count 1").at(user).run()
+      #expect(result.status == 78)
+      #expect(result.error.contains("deleted during the reading"), "\(result.error)")
+      #expect(result.output.contains("'1'"))
+    }
   }
 
   @Test(arguments: [true, false])

@@ -34,6 +34,7 @@ import Testing
       let home = root.url.appending(path: "home")
       try FileManager.default.createDirectory(at: home, withIntermediateDirectories: true)
       try Data().write(to: home.appending(path: "tasks.txt"))
+      try Data().write(to: home.appending(path: "at-02:00.txt"))
       try Program("/bin/cp", ["/bin/true", "\(home.path)/worker"]).succeed()
       try FileManager.default.createDirectory(
         at: home.appending(path: "spooled"), withIntermediateDirectories: true)
@@ -80,6 +81,8 @@ import Testing
     try session.press("workq declare --type ", shows: "classic", "quorum", "stream")
     try session.press("workq publish --file ta", shows: "workq publish --file tasks.txt")
     try session.press("workq work --log \"js", shows: "workq work --log \"json")
+    try session.press("workq publish --file at-02:0", shows: ":00.txt")
+    try session.press("workq publish --file=at-02:", shows: ":00.txt")
     // Joined to the option.
     try session.press("workq work --output=t", shows: "workq work --output=tagged")
     try session.press("workq work --output=", shows: "passthrough", "tagged", "grouped")

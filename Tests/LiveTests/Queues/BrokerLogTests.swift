@@ -1,0 +1,38 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Tests that the commands which people repeat leave few errors in the broker's log.
+@Suite(.live) struct BrokerLogTests {
+  private let host: OwnVirtualHost
+
+  init() throws {
+    host = try OwnVirtualHost()
+    try publish(["task"], to: "q", at: host.broker)
+  }
+
+  private func countLogLines(with text: String) throws -> Int {
+    _ = try exists("last", at: host.broker)
+    try waitUntil("the log is written") { try !host.logLines(with: "no queue 'last'").isEmpty }
+    return try host.logLines(with: text).count
+  }
+
+  @Test func `peek --all guesses three names`() throws {
+    try host.sh("workq peek q --all")
+    try expect(countLogLines(with: "no queue 'q."), equals: 3)
+  }
+
+  @Test(arguments: ["--grep late", "--count all"])
+  func `a search and a save still find a retry queue that is not listed`(option: String) throws {
+    try Peer.fill(["q.retry.40000ms"], with: ["late"], at: host.broker)
+    try #expect(host.sh("workq peek q --all \(option)").output.contains("'late'"))
+  }
+
+  @Test func `a read-only user's watch asks the workers only once`() throws {
+    try host.withUser(configure: "^$", write: "^$", read: ".*") { user in
+      let result = try host.sh("workq status q --summary --json --watch=100ms | head -n 4", as: user)
+      #expect(result.outputLines.count == 4)
+    }
+    try expect(countLogLines(with: "access to exchange"), equals: 1)
+  }
+}
