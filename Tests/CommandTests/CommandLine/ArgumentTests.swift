@@ -132,6 +132,9 @@ import WorkQueue
   @Test(arguments: [
     ("work --ack", "unless you add --no-ack"), ("work --manual-ack", "unless you add --no-ack"),
     ("publish --delivery-mode=2 x", "unless you add --transient"),
+    ("publish --at 02:00 x", "let cron or at(1) publish"),
+    ("publish --delay 02:00 x", "let cron or at(1) publish"),
+    ("failed --grep x", "workq peek QUEUE.failed --grep"), ("failed --id x", "workq peek QUEUE.failed --id"),
     ("work high low -- cat", "work high --also low"),
   ])
   func `says what to write instead of a beginner's guess`(line: String, hint: String) {

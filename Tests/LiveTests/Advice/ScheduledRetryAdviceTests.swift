@@ -14,4 +14,16 @@ import Testing
     // The search gives up after two seconds, which a busy broker can need.
     try waitUntil("the drain names the retry") { try drain.inTerminal().succeed().output.contains(advice) }
   }
+
+  @Test func `a resumed drain names the retry of an earlier run, unless it has run nothing`() throws {
+    let host = try OwnVirtualHost()
+    try host.sh("workq publish -q mail first; workq work mail --count 1 --retry-delay 1h -- false")
+    let drain = worker("mail", ["--drain", "--wait-for-retries"], script: "cat").at(host.broker)
+    try #expect(!drain.succeed().error.contains("scheduled for retry"))
+    // The search gives up after two seconds, which a busy broker can need.
+    try waitUntil("the drain names the retry") {
+      try publish(["next"], to: "mail", at: host.broker)
+      return try drain.succeed().error.contains("1 task of 'mail' is scheduled for retry")
+    }
+  }
 }
