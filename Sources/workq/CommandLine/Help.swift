@@ -32,7 +32,7 @@ enum Help {
   private static let exitCodes: String = """
     Exit codes:
       0      Success
-      1      A task or a call has failed, or a task was not found
+      1      A task or a call has failed, or peek or cancel found no task
       3      Some tasks were published or moved, but not all
       64     Usage error in the command line, the URL or another setting
       65     A task is invalid, too large or unroutable

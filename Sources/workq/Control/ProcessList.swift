@@ -86,7 +86,7 @@ extension ProcessList {
           "worker", valueName: "host[:pid]",
           summary: "Show only this worker; exit with 1 if it does not answer",
           details: """
-            Kubernetes can use it as a probe. A process id alone is enough, also that of a command in the column \
+            Kubernetes can use it as a readiness probe. A process id alone is enough, also that of a command in the column \
             PID.
             """
         ) { $0.control.workerFilter = $1 },
