@@ -89,10 +89,11 @@ private func history(_ readyCounts: [UInt32]) -> RateEstimator {
     }
   }
 
-  @Test func `a narrow status screen shortens names, and keeps counts and rates`() {
+  @Test func `a narrow status screen drops columns, and then shortens names`() {
     func table(_ columns: Int) -> String { screen().lines(columns: columns, rows: 24)[3].text }
     #expect(table(50) == "task_queue           1,240   +40/s          0")
-    #expect(table(40) == "task_queue      1,240   +40/s          0")
+    #expect(table(40) == "task_queue           1,240   +40/s")
+    #expect(table(22) == "task_queue       1,240")
   }
 
   @Test func `a short status screen drops the footer, then blank lines, all notes but one, then queues`() {

@@ -105,7 +105,9 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
     #expect(again.status == 0, "\(again.error)")
     let both = try Program.workq("peek", "--json", queue).succeed().outputLines
     #expect(both.count == 2)
-    #expect(both[0].replacing(#""redelivered":true"#, with: #""redelivered":false"#) == both[1])
+    let copy = both[0].replacing(
+      #""position":1,"redelivered":true"#, with: #""position":2,"redelivered":false"#)
+    #expect(copy == both[1])
   }
 
   /// A task that was requeued once is replaced with a copy, so that it reaches no delivery limit, however low.
