@@ -16,7 +16,7 @@ final class GetentLookup {
   private var output: [UInt8] = []
 
   /// Starts the child, and fails if getent cannot run.
-  init?(host: String) {
+  init?(host: String, options: [String]) {
     let null = unsafe open("/dev/null", O_RDWR | O_CLOEXEC)
     guard null >= 0 else { return nil }
     defer { close(null) }
@@ -24,7 +24,7 @@ final class GetentLookup {
     defer { close(pipe.write) }
     let directories = "\(Self.variable("PATH") ?? ""):/usr/bin".split(separator: ":")
     let paths = Self.packed(directories.filter { $0.hasPrefix("/") }.map { "\($0)/getent" })
-    let arguments = Self.packed(["getent", "ahosts", "--", host])
+    let arguments = Self.packed(["getent"] + options + ["ahosts", "--", host])
     let environment = Self.packed(
       Self.inheritedVariables.compactMap { name in Self.variable(name).map { "\(name)=\($0)" } })
     let streams = [null, pipe.write, null]

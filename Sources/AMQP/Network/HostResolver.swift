@@ -32,6 +32,8 @@ internal import SystemSupport
   /// An eventfd(2) that becomes readable when the thread has finished, or nil if no thread was needed.
   private var threadDescriptor: Int32?
   private var getent: GetentLookup?
+  /// The options for the runs of getent that are still to be tried.
+  private var untriedGetentOptions: [[String]] = []
 
   init(host: String, port: UInt16) {
     self.host = host
@@ -46,9 +48,10 @@ internal import SystemSupport
     }
     if NameServices.needsModules {
       NameServices.restrictToBuiltInSources()
-      getent = GetentLookup(host: host)
+      // By default, getent omits 127.0.0.1 while the machine has no other IPv4 address. An old getent lacks the option.
+      untriedGetentOptions = [["--no-addrconfig"], []]
     }
-    if getent == nil { startBuiltInLookup() }
+    startNextLookup()
   }
 
   deinit { if let threadDescriptor { close(threadDescriptor) } }
@@ -64,7 +67,7 @@ internal import SystemSupport
       getent = nil
       for address in addresses { resolve(address, flags: AI_NUMERICHOST) }
       if !resolvedEndpoints.isEmpty { return resolvedEndpoints }
-      startBuiltInLookup()
+      startNextLookup()
     }
     let hasResult = isDone.load(ordering: .acquiring)
     guard hasResult || deadline.hasPassed else { return nil }
@@ -84,7 +87,11 @@ internal import SystemSupport
     }
   }
 
-  private func startBuiltInLookup() {
+  private func startNextLookup() {
+    if !untriedGetentOptions.isEmpty {
+      getent = GetentLookup(host: host, options: untriedGetentOptions.removeFirst())
+      guard getent == nil else { return }
+    }
     let start = startThread()
     if start == .failed { isDone.store(true, ordering: .releasing) }
   }

@@ -33,7 +33,9 @@ import Testing
     let getent = "echo 127.0.0.2 STREAM pi.local; echo 127.0.0.2 DGRAM; echo '127.0.0.1   STREAM '; exit 1"
     let result = try run("work \(queue) --count 1 -- cat", host: "pi.local", getent: getent)
     #expect(result.output == "task", "\(result.error)")
-    try expect(Set(text("calls").split(separator: "\n")), equals: ["ahosts -- pi.local /dev/null /dev/null"])
+    try expect(
+      Set(text("calls").split(separator: "\n")),
+      equals: ["--no-addrconfig ahosts -- pi.local /dev/null /dev/null"])
   }
 
   @Test(arguments: [
@@ -46,6 +48,12 @@ import Testing
     let result = try run("publish -q \(queue) task", host: host, sources: sources, getent: "exit 2")
     #expect(result.status == 0, "\(result.error)")
     try expect(text("calls").isEmpty, equals: !isCalled)
+  }
+
+  @Test func `a getent that refuses --no-addrconfig runs again without it`() throws {
+    let result = try run(
+      "declare \(queue)", host: "pi.local", getent: "[ $1 = ahosts ] && echo 127.0.0.1 STREAM")
+    #expect(result.status == 0, "\(result.error)")
   }
 
   @Test func `a getent that hangs is killed at the deadline`() throws {
