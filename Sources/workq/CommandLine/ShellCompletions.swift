@@ -214,10 +214,12 @@ enum ShellCompletions {
       mapfile -t COMPREPLY < <(compgen "$1" -- "${word#"$option"}")
       compopt -o filenames
       [[ ${kept#"$option"} ]] || return 0
+      # A path can also follow the separator, as in if=FILE.
+      ((${#COMPREPLY[@]})) || { mapfile -t COMPREPLY < <(compgen "$1" -- "${word#"$kept"}") && return; }
       # bash replaces only the part after a colon, by which it cannot tell a directory.
       for index in "${!COMPREPLY[@]}"; do
         path=${COMPREPLY[index]}
-        [[ ! -d $path ]] || { path+=/ && compopt -o nospace; }
+        [[ ! -d ${path/#\~/$HOME} ]] || { path+=/ && compopt -o nospace; }
         COMPREPLY[index]=${path#"${kept#"$option"}"}
       done
     }
