@@ -100,7 +100,8 @@ package struct DelayQueue: Hashable, Sendable {
 
   /// Returns the queue that takes new tasks for this queue during `week`, because an old week's queue can expire first.
   func successor(in week: ISOWeek) -> DelayQueue {
-    purpose == .retry ? self : .delay(of: workQueue, by: .milliseconds(delayMilliseconds), in: week)
+    purpose == .retry || self.week == nil
+      ? self : .delay(of: workQueue, by: .milliseconds(delayMilliseconds), in: week)
   }
 
   package var name: String {

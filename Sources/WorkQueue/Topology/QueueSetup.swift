@@ -24,6 +24,8 @@ package final class QueueSetup {
     case delayQueue(DelayQueue)
     case failedQueue(String)
     /// Another target; if the user lacks a permission for its setup, the queue `fallback` is assumed to exist.
+    ///
+    /// `fallback` is also used if the queue delays tasks with other arguments, because it is then another program's queue.
     case ifPermitted(Target, fallback: String)
   }
 
@@ -112,7 +114,7 @@ private struct SetupProcedure {
       target = innerTarget
       do throws(Step) {
         return try run()
-      } catch .failed(let error) where error.kind == .accessRefused {
+      } catch .failed(let error) where error.kind == .accessRefused || error.mismatch != nil {
         return ResolvedQueue(name: fallback)
       }
     case .queue(let name, let type, let isKnownMissing):

@@ -41,7 +41,13 @@ struct Publish {
     let brokers = try settings.connection.resolveBrokers(console: console)
     let options = try outboxOptions(for: brokers)
     let isSpoolingUnattended = publishSettings.spool.isEnabled && !Console.stderrIsTerminal
+    var lastCreatedQueue: String?
     func report(_ event: OutboxEvent) {
+      // In a restore, both a returned task and a delayed task can declare the same work queue.
+      if case .queueSetup(.created(let queue)) = event, publishSettings.input.isJSONLines {
+        guard queue != lastCreatedQueue else { return }
+        lastCreatedQueue = queue
+      }
       switch event {
       // Cron mails every line on stderr, and a resource alarm needs no mail while the spool takes the tasks.
       case .blocked where isSpoolingUnattended, .unblocked where isSpoolingUnattended: break

@@ -26,11 +26,19 @@ struct SavedDelivery {
     if state.hasDueTime, template.declaresMissingQueue || template.delay != nil {
       template.routingKey = DelayQueue(legacyName: queue)?.name ?? queue
     }
+    // A TTL would end the delay early.
+    if template.delay == nil, DelayQueue(name: template.routingKey) != nil {
+      template.properties.expiration = nil
+    }
     guard state == .parked else { return nil }
     var task = Message(body: [], properties: template.properties)
     guard let workQueue = task.workQueue ?? RelatedQueueNames.workQueue(ofFailedQueue: queue),
       workQueue != queue, QueueName.validationError(for: workQueue) == nil
     else { return nil }
+    // If the user has renamed the queue in the record, the headers name the wrong work queue.
+    guard routingKey == .text(queue) || queue == RelatedQueueNames(of: workQueue).failedQueue else {
+      return nil
+    }
     task.recordLastDeath(in: template.properties.headers)
     template.properties = task.properties
     // No search would find a parked task in a delay queue of its failed queue.

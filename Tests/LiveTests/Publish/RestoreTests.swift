@@ -86,9 +86,10 @@ import Testing
     let records = [
       record(in: "q.failed", state: "waiting"), record(in: "q.retry.3", state: "waiting"),
       Self.parked.replacing(#"{"queue":"dead""#, with: #"{"queue":"other""#),
+      Self.parked.replacing(#"{"queue":"dead""#, with: #"{"queue":"other.failed""#),
     ]
     try expect(restore(records).status, equals: 0)
-    for queue in ["q.failed", "q.retry.3", "other"] {
+    for queue in ["q.failed", "q.retry.3", "other", "other.failed"] {
       try expectWaiting(in: queue, at: host.broker, equals: 1)
     }
     try #expect(!exists("q", at: host.broker))
@@ -128,5 +129,22 @@ import Testing
     #expect(result.error.hasSuffix("then delete it with 'workq purge --delete')\n"), "\(result.error)")
     try host.sh("workq move \(plain) q; workq purge \(plain) --delete -f; workq publish -q q --delay 1h new")
     try expect(listedTasks(), equals: ["q 0", "\(plain) 0"])
+  }
+
+  @Test(arguments: ["q.delay.50ms", "q.retry.50ms"])
+  func `another program's delay queue with such a name is used as it is`(queue: String) throws {
+    let arguments =
+      #"{"x-message-ttl": 50, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "real"}"#
+    try Peer.declare(queue, arguments, at: host.broker)
+    try host.sh("workq declare real; workq publish -q \(queue) task")
+    try expectWaiting(in: "real", at: host.broker, equals: 1)
+  }
+
+  @Test func `--ttl ends no delay, and the new work queue is reported once`() throws {
+    let result = try restore(
+      [record(in: "q", state: "waiting"), record(in: Self.oldDelayQueue)], "--ttl", "1m")
+    #expect(result.error.ranges(of: "declared the missing queue").count == 1, "\(result.error)")
+    let delayed = try #require(drain(delayQueue(of: "q", by: .seconds(3600)), at: host.broker).first)
+    #expect(delayed.properties["expiration"] as? String != "60000")
   }
 }
