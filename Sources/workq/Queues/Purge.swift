@@ -206,10 +206,22 @@ struct Purge {
     // The delay queues can dead-letter tasks to the work queue at any time. So the work queue is deleted first, and
     // these tasks find no queue, or it is purged last, and they are removed with the rest.
     if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: &connection, console: console) }
-    if purgeSettings.includesRelatedQueues {
-      try purgeOrDeleteRelated(ownQueues, on: &connection, console: console)
+    // Workers must not start the tasks while the purge waits for readers, so a queue with consumers is also purged first.
+    let purgesFirst = !purgeSettings.deletesQueue && !isDryRun && (queue.status?.consumerCount ?? 0) > 0
+    let earlierCount = try purgesFirst ? sendRemoval(.purge(name), on: connection) : 0
+    do {
+      if purgeSettings.includesRelatedQueues {
+        try purgeOrDeleteRelated(ownQueues, on: &connection, console: console)
+      }
+    } catch {
+      if purgesFirst { report(queue, removedCount: earlierCount, to: console) }
+      throw error
     }
-    if !purgeSettings.deletesQueue { try purgeOrDelete(queue, on: &connection, console: console) }
+    if purgesFirst {
+      try purge(queue, adding: earlierCount, on: &connection, console: console)
+    } else if !purgeSettings.deletesQueue {
+      try purgeOrDelete(queue, on: &connection, console: console)
+    }
 
     let sharedQueues = related.filter { !belongsExclusively($0.member, to: name) }
     if purgeSettings.includesRelatedQueues, !sharedQueues.isEmpty {
@@ -269,14 +281,16 @@ struct Purge {
   }
 
   /// Purges a queue in turn with its readers, because `queue.purge` leaves the tasks that a reader holds.
-  private func purge(_ queue: QueueReading, on connection: inout Connection, console: Console) throws {
+  private func purge(
+    _ queue: QueueReading, adding earlierCount: UInt32 = 0, on connection: inout Connection, console: Console
+  ) throws {
     let name = queue.member.name
     var lock = try ReadingLock.acquire(for: name, on: &connection) {
       ReadingReport.reportWait(for: name, to: console)
     }
     // The consumer that was seen before may have been a reader.
     let status = try (queue.status?.consumerCount ?? 0) > 0 ? connection.status(ofQueue: name) : nil
-    report(queue, removedCount: try sendRemoval(.purge(name), on: connection), to: console)
+    report(queue, removedCount: try earlierCount + sendRemoval(.purge(name), on: connection), to: console)
     if lock == .timedOut {
       console.alwaysWarn("stopped waiting for another command that reads '\(name)', so tasks may remain")
     }

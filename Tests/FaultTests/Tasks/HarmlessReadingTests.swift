@@ -166,9 +166,10 @@ import Testing
     try fill("--type classic")
     let proxy = try FaultProxy(to: host.broker)
     defer { proxy.stop() }
-    let reader = try startSlowly("peek q --count all", through: proxy)
+    let reader = try startSlowly("peek q --count 1000", through: proxy)
     let purge = try workq("purge q --force").inTerminal().start()
     try purge.waitForOutput("waiting for another command")
+    try expect(host.broker.taskCount(in: "q") <= 1000, equals: true, "no worker can start the other tasks")
     proxy.set(.normal)
     try expect(reader.end().status, equals: 0)
     try #expect(purge.end().output.hasSuffix("q: 1100 removed\r\n"))
