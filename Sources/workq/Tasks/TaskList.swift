@@ -122,13 +122,7 @@ struct TaskList {
   /// Prints the tasks that were added since the last call, and before the first task the heading.
   mutating func flush() {
     guard !page.isEmpty else { return }
-    if width != nil {
-      for column in columns {
-        let widestCell = page.map { $0.cells[column]?.displayWidth ?? 0 }.max() ?? 0
-        columnWidths[column] = max(columnWidths[column] ?? 0, widestCell)
-      }
-    }
-    let pageColumns = width.map(fittingColumns) ?? columns
+    let pageColumns = if let width { fitPage(toWidth: width) } else { columns }
     if pageColumns != shownColumns {
       shownColumns = pageColumns
       printLine((leadingCells { $0.rawValue } + "BODY").ellipsizedAtEnd(toWidth: width))
@@ -149,13 +143,23 @@ struct TaskList {
     page = []
   }
 
-  /// Returns the columns that leave room for the bodies of the page in a terminal of this width.
-  private func fittingColumns(terminalWidth: Int) -> [Column] {
+  /// Widens the columns for the page, and returns the columns that leave room for its bodies.
+  private mutating func fitPage(toWidth terminalWidth: Int) -> [Column] {
     let bodyWidth = page.reduce("BODY".count) { max($0, $1.preview.text(width: terminalWidth).displayWidth) }
+    let room = terminalWidth - min(bodyWidth, Self.minBodyWidth)
+    // An id that cannot fit must not cost the other tasks their ids.
+    let stateWidth = columns.contains(.state) ? Column.state.fixedWidth + Table.gap.count : 0
+    let maxIDWidth = room - stateWidth - Table.gap.count
+    for index in page.indices where (page[index].cells[.id]?.displayWidth ?? 0) > maxIDWidth {
+      page[index].cells[.id] = "(long)"
+    }
+    for column in columns {
+      let widestCell = page.map { $0.cells[column]?.displayWidth ?? 0 }.max() ?? 0
+      columnWidths[column] = max(columnWidths[column] ?? 0, widestCell)
+    }
     let candidates = Self.columnsByImportance.filter(columns.contains).map { column in
       (column: column, width: columnWidths[column] ?? 0, cells: page.map { $0.cells[column] ?? "" })
     }
-    let room = terminalWidth - min(bodyWidth, Self.minBodyWidth)
     return columns.filter(Table.fittingColumns(candidates, into: room).contains)
   }
 

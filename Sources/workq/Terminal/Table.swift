@@ -24,17 +24,19 @@ enum Table {
 
   /// Returns the columns that fit into `width`, each with its gap, which are offered from the most to the least important.
   ///
-  /// Columns without information get only the room that all others leave.
+  /// Columns without information come last, and only if all others fit.
   static func fittingColumns<Column: Hashable>(
     _ columns: [(column: Column, width: Int, cells: [String])], into width: Int
   ) -> Set<Column> {
     func isEmpty(_ cells: [String]) -> Bool { cells.allSatisfy(["", "-", "0", "0/s"].contains) }
     var chosen: Set<Column> = []
     var room = width
-    for candidate in columns.filter({ !isEmpty($0.cells) }) + columns.filter({ isEmpty($0.cells) })
-    where candidate.width + gap.count <= room {
-      chosen.insert(candidate.column)
-      room -= candidate.width + gap.count
+    for group in [columns.filter { !isEmpty($0.cells) }, columns.filter { isEmpty($0.cells) }] {
+      for candidate in group where candidate.width + gap.count <= room {
+        chosen.insert(candidate.column)
+        room -= candidate.width + gap.count
+      }
+      guard group.allSatisfy({ chosen.contains($0.column) }) else { break }
     }
     return chosen
   }

@@ -44,10 +44,11 @@ import Testing
     #expect(lines([task(id: id)], width: 80)[1].hasPrefix("\(id)  "))
   }
 
-  @Test(arguments: [(46, "ID REASON BODY"), (60, "ID BODY"), (70, "AGE REASON BODY")])
+  @Test(arguments: [(46, "ID REASON BODY"), (60, "ID BODY"), (70, "ID AGE REASON BODY")])
   func `a long id costs columns or is left out, so that the body stays`(length: Int, headings: String) {
     let table = lines([task(id: String(repeating: "5", count: length))], width: 80)
     #expect(table[0].split(separator: " ").joined(separator: " ") == headings)
+    #expect(table[1].hasPrefix(length == 70 ? "(long)" : String(repeating: "5", count: length)))
     #expect(table[1].hasSuffix("'resize cat.jpg'"))
   }
 
