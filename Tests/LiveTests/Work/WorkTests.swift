@@ -40,6 +40,16 @@ import Testing
     try expect(reserve.end().output, equals: "4.")
   }
 
+  @Test func `the ack of a later task does not cover an earlier task that is still running`() throws {
+    let queue = freshQueue()
+    try publish("slow.", "a", "b", "c", "d", "e", "last.", to: queue)
+    let worker = try Program.workq("work", "-q", queue, "--dot", "1h", "-j", "2", "--prefetch", "6").start()
+    try worker.waitForOutput("Received 'last.'")
+    try waitUntil("the broker has the acks") { try Broker.shared.taskCount(in: queue) <= 2 }
+    worker.signal(SIGKILL)
+    try expectWaiting(in: queue, equals: 2)
+  }
+
   @Test func `--fake takes a second for each dot in the body`() throws {
     let queue = freshQueue()
     try publish("two..", to: queue)
