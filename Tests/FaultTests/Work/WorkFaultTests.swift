@@ -16,7 +16,7 @@ import Testing
     try publish(["task"], to: queue)
     let result = try worker(queue, ["--drain"], script: "exit 1").run()
     #expect(result.status == 78, "\(result.error)")
-    #expect(result.error.contains("inequivalent arg"), "\(result.error)")
+    #expect(result.error.contains("has no x-message-ttl"), "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
     try expectEmpty(other)
   }
