@@ -45,10 +45,10 @@ import Testing
       workq declare q --max-priority 5 >&2
       workq publish --jsonl --file saved
       save | facts | cmp - before
-      workq retry q --now --delay all >&2
-      workq work q --count 10000 --batch 500 -- cat
+      workq retry q --now --delay all >&2; workq retry q --now >&2
+      workq work q --count 10000 --batch 500 -- cat >ran
+      seq 10000 >published; sort -n ran | cmp - published
       """#)
-    #expect(result.outputLines.compactMap { Int($0) }.sorted().elementsEqual(1...10_000))
     #expect(result.error.ranges(of: "whole delay again").count == 1)
   }
 
