@@ -140,7 +140,10 @@ import Testing
   }
 
   /// Debian's sensible-pager is a shell script that passes "$@" to a pager, which reads stdin.
-  @Test(.enabled(if: FileManager.default.isExecutableFile(atPath: "/usr/bin/sensible-pager")))
+  @Test(
+    .enabled(
+      if: FileManager.default.isExecutableFile(atPath: "/usr/bin/sensible-pager"),
+      "sensible-pager is not installed"))
   func `a script that belongs to the system is left alone`() throws {
     try expect(reason([], ["/usr/bin/sensible-pager"]), equals: nil)
   }
