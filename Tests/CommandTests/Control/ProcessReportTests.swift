@@ -9,7 +9,9 @@ import Testing
   private static let path = "/srv/data/incoming/2026-12-24/customers/north-west/beta.csv"
 
   /// Returns the table of `ps` for one running task.
-  private func table(width: Int, change: (inout ControlTaskInfo) -> Void = { _ in }) throws -> [String] {
+  private func table(
+    width: Int, queue: String = "pictures", change: (inout ControlTaskInfo) -> Void = { _ in }
+  ) throws -> [String] {
     var task = ControlTaskInfo()
     task.messageID = "0b5c4a1e-7d55-4d1f-9e0e-0c7b1a8f5b3a"
     task.bodyPrefix = Self.path
@@ -18,7 +20,7 @@ import Testing
     reply.host = "worker-7.render.example.com"
     reply.pid = 123_456
     reply.tasks = [task]
-    var workers = QueueWorkers(queue: "pictures")
+    var workers = QueueWorkers(queue: queue)
     _ = try workers.handle(.delivered(CommandTests.task([]) { $0 = reply.messages[0].properties }))
     let report = ProcessReport(showsQueues: true, workersByQueue: [workers], title: "title")
     return Array(report.lines(columns: width, rows: 24).map(\.text)[2...3])
@@ -34,6 +36,13 @@ import Testing
     try expect(
       table(width: 80)[0].split(separator: " "), equals: ["QUEUE", "TASK", "HOST", "PID", "SINCE", "BODY"])
     try #expect(table(width: 160)[0].contains("ATTEMPT  PROGRESS"))
+  }
+
+  @Test func `a narrow terminal loses columns before it shortens the name of a queue`() throws {
+    let queue = "production.images.resize-high"
+    let row = try table(width: 80, queue: queue)[1]
+    #expect(row.hasPrefix("\(queue)  0b5c4a1e  "))
+    #expect(row.hasSuffix("/beta.csv"))
   }
 
   @Test func `an id that is no UUID is never shortened`() throws {
