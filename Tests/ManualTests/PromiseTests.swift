@@ -38,8 +38,9 @@ import Testing
       #expect(!items.isEmpty, "'\(proof[0])' names no test")
       var hasQuickTest = false
       for item in items {
-        let (_, suite, test) = try #require(item.wholeMatch(of: #/- `(\w+)`: (`.+`)/#), "\(item)").output
-        let parts = try Self.source(ofSuite: suite)?.components(separatedBy: "func \(test)(") ?? []
+        let (_, suite, test) = try #require(item.wholeMatch(of: #/- `(\w+)`: `(.+)`/#), "\(item)").output
+        let declaration = test.contains(" ") ? "func `\(test)`(" : "func \(test)("
+        let parts = try Self.source(ofSuite: suite)?.components(separatedBy: declaration) ?? []
         try #require(parts.count > 1, "\(suite) has no test \(test)")
         let isSlow = parts[0].components(separatedBy: "@Test").last?.contains(".slow") == true
         if !isSlow, try Self.source(ofSuite: suite, below: "FaultTests") == nil { hasQuickTest = true }
