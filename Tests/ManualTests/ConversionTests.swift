@@ -1,0 +1,54 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Runs the recipe "Convert a queue to a quorum queue" on a classic queue with a task in each state.
+@Suite(.live) struct ConversionTests {
+  private static let preparation = """
+    workq declare invoices --type classic
+    workq publish -q invoices a
+    workq work invoices --count 1 --max-attempts 1 -- false || true
+    for task in b c; do workq publish -q invoices $task; done
+    workq work invoices --count 2 --retry-delay 1h -- false
+    workq retry invoices --now --grep b
+    workq publish -q invoices d
+    workq publish -q invoices --delay 1h e
+    """
+
+  /// Fails unless the conversion is complete, and prints each task's body, state and attempts.
+  private static let inspection = #"""
+    workq declare invoices --type quorum >&2
+    if workq declare --check invoices.converting; then exit 1; fi
+    workq peek invoices --all --count all --retry-delay 1h --delay 1h --json |
+      jq -r '"\(.body) \(.delivery.state) \(.delivery.attempt // 0)"' | sort
+    """#
+
+  private static let tasks = ["a parked 1", "b waiting 1", "c scheduled 1", "d waiting 0", "e delayed 0"]
+
+  private static let move = """
+    workq declare invoices.converting --type quorum
+    workq move invoices invoices.converting --keep-attempts
+    """
+
+  /// The steps that an interrupted run has done, if any.
+  private static let earlierRuns: [String] = [
+    "", "\(move) --count 1", "\(move); workq purge invoices --delete --force",
+    "\(move); workq purge invoices --delete --force; workq declare invoices --type quorum",
+  ]
+
+  @Test(.slow, .everyVersion, arguments: earlierRuns)
+  func `the recipe keeps all tasks and attempts, also when it is run again`(earlierRun: String) throws {
+    let steps: [Example.Step] = Example.inMarkdown.flatMap(\.steps)
+    let recipe = try #require(steps.first { $0.command.hasPrefix("cat >to-quorum") })
+    let inspection = Example.Step(command: Self.inspection)
+    let example = Example(
+      place: "docs/recipes.md", preparation: "\(Self.preparation)\n\(earlierRun)",
+      steps: [recipe, inspection, recipe, inspection])
+    let host = try VirtualHost.take()
+    let (result, outputs) = try example.run(at: host.url)
+    try #require(result.status == 0, "\(result.error)\(outputs.flatMap(\.stderr).joined(separator: "\n"))")
+    #expect(outputs[1].stdout == Self.tasks)
+    #expect(outputs[3].stdout == Self.tasks)
+    try host.giveBack()
+  }
+}
