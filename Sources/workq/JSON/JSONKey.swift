@@ -98,7 +98,7 @@ enum JSONKey: String, CaseIterable {
   case outputFile = "output_file"
   /// Tasks that were parked.
   case parked
-  /// Whether the broker stores the task on disk.
+  /// Whether the task survives a restart of the broker.
   case persistent
   /// Id of a process.
   case pid

@@ -120,7 +120,10 @@ extension Publish {
     OptionGroup(
       title: "Properties", introduction: "workq also gives each task a timestamp: the time of publishing.",
       options: [
-        .flag("persistent", summary: "Store the task on the broker's disk (the default)") {
+        .flag(
+          "persistent", summary: "Let the task survive a restart of the broker (the default)",
+          details: "For a power cut, the queue must also be a quorum queue."
+        ) {
           $0.publish.properties.deliveryMode = .persistent
         },
         .flag(

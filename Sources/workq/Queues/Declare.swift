@@ -30,6 +30,8 @@ struct Declare {
     // If the closure below is repeated on another broker, it continues with the queues that it has not finished.
     var remainingNames = names
     var missingNames: [String] = []
+    var createdNames: [String] = []
+    defer { warnIfTypeVariableIsIgnored(forCreatedQueues: createdNames) }
     // One flush covers all queues, including queues that were created before a failure.
     defer { newQueueGuard.waitUntilFlushed() }
     try settings.withConnection(for: "declare") { connection, console in
@@ -45,10 +47,11 @@ struct Declare {
         case .existed(let status):
           try warnAboutLossesOfType(name, on: connection, console: console)
           warnIfConsumerTimeoutIsIgnored(forExistingQueue: name, on: connection, console: console)
-          report(status, isNew: false, to: console)
+          report(status, isNew: false, on: connection, to: console)
         case .created(let status):
           try warnAboutLossesOfType(name, on: connection, console: console)
-          report(status, isNew: true, to: console)
+          report(status, isNew: true, on: connection, to: console)
+          createdNames.append(name)
         case .missing:
           missingNames.append(name)
         }
@@ -125,6 +128,16 @@ struct Declare {
     if type == "quorum", let quorumWarning { console.warning(quorumWarning) }
   }
 
+  private func warnIfTypeVariableIsIgnored(forCreatedQueues names: [String]) {
+    let untypedNames = names.filter {
+      DelayQueue(name: $0) == nil && queueSettings.declaration(named: $0)?.arguments["x-queue-type"] == nil
+    }
+    guard Environment["WORKQ_QUEUE_TYPE"] != nil, !untypedNames.isEmpty else { return }
+    settings.output.console.warning(
+      "WORKQ_QUEUE_TYPE does not apply to declare, so \(Quoted.names(untypedNames)) got the broker's default type "
+        + "(to choose the type of a new queue, use --type)")
+  }
+
   private func warnIfConsumerTimeoutIsIgnored(
     forExistingQueue name: String, on connection: Connection, console: Console
   ) {
@@ -159,7 +172,7 @@ struct Declare {
       let location = connection.address.location
       guard let mismatch = error.mismatch else { throw Failure(declareError: error, at: location) }
       let difference = try QueueDifference.find(mismatch, declaration: queue, on: connection)
-      throw Failure(difference, of: queue.name, at: location)
+      throw Failure(difference, of: queue, at: location)
     }
   }
 
@@ -175,7 +188,19 @@ struct Declare {
     }
   }
 
-  private func report(_ status: Queue.Status, isNew: Bool, to console: Console) {
+  /// Asks the broker for the type of a queue; an error is only described, because `--verbose` changes no exit code.
+  private func fetchTypeDescription(of name: String, on connection: Connection) -> String {
+    // Another broker might accept the probe's consumer, and so delete an auto-delete queue.
+    guard BrokerVersion(serverVersion: connection.serverVersion) != nil else { return "unknown" }
+    do throws(AMQPError) {
+      return try connection.detectType(ofQueue: name) ?? "unknown"
+    } catch {
+      return "unknown: \(error.detail)"
+    }
+  }
+
+  private func report(_ status: Queue.Status, isNew: Bool, on connection: Connection, to console: Console) {
+    console.debug("the type of '\(status.name)' is \(fetchTypeDescription(of: status.name, on: connection))")
     // Scripts match the plural.
     let noun: String = status.consumerCount == 1 && Console.stdoutIsTerminal ? "consumer" : "consumers"
     console.print(
@@ -208,7 +233,9 @@ extension Declare {
       name: "declare", summary: "Make sure that queues exist", operands: .list("queue", atMost: nil),
       examples: """
         $ workq declare                create task_queue if it is missing
-        $ workq declare mail --type quorum --dead-letter
+        $ workq declare mail --type quorum
+                                       its tasks survive a power cut
+        $ workq declare mail --max-length 1000 --dead-letter
                                        also create mail.failed, for dead letters
         $ workq declare errors --bind logs:error.#
         $ workq declare --check mail   only check: exit code 0 or 78
@@ -217,9 +244,8 @@ extension Declare {
         workq creates the queues that are missing, and prints how many waiting tasks and consumers each has. \
         If you give properties, an existing queue must have exactly these; otherwise workq names a \
         difference, and exits with 78.
-        To change the properties of a queue, stop its workers, move its tasks to another queue (`workq \
-        move`), delete the queue (`workq purge --delete`), declare it again, and move the tasks back. For the \
-        TTL, lengths and dead letters, you can use a RabbitMQ policy instead.
+        To change the type or other properties of a queue, see \(DeclareAdvice.conversionRecipe). For the TTL, \
+        lengths and dead letters, you can use a RabbitMQ policy instead.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
       optionGroups: { [actionOptions, propertyOptions] },
@@ -277,8 +303,9 @@ extension Declare {
           "type", valueName: "type", complete: .values(QueueSettings.types), common: true,
           summary: "Type: classic, quorum or stream",
           details: """
-            A classic queue is stored on one node, and a quorum queue is replicated in a cluster. A stream keeps \
-            tasks after they are read, so `workq work` refuses it, and exits with 78.
+            A classic queue is stored on one node, and can lose its newest tasks in a power cut. A quorum queue keeps \
+            them, and is replicated in a cluster. A stream keeps tasks after they are read, so `workq work` refuses \
+            it, and exits with 78.
             """,
           apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
         .value(

@@ -3,6 +3,8 @@ internal import WorkQueue
 
 /// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
+  static let conversionRecipe: String = "'Convert a queue to a quorum queue' in docs/recipes.md"
+
   /// Returns a warning if the only name on the command line was taken as the value of `--dead-letter`.
   static func deadLetterOperandWarning(for settings: Settings) -> String? {
     guard let name = settings.layout.detachedValues["dead-letter"]?.text, !settings.hasExplicitQueue else {
@@ -23,6 +25,8 @@ enum DeclareAdvice {
   }
 
   /// Returns the warning that applies if a queue with a length limit and `reject-publish` is a classic queue.
+  ///
+  /// The type quorum alone is no cure, because a full queue refuses the copies that keep tasks from its delivery limit.
   static func restartWarning(ifClassic queue: Queue) -> String? {
     let arguments = queue.arguments
     let hasLengthLimit = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
@@ -31,7 +35,7 @@ enum DeclareAdvice {
     else { return nil }
     return
       "despite reject-publish, the classic queue '\(queue.name)' drops its oldest tasks if it is full when the "
-      + "broker restarts while tasks run (to keep them, create it with --type quorum or --dead-letter)"
+      + "broker restarts while tasks run (to keep them, create it with --dead-letter)"
   }
 
   /// Returns a warning if the declaration of an existing queue has a consumer timeout that only a policy could set.
@@ -94,11 +98,14 @@ enum DeclareAdvice {
 
 extension Failure {
   /// Explains that a queue exists with other properties than its declaration has.
-  init(_ difference: QueueDifference, of queue: String, at location: String) {
+  init(_ difference: QueueDifference, of queue: Queue, at location: String) {
+    let wantsQuorum = queue.arguments["x-queue-type"]?.text == "quorum"
+    let conversion = wantsQuorum ? "to change it, see \(DeclareAdvice.conversionRecipe); " : ""
     self.init(
       .configuration,
-      message: "\(location): queue '\(queue)' exists with other properties: its \(difference.name) is "
-        + "\(difference.value) (to use it as it is: workq declare \(Quoted.queueArgument(queue)))")
+      message: "\(location): queue '\(queue.name)' exists with other properties: its \(difference.name) is "
+        + "\(difference.value) (\(conversion)to use it as it is: workq declare \(Quoted.queueArgument(queue.name)))"
+    )
   }
 
   /// Explains why the broker refuses to create a queue, such as a property that its type does not have.

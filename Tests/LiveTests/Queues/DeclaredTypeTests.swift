@@ -1,0 +1,36 @@
+import TestSupport
+import Testing
+
+/// Tests what `declare` says about a queue's type, which decides whether tasks survive a power cut.
+@Suite(.live, .everyVersion) struct DeclaredTypeTests {
+  private let host: OwnVirtualHost
+
+  init() throws { host = try OwnVirtualHost() }
+
+  @Test func `--verbose says the type of each queue, and needs no permission for that`() throws {
+    let result = try host.sh("workq declare safe --type quorum; workq declare -v plain safe")
+    #expect(result.error.contains("the type of 'plain' is classic\n"))
+    #expect(result.error.contains("the type of 'safe' is quorum\n"))
+    try host.withUser(configure: ".*", write: "^$", read: "^$") { user in
+      let refused = try host.sh("workq declare -v plain safe", as: user)
+      #expect(refused.error.contains("the type of 'safe' is unknown"))
+    }
+  }
+
+  @Test func `one line says that WORKQ_QUEUE_TYPE has not applied to new queues`() throws {
+    let result = try host.sh(
+      """
+      export WORKQ_QUEUE_TYPE=quorum
+      workq declare a b; workq declare a; workq declare c --quiet; workq declare d --type classic
+      """)
+    #expect(result.error.hasPrefix("workq: WORKQ_QUEUE_TYPE does not apply to declare, so 'a' and 'b' got"))
+    #expect(result.error.split(separator: "\n").count == 1)
+  }
+
+  @Test func `the refusal of --type quorum names the recipe that converts a queue`() throws {
+    try host.sh("workq declare q")
+    let result = try host.workq("declare", "q", "--type", "quorum").run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("'Convert a queue to a quorum queue' in docs/recipes.md"))
+  }
+}
