@@ -88,7 +88,18 @@ struct FailedRecordsFile: ~Copyable {
     if isRegularFile, status.st_size == 0, pathNamesDirectly(inode: status.st_ino) {
       unsafe unlink(path.cString)
     }
+    if isRegularFile { syncDirectory() }
     if let errorNumber { throw Self.writeFailure(path: path, errorNumber: errorNumber) }
+  }
+
+  /// Makes the file's name, or its removal, survive a power cut.
+  ///
+  /// A refusal is ignored, because a directory need not be readable, and some file systems cannot sync one.
+  private func syncDirectory() {
+    let directory = unsafe open((path.parent ?? ".").cString, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    guard directory >= 0 else { return }
+    _ = fsync(directory)
+    Glibc.close(directory)
   }
 
   /// Returns whether `path` is a directory entry for this inode, and not a symbolic link to it.

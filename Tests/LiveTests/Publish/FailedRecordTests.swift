@@ -144,4 +144,15 @@ import Testing
     #expect(result.status == 3, "\(result.error)")
     #expect(contents == "3\n")
   }
+
+  @Test func `the directory of --failed-to is synced, and its refusal is no error`() throws {
+    let result = try OwnVirtualHost().sh(
+      """
+      mkdir out
+      echo bad | strace -o calls -y -e trace=fsync -e inject=fsync:error=EINVAL:when=2 \
+        workq publish --jsonl --failed-to out/failed || echo $?
+      grep -c '/out>) *= -1 EINVAL' calls; cat out/failed
+      """)
+    #expect(result.outputLines == ["65", "1", "bad"])
+  }
 }
