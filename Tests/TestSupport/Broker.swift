@@ -23,7 +23,7 @@ public struct Broker: Sendable {
 
   public func stop() throws { try Self.script(["stop", directory]) }
 
-  /// Kills the server, as a power failure would.
+  /// Kills the server, whose unsynced writes stay in the page cache; for a power cut, use a `LoopDisk`, too.
   public func kill() throws { try Self.script(["kill", directory]) }
 
   /// Suspends the server with SIGSTOP, so that its connections stay open but it responds to nothing.

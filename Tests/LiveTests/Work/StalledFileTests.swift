@@ -3,14 +3,14 @@ import TestSupport
 import Testing
 
 /// A worker whose `--output-dir` or `--metrics` is on a file system that stops responding.
-@Suite(.live, .enabled(if: FreezableDisk.isPossible, "it needs a file system of its own"))
+@Suite(.live, .enabled(if: LoopDisk.isPossible, "it needs a file system of its own"))
 final class StalledFileTests {
   private let queue = freshQueue("stalled")
-  private let disk: FreezableDisk
+  private let disk: LoopDisk
   private let gate: NamedPipe
 
   init() throws {
-    disk = try FreezableDisk()
+    disk = try LoopDisk()
     gate = try NamedPipe()
   }
 

@@ -3,13 +3,13 @@ import TestSupport
 import Testing
 
 /// Commands with a process that SIGKILL does not end, because it writes to a frozen file system.
-@Suite(.live, .enabled(if: FreezableDisk.isPossible, "it needs a file system of its own"))
+@Suite(.live, .enabled(if: LoopDisk.isPossible, "it needs a file system of its own"))
 final class UnkillableProcessTests {
   private let queue = freshQueue("unkillable")
-  private let disk: FreezableDisk
+  private let disk: LoopDisk
 
   init() throws {
-    disk = try FreezableDisk()
+    disk = try LoopDisk()
     try disk.freeze()
     try Program.workq("declare", queue, "--type", "quorum").succeed()
     try publish(["stuck", "next"], to: queue)
