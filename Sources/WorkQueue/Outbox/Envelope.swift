@@ -15,6 +15,8 @@ package struct Envelope: Equatable, Sendable {
   package var delay: Duration?
   /// For a saved parked task, the work queue whose failed queue the routing key names; the spool does not store this.
   package var parkedFrom: String?
+  /// Whether `peek --all` has saved the task with its state; the spool does not store this.
+  package var hasSavedState: Bool = false
 
   package init(_ message: Message, exchange: String = "", routingKey: String, delay: Duration? = nil) {
     self.message = message

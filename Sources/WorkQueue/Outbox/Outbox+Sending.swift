@@ -60,8 +60,9 @@ extension Outbox {
     if publish.requiredQueue != nil || destination.isBackingOff {
       let route = router.route(of: publish, in: connector.knownQueues)
       publish.routingKey = route.routingKey
+      publish.isForForeignQueue = route.state == .foreign
       switch route.state {
-      case .ready:
+      case .ready, .foreign:
         break
       case .unknown(let target):
         guard mayRequestQueue else { return .destinationMustWait }
@@ -107,6 +108,8 @@ extension Outbox {
   /// Returns the `expiration` that a message needs for a new delay queue, unless the user has given it one.
   private func missingExpiration(of publish: Item) -> String? {
     guard let newDelayQueues, publish.envelope.message.properties.expiration == nil else { return nil }
+    // The name alone proves nothing, and a queue that does not dead-letter would drop the expired task.
+    guard case .delayQueue = publish.requiredQueue, !publish.isForForeignQueue else { return nil }
     return newDelayQueues.expiration(forQueue: publish.routingKey, at: .now)
   }
 

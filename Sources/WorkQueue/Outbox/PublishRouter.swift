@@ -13,9 +13,11 @@ struct PublishRouter {
   }
 
   /// What is known about the queues that a message needs.
-  enum RouteState {
+  enum RouteState: Equatable {
     /// All of the queues exist.
     case ready
+    /// The user has named another program's queue, which is used as it is.
+    case foreign
     /// This queue must be set up first.
     case unknown(QueueSetup.Target)
     /// One of the queues cannot be used.
@@ -33,7 +35,12 @@ struct PublishRouter {
     var routingKey = publish.routingKey
     for target in requiredQueues(of: publish) {
       switch knownQueues.cachedResult(for: target) {
-      case .success(let name): routingKey = name
+      case .success(let name):
+        routingKey = name
+        // After a return, the queue is known to be missing, even if the user may not inspect it.
+        if case .owner = target, name == publish.queue, publish.returnCount == 0 {
+          return Route(routingKey: name, state: .foreign)
+        }
       case .failure(let error): return Route(routingKey: routingKey, state: .failed(error))
       case nil: return Route(routingKey: routingKey, state: .unknown(target))
       }
@@ -49,8 +56,12 @@ struct PublishRouter {
       return publish.destinationState.backoff.isQueueMissing ? [workQueue(of: publish)] : []
     }
     if let owner {
+      let envelope = publish.envelope
+      let ownerCheck: [QueueSetup.Target]? = envelope.namedDelayQueue.map {
+        [.owner(of: $0, needsDelay: envelope.hasSavedState)]
+      }
       // Publishing to an existing queue needs no permission for that queue, so a refusal counts only after a return.
-      return [
+      return (ownerCheck ?? []) + [
         .ifPermitted(.queue(owner, type: newQueueType), fallback: owner),
         publish.returnCount == 0 ? .ifPermitted(requiredQueue, fallback: publish.queue) : requiredQueue,
       ]

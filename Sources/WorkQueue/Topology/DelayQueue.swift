@@ -40,6 +40,8 @@ package struct DelayQueue: Hashable, Sendable {
   private static let expiryMargin: Duration = .seconds(60 * 86_400)
   /// The `expiryMargin` of a weekly queue without a delivery limit, which must differ; see `declaration(on:)`.
   private static let unlimitedExpiryMargin: Duration = .seconds(61 * 86_400)
+  /// The `expiryMargin` with which workq declared its first weekly queues.
+  private static let earlierExpiryMargin: Duration = .seconds(14 * 86_400)
   /// For how long after its last tasks were due a weekly queue is still looked at, which allows for wrong clocks.
   private static let lookUpMargin: Duration = .seconds(7 * 86_400)
   /// By how much the `x-expires` of a legacy queue for `--delay` exceeds its delay.
@@ -131,6 +133,17 @@ package struct DelayQueue: Hashable, Sendable {
       name: name, delayMilliseconds: delayMilliseconds, expiryMargin: Self.unlimitedExpiryMargin)
     queue.arguments["x-delivery-limit"] = .int64(-1)
     return queue
+  }
+
+  /// Returns all declarations with which any version of workq may have created the queue, the most likely one first.
+  func knownDeclarations(on version: BrokerVersion?) -> [Queue] {
+    let earlier = makeDeclaration(
+      name: name, delayMilliseconds: delayMilliseconds,
+      expiryMargin: week == nil ? nil : Self.earlierExpiryMargin)
+    let quorumQueues = [declaration(on: version), declaration, earlier]
+    return (quorumQueues + quorumQueues.map(\.asClassic)).reduce(into: []) {
+      if !$0.contains($1) { $0.append($1) }
+    }
   }
 
   /// Returns whether the queue has a delivery limit that counts readings; see `declaration(on:)`.

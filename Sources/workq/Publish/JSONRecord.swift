@@ -50,6 +50,7 @@ struct JSONRecord {
     let body = try parseBody(bodyValue, isBase64: base64Body != nil)
     var envelope = template.makeEnvelope(body: body, messageIDs: &messageIDs)
     envelope.parkedFrom = parkedFrom
+    envelope.hasSavedState = saved.state != nil
     return envelope
   }
 

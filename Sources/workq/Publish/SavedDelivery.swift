@@ -4,7 +4,7 @@ internal import WorkQueue
 /// What the key `delivery` of a record from `peek --json` means for publishing the task again.
 struct SavedDelivery {
   private var routingKey: JSONValue?
-  private var state: ListedState?
+  private(set) var state: ListedState?
 
   init(_ value: JSONValue?) {
     guard case .object(let delivery) = value else { return }
