@@ -280,17 +280,21 @@ struct Purge {
     warnIfConsumed(queue.status, console: console)
   }
 
-  /// Purges a queue in turn with its readers, because `queue.purge` leaves the tasks that a reader holds.
+  /// Purges a queue at once, and again after its readers, because `queue.purge` leaves the tasks that a reader holds.
   private func purge(
     _ queue: QueueReading, adding earlierCount: UInt32 = 0, on connection: inout Connection, console: Console
   ) throws {
     let name = queue.member.name
-    var lock = try ReadingLock.acquire(for: name, on: &connection) {
-      ReadingReport.reportWait(for: name, to: console)
+    var removedCount = try earlierCount + sendRemoval(.purge(name), on: connection)
+    var lock: ReadingLock
+    do {
+      defer { report(queue, removedCount: removedCount, to: console) }
+      lock = try .acquire(for: name, on: &connection) { ReadingReport.reportWait(for: name, to: console) }
+      // After a wait in vain, a second purge would only remove tasks that were published meanwhile.
+      if lock != .timedOut { removedCount += try sendRemoval(.purge(name), on: connection) }
     }
     // The consumer that was seen before may have been a reader.
     let status = try (queue.status?.consumerCount ?? 0) > 0 ? connection.status(ofQueue: name) : nil
-    report(queue, removedCount: try earlierCount + sendRemoval(.purge(name), on: connection), to: console)
     if lock == .timedOut {
       console.alwaysWarn("stopped waiting for another command that reads '\(name)', so tasks may remain")
     }

@@ -80,7 +80,9 @@ struct TaskOverview {
       in: registry ?? RegistryContents(), includingListedDelays: true)
     var family = names.family(of: workQueue, registeredNames: registeredNames[workQueue] ?? [])
     // The broker logs each wrong guess. But the registry can lack a retry queue, which a search or a save must not miss.
-    if hasFilter || maxCount == .max || registry == nil { family = family.includingAllRetryQueues }
+    if hasFilter || settings.peek.maxCount != nil || registry == nil {
+      family = family.includingAllRetryQueues
+    }
     var reader = QueueStatusReader(families: [family], reportsAccessErrors: true)
     var reading = try reader.readFamilies(on: &connection)[0]
     // The names of workq 1.0 are no gap, because the documented permissions do not cover them.

@@ -146,7 +146,7 @@ import Testing
     #expect(second.error.contains("stopped waiting for another command that reads 'q'"))
   }
 
-  @Test(.long) func `behind a suspended reader, a search without a match exits with 75, and purge warns`()
+  @Test(.long) func `behind a suspended reader, purge warns, and leaves the tasks that came during its wait`()
     throws
   {
     try fill("--type classic")
@@ -157,9 +157,14 @@ import Testing
     defer { first.signal(SIGKILL) }
     let lines = ["peek q --grep 777", "peek q --all --grep 777", "purge q --grep 777 --force"]
     let searches = try lines.map { try workq($0).start() }
-    let purge = try workq("purge q --force --quiet").succeed()
-    #expect(purge.error.contains("so tasks may remain"))
+    let purge = try workq("purge q --force").inTerminal().start()
+    try purge.waitForOutput("waiting for another command")
+    try publish(["late"], to: "q", at: host.broker)
+    let result = try purge.end()
+    #expect(result.status == 0)
+    #expect(result.output.contains("so tasks may remain"))
     for search in searches { try expect(search.end().status, equals: 75) }
+    try expect(tasks(in: "q"), equals: ["late"])
   }
 
   @Test(.everyVersion) func `a plain purge waits for the tasks that a reader holds`() throws {

@@ -22,7 +22,7 @@ import Testing
     try expect(countLogLines(with: "no queue 'q."), equals: 3)
   }
 
-  @Test(arguments: ["--grep late", "--count all"])
+  @Test(arguments: ["--grep late", "--count all", "--count 1000"])
   func `a search and a save still find a retry queue that is not listed`(option: String) throws {
     try Peer.fill(["q.retry.40000ms"], with: ["late"], at: host.broker)
     try #expect(host.sh("workq peek q --all \(option)").output.contains("'late'"))
