@@ -37,7 +37,7 @@ package enum Files {
   package static func isDiskFull(_ directory: String) -> Bool {
     var disk = statvfs()
     guard unsafe statvfs(directory, &disk) == 0 else { return false }
-    // A read-only file system has no free space either. It does not count as full, because `makeUnnamedFile(in:)` then
+    // A read-only file system has no free space either. It does not count as full, because `makeUnnamedFile` then
     // creates the file in memory.
     guard disk.f_blocks > 0, disk.f_flag & UInt(ST_RDONLY) == 0 else { return false }
     return (geteuid() == 0 ? disk.f_bfree : disk.f_bavail) == 0
@@ -49,8 +49,18 @@ package enum Files {
   }
 
   /// Creates an empty unnamed file on the file system of `directory`, or in memory if that fails.
-  package static func makeUnnamedFile(in directory: String) throws(SystemError) -> Int32 {
-    let file = unsafe csystem_unnamed_file(directory)
+  ///
+  /// With `mayUnlink`, a file system without O_TMPFILE, such as overlayfs before Linux 6.10, gets a file that has a name
+  /// for a moment.
+  package static func makeUnnamedFile(in directory: String, mayUnlink: Bool = false) throws(SystemError)
+    -> Int32
+  {
+    var file = unsafe csystem_unnamed_file(directory)
+    if file < 0, mayUnlink {
+      let path = "\(directory)/workq-\(UInt64.random(in: 0...UInt64.max))"
+      file = unsafe open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+      if file >= 0 { unsafe unlink(path) }
+    }
     if file >= 0 { return file }
     let memoryFile = unsafe csystem_memory_file("workq output")
     guard memoryFile >= 0 else { throw SystemError(code: errno) }

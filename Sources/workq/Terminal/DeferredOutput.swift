@@ -15,7 +15,7 @@ final class DeferredOutput {
 
   init() {
     guard !StandardStreams.isRegularFile(STDOUT_FILENO) else { return }
-    file = try? Files.makeUnnamedFile(in: Environment["TMPDIR"] ?? "/tmp")
+    file = try? Files.makeUnnamedFile(in: Environment["TMPDIR"] ?? "/tmp", mayUnlink: true)
   }
 
   deinit { if let file { close(file) } }

@@ -34,4 +34,15 @@ import Testing
     try gate.write("q\n")
     try expect(pager.end().status, equals: 0)
   }
+
+  @Test func `without O_TMPFILE, the output waits in an unlinked file, and not in memory`() throws {
+    let result = try host.sh(
+      """
+      mkdir tmp; export TMPDIR=$PWD/tmp
+      strace -o calls -P "$TMPDIR" -e trace=openat -e inject=openat:error=EOPNOTSUPP \
+        sh -c 'echo $$ >pid; exec workq peek q --count 200 --json' |
+        { head -c 1 >/dev/null; readlink /proc/$(cat pid)/fd/* | grep -c "^$TMPDIR/workq-.* (deleted)"; wc -l; }
+      """)
+    #expect(result.outputLines == ["1", "200"])
+  }
 }
