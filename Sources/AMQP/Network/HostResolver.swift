@@ -9,7 +9,7 @@ internal import SystemSupport
 /// thread and the caller share only this object. The thread sets `isDone` after it has stored the result, and the caller
 /// reads the result only after it has seen that. `descriptor` only wakes the caller, because poll(2) orders no memory.
 ///
-/// Where `NameServices` needs modules, a `GetentLookup` comes first, and the thread starts only if that finds no address.
+/// Where `NameServices` needs it, a `GetentLookup` comes first, and the thread starts only if that finds no address.
 @safe final class HostResolver {
   /// One address of a host, as socket(2) and connect(2) need it.
   struct Endpoint: Equatable, Sendable {
@@ -46,8 +46,8 @@ internal import SystemSupport
       isDone.store(true, ordering: .releasing)
       return
     }
-    if NameServices.needsModules {
-      NameServices.restrictToBuiltInSources()
+    NameServices.restrictToBuiltInSources()
+    if NameServices.needsGetent {
       // By default, getent omits 127.0.0.1 while the machine has no other IPv4 address. An old getent lacks the option.
       untriedGetentOptions = [["--no-addrconfig"], []]
     }

@@ -39,7 +39,8 @@ import Testing
   }
 
   @Test(arguments: [
-    ("listed.example", "myhostname", true), ("listed.example", "files [NOTFOUND=return] dns # mdns", false),
+    ("listed.example", "myhostname", true), ("listed.example", "files dns", false),
+    ("listed.example", "files dns # myhostname", true), ("listed.example", "dns files", true),
     ("localhost", "myhostname", false), ("127.0.0.1", "myhostname", false),
   ])
   func `the built-in look-up answers if getent is not needed, or finds nothing`(
