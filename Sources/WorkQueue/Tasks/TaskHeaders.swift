@@ -81,7 +81,7 @@ package enum TaskHeaders {
   }
 
   /// Returns whether RabbitMQ routes a message to further queues by this header, which must not get a copy, too.
-  static func isRoutingHeader(_ name: String) -> Bool { name == "CC" || name == "BCC" }
+  package static func isRoutingHeader(_ name: String) -> Bool { name == "CC" || name == "BCC" }
 }
 
 extension Delivery {

@@ -35,6 +35,9 @@ struct JSONRecord {
     guard let bodyValue = textBody ?? base64Body else {
       throw ParseError(reason: "it has neither body nor body_base64; to publish lines unchanged, use --lines")
     }
+    if values["delivery"] != nil {
+      SavedDelivery.removeUnrepeatableValues(from: &values, loginNames: template.loginNames)
+    }
     for (key, value) in values { try apply(key: key, value: value, to: &template) }
     if values["exchange"] != nil && values["routing-key"] == nil { template.routingKey = "" }
     if values["routing-key"] != nil && values["exchange"] == nil && template.exchange.isEmpty {

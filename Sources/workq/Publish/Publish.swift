@@ -62,7 +62,8 @@ struct Publish {
       return
     }
     let queue = try settings.connection.queueName()
-    var template = try TaskTemplate(settings: publishSettings, queue: queue, console: console)
+    var template = try TaskTemplate(
+      settings: publishSettings, queue: queue, brokers: brokers, console: console)
     // If stdout fails, the publishing or the wait ends in an orderly way.
     let taskConsole = console.recordingStdoutError()
     var wait: PublishWait?

@@ -147,4 +147,17 @@ import Testing
     let delayed = try #require(drain(delayQueue(of: "q", by: .seconds(3600)), at: host.broker).first)
     #expect(delayed.properties["expiration"] as? String != "60000")
   }
+
+  @Test func `a saved task loses CC, and the user id of another login`() throws {
+    try host.sh("workq declare q other")
+    let records = [
+      #"{"queue":"q","body":"own","user_id":"guest","headers":{"CC":["other"]},"delivery":{}}"#,
+      #"{"queue":"q","body":"foreign","user_id":"ann","delivery":{}}"#,
+      #"{"queue":"q","body":"new","headers":{"CC":["other"]}}"#,
+    ]
+    try expect(restore(records).status, equals: 0)
+    try expect(
+      drain("q", at: host.broker).map { $0.properties["user_id"] as? String }, equals: ["guest", nil, nil])
+    try expect(drain("other", at: host.broker).map(\.text), equals: ["new"])
+  }
 }
