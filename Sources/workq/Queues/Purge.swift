@@ -157,23 +157,34 @@ struct Purge {
         .configuration,
         message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
     }
-    guard purgeSettings.ifUnused else { return }
-    // The broker only counts consumers. A stopping worker has cancelled its consumer, but may still be running tasks.
-    var workers = QueueWorkers(queue: name)
-    do {
-      workers = try QueueWorkers.collect(forQueue: name, on: &connection)[0]
-    } catch {
-      guard error.kind == .accessRefused else { throw error }
-      // The deletion can go on, because the broker still checks that the queue has no consumers.
-      console.warning(
-        "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)")
-    }
-    let runningCount = workers.runningCount
-    guard runningCount > 0 else { return }
-    let tasks = "\(NumberFormat.taskCount(runningCount)) running"
+    // The broker counts only ready tasks and consumers. A stopping worker is no consumer, but may still be running tasks.
+    let workers = try askWorkers(of: name, near: connection, console: console)
+    let prefetchedCount = purgeSettings.ifEmpty ? workers.replies.reduce(0) { $0 + $1.prefetchedCount } : 0
+    guard workers.runningCount + prefetchedCount > 0 else { return }
+    let state = purgeSettings.ifUnused ? "in use" : "not empty"
+    let tasks =
+      "\(NumberFormat.taskCount(workers.runningCount)) running"
+      + (prefetchedCount > 0 ? ", \(prefetchedCount) prefetched" : "")
     throw Failure(
       .temporaryFailure,
-      message: "\(location): '\(name)' was not deleted: it is in use: \(tasks) (see workq ps)")
+      message: "\(location): '\(name)' was not deleted: it is \(state): \(tasks) (see workq ps)")
+  }
+
+  /// Returns the workers of a queue, or none without the permission to ask, which leaves the conditions to the broker.
+  private func askWorkers(of name: String, near connection: Connection, console: Console) throws(AMQPError)
+    -> QueueWorkers
+  {
+    // An alarm blocks a connection that has published a request, so the request gets its own if the limits permit that.
+    var ownConnection =
+      (try? Connection.open(to: connection.address, options: connection.options)) ?? connection
+    defer { if ownConnection !== connection { ownConnection.close() } }
+    do throws(AMQPError) {
+      return try QueueWorkers.collect(forQueue: name, on: &ownConnection)[0]
+    } catch  where error.kind == .accessRefused {
+      let text = "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)"
+      if purgeSettings.ifUnused { console.warning(text) } else { console.debug(error.fullDescription) }
+      return QueueWorkers(queue: name)
+    }
   }
 
   private static func unsupportedConditionFailure(

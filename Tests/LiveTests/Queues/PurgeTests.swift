@@ -269,4 +269,31 @@ import Testing
       result.error.contains("not purged, because other queues may use it: '\(shared)' (1 task)"),
       "\(result.error)")
   }
+
+  @Test func `--if-empty counts the tasks in a worker, but not an idle worker`() throws {
+    let queue = try emptyQueue()
+    let gate = try NamedPipe()
+    try publish(["slow", "b", "c"], to: queue)
+    let running = try worker(
+      queue, ["-v", "--prefetch", "5"], script: "! grep -q slow || read -r line <\(gate.path)"
+    ).start()
+    try running.waitForStart(of: 1)
+    try waitUntil("the worker has all tasks") { try waiting(in: queue) == 0 }
+    let purge = Program.workq("purge", queue, "--delete", "--if-empty", "--force")
+    let result = try purge.run()
+    #expect(result.status == 75)
+    #expect(result.error.contains("it is not empty: 1 task running, 2 prefetched"), "\(result.error)")
+    try gate.write("go\n")
+    try expectEmpty(queue)
+    try expect(purge.succeed().output, equals: "\(queue): 0 removed, deleted\n")
+  }
+
+  @Test func `--if-empty deletes in silence without the permission to ask the workers`() throws {
+    let queue = try emptyQueue()
+    try Broker.shared.forUser(write: "^amq.default$") { user in
+      try expect(
+        Program.workq("purge", queue, "--delete", "--if-empty", "-f").at(user).succeed().error, equals: "")
+    }
+    try #expect(!exists(queue))
+  }
 }
