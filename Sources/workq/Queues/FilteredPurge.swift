@@ -32,16 +32,17 @@ struct FilteredPurge {
       console.alwaysWarn("--delay has no effect without --all, so delayed tasks are not searched")
     }
     try chooseQueues(among: families)
+    var outcome = SearchOutcome()
     if asksFirst {
-      let counts = try countChosenTasks(on: &connection)
-      guard counts.contains(where: { $0 > 0 }) else { return try reportUnmatchedFilter(chosenCount: 0) }
+      let counts = try countChosenTasks(on: &connection, outcome: &outcome)
+      guard counts.contains(where: { $0 > 0 }) else { return try reportUnmatchedFilter(outcome) }
       guard console.promptYesOrNo(question(counts: counts, at: connection.address.location)) else { return }
       try chooseQueues(among: readAgain(&connection))
     } else {
-      try idSelection.resolveAbbreviations(in: sources, on: &connection, console: console)
+      outcome = try idSelection.resolveAbbreviations(in: sources, on: &connection, console: console)
     }
-    let chosenCount = try isDryRun ? listTasks(on: &connection) : removeTasks(on: &connection)
-    try reportUnmatchedFilter(chosenCount: chosenCount)
+    outcome += try isDryRun ? listTasks(on: &connection) : removeTasks(on: &connection)
+    try reportUnmatchedFilter(outcome)
   }
 
   private mutating func chooseQueues(among families: [FamilyReading]) throws(AMQPError) {
@@ -62,7 +63,8 @@ struct FilteredPurge {
   // MARK: Reading the queues
 
   /// Resolves the IDs, and returns the number of chosen tasks in each source; no task is held afterwards.
-  private func countChosenTasks(on connection: inout Connection) throws -> [Int] {
+  private func countChosenTasks(on connection: inout Connection, outcome: inout SearchOutcome) throws -> [Int]
+  {
     var idsBySource: [[String?]] = []
     for source in sources {
       var ids: [String?] = []
@@ -70,14 +72,16 @@ struct FilteredPurge {
         ids.append(task.message.properties.messageID)
       }
       idsBySource.append(ids)
+      outcome += summary.outcome(matchCount: 0)
       try reportUnsearchedTasks(summary, of: source.source, on: connection)
     }
     try idSelection.resolveAmongCollectedIDs()
     return idsBySource.map { $0.count(where: idSelection.includes) }
   }
 
-  /// Prints the chosen tasks below the names of their queues, and returns their number.
-  private func listTasks(on connection: inout Connection) throws -> Int {
+  /// Prints the chosen tasks below the names of their queues.
+  private func listTasks(on connection: inout Connection) throws -> SearchOutcome {
+    var outcome = SearchOutcome()
     let bufferedConsole = console.deferringOutput()
     var list = TaskList(printLine: bufferedConsole.print)
     var results: [(queue: String, chosenCount: Int, otherCount: Int)] = []
@@ -88,6 +92,7 @@ struct FilteredPurge {
         if !console.isJSON, !console.isQuiet { list.add(task, section: source.source) }
         chosenCount += 1
       }
+      outcome += summary.outcome(matchCount: chosenCount)
       results.append((source.source, chosenCount, max(0, summary.keptCount - chosenCount)))
       try reportUnsearchedTasks(summary, of: source.source, on: connection)
     }
@@ -96,12 +101,12 @@ struct FilteredPurge {
     for result in results {
       printResult(result.queue, count: result.chosenCount, otherCount: result.otherCount)
     }
-    return results.reduce(0) { $0 + $1.chosenCount }
+    return outcome
   }
 
-  /// Removes the chosen tasks, and returns their number; a signal ends the process after the other tasks are requeued.
-  private func removeTasks(on connection: inout Connection) throws -> Int {
-    var removedCount = 0
+  /// Removes the chosen tasks; a signal ends the process after the other tasks are requeued.
+  private func removeTasks(on connection: inout Connection) throws -> SearchOutcome {
+    var outcome = SearchOutcome()
     for var source in resolvedSources {
       source.purpose = .remove
       let browser = try QueueBrowser(source, on: &connection) { [name = source.source] event in
@@ -116,7 +121,7 @@ struct FilteredPurge {
         throw error
       }
       let summary = browser.summary
-      removedCount += summary.movedCount
+      outcome += summary.outcome(matchCount: summary.movedCount)
       switch exitReason {
       case .complete, .publishFailed:
         printResult(source.source, count: summary.movedCount, otherCount: summary.keptCount)
@@ -124,14 +129,14 @@ struct FilteredPurge {
         if !asksFirst { try reportUnsearchedTasks(summary, of: source.source, on: browser.sourceConnection) }
       case .stopped(let signal), .killed(let signal):
         console.warning(
-          "stopped: removed up to \(NumberFormat.taskCount(removedCount)); chosen tasks may remain")
+          "stopped: removed up to \(NumberFormat.taskCount(outcome.matchCount)); chosen tasks may remain")
         Signals.die(by: signal)
       }
       // The channels of this scan would count towards the user's limit during the next one.
       browser.sourceConnection.close(within: Move.closeTimeout)
       connection = try Connection.open(to: connection.address, options: connection.options)
     }
-    return removedCount
+    return outcome
   }
 
   // MARK: Messages
@@ -168,8 +173,8 @@ struct FilteredPurge {
   }
 
   /// Names the IDs that were not found, or says that no task matches; `--quiet` hides neither.
-  private func reportUnmatchedFilter(chosenCount: Int) throws(Failure) {
-    if chosenCount == 0 { try ReadingReport.checkSearchWasComplete() }
+  private func reportUnmatchedFilter(_ outcome: SearchOutcome) throws(Failure) {
+    try outcome.checkIsConclusive(for: settings.filter)
     let places = sources.isEmpty ? "these queues" : Quoted.names(sources.map(\.source))
     var remedies = [settings.overviewRemedy(for: search.queues.first?.workQueue ?? "QUEUE")]
     if !settings.purge.includesRelatedQueues {
@@ -180,7 +185,7 @@ struct FilteredPurge {
         in: places, filter: settings.filter,
         remedies: remedies + ["to stop a running task, use workq cancel"],
         console: console)
-    } else if chosenCount == 0 {
+    } else if outcome.matchCount == 0 {
       console.alwaysWarn("no task in \(places) matches" + idSelection.advice(with: remedies))
     }
   }

@@ -46,17 +46,18 @@ final class IDSelection {
 
   /// Scans the sources if any ID may be an abbreviation, and leaves their tasks where they are.
   ///
+  /// - Returns: The outcome without matches, with which the search begins.
   /// - Throws: A usage failure if an abbreviation is not unique.
   func resolveAbbreviations(
     in sources: [QueueBrowser.Options], on connection: inout Connection, console: Console
-  )
-    throws
-  {
-    guard hasAbbreviations else { return }
-    for source in sources {
-      try QueueBrowser.browse(source, on: &connection, console: console, visit: collectID)
+  ) throws -> SearchOutcome {
+    var outcome = SearchOutcome()
+    for source in sources where hasAbbreviations {
+      outcome += try QueueBrowser.browse(source, on: &connection, console: console, visit: collectID).outcome(
+        matchCount: 0)
     }
     try resolveAmongCollectedIDs()
+    return outcome
   }
 
   /// Remembers the ID of a task if an abbreviation may stand for it.

@@ -50,6 +50,7 @@ struct Peek {
     var rawBody: [UInt8]?
     var list = TaskList(printLine: bufferedConsole.print)
     var readyCount = 0
+    var outcome = SearchOutcome()
     var missingQueueError: AMQPError?
     do throws(AMQPError) {
       let summary = try search.look(options, on: &connection) { task, position in
@@ -68,6 +69,7 @@ struct Peek {
         }
       }
       readyCount = summary.initialReadyCount
+      outcome = summary.outcome(matchCount: chosenCount)
     } catch {
       guard error.kind == .notFound else { throw error }
       // If the queue has vanished during the reading, the output is all that is left of its tasks.
@@ -77,6 +79,7 @@ struct Peek {
     bufferedConsole.flush()
     if let rawBody { console.print(bytes: rawBody) }
     if let missingQueueError { throw missingQueueError }
+    try outcome.checkIsConclusive(for: settings.filter)
     if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
     if peekSettings.isRaw {
       guard rawBody == nil else { return }
@@ -98,7 +101,6 @@ struct Peek {
       RelatedQueueNames.isRelatedQueue(queue)
       ? [] : ["to search running, scheduled, delayed and parked tasks, too, add --all"]
     guard chosenCount > 0 else {
-      try ReadingReport.checkSearchWasComplete()
       throw Failure(
         .tasksFailed, message: "no task that waits in '\(queue)' matches\(idSelection.advice(with: remedies))"
       )

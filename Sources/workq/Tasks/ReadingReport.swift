@@ -6,13 +6,10 @@ internal import WorkQueue
 enum ReadingReport {
   /// The queues of which the process has warned that readings can end a delay, because a command may read a queue twice.
   private static let queuesWithDelayWarning: Mutex<Set<String>> = Mutex([])
-  /// Whether any reading of this process has given up waiting for another reader.
-  private static let hasLockTimedOut: Atomic<Bool> = Atomic(false)
   private static let manualSection: String = "EFFECT ON THE QUEUE in 'man workq-peek'"
 
   static func report(_ summary: QueueBrowser.Summary, queue: String, to console: Console) {
     if summary.hasLockTimedOut {
-      hasLockTimedOut.store(true, ordering: .relaxed)
       console.alwaysWarn(
         "stopped waiting for another command that reads '\(queue)', so tasks may have been missed or reordered"
       )
@@ -35,13 +32,6 @@ enum ReadingReport {
         "cannot replace redelivered tasks of '\(queue)' with copies: \(reason); a delivery limit may drop them"
       )
     }
-  }
-
-  /// Throws if a search that has matched nothing may have missed its task.
-  static func checkSearchWasComplete() throws(Failure) {
-    guard hasLockTimedOut.load(ordering: .relaxed) else { return }
-    throw Failure(
-      .temporaryFailure, message: "found no matching task, but another command may hold it (try again later)")
   }
 
   /// Says how many tasks of a shared failed queue were passed over.
@@ -68,7 +58,6 @@ enum ReadingReport {
 
 extension QueueBrowser {
   /// Calls `browse(_:on:report:visit:)` with a `ReadingReport`.
-  @discardableResult
   static func browse(
     _ options: Options, on connection: inout Connection, console: Console, visit: (Delivery) -> Void
   ) throws(AMQPError) -> Summary {

@@ -16,6 +16,7 @@ struct TaskOverview {
   private let console: Console
   private let bufferedConsole: Console
   private var search: TaskSearch
+  private var outcome: SearchOutcome = SearchOutcome()
   private var list: TaskList
   private var linesToSort: [ListedState: [(dueTime: Int?, line: Line)]] = [:]
   private var shownCounts: [ListedState: Int] = [:]
@@ -135,6 +136,7 @@ struct TaskOverview {
       // The queue has only refused the `basic.get` that verifies its emptiness.
       return
     }
+    outcome += summary.outcome(matchCount: chosenCount)
     ReadingReport.reportTasksOfOtherQueues(summary, queue: queue.name, to: console)
     guard !readsWholeQueue, summary.visitedCount == maxCount else { return }
     omittedCounts[state, default: 0] += max(0, summary.initialReadyCount - maxCount)
@@ -219,7 +221,7 @@ struct TaskOverview {
       gaps.isEmpty ? nil : "not \(hasFilter ? "searched" : "shown"): \(gaps.joined(separator: "; "))"
     if failure == nil, hasFilter {
       guard !shownCounts.isEmpty else {
-        try ReadingReport.checkSearchWasComplete()
+        try outcome.checkIsConclusive(for: settings.filter)
         let message = "found no matching task of '\(workQueue)'\(search.idSelection.advice(with: []))"
         throw Failure(
           .tasksFailed,

@@ -146,6 +146,25 @@ import Testing
     #expect(second.error.contains("stopped waiting for another command that reads 'q'"))
   }
 
+  /// All subcommands of one case wait for the lock together, because that wait takes half a minute.
+  @Test(.long, arguments: ["--grep 777", "--id absent"])
+  func `behind a suspended reader, every search without a match exits with 75`(filter: String) throws {
+    try fill("--type classic")
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let first = try startSlowly("peek q --count all --heartbeat 0", through: proxy)
+    first.signal(SIGSTOP)
+    defer { first.signal(SIGKILL) }
+    let lines = [
+      "peek q", "peek q --all", "purge q --force", "purge q --dry-run", "move q other",
+      "move q other --dry-run",
+      "retry other --failed-queue q", "retry other --failed-queue q --dry-run",
+    ]
+    let searches = try lines.map { try workq("\($0) \(filter)").start() }
+    try expect(workq("move q other --dry-run").run().status, equals: 0, "without a filter, nothing is sought")
+    for (line, search) in zip(lines, searches) { try expect(search.end().status, equals: 75, "\(line)") }
+  }
+
   @Test(.long) func `behind a suspended reader, purge warns, and leaves the tasks that came during its wait`()
     throws
   {
@@ -155,15 +174,12 @@ import Testing
     let first = try startSlowly("peek q --count all --heartbeat 0", through: proxy)
     first.signal(SIGSTOP)
     defer { first.signal(SIGKILL) }
-    let lines = ["peek q --grep 777", "peek q --all --grep 777", "purge q --grep 777 --force"]
-    let searches = try lines.map { try workq($0).start() }
     let purge = try workq("purge q --force").inTerminal().start()
     try purge.waitForOutput("waiting for another command")
     try publish(["late"], to: "q", at: host.broker)
     let result = try purge.end()
     #expect(result.status == 0)
     #expect(result.output.contains("so tasks may remain"))
-    for search in searches { try expect(search.end().status, equals: 75) }
     try expect(tasks(in: "q"), equals: ["late"])
   }
 
