@@ -62,6 +62,7 @@ struct Failed {
           : retryAdvice(for: families, parkedCounts: parkedCounts, retryCount: retryCount)
         console.info(result + (hint ?? ""))
       }
+      if families.count > 1 { reportUnservedQueues(search.unservedWorkQueues, to: console) }
       selection.reportMissingRegistry(to: console)
       search.reportForbiddenQueues(to: console)
       if let failure { throw failure }
@@ -131,6 +132,14 @@ struct Failed {
     guard workers?.replies.isEmpty != false else { return nil }
     return "; '\(status.name)' has no worker, and \(NumberFormat.taskCount(status.readyCount)) waiting, "
       + "perhaps for a retry (to see them: \(settings.connection.suggestedCommand("peek", Quoted.queueArgument(status.name))))"
+  }
+
+  /// Gives a person the hint of `fetchNoWorkerHint(for:on:)` for several queues, without further requests.
+  private func reportUnservedQueues(_ queues: [String], to console: Console) {
+    guard let first = queues.first else { return }
+    let command = settings.connection.suggestedCommand("peek", Quoted.queueArgument(first), "--all")
+    console.terminalNote(
+      "tasks wait in \(Quoted.names(queues)), perhaps for a retry (to see them: \(command))")
   }
 
   /// Says which queues have no failed tasks.

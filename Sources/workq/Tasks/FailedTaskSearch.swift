@@ -12,6 +12,8 @@ struct FailedTaskSearch {
   var sources: [SearchedQueue] = []
   /// The work queues that exist, or have a related queue that does.
   var existingWorkQueues: [String] = []
+  /// The work queues with ready tasks and no consumer, where a retry that is due stays unseen.
+  var unservedWorkQueues: [String] = []
   /// The work queues that were not named, and whose failed queues the user may not inspect.
   var forbiddenWorkQueues: [String] = []
 
@@ -51,6 +53,9 @@ extension Settings {
         if !isOnlyGuessed { search.forbiddenWorkQueues.append(family.workQueue) }
       } else if !readings.all.allSatisfy(\.isMissing) {
         search.existingWorkQueues.append(family.workQueue)
+      }
+      if let status = readings.work.status, status.readyCount > 0, status.consumerCount == 0 {
+        search.unservedWorkQueues.append(family.workQueue)
       }
       for reading in readings.related.reversed() {
         let member = reading.member

@@ -49,4 +49,12 @@ import Testing
     try expect(host.sh("workq peek q --grep Zoë --raw").outputBytes, equals: body)
     try expect(host.sh("workq work q --count 1 --fields -- echo {name}").output, equals: "Zoë\n")
   }
+
+  @Test func `for several queues, failed leads a person to the tasks that may be due retries`() throws {
+    try host.sh("workq declare idle; workq publish -q q task")
+    let failed = host.workq("failed", "--all-queues")
+    let screen = try failed.inTerminal().succeed().output
+    #expect(screen.contains("tasks wait in 'q', perhaps for a retry (to see them: workq peek q --all)"))
+    try expect(failed.succeed().error, equals: "workq: no failed tasks in 2 queues\n")
+  }
 }
