@@ -27,6 +27,8 @@ package final class QueueRegistryWriter {
   private let options: Connection.Options
   /// The broker of the next attempt.
   package var brokerAddress: Address?
+  /// The failed queue of all consumed queues, if the worker has `--failed-queue`.
+  var failedQueue: String?
   /// Gets the error of each attempt that has failed and is repeated.
   var reportFailure: (AMQPError) -> Void = { _ in }
   /// The related queues that were registered since the last refusal, whether or not they are written yet.
@@ -133,7 +135,8 @@ package final class QueueRegistryWriter {
     var options = options
     options.name += " list"
     update = try RegistryUpdate(
-      records: pendingRecords, consumedQueues: pendingConsumedQueues, at: brokerAddress, options: options)
+      records: pendingRecords, consumedQueues: pendingConsumedQueues, failedQueue: failedQueue,
+      at: brokerAddress, options: options)
     pendingRecords = []
     pendingConsumedQueues = []
     nextAttemptTime = .never

@@ -5,13 +5,15 @@ internal import SystemSupport
 ///
 /// 1. An update reads the registry first, so that it does not grow with each start of a worker. An update with
 ///    only records of created or deleted queues knows that these are new, and needs no permission to read.
-/// 2. A consumed queue that is not listed gets a record, unless `QueueLifetimeProbe` finds that it is temporary.
+/// 2. A consumed queue that is not listed gets a record, unless `QueueLifetimeProbe` finds that it is temporary. Its
+///    failed queue gets one, too, if it exists, because an import of definitions brings the queues but no records.
 /// 3. A missing registry is created only if there is a record for it. It begins with the queues that earlier versions
 ///    have recorded.
 final class RegistryUpdate {
   private enum Phase {
     case readingRegistry
     case probing(queue: String)
+    case findingFailedQueue(RegistryRecord)
     case readingLegacyRegistry(LegacyRegistryReader)
     case declaringStream
     /// The update waits for the confirm of the last record that it has published.
@@ -24,6 +26,8 @@ final class RegistryUpdate {
   private static let responseTimeout: Duration = .seconds(60)
 
   private let registry: QueueRegistry
+  /// The failed queue of all consumed queues, or nil if each has its own.
+  private let failedQueue: String?
   /// The records that are neither confirmed nor found in the registry.
   private(set) var records: [RegistryRecord]
   /// The consumed queues that have not been looked up or probed yet.
@@ -37,10 +41,11 @@ final class RegistryUpdate {
 
   /// Begins to connect.
   init(
-    records: [RegistryRecord], consumedQueues: [String], at brokerAddress: Address,
+    records: [RegistryRecord], consumedQueues: [String], failedQueue: String?, at brokerAddress: Address,
     options: Connection.Options
   ) throws(AMQPError) {
     self.records = records
+    self.failedQueue = failedQueue
     self.consumedQueues = consumedQueues
     registry = try QueueRegistry(at: brokerAddress, options: options)
   }
@@ -58,7 +63,7 @@ final class RegistryUpdate {
     switch phase {
     case .readingRegistry: registry.idleDeadline
     case .readingLegacyRegistry(let legacyReader): legacyReader.deadline
-    case .probing, .declaringStream, .awaitingConfirm, .closing: responseDeadline
+    case .probing, .findingFailedQueue, .declaringStream, .awaitingConfirm, .closing: responseDeadline
     }
   }
 
@@ -96,7 +101,11 @@ final class RegistryUpdate {
     case (.readingRegistry, _):
       try read(event)
     case (.probing(let queue), .queueResponse(_, let response)):
-      if QueueLifetimeProbe.showsTemporaryQueue(response) { records.removeAll { $0 == .workQueue(queue) } }
+      guard QueueLifetimeProbe.showsTemporaryQueue(response) else { return try findFailedQueue(of: queue) }
+      records.removeAll { $0 == .workQueue(queue) }
+      try probeNextQueueOrWrite()
+    case (.findingFailedQueue(let record), .queueResponse(_, let response)):
+      if case .success = response, !records.contains(record) { records.append(record) }
       try probeNextQueueOrWrite()
     case (.readingLegacyRegistry(let legacyReader), _):
       try legacyReader.handle(event)
@@ -126,7 +135,7 @@ final class RegistryUpdate {
       records += legacyReader.records
       try connection.send(.declare(QueueRegistry.streamDeclaration))
       phase = .declaringStream
-    case .probing, .declaringStream, .awaitingConfirm, .closing:
+    case .probing, .findingFailedQueue, .declaringStream, .awaitingConfirm, .closing:
       throw connection.timeoutError(operation: Self.operation)
     }
   }
@@ -142,14 +151,13 @@ final class RegistryUpdate {
     }
     guard registry.isComplete || isRegistryMissing else { return }
     records.removeAll(where: registry.contents.contains)
-    consumedQueues.removeAll { queue in
-      registry.contents.contains(.workQueue(queue)) || records.contains { $0.workQueue == queue }
-    }
+    consumedQueues.removeAll { registry.contents.contains(.workQueue($0)) }
     try probeNextQueueOrWrite()
   }
 
   private func probeNextQueueOrWrite() throws(AMQPError) {
     if let queue = consumedQueues.popLast() {
+      guard !records.contains(where: { $0.workQueue == queue }) else { return try findFailedQueue(of: queue) }
       // The record is added first, so that a probe that ends the connection is not repeated.
       records.append(.workQueue(queue))
       try connection.send(QueueLifetimeProbe.request(for: queue))
@@ -161,6 +169,13 @@ final class RegistryUpdate {
     } else {
       try publishRecords()
     }
+  }
+
+  private func findFailedQueue(of queue: String) throws(AMQPError) {
+    let name = failedQueue ?? RelatedQueueNames(of: queue).failedQueue
+    guard name.utf8.count <= QueueFamily.maxQueueNameLength else { return try probeNextQueueOrWrite() }
+    try connection.send(.declarePassive(name))
+    phase = .findingFailedQueue(.relatedQueue(name, workQueue: queue))
   }
 
   private func beginCreation() throws(AMQPError) {

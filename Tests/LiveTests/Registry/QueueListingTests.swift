@@ -193,4 +193,17 @@ import Testing
     try host.workq("declare", "last").succeed()
     try expect(listed(), equals: ["first", "last"])
   }
+
+  @Test(.everyVersion, arguments: ["q.failed", "dead"])
+  func `a worker lists an imported failed queue with its work queue`(failedQueue: String) throws {
+    try Peer.declare("q", "{}", at: host.broker)
+    try Peer.fill([failedQueue], with: ["parked"], at: host.broker)
+    let running =
+      try failedQueue == "dead" ? startLastingWorker("q", "--failed-queue=dead") : startLastingWorker("q")
+    defer { running.signal(SIGTERM) }
+    try waitUntil("the monitor sees the parked task") {
+      let result = try host.workq("status", "--all-queues", "--max-failed", "0").run()
+      return result.status == 75 && result.error.contains("'\(failedQueue)'")
+    }
+  }
 }
