@@ -1,4 +1,6 @@
 package import AMQP
+internal import Glibc
+package import SystemSupport
 
 /// The names of the files in a spool's directory, such as "01700000000000000000.tasks2" for a segment.
 ///
@@ -85,6 +87,23 @@ extension Spool {
     guard name.count > maxFileNameLength else { return name }
     let starts = stride(from: 0, to: name.count, by: nestedNameLength)
     return starts.map { name.dropFirst($0).prefix(nestedNameLength) }.joined(separator: "/+")
+  }
+
+  /// Returns the broker that a result of `directoryName(for:)` stands for, as messages name it.
+  package static func brokerLocation(forDirectoryName name: String) -> String {
+    let parts = name.split(separator: "_")
+    guard parts.count == 3 else { return name }
+    return (try? Address(url: "amqp://\(parts[0]):\(parts[1])/\(parts[2])"))?.location ?? name
+  }
+
+  /// Returns the number of files with tasks in a directory, or nil if it is no readable spool; this creates nothing.
+  package static func segmentCount(in directory: FilePath) -> Int? {
+    guard unsafe access((directory + "/\(SpoolName.lock)").cString, F_OK) == 0,
+      let names = try? Files.list(directory)
+    else { return nil }
+    let count = names.count(where: SpoolName.isSegment)
+    // Other directories have a file with the lock's name, too, such as /var.
+    return count > 0 || Set(names) == [".", "..", SpoolName.lock] ? count : nil
   }
 
   private static func percentEncoded(_ text: String) -> String {

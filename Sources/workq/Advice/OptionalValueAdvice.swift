@@ -39,6 +39,8 @@ enum OptionalValueAdvice {
     // A script may well publish the name of one directory as its task.
     if settings.operands.count > 1 {
       settings.warnings.append(message)
+    } else if isCertainlySpool(word) {
+      settings.unsuppressedWarnings.append(message)
     } else {
       settings.terminalNotes.append(message)
     }
@@ -50,6 +52,11 @@ enum OptionalValueAdvice {
     else { return nil }
     return "'\(word)' after --resident is the name of the queue (for the format, write --resident=\(word); "
       + "for the queue, write -q \(word))"
+  }
+
+  private static func isCertainlySpool(_ word: String) -> Bool {
+    Set(word.split(separator: "/").suffix(2)) == ["spool", "workq"]
+      || Spool.segmentCount(in: FilePath(bytes: word.octets)) != nil
   }
 
   private static func isDirectory(_ word: String) -> Bool {

@@ -223,6 +223,8 @@ struct Publish {
   /// Publishes the tasks in the spool, and no others (`--flush-spool`).
   private func flushSpool(publisher: inout Publisher, brokers: BrokerList) throws {
     let spool = publishSettings.spool.location(for: brokers.addresses[0])
+    let report = SpoolReport(settings: settings, spool: spool)
+    defer { report.reportOtherDefaultSpools() }
     guard !spool.isMissing else {
       let message = "nothing to publish: there is no spool '\(spool.directory)'"
       if publishSettings.spool.directory != nil {
@@ -235,7 +237,6 @@ struct Publish {
       }
       return
     }
-    let report = SpoolReport(settings: settings, spool: spool)
     let summary: SpoolReplay.Summary
     do throws(SpoolError) {
       summary = try SpoolReplay.flush(spoolOptions(for: spool), using: &publisher, report: report.print)

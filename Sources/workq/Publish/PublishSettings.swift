@@ -66,12 +66,15 @@ struct SpoolSettings: Equatable {
   /// Whether only the spooled tasks are published (`--flush-spool`).
   var onlyFlushes: Bool = false
 
+  /// The directory of the default spools of all brokers, or nil if there is no home directory.
+  static var defaultParent: FilePath? { Environment.stateDirectory.map { $0 + "/workq/spool" } }
+
   /// Returns the named directory, or else the default directory for this broker.
   ///
   /// The path of the default directory is empty if there is no home directory.
   func location(for address: Address) -> SpoolLocation {
     let name = Spool.directoryName(for: address)
-    return SpoolLocation(directory ?? Environment.stateDirectory.map { $0 + "/workq/spool/\(name)" } ?? "")
+    return SpoolLocation(directory ?? Self.defaultParent.map { $0 + "/\(name)" } ?? "")
   }
 }
 

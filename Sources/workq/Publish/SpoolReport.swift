@@ -53,6 +53,22 @@ struct SpoolReport {
     }
   }
 
+  /// Tells a person of the tasks in the default spools of other brokers, which may be meant for those brokers.
+  func reportOtherDefaultSpools() {
+    guard settings.publish.spool.directory == nil, Console.stderrIsTerminal,
+      let parent = SpoolSettings.defaultParent, let names = try? Files.list(parent)
+    else { return }
+    for name in names.sorted() where name.contains("_") {
+      let directory = parent + "/\(name)"
+      guard directory != spool.directory, (Spool.segmentCount(in: directory) ?? 0) > 0 else { continue }
+      let command = settings.connection.suggestedCommand(
+        "publish", "--flush-spool --spool=\(Quoted.shellWord(directory.description))")
+      console.terminalNote(
+        "other tasks are spooled for \(Spool.brokerLocation(forDirectoryName: name)) (if that address was a mistake: \(command))"
+      )
+    }
+  }
+
   /// Reports the result of `--flush-spool`, and ends the process if a signal has stopped the replay.
   ///
   /// - Throws: The reason why tasks stay in the spool, or why files are quarantined, whether now or earlier.
