@@ -38,7 +38,8 @@ import Testing
     ("df -h", "put -- before the task"), ("sort -V", "put -- before the task"),
     ("-hello", "put -- before the task"),
     ("-f *.eml", "(put -f before each file: -f b.eml)"),
-    ("-l tasks.txt", "(put -f before each file: -f tasks.txt)"),
+    ("-l tasks.txt", "put -f before each file: -f tasks.txt)"),
+    ("-l *.eml", #"(for one task per name: printf '%s\n' a.eml … | workq publish --lines;"#),
   ])
   func `publish refuses an option that it does not know, and says how a task has it`(
     arguments: String, advice: String
@@ -283,5 +284,12 @@ import Testing
     let result = try inDirectory(script, text)
     #expect(result.status == 78)
     #expect(result.error.contains(reason), "\(result.error)")
+  }
+
+  @Test func `retry --delay without --now names the recipe for postponing`() throws {
+    let result = try Program.workq("retry", queue, "--delay", "1h").run()
+    #expect(result.status == 64)
+    #expect(result.error.contains("--delay needs --now"))
+    #expect(result.error.contains("'Postpone one task'"))
   }
 }
