@@ -23,4 +23,11 @@ import Testing
     try worker(queue, ["--count", "1"], script: "cat").at(broker).succeed()
     try expectEmpty(queue, at: broker)
   }
+
+  @Test(.everyVersion) func `a dead letter that is stuck in its retry queue is counted`() throws {
+    let host = try OwnVirtualHost()
+    try host.sh("workq declare q.retry.1ms; workq publish --no-declare -q q.retry.1ms task")
+    try waitUntil("the task has expired") { try waiting(in: "q.retry.1ms", at: host.broker) == 0 }
+    try expect(host.broker.taskCount(in: "q.retry.1ms"), equals: 1)
+  }
 }

@@ -40,7 +40,7 @@ import Testing
     }
     try waitUntil("all tasks are done (\(workers[0].error))", within: 180) { Set(try done()).count == count }
     try waitUntil("the queues are empty") {
-      try broker.taskCount(in: queue) == 0 && waiting(in: retry, at: broker) == 0
+      try broker.taskCount(in: queue) == 0 && broker.taskCount(in: retry) == 0
     }
     for worker in workers { worker.signal(SIGTERM) }
     // A worker that has not reconnected yet exits with 75, because it cannot know whether its last acks arrived.

@@ -149,7 +149,7 @@ import Testing
     #expect(Set(parked) == bad)
     #expect(Set(done) == good)
     try expectEmpty(queue, at: broker)
-    try expect(waiting(in: retryQueue(of: queue, after: .seconds(1)), at: broker), equals: 0)
+    try expectEmpty(retryQueue(of: queue, after: .seconds(1)), at: broker)
     print(
       "\(type): \(done.count - Set(done).count) tasks were done twice and \(parked.count - bad.count) parked twice, "
         + "with \(faults)")

@@ -84,7 +84,8 @@ import Testing
   @Test func `publishes a delayed task once, too`() throws {
     for _ in 1...2 { try expect(publish("--delay", "1s", "a").run().status, equals: 0) }
     try waitUntil("the task is in the queue") { try waiting(in: queue) == 1 }
-    try expect(waiting(in: delayQueue(of: queue, by: .seconds(1))), equals: 0)
+    try expectEmpty(delayQueue(of: queue, by: .seconds(1)))
+    try expect(waiting(in: queue), equals: 1)
   }
 
   @Test func `a task that was refused leaves no mark, and the next publisher tries again`() throws {
