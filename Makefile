@@ -24,8 +24,12 @@ export WORKQ_WHOLE = $(filter 1,$(WHOLE))
 export BUILD = .build$(if $(SANITIZE),/$(SANITIZE))$(if $(WORKQ_WHOLE),/whole)
 export TEST_FLAGS = --scratch-path $(BUILD)$(if $(SANITIZE), --sanitize=$(SANITIZE))
 BUILD_FLAGS = $(if $(WORKQ_WHOLE),-debug-info-format none -Xswiftc -index-ignore-system-modules)
-# 1: a test that fails beside others does not run once more, alone.
+# 1: a test that fails beside others does not run once more, alone, and the warnings of any Swift are errors.
 export STRICT ?=
+# A later Swift than that of Package.swift may have new warnings, which must not fail a user's `make test`.
+OLDEST_SWIFT = $(shell sed -n '1s/.*swift-tools-version: //p' Package.swift)
+FOUND_SWIFT = $(shell swift --version 2>/dev/null | sed -n 's/.*Swift version \([0-9]*\.[0-9]*\).*/\1/p')
+FAILS_ON_WARNINGS = $(filter-out 0,$(STRICT))$(filter $(OLDEST_SWIFT),$(FOUND_SWIFT))
 # LeakSanitizer is a tracer, and so is strace, which some tests use.
 export ASAN_OPTIONS ?= detect_leaks=0
 
@@ -140,7 +144,8 @@ test-package: packages ## install, run and remove the package and the archive in
 
 # Of the build's lines of progress, every hundredth is shown.
 build-tests:
-	@set -o pipefail; WORKQ_SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) -Xswiftc -warnings-as-errors \
+	@set -o pipefail; WORKQ_SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) \
+	  $(if $(FAILS_ON_WARNINGS),-Xswiftc -warnings-as-errors) \
 	  | while IFS= read -r line; do [[ $$line == \[[0-9]*/* ]] && ((++steps % 100)) || printf '%s\n' "$$line"; done
 
 record: record-help man completions ## update all generated files: expected help, manual, completions, benchmark figures
@@ -200,7 +205,8 @@ format: ## format the sources
 
 lint: ## check sources, scripts and man pages, and say how to correct them
 	@cures=; check() { "$${@:2}" || cures+="  $$1"$$'\n'; }; \
-	check 'make format, and change what it leaves' swift format lint --strict --parallel -r Sources Tests Package.swift; \
+	check 'make format, and change what it leaves' \
+	  swift format lint $(if $(FAILS_ON_WARNINGS),--strict) --parallel -r Sources Tests Package.swift; \
 	check 'change the lines that Tests/Scripts/lint names' Tests/Scripts/lint; \
 	for script in $(SCRIPTS); do check "correct $$script" bash -n $$script; done; \
 	check 'change the lines that shellcheck names' shellcheck $(SHELLCHECKED_SCRIPTS); \

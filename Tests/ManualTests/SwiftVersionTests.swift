@@ -41,6 +41,17 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
   }
 
+  @Test(arguments: [("6.3.1", "0", true), ("6.4", "0", false), ("6.30.1", "", false), ("6.4", "1", true)])
+  func `the warnings of a later Swift are errors only with STRICT`(
+    version: String, strict: String, areErrors: Bool
+  ) throws {
+    let result = try Self.run(
+      ["make", "--dry-run", "lint", "build-tests", "STRICT=\(strict)"], withSwift: version)
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.output.contains("-warnings-as-errors") == areErrors)
+    #expect(result.output.contains("lint --strict") == areErrors)
+  }
+
   @Test(arguments: [("static", true, false), ("static", false, true), ("dynamic", false, false)])
   func `without dpkg, a build needs only the libraries`(link: String, hasArchives: Bool, isRefused: Bool)
     throws
