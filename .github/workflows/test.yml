@@ -30,9 +30,13 @@ jobs:
       - if: github.event_name != 'pull_request'
         run: ONLY_INSTALLED=1 .ci/run
 
-  # The README's two commands as a new user runs them: without privileges, and with second tries.
+  # The README's two commands as a new user runs them: without privileges, and with second tries. Docker on a Mac is arm64.
   readme:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     container:
       image: swift:6.3-noble

@@ -25,6 +25,21 @@ jobs:
       - run: make demo
       - run: make test
 
+  # The build that gets the security updates of the system's OpenSSL and rabbitmq-c. PeerTests runs the tutorial's programs.
+  dynamic:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: swift:6.3-bookworm
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@8e8c483db84b4bee98b60c0593521ed34d9990e8 # v6.0.1
+        with:
+          persist-credentials: false
+      - run: apt-get update && apt-get install --yes --no-install-recommends make
+      - run: make deps-test release LINK=dynamic
+      - run: WORKQ_BINARY=$PWD/.build/release/workq make test-one NAME='[.](TLS|Peer|Readme)Tests' LINK=dynamic STRICT=1 WHOLE=1
+
   floods:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

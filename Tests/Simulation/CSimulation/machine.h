@@ -13,8 +13,8 @@ enum {
   WORDS_SIZE = 1 << 16,
 };
 
-// Where all of them have it, so that its pointers are valid everywhere.
-#define MACHINE_ADDRESS ((void *)0x100000000000)
+// Where all of them have it, so that its pointers are valid everywhere. Some arm64 kernels have addresses of only 39 bits.
+#define MACHINE_ADDRESS ((void *)0x2000000000)
 
 struct stream {
   uint32_t first, size;
