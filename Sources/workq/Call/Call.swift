@@ -45,9 +45,9 @@ struct Call {
     var publisher = Publisher(outboxOptions(for: brokers, console: console)) { event in
       if case .blocked(let reason, _) = event {
         // The warning names the call's timeout, which expires before the outbox's timeout.
-        Publish.report(.blocked(reason: reason, timeout: settings.call.timeout), to: console)
+        OutboxReport.report(.blocked(reason: reason, timeout: settings.call.timeout), to: console)
       } else {
-        Publish.report(event, to: console)
+        OutboxReport.report(event, to: console)
       }
     }
     do throws(AMQPError) {

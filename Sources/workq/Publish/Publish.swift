@@ -40,72 +40,37 @@ struct Publish {
   private func publishAll() throws {
     let brokers = try settings.connection.resolveBrokers(console: console)
     let options = try outboxOptions(for: brokers)
-    let isSpoolingUnattended = publishSettings.spool.isEnabled && !Console.stderrIsTerminal
-    var lastCreatedQueue: String?
-    func report(_ event: OutboxEvent) {
-      // In a restore, both a returned task and a delayed task can declare the same work queue.
-      if case .queueSetup(.created(let queue)) = event, publishSettings.input.isJSONLines {
-        guard queue != lastCreatedQueue else { return }
-        lastCreatedQueue = queue
-      }
-      switch event {
-      // Cron mails every line on stderr, and a resource alarm needs no mail while the spool takes the tasks.
-      case .blocked where isSpoolingUnattended, .unblocked where isSpoolingUnattended: break
-      default: Self.report(event, to: console)
-      }
-      if case .queueSetup(.created(let queue)) = event { printAdvice(forCreatedQueue: queue) }
-    }
-    var publisher = Publisher(options, report: report)
+    var report = OutboxReport(settings: settings)
+    var publisher = Publisher(options) { report.handle($0) }
     defer { publisher.close() }
-    if publishSettings.spool.onlyFlushes {
-      try flushSpool(publisher: &publisher, brokers: brokers)
-      return
-    }
+    if publishSettings.spool.onlyFlushes { return try flushSpool(publisher: &publisher, brokers: brokers) }
+
     let queue = try settings.connection.queueName()
     var template = try TaskTemplate(
       settings: publishSettings, queue: queue, brokers: brokers, console: console)
     // If stdout fails, the publishing or the wait ends in an orderly way.
     let taskConsole = console.recordingStdoutError()
-    var wait: PublishWait?
-    if publishSettings.completionWait != .disabled {
-      wait = PublishWait(
-        settings: settings, queue: queue, brokers: brokers, options: options.connectionOptions,
-        console: taskConsole)
-    }
+    let wait = PublishWait(settings: settings, queue: queue, outbox: options, console: taskConsole)
     publisher.waiter = wait?.waiter
     template.completionQueue = wait?.waiter.completionQueue
-    let spool =
-      publishSettings.spool.isEnabled ? publishSettings.spool.location(for: brokers.addresses[0]) : nil
     // The input is opened after all other preparations that can fail, because opening it may consume stdin.
     var source = try openInput(template: template, taskConsole: taskConsole)
     source.waiter = wait?.waiter
-    let countedQueues = queuesToCount(forWorkQueue: queue)
+
     // The waiter's queue exists only within this scope, because the code after it ends the process without unwinding.
     do {
       defer { wait?.waiter.deleteQueueAndClose() }
-      if let spool {
-        try publishOrSpool(from: &source, publisher: &publisher, spool: spool, countedQueues: countedQueues)
+      if publishSettings.spool.isEnabled {
+        try publishOrSpool(from: &source, to: queue, publisher: &publisher, brokers: brokers)
       } else {
-        publishDirectly(from: &source, publisher: &publisher, countedQueues: countedQueues)
+        publishDirectly(from: &source, to: queue, publisher: &publisher)
       }
       if Signals.stopSignal == nil, !source.hasOutputFailed {
-        try finish(source: &source, publisher: &publisher, wait: wait, brokers: brokers)
-        return
+        return try finish(source: &source, publisher: &publisher, wait: wait, brokers: brokers)
       }
       publisher.finishRegistration()
     }
-    if let signal = Signals.stopSignal {
-      // Records that were read and not published go to the file of --failed-to or the spool.
-      source.abort(with: Publisher.interruptedError(signal: signal))
-      try source.finish()
-      Self.terminate(
-        bySignal: signal, at: brokers.locations, summary: source.tally.summaryAfterSignal,
-        output: settings.output)
-    }
-    if let errorNumber = source.stdoutErrorNumber {
-      try exitAfterStdoutError(source: &source, errorNumber: errorNumber, brokers: brokers)
-    }
-    preconditionFailure("only a signal or a failure of stdout interrupts a publish")
+    try exitAfterInterruption(source: &source, brokers: brokers)
   }
 
   /// Ends a publish that was not interrupted: waits for the tasks with `--wait`, and throws if any task has failed.
@@ -154,11 +119,10 @@ struct Publish {
   }
 
   /// Publishes all tasks without a spool, or nothing if the counted queues are at the limit of `--unless-waiting`.
-  private func publishDirectly(
-    from source: inout PublishInput, publisher: inout Publisher, countedQueues: QueueFamily?
-  ) {
+  private func publishDirectly(from source: inout PublishInput, to queue: String, publisher: inout Publisher)
+  {
     do throws(AMQPError) {
-      if let countedQueues {
+      if let countedQueues = queuesToCount(forWorkQueue: queue) {
         let readyCount = try publisher.fetchReadyCount(in: countedQueues)
         guard readyCount < publishSettings.readyCountLimit else {
           source.report.reportSkip(queue: countedQueues.workQueue, readyCount: readyCount)
@@ -197,12 +161,12 @@ struct Publish {
 
   /// Replays the spool and publishes all tasks, and stores the tasks that the broker cannot accept now in the spool.
   private func publishOrSpool(
-    from source: inout PublishInput, publisher: inout Publisher, spool: SpoolLocation,
-    countedQueues: QueueFamily?
+    from source: inout PublishInput, to queue: String, publisher: inout Publisher, brokers: BrokerList
   ) throws {
+    let spool = publishSettings.spool.location(for: brokers.addresses[0])
     let report = SpoolReport(settings: settings, spool: spool)
     var spooledPublish = SpooledPublish(options: spoolOptions(for: spool), report: report.print)
-    let limit = countedQueues.map {
+    let limit = queuesToCount(forWorkQueue: queue).map {
       SpooledPublish.BacklogLimit(queues: $0, count: publishSettings.readyCountLimit)
     }
     do throws(SpoolingError) {
@@ -264,12 +228,20 @@ struct Publish {
     Signals.die(by: signal)
   }
 
-  /// Ends the process after a write to stdout has failed.
+  /// Ends the process after a signal to stop, or after a write to stdout has failed.
   ///
   /// After EPIPE, which means that the reader of stdout has gone, the process ends by SIGPIPE and prints no error.
-  private func exitAfterStdoutError(
-    source: inout PublishInput, errorNumber: Int32, brokers: BrokerList
-  ) throws -> Never {
+  private func exitAfterInterruption(source: inout PublishInput, brokers: BrokerList) throws -> Never {
+    if let signal = Signals.stopSignal {
+      // Records that were read and not published go to the file of --failed-to or the spool.
+      source.abort(with: Publisher.interruptedError(signal: signal))
+      try source.finish()
+      let summary = source.tally.summaryAfterSignal
+      Self.terminate(bySignal: signal, at: brokers.locations, summary: summary, output: settings.output)
+    }
+    guard let errorNumber = source.stdoutErrorNumber else {
+      preconditionFailure("only a signal or a failure of stdout interrupts a publish")
+    }
     let error = PublishError.output(SystemError(code: errorNumber))
     if isBatch { source.abort(with: error) }
     try source.finish()
@@ -330,53 +302,5 @@ struct Publish {
     options.allowsMultipleExchanges = publishSettings.input.isJSONLines || publishSettings.spool.isEnabled
     options.confirmTimeout = publishSettings.confirmTimeout
     return options
-  }
-
-  /// Prints notes about a command line that may not do what the user meant, after the publish has created its queue.
-  ///
-  /// The notes are printed even without a terminal, because a queue is created only once, so a script does not repeat
-  /// them.
-  private func printAdvice(forCreatedQueue queue: String) {
-    if !Console.stderrIsTerminal {
-      for note in settings.terminalNotes { console.info(note) }
-    }
-    guard (publishSettings.properties.priority ?? 0) > 0 else { return }
-    let name = Quoted.queueArgument(queue)
-    let purge = settings.connection.suggestedCommand("purge", "--delete", name)
-    let declare = settings.connection.suggestedCommand("declare", "--type classic --max-priority 10", name)
-    console.info(
-      "--priority has an effect only if '\(queue)' is a quorum queue or has priorities (to add them: \(purge) && "
-        + "\(declare); then publish the task again)")
-  }
-
-  /// Prints an event of the outbox; `call` and `move` use this method, too.
-  static func report(_ event: OutboxEvent, to console: Console) {
-    switch event {
-    case .connected(let serverVersion, let address):
-      console.debug("connected to \(serverVersion) at \(address.location)")
-    case .declaring(let queue):
-      console.debug("queue '\(queue)' does not exist; declaring it, and publishing again")
-    case .createdDelayQueue(let queue):
-      console.debug("declared the delay queue '\(queue.name)'")
-    case .queueSetup(.mayIgnoreQuorumArguments):
-      // Only workers print this warning.
-      break
-    case .queueSetup(let event):
-      event.report(to: console)
-    case .blocked(let reason, let timeout):
-      console.warning(
-        "the broker blocks publishers (\(ResourceAlarm.description(of: reason))); "
-          + "waiting up to \(timeout.formatted)")
-    case .unblocked:
-      console.warning("the broker accepts tasks again")
-    case .nacked(let reason, let timeout):
-      console.warning("the broker refused a task: \(reason); trying again for up to \(timeout.formatted)")
-    case .disconnected(let error, let unconfirmedCount, let retryDelay):
-      let resendNote =
-        unconfirmedCount > 0 ? "; unconfirmed tasks (\(unconfirmedCount)) will be sent again" : ""
-      let nextStep =
-        retryDelay == .zero ? "trying the next broker" : "trying again in \(retryDelay.formatted)"
-      console.warning("\(error.fullDescription); \(nextStep)\(resendNote)")
-    }
   }
 }

@@ -20,11 +20,13 @@ struct PublishWait {
   var deadline: Instant { timeout.map { startTime + $0 } ?? .never }
 
   /// Creates the wait for the tasks of a queue, whose events go to `console` while the tasks are published, too.
-  init(settings: Settings, queue: String, brokers: BrokerList, options: Connection.Options, console: Console)
-  {
+  ///
+  /// The result is nil without `--wait`.
+  init?(settings: Settings, queue: String, outbox: OutboxOptions, console: Console) {
+    guard settings.publish.completionWait != .disabled else { return nil }
     self.settings = settings
-    self.brokers = brokers
-    self.options = options
+    brokers = outbox.brokers
+    options = outbox.connectionOptions
     eventReport = PublishWaitReport(settings: settings, console: console, startTime: startTime)
     let retryTimeout = settings.publish.retryTimeout
     waiter = TaskWaiter(
