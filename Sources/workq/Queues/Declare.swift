@@ -2,28 +2,14 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// The options of `workq declare`.
-struct DeclareSettings: Equatable {
-  /// Whether missing queues are only reported, and not created (`--check`).
-  var onlyChecks: Bool = false
-  var bindings: [Declare.Binding] = []
-  var queue: QueueSettings = QueueSettings()
-}
-
 /// `workq declare`: makes sure that queues exist.
 struct Declare {
-  /// What the command has found or done for one queue.
-  private enum QueueResult {
-    case existed(Queue.Status)
-    case created(Queue.Status)
-    /// The queue does not exist, because `--check` creates nothing or because it was deleted again meanwhile.
-    case missing
-  }
-
   let settings: Settings
   private let newQueueGuard: NewQueueGuard = NewQueueGuard()
   private var declareSettings: DeclareSettings { settings.declare }
   private var queueSettings: QueueSettings { declareSettings.queue }
+  private var isClassic: Bool { queueSettings.type == "classic" }
+  private var console: Console { settings.output.console }
 
   func run() throws {
     let names = try settings.connection.queueNames(settings.operands)
@@ -35,24 +21,24 @@ struct Declare {
     // One flush covers all queues, including queues that were created before a failure.
     defer { newQueueGuard.waitUntilFlushed() }
     try settings.withConnection(for: "declare") { connection, console in
-      if remainingNames.count == names.count {
-        warnAboutProperties(of: names, serverVersion: connection.serverVersion, console: console)
-      }
+      if remainingNames.count == names.count { warnAboutProperties(of: names, on: connection) }
       let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
       defer { registryWriter.finish() }
       let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection, console: console)
       {
         name, connection in
-        switch try declareWithBindings(name, registryWriter: registryWriter, on: &connection) {
-        case .existed(let status):
-          try warnAboutLossesOfType(name, on: connection, console: console)
-          warnIfConsumerTimeoutIsIgnored(forExistingQueue: name, on: connection, console: console)
-          report(status, isNew: false, on: connection, to: console)
-        case .created(let status):
-          try warnAboutLossesOfType(name, on: connection, console: console)
-          report(status, isNew: true, on: connection, to: console)
-          createdNames.append(name)
-        case .missing:
+        let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
+        let isNew = existingStatus == nil && !declareSettings.onlyChecks
+        if !declareSettings.onlyChecks {
+          try declareQueue(name, isNew: isNew, registryWriter: registryWriter, on: connection)
+          try declareDeadLetterQueue(of: name, registryWriter: registryWriter, on: connection)
+          for binding in declareSettings.bindings { try bind(name, to: binding, on: connection) }
+        }
+        // Even a new queue can be missing, because another client may have deleted it again.
+        if let status = try isNew ? connection.status(ofQueue: name) : existingStatus {
+          try report(status, isNew: isNew, on: connection)
+          if isNew { createdNames.append(name) }
+        } else {
           missingNames.append(name)
         }
         remainingNames.removeAll { $0 == name }
@@ -67,19 +53,16 @@ struct Declare {
   }
 
   /// Prints the warnings of `DeclareAdvice` once, because all named queues get the same properties.
-  private func warnAboutProperties(of names: [String], serverVersion: String, console: Console) {
-    guard let version = BrokerVersion(serverVersion: serverVersion) else { return }
+  private func warnAboutProperties(of names: [String], on connection: Connection) {
+    guard let version = BrokerVersion(serverVersion: connection.serverVersion) else { return }
     guard let queue = names.first.flatMap({ queueSettings.declaration(named: $0) }) else { return }
     for warning in DeclareAdvice.warnings(for: queue, on: version) { console.warning(warning) }
   }
 
-  /// Declares one queue as the options say, with its dead-letter queue and its bindings.
-  private func declareWithBindings(
-    _ name: String, registryWriter: QueueRegistryWriter, on connection: inout Connection
-  ) throws -> QueueResult {
-    let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
-    if declareSettings.onlyChecks { return existingStatus.map { .existed($0) } ?? .missing }
-    let isClassic = queueSettings.type == "classic"
+  /// Declares one queue as the options say, and registers it.
+  private func declareQueue(
+    _ name: String, isNew: Bool, registryWriter: QueueRegistryWriter, on connection: Connection
+  ) throws {
     let delayQueue = DelayQueue(name: name)
     if let queue = queueSettings.declaration(named: name) {
       // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
@@ -88,34 +71,35 @@ struct Declare {
       let delayDeclaration =
         isClassic ? delayQueue?.declaration.asClassic : delayQueue?.declaration(on: version)
       try declare(delayDeclaration ?? queue, on: connection)
-      if existingStatus == nil, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
-    } else if existingStatus == nil {
+      if isNew, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
+    } else if isNew {
       try connection.setUp(
         delayQueue.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
     }
-    if existingStatus == nil, queueSettings.isWorthListing { registryWriter.registerCreatedQueue(name) }
+    if isNew, queueSettings.isWorthListing { registryWriter.registerCreatedQueue(name) }
     // An existing queue is registered, too, because its creator may have been an earlier version.
     if let delayQueue, delayQueue.purpose == .delay { registryWriter.registerDelayQueue(delayQueue) }
-    if delayQueue == nil, let deadLetterQueue = queueSettings.deadLetter?.queue(for: name) {
-      // Only a quorum queue gets a quorum queue for its dead letters. When RabbitMQ starts, it dead-letters the oldest
-      // tasks of a classic queue that is over its length limit, and loses them if their target is a quorum queue.
-      // `RestartTests` restarts each supported RabbitMQ with such a queue.
-      let isQuorum = try detectQuorumType(ofQueue: name, on: connection)
-      let otherTarget = QueueSetup.Target.queue(deadLetterQueue, type: isClassic ? .classic : nil)
-      try connection.setUp(isQuorum ? .failedQueue(deadLetterQueue) : otherTarget, guardedBy: newQueueGuard)
-      if deadLetterQueue != name { registryWriter.registerRelatedQueue(deadLetterQueue, of: name) }
-    }
-    for binding in declareSettings.bindings { try self.bind(name, to: binding, on: connection) }
-    if let existingStatus { return .existed(existingStatus) }
-    return try connection.status(ofQueue: name).map { .created($0) } ?? .missing
+  }
+
+  /// Declares the queue of `--dead-letter`, which a delay queue ignores.
+  private func declareDeadLetterQueue(
+    of name: String, registryWriter: QueueRegistryWriter, on connection: Connection
+  ) throws {
+    guard DelayQueue(name: name) == nil, let deadLetterQueue = queueSettings.deadLetter?.queue(for: name)
+    else { return }
+    // Only a quorum queue gets a quorum queue for its dead letters. When RabbitMQ starts, it dead-letters the oldest
+    // tasks of a classic queue that is over its length limit, and loses them if their target is a quorum queue.
+    // `RestartTests` restarts each supported RabbitMQ with such a queue.
+    let isQuorum = try detectQuorumType(ofQueue: name, on: connection)
+    let otherTarget = QueueSetup.Target.queue(deadLetterQueue, type: isClassic ? .classic : nil)
+    try connection.setUp(isQuorum ? .failedQueue(deadLetterQueue) : otherTarget, guardedBy: newQueueGuard)
+    if deadLetterQueue != name { registryWriter.registerRelatedQueue(deadLetterQueue, of: name) }
   }
 
   /// Warns about the options that lose tasks in only one type of queue, which may be the virtual host's default type.
   ///
   /// A delay queue gets no warning, because it ignores the options.
-  private func warnAboutLossesOfType(_ name: String, on connection: Connection, console: Console)
-    throws(AMQPError)
-  {
+  private func warnAboutLossesOfType(_ name: String, on connection: Connection) throws(AMQPError) {
     guard let queue = queueSettings.declaration(named: name), DelayQueue(name: name) == nil else { return }
     let classicWarning = DeclareAdvice.restartWarning(ifClassic: queue)
     let quorumWarning = queue.arguments["x-expires"].map { _ in
@@ -133,14 +117,12 @@ struct Declare {
       DelayQueue(name: $0) == nil && queueSettings.declaration(named: $0)?.arguments["x-queue-type"] == nil
     }
     guard Environment["WORKQ_QUEUE_TYPE"] != nil, !untypedNames.isEmpty else { return }
-    settings.output.console.warning(
+    console.warning(
       "WORKQ_QUEUE_TYPE does not apply to declare, so \(Quoted.names(untypedNames)) got the broker's default type "
         + "(to choose the type of a new queue, use --type)")
   }
 
-  private func warnIfConsumerTimeoutIsIgnored(
-    forExistingQueue name: String, on connection: Connection, console: Console
-  ) {
+  private func warnIfConsumerTimeoutIsIgnored(forExistingQueue name: String, on connection: Connection) {
     guard let version = BrokerVersion(serverVersion: connection.serverVersion),
       let queue = queueSettings.declaration(named: name),
       let warning = DeclareAdvice.consumerTimeoutWarning(
@@ -199,7 +181,9 @@ struct Declare {
     }
   }
 
-  private func report(_ status: Queue.Status, isNew: Bool, on connection: Connection, to console: Console) {
+  private func report(_ status: Queue.Status, isNew: Bool, on connection: Connection) throws(AMQPError) {
+    try warnAboutLossesOfType(status.name, on: connection)
+    if !isNew { warnIfConsumerTimeoutIsIgnored(forExistingQueue: status.name, on: connection) }
     console.debug("the type of '\(status.name)' is \(fetchTypeDescription(of: status.name, on: connection))")
     // Scripts match the plural.
     let noun: String = status.consumerCount == 1 && Console.stdoutIsTerminal ? "consumer" : "consumers"
@@ -208,216 +192,5 @@ struct Declare {
         .queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount, .created: isNew,
       ],
       orText: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) \(noun)")
-  }
-}
-
-extension Declare {
-  /// The exchange and the routing key of one `--bind`.
-  struct Binding: Equatable {
-    let exchange: String
-    let routingKey: String
-
-    /// Parses EXCHANGE:KEY, such as "logs:error.#"; the key may be empty or contain colons.
-    init?(argument: String) {
-      let parts = argument.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-      guard parts.count == 2, !parts[0].isEmpty, !argument.containsEscapedOctets else { return nil }
-      exchange = String(parts[0])
-      routingKey = String(parts[1])
-    }
-  }
-}
-
-extension Declare {
-  static var subcommand: Subcommand {
-    Subcommand(
-      name: "declare", summary: "Make sure that queues exist", operands: .list("queue", atMost: nil),
-      examples: """
-        $ workq declare                create task_queue if it is missing
-        $ workq declare mail --type quorum
-                                       its tasks survive a power cut
-        $ workq declare mail --max-length 1000 --dead-letter
-                                       also create mail.failed, for dead letters
-        $ workq declare errors --bind logs:error.#
-        $ workq declare --check mail   only check: exit code 0 or 78
-        """,
-      description: """
-        workq creates the queues that are missing, and prints how many waiting tasks and consumers each has. \
-        If you give properties, an existing queue must have exactly these; otherwise workq names a \
-        difference, and exits with 78.
-        To change the type or other properties of a queue, see \(DeclareAdvice.conversionRecipe). For the TTL, \
-        lengths and dead letters, you can use a RabbitMQ policy instead.
-        --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
-        """,
-      optionGroups: { [actionOptions, propertyOptions] },
-      validate: { (settings) throws(UsageError) in
-        let declare = settings.declare
-        try declare.queue.validate()
-        if let warning = DeclareAdvice.deadLetterOperandWarning(for: settings) {
-          settings.warnings.append(warning)
-        }
-        guard declare.onlyChecks else { return }
-        guard declare.queue.declaration(named: "") == nil, declare.bindings.isEmpty else {
-          throw UsageError("--check only checks whether a queue exists: leave out its properties and --bind")
-        }
-      },
-      run: { try Declare(settings: $0).run() })
-  }
-
-  private static var actionOptions: OptionGroup {
-    OptionGroup(
-      title: "Actions",
-      options: [
-        .flag(
-          "check", common: true, summary: "Only check: exit with 78 if a queue is missing",
-          details: "Cannot be used with --bind or options about properties."
-        ) { $0.declare.onlyChecks = true },
-        .value(
-          "bind", valueName: "exchange:key", repeats: true, common: true,
-          summary: "Bind the queue to this exchange with this key",
-          details: """
-            The queue then also gets the tasks of `publish --exchange` that match the key. The exchange must \
-            exist. Can be repeated.
-            """
-        ) { (settings, value) throws(UsageError) in
-          guard let binding = Binding(argument: value) else {
-            throw UsageError("invalid binding '\(Quoted.escaped(value))'", advice: "use EXCHANGE:KEY")
-          }
-          settings.declare.bindings.append(binding)
-        },
-      ])
-  }
-
-  private static var propertyOptions: OptionGroup {
-    OptionGroup(
-      title: "Queue properties",
-      introduction: "If the broker's version ignores or refuses one of them, a message says so.",
-      options: [
-        .flag("durable", short: "d", common: true, summary: "Survive a restart of the broker (the default)") {
-          $0.declare.queue.isDurable = true
-        },
-        .flag(
-          "transient", summary: "Do not survive a restart of the broker",
-          details: "RabbitMQ 4.3 may refuse such queues; the exit code is then 78.", excludes: ["durable": ""]
-        ) { $0.declare.queue.isTransient = true },
-        .value(
-          "type", valueName: "type", complete: .values(QueueSettings.types), common: true,
-          summary: "Type: classic, quorum or stream",
-          details: """
-            A classic queue is stored on one node, and can lose its newest tasks in a power cut. A quorum queue keeps \
-            them, and is replicated in a cluster. A stream keeps tasks after they are read, so `workq work` refuses \
-            it, and exits with 78.
-            """,
-          apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
-        .value(
-          "max-length", valueName: "n", common: true, summary: "Maximum number of waiting tasks",
-          apply: setIntegerArgument("x-max-length")),
-        .value(
-          "max-bytes", valueName: "size",
-          summary: "Maximum size of the waiting tasks' bodies, such as 64k or 16M"
-        ) { (settings, value) throws(UsageError) in
-          settings.declare.queue.arguments["x-max-length-bytes"] = .int64(
-            try OptionValue.parseByteCount(value))
-        },
-        .value(
-          "overflow", valueName: "how", complete: .values(QueueSettings.overflowModes), common: true,
-          summary: "When full: drop-head or reject-publish",
-          details:
-            "`drop-head`, the default, drops the oldest task. With `reject-publish`, `publish` exits with 75.",
-          apply: setWordArgument("x-overflow", allowed: QueueSettings.overflowModes)),
-        .value(
-          "message-ttl", valueName: "duration", common: true, summary: "Expire tasks after this time",
-          details: "Expired tasks are dropped, or sent to the queue of --dead-letter.",
-          apply: setDurationArgument("x-message-ttl")),
-        .value(
-          "expires", valueName: "duration",
-          summary: "Delete the queue, with its tasks, when unused for this long",
-          details: "A quorum queue is also unused while its workers take no tasks, such as during a pause.",
-          apply: setDurationArgument("x-expires")),
-        .optionalValue(
-          "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },
-          complete: .allQueues, common: true, default: "QUEUE.failed",
-          summary: "Send rejected and expired tasks to <queue>",
-          details: """
-            This keeps the tasks that the broker would otherwise discard. A missing <queue> is created. Even \
-            without `=`, a word after this option is read as <queue>, unless it begins with a dash.
-            """
-        ) { (settings, value) throws(UsageError) in
-          if let value, let reason = QueueName.validationError(for: value) { throw UsageError(reason) }
-          settings.declare.queue.deadLetter = QueueSettings.DeadLetterTarget(name: value)
-        },
-        .value(
-          "max-priority", valueName: "n", common: true, summary: "Deliver tasks by priority, from 0 to <n>",
-          details: "At most 255, but 10 is enough, because each priority costs the broker memory.",
-          apply: setIntegerArgument("x-max-priority", in: 1...255)),
-        .value(
-          "delivery-limit", valueName: "n",
-          summary: "Drop a task that is requeued more than <n> times",
-          details: """
-            For quorum queues. To keep such tasks, create the queue with --dead-letter, too. If the limit is 10 or \
-            more, workq's workers keep their tasks from reaching it; see workq-queues(7).
-            """,
-          apply: setIntegerArgument("x-delivery-limit")),
-        .flag(
-          "single-active-consumer", summary: "Deliver to one consumer at a time; the others stand by",
-          details: "To run tasks in order, add --type quorum."
-        ) {
-          $0.declare.queue.arguments["x-single-active-consumer"] = .boolean(true)
-        },
-        .value(
-          "consumer-timeout", valueName: "duration",
-          summary: "Redeliver a task that is not acknowledged in this time",
-          details: """
-            Unlike other clients, workq's workers normally prevent that, unless they have \
-            `--obey-consumer-timeout`. Up to RabbitMQ 4.2, only a policy of the broker can give this limit to an \
-            existing queue. If a queue has two limits, the lower applies.
-            """,
-          apply: setDurationArgument("x-consumer-timeout")),
-        .value(
-          "retry-delay", valueName: "duration",
-          summary: "Let the broker delay retries by this time (RabbitMQ 4.3)",
-          details: "For `work --retry-by broker`. Needs --type quorum.",
-          apply: setDurationArgument("x-delayed-retry-min", atMost: DelayQueue.maxDelay)),
-        .value(
-          "retry-max-delay", valueName: "duration",
-          summary: "Maximum time by which the broker delays a retry",
-          details: "The default is 1h, or --retry-delay if that is longer. Needs --retry-delay.",
-          apply: setDurationArgument("x-delayed-retry-max", atMost: DelayQueue.maxDelay)),
-        .flag(
-          "auto-delete", summary: "Delete the queue when its last consumer stops",
-          details: "Its waiting tasks are lost then."
-        ) { $0.declare.queue.isAutoDelete = true },
-        .value(
-          "arg", valueName: "k=v", repeats: true, summary: "Any other argument: x-name=text or x-name:=5",
-          details: """
-            Use this for RabbitMQ's queue arguments that have no option here. With `:=`, the value is a number, \
-            `true` or `false`. Can be repeated.
-            """
-        ) { (settings, value) throws(UsageError) in
-          settings.declare.queue.extraArguments.append(
-            try OptionValue.parseTableEntry(
-              value, acceptedForms: "x-name=text, or x-name:=5 for a number, true or false"))
-        },
-      ])
-  }
-
-  /// Returns a setter that stores the option's value, which must be one of `words`, in a queue argument.
-  private static func setWordArgument(_ argument: String, allowed words: [String]) -> OptionValue.Setter {
-    OptionValue.choice(words.map { ($0, $0) }) { $0.declare.queue.arguments[argument] = .text($1) }
-  }
-
-  /// Returns a setter that stores the option's value, which must be in `range`, in a queue argument.
-  private static func setIntegerArgument(
-    _ argument: String, in range: ClosedRange<Int64> = 0...Int64(UInt32.max)
-  ) -> OptionValue.Setter {
-    OptionValue.integer(in: range) { $0.declare.queue.arguments[argument] = .int64($1) }
-  }
-
-  /// Returns a setter that stores the option's duration in a queue argument, in milliseconds as the broker expects.
-  private static func setDurationArgument(
-    _ argument: String, atMost maxDuration: Duration? = nil
-  ) -> OptionValue.Setter {
-    OptionValue.duration(atMost: maxDuration) {
-      $0.declare.queue.arguments[argument] = .int64($1.roundedMilliseconds)
-    }
   }
 }

@@ -5,6 +5,7 @@ internal import WorkQueue
 /// `workq purge`: removes waiting tasks, or whole queues.
 struct Purge {
   let settings: Settings
+  private var console: Console { settings.output.console }
   private var purgeSettings: PurgeSettings { settings.purge }
   private var verb: String { purgeSettings.deletesQueue ? "delete" : "purge" }
   private var isDryRun: Bool { purgeSettings.isDryRun }
@@ -28,14 +29,14 @@ struct Purge {
       try checkExistence(of: names, readingsByFamily: readingsByFamily, registry: registry)
       if purgeSettings.isConditional {
         for queue in readingsByFamily.map(\.work) where !queue.isMissing {
-          try checkDeleteConditions(for: queue.member.name, on: &connection, console: console)
+          try checkDeleteConditions(for: queue.member.name, on: &connection)
         }
       }
       hasBegun = true
       if hasFilter {
         var purge = FilteredPurge(settings)
         try purge.run(readingsByFamily, on: &connection) { try readFamiliesAgain(of: names, on: &$0) }
-        if contents == nil { warnAboutUnlistedDelays(to: console) }
+        if contents == nil { warnAboutUnlistedDelays() }
         return
       }
       // Each related queue is handled only once, although several work queues can share a failed queue.
@@ -43,36 +44,10 @@ struct Purge {
       let failure = try settings.forEachContinuingOnFailure(
         readingsByFamily, on: &connection, console: console
       ) {
-        readings, connection in
-        let queue = readings.work
-        var related = readings.related.filter { !handledNames.contains($0.member.name) }
-        defer { handledNames.formUnion(related.map(\.member.name)) }
-        let name = queue.member.name
-        let hasRelatedQueues = !readings.related.isEmpty
-        if queue.isMissing, !hasRelatedQueues {
-          try removeStaleName(name, on: connection, console: console)
-          return
-        }
-        guard try confirm(queue, related: related, at: connection.address.location, console: console) else {
-          return
-        }
-        if purgeSettings.asksFirst, purgeSettings.includesRelatedQueues {
-          related = try readFamiliesAgain(of: [name], on: &connection).flatMap(\.related).filter {
-            !handledNames.contains($0.member.name)
-          }
-        }
-        try purgeFamily(of: queue, related: related, on: &connection, console: console)
-        // A running worker creates the queue again.
-        guard !isDryRun, purgeSettings.deletesQueue, registry[name] != nil,
-          (queue.status?.consumerCount ?? 0) == 0
-        else { return }
-        let leavesQueues =
-          purgeSettings.includesRelatedQueues
-          ? related.contains { !belongsExclusively($0.member, to: name) } : hasRelatedQueues
-        if !leavesQueues { _ = unregister(name, on: connection) }
+        try confirmAndPurge($0, isListed: registry[$0.workQueue] != nil, handledNames: &handledNames, on: &$1)
       }
       if let failure { throw failure }
-      try reportDelayedTasks(of: names, registry: contents, on: &connection, console: console)
+      try reportDelayedTasks(of: names, registry: contents, on: &connection)
     }
   }
 
@@ -92,7 +67,7 @@ struct Purge {
   private func readFamiliesAgain(of names: [String], on connection: inout Connection) throws(AMQPError)
     -> [FamilyReading]
   {
-    let registry = try settings.readRegistry(on: connection, console: settings.output.console).contents
+    let registry = try settings.readRegistry(on: connection, console: console).contents
     return try readFamilies(of: names, registry: registry, on: &connection)
   }
 
@@ -132,9 +107,7 @@ struct Purge {
   }
 
   /// Refuses `--if-empty` and `--if-unused` where the broker does not support them or cannot check them.
-  private func checkDeleteConditions(for name: String, on connection: inout Connection, console: Console)
-    throws
-  {
+  private func checkDeleteConditions(for name: String, on connection: inout Connection) throws {
     let location = connection.address.location
     var type: String?
     do throws(AMQPError) {
@@ -158,7 +131,7 @@ struct Purge {
         message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
     }
     // The broker counts only ready tasks and consumers. A stopping worker is no consumer, but may still be running tasks.
-    let workers = try askWorkers(of: name, near: connection, console: console)
+    let workers = try askWorkers(of: name, near: connection)
     let prefetchedCount = purgeSettings.ifEmpty ? workers.replies.reduce(0) { $0 + $1.prefetchedCount } : 0
     guard workers.runningCount + prefetchedCount > 0 else { return }
     let state = purgeSettings.ifUnused ? "in use" : "not empty"
@@ -171,9 +144,7 @@ struct Purge {
   }
 
   /// Returns the workers of a queue, or none without the permission to ask, which leaves the conditions to the broker.
-  private func askWorkers(of name: String, near connection: Connection, console: Console) throws(AMQPError)
-    -> QueueWorkers
-  {
+  private func askWorkers(of name: String, near connection: Connection) throws(AMQPError) -> QueueWorkers {
     // An alarm blocks a connection that has published a request, so the request gets its own if the limits permit that.
     var ownConnection =
       (try? Connection.open(to: connection.address, options: connection.options)) ?? connection
@@ -197,41 +168,64 @@ struct Purge {
 
   // MARK: Removing
 
+  /// Purges or deletes a family if the user agrees, and removes its name from the registry if none of its queues is left.
+  private func confirmAndPurge(
+    _ family: FamilyReading, isListed: Bool, handledNames: inout Set<String>, on connection: inout Connection
+  ) throws {
+    let name = family.workQueue
+    if family.work.isMissing, family.related.isEmpty { return try removeStaleName(name, on: connection) }
+    var related = family.related.filter { !handledNames.contains($0.member.name) }
+    defer { handledNames.formUnion(related.map(\.member.name)) }
+    guard try confirm(family.work, related: related, at: connection.address.location) else { return }
+    if purgeSettings.asksFirst, purgeSettings.includesRelatedQueues {
+      related = try readFamiliesAgain(of: [name], on: &connection).flatMap(\.related)
+      related.removeAll { handledNames.contains($0.member.name) }
+    }
+    try purgeFamily(of: family.work, related: related, on: &connection)
+    // A running worker creates the queue again.
+    let hasConsumers = (family.work.status?.consumerCount ?? 0) > 0
+    guard !isDryRun, purgeSettings.deletesQueue, isListed, !hasConsumers else { return }
+    let leavesQueues =
+      purgeSettings.includesRelatedQueues
+      ? related.contains { !belongsExclusively($0.member, to: name) } : !family.related.isEmpty
+    if !leavesQueues { _ = unregister(name, on: connection) }
+  }
+
   /// Says which queues remain, asks if that is needed, and returns whether to go on.
-  private func confirm(_ queue: QueueReading, related: [QueueReading], at location: String, console: Console)
+  private func confirm(_ queue: QueueReading, related: [QueueReading], at location: String)
     throws(AMQPError) -> Bool
   {
     let ownQueues = related.filter { belongsExclusively($0.member, to: queue.member.name) }
     if let error = queue.error, !purgeSettings.deletesQueue { throw error }
-    if !purgeSettings.includesRelatedQueues { warnAboutRemainingQueues(ownQueues, to: console) }
+    if !purgeSettings.includesRelatedQueues { warnAboutRemainingQueues(ownQueues) }
     guard purgeSettings.asksFirst else { return true }
     return console.promptYesOrNo(confirmationPrompt(for: queue, related: ownQueues, location: location))
   }
 
   /// Purges or deletes one work queue, and with `--all` its related queues.
   private func purgeFamily(
-    of queue: QueueReading, related: [QueueReading], on connection: inout Connection, console: Console
+    of queue: QueueReading, related: [QueueReading], on connection: inout Connection
   ) throws {
     let name = queue.member.name
     let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
     // The delay queues can dead-letter tasks to the work queue at any time. So the work queue is deleted first, and
     // these tasks find no queue, or it is purged last, and they are removed with the rest.
-    if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: &connection, console: console) }
+    if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: &connection) }
     // Workers must not start the tasks while the purge waits for readers, so a queue with consumers is also purged first.
     let purgesFirst = !purgeSettings.deletesQueue && !isDryRun && (queue.status?.consumerCount ?? 0) > 0
     let earlierCount = try purgesFirst ? sendRemoval(.purge(name), on: connection) : 0
     do {
       if purgeSettings.includesRelatedQueues {
-        try purgeOrDeleteRelated(ownQueues, on: &connection, console: console)
+        try purgeOrDeleteRelated(ownQueues, on: &connection)
       }
     } catch {
-      if purgesFirst { report(queue, removedCount: earlierCount, to: console) }
+      if purgesFirst { report(queue, removedCount: earlierCount) }
       throw error
     }
     if purgesFirst {
-      try purge(queue, adding: earlierCount, on: &connection, console: console)
+      try purge(queue, adding: earlierCount, on: &connection)
     } else if !purgeSettings.deletesQueue {
-      try purgeOrDelete(queue, on: &connection, console: console)
+      try purgeOrDelete(queue, on: &connection)
     }
 
     let sharedQueues = related.filter { !belongsExclusively($0.member, to: name) }
@@ -243,7 +237,7 @@ struct Purge {
   }
 
   /// Removes the name of a queue of which nothing else is left.
-  private func removeStaleName(_ name: String, on connection: Connection, console: Console) throws(Failure) {
+  private func removeStaleName(_ name: String, on connection: Connection) throws(Failure) {
     assert(
       purgeSettings.deletesQueue,
       "checkExistence accepts a missing queue without related queues only for --delete")
@@ -278,28 +272,27 @@ struct Purge {
   }
 
   /// Purges or deletes a queue if it exists, and warns if it has consumers; only a work queue has conditions.
-  private func purgeOrDelete(_ queue: QueueReading, on connection: inout Connection, console: Console) throws
-  {
+  private func purgeOrDelete(_ queue: QueueReading, on connection: inout Connection) throws {
     guard !queue.isMissing else { return }
-    guard !isDryRun else { return reportDryRun(queue, to: console) }
-    guard purgeSettings.deletesQueue else { return try purge(queue, on: &connection, console: console) }
+    guard !isDryRun else { return reportDryRun(queue) }
+    guard purgeSettings.deletesQueue else { return try purge(queue, on: &connection) }
     let name = queue.member.name
     let removedCount =
       try queue.member.role == .work
       ? deleteQueue(name, on: connection) : sendRemoval(.delete(name), on: connection)
-    report(queue, removedCount: removedCount, to: console)
-    warnIfConsumed(queue.status, console: console)
+    report(queue, removedCount: removedCount)
+    warnIfConsumed(queue.status)
   }
 
   /// Purges a queue at once, and again after its readers, because `queue.purge` leaves the tasks that a reader holds.
   private func purge(
-    _ queue: QueueReading, adding earlierCount: UInt32 = 0, on connection: inout Connection, console: Console
+    _ queue: QueueReading, adding earlierCount: UInt32 = 0, on connection: inout Connection
   ) throws {
     let name = queue.member.name
     var removedCount = try earlierCount + sendRemoval(.purge(name), on: connection)
     var lock: ReadingLock
     do {
-      defer { report(queue, removedCount: removedCount, to: console) }
+      defer { report(queue, removedCount: removedCount) }
       lock = try .acquire(for: name, on: &connection) { ReadingReport.reportWait(for: name, to: console) }
       // After a wait in vain, a second purge would only remove tasks that were published meanwhile.
       if lock != .timedOut { removedCount += try sendRemoval(.purge(name), on: connection) }
@@ -309,11 +302,11 @@ struct Purge {
     if lock == .timedOut {
       console.alwaysWarn("stopped waiting for another command that reads '\(name)', so tasks may remain")
     }
-    warnIfConsumed(status, console: console)
+    warnIfConsumed(status)
     try lock.release(on: connection)
   }
 
-  private func warnIfConsumed(_ status: Queue.Status?, console: Console) {
+  private func warnIfConsumed(_ status: Queue.Status?) {
     guard let name = status?.name, let consumerCount = status?.consumerCount, consumerCount > 0 else {
       return
     }
@@ -325,11 +318,9 @@ struct Purge {
   }
 
   /// Purges or deletes retry, delay and failed queues without conditions, and throws the first failure at the end.
-  private func purgeOrDeleteRelated(
-    _ queues: [QueueReading], on connection: inout Connection, console: Console
-  ) throws {
+  private func purgeOrDeleteRelated(_ queues: [QueueReading], on connection: inout Connection) throws {
     let failure = try settings.forEachContinuingOnFailure(queues, on: &connection, console: console) {
-      try purgeOrDelete($0, on: &$1, console: console)
+      try purgeOrDelete($0, on: &$1)
     }
     if let failure { throw failure }
   }
@@ -372,7 +363,7 @@ struct Purge {
   ///
   /// Without `--delete`, only queues whose tasks will come back to the work queue are named, so failed queues and empty
   /// queues are not.
-  private func warnAboutRemainingQueues(_ related: [QueueReading], to console: Console) {
+  private func warnAboutRemainingQueues(_ related: [QueueReading]) {
     let remaining =
       purgeSettings.deletesQueue
       ? related : related.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
@@ -382,7 +373,7 @@ struct Purge {
 
   /// Says which delayed tasks `--all` or `--delete` has left alone.
   private func reportDelayedTasks(
-    of names: [String], registry: RegistryContents?, on connection: inout Connection, console: Console
+    of names: [String], registry: RegistryContents?, on connection: inout Connection
   ) throws(AMQPError) {
     guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues else { return }
     guard !settings.queueFamily.includesListedDelays else { return }
@@ -391,12 +382,12 @@ struct Purge {
       try DelayedTaskAdvice(workQueues: names, registry: registry)
         .report(remedy: "to remove them, too, add \(options)", on: &connection, console: console)
     } else {
-      warnAboutUnlistedDelays(to: console)
+      warnAboutUnlistedDelays()
     }
   }
 
   /// Says that delayed tasks were not looked for, because the registry is turned off or cannot be read.
-  private func warnAboutUnlistedDelays(to console: Console) {
+  private func warnAboutUnlistedDelays() {
     guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues else { return }
     guard settings.queueFamily.delays.isEmpty else { return }
     console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
@@ -435,7 +426,7 @@ struct Purge {
     }.joined(separator: ", ")
   }
 
-  private func reportDryRun(_ queue: QueueReading, to console: Console) {
+  private func reportDryRun(_ queue: QueueReading) {
     let name = queue.member.name
     let count = queue.status.map { "\($0.readyCount)" } ?? "an unknown number of tasks"
     console.print(
@@ -444,7 +435,7 @@ struct Purge {
         "\(name): \(count) would be removed\(purgeSettings.deletesQueue ? ", and the queue deleted" : "")")
   }
 
-  private func report(_ queue: QueueReading, removedCount: UInt32, to console: Console) {
+  private func report(_ queue: QueueReading, removedCount: UInt32) {
     let name = queue.member.name
     let isCountKnown = queue.error == nil
     let text = "\(removedCount) removed\(purgeSettings.deletesQueue ? ", deleted" : "")"
