@@ -88,8 +88,8 @@ extension AMQPError {
       || text.wholeMatch(of: #/access to vhost '.*' refused for user '.*': .*[^']/#) != nil
   }
 
-  /// What the broker's text says about an error beyond its `kind`.
-  package enum Reason: Equatable, Sendable {
+  /// What is known about an error beyond its `kind`; the enum is indirect to keep errors small.
+  package indirect enum Reason: Equatable, Sendable {
     /// The user lacks a permission on an object, such as a "queue" or a "vhost".
     ///
     /// The permission is "configure", "read" or "write", or nil if the text names none.
@@ -119,26 +119,9 @@ extension AMQPError {
     case internalError
   }
 
-  /// The `detail` of an error whose `reason` is `stream`.
-  ///
-  /// This detail replaces the broker's text, which only names the consumer argument that streams do not support.
-  package static let streamDetail: String = "it is a stream, which keeps tasks that are done"
-  /// The `detail` of an error whose `reason` is `singleActiveConsumer`, if workq has found that out itself.
-  package static let singleActiveConsumerDetail: String = "it delivers only to another consumer"
-  /// The `detail` of an error whose `reason` is `vanishedQueue`.
-  package static let vanishedQueueDetail: String = "it was deleted during the reading, with all its tasks"
-  /// The end of the `detail` of an error whose `reason` is `plainDelayQueue`.
-  ///
-  /// It includes the remedy, because the summary of a batch shows only details.
-  package static let plainDelayQueueEnding: String =
-    "so its tasks may never become due (rescue them with 'workq move', then delete it with 'workq purge --delete')"
-
-  /// The reason that the broker's text gives, or nil if the text is not a known one.
+  /// The reason with which workq has made the error, or else the one in the broker's text, if that text is a known one.
   package var reason: Reason? {
-    if detail == Self.streamDetail { return .stream }
-    if detail == Self.singleActiveConsumerDetail { return .singleActiveConsumer }
-    if detail == Self.vanishedQueueDetail { return .vanishedQueue }
-    if detail.hasSuffix(Self.plainDelayQueueEnding) { return .plainDelayQueue }
+    if let storedReason { return storedReason }
     let fallback: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
     // Most errors do not come from the broker. They return here, because the first use of a regular expression takes a
     // millisecond.

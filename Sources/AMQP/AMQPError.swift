@@ -19,7 +19,7 @@ package struct AMQPError: Error, Equatable, Sendable {
     case noBroker
     /// TLS could not be set up, or one side does not trust the other.
     case tls
-    /// An input file or a file that TLS needs cannot be read, or has the wrong content.
+    /// A file that TLS needs cannot be read, or has the wrong content.
     case badFile
     /// The broker has not responded in time on an open connection.
     case timedOut
@@ -60,6 +60,8 @@ package struct AMQPError: Error, Equatable, Sendable {
   package let operation: String
   /// Why the operation has failed, in the broker's own words if the broker sent any.
   package let detail: String
+  /// The reason, if workq has found it out itself.
+  let storedReason: Reason?
   /// The operation and the detail in one phrase, such as "cannot connect: connection refused".
   package var fullDescription: String { "cannot \(operation): \(detail)" }
 
@@ -69,10 +71,17 @@ package struct AMQPError: Error, Equatable, Sendable {
   /// Whether `basic.publish` has caused the error, as opposed to a request about a queue or the connection.
   package var isFromPublish: Bool { operation == Self.publishOperation }
 
-  package init(_ kind: Kind, operation: String, detail: String) {
+  package init(_ kind: Kind, operation: String, detail: String, reason: Reason? = nil) {
     self.kind = kind
     self.operation = operation
     self.detail = detail
+    storedReason = reason
+  }
+
+  /// Returns the error with other words, but the same kind and stored reason.
+  package func with(operation: String? = nil, detail: String? = nil) -> AMQPError {
+    AMQPError(
+      kind, operation: operation ?? self.operation, detail: detail ?? self.detail, reason: storedReason)
   }
 
   /// Creates the error for a system call that has failed with the errno `code`.

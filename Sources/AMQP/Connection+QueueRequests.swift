@@ -163,7 +163,7 @@ extension Connection {
         }
       }
       throw timeoutError(operation: operation)
-    } catch { throw AMQPError(error.kind, operation: operation, detail: error.detail) }
+    } catch { throw error.with(operation: operation) }
   }
 
   /// After this time without a response to a passive declare, a barrier tests whether the broker responds at all.

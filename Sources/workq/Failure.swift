@@ -58,7 +58,8 @@ struct Failure: Error {
     case .notFound where error.reason == .vanishedQueue:
       "if it had auto-delete, see EFFECT ON THE QUEUE in 'man workq-peek'"
     case .notFound: "check the name; to create a queue, use 'workq declare'"
-    case .preconditionFailed where error.reason == .plainDelayQueue: nil
+    case .preconditionFailed where error.reason == .plainDelayQueue:
+      "rescue them with 'workq move', then delete it with 'workq purge --delete'"
     case .preconditionFailed: "use the queue as it is, or delete it and declare it again"
     case .connectionLost, .timedOut, .unavailable: "try again later"
     case .connectionRefused: "the broker accepts no new connections at the moment; try again later"
@@ -98,5 +99,15 @@ struct Failure: Error {
   static func messageSizeHint(for error: AMQPError) -> String? {
     guard error.reason == .messageSizeLimit else { return nil }
     return "see max_message_size in rabbitmq.conf; the default is 16 MiB in RabbitMQ 4, and 128 MiB in 3.x"
+  }
+}
+
+extension AMQPError {
+  /// The detail for a summary or an event, which have no hints, except for tasks that must be rescued.
+  var detailWithRemedy: String {
+    guard kind == .preconditionFailed, reason == .plainDelayQueue, let hint = Failure.hint(for: self) else {
+      return detail
+    }
+    return "\(detail) (\(hint))"
   }
 }

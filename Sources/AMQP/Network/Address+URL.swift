@@ -79,9 +79,7 @@ extension Address {
         addresses.append(try Address(url: part, isShared: isShared))
       } catch {
         guard parts.count > 1 else { throw error }
-        throw AMQPError(
-          error.kind, operation: error.operation,
-          detail: "URL \(index + 1) of \(parts.count): \(error.detail)")
+        throw error.with(detail: "URL \(index + 1) of \(parts.count): \(error.detail)")
       }
     }
     return addresses

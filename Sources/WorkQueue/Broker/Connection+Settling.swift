@@ -82,7 +82,7 @@ extension Connection {
       event = try nextEvent(within: timeout)
     } catch {
       // The broker closes the whole connection if the queue is a stream or has no leader.
-      throw AMQPError(error.kind, operation: operation, detail: error.detail)
+      throw error.with(operation: operation)
     }
     guard case .channelClosed(let error, _) = event else { return event }
     throw AMQPError(

@@ -39,8 +39,6 @@ struct PublishCheck {
     // The type of a quorum queue with a long name cannot be detected.
     guard type == nil || type == "quorum" else { return }
     let operation = "read quorum queue '\(queue)' without permission to publish copies of its "
-    throw AMQPError(
-      error.kind, operation: operation + "tasks, because its delivery limit counts each reading",
-      detail: error.detail)
+    throw error.with(operation: operation + "tasks, because its delivery limit counts each reading")
   }
 }

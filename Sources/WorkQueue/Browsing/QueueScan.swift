@@ -192,10 +192,10 @@ struct QueueScan {
         return nil
       case (_, .consumerCancelled):
         // The broker also cancels a consumer when a quorum queue gets a new leader (story `moving-source`).
-        throw makeError(.unavailable, reason: "the queue was deleted or has moved to another node")
+        throw makeError(.unavailable, detail: "the queue was deleted or has moved to another node")
       case (_, nil) where !nextDeadline.hasPassed: return nil
       case (.receiving, nil): try checkForMoreTasks()
-      case (_, nil): throw makeError(.timedOut, reason: "the broker did not answer in time")
+      case (_, nil): throw makeError(.timedOut, detail: "the broker did not answer in time")
       default: break
       }
     }
@@ -251,7 +251,8 @@ struct QueueScan {
     guard standbyCount >= Self.minStandbyCount else { return }
     try connection.closeChannel()
     connection.flush()
-    throw makeError(.unsupported, reason: AMQPError.singleActiveConsumerDetail)
+    throw makeError(
+      .unsupported, detail: "it delivers only to another consumer", reason: .singleActiveConsumer)
   }
 
   /// Handles `basic.get-empty`, which ends the scan unless it waits for other consumers.
@@ -327,13 +328,14 @@ struct QueueScan {
     while let status = try scannedQueue.fetchStatus() {
       let isFalseStatus = phase == .receiving && status.readyCount == 0 && status.consumerCount == 0
       if !isFalseStatus { return (Int(status.readyCount), Int(status.consumerCount)) }
-      if deadline.hasPassed { throw makeError(.unavailable, reason: "the broker cannot count its tasks") }
+      if deadline.hasPassed { throw makeError(.unavailable, detail: "the broker cannot count its tasks") }
     }
     return (0, 0)
   }
 
-  private func makeError(_ kind: AMQPError.Kind, reason: String) -> AMQPError {
-    AMQPError(kind, operation: "get tasks of queue '\(queue)'", detail: reason)
+  private func makeError(_ kind: AMQPError.Kind, detail: String, reason: AMQPError.Reason? = nil) -> AMQPError
+  {
+    AMQPError(kind, operation: "get tasks of queue '\(queue)'", detail: detail, reason: reason)
   }
 
   // MARK: Consumers

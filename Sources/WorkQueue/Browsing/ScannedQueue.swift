@@ -74,6 +74,7 @@ struct ScannedQueue {
       }
       _ = try connection.nextEvent(within: backoff.nextDelay(jitter: 1))
     }
-    throw AMQPError(.notFound, operation: "read queue '\(name)'", detail: AMQPError.vanishedQueueDetail)
+    let detail = "it was deleted during the reading, with all its tasks"
+    throw AMQPError(.notFound, operation: "read queue '\(name)'", detail: detail, reason: .vanishedQueue)
   }
 }

@@ -176,7 +176,7 @@ package struct QueueWorkers: Sendable {
     case .queueResponse(.declare(let queue, isPassive: true), let response) where queue.name == self.queue:
       try updateConsumerCount(from: response)
     case .channelClosed(let error, _):
-      throw AMQPError(error.kind, operation: "ask the workers of '\(queue)'", detail: error.detail)
+      throw error.with(operation: "ask the workers of '\(queue)'")
     default: break
     }
     return nil
@@ -295,7 +295,7 @@ package struct QueueWorkers: Sendable {
     while let event = try connection.nextEvent(within: min(nextReplyDeadline, deadline).remaining ?? .zero) {
       if case .returned = event { return .unroutable }
       if case .channelClosed(let error, _) = event {
-        throw AMQPError(error.kind, operation: operation, detail: error.detail)
+        throw error.with(operation: operation)
       }
       // A late reply to an earlier request on this connection may be about another queue.
       guard let name = queueName(inReply: event) ?? queue, queue == nil || name == queue else { continue }

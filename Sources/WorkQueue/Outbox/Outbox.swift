@@ -241,8 +241,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     guard let destination = backlog.unresponsiveDestination else { throw error }
     let abandoned = backlog.abandon(destination)
     assert(!abandoned.isEmpty, "an unresponsive queue must have at least the message whose confirm is late")
-    let inDoubtError = AMQPError(
-      error.kind, operation: error.operation, detail: error.detail + "; the task may have arrived")
+    let inDoubtError = error.with(detail: error.detail + "; the task may have arrived")
     for publish in abandoned { results.append((publish, publish.sentAt == .never ? error : inDoubtError)) }
     nextFlushAt = .past
   }

@@ -23,6 +23,8 @@ package struct OncePublisher: ~Copyable {
     case skipped(tokenQueue: String)
     /// The broker has refused the task.
     case failed(AMQPError)
+    /// The user may not declare the token's queue or the lock, so the task was not sent.
+    case forbidden(AMQPError)
   }
 
   /// What to do after an error.
@@ -95,9 +97,11 @@ package struct OncePublisher: ~Copyable {
     let retryTimeout = outbox.options.retryTimeout
     var pair = DeduplicationToken.pairNumbers.lowerBound
     while true {
+      var hasLoggedIn = false
       var ownsLock = false
       do throws(AMQPError) {
         let connection = try outbox.openConnection()
+        hasLoggedIn = true
         report(.connected(serverVersion: connection.serverVersion, address: connection.address))
         defer { connection.close() }
         let lock = try acquireLockUnlessPublished(pair: pair, on: connection)
@@ -111,6 +115,7 @@ package struct OncePublisher: ~Copyable {
           after: error, ownsLock: ownsLock, pair: pair, isRetryEnabled: retryTimeout != .zero)
         // A task that was sent during an alarm arrives when the alarm ends, so a retry would duplicate it.
         let wasSentInAlarm = ownsLock && error.kind == .timedOut && outbox.isBlocked
+        let isForbidden = error.kind == .accessRefused && hasLoggedIn && !ownsLock
         guard recovery != .fail, !wasSentInAlarm else { throw error }
         // A broker that has accepted the log-in and has not been sent the task is retried even without `--retry-for`.
         let minTimeout = !ownsLock && error.isTransientAfterLogin ? Self.minRetryTimeout : .zero
@@ -124,6 +129,7 @@ package struct OncePublisher: ~Copyable {
           pair += 1
           logVerbose("\(error.fullDescription); trying again with other queues")
         } else {
+          if retryDelay == nil, isForbidden { return .forbidden(error) }
           guard let retryDelay else { throw error }
           pair = DeduplicationToken.pairNumbers.lowerBound
           report(.disconnected(error, unconfirmedCount: 0, retryDelay: retryDelay))

@@ -279,7 +279,7 @@ package struct Publisher: ~Copyable {
       if leavesTimeoutToSource { throw error }
       try scheduleReconnect(after: error)
     } catch {
-      let taskError = AMQPError(error.kind, operation: error.operation, detail: error.detail + suffix)
+      let taskError = error.with(detail: error.detail + suffix)
       for task in outbox.shutDownNow() { source.handleAbandonedTask(task, error: taskError) }
       assert(outbox.inDoubtCount == 0, "no task may stay in flight after the publisher has given up")
       throw error

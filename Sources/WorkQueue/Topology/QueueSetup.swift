@@ -244,8 +244,8 @@ private struct SetupProcedure {
     guard let argument = Self.missingDelayArgument(in: error), case .delayQueue(let queue) = target else {
       return error
     }
-    let detail = "'\(queue.name)' has no \(argument), \(AMQPError.plainDelayQueueEnding)"
-    return AMQPError(error.kind, operation: error.operation, detail: detail)
+    let detail = "'\(queue.name)' has no \(argument), so its tasks may never become due"
+    return AMQPError(error.kind, operation: error.operation, detail: detail, reason: .plainDelayQueue)
   }
 
   /// Declares a delay queue as workq 1.0 does, after the broker has refused access to the current name.

@@ -145,7 +145,7 @@ package struct ReconnectingConnection: ~Copyable {
       return
     }
     guard let request = knownQueues.pendingRequest else { throw error }
-    let requestError = AMQPError(error.kind, operation: request.operation, detail: error.detail)
+    let requestError = error.with(operation: request.operation)
     guard [.unsupported, .unavailable].contains(error.kind) else { throw requestError }
     // The broker has refused the request by closing the whole connection. The setup continues after the next log-in, so
     // a failure must stay in the cache for longer than connecting may take.

@@ -78,7 +78,7 @@ struct CompletionReader: ~Copyable {
       emit(.queueVanished)
       try declareOrConsume()
     case .channelClosed(let error, _):
-      throw AMQPError(error.kind, operation: "consume from queue '\(queue)'", detail: error.detail)
+      throw error.with(operation: "consume from queue '\(queue)'")
     case .consumeOK:
       isConsuming = true
       hasConsumed = true

@@ -67,7 +67,7 @@ struct WorkerSurvey {
   /// Remembers a permanent error of a request, and throws a transient one.
   private mutating func recordRefusal(_ error: AMQPError) throws(AMQPError) {
     guard !error.isTransient else { throw error }
-    refusal = AMQPError(error.kind, operation: "ask the workers", detail: error.detail)
+    refusal = error.with(operation: "ask the workers")
   }
 
   /// Sends a heartbeat if one is due.

@@ -139,7 +139,7 @@ final class WorkloadCounter {
       guard error.kind != .interrupted, !connection.options.deadline.hasPassed else { throw error }
       // The broker refuses a consumer without a permission, whether or not the stream exists.
       if error.kind == .accessRefused, try isRegistryKnownToBeMissing() { return nil }
-      searchError = AMQPError(error.kind, operation: "read the list of queues", detail: error.detail)
+      searchError = error.with(operation: "read the list of queues")
       return nil
     }
   }

@@ -141,7 +141,7 @@ extension PendingCall.Result {
     case .refused(let cause): return cause.message
     case .timedOut: return "no reply in time"
     case .lost(let error, let mayRun):
-      return mayRun ? "\(error.detail); the task may still run" : error.detail
+      return error.detailWithRemedy + (mayRun ? "; the task may still run" : "")
     }
   }
 
@@ -160,7 +160,7 @@ extension PendingCall.UnpublishedReason {
     case .invalidRecord(let reason): reason
     case .delayTooLong: "its delay must be shorter than --timeout"
     case .missingQueue(let queue): "there is no queue '\(queue)', so no worker could reply"
-    case .publishFailed(let error): "not published: \(error.detail)"
+    case .publishFailed(let error): "not published: \(error.detailWithRemedy)"
     }
   }
 

@@ -19,6 +19,10 @@ extension Publish {
         source.report.reportDuplicate(queue: queue, period: period, tokenQueue: tokenQueue)
       case .failed(let error):
         source.handleResult(of: task, error: error)
+      case .forbidden(let error):
+        // The ACCESS_REFUSED of RabbitMQ 3.10 does not say which permission is missing, whereas 4.0 names it
+        // (`rabbit_access_control`). See `OnceTests`, "names the missing permission, and publishes nothing".
+        throw error.with(detail: "\(error.detail); --once-per needs permission to configure it")
       case .published(let tokenError):
         source.handleResult(of: task, error: nil)
         if let tokenError {
@@ -28,13 +32,7 @@ extension Publish {
         }
       }
     } catch {
-      // The ACCESS_REFUSED of RabbitMQ 3.10 does not say which permission is missing, whereas 4.0 names it
-      // (`rabbit_access_control`). See `OnceTests`, "names the missing permission, and publishes nothing".
-      let oncePrefix = RelatedQueueNames(of: queue).oncePrefix
-      let isOnceQueueForbidden = error.kind == .accessRefused && error.operation.contains("'\(oncePrefix)")
-      let advice = isOnceQueueForbidden ? "; --once-per needs permission to configure it" : ""
-      source.handleResult(
-        of: task, error: AMQPError(error.kind, operation: error.operation, detail: error.detail + advice))
+      source.handleResult(of: task, error: error)
       source.abort(with: error)
     }
   }

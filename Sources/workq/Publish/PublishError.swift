@@ -18,7 +18,7 @@ enum PublishError: Equatable {
   /// The reason, without the operation that has failed.
   var detail: String {
     switch self {
-    case .broker(let error): error.detail
+    case .broker(let error): error.detailWithRemedy
     case .output(let error): error.description
     case .spool(let message): message
     }

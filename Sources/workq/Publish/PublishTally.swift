@@ -156,11 +156,7 @@ extension PublishTally {
   private func failureOfOnlyTask(at location: String) -> Failure? {
     guard let cause = abortError ?? firstError else { return readFailure }
     guard let error = cause.brokerError else { return Failure(cause.exitStatus, message: cause.sentence) }
-    if abortError != nil {
-      return Failure(
-        AMQPError(error.kind, operation: error.operation, detail: firstError?.detail ?? error.detail),
-        at: location)
-    }
+    if abortError != nil { return Failure(error.with(detail: firstError?.brokerError?.detail), at: location) }
     guard error.isFromPublish || error.kind == .notFound else { return Failure(error, at: location) }
     let advice =
       switch error.kind {

@@ -331,8 +331,7 @@ struct Purge {
       return try connection.perform(request).readyCount
     } catch {
       guard error.kind == .timedOut || error.kind == .connectionLost else { throw error }
-      throw AMQPError(
-        error.kind, operation: error.operation, detail: "\(error.detail); the broker may still do it")
+      throw error.with(detail: "\(error.detail); the broker may still do it")
     }
   }
 

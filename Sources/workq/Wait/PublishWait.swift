@@ -55,7 +55,7 @@ struct PublishWait {
         eventReport.console.stdoutErrorNumber != nil
       }
     } catch {
-      let cause = AMQPError(error.kind, operation: "wait for the tasks, which continue", detail: error.detail)
+      let cause = error.with(operation: "wait for the tasks, which continue")
       return combined(with: Failure(cause, at: location))
     }
     let tasks = waiter.tasks

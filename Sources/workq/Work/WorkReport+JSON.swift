@@ -77,7 +77,10 @@ extension WorkReport {
     case .longTask(let task, let duration), .nearConsumerTimeout(let task, let duration):
       taskFields(of: task, merging: [.event: "long_task", .seconds: duration, .messageID: task.messageID])
     case .publishingDelayed(let error, let taskCount, let retryDelay):
-      [.event: "publishing_failed", .error: error.detail, .tasks: taskCount, .retryInSeconds: retryDelay]
+      [
+        .event: "publishing_failed", .error: error.detailWithRemedy, .tasks: taskCount,
+        .retryInSeconds: retryDelay,
+      ]
     case .loginRefused(let error, let runningCount, _):
       [.event: "login_refused", .error: error.detail, .tasks: runningCount]
     case .publishingBlocked(let reason): [.event: "publishing_blocked", .error: reason]
@@ -214,7 +217,7 @@ extension WorkReport {
     case .signal(let signal): object[.signal] = signal
     case .limitReached, .tooManyFailures: break
     case .unrunnable(let reason, _): object[.error] = reason
-    case .failure(let error): object[.error] = error.detail
+    case .failure(let error): object[.error] = error.detailWithRemedy
     }
     return object
   }

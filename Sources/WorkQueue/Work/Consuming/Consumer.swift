@@ -397,9 +397,11 @@ final class Consumer: MonitoredConsumer {
     // The next session looks for a missing queue, and creates it.
     guard error.kind != .notFound else { return }
     isRefused = !connectionManager.hasConsumed && !error.isTransient
-    let isStream = error.kind == .unsupported
-    let detail = isStream ? AMQPError.streamDetail : error.detail
-    throw AMQPError(error.kind, operation: "consume from queue '\(queue.name)'", detail: detail)
+    let operation = "consume from queue '\(queue.name)'"
+    guard error.kind == .unsupported else { throw error.with(operation: operation) }
+    // The broker's text only names the consumer argument that streams do not support.
+    let detail = "it is a stream, which keeps tasks that are done"
+    throw AMQPError(.unsupported, operation: operation, detail: detail, reason: .stream)
   }
 
   /// Passes the response to a queue method to the part that has sent the request.

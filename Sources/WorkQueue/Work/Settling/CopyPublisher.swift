@@ -259,7 +259,7 @@ final class CopyPublisher {
     }
     delayReport = DelayReport(reason: error.detail, taskCount: taskCount)
     let operation = publish.map { "publish the copy of task \($0.task.number) to '\($0.receivingQueue)'" }
-    let namedError = AMQPError(error.kind, operation: operation ?? error.operation, detail: error.detail)
+    let namedError = error.with(operation: operation)
     environment.report(.publishingDelayed(namedError, taskCount: taskCount, retryDelay: retryDelay ?? .zero))
   }
 }
