@@ -1,4 +1,5 @@
 internal import AMQP
+internal import WorkQueue
 
 /// The exit codes of workq, which follow sysexits(3) as RabbitMQ's own tools do.
 enum ExitStatus: Int32 {
@@ -23,6 +24,14 @@ enum ExitStatus: Int32 {
   case accessRefused = 77
   /// A required queue does not exist, or exists with other properties.
   case configuration = 78
+
+  init(_ kind: InputError.Kind) {
+    switch kind {
+    case .unreadable: self = .noInput
+    case .resourceShortage: self = .temporaryFailure
+    case .malformed, .tooLarge: self = .dataError
+    }
+  }
 
   init(_ kind: AMQPError.Kind) {
     self =

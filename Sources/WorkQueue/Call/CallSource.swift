@@ -1,5 +1,3 @@
-package import AMQP
-
 /// The input of `workq call`, in which each record becomes one call.
 package protocol CallSource: ~Copyable {
   /// The number of the last record that was read, counting from 1. It is 0 before the first record.
@@ -15,7 +13,7 @@ package enum CallRequest {
   /// The record is not a valid task.
   case invalidRecord(reason: String)
   /// One of the input files cannot be read. The source continues with the next file.
-  case unreadableInput(AMQPError)
+  case unreadableInput(InputError)
   /// No record is available yet. The descriptor becomes readable when there may be one.
   case wouldBlock(descriptor: Int32)
   case end

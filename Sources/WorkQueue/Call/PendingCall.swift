@@ -45,7 +45,7 @@ package final class PendingCall {
 
   /// The reason why no queue has received the task of a call.
   package enum UnpublishedReason: Equatable {
-    case unreadableInput(AMQPError)
+    case unreadableInput(InputError)
     case invalidRecord(reason: String)
     /// The call would time out before its delayed task reached the queue.
     case delayTooLong

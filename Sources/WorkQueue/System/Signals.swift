@@ -193,6 +193,8 @@ package struct Signals: ~Copyable {
 }
 
 /// The error that is thrown if the descriptors of `Signals` cannot be created.
+///
+/// `QueueBrowser` converts it to an `AMQPError`, because a second type would cost all its callers their typed throws.
 package struct SignalSetupError: Error {
   /// The failed operation, as a phrase that follows "cannot".
   package static let operation: String = "listen for signals"

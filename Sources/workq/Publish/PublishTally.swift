@@ -82,9 +82,9 @@ struct PublishTally {
   }
 
   /// Records that an input cannot be read, unless an earlier input could not be read either.
-  mutating func recordReadFailure(of input: RecordReader.Input, error: AMQPError) {
+  mutating func recordReadFailure(of input: RecordReader.Input, error: InputError) {
     guard readFailure == nil else { return }
-    let isStdinError = input == .standardInput && error.kind == .badFile
+    let isStdinError = input == .standardInput && error.kind == .unreadable
     readFailure = Failure(isStdinError ? .ioError : ExitStatus(error.kind), message: error.fullDescription)
   }
 

@@ -44,8 +44,9 @@ import Testing
   @Test func `reports the first unreadable input`() {
     var tally = PublishTally()
     tally.recordReadFailure(
-      of: .standardInput, error: AMQPError(.badFile, operation: "read stdin", detail: "it broke"))
-    tally.recordReadFailure(of: .file("a"), error: AMQPError(.badFile, operation: "read 'a'", detail: "gone"))
+      of: .standardInput, error: InputError(kind: .unreadable, operation: "read stdin", detail: "it broke"))
+    tally.recordReadFailure(
+      of: .file("a"), error: InputError(kind: .unreadable, operation: "read 'a'", detail: "gone"))
     #expect(tally.readFailure?.message == "cannot read stdin: it broke")
     #expect(tally.readFailure?.status == .ioError)
   }

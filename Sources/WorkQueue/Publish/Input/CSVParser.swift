@@ -1,9 +1,7 @@
-internal import AMQP
-
 /// The reason why a whole table is not read, with a remedy.
 struct CSVRefusal: Error, Equatable {
   let reason: String
-  var kind: AMQPError.Kind = .invalidMessage
+  var kind: InputError.Kind = .malformed
 }
 
 /// Turns the bytes of one table into records.
@@ -201,8 +199,7 @@ struct CSVParser {
 
   // MARK: Reasons
 
-  private func refusal(_ reason: String, at row: CSVRow, kind: AMQPError.Kind = .invalidMessage) -> CSVRefusal
-  {
+  private func refusal(_ reason: String, at row: CSVRow, kind: InputError.Kind = .malformed) -> CSVRefusal {
     CSVRefusal(reason: "\(Self.lines(of: row)): \(reason)", kind: kind)
   }
 

@@ -1,5 +1,3 @@
-internal import AMQP
-
 /// How a `CSVReader` reads its tables.
 package struct CSVOptions {
   /// The separator of cells, or nil if each table shows its separator.
@@ -56,7 +54,7 @@ package final class CSVReader {
   /// A table that is refused counts as unreadable.
   package func next(bufferedOnly: Bool = false) -> ReadResult<InputRecord> {
     while records.isEmpty, !bufferedOnly, let input = inputs.first {
-      do throws(AMQPError) {
+      do throws(InputError) {
         let reader = if let chunks { chunks } else { try ChunkReader(opening: input) }
         chunks = reader
         guard let chunk = try reader.read() else { return .wouldBlock(descriptor: reader.descriptor) }
@@ -76,13 +74,13 @@ package final class CSVReader {
     return .record(record)
   }
 
-  private func parse(_ chunk: [UInt8], of input: RecordReader.Input) throws(AMQPError) {
+  private func parse(_ chunk: [UInt8], of input: RecordReader.Input) throws(InputError) {
     bytesRead += chunk.count
     do throws(CSVRefusal) {
       records = try parser.parse(chunk)[...]
     } catch {
-      throw AMQPError(
-        error.kind, operation: "read \(input.displayName) as a table", detail: error.reason)
+      throw InputError(
+        kind: error.kind, operation: "read \(input.displayName) as a table", detail: error.reason)
     }
     for warning in parser.warnings { warn(warning) }
     guard let header = parser.header else { return }

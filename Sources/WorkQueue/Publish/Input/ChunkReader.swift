@@ -1,4 +1,3 @@
-internal import AMQP
 internal import Glibc
 internal import SystemSupport
 
@@ -11,7 +10,7 @@ final class ChunkReader {
   /// The descriptor that becomes readable when `read()` may have a chunk.
   let descriptor: Int32
 
-  init(opening input: RecordReader.Input) throws(AMQPError) {
+  init(opening input: RecordReader.Input) throws(InputError) {
     self.input = input
     switch input {
     case .standardInput: descriptor = STDIN_FILENO
@@ -25,7 +24,7 @@ final class ChunkReader {
   }
 
   /// Returns the bytes of one read(2), which are none at the end of the input, or nil if the read would block.
-  func read() throws(AMQPError) -> [UInt8]? {
+  func read() throws(InputError) -> [UInt8]? {
     // A poll(2) that a signal interrupts counts as not ready. Otherwise read(2) could block, and the signal would have
     // no effect.
     guard isReady(descriptor, for: POLLIN) else { return nil }
@@ -42,7 +41,7 @@ final class ChunkReader {
   }
 
   /// Opens a file for reading, and returns its descriptor.
-  private static func open(_ path: FilePath) throws(AMQPError) -> Int32 {
+  private static func open(_ path: FilePath) throws(InputError) -> Int32 {
     // Without O_NONBLOCK, opening a FIFO would wait for its first writer.
     var descriptor = unsafe Glibc.open(path.cString, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
     if descriptor < 0, errno == EAGAIN {
@@ -53,7 +52,9 @@ final class ChunkReader {
     return descriptor
   }
 
-  private static func readError(of input: RecordReader.Input, errno code: Int32) -> AMQPError {
-    AMQPError(errno: code, kind: .badFile, operation: "read \(input.displayName)")
+  private static func readError(of input: RecordReader.Input, errno code: Int32) -> InputError {
+    let cause = SystemError(code: code)
+    let kind: InputError.Kind = cause.isShortage ? .resourceShortage : .unreadable
+    return InputError(kind: kind, operation: "read \(input.displayName)", detail: cause.description)
   }
 }

@@ -1,5 +1,3 @@
-package import AMQP
-
 /// A record of the input, together with what it means.
 package struct InputRecord: Equatable {
   package enum Content: Equatable {
@@ -31,7 +29,7 @@ package enum ReadResult<Record> {
   /// This input cannot be read; the next call continues with the next input.
   ///
   /// An error of the kind `tooLarge` means that the reader has given the input up at a record above the size limit.
-  case unreadable(RecordReader.Input, AMQPError)
+  case unreadable(RecordReader.Input, InputError)
 }
 
 extension ReadResult: Equatable where Record: Equatable {}

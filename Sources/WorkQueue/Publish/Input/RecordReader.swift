@@ -82,7 +82,7 @@ package struct RecordReader {
     if let record = splitter.takeRemainder() { return .record(record) }
     guard let input = popInput() else { return .end }
     if case .record(let bytes) = input { return .record(bytes) }
-    do throws(AMQPError) {
+    do throws(InputError) {
       chunks = try ChunkReader(opening: input)
       return nil
     } catch {
@@ -104,7 +104,7 @@ package struct RecordReader {
   ///
   /// - Returns: The result for `next()`, or nil if the splitter may have a record now.
   private mutating func readChunk(from chunks: ChunkReader) -> ReadResult<[UInt8]>? {
-    do throws(AMQPError) {
+    do throws(InputError) {
       try checkSizeLimit(of: chunks.input)
       guard let chunk = try chunks.read() else { return .wouldBlock(descriptor: chunks.descriptor) }
       guard chunk.isEmpty else {
@@ -140,21 +140,21 @@ package struct RecordReader {
   }
 
   /// Converts a complete input in UTF-16, and gives the text to the splitter.
-  private mutating func moveUTF16ToSplitter(of input: Input) throws(AMQPError) {
+  private mutating func moveUTF16ToSplitter(of input: Input) throws(InputError) {
     guard let text = TextEncoding.transcodeToUTF8(utf16: utf16Buffer) else {
       let detail = "only its beginning is UTF-16; save all of it as UTF-8"
-      throw AMQPError(.badFile, operation: "read \(input.displayName)", detail: detail)
+      throw InputError(kind: .unreadable, operation: "read \(input.displayName)", detail: detail)
     }
     utf16Buffer = []
     unsafe text.withUnsafeBytes { unsafe splitter.append($0) }
   }
 
   /// Throws if the open input must be given up, because it might otherwise fill the memory.
-  private func checkSizeLimit(of input: Input) throws(AMQPError) {
+  private func checkSizeLimit(of input: Input) throws(InputError) {
     var operation: String { "read \(input.displayName) to its end" }
     guard utf16Buffer.count <= sizeLimit else {
       let detail = "more than \(sizeLimit >> 20) MiB of UTF-16 (convert it with iconv -f UTF-16 -t UTF-8)"
-      throw AMQPError(.invalidMessage, operation: operation, detail: detail)
+      throw InputError(kind: .malformed, operation: operation, detail: detail)
     }
     // The pending bytes may end with a part of the delimiter.
     guard splitter.pendingBytes.count > sizeLimit + delimiter.count else { return }
@@ -163,6 +163,6 @@ package struct RecordReader {
     let detail =
       "a record is larger than \(sizeLimit >> 20) MiB, which RabbitMQ never accepts"
       + (hasLines ? " (for one task per line, use --lines)" : "")
-    throw AMQPError(.tooLarge, operation: operation, detail: detail)
+    throw InputError(kind: .tooLarge, operation: operation, detail: detail)
   }
 }

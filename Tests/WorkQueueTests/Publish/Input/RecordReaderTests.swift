@@ -30,6 +30,6 @@ import WorkQueue
       Issue.record("the record was accepted")
       return
     }
-    #expect(error.detail.hasSuffix(end))
+    #expect(error.fullDescription.hasSuffix(end))
   }
 }
