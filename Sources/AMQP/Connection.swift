@@ -23,6 +23,8 @@ package final class Connection {
     package var rpcTimeout: Duration = .seconds(30)
     /// The time limit of the whole command, at which every call that waits for the broker throws `timedOut`.
     package var deadline: Instant = .never
+    /// Whether the users of the connection may declare and read streams, which some hosted brokers do not support.
+    package var usesStreams: Bool = true
     /// Receives the lines for `--verbose`.
     package var logVerbose: (String) -> Void = { _ in }
     /// Returns an address with its current credentials, for each new connection.

@@ -2,10 +2,11 @@ internal import COpenSSL
 internal import Glibc
 
 extension [UInt8] {
-  /// The first half of the SHA-256 hash of the bytes, as 32 hexadecimal digits.
+  /// Returns the first half of the SHA-256 hash of the bytes, as 32 hexadecimal digits.
   ///
-  /// If OpenSSL fails, the process exits, because different tasks would otherwise be taken for the same task.
-  package var digest: String {
+  /// If OpenSSL fails, the process exits, because different tasks would otherwise be taken for the same task. Only a
+  /// dynamic build with a broken openssl.cnf fails, and loading that file at each start would slow every command down.
+  package func digestOrExit() -> String {
     let hashSize = Int(SHA256_DIGEST_LENGTH)
     let hash = unsafe [UInt8](unsafeUninitializedCapacity: hashSize) { buffer, count in
       guard OpenSSLLibrary.start(), unsafe SHA256(self, self.count, buffer.baseAddress) != nil else {

@@ -21,12 +21,12 @@ enum Workq {
       ArgumentScrubber.hidePasswords()
       switch try Invocation.parse(arguments) {
       case .print(let text): output.console.print(text)
-      case .run(let subcommand, let settings):
+      case .run(let subcommand, var settings):
         output = settings.output
         for warning in settings.warnings { output.console.warning(warning) }
         for warning in settings.unsuppressedWarnings { output.console.alwaysWarn(warning) }
         settings.terminalNotes.forEach(output.console.terminalNote)
-        QueueRegistry.isEnabled = try ConnectionSettings.usesRegistry()
+        settings.connection.usesRegistry = try ConnectionSettings.usesRegistry()
         try subcommand.run(settings)
       }
     } catch let failure as Failure {

@@ -125,25 +125,23 @@ package final class QueueBrowser {
 
   /// Visits the tasks in their order, and leaves all of them in the source.
   ///
-  /// After a signal, this function requeues the tasks and then ends the process by that signal. If the process died
-  /// while it held the tasks, the broker would count a failed delivery for each task.
+  /// After a signal, this function requeues the tasks and returns, and the caller should end the process. If the
+  /// process died while it held the tasks, the broker would count a failed delivery for each task.
   ///
   /// - Throws: An error of `init(_:on:report:)` or `run(visit:)`.
   package static func browse(
     _ options: Options, on connection: inout Connection, report: @escaping (Event) -> Void,
     visit: (Delivery) -> Void
-  ) throws(AMQPError) -> Summary {
+  ) throws(AMQPError) -> (summary: Summary, exitReason: ExitReason) {
     let deadline = Instant.after(options.contentionTimeout)
     while true {
       let browser = try QueueBrowser(options, on: &connection, report: report)
       let exitReason = try browser.run(visit: visit)
-      switch exitReason {
-      case .stopped(let signal), .killed(let signal): Signals.die(by: signal)
-      case .complete, .publishFailed: break
-      }
       // Another browser may have taken all tasks since the passive declare.
       let hasMissedAllTasks = browser.summary.visitedCount == 0 && browser.summary.initialReadyCount > 0
-      if !hasMissedAllTasks || deadline.hasPassed { return browser.summary }
+      if !hasMissedAllTasks || deadline.hasPassed || exitReason != .complete {
+        return (browser.summary, exitReason)
+      }
     }
   }
 

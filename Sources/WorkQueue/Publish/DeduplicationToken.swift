@@ -28,7 +28,7 @@ package struct DeduplicationToken: Equatable, Sendable {
     let identity = key.map { Array("key:".utf8) + $0 } ?? Array("body:".utf8) + body
     self.period = period
     names = RelatedQueueNames(of: queue)
-    digest = identity.digest
+    digest = identity.digestOrExit()
   }
 
   /// Returns the declaration of the queue that holds the token.

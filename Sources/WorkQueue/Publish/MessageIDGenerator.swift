@@ -42,7 +42,7 @@ package struct MessageIDGenerator: ~Copyable {
 
   /// Returns the id of a message that follows from another message, which depends only on that id and the queue.
   package static func derivedID(from id: String, for queue: String) -> String {
-    let digits = Array("\(id)\0\(queue)".utf8).digest
+    let digits = Array("\(id)\0\(queue)".utf8).digestOrExit()
     let groups = [0..<8, 8..<12, 12..<16, 16..<20, 20..<32]
     return groups.map { String(digits.dropFirst($0.lowerBound).prefix($0.count)) }.joined(separator: "-")
   }

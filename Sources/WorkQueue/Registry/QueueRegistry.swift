@@ -1,5 +1,4 @@
 package import AMQP
-internal import Synchronization
 internal import SystemSupport
 
 /// Reads the registry, which lists the work queues, each with its retry, delay and failed queues.
@@ -10,6 +9,7 @@ internal import SystemSupport
 ///
 /// Each subcommand adds the work queues and delay queues that it creates, and a worker adds the queues that it consumes,
 /// retries to and parks in (`QueueRegistryWriter`). Subcommands such as `status` read the registry to choose their queues.
+/// Without `Connection.Options.usesStreams`, readers find no registry, and writers drop their records.
 package final class QueueRegistry {
   /// The names of the related queues of each work queue, which are none before its first failure.
   package typealias Entries = [String: Set<String>]
@@ -35,15 +35,6 @@ package final class QueueRegistry {
     }
   }
 
-  /// Whether this process uses the registry; without it, readers find no registry, and writers drop their records.
-  ///
-  /// Some hosted brokers do not support streams. The program sets this once, before it runs a subcommand.
-  package static var isEnabled: Bool {
-    get { isEnabledStorage.load(ordering: .relaxed) }
-    set { isEnabledStorage.store(newValue, ordering: .relaxed) }
-  }
-  private static let isEnabledStorage: Atomic<Bool> = Atomic(true)
-
   package static let streamName: String = "workq.queues"
   static let streamDeclaration: Queue = Queue(name: streamName, arguments: ["x-queue-type": .text("stream")])
   /// The number of records that the broker reads at once, which a busy broker must manage within the phase's timeout.
@@ -63,7 +54,7 @@ package final class QueueRegistry {
 
   /// Begins to connect; the caller passes the events of `connection` to `handle(_:)`.
   init(at brokerAddress: Address, options: Connection.Options) throws(AMQPError) {
-    assert(Self.isEnabled, "a registry that is turned off is neither read nor written")
+    assert(options.usesStreams, "a registry that is turned off is neither read nor written")
     connection = try Connection(to: brokerAddress, options: options)
     idleDeadline = .after(options.connectTimeout)
   }
@@ -72,7 +63,7 @@ package final class QueueRegistry {
   package static func read(at brokerAddress: Address, options: Connection.Options) throws(AMQPError)
     -> RegistryContents?
   {
-    guard isEnabled else { return nil }
+    guard options.usesStreams else { return nil }
     let registry = try QueueRegistry(at: brokerAddress, options: options)
     do throws(AMQPError) {
       while !registry.isComplete {

@@ -102,7 +102,7 @@ package final class QueueRegistryWriter {
       && RelatedQueueNames.workQueue(of: queue) == queue && LegacyRegistryQueue(name: queue) == nil
   }
 
-  private var acceptsRecords: Bool { QueueRegistry.isEnabled && ignoresRecordsUntil.hasPassed }
+  private var acceptsRecords: Bool { options.usesStreams && ignoresRecordsUntil.hasPassed }
   private var hasPendingWork: Bool { !pendingRecords.isEmpty || !pendingConsumedQueues.isEmpty }
 
   private func enqueue(_ record: RegistryRecord) {

@@ -34,7 +34,7 @@ extension Delivery {
     // RabbitMQ sorts the headers when it adds one of its own.
     message.properties.headers?.entries.sort { $0.name < $1.name }
     guard let encoded = try? EncodedMessage(message, exchange: "", routingKey: queue) else { return nil }
-    return (encoded.method + encoded.header + message.body.digest.utf8).digest
+    return (encoded.method + encoded.header + message.body.digestOrExit().utf8).digestOrExit()
   }
 }
 

@@ -56,7 +56,7 @@ package struct RelatedQueueNames: Equatable, Sendable {
 
   /// Returns the name of the `ReadingLock` of any queue, on which all readers agree whatever their options are.
   static func readingLock(for queue: String) -> String {
-    "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)read.\(queue.octets.digest).lock"
+    "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)read.\(queue.octets.digestOrExit()).lock"
   }
 
   /// Returns a name for a `DefinitionFlush` that the permission for retry queues covers.

@@ -49,6 +49,8 @@ struct ConnectionSettings: Equatable {
   /// This limit also shortens a connection timeout that a URL specifies.
   var totalConnectTimeout: Duration?
   var heartbeat: Duration = .seconds(30)
+  /// The value of WORKQ_QUEUE_LIST, which is read after the command line.
+  var usesRegistry: Bool = true
   var queue: String?
 
   /// The queue that RabbitMQ's tutorial on work queues uses.
@@ -126,6 +128,7 @@ struct ConnectionSettings: Equatable {
     options.name = "workq \(purpose) (\(Self.hostAndPID))"
     options.connectTimeout = connectTimeout
     options.heartbeat = heartbeat
+    options.usesStreams = usesRegistry
     options.logVerbose = { console.debug($0) }
     options.refreshLogin = brokers.refreshingLogin(of:)
     return options

@@ -39,7 +39,7 @@ struct FilteredPurge {
       guard console.promptYesOrNo(question(counts: counts, at: connection.address.location)) else { return }
       try chooseQueues(among: readAgain(&connection))
     } else {
-      outcome = try idSelection.resolveAbbreviations(in: sources, on: &connection, console: console)
+      outcome = try search.resolveAbbreviations(in: sources, on: &connection)
     }
     outcome += try isDryRun ? listTasks(on: &connection) : removeTasks(on: &connection)
     try reportUnmatchedFilter(outcome)
@@ -110,7 +110,7 @@ struct FilteredPurge {
     for var source in resolvedSources {
       source.purpose = .remove
       let browser = try QueueBrowser(source, on: &connection) { [name = source.source] event in
-        if event == .waitingForLock { ReadingReport.reportWait(for: name, to: console) }
+        if event == .waitingForLock { ReportingBrowser.reportWait(for: name, to: console) }
       }
       let exitReason: QueueBrowser.ExitReason
       do throws(AMQPError) {
@@ -125,7 +125,7 @@ struct FilteredPurge {
       switch exitReason {
       case .complete, .publishFailed:
         printResult(source.source, count: summary.movedCount, otherCount: summary.keptCount)
-        ReadingReport.report(summary, queue: source.source, to: console)
+        search.browser.report(summary, queue: source.source)
         if !asksFirst { try reportUnsearchedTasks(summary, of: source.source, on: browser.sourceConnection) }
       case .stopped(let signal), .killed(let signal):
         console.warning(
@@ -161,7 +161,7 @@ struct FilteredPurge {
   private func reportUnsearchedTasks(
     _ summary: QueueBrowser.Summary, of queue: String, on connection: Connection
   ) throws(AMQPError) {
-    ReadingReport.reportTasksOfOtherQueues(summary, queue: queue, to: console)
+    ReportingBrowser.reportTasksOfOtherQueues(summary, queue: queue, to: console)
     guard summary.otherConsumerCount > 0, !console.isQuiet else { return }
     let warning = "tasks of '\(queue)' that its consumers have received are not searched"
     guard !RelatedQueueNames.isRelatedQueue(queue) else { return console.warning(warning) }

@@ -293,7 +293,7 @@ struct Purge {
     var lock: ReadingLock
     do {
       defer { report(queue, removedCount: removedCount) }
-      lock = try .acquire(for: name, on: &connection) { ReadingReport.reportWait(for: name, to: console) }
+      lock = try .acquire(for: name, on: &connection) { ReportingBrowser.reportWait(for: name, to: console) }
       // After a wait in vain, a second purge would only remove tasks that were published meanwhile.
       if lock != .timedOut { removedCount += try sendRemoval(.purge(name), on: connection) }
     }

@@ -103,7 +103,7 @@ extension Settings {
   /// Except with `--all-queues` and `--delay all`, an unreadable registry is no error, because the usual names suffice for
   /// most purposes.
   func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> RegistryReading {
-    guard QueueRegistry.isEnabled else { return .unknown }
+    guard connection.options.usesStreams else { return .unknown }
     do throws(AMQPError) {
       let contents = try QueueRegistry.read(at: connection.address, options: connection.options)
       return contents.map(RegistryReading.found) ?? .missing

@@ -78,9 +78,8 @@ struct Failed {
     let member = source.reading.member
     var matchingCount = 0
     var position = 0
-    let result = try QueueBrowser.browse(
-      source.browserOptions(for: .look()), on: &connection, console: output.console
-    ) { task in
+    let options = source.browserOptions(for: .look())
+    let result = try ReportingBrowser(output.console).browse(options, on: &connection) { task in
       position += 1
       guard source.filter.includes(task.message) else { return }
       if !settings.listsTasks {
@@ -101,7 +100,7 @@ struct Failed {
       output.console.warning("somebody else reads '\(member.name)', too, and may hold more of its tasks")
     }
     if !settings.targetsAllQueues {
-      ReadingReport.reportTasksOfOtherQueues(result, queue: member.name, to: output.console)
+      ReportingBrowser.reportTasksOfOtherQueues(result, queue: member.name, to: output.console)
     }
     return matchingCount
   }

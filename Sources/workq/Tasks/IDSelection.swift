@@ -9,7 +9,7 @@ final class IDSelection {
   private let typedTexts: Set<String>
   /// The IDs that may be abbreviations, by their first characters.
   private var abbreviations: [Substring: [TypedID]] = [:]
-  /// The whole message ID for each abbreviation that `resolveAbbreviations(in:on:console:)` has found.
+  /// The whole message ID for each abbreviation that `resolveAmongCollectedIDs()` has found.
   private var resolvedIDs: [TypedID: String] = [:]
   /// The selected IDs that a move has found in a source.
   private var foundIDs: Set<String> = []
@@ -43,22 +43,6 @@ final class IDSelection {
 
   /// Whether any ID may be an abbreviation, which only a scan of all sources can resolve.
   var hasAbbreviations: Bool { !similarIDs.isEmpty }
-
-  /// Scans the sources if any ID may be an abbreviation, and leaves their tasks where they are.
-  ///
-  /// - Returns: The outcome without matches, with which the search begins.
-  /// - Throws: A usage failure if an abbreviation is not unique.
-  func resolveAbbreviations(
-    in sources: [QueueBrowser.Options], on connection: inout Connection, console: Console
-  ) throws -> SearchOutcome {
-    var outcome = SearchOutcome()
-    for source in sources where hasAbbreviations {
-      outcome += try QueueBrowser.browse(source, on: &connection, console: console, visit: collectID).outcome(
-        matchCount: 0)
-    }
-    try resolveAmongCollectedIDs()
-    return outcome
-  }
 
   /// Remembers the ID of a task if an abbreviation may stand for it.
   func collectID(of task: Delivery) {

@@ -137,7 +137,7 @@ struct TaskOverview {
       return
     }
     outcome += summary.outcome(matchCount: chosenCount)
-    ReadingReport.reportTasksOfOtherQueues(summary, queue: queue.name, to: console)
+    ReportingBrowser.reportTasksOfOtherQueues(summary, queue: queue.name, to: console)
     guard !readsWholeQueue, summary.visitedCount == maxCount else { return }
     omittedCounts[state, default: 0] += max(0, summary.initialReadyCount - maxCount)
     if chosenCount < maxCount { hasSharedFailedQueue = true }

@@ -4,12 +4,14 @@ internal import WorkQueue
 /// Finds the tasks that `--id`, `--grep` and `--match` choose in the queues of some families.
 struct TaskSearch {
   let idSelection: IDSelection
+  let browser: ReportingBrowser
   /// The queues to search, in the order in which tasks pass through them, so that a task that becomes due is not missed.
   private(set) var queues: [SearchedQueue] = []
   private let settings: Settings
 
   init(_ settings: Settings) {
     self.settings = settings
+    browser = ReportingBrowser(settings.output.console)
     idSelection = IDSelection(settings.filter.messageIDs)
   }
 
@@ -32,6 +34,22 @@ struct TaskSearch {
     }
   }
 
+  /// Scans the sources if any ID may be an abbreviation, and leaves their tasks where they are.
+  ///
+  /// - Returns: The outcome without matches, with which the search begins.
+  /// - Throws: A usage failure if an abbreviation is not unique.
+  func resolveAbbreviations(in sources: [QueueBrowser.Options], on connection: inout Connection) throws
+    -> SearchOutcome
+  {
+    var outcome = SearchOutcome()
+    for source in sources where idSelection.hasAbbreviations {
+      outcome += try browser.browse(source, on: &connection, visit: idSelection.collectID).outcome(
+        matchCount: 0)
+    }
+    try idSelection.resolveAmongCollectedIDs()
+    return outcome
+  }
+
   /// Visits the chosen tasks of a queue with their positions, counted from 1, and leaves all tasks where they are.
   ///
   /// An abbreviated ID that is not resolved yet chooses each task whose ID begins with it.
@@ -41,7 +59,7 @@ struct TaskSearch {
     var filter = options.filter
     filter.messageIDs = []
     var position = 0
-    return try QueueBrowser.browse(options, on: &connection, console: settings.output.console) { task in
+    return try browser.browse(options, on: &connection) { task in
       position += 1
       idSelection.collectID(of: task)
       if idSelection.includes(task.message.properties.messageID), filter.includes(task.message) {

@@ -85,7 +85,7 @@ struct Wait {
   ///
   /// The default queue is left out, because it has no registry until a task fails.
   private func reportGuessedDelays(of queues: [String]) {
-    guard QueueRegistry.isEnabled, queues != [ConnectionSettings.defaultQueue] else { return }
+    guard settings.connection.usesRegistry, queues != [ConnectionSettings.defaultQueue] else { return }
     output.console.warning(
       "without a list of queues, workq has looked only for the retries of running workers, and for those of "
         + "--retry-delay \(settings.queueFamily.retryDelay.optionValue) (if workers have used another delay, give that)"
@@ -158,7 +158,7 @@ struct Wait {
     try settings.withConnection(for: "wait", by: deadline) { connection, console in
       count = 0
       let options = failedQueue.browserOptions(for: .look())
-      let summary = try QueueBrowser.browse(options, on: &connection, console: console) { task in
+      let summary = try ReportingBrowser(console).browse(options, on: &connection) { task in
         if options.filter.includes(task.message) { count += 1 }
       }
       guard count > 0 || summary.visitedCount >= readyCount else {

@@ -54,8 +54,9 @@ struct DryRun {
     let fillsBatch = settings.work.worker.limits.maxTaskCount == nil
     let size = fillsBatch ? settings.work.batchSize ?? 1 : 1
     var readCount = ((taskCount - 1) / size + 1) * size
+    let browser = ReportingBrowser(console)
     while true {
-      let waiting = try readTasks(of: queue, maxCount: readCount)
+      let waiting = try readTasks(of: queue, maxCount: readCount, with: browser)
       let listing = preview.listing(for: waiting.tasks, from: queue, minTaskCount: taskCount)
       let hasMoreTasks = waiting.tasks.count == readCount && waiting.readyCount > readCount
       guard fillsBatch, listing.endsWithIncompleteBatch, hasMoreTasks else { return (listing, waiting) }
@@ -65,7 +66,7 @@ struct DryRun {
   }
 
   /// Returns the first tasks of a queue after requeueing them, so that a slow reader of stdout keeps none from a worker.
-  private func readTasks(of queue: String, maxCount: Int) throws -> Waiting {
+  private func readTasks(of queue: String, maxCount: Int, with browser: ReportingBrowser) throws -> Waiting {
     var tasks: [Delivery] = []
     var readyCount = 0
     try settings.withConnection(for: "work") { connection, _ in
@@ -73,7 +74,7 @@ struct DryRun {
       tasks = []
       DefaultQueueAdvice(settings, for: .work).report(near: connection)
       let options = QueueBrowser.Options(.look(maxCount: maxCount), from: queue)
-      let summary = try QueueBrowser.browse(options, on: &connection, console: console) { tasks.append($0) }
+      let summary = try browser.browse(options, on: &connection) { tasks.append($0) }
       readyCount = summary.initialReadyCount
     }
     return (tasks, readyCount)

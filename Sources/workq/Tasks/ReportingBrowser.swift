@@ -1,14 +1,33 @@
 internal import AMQP
-internal import Synchronization
 internal import WorkQueue
 
-/// Reports what a `QueueBrowser` has done to a queue besides its purpose.
-enum ReadingReport {
-  /// The queues of which the process has warned that readings can end a delay, because a command may read a queue twice.
-  private static let queuesWithDelayWarning: Mutex<Set<String>> = Mutex([])
+/// Reads queues for one command, and reports what each `QueueBrowser` has done to its queue besides its purpose.
+final class ReportingBrowser {
   private static let manualSection: String = "EFFECT ON THE QUEUE in 'man workq-peek'"
 
-  static func report(_ summary: QueueBrowser.Summary, queue: String, to console: Console) {
+  private let console: Console
+  /// The queues of which the report has warned that readings can end a delay, because a command may read a queue twice.
+  private var queuesWithDelayWarning: Set<String> = []
+
+  init(_ console: Console) { self.console = console }
+
+  /// Visits the tasks of a queue and reports the reading; a signal ends the process after the tasks are requeued.
+  func browse(_ options: QueueBrowser.Options, on connection: inout Connection, visit: (Delivery) -> Void)
+    throws(AMQPError) -> QueueBrowser.Summary
+  {
+    func handle(_ event: QueueBrowser.Event) {
+      if event == .waitingForLock { Self.reportWait(for: options.source, to: console) }
+    }
+    let (summary, exitReason) = try QueueBrowser.browse(
+      options, on: &connection, report: handle, visit: visit)
+    switch exitReason {
+    case .stopped(let signal), .killed(let signal): Signals.die(by: signal)
+    case .complete, .publishFailed: report(summary, queue: options.source)
+    }
+    return summary
+  }
+
+  func report(_ summary: QueueBrowser.Summary, queue: String) {
     if summary.hasLockTimedOut {
       console.alwaysWarn(
         "stopped waiting for another command that reads '\(queue)', so tasks may have been missed or reordered"
@@ -17,10 +36,10 @@ enum ReadingReport {
     if summary.missingCount > 0 {
       console.alwaysWarn(
         "\(NumberFormat.taskCount(summary.missingCount)) did not come back to '\(queue)' after the reading; possible "
-          + "causes are a delivery limit, a TTL, a maximum length or another client (see \(manualSection))"
+          + "causes are a delivery limit, a TTL, a maximum length or another client (see \(Self.manualSection))"
       )
     }
-    if summary.mayEndDelayEarly { warnOnceAboutDelays(in: queue, to: console) }
+    if summary.mayEndDelayEarly { warnOnceAboutDelays(in: queue) }
     if summary.replacedCount > 0 {
       let note =
         "replaced \(NumberFormat.taskCount(summary.replacedCount)) with copies at the end of '\(queue)', "
@@ -46,26 +65,12 @@ enum ReadingReport {
     console.terminalNote("waiting for another command that reads '\(queue)'")
   }
 
-  private static func warnOnceAboutDelays(in queue: String, to console: Console) {
-    let isFirstWarning = queuesWithDelayWarning.withLock { $0.insert(queue).inserted }
+  private func warnOnceAboutDelays(in queue: String) {
+    let isFirstWarning = queuesWithDelayWarning.insert(queue).inserted
     guard isFirstWarning else { return }
     console.warning(
       "tasks of '\(queue)' were read ten times or more, and the 21st reading starts a task early, so repeated "
         + "readings can use up its attempts (to watch, use 'workq status --watch'; for a policy that prevents "
-        + "this, see \(manualSection))")
-  }
-}
-
-extension QueueBrowser {
-  /// Calls `browse(_:on:report:visit:)` with a `ReadingReport`.
-  static func browse(
-    _ options: Options, on connection: inout Connection, console: Console, visit: (Delivery) -> Void
-  ) throws(AMQPError) -> Summary {
-    func report(_ event: Event) {
-      if event == .waitingForLock { ReadingReport.reportWait(for: options.source, to: console) }
-    }
-    let summary = try browse(options, on: &connection, report: report, visit: visit)
-    ReadingReport.report(summary, queue: options.source, to: console)
-    return summary
+        + "this, see \(Self.manualSection))")
   }
 }
