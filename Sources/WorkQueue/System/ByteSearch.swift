@@ -1,3 +1,4 @@
+internal import CSystem
 internal import SystemSupport
 
 extension ArraySlice<UInt8> {
@@ -7,11 +8,7 @@ extension ArraySlice<UInt8> {
   func contains(text: String) -> Bool {
     let pattern: [UInt8] = text.octets
     assert(!pattern.isEmpty, "every sequence contains the empty text")
-    var unread: ArraySlice<UInt8> = self
-    while let start = unread.firstIndex(of: pattern[0]) {
-      if unread[start...].starts(with: pattern) { return true }
-      unread = unread[(start + 1)...]
-    }
-    return false
+    return unsafe !isEmpty
+      && withUnsafeBytes { unsafe memmem($0.baseAddress, count, pattern, pattern.count) != nil }
   }
 }

@@ -103,6 +103,10 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     return limits.drains ? advanceDrain(retries: retries(), requeueDeadline: requeueDeadline()) : .keepRunning
   }
 
+  /// Begins a new `IdlePeriod` if the worker has become idle or busy, or has received a task since the last turn.
+  ///
+  /// The worker is idle if it holds no task, and could learn of a task in each of its queues. It is throttled if its gates
+  /// admit no delivery for a reason of its own, such as `--rate`; that time does not count towards `--idle-timeout`.
   private func updateIdlePeriod() {
     let admitsDeliveries = gates.admitAnyDeliveries
     // A throttled drain may still end, because other workers may empty the queues. A drain of paused queues may not,
@@ -121,7 +125,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
       let delay = consumers.count > 1 ? .zero : Self.firstCountDelay
       idlePeriod = IdlePeriod(receivedCount: receivedCount, nextCountTime: timer.turnTime + delay)
     }
-    if isIdle { idlePeriod.readySince = isThrottled ? nil : idlePeriod.readySince ?? timer.turnTime }
+    if isThrottled { idlePeriod.readySince = nil }
+    if isIdle, !isThrottled, idlePeriod.readySince == nil { idlePeriod.readySince = timer.turnTime }
   }
 
   /// Judges the responses to the last passive declares, and sends the next ones when they are due.

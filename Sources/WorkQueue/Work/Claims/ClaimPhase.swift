@@ -70,13 +70,17 @@ enum ClaimPhase: Equatable {
   }
 
   /// Returns the phase that follows an input; nil if the input is illegal in this phase.
+  ///
+  /// The claimant, which runs the task, repeats its claim, and a keeper, which has the redelivery, answers each time.
   func next(after input: Input) -> ClaimPhase? {
     switch (self, input) {
+    // The last two phases are final, and an attempt ends only once.
     case (.settled, _), (.withdrawn, _), (.ended, .attemptEnded), (.settling, .attemptEnded):
       nil
     case (.running(let keeper), .attemptEnded):
       .ended(keeper)
 
+    // A claim changes no phase, but starts the time within which a chosen keeper must answer.
     case (.running(let keeper), .claimSent(let deadline)):
       .running(keeper?.owingAnswer(by: deadline))
     case (.ended(let keeper), .claimSent(let deadline)):
@@ -89,22 +93,26 @@ enum ClaimPhase: Equatable {
       nil
     case (.running, .answered(let keeper, _)):
       .running(keeper)
+    // Only an answer from after the end shows that the keeper still has the delivery, and has not started the task.
     case (.ended, .answered(let keeper, let isAfterEnd)):
       isAfterEnd ? .settling(keeper) : .ended(keeper)
     case (.settling, .answered(let keeper, _)):
       .settling(keeper)
 
+    // The broker redelivers the task of a lost keeper, so the plan waits until the next keeper has answered.
     case (.running, .keeperLost):
       .running(nil)
     case (.ended, .keeperLost), (.settling, .keeperLost):
       .ended(nil)
 
+    // The keeper takes the last step of the plan, because only its delivery tag is valid.
     case (.settling(let keeper), .taskSettled(.ack)):
       .settled(keeper, .ack)
     case (.settling(let keeper), .taskSettled(.reject)):
       .settled(keeper, .reject)
     case (.settling(let keeper), .taskSettled(.rejectRequeue)):
       .settled(keeper, .requeue)
+    // After a nack, or without an answer since the end, a keeper is free to run the task itself.
     case (_, .taskSettled):
       .withdrawn
     }

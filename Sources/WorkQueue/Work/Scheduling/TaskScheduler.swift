@@ -151,13 +151,16 @@ final class TaskScheduler {
     history.isNearDeliveryLimit && !environment.options.retryPolicy.retriesByBroker
   }
 
-  /// Lets the run of an orphaned task settle its redelivery.
+  /// Handles the redelivery of a task that this worker still holds from a session that has ended.
+  ///
+  /// The task does not start again. It adopts the new delivery tag, so that its one run settles the redelivery.
   private func reattach(_ redelivery: Delivery, to orphan: HeldTask) {
     guard orphan.state == .running, isNearDeliveryLimit(redelivery.history) else {
       return settler.reattach(orphan, redelivery: redelivery)
     }
-    // The queue could drop the task if this channel closes, too. So a copy replaces the redelivery, and is reattached
-    // instead.
+    // One more lost session during the run could exceed the delivery limit. So the redelivery becomes a task of its own,
+    // only to be replaced by a copy whose count is zero. The orphan keeps running, and adopts the copy when that arrives.
+    // The copy records at least the start that is running, so that a crash of this worker still counts.
     let task = HeldTask(redelivery, from: orphan.queue, at: environment.timer.currentTime())
     tasks.add(task)
     settler.replace(task, recording: max(1, task.history.recordedStarts))
