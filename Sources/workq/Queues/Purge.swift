@@ -27,11 +27,7 @@ struct Purge {
       let readingsByFamily = try readFamilies(of: names, registry: contents, on: &connection)
       // All queues are checked first, so that nothing is removed if one name is misspelt.
       try checkExistence(of: names, readingsByFamily: readingsByFamily, registry: registry)
-      if purgeSettings.isConditional {
-        for queue in readingsByFamily.map(\.work) where !queue.isMissing {
-          try checkDeleteConditions(for: queue.member.name, on: &connection)
-        }
-      }
+      for family in readingsByFamily { try checkDeleteConditions(for: family.work, on: connection) }
       hasBegun = true
       if hasFilter {
         var purge = FilteredPurge(settings)
@@ -106,8 +102,10 @@ struct Purge {
     }
   }
 
-  /// Refuses `--if-empty` and `--if-unused` where the broker does not support them or cannot check them.
-  private func checkDeleteConditions(for name: String, on connection: inout Connection) throws {
+  /// Refuses `--if-empty` and `--if-unused` where the broker cannot check them, and while workers hold tasks.
+  private func checkDeleteConditions(for queue: QueueReading, on connection: Connection) throws {
+    guard purgeSettings.isConditional, !queue.isMissing else { return }
+    let name = queue.member.name
     let location = connection.address.location
     var type: String?
     do throws(AMQPError) {
@@ -177,6 +175,8 @@ struct Purge {
     var related = family.related.filter { !handledNames.contains($0.member.name) }
     defer { handledNames.formUnion(related.map(\.member.name)) }
     guard try confirm(family.work, related: related, at: connection.address.location) else { return }
+    // A worker may have received tasks during the question.
+    if purgeSettings.asksFirst { try checkDeleteConditions(for: family.work, on: connection) }
     if purgeSettings.asksFirst, purgeSettings.includesRelatedQueues {
       related = try readFamiliesAgain(of: [name], on: &connection).flatMap(\.related)
       related.removeAll { handledNames.contains($0.member.name) }

@@ -273,6 +273,8 @@ import Testing
   @Test func `--if-empty counts the tasks in a worker, but not an idle worker`() throws {
     let queue = try emptyQueue()
     let gate = try NamedPipe()
+    let person = try Program.workq("purge", queue, "--delete", "--if-empty").inTerminal().start()
+    try person.waitForOutput("[y/N]")
     try publish(["slow", "b", "c"], to: queue)
     let running = try worker(
       queue, ["-v", "--prefetch", "5"], script: "! grep -q slow || read -r line <\(gate.path)"
@@ -283,6 +285,8 @@ import Testing
     let result = try purge.run()
     #expect(result.status == 75)
     #expect(result.error.contains("it is not empty: 1 task running, 2 prefetched"), "\(result.error)")
+    try person.type("y\n")
+    try expect(person.end().status, equals: 75)
     try gate.write("go\n")
     try expectEmpty(queue)
     try expect(purge.succeed().output, equals: "\(queue): 0 removed, deleted\n")
