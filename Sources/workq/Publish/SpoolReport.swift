@@ -63,9 +63,8 @@ struct SpoolReport {
       guard directory != spool.directory, (Spool.segmentCount(in: directory) ?? 0) > 0 else { continue }
       let command = settings.connection.suggestedCommand(
         "publish", "--flush-spool --spool=\(Quoted.shellWord(directory.description))")
-      console.terminalNote(
-        "other tasks are spooled for \(Spool.brokerLocation(forDirectoryName: name)) (if that address was a mistake: \(command))"
-      )
+      let broker = Spool.brokerLocation(forDirectoryName: name)
+      console.terminalNote("tasks are spooled for \(broker) (if that address was a mistake: \(command))")
     }
   }
 

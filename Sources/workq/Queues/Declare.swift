@@ -24,8 +24,7 @@ struct Declare {
       if remainingNames.count == names.count { warnAboutProperties(of: names, on: connection) }
       let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
       defer { registryWriter.finish() }
-      let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection, console: console)
-      {
+      let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection) {
         name, connection in
         let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
         let isNew = existingStatus == nil && !declareSettings.onlyChecks
@@ -45,9 +44,8 @@ struct Declare {
       }
       if let failure { throw failure }
       guard missingNames.isEmpty else {
-        let quotedNames = missingNames.map { "'\($0)'" }.joined(separator: ", ")
-        throw Failure(
-          .configuration, message: "\(connection.address.location): no such queue: \(quotedNames)")
+        let list = missingNames.map { "'\($0)'" }.joined(separator: ", ")
+        throw Failure(.configuration, message: "\(connection.address.location): no such queue: \(list)")
       }
     }
   }

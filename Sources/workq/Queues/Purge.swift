@@ -37,9 +37,7 @@ struct Purge {
       }
       // Each related queue is handled only once, although several work queues can share a failed queue.
       var handledNames = Set(names)
-      let failure = try settings.forEachContinuingOnFailure(
-        readingsByFamily, on: &connection, console: console
-      ) {
+      let failure = try settings.forEachContinuingOnFailure(readingsByFamily, on: &connection) {
         try confirmAndPurge($0, isListed: registry[$0.workQueue] != nil, handledNames: &handledNames, on: &$1)
       }
       if let failure { throw failure }
@@ -207,7 +205,8 @@ struct Purge {
     of queue: QueueReading, related: [QueueReading], on connection: inout Connection
   ) throws {
     let name = queue.member.name
-    let ownQueues = related.filter { belongsExclusively($0.member, to: name) }
+    let includedQueues = purgeSettings.includesRelatedQueues ? related : []
+    let ownQueues = includedQueues.filter { belongsExclusively($0.member, to: name) }
     // The delay queues can dead-letter tasks to the work queue at any time. So the work queue is deleted first, and
     // these tasks find no queue, or it is purged last, and they are removed with the rest.
     if purgeSettings.deletesQueue { try purgeOrDelete(queue, on: &connection) }
@@ -215,9 +214,8 @@ struct Purge {
     let purgesFirst = !purgeSettings.deletesQueue && !isDryRun && (queue.status?.consumerCount ?? 0) > 0
     let earlierCount = try purgesFirst ? sendRemoval(.purge(name), on: connection) : 0
     do {
-      if purgeSettings.includesRelatedQueues {
-        try purgeOrDeleteRelated(ownQueues, on: &connection)
-      }
+      let failure = try settings.forEachContinuingOnFailure(ownQueues, on: &connection, body: purgeOrDelete)
+      if let failure { throw failure }
     } catch {
       if purgesFirst { report(queue, removedCount: earlierCount) }
       throw error
@@ -228,8 +226,8 @@ struct Purge {
       try purgeOrDelete(queue, on: &connection)
     }
 
-    let sharedQueues = related.filter { !belongsExclusively($0.member, to: name) }
-    if purgeSettings.includesRelatedQueues, !sharedQueues.isEmpty {
+    let sharedQueues = includedQueues.filter { !belongsExclusively($0.member, to: name) }
+    if !sharedQueues.isEmpty {
       console.warning(
         "not \(verb)d, because other queues may use it: \(Self.describe(sharedQueues)) "
           + "(to \(verb) it, too, use --failed-queue)")
@@ -315,14 +313,6 @@ struct Purge {
       purgeSettings.deletesQueue
         ? "'\(name)' had consumers: a running worker creates it again"
         : "tasks of '\(name)' that \(holders) received are not purged")
-  }
-
-  /// Purges or deletes retry, delay and failed queues without conditions, and throws the first failure at the end.
-  private func purgeOrDeleteRelated(_ queues: [QueueReading], on connection: inout Connection) throws {
-    let failure = try settings.forEachContinuingOnFailure(queues, on: &connection, console: console) {
-      try purgeOrDelete($0, on: &$1)
-    }
-    if let failure { throw failure }
   }
 
   /// Sends `queue.purge` or `queue.delete`, and returns the number of tasks that the broker has removed.

@@ -153,7 +153,7 @@ extension Settings {
   /// - Returns: The first failure, if any. Later failures are printed as warnings.
   /// - Throws: An error that concerns all items, such as a signal, a lost connection or a timeout.
   func forEachContinuingOnFailure<Item>(
-    _ items: some Sequence<Item>, on connection: inout Connection, console: Console,
+    _ items: some Sequence<Item>, on connection: inout Connection,
     body: (Item, inout Connection) throws -> Void
   ) throws -> Failure? {
     var firstFailure: Failure?
@@ -176,7 +176,7 @@ extension Settings {
         if firstFailure == nil {
           firstFailure = failure
         } else {
-          console.warning(failure.message)
+          output.console.warning(failure.message)
         }
         hasPreviousItemFailed = true
       }

@@ -27,7 +27,7 @@ struct Failed {
       var retryCount = 0
       func browseSources(withRole role: QueueFamily.Role) throws -> Failure? {
         let matchingSources = search.sources.filter { $0.role == role }
-        return try settings.forEachContinuingOnFailure(matchingSources, on: &connection, console: console) {
+        return try settings.forEachContinuingOnFailure(matchingSources, on: &connection) {
           source, connection in
           if let error = source.reading.error { throw error }
           var summary = summariesByWorkQueue[source.workQueue] ?? FailureSummary()

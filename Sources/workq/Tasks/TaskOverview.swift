@@ -102,7 +102,7 @@ struct TaskOverview {
     throws
   {
     let queues = search.queues.filter { roles.contains($0.role) }
-    let newFailure = try settings.forEachContinuingOnFailure(queues, on: &connection, console: console) {
+    let newFailure = try settings.forEachContinuingOnFailure(queues, on: &connection) {
       try read($0, on: &$1)
     }
     guard let newFailure else { return }
