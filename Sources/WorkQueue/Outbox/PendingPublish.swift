@@ -28,7 +28,7 @@ package class PendingPublish {
   var sentAt: Instant = .never
   /// The number of times that the broker has returned the message because its queue was missing.
   var returnCount: Int = 0
-  /// Whether the named queue only looks like a delay queue of workq, so that `requiredQueue` does not apply.
+  /// Whether the named queue may only look like a delay queue of workq, and so may not dead-letter.
   var isForForeignQueue: Bool = false
   /// Whether the message is sent only while nothing else is in flight, because it may make the broker close the
   /// channel.

@@ -16,7 +16,7 @@ struct PublishRouter {
   enum RouteState: Equatable {
     /// All of the queues exist.
     case ready
-    /// The user has named another program's queue, which is used as it is.
+    /// The message goes to a queue with a retry or delay name that is not known to have workq's properties.
     case foreign
     /// This queue must be set up first.
     case unknown(QueueSetup.Target)
@@ -33,19 +33,19 @@ struct PublishRouter {
   /// Looks up the queues that a message needs, in order, up to the first queue that is not known to exist.
   func route(of publish: PendingPublish, in knownQueues: KnownQueues) -> Route {
     var routingKey = publish.routingKey
+    var isForeign = false
     for target in requiredQueues(of: publish) {
       switch knownQueues.cachedResult(for: target) {
-      case .success(let name):
-        routingKey = name
-        // After a return, the queue is known to be missing, even if the user may not inspect it.
-        if case .owner = target, name == publish.queue, publish.returnCount == 0 {
-          return Route(routingKey: name, state: .foreign)
-        }
+      case .success(let name): routingKey = name
       case .failure(let error): return Route(routingKey: routingKey, state: .failed(error))
       case nil: return Route(routingKey: routingKey, state: .unknown(target))
       }
+      // After a return, the queue is known to be missing, even if the user may not inspect it.
+      if case .owner = target { isForeign = routingKey == publish.queue && publish.returnCount == 0 }
+      // A saved retry or delayed task needs its work queue, and a queue with a delay, whoever has declared that.
+      if isForeign, !publish.envelope.hasSavedState { break }
     }
-    return Route(routingKey: routingKey, state: .ready)
+    return Route(routingKey: routingKey, state: isForeign && routingKey == publish.queue ? .foreign : .ready)
   }
 
   /// Returns the queues that must be set up before a message is sent; the message is published to the last of them.
@@ -56,12 +56,9 @@ struct PublishRouter {
       return publish.destinationState.backoff.isQueueMissing ? [workQueue(of: publish)] : []
     }
     if let owner {
-      let envelope = publish.envelope
-      let ownerCheck: [QueueSetup.Target]? = envelope.namedDelayQueue.map {
-        [.owner(of: $0, needsDelay: envelope.hasSavedState)]
-      }
+      let ownerCheck: [QueueSetup.Target] = publish.envelope.namedDelayQueue.map { [.owner(of: $0)] } ?? []
       // Publishing to an existing queue needs no permission for that queue, so a refusal counts only after a return.
-      return (ownerCheck ?? []) + [
+      return ownerCheck + [
         .ifPermitted(.queue(owner, type: newQueueType), fallback: owner),
         publish.returnCount == 0 ? .ifPermitted(requiredQueue, fallback: publish.queue) : requiredQueue,
       ]

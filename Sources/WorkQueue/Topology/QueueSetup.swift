@@ -26,9 +26,10 @@ package final class QueueSetup {
     /// The queue to which a retry or delay name from the user belongs; this target creates nothing.
     ///
     /// That is the name's work queue if the named queue is missing or workq's own. Any other queue belongs to itself.
-    /// With `needsDelay`, a queue without the arguments of a delay queue counts as workq's, whose setup refuses it.
-    case owner(of: DelayQueue, needsDelay: Bool)
+    case owner(of: DelayQueue)
     /// Another target; if the user lacks a permission for its setup, the queue `fallback` is assumed to exist.
+    ///
+    /// `fallback` is also used if that queue exists with other properties, unless it is known to have no delay.
     case ifPermitted(Target, fallback: String)
   }
 
@@ -117,7 +118,7 @@ private struct SetupProcedure {
       target = innerTarget
       do throws(Step) {
         return try run()
-      } catch .failed(let error) where error.kind == .accessRefused {
+      } catch .failed(let error) where error.kind == .accessRefused || error.mismatch != nil {
         return ResolvedQueue(name: fallback)
       }
     case .queue(let name, let type, let isKnownMissing):
@@ -127,9 +128,8 @@ private struct SetupProcedure {
       if exists { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
       throw .failed(
         AMQPError(.notFound, operation: "inspect queue '\(name)'", detail: "queue '\(name)' does not exist"))
-    case .owner(let queue, let needsDelay):
-      let isForeign = try checkIsForeign(queue, needsDelay: needsDelay)
-      return ResolvedQueue(name: isForeign ? queue.name : queue.workQueue)
+    case .owner(let queue):
+      return ResolvedQueue(name: try checkIsForeign(queue) ? queue.name : queue.workQueue)
     case .failedQueue(let name):
       let exists = try checkExistence(of: name)
       if exists { return ResolvedQueue(name: name) }
@@ -165,19 +165,17 @@ private struct SetupProcedure {
   /// Returns whether a queue may exist although the broker accepts none of workq's declarations of it.
   ///
   /// A refusal cannot show that the queue delays, because it names only the first difference, and may be cut off.
-  private mutating func checkIsForeign(_ queue: DelayQueue, needsDelay: Bool) throws(Step) -> Bool {
+  private mutating func checkIsForeign(_ queue: DelayQueue) throws(Step) -> Bool {
     if let error = try perform(.declarePassive(queue.name)) {
       guard [.notFound, .accessRefused, .locked].contains(error.kind) else { throw .failed(error) }
       return error.kind != .notFound
     }
-    var isPlain = false
     for declaration in queue.knownDeclarations(on: version) {
       guard let error = try perform(.declare(declaration)) else { return false }
       guard error.kind.isQueueMisconfiguration else { throw .failed(error) }
       if error.kind == .accessRefused { break }
-      isPlain = Self.missingDelayArgument(in: error) != nil
     }
-    return !(needsDelay && isPlain)
+    return true
   }
 
   private mutating func setUpWorkQueue(
@@ -233,18 +231,13 @@ private struct SetupProcedure {
     return true
   }
 
-  /// Returns the argument of a delay queue that the existing queue lacks, if a refused declare names one.
-  private static func missingDelayArgument(in error: AMQPError) -> String? {
-    guard let mismatch = error.mismatch, mismatch.currentValue == "none" else { return nil }
-    return ["x-expires", "x-message-ttl", "x-dead-letter-exchange"].first { $0 == mismatch.property }
-  }
-
   /// Rewords the refusal of a delay queue that exists without arguments, as `publish --jsonl` of workq 2.6 creates it.
   private func explainingPlainQueue(_ error: AMQPError) -> AMQPError {
-    guard let argument = Self.missingDelayArgument(in: error), case .delayQueue(let queue) = target else {
-      return error
-    }
-    let detail = "'\(queue.name)' has no \(argument), so its tasks may never become due"
+    guard let mismatch = error.mismatch, mismatch.currentValue == "none",
+      ["x-expires", "x-message-ttl", "x-dead-letter-exchange"].contains(mismatch.property),
+      case .delayQueue(let queue) = target
+    else { return error }
+    let detail = "'\(queue.name)' has no \(mismatch.property), so its tasks may never become due"
     return AMQPError(error.kind, operation: error.operation, detail: detail, reason: .plainDelayQueue)
   }
 

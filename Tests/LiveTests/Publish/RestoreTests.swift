@@ -160,4 +160,14 @@ import Testing
       drain("q", at: host.broker).map { $0.properties["user_id"] as? String }, equals: ["guest", nil, nil])
     try expect(drain("other", at: host.broker).map(\.text), equals: ["new"])
   }
+
+  @Test func `a user who may not configure a retry queue still creates its work queue, and lists it`() throws
+  {
+    try host.sh("workq declare q.retry.777000ms")
+    try host.withUser(configure: "^(q|workq.queues)$", write: ".*", read: ".*") { user in
+      try expect(restore([record(in: "q.retry.777000ms", state: "scheduled")], as: user).status, equals: 0)
+    }
+    try #expect(exists("q", at: host.broker))
+    try expect(listedTasks(), equals: ["q.retry.777000ms 2"])
+  }
 }
