@@ -99,6 +99,8 @@ extension AMQPError {
     case missingVirtualHost
     case channelLimit
     case messageSizeLimit
+    /// A message's user ID is not that of the login, whose user lacks the tag `impersonator`.
+    case foreignUserID
     /// The broker no longer permits a feature, or will soon stop permitting it.
     case deprecatedFeature
     /// The queue has a single active consumer, so that other clients cannot read it.
@@ -144,6 +146,7 @@ extension AMQPError {
     case #/(queue|exchange) name 'amq\./#: .reservedName
     case #/vhost /# where kind == .accessRefused: .missingVirtualHost
     case #/number of channels opened /#: .channelLimit
+    case #/user_id property /#: .foreignUserID
     case #/message size /#: .messageSizeLimit
     case #/cannot obtain access to /#: .singleActiveConsumer
     default: fallback

@@ -17,6 +17,8 @@ package struct Envelope: Equatable, Sendable {
   package var parkedFrom: String?
   /// Whether `peek --all` has saved the task with its state; the spool does not store this.
   package var hasSavedState: Bool = false
+  /// Whether the user ID is that of a saved task, and is dropped if the broker refuses it; the spool does not store this.
+  package var hasSavedUserID: Bool = false
 
   package init(_ message: Message, exchange: String = "", routingKey: String, delay: Duration? = nil) {
     self.message = message

@@ -95,9 +95,11 @@ extension Outbox {
       }
     }
     // Only a message that changes is copied, because a copy adds 4 % to the instructions of a publish.
-    if let expiration = missingExpiration(of: publish) {
+    let expiration = missingExpiration(of: publish)
+    if expiration != nil || publish.envelope.hasSavedUserID {
       var message = publish.envelope.message
-      message.properties.expiration = expiration
+      if let expiration { message.properties.expiration = expiration }
+      if refusedUserIDs.contains(message.properties.userID) { message.properties.userID = nil }
       send(publish, as: message)
     } else {
       send(publish, as: publish.envelope.message)

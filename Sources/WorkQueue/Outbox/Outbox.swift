@@ -42,6 +42,8 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
 
   /// The delay queues whose messages need an `expiration`, or nil until a delay queue is set up on such a broker.
   private(set) var newDelayQueues: NewDelayQueues?
+  /// The user IDs of saved tasks that the broker has refused.
+  private(set) var refusedUserIDs: [String?] = []
 
   var backlog: Backlog<Item> = Backlog()
   /// The results that `nextResult()` has not returned yet.
@@ -345,6 +347,10 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     // A missing permission for the default exchange affects the messages for every queue.
     if error.kind == .accessRefused, publish.envelope.exchange.isEmpty { throw error }
     backlog.requeueUnconfirmed()
+    if publish.envelope.hasSavedUserID, error.reason == .foreignUserID {
+      // The message is sent again without its user ID.
+      return refusedUserIDs.append(publish.envelope.message.properties.userID)
+    }
     let removed = backlog.removeUnsent { $0 === publish }
     assert(removed.count == 1, "the message that closed the channel must have been in the backlog once")
     let kind = error.kind == .preconditionFailed ? .invalidMessage : error.kind

@@ -31,12 +31,11 @@ struct Call {
     let inputs = try input.loadInputs(taskWords: settings.operands, defaultBody: nil, console: console)
     try input.checkFilesAndSumSizes()
     try input.checkTables()
+    let template = try TaskTemplate(settings: settings.publish, queue: queue, console: console)
+    let reader = TaskReader(inputs: inputs, settings: input, template: template, console: bufferedConsole)
     var connectionSettings = settings.connection
     connectionSettings.totalConnectTimeout = settings.call.timeout
     let brokers = try connectionSettings.resolveBrokers(console: console)
-    let template = try TaskTemplate(
-      settings: settings.publish, queue: queue, brokers: brokers, console: console)
-    let reader = TaskReader(inputs: inputs, settings: input, template: template, console: bufferedConsole)
     let report = CallReport(settings: settings, console: bufferedConsole)
     let callOptions = CallOptions(
       queue: queue, concurrency: settings.call.concurrency, timeout: settings.call.timeout,

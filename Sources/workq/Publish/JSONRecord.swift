@@ -35,8 +35,9 @@ struct JSONRecord {
     guard let bodyValue = textBody ?? base64Body else {
       throw ParseError(reason: "it has neither body nor body_base64; to publish lines unchanged, use --lines")
     }
-    if values["delivery"] != nil {
-      SavedDelivery.removeUnrepeatableValues(from: &values, loginNames: template.loginNames)
+    // The broker has routed a saved task by these headers before, and would duplicate it.
+    if values["delivery"] != nil, case .object(let headers) = values["headers"] {
+      values["headers"] = .object(headers.filter { !TaskHeaders.isRoutingHeader($0.key) })
     }
     for (key, value) in values { try apply(key: key, value: value, to: &template) }
     if values["exchange"] != nil && values["routing-key"] == nil { template.routingKey = "" }
@@ -53,6 +54,7 @@ struct JSONRecord {
     let body = try parseBody(bodyValue, isBase64: base64Body != nil)
     var envelope = template.makeEnvelope(body: body, messageIDs: &messageIDs)
     envelope.parkedFrom = parkedFrom
+    envelope.hasSavedUserID = values["delivery"] != nil && values["user-id"] != nil
     envelope.hasSavedState = saved.state != nil
     return envelope
   }

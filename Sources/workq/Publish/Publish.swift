@@ -46,8 +46,7 @@ struct Publish {
     if publishSettings.spool.onlyFlushes { return try flushSpool(publisher: &publisher, brokers: brokers) }
 
     let queue = try settings.connection.queueName()
-    var template = try TaskTemplate(
-      settings: publishSettings, queue: queue, brokers: brokers, console: console)
+    var template = try TaskTemplate(settings: publishSettings, queue: queue, console: console)
     // If stdout fails, the publishing or the wait ends in an orderly way.
     let taskConsole = console.recordingStdoutError()
     let wait = PublishWait(settings: settings, queue: queue, outbox: options, console: taskConsole)

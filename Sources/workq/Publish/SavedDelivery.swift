@@ -12,14 +12,6 @@ struct SavedDelivery {
     state = ListedState.allCases.first { delivery["state"] == .text($0.jsonName) }
   }
 
-  /// Removes the headers that would route the task to other queues again, and a user ID that the broker would refuse.
-  static func removeUnrepeatableValues(from record: inout [String: JSONValue], loginNames: [String]) {
-    if case .object(let headers) = record["headers"] {
-      record["headers"] = .object(headers.filter { !TaskHeaders.isRoutingHeader($0.key) })
-    }
-    if loginNames.contains(where: { record["user-id"] != .text($0) }) { record["user-id"] = nil }
-  }
-
   /// Returns whether the task goes to a failed queue, or back to its own queue; in any other queue it is a new task.
   func keepsFailureHeaders(in queue: String) -> Bool {
     RelatedQueueNames.isFailedQueue(queue) || routingKey == .text(queue)

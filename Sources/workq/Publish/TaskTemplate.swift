@@ -16,8 +16,6 @@ struct TaskTemplate {
   /// The queue to which workers publish the tasks' completions, or nil without `--wait`.
   var completionQueue: String?
   var declaresMissingQueue: Bool = true
-  /// The users as whom workq may log in, as far as the URLs show them.
-  var loginNames: [String] = []
 
   /// The reason why the destination is invalid, or nil if it is valid.
   var destinationError: String? {
@@ -56,9 +54,7 @@ struct TaskTemplate {
 
 extension TaskTemplate {
   /// Makes the template from the options, the queue, and the W3C trace context in the environment.
-  init(settings publish: PublishSettings, queue: String, brokers: BrokerList, console: Console)
-    throws(Failure)
-  {
+  init(settings publish: PublishSettings, queue: String, console: Console) throws(Failure) {
     self.init(properties: publish.properties, routingKey: queue, delay: publish.delay)
     properties.deliveryMode = properties.deliveryMode ?? .persistent
     if publish.input.isCSV, properties.contentType == nil { properties.contentType = "application/json" }
@@ -67,8 +63,6 @@ extension TaskTemplate {
       routingKey = publish.routingKey ?? ""
     }
     declaresMissingQueue = publish.declaresMissingQueue
-    // With a client certificate or a token, the broker chooses the user's name.
-    loginNames = brokers.addresses.filter { $0.mechanism == .plain && !$0.username.isEmpty }.map(\.username)
     replaceDelayOfQueue()
     if let parent = Environment[TraceContext.parentVariable] {
       if let trace = TraceContext(parent: parent, state: Environment[TraceContext.stateVariable]) {

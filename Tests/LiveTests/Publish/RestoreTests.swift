@@ -170,4 +170,21 @@ import Testing
     try #expect(exists("q", at: host.broker))
     try expect(listedTasks(), equals: ["q.retry.777000ms 2"])
   }
+
+  @Test(arguments: [true, false]) func `only an impersonator keeps the user ids of others`(
+    isImpersonator: Bool
+  ) throws {
+    let users = (0..<60).map { "user\($0 % 3)" }
+    try host.withUser(configure: ".*", write: ".*", read: ".*") { user in
+      let name = try #require(URLComponents(string: user.url)?.user)
+      if isImpersonator {
+        try user.evaluate(
+          #"rabbit_auth_backend_internal:set_tags(<<"\#(name)">>, [impersonator], <<"tests">>)"#)
+      }
+      let records = users.map { #"{"queue":"q","body":"x","user_id":"\#($0)","delivery":{}}"# }
+      try expect(restore(records, as: user).status, equals: 0)
+    }
+    let restored = try drain("q", at: host.broker).map { $0.properties["user_id"] as? String }
+    #expect(restored == users.map { isImpersonator ? $0 : nil })
+  }
 }
