@@ -100,7 +100,7 @@ struct Purge {
     }
   }
 
-  /// Refuses `--if-empty` and `--if-unused` where the broker cannot check them, and while workers hold tasks.
+  /// Refuses `--if-empty` and `--if-unused` where the broker does not support them or cannot check them.
   private func checkDeleteConditions(for queue: QueueReading, on connection: Connection) throws {
     guard purgeSettings.isConditional, !queue.isMissing else { return }
     let name = queue.member.name
@@ -126,32 +126,30 @@ struct Purge {
         .configuration,
         message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")
     }
-    // The broker counts only ready tasks and consumers. A stopping worker is no consumer, but may still be running tasks.
-    let workers = try askWorkers(of: name, near: connection)
+    if purgeSettings.ifUnused { try checkWorkersHoldNoTask(of: name, near: connection) }
+  }
+
+  /// Checks what the broker misses: tasks that are not ready, and a stopping worker, which is no consumer any more.
+  private func checkWorkersHoldNoTask(of name: String, near connection: Connection) throws {
+    // An alarm blocks a connection that has published a request, so the request gets its own if the limits permit that.
+    var asking = (try? Connection.open(to: connection.address, options: connection.options)) ?? connection
+    defer { if asking !== connection { asking.close() } }
+    let workers: QueueWorkers
+    do throws(AMQPError) {
+      workers = try QueueWorkers.collect(forQueue: name, on: &asking)[0]
+    } catch {
+      guard [.accessRefused, .notFound].contains(error.kind) else { throw error }
+      // The deletion can go on, because the broker still checks its own conditions.
+      let text = "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)"
+      return purgeSettings.ifUnused ? console.warning(text) : console.debug(error.fullDescription)
+    }
     let prefetchedCount = purgeSettings.ifEmpty ? workers.replies.reduce(0) { $0 + $1.prefetchedCount } : 0
     guard workers.runningCount + prefetchedCount > 0 else { return }
     let state = purgeSettings.ifUnused ? "in use" : "not empty"
-    let tasks =
-      "\(NumberFormat.taskCount(workers.runningCount)) running"
-      + (prefetchedCount > 0 ? ", \(prefetchedCount) prefetched" : "")
-    throw Failure(
-      .temporaryFailure,
-      message: "\(location): '\(name)' was not deleted: it is \(state): \(tasks) (see workq ps)")
-  }
-
-  /// Returns the workers of a queue, or none without the permission to ask, which leaves the conditions to the broker.
-  private func askWorkers(of name: String, near connection: Connection) throws(AMQPError) -> QueueWorkers {
-    // An alarm blocks a connection that has published a request, so the request gets its own if the limits permit that.
-    var ownConnection =
-      (try? Connection.open(to: connection.address, options: connection.options)) ?? connection
-    defer { if ownConnection !== connection { ownConnection.close() } }
-    do throws(AMQPError) {
-      return try QueueWorkers.collect(forQueue: name, on: &ownConnection)[0]
-    } catch  where error.kind == .accessRefused {
-      let text = "cannot tell whether a stopping worker still runs a task from '\(name)': \(error.detail)"
-      if purgeSettings.ifUnused { console.warning(text) } else { console.debug(error.fullDescription) }
-      return QueueWorkers(queue: name)
-    }
+    let prefetched = prefetchedCount > 0 ? ", \(prefetchedCount) prefetched" : ""
+    let tasks = "\(NumberFormat.taskCount(workers.runningCount)) running\(prefetched)"
+    let message = "'\(name)' was not deleted: it is \(state): \(tasks) (see workq ps)"
+    throw Failure(.temporaryFailure, message: "\(connection.address.location): \(message)")
   }
 
   private static func unsupportedConditionFailure(
@@ -173,8 +171,10 @@ struct Purge {
     var related = family.related.filter { !handledNames.contains($0.member.name) }
     defer { handledNames.formUnion(related.map(\.member.name)) }
     guard try confirm(family.work, related: related, at: connection.address.location) else { return }
-    // A worker may have received tasks during the question.
-    if purgeSettings.asksFirst { try checkDeleteConditions(for: family.work, on: connection) }
+    // With --if-unused, the workers were asked before, and the broker refuses a queue whose worker can take a task since.
+    if purgeSettings.ifEmpty, !purgeSettings.ifUnused {
+      try checkWorkersHoldNoTask(of: name, near: connection)
+    }
     if purgeSettings.asksFirst, purgeSettings.includesRelatedQueues {
       related = try readFamiliesAgain(of: [name], on: &connection).flatMap(\.related)
       related.removeAll { handledNames.contains($0.member.name) }
@@ -283,17 +283,22 @@ struct Purge {
   }
 
   /// Purges a queue at once, and again after its readers, because `queue.purge` leaves the tasks that a reader holds.
+  ///
+  /// The failed queue of `--all` is purged only after its readers, which may be saving it; its tasks cannot start meanwhile.
   private func purge(
     _ queue: QueueReading, adding earlierCount: UInt32 = 0, on connection: inout Connection
   ) throws {
     let name = queue.member.name
-    var removedCount = try earlierCount + sendRemoval(.purge(name), on: connection)
+    let waitsFirst = queue.member.role == .failed
+    var removedCount = try waitsFirst ? 0 : earlierCount + sendRemoval(.purge(name), on: connection)
     var lock: ReadingLock
     do {
       defer { report(queue, removedCount: removedCount) }
       lock = try .acquire(for: name, on: &connection) { ReportingBrowser.reportWait(for: name, to: console) }
-      // After a wait in vain, a second purge would only remove tasks that were published meanwhile.
-      if lock != .timedOut { removedCount += try sendRemoval(.purge(name), on: connection) }
+      // After a wait in vain, the tasks that have arrived meanwhile must stay.
+      if try lock != .timedOut || (waitsFirst && !hasGrown(queue, on: connection)) {
+        removedCount += try sendRemoval(.purge(name), on: connection)
+      }
     }
     // The consumer that was seen before may have been a reader.
     let status = try (queue.status?.consumerCount ?? 0) > 0 ? connection.status(ofQueue: name) : nil
@@ -302,6 +307,10 @@ struct Purge {
     }
     warnIfConsumed(status)
     try lock.release(on: connection)
+  }
+
+  private func hasGrown(_ queue: QueueReading, on connection: Connection) throws(AMQPError) -> Bool {
+    try (connection.status(ofQueue: queue.member.name)?.readyCount ?? 0) > (queue.status?.readyCount ?? 0)
   }
 
   private func warnIfConsumed(_ status: Queue.Status?) {

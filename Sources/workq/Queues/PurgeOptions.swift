@@ -78,7 +78,7 @@ extension Purge {
           excludes: ["id": deletionReason, "grep": deletionReason, "match": deletionReason]
         ) { $0.purge.deletesQueue = true },
         .flag(
-          "if-empty", common: true, summary: "Delete the queue only if no task waits or runs",
+          "if-empty", common: true, summary: "Delete only if no task waits or is running",
           details: "RabbitMQ cannot check that for a queue of the type stream, so the exit code is then 78.",
           needs: ["delete"]
         ) { $0.purge.ifEmpty = true },

@@ -183,6 +183,27 @@ import Testing
     try expect(tasks(in: "q"), equals: ["late"])
   }
 
+  @Test(.long, arguments: [false, true])
+  func `purge --all takes no parked task from a reader, and none that came during a wait in vain`(
+    isStuck: Bool
+  ) throws {
+    try fill("--type classic")
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let reader = try startSlowly("peek q --count 1000 --heartbeat 0", through: proxy)
+    reader.signal(SIGSTOP)
+    defer { reader.signal(SIGKILL) }
+    try expectWaiting(in: "q", at: host.broker, equals: 100)
+    let purge = try workq("purge other --all --failed-queue q --force").inTerminal().start()
+    try purge.waitForOutput("waiting for another command")
+    try expect(host.broker.taskCount(in: "q"), equals: numbers.count)
+    try publish(["late"], to: "q", at: host.broker)
+    proxy.set(.normal)
+    if !isStuck { reader.signal(SIGCONT) }
+    try expect(purge.end().output.contains("so tasks may remain"), equals: isStuck)
+    try expect(tasks(in: "q").last, equals: isStuck ? "late" : nil)
+  }
+
   @Test(.everyVersion) func `a plain purge waits for the tasks that a reader holds`() throws {
     try fill("--type classic")
     let proxy = try FaultProxy(to: host.broker)

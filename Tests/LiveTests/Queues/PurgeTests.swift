@@ -282,7 +282,9 @@ import Testing
     try running.waitForStart(of: 1)
     try waitUntil("the worker has all tasks") { try waiting(in: queue) == 0 }
     let purge = Program.workq("purge", queue, "--delete", "--if-empty", "--force")
-    let result = try purge.run()
+    let empty = try emptyQueue()
+    let result = try Program.workq(purge.arguments + [empty]).run()
+    #expect(result.output == "\(empty): 0 removed, deleted\n")
     #expect(result.status == 75)
     #expect(result.error.contains("it is not empty: 1 task running, 2 prefetched"), "\(result.error)")
     try person.type("y\n")
