@@ -105,7 +105,10 @@ final class RegistryUpdate {
       records.removeAll { $0 == .workQueue(queue) }
       try probeNextQueueOrWrite()
     case (.findingFailedQueue(let record), .queueResponse(_, let response)):
-      if case .success = response, !records.contains(record) { records.append(record) }
+      // The queue of `--failed-queue` may be shared, so it is listed only where a monitor would miss its tasks.
+      if case .success(let status) = response, failedQueue == nil || status.readyCount > 0 {
+        records.append(record)
+      }
       try probeNextQueueOrWrite()
     case (.readingLegacyRegistry(let legacyReader), _):
       try legacyReader.handle(event)
@@ -173,7 +176,9 @@ final class RegistryUpdate {
 
   private func findFailedQueue(of queue: String) throws(AMQPError) {
     let name = failedQueue ?? RelatedQueueNames(of: queue).failedQueue
-    guard name.utf8.count <= QueueFamily.maxQueueNameLength else { return try probeNextQueueOrWrite() }
+    let plannedEntries = records.reduce(into: registry.contents) { $0.apply($1) }.entries
+    guard name.utf8.count <= QueueFamily.maxQueueNameLength, !plannedEntries.values.joined().contains(name)
+    else { return try probeNextQueueOrWrite() }
     try connection.send(.declarePassive(name))
     phase = .findingFailedQueue(.relatedQueue(name, workQueue: queue))
   }

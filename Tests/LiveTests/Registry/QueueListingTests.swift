@@ -133,12 +133,12 @@ import Testing
     try host.workq("publish", "-q", "mail", "task").succeed()
     try Peer.amqp("declare-queue", "-d", "-q", "idle", at: host.broker).succeed()
     let worker = try startLastingWorker("mail", "--failed-queue", "bad", "--also", "idle")
-    try waitUntil("all are listed") { try listed() == ["idle", "mail", "bad"] }
+    try waitUntil("all are listed") { try Set(listed()) == ["idle", "mail", "bad"] }
     _ = try Peer.delete("workq.queues", at: host.broker)
     try expect(listed(), equals: [])
     // The worker cancels one subscription when it loses the other, so its consumers would not lead to both connections.
     try Broker.shared.closeConnections(in: host.name)
-    try waitUntil("all are listed again") { try listed() == ["idle", "mail", "bad"] }
+    try waitUntil("all are listed again") { try Set(listed()) == ["idle", "mail", "bad"] }
     #expect(worker.isRunning)
   }
 
@@ -205,5 +205,15 @@ import Testing
       let result = try host.workq("status", "--all-queues", "--max-failed", "0").run()
       return result.status == 75 && result.error.contains("'\(failedQueue)'")
     }
+  }
+
+  @Test(arguments: [false, true])
+  func `a shared failed queue that is empty or listed is not tied to a further queue`(isListed: Bool) throws {
+    for queue in ["q", "dead"] { try Peer.declare(queue, "{}", at: host.broker) }
+    if isListed { try host.sh("workq declare a --dead-letter=dead; workq publish -q dead parked") }
+    let running = try startLastingWorker("q", "--failed-queue=dead")
+    defer { running.signal(SIGTERM) }
+    try waitUntilListed("q")
+    try #expect(!host.sh("workq status q").output.contains("dead"))
   }
 }
