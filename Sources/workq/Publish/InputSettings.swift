@@ -51,7 +51,7 @@ struct InputSettings: Equatable {
       if isCSV, Self.separator(from: word) != nil {
         "if it is the separator, write --csv=\(Quoted.shellWord(word))"
       } else if TaskWordAdvice.areFiles(words), isTextLines {
-        "for one task per name: printf '%s\\n' \(Quoted.shellWord(word))\(words.count > 1 ? " …" : "") | workq publish --lines; "
+        "for one task per name: printf '%s\\n' \(Quoted.shellWord(word))\(words.count > 1 ? " …" : "") | workq …; "
           + "for the lines in the files, put -f before each file: -f \(Quoted.shellWord(word))"
       } else if TaskWordAdvice.areFiles(words) {
         "put -f before each file: -f \(Quoted.shellWord(word))"

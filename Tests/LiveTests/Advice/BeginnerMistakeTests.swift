@@ -39,7 +39,7 @@ import Testing
     ("-hello", "put -- before the task"),
     ("-f *.eml", "(put -f before each file: -f b.eml)"),
     ("-l tasks.txt", "put -f before each file: -f tasks.txt)"),
-    ("-l *.eml", #"(for one task per name: printf '%s\n' a.eml … | workq publish --lines;"#),
+    ("-l *.eml", #"(for one task per name: printf '%s\n' a.eml … | workq …;"#),
   ])
   func `publish refuses an option that it does not know, and says how a task has it`(
     arguments: String, advice: String
