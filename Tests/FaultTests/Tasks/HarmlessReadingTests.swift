@@ -160,8 +160,10 @@ import Testing
       "move q other --dry-run",
       "retry other --failed-queue q", "retry other --failed-queue q --dry-run",
     ]
+    let purge = try workq("purge q --force --quiet").start()
     let searches = try lines.map { try workq("\($0) \(filter)").start() }
     try expect(workq("move q other --dry-run").run().status, equals: 0, "without a filter, nothing is sought")
+    try #expect(purge.end().error.contains("so tasks may remain"))
     for (line, search) in zip(lines, searches) { try expect(search.end().status, equals: 75, "\(line)") }
   }
 
