@@ -134,9 +134,14 @@ struct Purge {
     // An alarm blocks a connection that has published a request, so the request gets its own if the limits permit that.
     var asking = (try? Connection.open(to: connection.address, options: connection.options)) ?? connection
     defer { if asking !== connection { asking.close() } }
-    let workers: QueueWorkers
+    var workers: QueueWorkers
     do throws(AMQPError) {
       workers = try QueueWorkers.collect(forQueue: name, on: &asking)[0]
+      // A silent consumer may be another program, but also a worker that is slow, or has only just started.
+      for _ in 1...3 where workers.unresponsiveConsumerCount > 0 && !purgeSettings.ifUnused {
+        _ = try asking.nextEvent(within: .seconds(1))
+        workers = try QueueWorkers.collect(forQueue: name, on: &asking)[0]
+      }
     } catch {
       guard [.accessRefused, .notFound].contains(error.kind) else { throw error }
       // The deletion can go on, because the broker still checks its own conditions.
