@@ -134,6 +134,9 @@ struct Purge {
     // An alarm blocks a connection that has published a request, so the request gets its own if the limits permit that.
     var asking = (try? Connection.open(to: connection.address, options: connection.options)) ?? connection
     defer { if asking !== connection { asking.close() } }
+    // For --if-empty, only a consumer is worth the risk of blocking the user's last connection.
+    let isRisky = asking === connection && !purgeSettings.ifUnused
+    if isRisky, try connection.status(ofQueue: name)?.consumerCount == 0 { return }
     var workers: QueueWorkers
     do throws(AMQPError) {
       workers = try QueueWorkers.collect(forQueue: name, on: &asking)[0]

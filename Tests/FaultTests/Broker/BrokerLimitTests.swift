@@ -127,4 +127,17 @@ import Testing
     }
     #expect((1...500).contains(peak ?? 0), "\(peak ?? 0)")
   }
+
+  @Test func `--if-empty deletes a queue during an alarm with the user's only connection`() throws {
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue()
+    try Peer.declare(queue, "{}", at: broker)
+    try broker.forUser { user in
+      try broker.limit(user: #require(URLComponents(string: user.url)?.user), "max-connections", to: 1)
+      try broker.raise(.memory)
+      defer { try? broker.clear(.memory) }
+      try Program.workq("purge", queue, "--delete", "--if-empty", "--force").at(user).succeed()
+    }
+    try #expect(!exists(queue, at: broker))
+  }
 }
