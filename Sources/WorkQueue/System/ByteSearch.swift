@@ -8,7 +8,8 @@ extension ArraySlice<UInt8> {
   func contains(text: String) -> Bool {
     let pattern: [UInt8] = text.octets
     assert(!pattern.isEmpty, "every sequence contains the empty text")
-    return unsafe !isEmpty
-      && withUnsafeBytes { unsafe memmem($0.baseAddress, count, pattern, pattern.count) != nil }
+    return unsafe withUnsafeBytes { bytes in
+      unsafe bytes.baseAddress.flatMap { unsafe memmem($0, count, pattern, pattern.count) } != nil
+    }
   }
 }
