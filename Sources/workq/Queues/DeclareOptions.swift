@@ -32,8 +32,8 @@ extension Declare {
         $ workq declare                create task_queue if it is missing
         $ workq declare mail --type quorum
                                        its tasks survive a power cut
-        $ workq declare mail --max-length 1000 --dead-letter
-                                       also create mail.failed, for dead letters
+        $ workq declare jobs --max-length 1000 --dead-letter
+                                       also create jobs.failed, for dead letters
         $ workq declare errors --bind logs:error.#
         $ workq declare --check mail   only check: exit code 0 or 78
         """,
