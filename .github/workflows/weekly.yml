@@ -25,7 +25,7 @@ jobs:
       - run: make demo
       - run: make test
 
-  # The build that gets the security updates of the system's OpenSSL and rabbitmq-c. PeerTests runs the tutorial's programs.
+  # The build that gets the security updates of the system's OpenSSL and rabbitmq-c.
   dynamic:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -38,7 +38,7 @@ jobs:
           persist-credentials: false
       - run: apt-get update && apt-get install --yes --no-install-recommends make
       - run: make deps-test release LINK=dynamic
-      - run: WORKQ_BINARY=$PWD/.build/release/workq make test-one NAME='[.](TLS|Peer|Readme)Tests' LINK=dynamic STRICT=1 WHOLE=1
+      - run: WORKQ_BINARY=$PWD/.build/release/workq make test-one NAME='TLSTests|[.]PeerTests|ReadmeTests|tutorial' LINK=dynamic STRICT=1 WHOLE=1
 
   floods:
     runs-on: ubuntu-24.04
