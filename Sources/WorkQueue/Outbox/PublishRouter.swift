@@ -34,17 +34,21 @@ struct PublishRouter {
   func route(of publish: PendingPublish, in knownQueues: KnownQueues) -> Route {
     var routingKey = publish.routingKey
     var isForeign = false
-    for target in requiredQueues(of: publish) {
+    var targets = requiredQueues(of: publish)[...]
+    while let target = targets.popFirst() {
       switch knownQueues.cachedResult(for: target) {
       case .success(let name): routingKey = name
       case .failure(let error): return Route(routingKey: routingKey, state: .failed(error))
       case nil: return Route(routingKey: routingKey, state: .unknown(target))
       }
       // After a return, the queue is known to be missing, even if the user may not inspect it.
-      if case .owner = target { isForeign = routingKey == publish.queue && publish.returnCount == 0 }
+      guard case .owner(let queue) = target, publish.returnCount == 0 else { continue }
+      isForeign = routingKey == publish.queue
       // A saved retry or delayed task needs its work queue, and a queue with a delay, whoever has declared that.
-      if isForeign, !publish.envelope.hasSavedState { break }
+      guard isForeign, !publish.envelope.hasSavedState else { continue }
+      targets = [.ifPermitted(.deadLetterTarget(of: queue, type: newQueueType), fallback: queue.name)]
     }
+    if isForeign, !publish.envelope.hasSavedState { routingKey = publish.queue }
     return Route(routingKey: routingKey, state: isForeign && routingKey == publish.queue ? .foreign : .ready)
   }
 

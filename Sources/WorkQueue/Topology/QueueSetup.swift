@@ -27,6 +27,8 @@ package final class QueueSetup {
     ///
     /// That is the name's work queue if the named queue is missing or workq's own. Any other queue belongs to itself.
     case owner(of: DelayQueue)
+    /// The work queue of another program's retry or delay name, which is created only if tasks may be dead-lettered to it.
+    case deadLetterTarget(of: DelayQueue, type: DelayQueue.QueueType?)
     /// Another target; if the user lacks a permission for its setup, the queue `fallback` is assumed to exist.
     ///
     /// `fallback` is also used if that queue exists with other properties, unless it is known to have no delay.
@@ -130,9 +132,11 @@ private struct SetupProcedure {
         AMQPError(.notFound, operation: "inspect queue '\(name)'", detail: "queue '\(name)' does not exist"))
     case .owner(let queue):
       return ResolvedQueue(name: try checkIsForeign(queue) ? queue.name : queue.workQueue)
+    case .deadLetterTarget(let queue, let type):
+      guard try checkMayDeadLetterToWorkQueue(queue) else { return ResolvedQueue(name: queue.name) }
+      return try setUpWorkQueue(queue.workQueue, type: type, isKnownMissing: false)
     case .failedQueue(let name):
-      let exists = try checkExistence(of: name)
-      if exists { return ResolvedQueue(name: name) }
+      if try checkExistence(of: name) { return ResolvedQueue(name: name) }
       let declaration = QueueSetup.failedQueueDeclaration(name, version: version)
       var resolved = try declareQuorumOrClassic(declaration, isNew: true)
       resolved.isNew = true
@@ -178,14 +182,26 @@ private struct SetupProcedure {
     return true
   }
 
+  /// Returns false if a refused declare shows that an existing queue has another dead-letter target, or none.
+  ///
+  /// The broker may compare the expiry and the TTL first, so the next declare adopts the value that a refusal names.
+  private mutating func checkMayDeadLetterToWorkQueue(_ queue: DelayQueue) throws(Step) -> Bool {
+    var probe = queue.declaration.asClassic
+    var timeArguments: Set<String> = ["x-expires", "x-message-ttl"]
+    while let mismatch = try perform(.declare(probe))?.mismatch {
+      if ["x-dead-letter-exchange", "x-dead-letter-routing-key"].contains(mismatch.property) { return false }
+      guard timeArguments.remove(mismatch.property) != nil else { break }
+      let milliseconds = mismatch.currentValue.flatMap { Int64($0.filter(\.isNumber)) }
+      probe.arguments[mismatch.property] = milliseconds.map { .int64($0) }
+    }
+    return true
+  }
+
   private mutating func setUpWorkQueue(
     _ name: String, type: DelayQueue.QueueType?, isKnownMissing: Bool
   ) throws(Step) -> ResolvedQueue {
     // The passive declare comes first, so that using an existing queue needs no permission to configure it.
-    if !isKnownMissing {
-      let exists = try checkExistence(of: name)
-      if exists { return ResolvedQueue(name: name) }
-    }
+    if !isKnownMissing, try checkExistence(of: name) { return ResolvedQueue(name: name) }
     var declaration = Queue(name: name)
     declaration.arguments["x-queue-type"] = type.map { .text($0.rawValue) }
     guard let error = try perform(.declare(declaration)) else {

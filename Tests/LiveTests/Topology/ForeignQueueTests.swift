@@ -62,4 +62,25 @@ import Testing
     try expectWaiting(in: delayQueue(of: "x", by: .seconds(3600)), at: host.broker, equals: 1)
     try #expect(exists("x", at: host.broker))
   }
+
+  @Test(arguments: [
+    #""x-message-ttl": 100"#, #""x-message-ttl": 100, "x-expires": 3600000"#,
+    #""x-message-ttl": 60000, "x-max-length": 10"#, #""x-max-priority": 2"#,
+  ])
+  func `a missing work queue is created for the tasks that are dead-lettered to it`(arguments: String) throws
+  {
+    let target = #""x-dead-letter-exchange": "", "x-dead-letter-routing-key": "x""#
+    try Peer.declare(Self.queue, "{\(target), \(arguments)}", at: host.broker)
+    try host.sh("workq publish -q \(Self.queue) --ttl 1s a")
+    try expectWaiting(in: "x", at: host.broker, equals: 1)
+  }
+
+  @Test func `a user who may configure only the work queue creates that queue`() throws {
+    try host.sh("workq publish -q \(Self.queue) a; workq purge x --delete --force")
+    try host.withUser(configure: "^x$", write: ".*", read: ".*") { user in
+      try host.sh("workq publish -q \(Self.queue) b", as: user)
+    }
+    try #expect(exists("x", at: host.broker))
+    try expectWaiting(in: Self.queue, at: host.broker, equals: 2)
+  }
 }
