@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// The messages of an outbox that have no result yet, each of which is either unsent or in flight.

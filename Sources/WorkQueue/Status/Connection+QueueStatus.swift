@@ -1,5 +1,4 @@
 package import AMQP
-internal import SystemSupport
 
 extension Connection {
   private static let basicGetTimeout: Duration = .seconds(5)

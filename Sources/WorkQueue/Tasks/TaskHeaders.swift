@@ -1,5 +1,4 @@
 package import AMQP
-internal import SystemSupport
 
 /// The headers that carry a task's history from one attempt to the next, and into the failed queue.
 ///

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 
 /// Applies the arguments to the settings one by one, and then checks the rules that involve several arguments.
 struct CommandLineParser {

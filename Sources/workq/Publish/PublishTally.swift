@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Counts the results of a command's tasks, and groups the failed records by reason.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// `workq declare`: makes sure that queues exist.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// `workq purge` with `--id`, `--grep` or `--match`: removes the chosen tasks, and leaves the others in their order.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 /// One queue of a family, with the filter that selects the chosen tasks of the family's work queue in it.

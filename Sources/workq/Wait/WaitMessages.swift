@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 // The messages that `publish --wait` and `workq wait` share.

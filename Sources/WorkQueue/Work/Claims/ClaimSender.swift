@@ -1,6 +1,5 @@
 internal import AMQP
 internal import Glibc
-internal import SystemSupport
 
 /// Publishes the notices of `Claimant` and `DeliveryKeeper` over the connection of the control replies.
 struct ClaimSender {

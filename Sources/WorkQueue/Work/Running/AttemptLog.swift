@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Where a runner records the start and the result of each attempt.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// A runner whose work is done by processes of the user's command.
