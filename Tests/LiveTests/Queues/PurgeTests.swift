@@ -302,4 +302,23 @@ import Testing
     }
     try #expect(!exists(queue))
   }
+
+  @Test func `--if-empty asks again if a worker has missed the first request`() throws {
+    let queue = try queue(1)
+    let gate = try NamedPipe()
+    let running = try worker(queue, ["-v"], script: "read -r line <\(gate.path)").start()
+    try running.waitForStart(of: 1)
+    try waitUntil("the worker answers") {
+      try Program.workq("ps", queue, "--worker", "\(running.pid)").run().status == 0
+    }
+    let requests = freshQueue()
+    try Program.workq("declare", requests, "--bind", "amq.direct:workq.\(queue)").succeed()
+    running.signal(SIGSTOP)
+    let purge = try Program.workq("purge", queue, "--delete", "--if-empty", "--force").start()
+    try waitUntil("the request is repeated") { try waiting(in: requests) >= 2 }
+    running.signal(SIGCONT)
+    try expect(purge.end().status, equals: 75)
+    try gate.write("go\n")
+    try expectEmpty(queue)
+  }
 }

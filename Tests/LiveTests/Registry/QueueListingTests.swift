@@ -133,12 +133,12 @@ import Testing
     try host.workq("publish", "-q", "mail", "task").succeed()
     try Peer.amqp("declare-queue", "-d", "-q", "idle", at: host.broker).succeed()
     let worker = try startLastingWorker("mail", "--failed-queue", "bad", "--also", "idle")
-    try waitUntil("all are listed") { try Set(listed()) == ["idle", "mail", "bad"] }
+    try waitUntil("all are listed") { try listed().sorted() == ["bad", "idle", "mail"] }
     _ = try Peer.delete("workq.queues", at: host.broker)
     try expect(listed(), equals: [])
     // The worker cancels one subscription when it loses the other, so its consumers would not lead to both connections.
     try Broker.shared.closeConnections(in: host.name)
-    try waitUntil("all are listed again") { try Set(listed()) == ["idle", "mail", "bad"] }
+    try waitUntil("all are listed again") { try listed().sorted() == ["bad", "idle", "mail"] }
     #expect(worker.isRunning)
   }
 
