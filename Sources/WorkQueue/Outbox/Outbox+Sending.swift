@@ -60,9 +60,10 @@ extension Outbox {
     if publish.requiredQueue != nil || destination.isBackingOff {
       let route = router.route(of: publish, in: connector.knownQueues)
       publish.routingKey = route.routingKey
-      publish.isForForeignQueue = route.state == .foreign
+      publish.isForForeignQueue = route.state == .foreign || route.state == .unrelated
+      publish.isForUnrelatedQueue = route.state == .unrelated
       switch route.state {
-      case .ready, .foreign:
+      case .ready, .foreign, .unrelated:
         break
       case .unknown(let target):
         guard mayRequestQueue else { return .destinationMustWait }

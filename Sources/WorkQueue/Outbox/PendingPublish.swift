@@ -30,6 +30,8 @@ package class PendingPublish {
   var returnCount: Int = 0
   /// Whether the named queue may only look like a delay queue of workq, and so may not dead-letter.
   var isForForeignQueue: Bool = false
+  /// Whether that foreign queue does not belong to the work queue of its name, and so stays out of the registry.
+  var isForUnrelatedQueue: Bool = false
   /// Whether the message is sent only while nothing else is in flight, because it may make the broker close the
   /// channel.
   var requiresIsolation: Bool

@@ -18,6 +18,8 @@ struct PublishRouter {
     case ready
     /// The message goes to a queue with a retry or delay name that is not known to have workq's properties.
     case foreign
+    /// The message goes to a foreign queue that shows no sign of dead-lettering to the work queue of its name.
+    case unrelated
     /// This queue must be set up first.
     case unknown(QueueSetup.Target)
     /// One of the queues cannot be used.
@@ -46,9 +48,11 @@ struct PublishRouter {
       isForeign = routingKey == publish.queue
       // A saved retry or delayed task needs its work queue, and a queue with a delay, whoever has declared that.
       guard isForeign, !publish.envelope.hasSavedState else { continue }
-      targets = [.ifPermitted(.deadLetterTarget(of: queue, type: newQueueType), fallback: queue.name)]
+      targets = [.ifPermitted(.deadLetterTarget(of: queue, type: newQueueType), fallback: queue.workQueue)]
     }
-    if isForeign, !publish.envelope.hasSavedState { routingKey = publish.queue }
+    if isForeign, !publish.envelope.hasSavedState {
+      return Route(routingKey: publish.queue, state: routingKey == publish.queue ? .unrelated : .foreign)
+    }
     return Route(routingKey: routingKey, state: isForeign && routingKey == publish.queue ? .foreign : .ready)
   }
 

@@ -228,7 +228,7 @@ package struct Publisher: ~Copyable {
       throw error
     }
     if error == nil, options.missingQueuePolicy == .create, let workQueue = task.owningWorkQueue,
-      !task.isForForeignQueue || task.envelope.hasSavedState, task.envelope.namedDelayQueue?.purpose != .delay
+      !task.isForUnrelatedQueue, task.envelope.namedDelayQueue?.purpose != .delay
     {
       registryWriter.registerRelatedQueue(task.routingKey, of: workQueue)
     }

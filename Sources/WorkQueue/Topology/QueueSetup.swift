@@ -28,6 +28,8 @@ package final class QueueSetup {
     /// That is the name's work queue if the named queue is missing or workq's own. Any other queue belongs to itself.
     case owner(of: DelayQueue)
     /// The work queue of another program's retry or delay name, which is created only if tasks may be dead-lettered to it.
+    ///
+    /// Otherwise the target resolves to the named queue.
     case deadLetterTarget(of: DelayQueue, type: DelayQueue.QueueType?)
     /// Another target; if the user lacks a permission for its setup, the queue `fallback` is assumed to exist.
     ///
@@ -182,14 +184,17 @@ private struct SetupProcedure {
     return true
   }
 
-  /// Returns false if a refused declare shows that an existing queue has another dead-letter target, or none.
+  /// Returns false if refused declares show that a queue has neither the TTL nor the dead-letter target of its name.
   ///
-  /// The broker may compare the expiry and the TTL first, so the next declare adopts the value that a refusal names.
+  /// The target alone proves nothing, because a declare shows neither a policy nor a chain of retry queues. The broker
+  /// compares the expiry and the TTL first, so the next declare adopts the value that a refusal names.
   private mutating func checkMayDeadLetterToWorkQueue(_ queue: DelayQueue) throws(Step) -> Bool {
     var probe = queue.declaration.asClassic
     var timeArguments: Set<String> = ["x-expires", "x-message-ttl"]
     while let mismatch = try perform(.declare(probe))?.mismatch {
-      if ["x-dead-letter-exchange", "x-dead-letter-routing-key"].contains(mismatch.property) { return false }
+      if ["x-dead-letter-exchange", "x-dead-letter-routing-key"].contains(mismatch.property) {
+        return probe.arguments["x-message-ttl"] == .int64(queue.delayMilliseconds)
+      }
       guard timeArguments.remove(mismatch.property) != nil else { break }
       let milliseconds = mismatch.currentValue.flatMap { Int64($0.filter(\.isNumber)) }
       probe.arguments[mismatch.property] = milliseconds.map { .int64($0) }

@@ -83,4 +83,12 @@ import Testing
     try #expect(exists("x", at: host.broker))
     try expectWaiting(in: Self.queue, at: host.broker, equals: 2)
   }
+
+  @Test func `a queue with the delay of its name gets its work queue, and is listed`() throws {
+    // A policy can supply the dead-letter target, which no declare shows.
+    try Peer.declare("x.retry.777000ms", #"{"x-message-ttl": 777000}"#, at: host.broker)
+    try host.sh("workq publish -q x.retry.777000ms needle")
+    try #expect(exists("x", at: host.broker))
+    try #expect(host.workq("peek", "x", "--all", "--json").succeed().output.contains("needle"))
+  }
 }
