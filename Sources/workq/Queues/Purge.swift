@@ -143,6 +143,8 @@ struct Purge {
       // A silent consumer may be another program, but also a worker that is slow, or has only just started.
       for _ in 1...3 where workers.unresponsiveConsumerCount > 0 && !purgeSettings.ifUnused {
         _ = try asking.nextEvent(within: .seconds(1))
+        // During an alarm, each further request would leave another blocked connection at the broker.
+        guard asking.blockedReason == nil else { break }
         workers = try QueueWorkers.collect(forQueue: name, on: &asking)[0]
       }
     } catch {

@@ -140,4 +140,19 @@ import Testing
     }
     try #expect(!exists(queue, at: broker))
   }
+
+  @Test func `--if-empty does not fill a limit of connections during an alarm`() throws {
+    let broker = try DisposableBroker.get()
+    let queue = freshQueue()
+    try Peer.declare(queue, "{}", at: broker)
+    let consumer = try Peer.exclusiveConsumer(of: queue, at: broker)
+    defer { withExtendedLifetime(consumer) {} }
+    try broker.forUser { user in
+      try broker.limit(user: #require(URLComponents(string: user.url)?.user), "max-connections", to: 3)
+      try broker.raise(.memory)
+      defer { try? broker.clear(.memory) }
+      try Program.workq("purge", queue, "--delete", "--if-empty", "--force").at(user).succeed()
+    }
+    try #expect(!exists(queue, at: broker))
+  }
 }
