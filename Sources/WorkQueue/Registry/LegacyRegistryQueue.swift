@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// An empty queue by which workers of earlier versions have recorded a work queue, in place of the `QueueRegistry`.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 /// Finds the tasks that workers have, so that a shell can complete their ids.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Prints what happens to the connection and the queues of `workq publish`.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Prints the result of each task on stdout, if an option asks for that or a single task is published at a terminal.

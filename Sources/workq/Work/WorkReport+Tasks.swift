@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Formats the lines about the start and the result of a task, such as "[17] resize cat.jpg: done in 0.8 s".

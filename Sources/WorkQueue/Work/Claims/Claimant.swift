@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Tells the other workers which orphaned tasks are here, and settles them through a keeper.
