@@ -26,7 +26,7 @@ set lmargin at screen 0.6
 set rmargin at screen 0.97
 set label 1 '{/:Bold workq beside amqp-tools and pika}' at screen 0.02, 1 - 28 / height font ',24'
 set label 2 about at screen 0.02, 40 / height font ',16' textcolor rgb '#555555'
-set label 3 machine at screen 0.02, 18 / height font ',16' textcolor rgb '#555555'
+set label 3 machine at screen 0.02, 18 / height font ',16' textcolor rgb '#555555' noenhanced
 set multiplot
 place = height - 64
 do for [group = 0:4] {
