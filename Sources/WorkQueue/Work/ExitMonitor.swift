@@ -78,6 +78,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   /// Whether the worker should subscribe to its queues, which it should not during the second step of a drain.
   var wantsTasks: Bool { !limits.drains || idlePeriod.wantsTasks }
 
+  /// Lets the timeout for unconfirmed publishes begin anew.
+  func resetPublishTimeout() { onlyPublishingSince = nil }
+
   /// Checks the limits, and sends the passive declares of a drain when they are due.
   ///
   /// `retries` are the retries that this worker has scheduled. Until `requeueDeadline`, a task that it has requeued may

@@ -17,7 +17,7 @@ package struct RunLimits: Equatable, Sendable {
   package var isBounded: Bool { maxTaskCount != nil || drains || idleTimeout != nil || maxTime != nil }
 
   /// Whether the run ends when the queues have no tasks, and so needs every queue to be reachable.
-  var stopsWhenIdle: Bool { drains || idleTimeout != nil }
+  package var stopsWhenIdle: Bool { drains || idleTimeout != nil }
 
   /// Returns `prefetch`, reduced so that the worker receives no more tasks than it will start; zero means no limit.
   func limitedPrefetch(_ prefetch: UInt16) -> UInt16 {

@@ -61,7 +61,7 @@ final class Shutdown {
       isFirstSignal = true
       hasSignal = true
       // A wait for confirms starts again, with the shorter timeout.
-      waitDeadlines[.confirms] = nil
+      resetWait(for: .confirms)
       if let gracePeriod { graceDeadline = timer.currentTime() + gracePeriod }
     }
 
@@ -85,6 +85,9 @@ final class Shutdown {
     waitDeadlines[wait] =
       timer.currentTime() + (isUnhurried ? Self.unhurriedConfirmTimeout : Self.waitTimeout)
   }
+
+  /// Lets the timeout of a wait begin anew at the next `beginWait(for:)`.
+  func resetWait(for wait: Wait) { waitDeadlines[wait] = nil }
 
   /// Returns whether a wait has begun and has lasted too long.
   func hasTimedOut(_ wait: Wait) -> Bool { timer.isDueOrSchedule(waitDeadlines[wait] ?? .never) }

@@ -1,7 +1,7 @@
 internal import SystemSupport
 internal import WorkQueue
 
-/// Formats the warnings about lost work, which `--quiet` does not silence.
+/// Formats the warnings about lost or endangered work, which `--quiet` does not silence.
 ///
 /// A kind of loss that could recur with every task is not reported each time, because cron mails every line.
 final class LossReport {
@@ -36,6 +36,10 @@ final class LossReport {
       return
         "queue '\(queue)' has vanished, \(tasks): somebody deleted it, or the broker did while it was unused "
         + "(declare it without --expires and --auto-delete)"
+    case .awaitingBlockedCopy:
+      return
+        "staying until the broker's alarm ends: it blocks the copy of a task that its quorum queue may drop if it is "
+        + "requeued again (free the broker's disk space or memory)"
     case .killedBackgroundProcesses(let task):
       unreportedKillCount += 1
       lastKillTitle = task?.identifyingTitle

@@ -183,7 +183,10 @@ extension Work {
           apply: OptionValue.duration { $0.work.worker.limits.idleTimeout = $1 }),
         .value(
           "max-time", valueName: "duration", summary: "Take no more tasks after this time",
-          details: "The worker finishes running tasks and exits.",
+          details: """
+            The worker finishes running tasks and exits. While the broker is low on memory or disk space, it may \
+            stay to save a task from a delivery limit; see CRON in workq-service(7).
+            """,
           apply: OptionValue.duration { $0.work.worker.limits.maxTime = $1 }),
         .value(
           "max-failures", valueName: "n", summary: "Take no more tasks after this many failed attempts",

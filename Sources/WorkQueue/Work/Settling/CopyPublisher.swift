@@ -105,6 +105,9 @@ final class CopyPublisher {
 
   // MARK: The event loop
 
+  /// Whether the broker reads no publishes, because of a memory or disk alarm.
+  var isBlocked: Bool { outbox.isBlocked }
+
   var nextDeadline: Instant {
     guard isInUse else { return .never }
     guard hasFailed else { return outbox.nextDeadline }

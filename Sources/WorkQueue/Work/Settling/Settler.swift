@@ -23,6 +23,7 @@ final class Settler {
   let planner: Planner
   let loginMonitor: LoginRefusalMonitor
   let publisher: CopyPublisher
+  let limitGuard: DeliveryLimitGuard
   let completions: CompletionOutbox
   /// The retries that this worker has scheduled, and that have not come back to it.
   private(set) var retryCalendar: RetryCalendar = RetryCalendar()
@@ -52,6 +53,8 @@ final class Settler {
     publisher = CopyPublisher(
       environment: environment, tasks: tasks, sourceBroker: sourceBroker, registryWriter: registryWriter,
       loginMonitor: loginMonitor)
+    limitGuard = DeliveryLimitGuard(
+      tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker, publisher: publisher)
     completions = CompletionOutbox(
       OutboxOptions(
         brokers: sourceBroker.publishingTargets,
@@ -255,6 +258,8 @@ final class Settler {
 
   /// Puts a task that was not run back into its queue, by a nack or, where that is risky, by a copy.
   func release(_ task: HeldTask) {
+    // The planner would not repeat a replacement that has timed out.
+    if limitGuard.requiresReplacement(of: task), publisher.isBlocked { task.plan = nil }
     follow(planner.planRelease(of: task, on: sourceBroker.version), for: task)
   }
 
@@ -276,6 +281,9 @@ final class Settler {
     for task in tasks.all(.publishing) {
       if let publish = task.currentPublish, publish.sentAt != .never, task.ackState != .ackedAtStart {
         environment.report(.possibleDuplicate(task))
+        // A task that the shutdown has released would not have run anyway.
+        let wasToRun = task.result == nil && publish.sentAt < (shutdown.startTime ?? .never)
+        if wasToRun { task.queue.counts.abandonedBeforeRunCount += 1 }
       }
       let counter: TaskCounts.Counter =
         switch task.result?.decision {
@@ -364,6 +372,7 @@ final class Settler {
     if givesUp { releaseUnpublished() }
     publishesBeforeRun.removeAll { !$0.isAwaited }
     for publish in publishesBeforeRun where environment.timer.isDueOrSchedule(publish.confirmDeadline) {
+      if limitGuard.requiresReplacement(of: publish.task) { continue }
       let reason = "the broker did not confirm the copy in time"
       handleFailure(CopyPublisher.Failure(branch: .late, reason: reason), of: publish)
     }

@@ -1,0 +1,28 @@
+/// Keeps a worker from requeueing a task near a quorum queue's delivery limit while an alarm blocks the task's copy.
+///
+/// RabbitMQ 4.0 to 4.2 drop a task after 20 requeues of any kind, and only a copy resets that count. Under cron, each worker
+/// would give up on the copy and use up one requeue, so one worker stays until the alarm ends (`BlockedCopyTests`).
+struct DeliveryLimitGuard {
+  let tasks: TaskTable
+  let shutdown: Shutdown
+  let gates: Gates
+  let sourceBroker: SourceBroker
+  let publisher: CopyPublisher
+
+  /// Whether an alarm blocks the publish of a protected task, for which the worker's own limits wait as for a running task.
+  var awaitsBlockedCopy: Bool {
+    tasks.publishingCount > 0 && publisher.isBlocked && tasks.settling(.publishing).contains(where: protects)
+  }
+
+  /// Returns whether a task needs its replacement however late that is, because the task cannot run instead.
+  func requiresReplacement(of task: HeldTask) -> Bool {
+    protects(task) && !gates.gate(of: task.queue).admitsDeliveries
+  }
+
+  private func protects(_ task: HeldTask) -> Bool {
+    guard task.history.isNearDeliveryLimit, task.ackState == .unacked else { return false }
+    guard let version = sourceBroker.version else { return false }
+    let mustExit = shutdown.hasSignal || shutdown.reason?.isFailure == true
+    return version.hasDefaultDeliveryLimit && version.countsEveryRequeue && !mustExit
+  }
+}
