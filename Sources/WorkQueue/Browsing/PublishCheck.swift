@@ -38,7 +38,8 @@ struct PublishCheck {
     let type = try connection.detectType(ofQueue: queue)
     // The type of a quorum queue with a long name cannot be detected.
     guard type == nil || type == "quorum" else { return }
-    let operation = "read quorum queue '\(queue)' without permission to publish copies of its "
+    let missing = error.kind == .accessRefused ? "permission to publish" : "publishing"
+    let operation = "read quorum queue '\(queue)' without \(missing) copies of its "
     throw error.with(operation: operation + "tasks, because its delivery limit counts each reading")
   }
 }

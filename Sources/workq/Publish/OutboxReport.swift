@@ -35,8 +35,8 @@ struct OutboxReport {
     let purge = settings.connection.suggestedCommand("purge", "--delete", name)
     let declare = settings.connection.suggestedCommand("declare", "--type classic --max-priority 10", name)
     console.info(
-      "--priority has an effect only if '\(queue)' is a quorum queue or has priorities (to add them: \(purge) && "
-        + "\(declare); then publish the task again)")
+      "--priority has an effect only if '\(queue)' is a quorum queue of RabbitMQ 4, where urgent tasks need 5 or "
+        + "more, or has priorities (to add them: \(purge) && \(declare); then publish the task again)")
   }
 
   /// Prints an event of the outbox; `call` and `move` use this method, too.

@@ -145,7 +145,11 @@ extension Publish {
         .value(
           "priority", valueName: "n", common: true,
           summary: "Priority from 0 to 255, in a queue with priorities",
-          details: "To give a classic queue priorities, create it with `workq declare --max-priority`.",
+          details: """
+            A quorum queue has priorities from RabbitMQ 4 on. Use 5 or more there, because on 4.3, priorities below 4 \
+            run after tasks without one. To give a classic queue priorities, create it with \
+            `workq declare --max-priority`.
+            """,
           apply: OptionValue.integer(in: 0...UInt8.max) { $0.publish.properties.priority = $1 }),
         .value(
           "ttl", valueName: "duration", common: true,

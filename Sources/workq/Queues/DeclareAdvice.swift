@@ -115,18 +115,20 @@ extension Failure {
       return
     }
     let option = QueueSettings.option(for: property).map { " (\($0))" } ?? ""
-    let hint = Self.typesByProperty[property].map { " (use --type \($0))" } ?? ""
+    let hint = Self.remediesByProperty[property].map { " (\($0))" } ?? ""
     self.init(
       .configuration,
       message: "\(location): \(error.fullDescription): queues of this type do not support "
         + "\(property)\(option), or not this value\(hint)")
   }
 
-  /// The properties that only one type of queue supports, by their names in the broker's refusal.
-  private static var typesByProperty: [String: String] {
+  /// The advice for the properties that only one type of queue supports, by their names in the broker's refusal.
+  private static var remediesByProperty: [String: String] {
     [
-      "x-max-priority": "classic", "auto-delete": "classic", "non-durable": "classic",
-      "x-delivery-limit": "quorum",
+      "x-max-priority":
+        "for a quorum queue of RabbitMQ 4, leave it out, and publish with --priority 5 or more; otherwise, use --type classic",
+      "auto-delete": "use --type classic", "non-durable": "use --type classic",
+      "x-delivery-limit": "use --type quorum",
     ]
   }
 }

@@ -144,14 +144,16 @@ extension Declare {
         },
         .value(
           "max-priority", valueName: "n", common: true, summary: "Deliver tasks by priority, from 0 to <n>",
-          details: "At most 255, but 10 is enough, because each priority costs the broker memory.",
+          details:
+            "For classic queues. At most 255, but 10 is enough, because each priority costs the broker memory.",
           apply: setIntegerArgument("x-max-priority", in: 1...255)),
         .value(
           "delivery-limit", valueName: "n",
           summary: "Drop a task that is requeued more than <n> times",
           details: """
             For quorum queues. To keep such tasks, create the queue with --dead-letter, too. If the limit is 10 or \
-            more, workq's workers keep their tasks from reaching it; see workq-queues(7).
+            more, workq's workers keep their tasks from reaching it, unless they are stopped again and again while \
+            the broker accepts no tasks; see WHEN TASKS ARE LOST in workq-queues(7).
             """,
           apply: setIntegerArgument("x-delivery-limit")),
         .flag(

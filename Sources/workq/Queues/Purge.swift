@@ -116,7 +116,7 @@ struct Purge {
     // RabbitMQ 3.10 to 4.3 respond to a conditional `queue.delete` of a quorum queue with NOT_IMPLEMENTED
     // (`rabbit_quorum_queue:delete`). `PurgeTests` covers this case and the next.
     if type == "quorum" {
-      throw Self.unsupportedConditionFailure(
+      throw unsupportedConditionFailure(
         queue: name, reason: "RabbitMQ has no conditions for quorum queues", at: location)
     }
     // RabbitMQ 3.10 to 4.3 ignore the conditions for a stream, and delete it even if it is not empty
@@ -162,12 +162,15 @@ struct Purge {
     throw Failure(.temporaryFailure, message: "\(connection.address.location): \(message)")
   }
 
-  private static func unsupportedConditionFailure(
+  private func unsupportedConditionFailure(
     queue name: String, reason: String, at location: String
   ) -> Failure {
-    Failure(
+    let status = settings.connection.suggestedCommand("status", Quoted.queueArgument(name), "--summary")
+    return Failure(
       .usage,
-      message: "\(location): '\(name)' was not deleted: \(reason) (leave out --if-empty and --if-unused)")
+      message:
+        "\(location): '\(name)' was not deleted: \(reason) (stop its publishers and workers, and check that "
+        + "no task is left: \(status); only then leave out --if-empty and --if-unused)")
   }
 
   // MARK: Removing
@@ -355,7 +358,7 @@ struct Purge {
       case .preconditionFailed:
         throw Failure(.temporaryFailure, message: "\(location): '\(name)' was not deleted: \(error.detail)")
       case .unsupported where purgeSettings.isConditional:
-        throw Self.unsupportedConditionFailure(
+        throw unsupportedConditionFailure(
           queue: name, reason: "RabbitMQ has no conditions for its type: \(error.detail)", at: location)
       default:
         throw error

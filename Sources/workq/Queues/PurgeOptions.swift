@@ -26,7 +26,7 @@ extension Purge {
         $ workq purge --all mail            also its retries and parked tasks
         $ workq purge mail --all --id 7c1e55a0     one task, wherever it waits
         $ workq purge mail --all --grep bob@example.org --dry-run
-        $ workq purge --delete --if-unused --if-empty old
+        $ workq purge --delete --if-unused --if-empty old   needs a classic queue
         $ workq purge --delete --all --force old   with its retries and parked tasks
         """,
       description: """

@@ -202,6 +202,7 @@ import Testing
       let isRefused = try type == "quorum" && broker.version < RabbitMQVersion(4, 3)
       #expect(look.status == (isRefused ? 75 : 0), "\(look.error)")
       #expect(look.error.contains("the broker blocks publishers") == isRefused, "\(look.error)")
+      #expect(!look.error.contains("permission"), "\(look.error)")
     }
   }
 

@@ -30,14 +30,15 @@ import Testing
   }
 
   @Test(arguments: [
-    (["--max-priority", "5"], "quorum", "classic"), (["--delivery-limit", "15"], "classic", "quorum"),
+    (["--max-priority", "5"], "quorum", "classic", "--priority 5 or more; otherwise, "),
+    (["--delivery-limit", "15"], "classic", "quorum", "("),
   ])
   func `an option that the default type lacks names the type that has it`(
-    options: [String], defaultType: String, type: String
+    options: [String], defaultType: String, type: String, textBefore: String
   ) throws {
     let result = try declare(options, defaultType: defaultType)
     #expect(result.status == 78)
-    #expect(result.error.hasSuffix("(use --type \(type))\n"), "\(result.error)")
+    #expect(result.error.hasSuffix("\(textBefore)use --type \(type))\n"), "\(result.error)")
     try expect(declare(options + ["--type", type], defaultType: defaultType).status, equals: 0)
   }
 }

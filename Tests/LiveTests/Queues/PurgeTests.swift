@@ -105,6 +105,10 @@ import Testing
     .everyVersion,
     arguments: [
       ("quorum", "--if-unused", 64, "RabbitMQ has no conditions for quorum queues"),
+      (
+        "quorum", "--if-empty", 64,
+        "stop its publishers and workers, and check that no task is left: workq status"
+      ),
       ("stream", "--if-empty", 78, "cannot tell whether a stream is empty"),
     ])
   func `purge --delete refuses a condition that the queue's type does not support`(
