@@ -36,10 +36,14 @@ import Testing
     "\(move); workq purge invoices --delete --force; workq declare invoices --type quorum",
   ]
 
+  private static func recipe() throws -> Example.Step {
+    let steps: [Example.Step] = Example.inMarkdown.flatMap(\.steps)
+    return try #require(steps.first { $0.command.hasPrefix("cat >to-quorum") })
+  }
+
   @Test(.slow, .everyVersion, arguments: earlierRuns)
   func `the recipe keeps all tasks and attempts, also when it is run again`(earlierRun: String) throws {
-    let steps: [Example.Step] = Example.inMarkdown.flatMap(\.steps)
-    let recipe = try #require(steps.first { $0.command.hasPrefix("cat >to-quorum") })
+    let recipe = try Self.recipe()
     let inspection = Example.Step(command: Self.inspection)
     let example = Example(
       place: "docs/recipes.md", preparation: "\(Self.preparation)\n\(earlierRun)",
@@ -49,6 +53,32 @@ import Testing
     try #require(result.status == 0, "\(result.error)\(outputs.flatMap(\.stderr).joined(separator: "\n"))")
     #expect(outputs[1].stdout == Self.tasks)
     #expect(outputs[3].stdout == Self.tasks)
+    try host.giveBack()
+  }
+
+  @Test func `the script creates no queue for a misspelt name`() throws {
+    let misspelt = try Self.recipe().command + " || echo $?"
+    let host = try VirtualHost.take()
+    let (_, outputs) = try Example(place: "", preparation: "", steps: [.init(command: misspelt)]).run(
+      at: host.url)
+    #expect(outputs[0].stdout == ["78"])
+    try expect(Broker.shared.queueTypes(in: host.name), equals: [:])
+    try host.giveBack()
+  }
+
+  @Test(.slow) func `the commands for another property of a quorum queue keep all tasks`() throws {
+    let commands = try #require(Example.shown(marked: "change a quorum queue").first).lines
+    let inspection = Self.inspection.replacing("--type quorum", with: "--type quorum --dead-letter")
+    let steps: [Example.Step] = try [
+      Self.recipe(), .init(command: commands.joined(separator: "\n")),
+      .init(command: inspection),
+    ]
+    let host = try VirtualHost.take()
+    let (result, outputs) = try Example(place: "", preparation: Self.preparation, steps: steps).run(
+      at: host.url)
+    try #require(result.status == 0, "\(outputs)")
+    #expect(outputs[1].stdout.last == "workq: the type of 'invoices' is quorum")
+    #expect(outputs[2].stdout == Self.tasks)
     try host.giveBack()
   }
 }

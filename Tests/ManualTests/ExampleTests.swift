@@ -6,7 +6,26 @@ import Testing
 @Suite(.live) struct ExampleTests {
   @Test(.slow, arguments: Example.all)
   func `an example succeeds and prints the output that it shows`(example: Example) throws {
-    let host = try VirtualHost.take()
+    try check(example, in: VirtualHost.take())
+  }
+
+  /// Quorum queues differ most from classic ones on RabbitMQ 4.0 to 4.2, where every requeue counts towards a default limit.
+  @Test(
+    .slow, .everyVersion,
+    .enabled(if: try Broker.shared.version == RabbitMQVersion(4, 0), "RabbitMQ 4.0 runs it"),
+    arguments: Example.all + [typeOfNewQueue])
+  func `an example does the same on quorum queues`(example: Example) throws {
+    try check(example, in: VirtualHost.take(hasQuorumDefault: true))
+  }
+
+  /// Shows that the other examples get quorum queues.
+  private static let typeOfNewQueue = Example(
+    place: "the type of a new queue", preparation: "workq publish a",
+    steps: [
+      Example.Step(command: "workq declare -v --check 2>&1 | grep -o 'is quorum'", shown: ["is quorum"])
+    ])
+
+  private func check(_ example: Example, in host: VirtualHost) throws {
     let (result, outputs) = try example.run(at: host.url)
     // The virtual host of a failed example is not reused, because the example's programs may still be running.
     if result.status == 0 { try host.giveBack() }

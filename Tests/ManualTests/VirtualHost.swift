@@ -9,19 +9,25 @@ struct VirtualHost: Sendable {
   /// The empty virtual hosts that no example is using; guarded by `lock`.
   nonisolated(unsafe) private static var free: [VirtualHost] = []
 
-  private let name: String
+  let name: String
+  private let hasQuorumDefault: Bool
   var url: String { "\(Broker.shared.url.prefix { $0 != "%" })\(name)" }
 
-  static func take() throws -> VirtualHost {
-    if let host = lock.withLock({ free.popLast() }) { return host }
+  /// With `hasQuorumDefault`, a queue that is declared without a type is a quorum queue.
+  static func take(hasQuorumDefault: Bool = false) throws -> VirtualHost {
+    let freeHost = lock.withLock {
+      free.lastIndex { $0.hasQuorumDefault == hasQuorumDefault }.map { free.remove(at: $0) }
+    }
+    if let freeHost { return freeHost }
     let name = "example-\(UUID().uuidString.prefix(8))"
+    let metadata = hasQuorumDefault ? #"#{default_queue_type => <<"quorum">>}"# : "#{}"
     try Broker.shared.evaluate(
       """
-      ok = rabbit_vhost:add(<<"\(name)">>, <<"tests">>),
+      ok = rabbit_vhost:add(<<"\(name)">>, \(metadata), <<"tests">>),
       ok = rabbit_auth_backend_internal:set_permissions(
         <<"guest">>, <<"\(name)">>, <<".*">>, <<".*">>, <<".*">>, <<"tests">>)
       """)
-    return VirtualHost(name: name)
+    return VirtualHost(name: name, hasQuorumDefault: hasQuorumDefault)
   }
 
   /// Deletes all queues and makes the virtual host available to the next example.
