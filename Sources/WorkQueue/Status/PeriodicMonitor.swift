@@ -2,30 +2,30 @@ package import AMQP
 internal import Glibc
 internal import SystemSupport
 
-/// Takes a reading from the broker at a fixed interval until a signal stops it, as `status --watch` does.
+/// Takes a snapshot from the broker at a fixed interval until a signal stops it, as `status --watch` does.
 ///
 /// The monitor reconnects with back-off, so that it keeps running through incidents that break connections.
-package struct PeriodicMonitor<Reading>: ~Copyable {
+package struct PeriodicMonitor<Snapshot>: ~Copyable {
   /// The longest delay before a reconnect, which is short because a user is waiting at the terminal.
   private static var maxReconnectDelay: Duration { .seconds(5) }
 
-  /// The time from one reading to the next.
+  /// The time from one snapshot to the next.
   private let interval: Duration
-  private let read: (inout Connection) throws(AMQPError) -> Reading
-  private let report: (MonitorEvent<Reading>) -> Void
+  private let read: (inout Connection) throws(AMQPError) -> Snapshot
+  private let report: (MonitorEvent<Snapshot>) -> Void
   private var connector: ReconnectingConnection
-  private var hasReadings: Bool = false
+  private var hasSnapshots: Bool = false
   private let startTime: Instant = .now
-  /// When to take the next reading or, without a connection, when to connect.
-  private var nextReadingTime: Instant = .now
+  /// When to take the next snapshot or, without a connection, when to connect.
+  private var nextSnapshotTime: Instant = .now
 
-  /// Creates a monitor that calls `read` for each reading, and `report` for each event.
+  /// Creates a monitor that calls `read` for each snapshot, and `report` for each event.
   ///
   /// `read` may replace the connection with a new connection.
   package init(
     every interval: Duration, on brokers: BrokerList, options: Connection.Options,
-    read: @escaping (inout Connection) throws(AMQPError) -> Reading,
-    report: @escaping (MonitorEvent<Reading>) -> Void
+    read: @escaping (inout Connection) throws(AMQPError) -> Snapshot,
+    report: @escaping (MonitorEvent<Snapshot>) -> Void
   ) {
     self.interval = interval
     self.read = read
@@ -46,14 +46,14 @@ package struct PeriodicMonitor<Reading>: ~Copyable {
       stopSignals: [SIGINT, SIGTERM, SIGHUP], otherSignals: [SIGTSTP, SIGWINCH], interruptRequestsAfter: 1)
   }
 
-  /// Takes readings until a stop signal arrives.
+  /// Takes snapshots until a stop signal arrives.
   ///
-  /// - Throws: The error of the first reading, unless that error is transient.
+  /// - Throws: The error of the first snapshot, unless that error is transient.
   package mutating func run(signals: borrowing Signals) throws(AMQPError) {
     report(.started)
     while true {
       try runTurn()
-      connector.wait(for: [signals.descriptor], until: nextReadingTime)
+      connector.wait(for: [signals.descriptor], until: nextSnapshotTime)
       for signal in signals.readSignals() {
         switch signal {
         case SIGWINCH: report(.resized)
@@ -71,18 +71,18 @@ package struct PeriodicMonitor<Reading>: ~Copyable {
 
   private mutating func runTurn() throws(AMQPError) {
     do throws(AMQPError) {
-      if nextReadingTime.hasPassed { try connector.connect() }
+      if nextSnapshotTime.hasPassed { try connector.connect() }
       while try connector.nextEvent() != nil {}
-      if nextReadingTime.hasPassed, connector.isOpen { try readAndReport() }
+      if nextSnapshotTime.hasPassed, connector.isOpen { try readAndReport() }
     } catch  where error.kind == .interrupted {
       // `run(signals:)` handles the signal that has caused the interruption.
       return
     } catch {
-      // After the first reading, every error is reported and retried, even a missing permission.
-      guard error.isTransient || hasReadings else { throw error }
+      // After the first snapshot, every error is reported and retried, even a missing permission.
+      guard error.isTransient || hasSnapshots else { throw error }
       let backoffDelay = connector.handleDisconnect(error) ?? .zero
       let delay = min(backoffDelay, Self.maxReconnectDelay)
-      nextReadingTime = .after(delay)
+      nextSnapshotTime = .after(delay)
       report(.connectionLost(error, retryDelay: delay))
     }
   }
@@ -90,23 +90,23 @@ package struct PeriodicMonitor<Reading>: ~Copyable {
   private mutating func readAndReport() throws(AMQPError) {
     guard var connection = connector.connection else { return }
     let brokerAddress = connection.address
-    let reading = try read(&connection)
+    let snapshot = try read(&connection)
     connector.connection = connection
-    hasReadings = true
+    hasSnapshots = true
     connector.recordSuccess()
-    nextReadingTime = nextReadingTime + interval
-    // After a stall the monitor does not catch up, because rates are computed from readings a whole interval apart.
-    if nextReadingTime.hasPassed { nextReadingTime = .after(interval) }
-    report(.reading(reading, time: Instant.now - startTime, brokerAddress))
+    nextSnapshotTime = nextSnapshotTime + interval
+    // After a stall the monitor does not catch up, because rates are computed from snapshots a whole interval apart.
+    if nextSnapshotTime.hasPassed { nextSnapshotTime = .after(interval) }
+    report(.snapshot(snapshot, time: Instant.now - startTime, brokerAddress))
   }
 }
 
 /// What a `PeriodicMonitor` reports.
-package enum MonitorEvent<Reading> {
+package enum MonitorEvent<Snapshot> {
   /// The monitor has started, or continues after the process was suspended.
   case started
-  /// A reading, with the time since the monitor was created and the address of the broker.
-  case reading(Reading, time: Duration, Address)
+  /// A snapshot, with the time since the monitor was created and the address of the broker.
+  case snapshot(Snapshot, time: Duration, Address)
   /// The connection was lost or a reconnect has failed, and the next attempt follows after `retryDelay`.
   case connectionLost(AMQPError, retryDelay: Duration)
   /// The terminal was resized.

@@ -14,7 +14,7 @@ package struct QueueStatusReader {
   private let reportsAccessErrors: Bool
   private let verifiesEmptyQueues: Bool
   private var nextDiscoveryTime: Instant = .past
-  /// For each family, the work queue and the other members that existed at the last reading.
+  /// For each family, the work queue and the other members that existed at the last snapshot.
   private var knownMembers: [[QueueFamily.Member]] = []
 
   /// Creates a reader for some families.
@@ -29,31 +29,31 @@ package struct QueueStatusReader {
     self.verifiesEmptyQueues = verifiesEmptyQueues
   }
 
-  /// Returns the readings of `readFamilies(on:)` as one list, in which each queue occurs only once.
-  package mutating func readQueues(on connection: inout Connection) throws(AMQPError) -> [QueueReading] {
-    Self.distinctReadings(in: try readMembers(on: &connection).joined())
+  /// Returns the snapshots of `readFamilies(on:)` as one list, in which each queue occurs only once.
+  package mutating func readQueues(on connection: inout Connection) throws(AMQPError) -> [QueueSnapshot] {
+    Self.distinctSnapshots(in: try readMembers(on: &connection).joined())
   }
 
-  /// Returns the readings of some families without repetitions, because families can share a failed queue.
-  package static func distinctReadings(in allReadings: some Sequence<QueueReading>) -> [QueueReading] {
+  /// Returns the snapshots of some families without repetitions, because families can share a failed queue.
+  package static func distinctSnapshots(in allSnapshots: some Sequence<QueueSnapshot>) -> [QueueSnapshot] {
     var seenNames: Set<String> = []
-    var readings: [QueueReading] = []
-    for reading in allReadings {
-      let isNew = seenNames.insert(reading.member.name).inserted
-      if isNew { readings.append(reading) }
+    var snapshots: [QueueSnapshot] = []
+    for snapshot in allSnapshots {
+      let isNew = seenNames.insert(snapshot.member.name).inserted
+      if isNew { snapshots.append(snapshot) }
     }
-    return readings
+    return snapshots
   }
 
-  /// Returns a reading for each family, which must include its work queue.
+  /// Returns a snapshot for each family, which must include its work queue.
   ///
   /// `connection` is replaced with a new connection if a queue is unavailable, because the broker may have closed it.
-  package mutating func readFamilies(on connection: inout Connection) throws(AMQPError) -> [FamilyReading] {
-    try readMembers(on: &connection).map { FamilyReading(work: $0[0], related: Array($0.dropFirst())) }
+  package mutating func readFamilies(on connection: inout Connection) throws(AMQPError) -> [FamilySnapshot] {
+    try readMembers(on: &connection).map { FamilySnapshot(work: $0[0], related: Array($0.dropFirst())) }
   }
 
-  /// Returns, for each family, the reading of the work queue even if it is missing, and then the existing other queues.
-  private mutating func readMembers(on connection: inout Connection) throws(AMQPError) -> [[QueueReading]] {
+  /// Returns, for each family, the snapshot of the work queue even if it is missing, and then the existing other queues.
+  private mutating func readMembers(on connection: inout Connection) throws(AMQPError) -> [[QueueSnapshot]] {
     let isDiscoveryDue = nextDiscoveryTime.hasPassed
     if isDiscoveryDue {
       knownMembers = families.map(\.members)
@@ -63,17 +63,17 @@ package struct QueueStatusReader {
     try declarePassive(knownMembers.joined().map(\.name), into: &responses, on: &connection)
     if isDiscoveryDue { try discoverRetryQueues(into: &responses, on: &connection) }
 
-    var readingsByFamily: [[QueueReading]] = []
+    var snapshotsByFamily: [[QueueSnapshot]] = []
     for members in knownMembers {
-      var readings: [QueueReading] = []
+      var snapshots: [QueueSnapshot] = []
       for member in Set(members).sorted() {
-        let reading = try read(member, response: responses[member.name], on: &connection)
-        if !reading.isMissing || member.role == .work { readings.append(reading) }
+        let snapshot = try read(member, response: responses[member.name], on: &connection)
+        if !snapshot.isMissing || member.role == .work { snapshots.append(snapshot) }
       }
-      readingsByFamily.append(readings)
+      snapshotsByFamily.append(snapshots)
     }
-    knownMembers = readingsByFamily.map { $0.map(\.member) }
-    return readingsByFamily
+    knownMembers = snapshotsByFamily.map { $0.map(\.member) }
+    return snapshotsByFamily
   }
 
   /// Declares the retry queues of each family in the order of their delays, up to the first delay that has no queue.
@@ -121,22 +121,22 @@ package struct QueueStatusReader {
 
   private func read(
     _ member: QueueFamily.Member, response: QueueResponse?, on connection: inout Connection
-  ) throws(AMQPError) -> QueueReading {
+  ) throws(AMQPError) -> QueueSnapshot {
     if !verifiesEmptyQueues, case .success(let status) = response {
-      return QueueReading(member: member, status: status)
+      return QueueSnapshot(member: member, status: status)
     }
     do throws(AMQPError) {
       let status = try Connection.verifiedStatus(ofQueue: member.name, response: response, on: &connection)
-      return QueueReading(member: member, status: status)
+      return QueueSnapshot(member: member, status: status)
     } catch {
       switch error.kind {
       case .accessRefused where member.role != .work && !isKnown(member):
-        var reading = QueueReading(member: member, status: nil, error: reportsAccessErrors ? error : nil)
-        reading.isRefusedGuess = true
-        return reading
+        var snapshot = QueueSnapshot(member: member, status: nil, error: reportsAccessErrors ? error : nil)
+        snapshot.isRefusedGuess = true
+        return snapshot
       case .unavailable, .locked, .accessRefused:
-        // The error concerns only this queue, and the readings of the other queues are still of interest.
-        return QueueReading(member: member, status: nil, error: error)
+        // The error concerns only this queue, and the snapshots of the other queues are still of interest.
+        return QueueSnapshot(member: member, status: nil, error: error)
       default: throw error
       }
     }

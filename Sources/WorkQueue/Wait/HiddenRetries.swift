@@ -24,8 +24,8 @@ package struct HiddenRetries {
   mutating func record(_ workloads: [Workload], at time: Instant) {
     guard workloads.allSatisfy({ $0.countError == nil }) else { return recordOutage() }
     var newCounts: [QueueFamily.Member: Int] = [:]
-    for reading in workloads.flatMap(\.readings.related) where reading.member.delay != nil {
-      newCounts[reading.member] = Int(reading.status?.readyCount ?? 0)
+    for snapshot in workloads.flatMap(\.snapshots.related) where snapshot.member.delay != nil {
+      newCounts[snapshot.member] = Int(snapshot.status?.readyCount ?? 0)
     }
     // After an outage that is longer than the delay, new retries may have taken the place of the due ones.
     let haveTasksLeft = scheduledCounts.contains { queue, count in

@@ -189,10 +189,10 @@ package final class LostTaskSearch {
 
   private func findBlindSpot(using counter: WorkloadCounter) throws(AMQPError) -> BlindSpot? {
     if usesExchange { return .exchange }
-    let hasDelayQueues = counter.workloads.flatMap(\.readings.related).contains { $0.member.delay != nil }
+    let hasDelayQueues = counter.workloads.flatMap(\.snapshots.related).contains { $0.member.delay != nil }
     let isOutageRecent = lastOutageEnd != .past && !(lastOutageEnd + HiddenRetries.maxDuration).hasPassed
     if hasDelayQueues, isOutageRecent { return .hiddenRetries }
-    for workload in counter.workloads where !workload.readings.work.isMissing {
+    for workload in counter.workloads where !workload.snapshots.work.isMissing {
       let queue = workload.workQueue
       if queuesWithBrokerRetries.contains(queue) { return .brokerRetries(queue: queue) }
       let workers = workload.workers

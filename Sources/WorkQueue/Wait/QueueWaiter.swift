@@ -137,9 +137,9 @@ package final class QueueWaiter {
     let replyDeadline = try counter.beginCount(replyTimeout: Self.replyTimeout)
     let requestTime = Instant.now
     recordSuccess()
-    let workQueueReadings = counter.workloads.map(\.readings.work)
-    if let error = workQueueReadings.compactMap(\.error).first(where: { !$0.isTransient }) { throw error }
-    let missingQueues = workQueueReadings.filter(\.isMissing).map(\.member.name)
+    let workQueueSnapshots = counter.workloads.map(\.snapshots.work)
+    if let error = workQueueSnapshots.compactMap(\.error).first(where: { !$0.isTransient }) { throw error }
+    let missingQueues = workQueueSnapshots.filter(\.isMissing).map(\.member.name)
     guard missingQueues.isEmpty else { return .missingQueues(missingQueues) }
 
     let haveRepliesArrived = sleep(until: replyDeadline)

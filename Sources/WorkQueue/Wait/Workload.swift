@@ -2,7 +2,7 @@ package import AMQP
 
 /// The tasks of one work queue, as far as the ready counts of its family and the replies of its workers show them.
 package struct Workload: Equatable {
-  package let readings: FamilyReading
+  package let snapshots: FamilySnapshot
   /// The replies of the work queue's workers.
   let workers: [ControlReply]
   /// For each queue of the family, the number of its consumers that have not replied, if there are any.
@@ -11,32 +11,32 @@ package struct Workload: Equatable {
   /// first second, or a command such as `workq retry`.
   let silentConsumerCounts: [String: Int]
 
-  /// Combines the readings of a family with the replies of workers, by the name of the queue that they consume.
+  /// Combines the snapshots of a family with the replies of workers, by the name of the queue that they consume.
   ///
   /// `silentWorkerCounts` has the workers that had tasks and no longer reply, which need not be consumers any more.
   init(
-    readings: FamilyReading, repliesByQueue: [String: [ControlReply]],
+    snapshots: FamilySnapshot, repliesByQueue: [String: [ControlReply]],
     silentWorkerCounts: [String: Int] = [:]
   ) {
-    self.readings = readings
-    workers = repliesByQueue[readings.workQueue] ?? []
+    self.snapshots = snapshots
+    workers = repliesByQueue[snapshots.workQueue] ?? []
     var silentCounts: [String: Int] = [:]
-    for reading in readings.all {
-      let name = reading.member.name
+    for snapshot in snapshots.all {
+      let name = snapshot.member.name
       // On a classic queue, a cancelled consumer hides a silent one, but only while its tasks keep the workload busy.
       let replyingCount = repliesByQueue[name]?.consumerCount ?? 0
       let silentCount = max(
-        Int(reading.status?.consumerCount ?? 0) - replyingCount, silentWorkerCounts[name] ?? 0)
+        Int(snapshot.status?.consumerCount ?? 0) - replyingCount, silentWorkerCounts[name] ?? 0)
       if silentCount > 0 { silentCounts[name] = silentCount }
     }
     silentConsumerCounts = silentCounts
   }
 
-  package var workQueue: String { readings.workQueue }
+  package var workQueue: String { snapshots.workQueue }
 
   /// The work queue with the related queues that were read.
   var family: QueueFamily {
-    QueueFamily(workQueue: workQueue, relatedNames: readings.related.map(\.member.name))
+    QueueFamily(workQueue: workQueue, relatedNames: snapshots.related.map(\.member.name))
   }
 
   // MARK: Counts
@@ -51,7 +51,7 @@ package struct Workload: Equatable {
   package var remainingCount: Int { waitingCount + runningCount + scheduledCount }
   package var hasTasks: Bool { remainingCount > 0 }
   /// Why one of the queues cannot be counted at present, if that is so.
-  package var countError: AMQPError? { readings.all.lazy.compactMap(\.error).first }
+  package var countError: AMQPError? { snapshots.all.lazy.compactMap(\.error).first }
 
   /// Whether a worker uses `--retry-by broker`, whose retries are in no count.
   var hasBrokerRetries: Bool { workers.contains { $0.retriesByBroker == true } }
@@ -70,7 +70,7 @@ package struct Workload: Equatable {
   }
 
   private func readyCount(of role: QueueFamily.Role) -> Int {
-    readings.all.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
+    snapshots.all.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
   }
 
   // MARK: Stalls

@@ -15,9 +15,9 @@ final class WorkloadCounter {
   private let resolveFamilies: FamilyResolver
   private var connection: Connection
   private(set) var survey: WorkerSurvey
-  /// The work queues, each with its related queues that existed at the last reading.
+  /// The work queues, each with its related queues that existed at the last snapshot.
   private var knownFamilies: [QueueFamily]
-  private var readingsByFamily: [FamilyReading] = []
+  private var snapshotsByFamily: [FamilySnapshot] = []
   private var repliesByQueue: [String: [ControlReply]] = [:]
   private var seenWorkers: SeenWorkers = SeenWorkers()
   /// Why the last search may have missed queues: the registry cannot be read, or a queue in it may not be inspected.
@@ -38,8 +38,8 @@ final class WorkloadCounter {
   /// The result of the last count and of the search after it, with one workload for each work queue.
   var workloads: [Workload] {
     let silentWorkerCounts = seenWorkers.silentCounts
-    return readingsByFamily.map {
-      Workload(readings: $0, repliesByQueue: repliesByQueue, silentWorkerCounts: silentWorkerCounts)
+    return snapshotsByFamily.map {
+      Workload(snapshots: $0, repliesByQueue: repliesByQueue, silentWorkerCounts: silentWorkerCounts)
     }
   }
 
@@ -55,15 +55,15 @@ final class WorkloadCounter {
     // Verifying an empty queue takes a `basic.get`, which is left to the search.
     var reader = QueueStatusReader(
       families: knownFamilies, reportsAccessErrors: true, verifiesEmptyQueues: false)
-    update(readingsByFamily: try reader.readFamilies(on: &connection))
+    update(snapshotsByFamily: try reader.readFamilies(on: &connection))
 
     // A related queue can have workers, too, such as one that sends an alert for each parked task.
-    let consumedReadings = readingsByFamily.flatMap(\.all).filter {
+    let consumedSnapshots = snapshotsByFamily.flatMap(\.all).filter {
       $0.member.role == .work || ($0.status?.consumerCount ?? 0) > 0
     }
     return try survey.ask(
-      workersOf: Set(consumedReadings.map(\.member.name)).sorted(),
-      consumerCount: consumedReadings.reduce(0) { $0 + Int($1.status?.consumerCount ?? 0) },
+      workersOf: Set(consumedSnapshots.map(\.member.name)).sorted(),
+      consumerCount: consumedSnapshots.reduce(0) { $0 + Int($1.status?.consumerCount ?? 0) },
       usualTimeout: replyTimeout)
   }
 
@@ -88,8 +88,8 @@ final class WorkloadCounter {
     }
   }
 
-  private func update(readingsByFamily: [FamilyReading]) {
-    self.readingsByFamily = readingsByFamily
+  private func update(snapshotsByFamily: [FamilySnapshot]) {
+    self.snapshotsByFamily = snapshotsByFamily
     knownFamilies = workloads.map(\.family)
   }
 
@@ -101,15 +101,15 @@ final class WorkloadCounter {
     lastRegistry = try readRegistry()
     let registry = lastRegistry ?? RegistryContents()
     var reader = QueueStatusReader(families: familiesToSearch(registry: registry), reportsAccessErrors: true)
-    var permittedReadings = try reader.readFamilies(on: &connection)
+    var permittedSnapshots = try reader.readFamilies(on: &connection)
 
-    func isForbidden(_ reading: QueueReading) -> Bool { reading.error?.kind == .accessRefused }
-    for index in permittedReadings.indices {
-      let forbidden = permittedReadings[index].related.first { isForbidden($0) && !$0.isRefusedGuess }
+    func isForbidden(_ snapshot: QueueSnapshot) -> Bool { snapshot.error?.kind == .accessRefused }
+    for index in permittedSnapshots.indices {
+      let forbidden = permittedSnapshots[index].related.first { isForbidden($0) && !$0.isRefusedGuess }
       searchError = searchError ?? forbidden?.error
-      permittedReadings[index].related.removeAll(where: isForbidden)
+      permittedSnapshots[index].related.removeAll(where: isForbidden)
     }
-    update(readingsByFamily: permittedReadings)
+    update(snapshotsByFamily: permittedSnapshots)
   }
 
   /// Returns the families with the queues that the registry lists, that are known already, or that workers may use.

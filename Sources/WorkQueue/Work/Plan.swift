@@ -12,7 +12,7 @@ enum Plan: Equatable {
   /// Ack, nack or reject the delivery, count the task, and forget it.
   case settle(Delivery.Disposition, as: TaskCounts.Counter)
   /// Keep the task unacked until the worker stops or the broker would take it away, and then requeue it.
-  case hold
+  case leaveUnacked
   /// Publish a message, and continue with `then` when the broker has confirmed it.
   ///
   /// `refused` follows if the broker will never accept the message, and `late` if the publish has timed out or failed

@@ -14,7 +14,7 @@ enum TaskState: CaseIterable {
   case running
   /// A copy of the task, or its output, waits for a publisher confirm before the task's plan continues.
   case publishing
-  /// The task has failed, and the broker will never accept its copy, so the original stays unacked (`Plan.hold`).
+  /// The task has failed, and the broker will never accept its copy, so the original stays unacked (`Plan.leaveUnacked`).
   case unpublishable
   /// The task has ended for good, and its ack waits for the confirm of its completion for `publish --wait`.
   case reporting

@@ -188,7 +188,7 @@ final class TaskTable {
   private func suspendPlan(ofOrphan task: HeldTask) {
     switch task.state {
     case .unpublishable:
-      awaitRedelivery(of: task, plan: .hold)
+      awaitRedelivery(of: task, plan: .leaveUnacked)
     case .publishing:
       guard let publish = task.currentPublish, let plan = task.plan else { return }
       // The shared output of a batch is cancelled together with the task that publishes it.

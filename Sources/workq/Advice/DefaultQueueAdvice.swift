@@ -27,15 +27,15 @@ struct DefaultQueueAdvice {
     }
 
     /// Returns whether a queue has what the subcommand looks for.
-    fileprivate func findsSubject(in reading: QueueReading) -> Bool {
-      guard let status = reading.status else { return false }
-      let role = reading.member.role
+    fileprivate func findsSubject(in snapshot: QueueSnapshot) -> Bool {
+      guard let status = snapshot.status else { return false }
+      let role = snapshot.member.role
       return switch self {
-      case .status: reading.mayHoldTasks
+      case .status: snapshot.mayHoldTasks
       case .peek, .purge, .work: role == .work && status.readyCount > 0
       case .failed, .retry: (role == .failed || role == .retry) && status.readyCount > 0
       case .ps, .pause: role == .work && status.consumerCount > 0
-      case .wait: role != .failed && reading.mayHoldTasks
+      case .wait: role != .failed && snapshot.mayHoldTasks
       }
     }
   }
@@ -154,8 +154,8 @@ struct DefaultQueueAdvice {
     among families: [QueueFamily], on connection: inout Connection
   ) throws(AMQPError) -> [String] {
     var statusReader = QueueStatusReader(families: families, verifiesEmptyQueues: false)
-    let readingsByFamily = try statusReader.readFamilies(on: &connection)
-    return readingsByFamily.filter { $0.all.contains(where: reader.findsSubject) }.map(\.workQueue)
+    let snapshotsByFamily = try statusReader.readFamilies(on: &connection)
+    return snapshotsByFamily.filter { $0.all.contains(where: reader.findsSubject) }.map(\.workQueue)
   }
 
   /// Returns the line that names the other queues, and the command for them.

@@ -20,13 +20,13 @@ struct DelayedTaskAdvice {
   func report(remedy: String, on connection: inout Connection, console: Console) throws(AMQPError) {
     for family in families {
       var reader = QueueStatusReader(families: [family], verifiesEmptyQueues: false)
-      let readings = try reader.readQueues(on: &connection)
-      let count = readings.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
+      let snapshots = try reader.readQueues(on: &connection)
+      let count = snapshots.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
       if count > 0 {
         let tasks =
           count == 1 ? "1 delayed task remains" : "\(NumberFormat.grouped(count)) delayed tasks remain"
         console.warning("\(tasks) for '\(family.workQueue)' (\(remedy))")
-      } else if readings.contains(where: { $0.error != nil }) {
+      } else if snapshots.contains(where: { $0.error != nil }) {
         console.warning("delayed tasks may remain for '\(family.workQueue)' (\(remedy))")
       }
     }

@@ -17,13 +17,13 @@ enum OptionalValueAdvice {
       !settings.publish.input.isSpecified
     else { return nil }
     let number = detached.text
-    let reading = "\(number) after --wait is a time limit in seconds"
+    let meaning = "\(number) after --wait is a time limit in seconds"
     let remedy = "to publish it, write --wait -- \(number); for a limit, write --wait=\(number)"
     guard settings.operands.isEmpty else {
-      return detached.isFollowedByWord ? "\(reading), not part of the task (\(remedy))" : nil
+      return detached.isFollowedByWord ? "\(meaning), not part of the task (\(remedy))" : nil
     }
-    guard hasInput else { throw Failure(.usage, message: "no task given: \(reading) (\(remedy))") }
-    return "\(reading), and the task is read from stdin (\(remedy))"
+    guard hasInput else { throw Failure(.usage, message: "no task given: \(meaning) (\(remedy))") }
+    return "\(meaning), and the task is read from stdin (\(remedy))"
   }
 
   /// Adds a message to the settings if the word after `--spool` looks like the spool's directory.

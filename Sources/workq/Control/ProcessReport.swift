@@ -38,13 +38,13 @@ struct ProcessReport: WatchReport {
 
   /// Whether the report covers all queues, in which case the table has a QUEUE column.
   let showsQueues: Bool
-  /// The last reading of `--watch`.
+  /// The last snapshot of `--watch`.
   var workersByQueue: [QueueWorkers] = []
-  /// The first line of the screen, which is empty before the first reading.
+  /// The first line of the screen, which is empty before the first snapshot.
   var title: String = ""
   var connectionWarning: String?
 
-  /// Prints one reading as a table with a summary, or as JSON.
+  /// Prints one snapshot as a table with a summary, or as JSON.
   func report(_ workersByQueue: [QueueWorkers], to console: Console) {
     if console.isJSON {
       for object in workersByQueue.flatMap(Self.jsonObjects) { console.print(object) }
@@ -64,7 +64,7 @@ struct ProcessReport: WatchReport {
     title = "\(subject) at \(address.location)  \(WallClock.localTimeOfDay)"
   }
 
-  func printReading(to console: Console) { report(workersByQueue, to: console) }
+  func printSnapshot(to console: Console) { report(workersByQueue, to: console) }
 
   func lines(columns: Int, rows: Int) -> [ScreenLine] {
     guard !title.isEmpty else { return [] }

@@ -24,8 +24,8 @@ struct FilteredPurge {
 
   /// Purges some families, which `readAgain` reads once more after the question, because tasks may have failed meanwhile.
   mutating func run(
-    _ families: [FamilyReading], on connection: inout Connection,
-    readAgain: (inout Connection) throws -> [FamilyReading]
+    _ families: [FamilySnapshot], on connection: inout Connection,
+    readAgain: (inout Connection) throws -> [FamilySnapshot]
   ) throws {
     if settings.queueFamily.namesDelays, !settings.purge.includesRelatedQueues {
       console.alwaysWarn("--delay has no effect without --all, so delayed tasks are not searched")
@@ -44,11 +44,11 @@ struct FilteredPurge {
     try reportUnmatchedFilter(outcome)
   }
 
-  private mutating func chooseQueues(among families: [FamilyReading]) throws(AMQPError) {
+  private mutating func chooseQueues(among families: [FamilySnapshot]) throws(AMQPError) {
     search.chooseQueues(
-      among: settings.purge.includesRelatedQueues ? families : families.map { FamilyReading(work: $0.work) })
+      among: settings.purge.includesRelatedQueues ? families : families.map { FamilySnapshot(work: $0.work) })
     // Nothing is removed, because the queue that cannot be searched may have the task that an abbreviation means.
-    if let error = search.queues.compactMap(\.reading.error).first { throw error }
+    if let error = search.queues.compactMap(\.snapshot.error).first { throw error }
   }
 
   private var resolvedSources: [QueueBrowser.Options] {

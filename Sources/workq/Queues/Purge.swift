@@ -24,20 +24,20 @@ struct Purge {
       let contents = try settings.readRegistry(on: connection, console: console).contents
       let registry = contents?.entries ?? [:]
       DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
-      let readingsByFamily = try readFamilies(of: names, registry: contents, on: &connection)
+      let snapshotsByFamily = try readFamilies(of: names, registry: contents, on: &connection)
       // All queues are checked first, so that nothing is removed if one name is misspelt.
-      try checkExistence(of: names, readingsByFamily: readingsByFamily, registry: registry)
-      for family in readingsByFamily { try checkDeleteConditions(for: family.work, on: connection) }
+      try checkExistence(of: names, snapshotsByFamily: snapshotsByFamily, registry: registry)
+      for family in snapshotsByFamily { try checkDeleteConditions(for: family.work, on: connection) }
       hasBegun = true
       if hasFilter {
         var purge = FilteredPurge(settings)
-        try purge.run(readingsByFamily, on: &connection) { try readFamiliesAgain(of: names, on: &$0) }
+        try purge.run(snapshotsByFamily, on: &connection) { try readFamiliesAgain(of: names, on: &$0) }
         if contents == nil { warnAboutUnlistedDelays() }
         return
       }
       // Each related queue is handled only once, although several work queues can share a failed queue.
       var handledNames = Set(names)
-      let failure = try settings.forEachContinuingOnFailure(readingsByFamily, on: &connection) {
+      let failure = try settings.forEachContinuingOnFailure(snapshotsByFamily, on: &connection) {
         try confirmAndPurge($0, isListed: registry[$0.workQueue] != nil, handledNames: &handledNames, on: &$1)
       }
       if let failure { throw failure }
@@ -48,7 +48,7 @@ struct Purge {
   // MARK: Choosing the queues
 
   private func readFamilies(of names: [String], registry: RegistryContents?, on connection: inout Connection)
-    throws(AMQPError) -> [FamilyReading]
+    throws(AMQPError) -> [FamilySnapshot]
   {
     let registeredNames = settings.queueFamily.registeredNames(
       in: registry ?? RegistryContents(), includingListedDelays: hasFilter)
@@ -59,7 +59,7 @@ struct Purge {
 
   /// Reads the registry and the families after the question, during which a task may have failed into a new queue.
   private func readFamiliesAgain(of names: [String], on connection: inout Connection) throws(AMQPError)
-    -> [FamilyReading]
+    -> [FamilySnapshot]
   {
     let registry = try settings.readRegistry(on: connection, console: console).contents
     return try readFamilies(of: names, registry: registry, on: &connection)
@@ -89,11 +89,11 @@ struct Purge {
 
   /// Throws if a named queue is missing, unless `--all` has found related queues or a name that it has left behind.
   private func checkExistence(
-    of names: [String], readingsByFamily: [FamilyReading], registry: QueueRegistry.Entries
+    of names: [String], snapshotsByFamily: [FamilySnapshot], registry: QueueRegistry.Entries
   ) throws(AMQPError) {
-    for (name, readings) in zip(names, readingsByFamily) where readings.work.isMissing {
+    for (name, snapshots) in zip(names, snapshotsByFamily) where snapshots.work.isMissing {
       let hasStaleName = purgeSettings.deletesQueue && registry[name] != nil
-      if purgeSettings.includesRelatedQueues, !readings.related.isEmpty || hasStaleName { continue }
+      if purgeSettings.includesRelatedQueues, !snapshots.related.isEmpty || hasStaleName { continue }
       let advice = hasStaleName ? " (to remove its name from the list of queues, add --all)" : ""
       throw AMQPError(
         .notFound, operation: "\(verb) queue '\(name)'", detail: "there is no such queue\(advice)")
@@ -101,7 +101,7 @@ struct Purge {
   }
 
   /// Refuses `--if-empty` and `--if-unused` where the broker does not support them or cannot check them.
-  private func checkDeleteConditions(for queue: QueueReading, on connection: Connection) throws {
+  private func checkDeleteConditions(for queue: QueueSnapshot, on connection: Connection) throws {
     guard purgeSettings.isConditional, !queue.isMissing else { return }
     let name = queue.member.name
     let location = connection.address.location
@@ -177,7 +177,7 @@ struct Purge {
 
   /// Purges or deletes a family if the user agrees, and removes its name from the registry if none of its queues is left.
   private func confirmAndPurge(
-    _ family: FamilyReading, isListed: Bool, handledNames: inout Set<String>, on connection: inout Connection
+    _ family: FamilySnapshot, isListed: Bool, handledNames: inout Set<String>, on connection: inout Connection
   ) throws {
     let name = family.workQueue
     if family.work.isMissing, family.related.isEmpty { return try removeStaleName(name, on: connection) }
@@ -203,7 +203,7 @@ struct Purge {
   }
 
   /// Says which queues remain, asks if that is needed, and returns whether to go on.
-  private func confirm(_ queue: QueueReading, related: [QueueReading], at location: String)
+  private func confirm(_ queue: QueueSnapshot, related: [QueueSnapshot], at location: String)
     throws(AMQPError) -> Bool
   {
     let ownQueues = related.filter { belongsExclusively($0.member, to: queue.member.name) }
@@ -215,7 +215,7 @@ struct Purge {
 
   /// Purges or deletes one work queue, and with `--all` its related queues.
   private func purgeFamily(
-    of queue: QueueReading, related: [QueueReading], on connection: inout Connection
+    of queue: QueueSnapshot, related: [QueueSnapshot], on connection: inout Connection
   ) throws {
     let name = queue.member.name
     let includedQueues = purgeSettings.includesRelatedQueues ? related : []
@@ -283,7 +283,7 @@ struct Purge {
   }
 
   /// Purges or deletes a queue if it exists, and warns if it has consumers; only a work queue has conditions.
-  private func purgeOrDelete(_ queue: QueueReading, on connection: inout Connection) throws {
+  private func purgeOrDelete(_ queue: QueueSnapshot, on connection: inout Connection) throws {
     guard !queue.isMissing else { return }
     guard !isDryRun else { return reportDryRun(queue) }
     guard purgeSettings.deletesQueue else { return try purge(queue, on: &connection) }
@@ -299,7 +299,7 @@ struct Purge {
   ///
   /// The failed queue of `--all` is purged only after its readers, which may be saving it; its tasks cannot start meanwhile.
   private func purge(
-    _ queue: QueueReading, adding earlierCount: UInt32 = 0, on connection: inout Connection
+    _ queue: QueueSnapshot, adding earlierCount: UInt32 = 0, on connection: inout Connection
   ) throws {
     let name = queue.member.name
     let waitsFirst = queue.member.role == .failed
@@ -322,7 +322,7 @@ struct Purge {
     try lock.release(on: connection)
   }
 
-  private func hasGrown(_ queue: QueueReading, on connection: Connection) throws(AMQPError) -> Bool {
+  private func hasGrown(_ queue: QueueSnapshot, on connection: Connection) throws(AMQPError) -> Bool {
     try (connection.status(ofQueue: queue.member.name)?.readyCount ?? 0) > (queue.status?.readyCount ?? 0)
   }
 
@@ -374,7 +374,7 @@ struct Purge {
   ///
   /// Without `--delete`, only queues whose tasks will come back to the work queue are named, so failed queues and empty
   /// queues are not.
-  private func warnAboutRemainingQueues(_ related: [QueueReading]) {
+  private func warnAboutRemainingQueues(_ related: [QueueSnapshot]) {
     let remaining =
       purgeSettings.deletesQueue
       ? related : related.filter { $0.member.role != .failed && $0.status?.readyCount != 0 }
@@ -404,7 +404,7 @@ struct Purge {
     console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
   }
 
-  private func confirmationPrompt(for queue: QueueReading, related: [QueueReading], location: String)
+  private func confirmationPrompt(for queue: QueueSnapshot, related: [QueueSnapshot], location: String)
     -> String
   {
     if queue.isMissing {
@@ -430,14 +430,14 @@ struct Purge {
   }
 
   /// Lists queues with their ready counts, such as "'mail.failed' (3 tasks)".
-  private static func describe(_ queues: [QueueReading]) -> String {
+  private static func describe(_ queues: [QueueSnapshot]) -> String {
     queues.map { queue in
       let tasks = queue.status.map { NumberFormat.taskCount($0.readyCount) }
       return "'\(queue.member.name)' (\(tasks ?? "unavailable"))"
     }.joined(separator: ", ")
   }
 
-  private func reportDryRun(_ queue: QueueReading) {
+  private func reportDryRun(_ queue: QueueSnapshot) {
     let name = queue.member.name
     let count = queue.status.map { "\($0.readyCount)" } ?? "an unknown number of tasks"
     console.print(
@@ -446,7 +446,7 @@ struct Purge {
         "\(name): \(count) would be removed\(purgeSettings.deletesQueue ? ", and the queue deleted" : "")")
   }
 
-  private func report(_ queue: QueueReading, removedCount: UInt32) {
+  private func report(_ queue: QueueSnapshot, removedCount: UInt32) {
     let name = queue.member.name
     let isCountKnown = queue.error == nil
     let text = "\(removedCount) removed\(purgeSettings.deletesQueue ? ", deleted" : "")"

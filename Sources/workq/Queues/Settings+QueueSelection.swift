@@ -2,7 +2,7 @@ internal import AMQP
 internal import WorkQueue
 
 /// What a command has learnt by reading the registry.
-enum RegistryReading: Equatable {
+enum RegistrySnapshot: Equatable {
   case found(RegistryContents)
   /// The registry does not exist, or has no record.
   case missing
@@ -67,11 +67,11 @@ extension Settings {
     -> QueueSelection
   {
     let names = try resolveWorkQueueNames()
-    let reading = try readRegistry(on: connection, console: console)
-    let registry = reading.contents ?? RegistryContents()
+    let snapshot = try readRegistry(on: connection, console: console)
+    let registry = snapshot.contents ?? RegistryContents()
     return QueueSelection(
       families: families(of: names, registry: registry, includingListedDelays: includingListedDelays),
-      contents: reading.contents, lacksRegistry: targetsAllQueues && reading == .missing)
+      contents: snapshot.contents, lacksRegistry: targetsAllQueues && snapshot == .missing)
   }
 
   /// Returns the named work queues, or only the default queue if all queues are selected.
@@ -102,11 +102,11 @@ extension Settings {
   ///
   /// Except with `--all-queues` and `--delay all`, an unreadable registry is no error, because the usual names suffice for
   /// most purposes.
-  func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> RegistryReading {
+  func readRegistry(on connection: Connection, console: Console) throws(AMQPError) -> RegistrySnapshot {
     guard connection.options.usesStreams else { return .unknown }
     do throws(AMQPError) {
       let contents = try QueueRegistry.read(at: connection.address, options: connection.options)
-      return contents.map(RegistryReading.found) ?? .missing
+      return contents.map(RegistrySnapshot.found) ?? .missing
     } catch {
       guard !selectsAllQueues, !queueFamily.includesListedDelays, error.kind != .interrupted else {
         throw error
@@ -144,8 +144,8 @@ extension Settings {
   }
 
   /// Returns whether a queue is left out because the user has neither named it nor the permission to inspect it.
-  func shouldHide(_ reading: QueueReading) -> Bool {
-    targetsAllQueues && reading.error?.kind == .accessRefused
+  func shouldHide(_ snapshot: QueueSnapshot) -> Bool {
+    targetsAllQueues && snapshot.error?.kind == .accessRefused
   }
 
   /// Calls `body` for each item, and continues with the next item after an error that concerns only one queue.

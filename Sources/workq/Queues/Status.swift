@@ -58,17 +58,17 @@ struct Status {
           reader = QueueStatusReader(families: families, reportsAccessErrors: showsSummary)
         }
       }
-      let readingsByFamily = try reader.readFamilies(on: &connection)
-      var readings = visibleReadings(
-        among: QueueStatusReader.distinctReadings(in: readingsByFamily.flatMap(\.all)))
-      guard showsSummary else { return (readings, nil) }
+      let snapshotsByFamily = try reader.readFamilies(on: &connection)
+      var snapshots = visibleSnapshots(
+        among: QueueStatusReader.distinctSnapshots(in: snapshotsByFamily.flatMap(\.all)))
+      guard showsSummary else { return (snapshots, nil) }
       // The summary has a question mark for a forbidden queue, guessed or not, so the screen needs no note.
-      readings.removeAll { $0.member.role != .work && $0.error?.kind == .accessRefused }
+      snapshots.removeAll { $0.member.role != .work && $0.error?.kind == .accessRefused }
       if !summary.isAskingRefused { try refresh(&workerConnection, near: connection) }
       let usableConnection = workerConnection?.blockedReason == nil ? workerConnection : nil
-      let summaries = try summary.summarize(readingsByFamily, of: selection, askingOn: usableConnection)
+      let summaries = try summary.summarize(snapshotsByFamily, of: selection, askingOn: usableConnection)
       if summary.isAskingRefused { workerConnection.take()?.close() }
-      return (readings, summaries)
+      return (snapshots, summaries)
     }
   }
 
@@ -95,27 +95,27 @@ struct Status {
       DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
       var reader = QueueStatusReader(
         families: selection.families, reportsAccessErrors: thresholds.hasThresholds || showsSummary)
-      let readingsByFamily = try reader.readFamilies(on: &connection)
-      let allReadings = QueueStatusReader.distinctReadings(in: readingsByFamily.flatMap(\.all))
-      let readings = visibleReadings(among: allReadings)
+      let snapshotsByFamily = try reader.readFamilies(on: &connection)
+      let allSnapshots = QueueStatusReader.distinctSnapshots(in: snapshotsByFamily.flatMap(\.all))
+      let snapshots = visibleSnapshots(among: allSnapshots)
       if output.isJSON || (!output.isQuiet && !thresholds.hasThresholds) {
         if showsSummary {
           var summary = StatusSummary(settings: settings)
-          let summaries = try summary.summarize(readingsByFamily, of: selection, askingOn: connection)
+          let summaries = try summary.summarize(snapshotsByFamily, of: selection, askingOn: connection)
           StatusSummary.print(summaries, to: console)
         } else {
-          report(readings, to: console)
+          report(snapshots, to: console)
         }
       }
       // Somebody who follows RabbitMQ's tutorial has no registry, and does not miss it.
-      if settings.selectsAllQueues || readings.isEmpty { selection.reportMissingRegistry(to: console) }
+      if settings.selectsAllQueues || snapshots.isEmpty { selection.reportMissingRegistry(to: console) }
       if settings.targetsAllQueues, !settings.hasScriptingOptions {
-        reportStaleNames(among: allReadings, selection: selection, to: console)
+        reportStaleNames(among: allSnapshots, selection: selection, to: console)
       }
       if settings.selectsAllQueues, thresholds.hasThresholds {
-        try checkHiddenQueues(among: allReadings, selection: selection)
+        try checkHiddenQueues(among: allSnapshots, selection: selection)
       }
-      try check(readings, selection: selection, on: &connection)
+      try check(snapshots, selection: selection, on: &connection)
     }
   }
 
@@ -140,30 +140,30 @@ struct Status {
     return selection
   }
 
-  /// Returns the readings that the command shows.
+  /// Returns the snapshots that the command shows.
   ///
   /// If all queues are selected, this leaves out the queues that the user may not inspect, the missing work queues, and
   /// the empty queues whose work queue is missing.
-  private func visibleReadings(among readings: [QueueReading]) -> [QueueReading] {
-    guard settings.targetsAllQueues else { return readings }
-    var visibleReadings: [QueueReading] = []
+  private func visibleSnapshots(among snapshots: [QueueSnapshot]) -> [QueueSnapshot] {
+    guard settings.targetsAllQueues else { return snapshots }
+    var visibleSnapshots: [QueueSnapshot] = []
     var workQueueExists = false
     // Each work queue comes before its related queues.
-    for reading in readings {
-      if reading.member.role == .work { workQueueExists = !reading.isMissing }
-      guard !settings.shouldHide(reading) else { continue }
-      if workQueueExists || reading.mayHoldTasks { visibleReadings.append(reading) }
+    for snapshot in snapshots {
+      if snapshot.member.role == .work { workQueueExists = !snapshot.isMissing }
+      guard !settings.shouldHide(snapshot) else { continue }
+      if workQueueExists || snapshot.mayHoldTasks { visibleSnapshots.append(snapshot) }
     }
-    return visibleReadings
+    return visibleSnapshots
   }
 
   /// Tells a person how to remove the names of work queues that no longer exist, and have left no tasks behind.
   private func reportStaleNames(
-    among readings: [QueueReading], selection: QueueSelection, to console: Console
+    among snapshots: [QueueSnapshot], selection: QueueSelection, to console: Console
   ) {
     let delayQueues = selection.contents?.delayQueueNames(at: WallClock.secondsSince1970) ?? [:]
-    let queuesWithTasks = Set(readings.filter(\.mayHoldTasks).map(\.member.name))
-    let staleNames = readings.filter(\.isMissing).map(\.member.name).filter { name in
+    let queuesWithTasks = Set(snapshots.filter(\.mayHoldTasks).map(\.member.name))
+    let staleNames = snapshots.filter(\.isMissing).map(\.member.name).filter { name in
       let relatedNames = selection.registry[name]?.union([RelatedQueueNames(of: name).failedQueue])
         .union(delayQueues[name] ?? [])
       return relatedNames?.isDisjoint(with: queuesWithTasks) == true
@@ -177,13 +177,13 @@ struct Status {
     console.terminalNote("\(subject) (to remove names from the list: \(command))")
   }
 
-  /// Prints the readings as a table, or as one JSON object for each queue.
-  private func report(_ readings: [QueueReading], to console: Console) {
+  /// Prints the snapshots as a table, or as one JSON object for each queue.
+  private func report(_ snapshots: [QueueSnapshot], to console: Console) {
     if output.isJSON {
-      for reading in readings { console.print(reading.statusJSON) }
+      for snapshot in snapshots { console.print(snapshot.statusJSON) }
       return
     }
-    let rows = readings.map { [$0.member.name] + $0.statusCells }
+    let rows = snapshots.map { [$0.member.name] + $0.statusCells }
     Table.lines([["QUEUE", "WAITING", "CONSUMERS"]] + rows, rightAligned: 1..<3).forEach(console.print)
     if Console.stderrIsTerminal { console.info(StatusScreen.footnote) }
   }
@@ -191,45 +191,46 @@ struct Status {
   /// Throws a refusal that leaves the thresholds of `--all-queues` unchecked for all listed queues, or for a failed queue.
   ///
   /// Other refusals are normal, because the registry also has the queues of other users.
-  private func checkHiddenQueues(among readings: [QueueReading], selection: QueueSelection) throws(AMQPError)
+  private func checkHiddenQueues(among snapshots: [QueueSnapshot], selection: QueueSelection)
+    throws(AMQPError)
   {
-    let countedNames = Set(readings.filter { $0.status != nil }.map(\.member.name))
+    let countedNames = Set(snapshots.filter { $0.status != nil }.map(\.member.name))
     let neededNames =
       countedNames.isEmpty
       ? Set(selection.registry.keys)
       : Set(selection.families.filter { countedNames.contains($0.workQueue) }.flatMap(\.members).map(\.name))
-    let hidden = readings.first {
+    let hidden = snapshots.first {
       settings.shouldHide($0) && !$0.isRefusedGuess && neededNames.contains($0.member.name)
     }
     if let error = hidden?.error { throw error }
   }
 
   /// Throws a failure if a queue is missing, cannot be counted, or violates a threshold.
-  private func check(_ readings: [QueueReading], selection: QueueSelection, on connection: inout Connection)
+  private func check(_ snapshots: [QueueSnapshot], selection: QueueSelection, on connection: inout Connection)
     throws
   {
     let location = connection.address.location
-    let missing = readings.filter(\.isMissing).map { "'\($0.member.name)'" }
+    let missing = snapshots.filter(\.isMissing).map { "'\($0.member.name)'" }
     guard missing.isEmpty else {
       throw Failure(.configuration, message: "\(location): no such queue: \(missing.joined(separator: ", "))")
     }
     let thresholdCheck = ThresholdCheck(settings: settings, selection: selection)
     // Some users may inspect only the work queue. Without thresholds, "unknown" in the table is enough for the others.
     // With thresholds, even a refused guess is an error, because monitoring must not pass a check that was not made.
-    let neededReadings = readings.filter {
+    let neededSnapshots = snapshots.filter {
       thresholds.hasThresholds || $0.member.role == .work || $0.error?.kind != .accessRefused
     }
-    if let error = neededReadings.filter(thresholdCheck.applies).compactMap(\.error).first {
+    if let error = neededSnapshots.filter(thresholdCheck.applies).compactMap(\.error).first {
       throw Failure(error, at: location)
     }
-    let violations = try readings.flatMap { try thresholdCheck.violations(of: $0, on: &connection) }
+    let violations = try snapshots.flatMap { try thresholdCheck.violations(of: $0, on: &connection) }
     guard violations.isEmpty else {
       throw Failure(.temporaryFailure, message: "\(location): \(violations.joined(separator: "; "))")
     }
   }
 }
 
-extension QueueReading {
+extension QueueSnapshot {
   /// The cells for the ready count and the number of consumers in the plain output of `status`.
   var statusCells: [String] {
     guard let status else { return [isMissing ? "missing" : "unknown", "-"] }

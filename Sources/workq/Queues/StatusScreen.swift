@@ -1,7 +1,7 @@
 internal import AMQP
 internal import WorkQueue
 
-/// The output of `status --watch`, which is a screen at a terminal and a line for each reading elsewhere.
+/// The output of `status --watch`, which is a screen at a terminal and a line for each snapshot elsewhere.
 struct StatusScreen: WatchReport {
   static let footnote: String = "not counted: running tasks (see workq ps), and delayed tasks without --delay"
   /// The columns that a narrow terminal may lack, from the most to the least important.
@@ -10,46 +10,47 @@ struct StatusScreen: WatchReport {
   ]
   private static let minLabelWidth: Int = 12
 
-  /// The broker's address, which is empty before the first reading.
+  /// The broker's address, which is empty before the first snapshot.
   var location: String = ""
-  /// The time of day of the last reading.
+  /// The time of day of the last snapshot.
   var timeText: String = ""
   let interval: Duration
-  var readings: [QueueReading] = []
-  /// The rows of `--summary`, which take the place of those for `readings`.
+  var snapshots: [QueueSnapshot] = []
+  /// The rows of `--summary`, which take the place of those for `snapshots`.
   var summaries: [QueueSummary]?
-  /// The recent ready counts of each queue that could be counted in the last reading, by the queue's name.
+  /// The recent ready counts of each queue that could be counted in the last snapshot, by the queue's name.
   var histories: [String: RateEstimator] = [:]
   /// The reason why the numbers are out of date, if they are.
   var connectionWarning: String?
 
   mutating func record(
-    _ reading: (queues: [QueueReading], summaries: [QueueSummary]?), at time: Duration, from address: Address
+    _ snapshot: (queues: [QueueSnapshot], summaries: [QueueSummary]?), at time: Duration,
+    from address: Address
   ) {
-    readings = reading.queues
-    summaries = reading.summaries
+    snapshots = snapshot.queues
+    summaries = snapshot.summaries
     location = address.location
     timeText = WallClock.localTimeOfDay
     let previousHistories = histories
     histories = [:]
-    for reading in readings {
-      guard let status = reading.status else { continue }
-      histories[reading.member.name] = previousHistories[reading.member.name] ?? RateEstimator()
-      histories[reading.member.name]?.addSample(status.readyCount, at: time)
+    for snapshot in snapshots {
+      guard let status = snapshot.status else { continue }
+      histories[snapshot.member.name] = previousHistories[snapshot.member.name] ?? RateEstimator()
+      histories[snapshot.member.name]?.addSample(status.readyCount, at: time)
     }
   }
 
-  func printReading(to console: Console) {
+  func printSnapshot(to console: Console) {
     if let summaries { return StatusSummary.print(summaries, to: console) }
-    for reading in readings {
-      let rate = histories[reading.member.name]?.ratePerSecond
+    for snapshot in snapshots {
+      let rate = histories[snapshot.member.name]?.ratePerSecond
       if console.isJSON {
-        var object = reading.statusJSON
+        var object = snapshot.statusJSON
         // The rate is rounded to three decimal places.
         object[.changePerSecond] = rate.map { ($0 * 1000).rounded() / 1000 }
         console.print(object)
       } else {
-        let cells = [WallClock.localTimeOfDay, reading.member.name] + reading.statusCells
+        let cells = [WallClock.localTimeOfDay, snapshot.member.name] + snapshot.statusCells
         console.print((cells + [rate.map(NumberFormat.signedRate) ?? "-"]).joined(separator: "  "))
       }
     }
@@ -65,7 +66,7 @@ struct StatusScreen: WatchReport {
 
   /// Returns the table of `status`, with a last column for the change of the waiting tasks.
   private func summaryTable(_ summaries: [QueueSummary], columns: Int) -> [String] {
-    let rows = summaries.map { StatusSummary.cells(for: $0) + [rateCell(for: $0.reading)] }
+    let rows = summaries.map { StatusSummary.cells(for: $0) + [rateCell(for: $0.snapshot)] }
     return Self.fit([StatusSummary.headings + ["CHANGE"]] + rows, into: columns)
   }
 
@@ -83,38 +84,38 @@ struct StatusScreen: WatchReport {
     return Table.lines(fittedRows, rightAligned: 1..<widths.count)
   }
 
-  private func rateCell(for reading: QueueReading) -> String {
-    histories[reading.member.name]?.ratePerSecond.map(NumberFormat.signedRate) ?? ""
+  private func rateCell(for snapshot: QueueSnapshot) -> String {
+    histories[snapshot.member.name]?.ratePerSecond.map(NumberFormat.signedRate) ?? ""
   }
 
   private func queueTable(columns: Int) -> [String] {
-    let rows = readings.map { [Self.rowLabel(for: $0)] + countCells(for: $0) }
+    let rows = snapshots.map { [Self.rowLabel(for: $0)] + countCells(for: $0) }
     return Self.fit([["QUEUE", "WAITING", "CHANGE", "CONSUMERS"]] + rows, into: columns)
   }
 
   /// Returns the warnings below the table, about the connection, errors, missing consumers and parked tasks.
   private func notes() -> [String] {
     var notes = connectionWarning.map { [$0] } ?? []
-    if readings.isEmpty {
+    if snapshots.isEmpty {
       notes.append("no queue is in the list of queues (for another queue, give its name)")
     }
     // Each work queue comes before its related queues, unless it is missing.
     var workQueue: String?
-    for reading in readings {
-      if reading.member.role == .work { workQueue = reading.member.name }
-      if let error = reading.error { notes.append("\(reading.member.name): \(error.detail)") }
-      guard let status = reading.status else { continue }
-      switch reading.member.role {
+    for snapshot in snapshots {
+      if snapshot.member.role == .work { workQueue = snapshot.member.name }
+      if let error = snapshot.error { notes.append("\(snapshot.member.name): \(error.detail)") }
+      guard let status = snapshot.status else { continue }
+      switch snapshot.member.role {
       case .work where status.readyCount > 0 && status.consumerCount == 0:
-        notes.append("'\(reading.member.name)' has no consumers")
+        notes.append("'\(snapshot.member.name)' has no consumers")
       case .failed where status.readyCount > 0:
         let tasks =
           status.readyCount == 1 ? "1 task is" : "\(NumberFormat.grouped(status.readyCount)) tasks are"
         let command =
-          if let workQueue, reading.member.name == RelatedQueueNames(of: workQueue).failedQueue {
+          if let workQueue, snapshot.member.name == RelatedQueueNames(of: workQueue).failedQueue {
             "failed \(Quoted.queueArgument(workQueue))"
           } else {
-            "peek \(Quoted.queueArgument(reading.member.name))"
+            "peek \(Quoted.queueArgument(snapshot.member.name))"
           }
         notes.append("\(tasks) parked (to see why: workq \(command))")
       case .work, .retry, .delay, .failed: break
@@ -123,20 +124,20 @@ struct StatusScreen: WatchReport {
     return notes
   }
 
-  private static func rowLabel(for reading: QueueReading) -> String {
-    let variant = reading.member.variant.map { " (\($0))" } ?? ""
-    let delay = reading.member.delay?.formatted ?? ""
-    return switch reading.member.role {
-    case .work: reading.member.name
+  private static func rowLabel(for snapshot: QueueSnapshot) -> String {
+    let variant = snapshot.member.variant.map { " (\($0))" } ?? ""
+    let delay = snapshot.member.delay?.formatted ?? ""
+    return switch snapshot.member.role {
+    case .work: snapshot.member.name
     case .retry: "  retried in \(delay)\(variant)"
     case .delay: "  delayed by \(delay)\(variant)"
     case .failed: "  failed"
     }
   }
 
-  private func countCells(for reading: QueueReading) -> [String] {
-    guard let status = reading.status else { return [reading.isMissing ? "missing" : "unknown", "", ""] }
-    let consumers = reading.member.role == .work || status.consumerCount > 0 ? "\(status.consumerCount)" : ""
-    return [NumberFormat.grouped(status.readyCount), rateCell(for: reading), consumers]
+  private func countCells(for snapshot: QueueSnapshot) -> [String] {
+    guard let status = snapshot.status else { return [snapshot.isMissing ? "missing" : "unknown", "", ""] }
+    let consumers = snapshot.member.role == .work || status.consumerCount > 0 ? "\(status.consumerCount)" : ""
+    return [NumberFormat.grouped(status.readyCount), rateCell(for: snapshot), consumers]
   }
 }

@@ -15,9 +15,9 @@ struct StatusSummary {
   ///
   /// An alarm blocks the connection afterwards. Without a connection, the running tasks are unknown.
   mutating func summarize(
-    _ readingsByFamily: [FamilyReading], of selection: QueueSelection, askingOn connection: Connection?
+    _ snapshotsByFamily: [FamilySnapshot], of selection: QueueSelection, askingOn connection: Connection?
   ) throws(AMQPError) -> [QueueSummary] {
-    let families = readingsByFamily.map(withoutRefusedLegacyNames).filter(isVisible)
+    let families = snapshotsByFamily.map(withoutRefusedLegacyNames).filter(isVisible)
     var repliesByQueue: [String: [ControlReply]]?
     do throws(AMQPError) {
       let consumerCounts = families.map { ($0.workQueue, Int($0.work.status?.consumerCount ?? 0)) }
@@ -29,9 +29,9 @@ struct StatusSummary {
       if error.kind == .accessRefused { isAskingRefused = true }
       settings.output.console.debug("cannot ask the workers: \(error.detail)")
     }
-    return families.map { readings in
+    return families.map { snapshots in
       QueueSummary(
-        readings: readings, replies: repliesByQueue.map { $0[readings.workQueue] ?? [] },
+        snapshots: snapshots, replies: repliesByQueue.map { $0[snapshots.workQueue] ?? [] },
         knowsRegistry: selection.contents != nil)
     }
   }
@@ -48,39 +48,39 @@ struct StatusSummary {
   /// Leaves out the refused guesses with names of workq 1.0, which the documented permissions do not cover.
   ///
   /// Other refused guesses stay, so that their count is a question mark instead of a zero that may be wrong.
-  private func withoutRefusedLegacyNames(_ readings: FamilyReading) -> FamilyReading {
-    let related = readings.related.filter { !($0.isRefusedGuess && $0.member.hasLegacyName) }
-    return FamilyReading(work: readings.work, related: related)
+  private func withoutRefusedLegacyNames(_ snapshots: FamilySnapshot) -> FamilySnapshot {
+    let related = snapshots.related.filter { !($0.isRefusedGuess && $0.member.hasLegacyName) }
+    return FamilySnapshot(work: snapshots.work, related: related)
   }
 
   /// Returns whether a family gets a row, for which a queue that the user has not named must exist or have left tasks.
-  private func isVisible(_ readings: FamilyReading) -> Bool {
+  private func isVisible(_ snapshots: FamilySnapshot) -> Bool {
     guard settings.targetsAllQueues else { return true }
-    let queue = readings.work
+    let queue = snapshots.work
     if !queue.isMissing, !settings.shouldHide(queue) { return true }
-    return readings.related.contains { $0.mayHoldTasks && !settings.shouldHide($0) }
+    return snapshots.related.contains { $0.mayHoldTasks && !settings.shouldHide($0) }
   }
 
   static func cells(for summary: QueueSummary) -> [String] {
-    let isMissing = summary.reading.isMissing
+    let isMissing = summary.snapshot.isMissing
     let counts = [summary.runningCount, summary.retryCount, summary.delayedCount, summary.parkedCount]
-    let consumerCount = summary.reading.status.map { Int($0.consumerCount) }
-    return [Quoted.escaped(summary.reading.member.name), isMissing ? "missing" : cell(summary.waitingCount)]
+    let consumerCount = summary.snapshot.status.map { Int($0.consumerCount) }
+    return [Quoted.escaped(summary.snapshot.member.name), isMissing ? "missing" : cell(summary.waitingCount)]
       + counts.map(cell) + [isMissing ? "-" : cell(consumerCount)]
   }
 
   private static func cell(_ count: Int?) -> String { count.map(String.init) ?? "?" }
 
   private static func jsonObject(for summary: QueueSummary) -> JSONObject {
-    let reading = summary.reading
+    let snapshot = summary.snapshot
     var object: JSONObject = [
-      .time: WallClock.iso8601, .queue: reading.member.name, .exists: !reading.isMissing,
-      .error: reading.error?.detail,
+      .time: WallClock.iso8601, .queue: snapshot.member.name, .exists: !snapshot.isMissing,
+      .error: snapshot.error?.detail,
     ]
     let counts: KeyValuePairs<JSONKey, Int?> = [
       .waiting: summary.waitingCount, .running: summary.runningCount, .scheduled: summary.retryCount,
       .delayed: summary.delayedCount, .parked: summary.parkedCount,
-      .consumers: reading.status.map { Int($0.consumerCount) },
+      .consumers: snapshot.status.map { Int($0.consumerCount) },
     ]
     for (key, count) in counts { object[key] = count?.json ?? JSONValue.null }
     return object

@@ -13,7 +13,7 @@ struct StatusSettings: Equatable {
   var hasThresholds: Bool { maxReadyCount != nil || minConsumerCount != nil || maxParkedCount != nil }
 }
 
-/// Compares the readings of `workq status` with the thresholds.
+/// Compares the snapshots of `workq status` with the thresholds.
 struct ThresholdCheck {
   private let settings: Settings
   private let workQueues: Set<String>
@@ -37,16 +37,16 @@ struct ThresholdCheck {
   private var thresholds: StatusSettings { settings.status }
 
   /// Returns whether the result depends on a queue, so that it is a failure if the queue cannot be counted.
-  func applies(to reading: QueueReading) -> Bool {
+  func applies(to snapshot: QueueSnapshot) -> Bool {
     !thresholds.hasThresholds || thresholds.maxReadyCount != nil
-      || !queuesWithoutFailures.contains(reading.member.name)
+      || !queuesWithoutFailures.contains(snapshot.member.name)
   }
 
   /// Describes each threshold that a queue violates.
   ///
   /// All thresholds can apply to one queue, because the user can name a queue that is the failed queue of another.
-  func violations(of reading: QueueReading, on connection: inout Connection) throws(AMQPError) -> [String] {
-    guard let status = reading.status else { return [] }
+  func violations(of snapshot: QueueSnapshot, on connection: inout Connection) throws(AMQPError) -> [String] {
+    guard let status = snapshot.status else { return [] }
     let readyCount = status.readyCount
     let isWorkQueue = workQueues.contains(status.name)
     let isFailedQueue =

@@ -29,7 +29,7 @@ struct Failed {
         let matchingSources = search.sources.filter { $0.role == role }
         return try settings.forEachContinuingOnFailure(matchingSources, on: &connection) {
           source, connection in
-          if let error = source.reading.error { throw error }
+          if let error = source.snapshot.error { throw error }
           var summary = summariesByWorkQueue[source.workQueue] ?? FailureSummary()
           let count = try browse(
             source, summary: &summary, list: &list, on: &connection, console: bufferedConsole)
@@ -75,7 +75,7 @@ struct Failed {
     on connection: inout Connection,
     console bufferedConsole: Console
   ) throws -> Int {
-    let member = source.reading.member
+    let member = source.snapshot.member
     var matchingCount = 0
     var position = 0
     let options = source.browserOptions(for: .look())

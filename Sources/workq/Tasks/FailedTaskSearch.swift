@@ -36,34 +36,35 @@ extension Settings {
   ) throws -> FailedTaskSearch {
     try queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
     var reader = QueueStatusReader(families: families, reportsAccessErrors: true)
-    let readingsByFamily = try reader.readFamilies(on: &connection)
+    let snapshotsByFamily = try reader.readFamilies(on: &connection)
     var search = FailedTaskSearch()
-    for (family, readings) in zip(families, readingsByFamily) {
-      if !targetsAllQueues, !hasOnlyFailedQueueName, readings.related.isEmpty,
-        readings.work.isMissing || RelatedQueueNames.isFailedQueue(family.workQueue)
+    for (family, snapshots) in zip(families, snapshotsByFamily) {
+      if !targetsAllQueues, !hasOnlyFailedQueueName, snapshots.related.isEmpty,
+        snapshots.work.isMissing || RelatedQueueNames.isFailedQueue(family.workQueue)
       {
         throw missingQueueFailure(family.workQueue, at: connection.address.location, subcommand: subcommand)
       }
       guard family.workQueue != queueFamily.failedQueue else {
         throw Failure(.usage, message: "--failed-queue cannot be the queue itself, '\(family.workQueue)'")
       }
-      if readings.related.contains(where: { $0.member.role == .failed && shouldHide($0) }) {
+      if snapshots.related.contains(where: { $0.member.role == .failed && shouldHide($0) }) {
         // RabbitMQ 4.3 also refuses access to a default queue that does not exist.
-        let isOnlyGuessed = family.workQueue == ConnectionSettings.defaultQueue && readings.work.status == nil
+        let isOnlyGuessed =
+          family.workQueue == ConnectionSettings.defaultQueue && snapshots.work.status == nil
         if !isOnlyGuessed { search.forbiddenWorkQueues.append(family.workQueue) }
-      } else if !readings.all.allSatisfy(\.isMissing) {
+      } else if !snapshots.all.allSatisfy(\.isMissing) {
         search.existingWorkQueues.append(family.workQueue)
       }
-      if let status = readings.work.status, status.readyCount > 0, status.consumerCount == 0 {
+      if let status = snapshots.work.status, status.readyCount > 0, status.consumerCount == 0 {
         search.unservedWorkQueues.append(family.workQueue)
       }
-      for reading in readings.related.reversed() {
-        let member = reading.member
-        guard reading.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
-        guard !shouldHide(reading) else { continue }
+      for snapshot in snapshots.related.reversed() {
+        let member = snapshot.member
+        guard snapshot.mayHoldTasks || member.name == queueFamily.failedQueue else { continue }
+        guard !shouldHide(snapshot) else { continue }
         // A refused failed queue is an error even as a guess, because "no failed tasks" could be false.
-        if reading.isRefusedGuess, member.role == .retry || member.hasLegacyName { continue }
-        var source = SearchedQueue(reading, of: family.workQueue, settings: self)
+        if snapshot.isRefusedGuess, member.role == .retry || member.hasLegacyName { continue }
+        var source = SearchedQueue(snapshot, of: family.workQueue, settings: self)
         // If only the failed queue is named, `workq failed` shows all its tasks, whichever work queue they come from.
         if hasOnlyFailedQueueName, subcommand == .failed { source.filter.workQueue = nil }
         search.sources.append(source)

@@ -3,22 +3,22 @@ internal import WorkQueue
 /// One queue of a family, with the filter that selects the chosen tasks of the family's work queue in it.
 struct SearchedQueue {
   let workQueue: String
-  let reading: QueueReading
+  let snapshot: QueueSnapshot
   var filter: TaskFilter
 
   /// Narrows the user's filter to the tasks of `workQueue`, because work queues can share a failed queue of any name.
-  init(_ reading: QueueReading, of workQueue: String, settings: Settings) {
+  init(_ snapshot: QueueSnapshot, of workQueue: String, settings: Settings) {
     self.workQueue = workQueue
-    self.reading = reading
+    self.snapshot = snapshot
     filter = settings.filter
-    guard reading.member.role == .failed else { return }
+    guard snapshot.member.role == .failed else { return }
     filter.workQueue = workQueue
     // Any other dead-letter queue may be a work queue, too, whose own tasks name no origin.
     filter.includesUnknownOrigin = settings.queueFamily.isOwnFailedQueue(name, of: workQueue)
   }
 
-  var name: String { reading.member.name }
-  var role: QueueFamily.Role { reading.member.role }
+  var name: String { snapshot.member.name }
+  var role: QueueFamily.Role { snapshot.member.role }
 
   func browserOptions(for purpose: QueueBrowser.Purpose) -> QueueBrowser.Options {
     var options = QueueBrowser.Options(

@@ -70,7 +70,7 @@ struct TaskOverview {
 
   // MARK: Reading
 
-  private mutating func readFamily(on connection: inout Connection) throws(AMQPError) -> FamilyReading {
+  private mutating func readFamily(on connection: inout Connection) throws(AMQPError) -> FamilySnapshot {
     let names = settings.queueFamily
     try names.warnIfFailedQueueIsMissing(on: connection, console: console)
     let registry = try settings.readRegistry(on: connection, console: console).contents
@@ -85,17 +85,17 @@ struct TaskOverview {
       family = family.includingAllRetryQueues
     }
     var reader = QueueStatusReader(families: [family], reportsAccessErrors: true)
-    var reading = try reader.readFamilies(on: &connection)[0]
+    var snapshot = try reader.readFamilies(on: &connection)[0]
     // The names of workq 1.0 are no gap, because the documented permissions do not cover them.
-    if reading.related.contains(where: { $0.isRefusedGuess && !$0.member.hasLegacyName }) {
+    if snapshot.related.contains(where: { $0.isRefusedGuess && !$0.member.hasLegacyName }) {
       gaps.append("the queues for which the user lacks a permission")
     }
-    reading.related.removeAll(where: \.isRefusedGuess)
-    guard !reading.all.allSatisfy(\.isMissing) else {
+    snapshot.related.removeAll(where: \.isRefusedGuess)
+    guard !snapshot.all.allSatisfy(\.isMissing) else {
       throw AMQPError(
         .notFound, operation: "get tasks of queue '\(workQueue)'", detail: "there is no such queue")
     }
-    return reading
+    return snapshot
   }
 
   private mutating func readQueues(withRoles roles: [QueueFamily.Role], on connection: inout Connection)
@@ -113,7 +113,7 @@ struct TaskOverview {
   }
 
   private mutating func read(_ queue: SearchedQueue, on connection: inout Connection) throws(AMQPError) {
-    if let error = queue.reading.error { throw error }
+    if let error = queue.snapshot.error { throw error }
     let state = ListedState(queue.role)
     // The head of a failed queue with another name than `QUEUE.failed` may have only the tasks of other work queues.
     let mayBeShared = queue.role == .failed && queue.name != RelatedQueueNames(of: workQueue).failedQueue
@@ -132,7 +132,7 @@ struct TaskOverview {
           omittedCounts[state, default: 0] += 1
         }
       }
-    } catch  where error.reason == .singleActiveConsumer && queue.reading.status?.readyCount == 0 {
+    } catch  where error.reason == .singleActiveConsumer && queue.snapshot.status?.readyCount == 0 {
       // The queue has only refused the `basic.get` that verifies its emptiness.
       return
     }
@@ -148,7 +148,7 @@ struct TaskOverview {
   private mutating func add(_ task: Delivery, at position: Int, from queue: SearchedQueue) {
     lastTask = (queue.name, task.message.properties.messageID)
     let state = ListedState(queue.role)
-    let dueTime = queue.reading.member.dueTime(of: task.message)
+    let dueTime = queue.snapshot.member.dueTime(of: task.message)
     let line: Line =
       console.isJSON
       ? .json(

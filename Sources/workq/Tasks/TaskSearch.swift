@@ -16,15 +16,15 @@ struct TaskSearch {
   }
 
   /// Sets `queues` to the existing work queues, and to those of their related queues that may hold tasks.
-  mutating func chooseQueues(among families: [FamilyReading]) {
+  mutating func chooseQueues(among families: [FamilySnapshot]) {
     queues = []
     for family in families {
       let related = family.related.filter(\.mayHoldTasks)
       let ordered =
         related.filter { $0.member.role != .failed } + [family.work]
         + related.filter { $0.member.role == .failed }
-      for reading in ordered where !reading.isMissing {
-        let queue = SearchedQueue(reading, of: family.workQueue, settings: settings)
+      for snapshot in ordered where !snapshot.isMissing {
+        let queue = SearchedQueue(snapshot, of: family.workQueue, settings: settings)
         // A shared failed queue is searched once for each work queue, unless the user has named it, too.
         let isCovered = queues.contains {
           $0.name == queue.name && ($0.role == .work || $0.filter == queue.filter)

@@ -2,15 +2,15 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// The content that a subcommand shows with `--watch`, which is built from periodic readings.
-protocol WatchReport<Reading> {
-  associatedtype Reading
-  /// The warning that says why the last reading is out of date, or nil while the connection works.
+/// The content that a subcommand shows with `--watch`, which is built from periodic snapshots.
+protocol WatchReport<Snapshot> {
+  associatedtype Snapshot
+  /// The warning that says why the last snapshot is out of date, or nil while the connection works.
   var connectionWarning: String? { get set }
-  /// Adds a reading that was taken at `time` after the start of the watch.
-  mutating func record(_ reading: Reading, at time: Duration, from address: Address)
-  /// Prints the last reading as lines, for an output that cannot be redrawn.
-  func printReading(to console: Console)
+  /// Adds a snapshot that was taken at `time` after the start of the watch.
+  mutating func record(_ snapshot: Snapshot, at time: Duration, from address: Address)
+  /// Prints the last snapshot as lines, for an output that cannot be redrawn.
+  func printSnapshot(to console: Console)
   /// Returns the screen as at most `rows` lines, none of which is wider than `columns`.
   func lines(columns: Int, rows: Int) -> [ScreenLine]
 }
@@ -30,10 +30,10 @@ extension Settings {
       })
   }
 
-  /// Takes a reading with `poll` at each interval and shows it, until a signal stops the program.
-  func watch<Reading>(
-    for purpose: String, every interval: Duration, report: some WatchReport<Reading>,
-    poll: @escaping (inout Connection) throws(AMQPError) -> Reading
+  /// Takes a snapshot with `poll` at each interval and shows it, until a signal stops the program.
+  func watch<Snapshot>(
+    for purpose: String, every interval: Duration, report: some WatchReport<Snapshot>,
+    poll: @escaping (inout Connection) throws(AMQPError) -> Snapshot
   ) throws {
     var report = report
     let console = output.console
@@ -48,10 +48,10 @@ extension Settings {
       ) { event in
         switch event {
         case .started: terminal.enterAlternateScreen()
-        case .reading(let reading, let time, let address):
+        case .snapshot(let snapshot, let time, let address):
           report.connectionWarning = nil
-          report.record(reading, at: time, from: address)
-          if !terminal.usesAlternateScreen { report.printReading(to: console) }
+          report.record(snapshot, at: time, from: address)
+          if !terminal.usesAlternateScreen { report.printSnapshot(to: console) }
         case .connectionLost(let error, let retryDelay):
           let warning = "connection lost: \(error.detail); reconnecting in \(retryDelay.formatted)"
           report.connectionWarning = warning

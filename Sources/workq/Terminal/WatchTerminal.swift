@@ -20,7 +20,7 @@ final class WatchTerminal {
   }
 
   private let console: Console
-  /// Whether readings are drawn on the alternate screen instead of being printed as lines.
+  /// Whether snapshots are drawn on the alternate screen instead of being printed as lines.
   let usesAlternateScreen: Bool
   private var isOnAlternateScreen: Bool = false
 

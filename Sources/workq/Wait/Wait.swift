@@ -140,14 +140,14 @@ struct Wait {
   /// A failed queue with another name than `QUEUE.failed` may be shared, so its tasks are browsed for their origin.
   private func countParkedTasks(of workload: Workload) throws -> Int {
     var parkedCount = 0
-    for reading in workload.readings.related where reading.member.role == .failed {
-      let readyCount = Int(reading.status?.readyCount ?? 0)
-      let name = reading.member.name
+    for snapshot in workload.snapshots.related where snapshot.member.role == .failed {
+      let readyCount = Int(snapshot.status?.readyCount ?? 0)
+      let name = snapshot.member.name
       if readyCount == 0 || name == RelatedQueueNames(of: workload.workQueue).failedQueue {
         parkedCount += readyCount
       } else {
         parkedCount += try countTasks(
-          in: SearchedQueue(reading, of: workload.workQueue, settings: settings), readyCount: readyCount)
+          in: SearchedQueue(snapshot, of: workload.workQueue, settings: settings), readyCount: readyCount)
       }
     }
     return parkedCount

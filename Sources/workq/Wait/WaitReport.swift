@@ -87,8 +87,10 @@ final class WaitReport {
   /// Returns a text such as "3 parked"; nil if the failed queues are empty.
   private static func parkedText(for workloads: [Workload]) -> String? {
     var countsByQueue: [String: Int] = [:]
-    for reading in workloads.flatMap(\.readings.related) where reading.member.role == .failed {
-      if let count = reading.status?.readyCount, count > 0 { countsByQueue[reading.member.name] = Int(count) }
+    for snapshot in workloads.flatMap(\.snapshots.related) where snapshot.member.role == .failed {
+      if let count = snapshot.status?.readyCount, count > 0 {
+        countsByQueue[snapshot.member.name] = Int(count)
+      }
     }
     guard !countsByQueue.isEmpty else { return nil }
     // A failed queue with another name than `QUEUE.failed` may also have the tasks of other queues.

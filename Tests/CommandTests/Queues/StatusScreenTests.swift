@@ -15,11 +15,11 @@ private func history(_ readyCounts: [UInt32]) -> RateEstimator {
 }
 
 @Suite(.units) struct StatusScreenTests {
-  private func reading(
+  private func snapshot(
     _ name: String, _ role: QueueFamily.Role, _ readyCount: UInt32?, _ consumers: UInt32 = 0,
     delay: Duration? = nil
-  ) -> QueueReading {
-    QueueReading(
+  ) -> QueueSnapshot {
+    QueueSnapshot(
       member: QueueFamily.Member(name: name, role: role, delay: delay),
       status: readyCount.map { Queue.Status(name: name, readyCount: $0, consumerCount: consumers) })
   }
@@ -27,10 +27,10 @@ private func history(_ readyCounts: [UInt32]) -> RateEstimator {
   private func screen(connectionWarning: String? = nil) -> StatusScreen {
     StatusScreen(
       location: "host:5672/", timeText: "20:15:03", interval: .seconds(2),
-      readings: [
-        reading("task_queue", .work, 1240),
-        reading("task_queue.retry.10000ms", .retry, 12, delay: .seconds(10)),
-        reading("task_queue.failed", .failed, 3), reading("gone", .work, nil),
+      snapshots: [
+        snapshot("task_queue", .work, 1240),
+        snapshot("task_queue.retry.10000ms", .retry, 12, delay: .seconds(10)),
+        snapshot("task_queue.failed", .failed, 3), snapshot("gone", .work, nil),
       ],
       histories: [
         "task_queue": history([1000, 1080, 1160, 1240, 1320, 1400]),
@@ -43,8 +43,8 @@ private func history(_ readyCounts: [UInt32]) -> RateEstimator {
   @Test func `a long name costs the empty columns first`() {
     let name = "production-images-resize-high"
     var screen = screen()
-    let family = FamilyReading(work: reading(name, .work, 5, 2))
-    screen.summaries = [QueueSummary(readings: family, replies: [], knowsRegistry: true)]
+    let family = FamilySnapshot(work: snapshot(name, .work, 5, 2))
+    screen.summaries = [QueueSummary(snapshots: family, replies: [], knowsRegistry: true)]
     let rows = screen.lines(columns: 70, rows: 24)[2...3].map { $0.text.replacing(#/ +/#, with: " ") }
     #expect(rows == ["QUEUE WAITING RUNNING PARKED CONSUMERS", "\(name) 5 ? 0 2"])
   }

@@ -22,13 +22,14 @@ import Testing
     arguments: [(0, "left: 2 scheduled"), (1, "left: 1 waiting, 2 scheduled; about 5 s")]
       as [(UInt32, String)])
   func `there is no estimate while only retries are left`(readyCount: UInt32, text: String) {
-    let readings = zip(
+    let snapshots = zip(
       QueueFamily(workQueue: "q", relatedNames: ["q.retry.1000ms"]).members, [readyCount, 2]
     ).map {
-      QueueReading(member: $0, status: Queue.Status(name: $0.name, readyCount: $1, consumerCount: 0))
+      QueueSnapshot(member: $0, status: Queue.Status(name: $0.name, readyCount: $1, consumerCount: 0))
     }
     let workload = Workload(
-      readings: FamilyReading(work: readings[0], related: Array(readings.dropFirst())), repliesByQueue: [:])
+      snapshots: FamilySnapshot(work: snapshots[0], related: Array(snapshots.dropFirst())),
+      repliesByQueue: [:])
     #expect(WaitReport.progressText(for: [workload], timeLeft: .seconds(5)) == text)
   }
 }

@@ -12,15 +12,16 @@ import Testing
   /// Returns a count with this number of retries that wait for a minute; nil stands for a queue that does not answer.
   private func count(scheduled: UInt32?) -> [Workload] {
     let members = QueueFamily(workQueue: "q", relatedNames: ["q.retry.60000ms"]).members
-    let readings = zip(members, [0, scheduled]).map { member, count in
-      QueueReading(
+    let snapshots = zip(members, [0, scheduled]).map { member, count in
+      QueueSnapshot(
         member: member,
         status: count.map { Queue.Status(name: member.name, readyCount: $0, consumerCount: 0) },
         error: count == nil ? AMQPError(.unavailable, operation: "inspect", detail: "down") : nil)
     }
     return [
       Workload(
-        readings: FamilyReading(work: readings[0], related: Array(readings.dropFirst())), repliesByQueue: [:])
+        snapshots: FamilySnapshot(work: snapshots[0], related: Array(snapshots.dropFirst())),
+        repliesByQueue: [:])
     ]
   }
 

@@ -8,8 +8,8 @@ extension Workload {
   /// The workload of the queue "q", which has no related queues.
   init(readyCount: UInt32 = 0, consumerCount: UInt32 = 0, workers: [ControlReply] = []) {
     let status = Queue.Status(name: "q", readyCount: readyCount, consumerCount: consumerCount)
-    let reading = QueueReading(member: QueueFamily.Member(name: "q", role: .work), status: status)
-    self.init(readings: FamilyReading(work: reading), repliesByQueue: ["q": workers])
+    let snapshot = QueueSnapshot(member: QueueFamily.Member(name: "q", role: .work), status: status)
+    self.init(snapshots: FamilySnapshot(work: snapshot), repliesByQueue: ["q": workers])
   }
 }
 

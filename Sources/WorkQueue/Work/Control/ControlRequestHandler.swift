@@ -114,7 +114,7 @@ struct ControlRequestHandler: ~Copyable {
 
   /// Returns what became of a cancelled task.
   private static func finalState(after result: AttemptResult) -> ControlTaskInfo.State {
-    let isHeld = result.task.state == .unpublishable || result.task.plan == .hold
+    let isHeld = result.task.state == .unpublishable || result.task.plan == .leaveUnacked
     if result.isOrphaned || result.decision == .release || isHeld { return .redelivered }
     return result.decision == .ack ? .done : .parked
   }

@@ -171,6 +171,6 @@ struct Planner {
   )
     -> Plan
   {
-    .publish(destination, then: .settle(.ack, as: counter), refused: .hold, late: nil)
+    .publish(destination, then: .settle(.ack, as: counter), refused: .leaveUnacked, late: nil)
   }
 }

@@ -156,10 +156,10 @@ final class Settler {
       guard mustAwaitConfirm else { return finish(task, with: disposition, countingAs: counter) }
       task.plan = plan
       tasks.move(task, to: .reporting)
-    case .hold where task.isOrphaned:
+    case .leaveUnacked where task.isOrphaned:
       // A keeper cannot take over an unpublishable task, so the task awaits its redelivery until the claim is given up.
       tasks.awaitRedelivery(of: task, plan: plan)
-    case .hold:
+    case .leaveUnacked:
       tasks.move(task, to: .unpublishable)
     case .publish(let destination, let nextPlan, _, _):
       task.plan = plan
@@ -320,7 +320,8 @@ final class Settler {
 
   /// Resumes the plan of an orphaned task, if its attempt is over and a keeper has answered since.
   func resumePlanThroughKeeper(of task: HeldTask) {
-    guard task.state == .awaitingRedelivery, !task.lacksDelivery, let plan = task.plan, plan != .hold else {
+    guard task.state == .awaitingRedelivery, !task.lacksDelivery, let plan = task.plan, plan != .leaveUnacked
+    else {
       return
     }
     follow(plan, for: task)

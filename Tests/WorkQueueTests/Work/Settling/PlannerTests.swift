@@ -28,10 +28,11 @@ import Testing
     #expect(
       plan(.exited(1))
         == .publish(
-          .retryQueue(delay: .seconds(10)), then: .settle(.ack, as: .retried), refused: .hold, late: nil))
+          .retryQueue(delay: .seconds(10)), then: .settle(.ack, as: .retried), refused: .leaveUnacked,
+          late: nil))
     #expect(
       plan(.exited(1), attempt: 5)
-        == .publish(.failedQueue, then: .settle(.ack, as: .parked), refused: .hold, late: nil))
+        == .publish(.failedQueue, then: .settle(.ack, as: .parked), refused: .leaveUnacked, late: nil))
     #expect(plan(.exited(0)) == .settle(.ack, as: .done))
     #expect(plan(.interrupted) == .settle(.nackRequeue, as: .released))
   }
@@ -233,7 +234,7 @@ import Testing
           plan = end(task, isHit(trouble / 4) ? .interrupted : .exited(habit == .fails ? 1 : 0))
         case .endWithoutRun(let outcome): plan = end(task, outcome)
         case .settle(.ack, _): return
-        case .settle, .hold: return copies.insert((message, returns + 1), at: 0)
+        case .settle, .leaveUnacked: return copies.insert((message, returns + 1), at: 0)
         case .publish(let destination, let then, let refused, let late):
           task.plan = plan
           let isConfirmed = !isHit(trouble)
@@ -242,7 +243,7 @@ import Testing
             let copy = TaskPublish(for: task, to: destination, options: options, at: .now).message
             if destination == .failedQueue { parked += 1 } else { copies.append((copy, 0)) }
           }
-          plan = isConfirmed ? then : Bool.random(using: &random) ? refused : late ?? .hold
+          plan = isConfirmed ? then : Bool.random(using: &random) ? refused : late ?? .leaveUnacked
         }
       }
     }

@@ -66,7 +66,7 @@ import Testing
       let task = HeldTask(delivery(id), from: TaskQueue("q"), at: .now)
       let result = AttemptResult(
         of: task, runResult: .exited(0), output: Array(repeating: 0, count: 100), batchOutput: shared)
-      results.insert(.result(RetainedResult(result, plan: .hold)), for: task.delivery, from: "q")
+      results.insert(.result(RetainedResult(result, plan: .leaveUnacked)), for: task.delivery, from: "q")
     }
     expect(ids.filter { takes(delivery($0), &results) }, equals: ids)
   }
@@ -92,7 +92,7 @@ import Testing
     failure.reportedReason = "disk full"
     failure.decide(.retry(after: .seconds(40)), isProbe: false)
     let second = HeldTask(delivery("a"), from: TaskQueue("q"), at: .now)
-    RetainedResult(failure, plan: .hold).restore(to: second)
+    RetainedResult(failure, plan: .leaveUnacked).restore(to: second)
     let restored = try #require(second.result)
     #expect(restored.decision == failure.decision)
     #expect(second.number == 7)

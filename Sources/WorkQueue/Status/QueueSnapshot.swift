@@ -2,9 +2,9 @@ package import AMQP
 
 /// The result of counting the tasks of one queue.
 ///
-/// A reading has a `status` if the tasks were counted, an `error` if they could not be counted, and neither if the
+/// A snapshot has a `status` if the tasks were counted, an `error` if they could not be counted, and neither if the
 /// queue does not exist.
-package struct QueueReading: Equatable, Sendable {
+package struct QueueSnapshot: Equatable, Sendable {
   package let member: QueueFamily.Member
   package let status: Queue.Status?
   /// Why the tasks of an existing queue cannot be counted at present.
@@ -30,19 +30,19 @@ package struct QueueReading: Equatable, Sendable {
   }
 }
 
-/// The readings of the queues of one `QueueFamily`.
-package struct FamilyReading: Equatable, Sendable {
-  /// The reading of the work queue, which may be missing.
-  package let work: QueueReading
-  /// The readings of the retry, delay and failed queues that are known to exist, in this order.
-  package var related: [QueueReading]
+/// The snapshots of the queues of one `QueueFamily`.
+package struct FamilySnapshot: Equatable, Sendable {
+  /// The snapshot of the work queue, which may be missing.
+  package let work: QueueSnapshot
+  /// The snapshots of the retry, delay and failed queues that are known to exist, in this order.
+  package var related: [QueueSnapshot]
 
-  package init(work: QueueReading, related: [QueueReading] = []) {
+  package init(work: QueueSnapshot, related: [QueueSnapshot] = []) {
     assert(work.member.role == .work, "a family is read with its work queue")
     self.work = work
     self.related = related
   }
 
   package var workQueue: String { work.member.name }
-  package var all: [QueueReading] { [work] + related }
+  package var all: [QueueSnapshot] { [work] + related }
 }
