@@ -161,11 +161,11 @@ extension AMQPError {
   /// Whether the broker has refused a request because it takes the queue's node to be down.
   var blamesHomeNode: Bool { detail.hasPrefix("NOT_FOUND - home node '") }
 
-  /// The queue type, such as "classic", that the broker names when it refuses an argument.
+  /// The queue type that the broker names when it refuses an argument.
   ///
   /// The type is at the end of the text, so this is nil if the broker has shortened the text because of a long name.
-  package var queueType: String? {
-    detail.wholeMatch(of: #/.*rabbit_([a-z]+)_queue/#).map { String($0.1) }
+  package var queueType: QueueType? {
+    detail.wholeMatch(of: #/.*rabbit_([a-z]+)_queue/#).map { QueueType(rawValue: String($0.1)) }
   }
 
   /// How the existing queue differs from its declaration, if that is the reason for the error.

@@ -12,9 +12,10 @@ package struct Queue: Equatable, Sendable {
   /// The `x-` arguments, which set the queue's type, its limits and its dead-lettering.
   package var arguments: FieldTable = FieldTable()
 
-  package init(name: String, arguments: FieldTable = FieldTable()) {
+  package init(name: String, type: QueueType? = nil, arguments: FieldTable = FieldTable()) {
     self.name = name
     self.arguments = arguments
+    if let type { self.arguments.queueType = type }
   }
 
   /// The broker's response to a declare (`queue.declare-ok`).

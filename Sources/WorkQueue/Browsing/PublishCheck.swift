@@ -37,7 +37,7 @@ struct PublishCheck {
     isPending = false
     let type = try connection.detectType(ofQueue: queue)
     // The type of a quorum queue with a long name cannot be detected.
-    guard type == nil || type == "quorum" else { return }
+    guard type == nil || type == .quorum else { return }
     let missing = error.kind == .accessRefused ? "permission to publish" : "publishing"
     let operation = "read quorum queue '\(queue)' without \(missing) copies of its "
     throw error.with(operation: operation + "tasks, because its delivery limit counts each reading")

@@ -19,7 +19,7 @@ enum PauseMarkerQueue {
   static func declaration(for workQueue: String) -> Queue {
     Queue(
       name: RelatedQueueNames(of: workQueue).pauseMarker,
-      arguments: ["x-queue-type": .text("classic"), "x-expires": .int64(timeToLive.milliseconds)])
+      type: .classic, arguments: ["x-expires": .int64(timeToLive.milliseconds)])
   }
 
   static func deleteIfEmptyRequest(for workQueue: String) -> QueueRequest {

@@ -72,7 +72,8 @@ struct PausedQueue {
   }
   /// The number of consumers from before the first request, without those that are known to have been cancelled by then.
   private var firstActiveConsumerCount: Int {
-    let cancelledCount = workers.queueType == .quorum ? firstCancelledCounts.values.reduce(0, +) : 0
+    let cancelledCount =
+      workers.queueType == .detected(.quorum) ? firstCancelledCounts.values.reduce(0, +) : 0
     return (firstRequest?.consumerCount ?? 0) - cancelledCount
   }
   /// Whether all responses to `requestStatus(on:)` have arrived, and the number of consumers is known.

@@ -3,11 +3,10 @@ internal import SystemSupport
 
 /// The workers of one queue, as `workq ps`, `cancel` and `pause` know them from their replies to control requests.
 package struct QueueWorkers: Sendable {
-  /// The type of a queue, which decides whether the broker's count includes `ControlReply.cancelledConsumerCount`.
-  package enum QueueType: Sendable {
+  /// What is known of a queue's type, which decides whether the broker counts `ControlReply.cancelledConsumerCount`.
+  package enum TypeDetection: Equatable, Sendable {
     case unchecked
-    case classic
-    case quorum
+    case detected(QueueType)
     /// The user may not read the queue, or the broker's error text is cut off by a long name.
     case undetectable
   }
@@ -40,7 +39,7 @@ package struct QueueWorkers: Sendable {
   package private(set) var replies: [ControlReply] = []
   /// The number of the queue's consumers according to the broker, if it is known.
   package private(set) var consumerCount: Int?
-  package private(set) var queueType: QueueType = .unchecked
+  package private(set) var queueType: TypeDetection = .unchecked
   /// Whether the broker has sent `basic.return` for the last request, which means that no worker is listening.
   private var wasRequestUnroutable: Bool = false
   /// Whether the connection was lost, so that no reply can arrive until the next connection is open.
@@ -61,8 +60,8 @@ package struct QueueWorkers: Sendable {
   /// How many of the broker's `consumerCount` are cancelled consumers of the workers that have replied.
   var cancelledConsumerCount: Int {
     switch queueType {
-    case .unchecked, .classic: 0
-    case .quorum: replies.reduce(0) { $0 + $1.cancelledConsumerCount }
+    case .detected(.quorum): replies.reduce(0) { $0 + $1.cancelledConsumerCount }
+    case .unchecked, .detected: 0
     // This may hide another program's consumer, but only while `pause` waits for a running task anyway.
     case .undetectable: replies.reduce(0) { $0 + min($1.cancelledConsumerCount, $1.runningCount) }
     }
@@ -96,8 +95,7 @@ package struct QueueWorkers: Sendable {
     }
     guard replies.contains(where: { $0.cancelledConsumerCount > 0 }) else { return }
     do throws(AMQPError) {
-      let type = try connection.detectType(ofQueue: queue)
-      queueType = type.map { $0 == "quorum" ? .quorum : .classic } ?? .undetectable
+      queueType = try connection.detectType(ofQueue: queue).map(TypeDetection.detected) ?? .undetectable
     } catch  where error.kind.isQueueMisconfiguration {
       queueType = .undetectable
     }
@@ -204,7 +202,7 @@ package struct QueueWorkers: Sendable {
   /// - Throws: `notFound` if the queue does not exist, `accessRefused` if the user may not publish the request, or
   ///   `unavailable` if an alarm makes the broker block the request.
   package static func collect(
-    forQueue queue: String?, idPrefix: String = "", queueType: QueueType = .unchecked,
+    forQueue queue: String?, idPrefix: String = "", queueType: TypeDetection = .unchecked,
     on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
     try reconnectIfBlocked(&connection)

@@ -18,7 +18,7 @@ package struct OutboxOptions {
   var operation: String = AMQPError.publishOperation
   package var missingQueuePolicy: MissingQueuePolicy = .fail
   /// The type of the work queues that are created, or nil for the virtual host's default type.
-  package var newQueueType: DelayQueue.QueueType?
+  package var newQueueType: QueueType?
   /// Whether to use publisher confirms.
   ///
   /// Without them, a message counts as confirmed when a barrier shows that the broker has read it.

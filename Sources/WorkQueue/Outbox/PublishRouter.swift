@@ -30,7 +30,7 @@ struct PublishRouter {
   static var maxReturnCount: Int { 3 }
 
   let missingQueuePolicy: OutboxOptions.MissingQueuePolicy
-  let newQueueType: DelayQueue.QueueType?
+  let newQueueType: QueueType?
 
   /// Looks up the queues that a message needs, in order, up to the first queue that is not known to exist.
   func route(of publish: PendingPublish, in knownQueues: KnownQueues) -> Route {

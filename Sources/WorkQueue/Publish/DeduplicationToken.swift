@@ -37,10 +37,9 @@ package struct DeduplicationToken: Equatable, Sendable {
   /// renew `x-expires` and respond with an exact count.
   func tokenQueue(pair: Int) -> Queue {
     var queue = Queue(
-      name: names.tokenQueue(periodMilliseconds: period.milliseconds, digest: digest, pair: pair))
-    queue.arguments = [
-      "x-queue-type": .text("classic"), "x-expires": .int64((period + Self.expiryMargin).milliseconds),
-    ]
+      name: names.tokenQueue(periodMilliseconds: period.milliseconds, digest: digest, pair: pair),
+      type: .classic)
+    queue.arguments["x-expires"] = .int64((period + Self.expiryMargin).milliseconds)
     return queue
   }
 

@@ -36,7 +36,7 @@ package final class QueueRegistry {
   }
 
   package static let streamName: String = "workq.queues"
-  static let streamDeclaration: Queue = Queue(name: streamName, arguments: ["x-queue-type": .text("stream")])
+  static let streamDeclaration: Queue = Queue(name: streamName, type: .stream)
   /// The number of records that the broker reads at once, which a busy broker must manage within the phase's timeout.
   private static let prefetch: UInt16 = 1000
   private static var readOperation: String { "read queue '\(streamName)'" }

@@ -103,9 +103,9 @@ final class DefinitionFlush {
     // lock: while another client has a queue of this name, the broker refuses ours as inequivalent (406). Otherwise,
     // our declare would succeed without writing anything.
     let expiryMilliseconds = Int64.random(in: Self.expiryRangeMilliseconds)
-    let arguments: FieldTable = ["x-queue-type": .text("quorum"), "x-expires": .int64(expiryMilliseconds)]
+    let arguments: FieldTable = ["x-expires": .int64(expiryMilliseconds)]
     state = .declaring
-    try connection?.send(.declare(Queue(name: names.current, arguments: arguments)))
+    try connection?.send(.declare(Queue(name: names.current, type: .quorum, arguments: arguments)))
   }
 
   private func handleDisconnect(_ error: AMQPError) {

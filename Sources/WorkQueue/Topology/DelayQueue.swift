@@ -16,14 +16,6 @@ package struct DelayQueue: Hashable, Sendable {
     case delay
   }
 
-  /// The `x-queue-type` with which a delay queue or a work queue is declared.
-  package enum QueueType: String, Equatable, Sendable {
-    /// A quorum queue, which can dead-letter at least once.
-    case quorum
-    /// A classic queue, which dead-letters at most once, and serves as a delay queue without quorum queues.
-    case classic
-  }
-
   /// The longest time that RabbitMQ accepts in a queue's arguments, which is ten years of 365 days.
   ///
   /// See `rabbit_misc:check_expiry/1` in RabbitMQ 4.0.
@@ -171,7 +163,7 @@ package struct DelayQueue: Hashable, Sendable {
         "x-dead-letter-exchange": .text(""),
         "x-dead-letter-routing-key": .text(workQueue),
         // The type is explicit, because the virtual host may have another default type.
-        "x-queue-type": .text("quorum"),
+        "x-queue-type": .text(QueueType.quorum.rawValue),
         "x-dead-letter-strategy": .text("at-least-once"),
         // With any other overflow behaviour, the broker dead-letters at most once.
         "x-overflow": .text("reject-publish"),
@@ -217,7 +209,7 @@ extension Queue {
   package var asClassic: Queue {
     var queue = self
     for name in ["x-dead-letter-strategy", "x-overflow", "x-delivery-limit"] { queue.arguments[name] = nil }
-    queue.arguments["x-queue-type"] = .text("classic")
+    queue.arguments.queueType = .classic
     return queue
   }
 }

@@ -9,7 +9,7 @@ extension Queue {
   /// Returns the declaration of a queue that only one connection can own, and that ends with that connection.
   static func exclusive(named name: String) -> Queue {
     // The type is explicit because the virtual host may have another default type.
-    var queue = Queue(name: name, arguments: ["x-queue-type": .text("classic")])
+    var queue = Queue(name: name, type: .classic)
     queue.isDurable = false
     queue.isExclusive = true
     return queue

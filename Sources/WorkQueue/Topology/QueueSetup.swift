@@ -18,7 +18,7 @@ package final class QueueSetup {
     /// A durable queue that is created if it is missing, without a `type` as the virtual host's default type.
     ///
     /// With `isKnownMissing`, the passive declare is skipped, because the broker would log its failure as an error.
-    case queue(String, type: DelayQueue.QueueType? = nil, isKnownMissing: Bool = false)
+    case queue(String, type: QueueType? = nil, isKnownMissing: Bool = false)
     /// A queue that must exist, and is not created.
     case existing(String)
     case delayQueue(DelayQueue)
@@ -30,7 +30,7 @@ package final class QueueSetup {
     /// The work queue of another program's retry or delay name, which is created only if tasks may be dead-lettered to it.
     ///
     /// Otherwise the target resolves to the named queue.
-    case deadLetterTarget(of: DelayQueue, type: DelayQueue.QueueType?)
+    case deadLetterTarget(of: DelayQueue, type: QueueType?)
     /// Another target; if the user lacks a permission for its setup, the queue `fallback` is assumed to exist.
     ///
     /// `fallback` is also used if that queue exists with other properties, unless it is known to have no delay.
@@ -88,7 +88,7 @@ package final class QueueSetup {
   /// The value -1 turns that limit off. Earlier versions have no default limit, and RabbitMQ 3.10 takes -1 for a limit
   /// that the first requeue exceeds.
   static func failedQueueDeclaration(_ name: String, version: BrokerVersion?) -> Queue {
-    var queue = Queue(name: name, arguments: ["x-queue-type": .text("quorum")])
+    var queue = Queue(name: name, type: .quorum)
     if version?.hasDefaultDeliveryLimit == true { queue.arguments["x-delivery-limit"] = .int64(-1) }
     return queue
   }
@@ -203,13 +203,11 @@ private struct SetupProcedure {
   }
 
   private mutating func setUpWorkQueue(
-    _ name: String, type: DelayQueue.QueueType?, isKnownMissing: Bool
+    _ name: String, type: QueueType?, isKnownMissing: Bool
   ) throws(Step) -> ResolvedQueue {
     // The passive declare comes first, so that using an existing queue needs no permission to configure it.
     if !isKnownMissing, try checkExistence(of: name) { return ResolvedQueue(name: name) }
-    var declaration = Queue(name: name)
-    declaration.arguments["x-queue-type"] = type.map { .text($0.rawValue) }
-    guard let error = try perform(.declare(declaration)) else {
+    guard let error = try perform(.declare(Queue(name: name, type: type))) else {
       return ResolvedQueue(name: name, event: .created(queue: name), isNew: true)
     }
     // Another client may have declared the queue in the meantime, with other properties.

@@ -46,7 +46,7 @@ struct CompletionReader: ~Copyable {
   private var declaration: Queue {
     Queue(
       name: queue,
-      arguments: ["x-queue-type": .text("classic"), "x-expires": .int64(Self.queueExpiry.milliseconds)])
+      type: .classic, arguments: ["x-expires": .int64(Self.queueExpiry.milliseconds)])
   }
 
   /// Connects if an attempt is due, and handles what the broker has sent, without blocking.

@@ -163,7 +163,7 @@ final class WorkloadCounter {
     }
     // The type of a queue with a long name cannot be detected.
     let type = try connection.detectType(ofQueue: queue)
-    return type == nil || type == "quorum"
+    return type == nil || type == .quorum
   }
 
   /// Sends the heartbeats that are due; the owner calls this while it waits.

@@ -1,3 +1,4 @@
+package import AMQP
 package import SystemSupport
 
 extension Worker {
@@ -12,7 +13,7 @@ extension Worker {
     package var acceptsControlRequests: Bool = true
     package var declaresMissingQueue: Bool = true
     /// The type of a work queue or next queue that the worker creates; nil means the virtual host's default.
-    package var newQueueType: DelayQueue.QueueType?
+    package var newQueueType: QueueType?
     /// The prefetch count of `basic.qos`, where zero means no limit.
     package var prefetch: UInt16 = 1
     /// The `x-priority` of the subscription; the broker delivers to consumers with a higher priority first.

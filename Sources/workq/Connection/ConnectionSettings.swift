@@ -184,9 +184,10 @@ struct ConnectionSettings: Equatable {
   }
 
   /// Returns the type that WORKQ_QUEUE_TYPE chooses for new work queues, or nil for the virtual host's default type.
-  func newQueueType() throws(Failure) -> DelayQueue.QueueType? {
+  func newQueueType() throws(Failure) -> QueueType? {
     guard let name = Environment["WORKQ_QUEUE_TYPE"] else { return nil }
-    guard let type = DelayQueue.QueueType(rawValue: name) else {
+    let type = QueueType(rawValue: name)
+    guard [.classic, .quorum].contains(type) else {
       throw Failure(
         .usage, message: "WORKQ_QUEUE_TYPE: invalid value '\(Quoted.escaped(name))' (use classic or quorum)")
     }

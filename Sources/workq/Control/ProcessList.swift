@@ -9,7 +9,7 @@ struct ProcessList {
     let report = ProcessReport(showsQueues: settings.targetsAllQueues)
     let queue = try settings.targetsAllQueues ? nil : settings.connection.queueNames(settings.operands)[0]
     if let interval = settings.watchInterval {
-      var queueType = QueueWorkers.QueueType.unchecked
+      var queueType = QueueWorkers.TypeDetection.unchecked
       try settings.watch(for: "ps", every: interval, report: report) { (connection) throws(AMQPError) in
         let workersByQueue = try collectWorkers(forQueue: queue, queueType: queueType, on: &connection)
         queueType = workersByQueue.first?.queueType ?? .unchecked
@@ -31,7 +31,8 @@ struct ProcessList {
 
   /// Asks the workers of one queue, or of all queues if `queue` is nil, and keeps the replies that `--worker` selects.
   private func collectWorkers(
-    forQueue queue: String?, queueType: QueueWorkers.QueueType = .unchecked, on connection: inout Connection
+    forQueue queue: String?, queueType: QueueWorkers.TypeDetection = .unchecked,
+    on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
     var workersByQueue = try QueueWorkers.collect(forQueue: queue, queueType: queueType, on: &connection)
     if let filter = settings.control.workerFilter {

@@ -7,7 +7,7 @@ struct Declare {
   private let newQueueGuard: NewQueueGuard = NewQueueGuard()
   private var declareSettings: DeclareSettings { settings.declare }
   private var queueSettings: QueueSettings { declareSettings.queue }
-  private var isClassic: Bool { queueSettings.type == "classic" }
+  private var isClassic: Bool { queueSettings.type == .classic }
   private var console: Console { settings.output.console }
 
   func run() throws {
@@ -103,15 +103,15 @@ struct Declare {
       DeclareAdvice.expiryWarning(forQuorumQueue: name)
     }
     guard classicWarning != nil || quorumWarning != nil else { return }
-    var type = queue.arguments["x-queue-type"]?.text
-    if type == nil { type = try detectQuorumType(ofQueue: name, on: connection) ? "quorum" : "classic" }
-    if type == "classic", let classicWarning { console.warning(classicWarning) }
-    if type == "quorum", let quorumWarning { console.warning(quorumWarning) }
+    var type = queue.arguments.queueType
+    if type == nil { type = try detectQuorumType(ofQueue: name, on: connection) ? .quorum : .classic }
+    if type == .classic, let classicWarning { console.warning(classicWarning) }
+    if type == .quorum, let quorumWarning { console.warning(quorumWarning) }
   }
 
   private func warnIfTypeVariableIsIgnored(forCreatedQueues names: [String]) {
     let untypedNames = names.filter {
-      DelayQueue(name: $0) == nil && queueSettings.declaration(named: $0)?.arguments["x-queue-type"] == nil
+      DelayQueue(name: $0) == nil && queueSettings.declaration(named: $0)?.arguments.queueType == nil
     }
     guard Environment["WORKQ_QUEUE_TYPE"] != nil, !untypedNames.isEmpty else { return }
     console.warning(
@@ -132,9 +132,9 @@ struct Declare {
   ///
   /// Without `--type`, the virtual host's default type applies, so this method asks the broker with `basic.consume`.
   private func detectQuorumType(ofQueue name: String, on connection: Connection) throws(AMQPError) -> Bool {
-    if let type = queueSettings.type { return type == "quorum" }
+    if let type = queueSettings.type { return type == .quorum }
     do throws(AMQPError) {
-      return try connection.detectType(ofQueue: name) == "quorum"
+      return try connection.detectType(ofQueue: name) == .quorum
     } catch {
       // A user who may declare a queue does not always have the read permission that `basic.consume` needs.
       guard error.kind == .accessRefused else { throw error }
@@ -172,7 +172,7 @@ struct Declare {
     // Another broker might accept the probe's consumer, and so delete an auto-delete queue.
     guard BrokerVersion(serverVersion: connection.serverVersion) != nil else { return "unknown" }
     do throws(AMQPError) {
-      return try connection.detectType(ofQueue: name) ?? "unknown"
+      return try connection.detectType(ofQueue: name)?.rawValue ?? "unknown"
     } catch {
       return "unknown: \(error.detail)"
     }

@@ -99,7 +99,7 @@ enum DeclareAdvice {
 extension Failure {
   /// Explains that a queue exists with other properties than its declaration has.
   init(_ difference: QueueDifference, of queue: Queue, at location: String) {
-    let wantsQuorum = queue.arguments["x-queue-type"]?.text == "quorum"
+    let wantsQuorum = queue.arguments.queueType == .quorum
     let conversion = wantsQuorum ? "to change it, see \(DeclareAdvice.conversionRecipe); " : ""
     self.init(
       .configuration,

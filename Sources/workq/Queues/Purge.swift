@@ -115,13 +115,13 @@ struct Purge {
     }
     // RabbitMQ 3.10 to 4.3 respond to a conditional `queue.delete` of a quorum queue with NOT_IMPLEMENTED
     // (`rabbit_quorum_queue:delete`). `PurgeTests` covers this case and the next.
-    if type == "quorum" {
+    if type == .quorum {
       throw unsupportedConditionFailure(
         queue: name, reason: "RabbitMQ has no conditions for quorum queues", at: location)
     }
     // RabbitMQ 3.10 to 4.3 ignore the conditions for a stream, and delete it even if it is not empty
     // (`rabbit_stream_queue:delete`).
-    if type == "stream", purgeSettings.ifEmpty {
+    if type == .stream, purgeSettings.ifEmpty {
       throw Failure(
         .configuration,
         message: "\(location): '\(name)' was not deleted: RabbitMQ cannot tell whether a stream is empty")

@@ -25,21 +25,23 @@ struct QueueSettings: Equatable {
   var extraArguments: [FieldTable.Entry] = []
 
   /// The value of `--type`.
-  var type: String? { arguments["x-queue-type"]?.text }
+  var type: QueueType? { arguments.queueType }
 
   /// Whether a new queue with these properties belongs in the registry, as a work queue that stays.
   var isWorthListing: Bool {
     guard let queue = declaration(named: "") else { return true }
-    return !queue.isTemporary && queue.arguments["x-queue-type"]?.text != "stream"
+    return !queue.isTemporary && queue.arguments.queueType != .stream
   }
 
   /// Refuses properties that contradict each other or the queue's type.
   func validate() throws(UsageError) {
     try validateRetryOptions()
-    guard let type, type != "classic" else { return }
-    try throwUsageError(if: isTransient, reason: "a \(type) queue is always durable: leave out --transient")
+    guard let type, type != .classic else { return }
     try throwUsageError(
-      if: isAutoDelete, reason: "a \(type) queue cannot be deleted automatically", advice: "use --expires")
+      if: isTransient, reason: "a \(type.rawValue) queue is always durable: leave out --transient")
+    try throwUsageError(
+      if: isAutoDelete, reason: "a \(type.rawValue) queue cannot be deleted automatically",
+      advice: "use --expires")
   }
 
   private func validateRetryOptions() throws(UsageError) {
@@ -47,7 +49,7 @@ struct QueueSettings: Equatable {
     let hasMaxDelay = arguments["x-delayed-retry-max"] != nil
     guard hasMinDelay || hasMaxDelay else { return }
     try throwUsageError(
-      if: type != "quorum", reason: "only quorum queues can delay retries", advice: "add --type quorum")
+      if: type != .quorum, reason: "only quorum queues can delay retries", advice: "add --type quorum")
     try throwUsageError(if: !hasMinDelay, reason: "--retry-max-delay needs --retry-delay")
   }
 
@@ -79,7 +81,7 @@ struct QueueSettings: Equatable {
 // MARK: Names and values of the options
 
 extension QueueSettings {
-  static let types: [String] = ["classic", "quorum", "stream"]
+  static let types: [String] = [QueueType.classic, .quorum, .stream].map(\.rawValue)
   static let overflowModes: [String] = ["drop-head", "reject-publish"]
 
   /// The option for each property and argument, in the order that the arguments have in `queue.declare`.

@@ -306,7 +306,7 @@ import WorkQueue
     let connection = try Connection.open(to: Address(url: Broker.shared.url), options: Connection.Options())
     let queue = freshQueue()
     if let arguments { try Peer.declare(queue, arguments) }
-    try expect(connection.detectType(ofQueue: queue), equals: type)
+    try expect(connection.detectType(ofQueue: queue)?.rawValue, equals: type)
     let exists = try connection.status(ofQueue: queue) != nil
     #expect(exists == (arguments != nil))
     connection.close()
