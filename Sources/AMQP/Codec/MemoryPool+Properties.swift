@@ -64,7 +64,7 @@ extension MemoryPool {
     unsafe result.user_id = copyText(properties.userID, flag: AMQP_BASIC_USER_ID_FLAG)
     unsafe result.app_id = copyText(properties.appID, flag: AMQP_BASIC_APP_ID_FLAG)
     unsafe result._flags = amqp_flags_t(flags)
-    if maxTextLength > AMQPError.maxShortStringLength { try properties.checkShortStringLengths() }
+    if maxTextLength > ShortString.maxLength { try properties.checkShortStringLengths() }
     return unsafe result
   }
 }

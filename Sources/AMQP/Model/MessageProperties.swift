@@ -137,21 +137,16 @@ extension FieldValue {
 }
 
 extension AMQPError {
-  /// The maximum length of an AMQP short string, whose length is encoded in one byte.
-  ///
-  /// For a longer string, rabbitmq-c would encode a malformed frame.
-  static let maxShortStringLength: Int = 255
-
   /// Throws `tooLarge`, with `description` as the name of the text, if the text does not fit into a short string.
   static func checkShortString(
     _ text: String?, describedAs description: @autoclosure () -> String
   ) throws(AMQPError) {
-    guard let text, text.utf8.count > maxShortStringLength else { return }
+    guard let text, text.utf8.count > ShortString.maxLength else { return }
     // An escaped byte takes four bytes of UTF-8 in the string, but only one byte on the wire.
     let count = text.octets.count
-    guard count > maxShortStringLength else { return }
+    guard count > ShortString.maxLength else { return }
     throw AMQPError(
       .tooLarge, operation: "send",
-      detail: "\(description()) has \(count) bytes, \(maxShortStringLength) at most")
+      detail: "\(description()) has \(count) bytes, \(ShortString.maxLength) at most")
   }
 }

@@ -137,8 +137,8 @@ extension Address {
       throw Self.badURLError("its virtual host contains a '/'; write %2f")
     }
     if !bytes.isEmpty { vhost = try Self.percentDecode(bytes, partName: "virtual host") }
-    guard vhost.utf8.count <= AMQPError.maxShortStringLength else {
-      throw Self.badURLError("its virtual host is longer than 255 bytes")
+    guard vhost.utf8.count <= ShortString.maxLength else {
+      throw Self.badURLError("its virtual host is longer than \(ShortString.maxLength) bytes")
     }
   }
 

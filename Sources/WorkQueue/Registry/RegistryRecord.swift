@@ -23,12 +23,12 @@ enum RegistryRecord: Hashable {
     case (.text(let workQueue), _, _): self = .removal(workQueue: workQueue)
     case (_, _, .text(let workQueue)): self = .workQueue(workQueue)
     default:
-      guard case .text(let name) = values["delay_queue"], name.utf8.count <= QueueFamily.maxQueueNameLength,
+      guard case .text(let name) = values["delay_queue"], name.utf8.count <= ShortString.maxLength,
         let queue = DelayQueue(name: name), queue.purpose == .delay
       else { return nil }
       self = .delayQueue(queue)
     }
-    guard (1...QueueFamily.maxQueueNameLength).contains(workQueue.utf8.count) else { return nil }
+    guard (1...ShortString.maxLength).contains(workQueue.utf8.count) else { return nil }
   }
 
   /// The work queue that the record is about.

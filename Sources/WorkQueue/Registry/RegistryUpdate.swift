@@ -177,7 +177,7 @@ final class RegistryUpdate {
   private func findFailedQueue(of queue: String) throws(AMQPError) {
     let name = failedQueue ?? RelatedQueueNames(of: queue).failedQueue
     let plannedEntries = records.reduce(into: registry.contents) { $0.apply($1) }.entries
-    guard name.utf8.count <= QueueFamily.maxQueueNameLength, !plannedEntries.values.joined().contains(name)
+    guard name.utf8.count <= ShortString.maxLength, !plannedEntries.values.joined().contains(name)
     else { return try probeNextQueueOrWrite() }
     try connection.send(.declarePassive(name))
     phase = .findingFailedQueue(.relatedQueue(name, workQueue: queue))

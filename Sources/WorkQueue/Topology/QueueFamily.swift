@@ -1,3 +1,4 @@
+internal import AMQP
 internal import SystemSupport
 
 /// A work queue together with the queues that may hold its retried, delayed and parked tasks.
@@ -45,8 +46,6 @@ package struct QueueFamily: Equatable, Sendable {
 
   /// The queue of RabbitMQ's tutorial, which commands use if no queue is named.
   package static var defaultWorkQueue: String { "task_queue" }
-  /// The length of the longest name that a queue can have in AMQP, in bytes.
-  static let maxQueueNameLength: Int = 255
   /// The earlier version of workq whose names for delay queues are also looked up.
   private static let legacyVersion: String = "1.0"
 
@@ -105,7 +104,7 @@ package struct QueueFamily: Equatable, Sendable {
 
   /// Returns the members for some names, without the names that are too long for a queue.
   private static func members(named names: some Sequence<String>) -> [Member] {
-    names.filter { $0.utf8.count <= maxQueueNameLength }.map { Member(parsingName: $0) }
+    names.filter { $0.utf8.count <= ShortString.maxLength }.map { Member(parsingName: $0) }
   }
 
   /// Returns the names of the queues in which tasks that were published with a delay may still be waiting at `now`.

@@ -89,7 +89,7 @@ package final class LostTaskSearch {
 
   /// Adds a queue in which a worker's `--then` has continued a task.
   func addNextQueue(_ queue: String) {
-    let isValid = (1...QueueFamily.maxQueueNameLength).contains(queue.utf8.count)
+    let isValid = (1...ShortString.maxLength).contains(queue.utf8.count)
     guard isValid, delayQueuesByWorkQueue[queue] == nil else { return }
     delayQueuesByWorkQueue[queue] = []
     nextQueues.insert(queue)

@@ -1,3 +1,5 @@
+internal import AMQP
+
 /// What a `WorkloadCounter` remembers from the replies of workers, which may have exited or fallen silent since.
 ///
 /// A worker that is stopping or paused is not a consumer, so its tasks would vanish from the counts with its replies.
@@ -27,7 +29,7 @@ struct SeenWorkers {
     for (queue, replies) in repliesByQueue {
       for reply in replies {
         impliedQueues[queue, default: []].formUnion(Self.queues(impliedBy: reply, workQueue: queue))
-        guard let name = reply.controlQueue, name.utf8.count <= QueueFamily.maxQueueNameLength else {
+        guard let name = reply.controlQueue, name.utf8.count <= ShortString.maxLength else {
           continue
         }
         busyWorkers[name] = (reply.unfinishedCount ?? 0) > 0 ? queue : nil

@@ -8,8 +8,6 @@ enum OptionValue {
   /// A function that parses an option's value and stores the result in the settings.
   typealias Setter = (inout Settings, String) throws(UsageError) -> Void
 
-  /// The maximum length of an AMQP short string, in bytes.
-  private static let maxShortStringLength: Int = 255
   private static let maxTasksPerPeriod: Int = 1_000_000
   private static let secondsPerDay: Int = 86_400
 
@@ -106,7 +104,7 @@ enum OptionValue {
     // The text is parsed as bytes, because a value need not be UTF-8.
     let bytes = text.octets
     guard let separator = bytes.firstIndex(where: { "=:".utf8.contains($0) }),
-      (1...maxShortStringLength).contains(separator),
+      (1...ShortString.maxLength).contains(separator),
       let name = String(validating: bytes[..<separator], as: UTF8.self),
       let value = parseFieldValue(bytes[separator...])
     else { throw UsageError("invalid value '\(Quoted.escaped(text))'", advice: "use \(forms)") }
@@ -164,8 +162,8 @@ enum OptionValue {
   /// Returns the text if it can be sent as an AMQP short string, which is UTF-8 of at most 255 bytes.
   static func parseShortString(_ text: String) throws(UsageError) -> String {
     guard !text.containsEscapedOctets else { throw UsageError("the value is not valid UTF-8") }
-    guard text.utf8.count <= maxShortStringLength else {
-      throw UsageError("the value is longer than \(maxShortStringLength) bytes")
+    guard text.utf8.count <= ShortString.maxLength else {
+      throw UsageError("the value is longer than \(ShortString.maxLength) bytes")
     }
     return text
   }

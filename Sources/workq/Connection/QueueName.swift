@@ -1,10 +1,8 @@
+internal import AMQP
 internal import SystemSupport
 
 /// Validates the names of queues that users give.
 enum QueueName {
-  /// The maximum length in bytes, because AMQP sends the name as a short string.
-  private static let maxLength: Int = 255
-
   /// Returns why workq refuses a name, or nil if the name is valid.
   ///
   /// RabbitMQ accepts every character. But a carriage return, a quotation mark or a non-breaking space has usually been
@@ -13,8 +11,8 @@ enum QueueName {
     guard let first = name.unicodeScalars.first, let last = name.unicodeScalars.last else {
       return "a queue's name is empty"
     }
-    guard name.utf8.count <= maxLength else {
-      return "a queue's name has \(name.utf8.count) bytes; AMQP allows \(maxLength) at most"
+    guard name.utf8.count <= ShortString.maxLength else {
+      return "a queue's name has \(name.utf8.count) bytes; AMQP allows \(ShortString.maxLength) at most"
     }
     guard !name.containsEscapedOctets else { return "a queue's name is not valid UTF-8" }
     // The message does not quote the name, because a URL may contain a password.

@@ -15,8 +15,6 @@ struct JSONRecord {
 
   private static let unexpectedArrayReason: String = "an array; write one object per line: jq -c '.[]'"
 
-  /// The maximum length in bytes of an exchange, a routing key or a header's name, which are AMQP short strings.
-  private static let maxNameLength: Int = 255
   /// The number of characters of an unknown key that an error quotes.
   private static let maxQuotedKeyLength: Int = 40
   /// The limit below which a `Double` represents every integer exactly.
@@ -240,8 +238,8 @@ struct JSONRecord {
     if let control = Publish.controlCharacterDescription(in: name) {
       throw ParseError(reason: "\(subject()) contains \(control); remove it")
     }
-    guard name.utf8.count <= maxNameLength else {
-      throw ParseError(reason: "\(subject()) has \(name.utf8.count) bytes, \(maxNameLength) at most")
+    guard name.utf8.count <= ShortString.maxLength else {
+      throw ParseError(reason: "\(subject()) has \(name.utf8.count) bytes, \(ShortString.maxLength) at most")
     }
     return name
   }

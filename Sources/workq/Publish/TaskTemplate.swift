@@ -5,9 +5,6 @@ internal import WorkQueue
 
 /// The properties and the destination that all tasks of one command share, unless a JSON record overrides them.
 struct TaskTemplate {
-  /// A queue's name is an AMQP short string, which has at most this number of bytes.
-  private static let maxQueueNameLength: Int = 255
-
   var properties: Message.Properties
   /// The exchange, whose name is empty for the default exchange, which routes to the queue named by `routingKey`.
   var exchange: String = ""
@@ -23,7 +20,7 @@ struct TaskTemplate {
     guard let delay, delay.milliseconds > 0 else { return nil }
     guard exchange.isEmpty else { return "it has a delay and an exchange, but a delayed task needs a queue" }
     let name = DelayQueue.delay(of: routingKey, by: delay, in: ISOWeek(secondsSince1970: time(nil))).name
-    return name.utf8.count > Self.maxQueueNameLength
+    return name.utf8.count > ShortString.maxLength
       ? "the queue's name is too long for a delay: '\(name)'" : nil
   }
 

@@ -1,3 +1,4 @@
+internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
@@ -7,8 +8,6 @@ struct WorkSettings: Equatable {
   private static let noAckPrefetchFactor: Int = 10
   /// With `--rate`, the prefetch is limited so that no task waits in the worker for longer than this.
   private static let maxRateLimitedWait: Duration = .seconds(60)
-  /// The limit for a queue's name in bytes, because AMQP sends the name as a short string.
-  private static let maxQueueNameLength: Int = 255
 
   /// The placeholders of GNU parallel for which a command has a variable instead.
   private static let parallelPlaceholders: KeyValuePairs<String, String> = [
@@ -323,8 +322,9 @@ struct WorkSettings: Equatable {
           .usage, message: "--then needs another queue: each task of '\(queue)' would add another one")
       }
       let failedQueue = options.failedQueue(of: queue)
-      guard failedQueue.utf8.count <= Self.maxQueueNameLength, !options.queues.contains(failedQueue) else {
-        throw Failure(.usage, message: "--failed-queue needs another name, of 255 bytes at most")
+      guard failedQueue.utf8.count <= ShortString.maxLength, !options.queues.contains(failedQueue) else {
+        throw Failure(
+          .usage, message: "--failed-queue needs another name, of \(ShortString.maxLength) bytes at most")
       }
     }
   }
