@@ -1,10 +1,14 @@
 internal import AMQP
 internal import SystemSupport
 
-/// The reason why `workq publish` did not publish a task, or stopped before the end of its input.
+/// The reason why a task of `workq publish` has failed, or why the command has stopped before the end of its input.
 enum PublishError: Equatable {
-  /// The broker or the connection has failed, or the record is not a valid task.
+  /// The broker or the connection has failed.
   case broker(AMQPError)
+  /// A record of a list or table is not a valid task.
+  case invalidRecord(reason: String)
+  /// A task of `--wait` was published, and then parked or dropped.
+  case taskFailed(reason: String)
   /// A write to stdout has failed.
   case output(SystemError)
   /// The spool cannot store tasks; the message is complete, and names the file.
@@ -20,7 +24,7 @@ enum PublishError: Equatable {
     switch self {
     case .broker(let error): error.detailWithRemedy
     case .output(let error): error.description
-    case .spool(let message): message
+    case .invalidRecord(let text), .taskFailed(let text), .spool(let text): text
     }
   }
 
@@ -28,6 +32,7 @@ enum PublishError: Equatable {
   var sentence: String {
     switch self {
     case .broker(let error): error.fullDescription
+    case .invalidRecord, .taskFailed: detail
     case .output: "cannot write to stdout: \(detail)"
     case .spool: "cannot use the spool: \(detail)"
     }
@@ -36,6 +41,8 @@ enum PublishError: Equatable {
   var exitStatus: ExitStatus {
     switch self {
     case .broker(let error): ExitStatus(error.kind)
+    case .invalidRecord: .dataError
+    case .taskFailed: .tasksFailed
     case .output: .ioError
     case .spool: .cannotCreate
     }

@@ -142,10 +142,9 @@ struct PublishInput: ~Copyable, SpoolableSource {
         do throws(JSONRecord.ParseError) {
           return .task(try reader.makeTask(from: record))
         } catch {
-          let cause = AMQPError(.invalidMessage, operation: AMQPError.publishOperation, detail: error.reason)
           recordFailure(
             recordNumber: reader.source.recordNumber, envelope: nil, record: record.text,
-            error: .broker(cause))
+            error: .invalidRecord(reason: error.reason))
         }
       }
     }

@@ -136,7 +136,7 @@ struct PublishWait {
     for failure in tasks.failures {
       let prefix = failure.status == .parked ? "" : "\(failure.status.rawValue): "
       let reason = FailureReason.withHint(failure.reason)
-      let error = AMQPError(.invalidMessage, operation: "work", detail: prefix + reason)
+      let error = PublishError.taskFailed(reason: prefix + reason)
       tally.recordFailure(
         recordNumber: failure.taskNumber, error: error, taskName: quotedName(of: failure))
     }
