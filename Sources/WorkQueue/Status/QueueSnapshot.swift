@@ -21,6 +21,7 @@ package struct QueueSnapshot: Equatable, Sendable {
   }
 
   package var isMissing: Bool { status == nil && error == nil }
+  package var hasConsumers: Bool { (status?.consumerCount ?? 0) > 0 }
 
   /// Whether the queue may have tasks, including unacked tasks that a consumer such as a `QueueBrowser` holds.
   package var mayHoldTasks: Bool {

@@ -59,7 +59,7 @@ final class WorkloadCounter {
 
     // A related queue can have workers, too, such as one that sends an alert for each parked task.
     let consumedSnapshots = snapshotsByFamily.flatMap(\.all).filter {
-      $0.member.role == .work || ($0.status?.consumerCount ?? 0) > 0
+      $0.member.role == .work || $0.hasConsumers
     }
     return try survey.ask(
       workersOf: Set(consumedSnapshots.map(\.member.name)).sorted(),

@@ -12,8 +12,7 @@ struct PurgeSettings: Equatable {
   var includesRelatedQueues: Bool = false
 
   var asksFirst: Bool { !skipsConfirmation && !isDryRun }
-  /// Whether the queue is deleted only on a condition.
-  var isConditional: Bool { ifEmpty || ifUnused }
+  var verb: String { deletesQueue ? "delete" : "purge" }
 }
 
 extension Purge {
