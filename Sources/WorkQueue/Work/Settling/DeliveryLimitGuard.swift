@@ -1,7 +1,7 @@
 /// Keeps a worker from requeueing a task near a quorum queue's delivery limit while an alarm blocks the task's copy.
 ///
 /// RabbitMQ 4.0 to 4.2 drop a task after 20 requeues of any kind, and only a copy resets that count. Under cron, each worker
-/// would give up on the copy and use up one requeue, so one worker stays until the alarm ends (`BlockedCopyTests`).
+/// would give up on the copy and use up one requeue, so the worker stays until the alarm ends (`BlockedCopyTests`).
 struct DeliveryLimitGuard {
   let tasks: TaskTable
   let shutdown: Shutdown
@@ -9,10 +9,13 @@ struct DeliveryLimitGuard {
   let sourceBroker: SourceBroker
   let publisher: CopyPublisher
 
-  /// Whether an alarm blocks the publish of a protected task, for which the worker's own limits wait as for a running task.
-  var awaitsBlockedCopy: Bool {
-    tasks.publishingCount > 0 && publisher.isBlocked && tasks.settling(.publishing).contains(where: protects)
+  /// The number of tasks for which the worker's own limits wait, as they do for running tasks.
+  var blockedCount: Int {
+    tasks.publishingCount > 0 && publisher.isBlocked ? tasks.settling(.publishing).count(where: protects) : 0
   }
+
+  /// Returns whether a publishing task must stay unacked, although the worker gives up on the other publishes.
+  func awaitsEndOfAlarm(_ task: HeldTask) -> Bool { publisher.isBlocked && protects(task) }
 
   /// Returns whether a task needs its replacement however late that is, because the task cannot run instead.
   func requiresReplacement(of task: HeldTask) -> Bool {

@@ -275,10 +275,10 @@ final class Settler {
     finish(task, with: disposition, countingAs: .uncounted)
   }
 
-  /// Requeues all tasks that wait for a publisher confirm.
+  /// Requeues all tasks that wait for a publisher confirm, except those that `DeliveryLimitGuard` keeps.
   func releaseUnpublished() {
     publisher.forgetReportedDelay()
-    for task in tasks.all(.publishing) {
+    for task in tasks.all(.publishing) where !limitGuard.awaitsEndOfAlarm(task) {
       if let publish = task.currentPublish, publish.sentAt != .never, task.ackState != .ackedAtStart {
         environment.report(.possibleDuplicate(task))
         // A task that the shutdown has released would not have run anyway.
