@@ -24,6 +24,8 @@ struct AckBuffer {
   private(set) var resultCount: Int = 0
   /// The number of `basic.ack`, `basic.nack` and `basic.reject` methods that were sent in this session.
   private(set) var flushedMethodCount: Int = 0
+  /// The number of acks in this session for tasks that `ClogDetector` had exempted from the prefetch.
+  var exemptAckCount: Int = 0
   /// Whether one of the sent methods has settled a task that was counted as done.
   private(set) var hasFlushedResults: Bool = false
   /// Whether the next flush is followed by a barrier, which shows when the broker has read the acks.

@@ -148,6 +148,7 @@ final class TaskTable {
   func settle(_ task: HeldTask, as disposition: Delivery.Disposition, isResult: Bool = false) {
     if task.ackState == .unacked {
       task.queue.pendingAcks.add(task.delivery.tag, as: disposition, isResult: isResult)
+      if !task.countsAgainstPrefetch, disposition == .ack { task.queue.pendingAcks.exemptAckCount += 1 }
     }
     move(task, to: .settled)
     remove(task)

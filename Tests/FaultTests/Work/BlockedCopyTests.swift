@@ -6,23 +6,27 @@ import Testing
 ///
 /// The stories blocked-copy-*.story have each limit, long alarms and signals.
 @Suite(.live, .long, .everyVersion) struct BlockedCopyTests {
-  /// Publishes a task to a new quorum queue, has pika requeue it, and returns the queue's name.
-  private func queueWithTask(returns: Int, at broker: Broker) throws -> String {
+  private static var mustStay: Bool {
+    get throws { try (RabbitMQVersion(4, 0)..<RabbitMQVersion(4, 3)).contains(Broker.shared.version) }
+  }
+
+  /// Publishes tasks to a new quorum queue, has pika requeue them, and returns the queue's name.
+  private func queue(tasks count: Int, returns: Int, at broker: Broker) throws -> String {
     let queue = freshQueue()
     try Program.workq("declare", queue, "--type", "quorum").at(broker).succeed()
-    try publish(["sales"], to: queue, at: broker)
+    try publish(Array(repeating: "sales", count: count), to: queue, at: broker)
     for _ in 1...returns {
-      try Peer.borrow(1, from: queue, for: 0, at: broker)
-      try waitUntil("the task is back") { try waiting(in: queue, at: broker) == 1 }
+      try Peer.borrow(count, from: queue, for: 0, at: broker)
+      try waitUntil("the tasks are back") { try waiting(in: queue, at: broker) == count }
     }
     return queue
   }
 
   @Test func `a drain fails for a task that it cannot run, unless it stays to save the task`() throws {
     let broker = try DisposableBroker.get()
-    let mustStay = try (RabbitMQVersion(4, 0)..<RabbitMQVersion(4, 3)).contains(broker.version)
-    let atLimit = try queueWithTask(returns: 20, at: broker)
-    let belowLimit = try queueWithTask(returns: 11, at: broker)
+    let mustStay = try Self.mustStay
+    let atLimit = try queue(tasks: 1, returns: 20, at: broker)
+    let belowLimit = try queue(tasks: 1, returns: 11, at: broker)
     try broker.raise(.disk)
     defer { try? broker.clear(.disk) }
     try waitUntil("the alarm is raised") { try broker.evaluate("rabbit_alarm:get_alarms()") != "[]" }
@@ -40,5 +44,23 @@ import Testing
     #expect(result.status == (mustStay ? 0 : 1), "\(result.error)")
     #expect(result.output == (mustStay ? "sales" : ""))
     #expect(result.error.split(separator: "\n").count == 1, "\(result.error)")
+  }
+
+  /// Each task comes from another subscription, and the broker buffers the acks for more than 32 of these.
+  @Test(.enabled(if: try mustStay, "RabbitMQ 4.0 to 4.2 make workers stay"))
+  func `workers that exit right after an alarm lose none of their acks`() throws {
+    let broker = try DisposableBroker.get()
+    let queue = try queue(tasks: 150, returns: 15, at: broker)
+    try broker.raise(.disk)
+    defer { try? broker.clear(.disk) }
+    try waitUntil("the alarm is raised") { try broker.evaluate("rabbit_alarm:get_alarms()") != "[]" }
+    let workers = try (1...3).map { _ in
+      let worker = try worker(queue, ["-v", "--max-time", "4s"], script: "exit 1").at(broker).start()
+      try worker.wait(for: .stopping)
+      return worker
+    }
+    try broker.clear(.disk)
+    for worker in workers { try expect(worker.end().status, equals: 0) }
+    try expect(broker.taskCount(in: queue), equals: 150)
   }
 }

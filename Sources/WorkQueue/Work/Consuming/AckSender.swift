@@ -90,6 +90,7 @@ final class AckSender {
     // outstanding.
     let maxOutstandingAcks: Int = min(
       queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
-    return maxOutstandingAcks > Connection.maxUnbufferedAcks
+    // Exempt tasks belong to earlier subscriptions, for each of which even a combined ack is a command to the queue.
+    return maxOutstandingAcks + queue.pendingAcks.exemptAckCount > Connection.maxUnbufferedAcks
   }
 }
