@@ -14,8 +14,8 @@ struct FamilyEmptier {
     let earlierCount = try work.hasConsumers ? connection.performRemoval(.purge(family.workQueue)) : 0
     do {
       let failure = try settings.forEachContinuingOnFailure(family.related, on: &connection) {
-        // A reader may be saving the parked tasks, which cannot start meanwhile.
-        try empty($0, waitsFirst: $0.member.role == .failed, on: &$1)
+        // A reader may be saving the tasks, so it may finish unless a worker could start them meanwhile.
+        try empty($0, waitsFirst: $0.member.role == .failed || !work.hasConsumers, on: &$1)
       }
       if let failure { throw failure }
     } catch {

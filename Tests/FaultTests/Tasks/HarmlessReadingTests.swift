@@ -110,12 +110,15 @@ import Testing
   // MARK: During a reading
 
   /// Starts a reader that needs a minute for the queue until the proxy is set to normal, and waits for its first tasks.
-  private func startSlowly(_ line: String, through proxy: FaultProxy) throws -> RunningProgram {
+  private func startSlowly(_ line: String, through proxy: FaultProxy, reading queue: String = "q") throws
+    -> RunningProgram
+  {
     proxy.set(.limited(3000))
     let reader = try workq(line).at(host.broker.with(url: proxy.url(of: host.broker))).start()
     // A busy quorum queue can report a false count of 0, but then no consumer.
     try waitUntil("the reader has tasks") {
-      try consumers(of: "q", at: host.broker) > 0 && waiting(in: "q", at: host.broker) < numbers.count - 10
+      try consumers(of: queue, at: host.broker) > 0
+        && waiting(in: queue, at: host.broker) < numbers.count - 10
     }
     return reader
   }
@@ -204,6 +207,26 @@ import Testing
     if !isStuck { reader.signal(SIGCONT) }
     try expect(purge.end().output.contains("so tasks may remain"), equals: isStuck)
     try expect(tasks(in: "q").last, equals: isStuck ? "late" : nil)
+  }
+
+  @Test(arguments: ["classic", "quorum"], [false, true])
+  func `purge --all leaves delayed tasks to their reader, unless a worker could start them`(
+    type: String, hasWorker: Bool
+  ) throws {
+    try host.sh("workq declare q --type \(type); seq 1100 | workq publish --lines -q q --delay 40d")
+    let delayed = delayQueue(of: "q", by: .seconds(40 * 86_400))
+    let worker = try hasWorker ? workq("work q -v -- true").start() : nil
+    defer { worker?.signal(SIGKILL) }
+    try worker?.wait(for: .consuming)
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let reader = try startSlowly("peek \(delayed) --count 1000", through: proxy, reading: delayed)
+    let purge = try workq("purge q --all --delay all --force").inTerminal().start()
+    try purge.waitForOutput("waiting for another command")
+    try expect(host.broker.taskCount(in: delayed) < 1100, equals: hasWorker)
+    proxy.set(.normal)
+    try expect(reader.end().status, equals: 0)
+    try #expect(purge.end().output.contains("\(delayed): 1100 removed"))
   }
 
   @Test(.everyVersion) func `a plain purge waits for the tasks that a reader holds`() throws {
