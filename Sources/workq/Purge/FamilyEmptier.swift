@@ -34,13 +34,16 @@ struct FamilyEmptier {
     var removedCount = try waitsFirst ? 0 : earlierCount + connection.performRemoval(.purge(name))
     var lock: ReadingLock
     do {
-      defer { report.printResult(queue, removedCount: removedCount) }
       lock = try .acquire(for: name, on: &connection) { ReportingBrowser.reportWait(for: name, to: console) }
       // After a wait in vain, the tasks that have arrived meanwhile must stay.
       if try lock != .timedOut || (waitsFirst && !hasGrown(queue, on: connection)) {
         removedCount += try connection.performRemoval(.purge(name))
       }
+    } catch {
+      if !waitsFirst { report.printResult(queue, removedCount: removedCount) }
+      throw error
     }
+    report.printResult(queue, removedCount: removedCount)
     // The consumer that was seen before may have been a reader.
     let consumerCount = try queue.hasConsumers ? connection.status(ofQueue: name)?.consumerCount ?? 0 : 0
     if lock == .timedOut {

@@ -325,4 +325,15 @@ import Testing
     try gate.write("go\n")
     try expectEmpty(queue)
   }
+
+  @Test(arguments: ["classic", "quorum"], ["failed", "retry.10000ms"])
+  func `purge --all prints no count for a queue that it may not purge`(type: String, suffix: String) throws {
+    let queue = try queue(0, "--type", type)
+    _ = try self.queue(1, "--type", type, name: "\(queue).\(suffix)")
+    try Broker.shared.forUser(read: "^(workq.queues|\(queue))$") { user in
+      let result = try Program.workq("purge", queue, "--all", "--force").at(user).run()
+      #expect(result.status == 77, "\(result.error)")
+      #expect(result.output == "")
+    }
+  }
 }
