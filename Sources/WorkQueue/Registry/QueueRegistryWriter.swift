@@ -56,10 +56,13 @@ package final class QueueRegistryWriter {
 
   // MARK: Registering
 
-  /// Registers a work queue that this process has just created, and that is not temporary.
-  package func registerCreatedQueue(_ workQueue: String) {
-    guard Self.needsOwnRecord(workQueue) else { return }
-    enqueue(.workQueue(workQueue))
+  /// Registers a work queue or failed queue that this process has just created, and that is not temporary.
+  package func registerCreatedQueue(_ name: String) {
+    if Self.needsOwnRecord(name) { return enqueue(.workQueue(name)) }
+    guard let owner = RelatedQueueNames.workQueue(ofFailedQueue: name), Self.needsOwnRecord(owner) else {
+      return
+    }
+    enqueue(.createdFailedQueue(workQueue: owner))
   }
 
   /// Registers a queue for `publish --delay`, without looking whether it is listed already.

@@ -4,6 +4,8 @@ package struct RegistryContents: Equatable, Sendable {
   package internal(set) var entries: QueueRegistry.Entries = [:]
   /// The queues of `publish --delay`, whose work queues need not be in `entries`.
   private var delayQueues: Set<DelayQueue> = []
+  /// The work queues whose `QUEUE.failed` was created by its name, and so may be missing from `entries`.
+  package private(set) var ownersOfCreatedFailedQueues: Set<String> = []
 
   package init() {}
 
@@ -22,6 +24,7 @@ package struct RegistryContents: Equatable, Sendable {
     case .workQueue(let workQueue): entries[workQueue] != nil
     case .relatedQueue(let name, let workQueue): entries[workQueue]?.contains(name) == true
     case .delayQueue(let queue): delayQueues.contains(queue)
+    case .createdFailedQueue(let workQueue): ownersOfCreatedFailedQueues.contains(workQueue)
     case .removal: false
     }
   }
@@ -31,7 +34,10 @@ package struct RegistryContents: Equatable, Sendable {
     case .workQueue(let workQueue): if entries[workQueue] == nil { entries[workQueue] = [] }
     case .relatedQueue(let name, let workQueue): entries[workQueue, default: []].insert(name)
     case .delayQueue(let queue): delayQueues.insert(queue)
-    case .removal(let workQueue): entries[workQueue] = nil
+    case .createdFailedQueue(let workQueue): ownersOfCreatedFailedQueues.insert(workQueue)
+    case .removal(let workQueue):
+      entries[workQueue] = nil
+      ownersOfCreatedFailedQueues.remove(workQueue)
     }
   }
 }

@@ -158,9 +158,14 @@ final class RegistryUpdate {
     try probeNextQueueOrWrite()
   }
 
+  /// The registry's entries once `records` are written.
+  private var plannedEntries: QueueRegistry.Entries {
+    records.reduce(into: registry.contents) { $0.apply($1) }.entries
+  }
+
   private func probeNextQueueOrWrite() throws(AMQPError) {
     if let queue = consumedQueues.popLast() {
-      guard !records.contains(where: { $0.workQueue == queue }) else { return try findFailedQueue(of: queue) }
+      guard plannedEntries[queue] == nil else { return try findFailedQueue(of: queue) }
       // The record is added first, so that a probe that ends the connection is not repeated.
       records.append(.workQueue(queue))
       try connection.send(QueueLifetimeProbe.request(for: queue))
@@ -176,7 +181,6 @@ final class RegistryUpdate {
 
   private func findFailedQueue(of queue: String) throws(AMQPError) {
     let name = failedQueue ?? RelatedQueueNames(of: queue).failedQueue
-    let plannedEntries = records.reduce(into: registry.contents) { $0.apply($1) }.entries
     guard name.utf8.count <= ShortString.maxLength, !plannedEntries.values.joined().contains(name)
     else { return try probeNextQueueOrWrite() }
     try connection.send(.declarePassive(name))

@@ -98,7 +98,7 @@ package struct QueueFamily: Equatable, Sendable {
   }
 
   /// Adds `QUEUE.failed` to the members, but not to `knownNames`.
-  mutating func addGuessedFailedQueue() {
+  package mutating func addGuessedFailedQueue() {
     members += Self.members(named: [RelatedQueueNames(of: workQueue).failedQueue])
   }
 

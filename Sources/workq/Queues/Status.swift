@@ -130,6 +130,10 @@ struct Status {
     var selection: QueueSelection
     if settings.selectsAllQueues {
       selection = try settings.selectQueues(on: connection, console: console)
+      let owners = selection.contents?.ownersOfCreatedFailedQueues ?? []
+      for index in selection.families.indices where owners.contains(selection.families[index].workQueue) {
+        selection.families[index].addGuessedFailedQueue()
+      }
     } else {
       let families = try settings.resolveQueueNames().map { settings.queueFamily.family(of: $0) }
       selection = QueueSelection(families: families, contents: nil, lacksRegistry: false)
@@ -309,7 +313,8 @@ extension Status {
           "max-failed", valueName: "n", common: true, summary: "Exit with 75 if more tasks are parked",
           details: """
             If you name a queue, this checks `QUEUE.failed`. If its workers park tasks elsewhere, add \
-            --failed-queue.
+            --failed-queue. --all-queues checks only the failed queues that workq has recorded; for others, name the \
+            work queue.
             """,
           apply: OptionValue.integer(in: 0...UInt32.max) { $0.status.maxParkedCount = $1 }),
       ])

@@ -35,4 +35,16 @@ import Testing
     }
     try expect(countLogLines(with: "access to exchange"), equals: 1)
   }
+
+  @Test(arguments: ["classic", "quorum"], ["declare d d.failed", "declare d.failed d", "declare d"])
+  func `a monitor sees a failed queue that workq has created, and guesses no other`(
+    type: String, declare: String
+  ) throws {
+    try host.sh("workq \(declare) --type \(type); workq publish -q d.failed a")
+    let result = try host.workq("status", "--all-queues", "--max-failed", "0").run()
+    #expect(result.status == 75)
+    #expect(result.error.hasSuffix(": 'd.failed' has 1 parked task, more than 0\n"), "\(result.error)")
+    try host.sh("workq status --all-queues --max-waiting 1 --min-consumers 1")
+    try expect(countLogLines(with: "no queue 'q."), equals: 0)
+  }
 }

@@ -13,6 +13,7 @@ import Testing
       .delayQueue(.delay(of: "mail", by: .seconds(60), in: ISOWeek(secondsSince1970: 1_795_600_000))),
       #"{"delay_queue":"mail.delay.60000ms.2026w48"}"#
     ),
+    (.createdFailedQueue(workQueue: "mail"), #"{"failed_queue_of":"mail"}"#),
     (.removal(workQueue: "mail"), #"{"queue":"mail"}"#),
   ])
   func `a record has the stored form that all versions agree on`(record: RegistryRecord, text: String) {
