@@ -42,6 +42,7 @@ LINK_FLAGS_dynamic = --static-swift-stdlib
 SMALL_FLAGS = -Xlinker -s -Xlinker --icf=safe -Xswiftc -Xfrontend -Xswiftc -function-sections
 # An optimised build leaves out `assert` unless it has these flags.
 KEEP_ASSERTIONS = -Xswiftc -assert-config -Xswiftc Debug
+SWIFTPM = Tests/Scripts/swiftpm
 RELEASE = .build/release/workq
 PACKAGES = .build/packages
 BROKERS = $(CURDIR)/.build/brokers
@@ -60,7 +61,7 @@ SCRIPTS = $(addprefix Tests/Scripts/,run all size make-broker install-packages) 
   $(addprefix Tests/TestSupport/,broker run-with-broker certificates) \
   $(addprefix packaging/,build-archive build-deb directories try-packages try-page)
 SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service packaging/try-desktop packaging/fresh-system \
-  Tests/Scripts/coverage Tests/Scripts/in-container Tests/Benchmarks/instructions
+  Tests/Scripts/coverage Tests/Scripts/in-container $(SWIFTPM) Tests/Benchmarks/instructions
 
 .DEFAULT_GOAL = help
 .PHONY: help deps deps-build deps-test deps-package deps-recording deps-bench demo recording broker bench soak day build \
@@ -128,12 +129,12 @@ coverage: deps-test ## measure which lines the unit and live tests run, in 20 mi
 
 simulate: deps-build ## test random faults in a simulation for a minute (SECONDS=; SEED=N repeats one run, SHORTEN=N shortens it)
 	@for product in workq simulate SimulatedCalls; do \
-	  WORKQ_SIMULATION=1 swift build -c release $(KEEP_ASSERTIONS) --scratch-path .build/simulation --product $$product || exit 1; done
+	  WORKQ_SIMULATION=1 $(SWIFTPM) build -c release $(KEEP_ASSERTIONS) --scratch-path .build/simulation --product $$product || exit 1; done
 	@.build/simulation/release/simulate $(if $(SEED),seed $(SEED),$(if $(SHORTEN),shorten $(SHORTEN),$(or $(SECONDS),60)))
 
 test-unit: export WORKQ_UNITS = 1
 test-unit: build-tests ## run the tests that need no broker
-	swift test --skip-build $(TEST_FLAGS)
+	$(SWIFTPM) test --skip-build $(TEST_FLAGS)
 
 test-one: build-tests ## run only the tests whose suite or name matches NAME, with a broker
 	@test -n '$(NAME)' || { echo "no test named (for example: make test-one NAME='WorkTests/.*dot')"; exit 1; }
@@ -144,18 +145,18 @@ test-package: packages ## install, run and remove the package and the archive in
 
 # Of the build's lines of progress, every hundredth is shown.
 build-tests:
-	@set -o pipefail; WORKQ_SIMULATION=1 swift build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) \
+	@set -o pipefail; WORKQ_SIMULATION=1 $(SWIFTPM) build --build-tests $(TEST_FLAGS) $(BUILD_FLAGS) \
 	  $(if $(FAILS_ON_WARNINGS),-Xswiftc -warnings-as-errors) \
 	  | while IFS= read -r line; do [[ $$line == \[[0-9]*/* ]] && ((++steps % 100)) || printf '%s\n' "$$line"; done
 
 record: record-help man completions ## update all generated files: expected help, manual, completions, benchmark figures
 
 record-help: build-tests
-	RECORD=1 swift test --skip-build $(TEST_FLAGS) --filter CommandTests.HelpTests
+	RECORD=1 $(SWIFTPM) test --skip-build $(TEST_FLAGS) --filter CommandTests.HelpTests
 
 # One test writes the pages, because tests run beside each other.
 man: build-tests
-	RECORD=1 swift test --skip-build $(TEST_FLAGS) --filter ManualTests.GeneratedFileTests
+	RECORD=1 $(SWIFTPM) test --skip-build $(TEST_FLAGS) --filter ManualTests.GeneratedFileTests
 	Tests/Scripts/write-manual
 
 completions: build-tests
@@ -173,11 +174,11 @@ day: deps-bench release ## run workers for an hour while users, commands, nodes 
 	@MINUTES=$(MINUTES) Tests/TestSupport/broker run Tests/Soak/day
 
 build: ## build .build/debug/workq, for debugging
-	swift build
+	$(SWIFTPM) build
 
 # The linker's warnings that static programs look names up through shared files are known and harmless.
 release: deps-build ## build .build/release/workq, for use
-	swift build -c release --product workq -debug-info-format none $(LINK_FLAGS_$(LINK)) $(SMALL_FLAGS) 2>&1 \
+	$(SWIFTPM) build -c release --product workq -debug-info-format none $(LINK_FLAGS_$(LINK)) $(SMALL_FLAGS) 2>&1 \
 	  | grep --line-buffered -v 'in statically linked applications requires at runtime\|is dangerous, better use' ; \
 	exit $${PIPESTATUS[0]}
 

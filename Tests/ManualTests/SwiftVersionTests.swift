@@ -83,4 +83,15 @@ import Testing
     ]
     return try program.run()
   }
+
+  @Test(arguments: [true, false]) func `make chooses the native build system if Swift offers it`(
+    isOffered: Bool
+  ) throws {
+    let script = #"""
+      printf '#!/bin/sh\ncase $* in *native*) \#(isOffered) || exit 64; esac; echo "$@"\n' >"${PATH%%:*}/swift"
+      exec make --silent build
+      """#
+    let result = try Self.run(["sh", "-ec", script], withSwift: "6.4")
+    #expect(result.output == (isOffered ? "build --build-system native\n" : "build\n"), "\(result.error)")
+  }
 }
