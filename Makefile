@@ -37,9 +37,11 @@ export ASAN_OPTIONS ?= detect_leaks=0
 OPENSSL_LIBRARIES = $(filter -l%,$(shell pkg-config --static --libs openssl))
 LINK_FLAGS_static = --static-swift-stdlib -Xswiftc -static-executable $(addprefix -Xlinker ,$(OPENSSL_LIBRARIES))
 LINK_FLAGS_dynamic = --static-swift-stdlib
-# Functions with the same code are linked once ("icf"), which saves 0.4 MiB of each worker's memory. With a section for each
-# function, the linker can also leave out unused ones.
-SMALL_FLAGS = -Xlinker -s -Xlinker --icf=safe -Xswiftc -Xfrontend -Xswiftc -function-sections
+# Functions with the same code are linked once ("icf"), which saves 0.4 MiB of each worker's memory. gold and lld can do that, and
+# GNU ld cannot, so an empty program is linked first. With a section for each function, the linker can also leave out unused ones.
+ICF = -Xlinker --icf=safe
+SUPPORTED_ICF = $(shell probe=$$(mktemp -d) && swiftc $(ICF) -o "$$probe/empty" - </dev/null &>/dev/null && echo $(ICF); rm -r "$$probe")
+SMALL_FLAGS = -Xlinker -s $(SUPPORTED_ICF) -Xswiftc -Xfrontend -Xswiftc -function-sections
 # An optimised build leaves out `assert` unless it has these flags.
 KEEP_ASSERTIONS = -Xswiftc -assert-config -Xswiftc Debug
 SWIFTPM = Tests/Scripts/swiftpm
@@ -176,10 +178,11 @@ day: deps-bench release ## run workers for an hour while users, commands, nodes 
 build: ## build .build/debug/workq, for debugging
 	$(SWIFTPM) build
 
-# The linker's warnings that static programs look names up through shared files are known and harmless.
+# The linker's warnings that static programs look names up through shared files are known and harmless. GNU ld
+# precedes each with a line that names the function.
 release: deps-build ## build .build/release/workq, for use
 	$(SWIFTPM) build -c release --product workq -debug-info-format none $(LINK_FLAGS_$(LINK)) $(SMALL_FLAGS) 2>&1 \
-	  | grep --line-buffered -v 'in statically linked applications requires at runtime\|is dangerous, better use' ; \
+	  | grep --line-buffered -v 'in statically linked applications requires at runtime\|is dangerous, better use\|: in function .*:$$' ; \
 	exit $${PIPESTATUS[0]}
 
 deps-build:

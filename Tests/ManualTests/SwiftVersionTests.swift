@@ -94,4 +94,25 @@ import Testing
     let result = try Self.run(["sh", "-ec", script], withSwift: "6.4")
     #expect(result.output == (isOffered ? "build --build-system native\n" : "build\n"), "\(result.error)")
   }
+
+  @Test(arguments: [true, false]) func `the release gets --icf only if the linker accepts it`(
+    isAccepted: Bool
+  ) throws {
+    let script = #"ln -s /bin/\#(isAccepted) "${PATH%%:*}/swiftc"; exec make --dry-run release"#
+    let result = try Self.run(["sh", "-ec", script], withSwift: "6.4")
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.output.contains("--icf=safe") == isAccepted)
+  }
+
+  @Test func `the packages of the libraries that a static OpenSSL names are installed`() throws {
+    let script = #"""
+      tool() { printf '#!/bin/sh\n%s\n' "$2" >"${PATH%%:*}/$1"; chmod +x "${PATH%%:*}/$1"; }
+      tool pkg-config 'echo -lssl -lcrypto -l:libjitterentropy.a -lz'
+      tool dpkg-query 'case $* in *libssl-dev) echo installed; esac'
+      tool id 'echo 0'; tool clang 'echo /'; tool apt-cache :; tool apt-get :
+      exec Tests/Scripts/install-packages libssl-dev
+      """#
+    let result = try Self.run(["sh", "-ec", script], withSwift: "6.3")
+    #expect(result.error == "workq: installing zlib1g-dev libjitterentropy3-dev\n")
+  }
 }
