@@ -106,7 +106,7 @@ enum Certificates {
   }
 
   /// Formats a time of a certificate like "2026-11-25 18:00 UTC".
-  private static func formattedDate(_ time: UnsafePointer<ASN1_TIME>?) -> String {
+  private static func formattedDate(_ time: copenssl_time?) -> String {
     var parts = unsafe tm()
     guard unsafe ASN1_TIME_to_tm(time, &parts) == 1 else { return "an unknown date" }
     var buffer = [CChar](repeating: 0, count: 64)
