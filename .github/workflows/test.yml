@@ -100,14 +100,6 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
-      # Debian testing can replace its RabbitMQ on any day, which must not hold up a release.
-      - run: |
-          root=.build/brokers/$VERSION_OF_RABBITMQ
-          Tests/Scripts/make-broker "$VERSION_OF_RABBITMQ" "$root"
-          if Tests/Scripts/make-broker --moved-on "$VERSION_OF_RABBITMQ" "$root"; then
-            echo "::warning::RabbitMQ $VERSION_OF_RABBITMQ was not tested: give it a new source in Tests/Scripts/make-broker"
-          else
-            make test-version RABBITMQ="$VERSION_OF_RABBITMQ" STRICT=1 WHOLE=1
-          fi
+      - run: make test-version RABBITMQ="$VERSION_OF_RABBITMQ" STRICT=1 WHOLE=1
         env:
           VERSION_OF_RABBITMQ: ${{ matrix.version }}

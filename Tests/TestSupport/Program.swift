@@ -15,7 +15,7 @@ public struct Program {
   private static let baseEnvironment: [String: String] = {
     let inherited: Set = [
       "PATH", "HOME", "LINK", "TMPDIR", "AMQP_URL", "XDG_STATE_HOME", "WORKQ_BINARY", "WORKQ_BROKER_ROOT",
-      "WORKQ_TEST_BROKER", "WORKQ_TEST_BROKERS",
+      "WORKQ_BROKER_MOVED_ON", "WORKQ_TEST_BROKER", "WORKQ_TEST_BROKERS",
     ]
     var environment = ProcessInfo.processInfo.environment.filter { inherited.contains($0.key) }
     environment["LANG"] = "C.UTF-8"
