@@ -39,8 +39,8 @@ extension Declare {
         """,
       description: """
         workq creates the queues that are missing, and prints how many waiting tasks and consumers each has. \
-        If you give properties, an existing queue must have exactly these; otherwise workq names a \
-        difference, and exits with 78.
+        If you give properties, and an existing queue has others, workq names a difference, and exits with 78. \
+        The broker does not compare an --arg that it does not know.
         To change the type or other properties of a queue, see \(DeclareAdvice.conversionRecipe). For the TTL, \
         lengths and dead letters, you can use a RabbitMQ policy instead.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.

@@ -214,7 +214,8 @@ extension Work {
         .value(
           "then", valueName: "queue", complete: .workQueues,
           summary: "If the command succeeds, publish its output to this queue",
-          details: "A missing queue is created. See REPLIES in workq-work(1).",
+          details:
+            "A missing queue is created. The task's priority is not passed on. See REPLIES in workq-work(1).",
           apply: OptionValue.queue { $0.work.worker.outputRouting.nextQueue = $1 }),
       ])
   }
