@@ -1,3 +1,5 @@
+import WorkQueue
+
 @testable import workq
 
 /// The OPTIONS section of a man page in mdoc(7), generated from the option tables.
@@ -19,7 +21,10 @@ struct OptionSection {
       names.formUnion(group.options.map(\.longName))
     }
     let lines = groups.flatMap { group in
-      Self.page(describing: group, of: subcommand).map { Self.reference(to: $0, group) } ?? Self.group(group)
+      if let page = Self.page(describing: group, of: subcommand) {
+        return [".Ss \(group.title)"] + Self.reference(to: page, group.options)
+      }
+      return subcommand.name == "peek" ? Self.group(group) : Self.groupReferringToFilters(group)
     }
     // A reference to a section of the same page does not name the page.
     let text = lines.joined(separator: "\n").replacing("\nin\n.Xr workq-\(subcommand.name) 1", with: "")
@@ -54,12 +59,21 @@ struct OptionSection {
     return isShared ? "workq-publish 1" : nil
   }
 
-  private static func reference(to page: String, _ group: OptionGroup) -> [String] {
-    let names = group.options.flatMap {
+  /// Returns a group in which a reference to workq-peek(1) stands for the filters, if the group has them all.
+  private static func groupReferringToFilters(_ group: OptionGroup) -> [String] {
+    let filters = Set(TaskFilter.options.map(\.longName))
+    guard filters.isSubset(of: group.options.map(\.longName)) else { return Self.group(group) }
+    let others = group.options.filter { !filters.contains($0.longName) }
+    return [".Ss \(group.title)"] + reference(to: "workq-peek 1", TaskFilter.options)
+      + (others.isEmpty ? [] : list(others))
+  }
+
+  private static func reference(to page: String, _ options: [Option]) -> [String] {
+    let names = options.flatMap {
       [$0.shortName.map { "\($0)" }, "-\($0.longName)"].compactMap(\.self)
     }
     let verb = names.count == 1 ? "is described in" : "are described in"
-    return [".Ss \(group.title)", ".Fl \(names.joined(separator: " , "))", verb, ".Xr \(page) ."]
+    return [".Fl \(names.joined(separator: " , "))", verb, ".Xr \(page) ."]
   }
 
   private static func group(_ group: OptionGroup) -> [String] {
