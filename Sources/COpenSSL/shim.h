@@ -1,6 +1,9 @@
 // Makes OpenSSL's headers available to Swift.
 #pragma once
 
+// workq uses the API of OpenSSL 3.0, parts of which cause deprecation warnings in later versions.
+#define OPENSSL_API_COMPAT 30000
+
 #include <openssl/conf.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
