@@ -47,7 +47,7 @@ KEEP_ASSERTIONS = -Xswiftc -assert-config -Xswiftc Debug
 SWIFTPM = Tests/Scripts/swiftpm
 RELEASE = .build/release/workq
 PACKAGES = .build/packages
-BROKERS = $(CURDIR)/.build/brokers
+BROKERS = .build/brokers
 TARGET = $(DESTDIR)$(PREFIX)
 DOC_DIR = $(TARGET)/share/doc/workq
 DOCS = README.md $(wildcard docs/*)
@@ -103,10 +103,10 @@ test-slow: deps-test build-tests ## run the tests that 'make test' leaves out fo
 	@WORKQ_TEST_SLOW=1 Tests/Scripts/run slow --skip '^FaultTests[.]'
 
 test-faults: deps-test build-tests release ## test the release build with faults of brokers, clusters and networks, in 6 minutes
-	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/Scripts/run faults --filter '^FaultTests[.]'
+	@WORKQ_BINARY="$(CURDIR)/$(RELEASE)" Tests/Scripts/run faults --filter '^FaultTests[.]'
 
 test-version: deps-test build-tests release ## run the tests that depend on the version on one RabbitMQ (RABBITMQ=3.13; NAME=, ALL=1)
-	@WORKQ_BINARY=$(CURDIR)/$(RELEASE) Tests/Scripts/run 'rabbitmq-$(RABBITMQ)' $(if $(NAME),--filter '$(NAME)')
+	@WORKQ_BINARY="$(CURDIR)/$(RELEASE)" Tests/Scripts/run 'rabbitmq-$(RABBITMQ)' $(if $(NAME),--filter '$(NAME)')
 
 test-speed: release ## count the instructions of a publish and a task, and fail at 10 % more than is stored (RECORD=1)
 	@Tests/Scripts/install-packages $(BROKER_PACKAGES) valgrind

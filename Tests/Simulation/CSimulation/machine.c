@@ -202,11 +202,14 @@ struct machine *machine_create(const char *path, const char *library) {
   struct machine *machine = machine_map(file);
   if (!machine) return NULL;
   machine_reset(machine);
-  char preload[4096], descriptor[64];
-  snprintf(preload, sizeof preload, "LD_PRELOAD=%s", library);
+  // The loader splits LD_PRELOAD at spaces, so it gets the library's directory separately.
+  const char *slash = strrchr(library, '/');
+  char directory[4096], preload[4096], descriptor[64];
+  snprintf(directory, sizeof directory, "LD_LIBRARY_PATH=%.*s", (int)(slash - library), library);
+  snprintf(preload, sizeof preload, "LD_PRELOAD=%s", slash + 1);
   snprintf(descriptor, sizeof descriptor, "SIMULATED_MACHINE=%d", file);
   char *environment[] = {
-      preload, descriptor, "PATH=/usr/bin:/bin",
+      directory, preload, descriptor, "PATH=/usr/bin:/bin",
       "SWIFT_DETERMINISTIC_HASHING=1",  // the same order of sets in each run
       // Save time: no trace of a crash, no late binding, no memory that is returned and taken again.
       "SWIFT_BACKTRACE=enable=no", "LD_BIND_NOW=1", "MALLOC_TRIM_THRESHOLD_=1000000000", "MALLOC_TOP_PAD_=4194304",
