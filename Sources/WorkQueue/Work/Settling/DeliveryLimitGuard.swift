@@ -9,13 +9,18 @@ struct DeliveryLimitGuard {
   let sourceBroker: SourceBroker
   let publisher: CopyPublisher
 
-  /// The number of tasks for which the worker's own limits wait, as they do for running tasks.
-  var blockedCount: Int {
-    tasks.publishingCount > 0 && publisher.isBlocked ? tasks.settling(.publishing).count(where: protects) : 0
+  /// Whether a protected task can only wait for its blocked publish, as the worker's own limits then do, too.
+  var awaitsEndOfAlarm: Bool {
+    guard tasks.publishingCount > 0, publisher.isBlocked else { return false }
+    return tasks.settling(.publishing).contains { task in
+      task.currentPublish?.confirmDeadline == .never ? protects(task) : requiresReplacement(of: task)
+    }
   }
 
-  /// Returns whether a publishing task must stay unacked, although the worker gives up on the other publishes.
-  func awaitsEndOfAlarm(_ task: HeldTask) -> Bool { publisher.isBlocked && protects(task) }
+  /// Returns whether a worker that `awaitsEndOfAlarm` may give up on the publish of a task.
+  ///
+  /// A copy that was sent arrives when the alarm ends, because its connection stays open, so a requeue would double the task.
+  func mayRequeue(_ task: HeldTask) -> Bool { !protects(task) && task.currentPublish?.sentAt == .never }
 
   /// Returns whether a task needs its replacement however late that is, because the task cannot run instead.
   func requiresReplacement(of task: HeldTask) -> Bool {

@@ -278,7 +278,8 @@ final class Settler {
   /// Requeues all tasks that wait for a publisher confirm, except those that `DeliveryLimitGuard` keeps.
   func releaseUnpublished() {
     publisher.forgetReportedDelay()
-    for task in tasks.all(.publishing) where !limitGuard.awaitsEndOfAlarm(task) {
+    let isStaying = limitGuard.awaitsEndOfAlarm
+    for task in tasks.all(.publishing) where !isStaying || limitGuard.mayRequeue(task) {
       if let publish = task.currentPublish, publish.sentAt != .never, task.ackState != .ackedAtStart {
         environment.report(.possibleDuplicate(task))
         // A task that the shutdown has released would not have run anyway.
