@@ -52,7 +52,7 @@ package struct TaskCounts: Equatable, Sendable {
   private var countsByCounter: [Int] = Array(repeating: 0, count: Counter.allCases.count)
   /// The released tasks that are lost, because they were acked at their start (`--no-ack`).
   package private(set) var lostCount: Int = 0
-  /// The released tasks that did not run because their replacements were not confirmed in time.
+  /// The tasks that did not run because their replacements were not confirmed in time.
   package internal(set) var abandonedBeforeRunCount: Int = 0
   /// The tasks that were counted as orphaned, and that a retained result has settled later.
   ///

@@ -24,8 +24,9 @@ RabbitMQ 4.0.5
 21 take 1 from q for 0.1
 30 tasks 1-4 for q: 0.1 fails=1
 50 alarm for 1000
-100 run staying: workq work -q q --drain -- true
+100 run staying: workq work -q q --drain --on-failure requeue -- true
 200 run healthy: workq work -q q --drain -- true
 250 tasks 1-4 are done once
+1055 staying has said requeued 1 task without a run
 1055 staying has ended with 1
 1055 queue q has 1 tasks
