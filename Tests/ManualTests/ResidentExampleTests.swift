@@ -57,7 +57,7 @@ import Testing
     defer { withExtendedLifetime(file) {} }
     let options = [
       "work", "-q", queue, "--resident=\(fields[1])", "--window", "3", "--drain", "--max-attempts", "1",
-      "--timeout", "60s", "--",
+      "--wait-for-retries", "--timeout", "60s", "--",
     ]
     let flags = fields[0] == "awk" ? isMawk(interpreter) ? ["-W", "interactive", "-f"] : ["-f"] : []
     return try Program.workq(options + [interpreter] + flags + [file.path]).run()
