@@ -217,6 +217,9 @@ extension Connection {
   /// A response that takes this much longer than a round trip may come from the broker's 250 ms timeout for a leader.
   private static let leaderTimeoutThreshold: Duration = .milliseconds(200)
 
+  /// When the response to a passive declare that is sent now is so late that counts of zero may be false.
+  package var promptStatusDeadline: Instant { .after(roundTripTime + Self.leaderTimeoutThreshold) }
+
   /// Returns the status of a queue, or nil if the queue does not exist.
   ///
   /// RabbitMQ 3.10 to 4.3 report no tasks and no consumers for a quorum queue whose leader does not respond within 250
@@ -229,7 +232,7 @@ extension Connection {
   ) throws(AMQPError) -> Queue.Status? {
     let retryDeadline = Instant.after(retryTimeout)
     while true {
-      let promptDeadline = Instant.after(roundTripTime + Self.leaderTimeoutThreshold)
+      let promptDeadline = promptStatusDeadline
       do throws(AMQPError) {
         let status = try declarePassive(queues: [name])[name]?.get()
         let looksUnused = status?.readyCount == 0 && status?.consumerCount == 0

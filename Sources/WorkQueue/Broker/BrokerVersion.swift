@@ -41,6 +41,9 @@ package struct BrokerVersion: Comparable, Sendable {
   /// Whether a quorum queue also counts requeues without `basic.reject`, such as those of a shutdown or of `peek`.
   package var countsEveryRequeue: Bool { self < BrokerVersion(major: 4, minor: 3) }
 
+  /// Whether nacks alone can make a quorum queue with default settings drop a task, which holds from RabbitMQ 4.0 to 4.2.
+  var limitsNacksByDefault: Bool { hasDefaultDeliveryLimit && countsEveryRequeue }
+
   /// Whether a quorum queue keeps nacking all messages of a channel whose first message found it without a leader.
   ///
   /// RabbitMQ does that up to 3.12.4 (`rabbit_fifo_client:enqueue`). The later patch releases of 3.12 are included, where

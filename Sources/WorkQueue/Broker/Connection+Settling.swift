@@ -6,14 +6,24 @@ extension Connection {
   ///
   /// `getTask(of:within:)` explains the buffering, and how to wait for more acks than this.
   static let maxUnbufferedAcks: Int = 16
+  /// How long the broker gets to pass on its buffered acks where no request can wait for them.
+  private static let bufferedAckDelay: Duration = .milliseconds(250)
 
   /// Waits until a queue has applied the acks that were sent, as far as AMQP can show that.
+  ///
+  /// Only `basic.get` shows it, and requeues the first ready task once more. On RabbitMQ 4.0 to 4.2, the exits of 21 workers
+  /// would drop that task, so a delay takes the place of `basic.get` while tasks are ready (`WorkerExitTests`).
   ///
   /// - Returns: `false` if the broker did not respond by the deadline, and `true` after success or any other error.
   func waitUntilQueueAppliesAcks(queue: String, by deadline: Instant) -> Bool {
     do throws(AMQPError) {
-      let extraTask = try getTask(of: queue, within: deadline.remaining ?? .zero)
-      if let extraTask { settle(extraTask.tag, as: .nackRequeue) }
+      let limitsNacks = BrokerVersion(serverVersion: serverVersion)?.limitsNacksByDefault == true
+      if limitsNacks, try checkForReadyTasks(in: queue, by: deadline) {
+        let delayEnd = min(deadline, .after(Self.bufferedAckDelay))
+        while !delayEnd.hasPassed { _ = try nextEvent(within: delayEnd.remaining ?? .zero) }
+      } else if let extraTask = try getTask(of: queue, within: deadline.remaining ?? .zero) {
+        settle(extraTask.tag, as: .nackRequeue)
+      }
       try perform(.declarePassive(queue), by: deadline)
       return true
     } catch {
@@ -21,6 +31,15 @@ extension Connection {
       // or has a single active consumer.
       return error.kind != .timedOut
     }
+  }
+
+  /// Declares a queue passively behind the acks and nacks that were sent, and returns whether tasks may be ready.
+  private func checkForReadyTasks(in queue: String, by deadline: Instant) throws(AMQPError) -> Bool {
+    // The passive declare has another channel, and could overtake the acks.
+    try waitForBarrier(by: deadline)
+    let promptDeadline = promptStatusDeadline
+    let status = try perform(.declarePassive(queue), by: deadline)
+    return status.readyCount > 0 || promptDeadline.hasPassed
   }
 
   /// Calls `waitForBarrier(by:)`, and returns whether the channel has processed all acks and nacks by the deadline.

@@ -141,7 +141,7 @@ package struct DelayQueue: Hashable, Sendable {
   /// Returns whether the queue has a delivery limit that counts readings; see `declaration(on:)`.
   func limitsReadings(on version: BrokerVersion?) -> Bool {
     guard let version else { return false }
-    return week == nil && version.hasDefaultDeliveryLimit && version.countsEveryRequeue
+    return week == nil && version.limitsNacksByDefault
   }
 
   /// The declaration that workq 1.0 makes if classic is the default type.

@@ -31,6 +31,6 @@ struct DeliveryLimitGuard {
     guard task.history.isNearDeliveryLimit, task.ackState == .unacked else { return false }
     guard let version = sourceBroker.version else { return false }
     let mustExit = shutdown.hasSignal || shutdown.reason?.isFailure == true
-    return version.hasDefaultDeliveryLimit && version.countsEveryRequeue && !mustExit
+    return version.limitsNacksByDefault && !mustExit
   }
 }
