@@ -16,6 +16,8 @@ final class AckSender {
   /// When an ack or nack was last sent.
   private var lastAckTime: Instant = .past
   private var heldCountAtLastAck: Int = 0
+  /// Whether a subscription on this connection has begun while earlier subscriptions had many unacked tasks.
+  private var hasOverlappingSubscriptions: Bool = false
 
   init(queue: TaskQueue, timer: LoopTimer, tasks: TaskTable, shutdown: Shutdown) {
     self.queue = queue
@@ -30,10 +32,18 @@ final class AckSender {
   /// Schedules the hold of a delivery that has just arrived.
   func recordDelivery() { holdSchedule?.recordDelivery(at: timer.turnTime) }
 
+  /// Records that a subscription begins, whose prefetch does not cover the tasks that are already unacked.
+  func recordSubscription() {
+    guard !hasOverlappingSubscriptions, tasks.heldCount > Connection.maxUnbufferedAcks else { return }
+    let unackedCount = tasks.all { $0.queue === queue && $0.ackState == .unacked }.count
+    hasOverlappingSubscriptions = unackedCount > Connection.maxUnbufferedAcks
+  }
+
   /// Forgets the state that belongs to the current connection.
   func reset() {
     readCountAtLastAck = nil
     holdSchedule = nil
+    hasOverlappingSubscriptions = false
   }
 
   // MARK: Sending
@@ -92,5 +102,12 @@ final class AckSender {
       queue.pendingAcks.flushedMethodCount, prefetch == 0 ? .max : Int(prefetch))
     // Exempt tasks belong to earlier subscriptions, for each of which even a combined ack is a command to the queue.
     return maxOutstandingAcks + queue.pendingAcks.exemptAckCount > Connection.maxUnbufferedAcks
+  }
+
+  /// Returns whether an exiting worker must wait until the queue has applied the acks.
+  ///
+  /// With `--also`, each task of a batch can come from a subscription of its own, so the last prefetch is no bound.
+  func mustAwaitAcksAtExit(prefetch: UInt16) -> Bool {
+    hasOverlappingSubscriptions || mayBrokerBufferAcks(prefetch: prefetch)
   }
 }

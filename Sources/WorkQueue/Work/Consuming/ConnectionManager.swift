@@ -321,7 +321,7 @@ final class ConnectionManager {
   func close(prefetch: UInt16) -> Bool {
     defer { connector.dropConnection() }
     guard let connection else { return true }
-    var hasQueueProcessedAcks = !ackSender.mayBrokerBufferAcks(prefetch: prefetch)
+    var hasQueueProcessedAcks = !ackSender.mustAwaitAcksAtExit(prefetch: prefetch)
 
     func attemptClose(by deadline: Instant) -> Bool {
       if !hasQueueProcessedAcks {

@@ -18,4 +18,22 @@ import Testing
     #expect(worker.queues[0].pendingAcks.takeAll(oldestUnsettledTag: nil).count == 1)
     #expect(sender.mayBrokerBufferAcks(prefetch: 1) == areExempt)
   }
+
+  @Test(arguments: [(batchSize: 80, mustWait: true), (batchSize: 4, mustWait: false)])
+  func `an exit awaits the acks of a large batch whose tasks had a subscription each`(
+    batchSize: Int, mustWait: Bool
+  ) {
+    let worker = WorkerFixture()
+    let sender = AckSender(
+      queue: worker.queues[0], timer: worker.timer, tasks: worker.tasks, shutdown: worker.shutdown)
+    for number in 1...80 {
+      sender.recordSubscription()
+      worker.deliver("\(number)")
+      guard number.isMultiple(of: batchSize) else { continue }
+      for task in worker.tasks.all(.prefetched) { worker.tasks.settle(task, as: .ack) }
+      _ = worker.queues[0].pendingAcks.takeAll(oldestUnsettledTag: nil)
+    }
+    #expect(sender.mustAwaitAcksAtExit(prefetch: 1) == mustWait)
+    #expect(!sender.mayBrokerBufferAcks(prefetch: 1), "a keeper still returns tasks by closing its channel")
+  }
 }
