@@ -28,7 +28,7 @@ struct Backlog<Item: PendingPublish> {
   var count: Int { unsent.count + window.count }
 
   /// The number of messages that the broker may have, because they were sent at least once.
-  var inDoubtCount: Int { window.count + unsent.count { $0.sentAt != .never } }
+  var inDoubtCount: Int { window.count + unsent.count { $0.wasSent } }
 
   /// Whether another message is worth its memory, because it can be sent or can pass those of another destination.
   var hasRoom: Bool {

@@ -244,7 +244,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     let abandoned = backlog.abandon(destination)
     assert(!abandoned.isEmpty, "an unresponsive queue must have at least the message whose confirm is late")
     let inDoubtError = error.with(detail: error.detail + "; the task may have arrived")
-    for publish in abandoned { results.append((publish, publish.sentAt == .never ? error : inDoubtError)) }
+    for publish in abandoned { results.append((publish, publish.wasSent ? inDoubtError : error)) }
     nextFlushAt = .past
   }
 

@@ -26,6 +26,7 @@ package class PendingPublish {
   var routingKey: String
   /// When the message was last sent, or `never` if it is new, or was nacked or returned since.
   var sentAt: Instant = .never
+  var wasSent: Bool { sentAt != .never }
   /// The number of times that the broker has returned the message because its queue was missing.
   var returnCount: Int = 0
   /// Whether the named queue may only look like a delay queue of workq, and so may not dead-letter.

@@ -194,7 +194,7 @@ final class TaskTable {
       guard let publish = task.currentPublish, let plan = task.plan else { return }
       // The shared output of a batch is cancelled together with the task that publishes it.
       let isPublisherDiscarded = !publish.task.delivery.isIdentifiable
-      if publish.sentAt == .never || isPublisherDiscarded { awaitRedelivery(of: task, plan: plan) }
+      if !publish.wasSent || isPublisherDiscarded { awaitRedelivery(of: task, plan: plan) }
     case .reporting:
       if let plan = task.plan { awaitRedelivery(of: task, plan: plan) }
     case .new, .prefetched, .awaitingClaim, .kept, .running, .awaitingRedelivery, .settled:

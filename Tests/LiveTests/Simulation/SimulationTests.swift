@@ -18,6 +18,13 @@ struct SimulationTests {
 
   @Test func `long tasks start once through outages`() throws { try play("claimed-through-outages.story") }
 
+  /// These stories test `DeliveryLimitGuard`.
+  @Test(arguments: ["under-cron", "with-sent-copies"])
+  func `a worker stays while an alarm blocks the copy of a task near the delivery limit`(name: String) throws
+  {
+    try play("blocked-copy-\(name).story")
+  }
+
   private func play(_ name: String) throws {
     let result = try runSimulator(["stories", "\(Self.directory)/\(name)"])
     #expect(result.output == "")

@@ -13,14 +13,14 @@ struct DeliveryLimitGuard {
   var awaitsEndOfAlarm: Bool {
     guard tasks.publishingCount > 0, publisher.isBlocked else { return false }
     return tasks.settling(.publishing).contains { task in
-      task.currentPublish?.confirmDeadline == .never ? protects(task) : requiresReplacement(of: task)
+      task.currentPublish?.waitsIndefinitely == true ? protects(task) : requiresReplacement(of: task)
     }
   }
 
   /// Returns whether a worker that `awaitsEndOfAlarm` may give up on the publish of a task.
   ///
   /// A copy that was sent arrives when the alarm ends, because its connection stays open, so a requeue would double the task.
-  func mayRequeue(_ task: HeldTask) -> Bool { !protects(task) && task.currentPublish?.sentAt == .never }
+  func mayRequeue(_ task: HeldTask) -> Bool { !protects(task) && task.currentPublish?.wasSent == false }
 
   /// Returns whether a task needs its replacement however late that is, because the task cannot run instead.
   func requiresReplacement(of task: HeldTask) -> Bool {

@@ -280,7 +280,7 @@ final class Settler {
     publisher.forgetReportedDelay()
     let isStaying = limitGuard.awaitsEndOfAlarm
     for task in tasks.all(.publishing) where !isStaying || limitGuard.mayRequeue(task) {
-      if let publish = task.currentPublish, publish.sentAt != .never, task.ackState != .ackedAtStart {
+      if let publish = task.currentPublish, publish.wasSent, task.ackState != .ackedAtStart {
         environment.report(.possibleDuplicate(task))
         // A task that the shutdown has released would not have run anyway.
         let wasToRun = task.result == nil && publish.sentAt < (shutdown.startTime ?? .never)

@@ -103,9 +103,12 @@ final class TaskPublish: PendingPublish {
   /// This is `never` once a replacement has been sent. The broker may still enqueue it, so falling back to the original
   /// would duplicate the task, and a poison message would gain a duplicate with every crash.
   var confirmDeadline: Instant {
-    if case .replacement = destination, sentAt != .never { return .never }
+    if case .replacement = destination, wasSent { return .never }
     return deadline
   }
+
+  /// Whether the task waits for the confirm however long that takes.
+  var waitsIndefinitely: Bool { confirmDeadline == .never }
 
   /// Whether the publish is retried after a transient error, because the task's plan has no branch for a late publish.
   var retriesUntilShutdown: Bool { if case .publish(_, _, _, nil) = task.plan { true } else { false } }
