@@ -33,6 +33,8 @@ package final class HeldTask {
   var countsAgainstPrefetch: Bool = true
   /// The publish that the task waits for, or waited for last; an earlier publish of the task is cancelled.
   var currentPublish: TaskPublish?
+  /// Whether the broker has refused a copy that would have reset the task's delivery count.
+  var wasReplacementRefused: Bool = false
   /// The key under which the table finds the task for its redelivery; nil unless the task is orphaned.
   var orphanFingerprint: Int?
 

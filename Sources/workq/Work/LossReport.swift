@@ -18,6 +18,7 @@ final class LossReport {
   /// The queue for which an output was last dropped.
   private var lastUndeliverableQueue: String?
   private var hasReportedBrokenStdout: Bool = false
+  private var hasReportedDeliveryLimit: Bool = false
 
   init(runsShellLines: Bool, currentTime: @escaping () -> Instant = { .now }) {
     self.runsShellLines = runsShellLines
@@ -40,6 +41,12 @@ final class LossReport {
       return
         "staying until the broker's alarm ends: it blocks the copy of a task that its quorum queue may drop if it is "
         + "requeued again (free the broker's disk space or memory)"
+    case .requeuedNearDeliveryLimit(let queue):
+      guard !hasReportedDeliveryLimit else { return nil }
+      hasReportedDeliveryLimit = true
+      return
+        "a task of '\(queue)' may be dropped: it was requeued near the delivery limit, because the broker refused its "
+        + "copy (a queue with a length limit needs --dead-letter; see WHEN TASKS ARE LOST in 'man workq-queues')"
     case .killedBackgroundProcesses(let task):
       unreportedKillCount += 1
       lastKillTitle = task?.identifyingTitle

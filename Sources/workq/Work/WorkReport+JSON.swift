@@ -85,6 +85,7 @@ extension WorkReport {
       [.event: "login_refused", .error: error.detail, .tasks: runningCount]
     case .publishingBlocked(let reason): [.event: "publishing_blocked", .error: reason]
     case .publishingUnblocked: [.event: "publishing_unblocked"]
+    case .requeuedNearDeliveryLimit(let queue): [.event: "near_delivery_limit", .queue: queue]
     case .awaitingBlockedCopy: [.event: "staying"]
     case .publishingResumed: [.event: "publishing_resumed"]
     case .consuming(_, let address): [.event: "consuming", .broker: address.location]

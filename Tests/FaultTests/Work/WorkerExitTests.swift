@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Tests the exit of a worker with so many last acks that the broker may buffer them.
+/// Tests what a worker's exit does to its last acks, and to tasks near a quorum queue's delivery limit.
 @Suite(.live, .everyVersion) struct WorkerExitTests {
   @Test(arguments: ["classic", "quorum"])
   func `an exit keeps its acks, and spares a waiting task at the delivery limit`(type: String) throws {
@@ -27,5 +27,25 @@ import Testing
     try directory.write([], to: "go")
     try expect(worker.end().status, equals: 0)
     try expect(drain(queue).map(\.text), equals: ["next"])
+  }
+
+  @Test(arguments: [(returns: 3, isNearLimit: false), (returns: 15, isNearLimit: true)])
+  func `a quiet worker warns once if a full queue refuses the copies of tasks near the limit`(
+    returns: Int, isNearLimit: Bool
+  ) throws {
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", "quorum").succeed()
+    try publish((1...20).map(String.init), to: queue)
+    for _ in 1...returns {
+      try Peer.borrow(20, from: queue, for: 0)
+      try waitUntil("the tasks are back") { try waiting(in: queue) == 20 }
+    }
+    try Broker.shared.setPolicy(
+      queue, #"{"max-length":1,"overflow":"reject-publish"}"#, for: "^\(queue)$", priority: 0, in: "/")
+    try waitUntil("the queue is full") { try Program.workq("publish", "-q", queue, "x").run().status == 75 }
+    let result = try worker(queue, ["--quiet", "--prefetch", "4"], script: "kill $PPID").succeed()
+    let limitsNacks = try (RabbitMQVersion(4, 0)..<RabbitMQVersion(4, 3)).contains(Broker.shared.version)
+    let warningCount = result.error.ranges(of: "may be dropped").count
+    #expect(warningCount == (limitsNacks && isNearLimit ? 1 : 0), "\(result.error)")
   }
 }

@@ -27,10 +27,14 @@ struct DeliveryLimitGuard {
     protects(task) && !gates.gate(of: task.queue).admitsDeliveries
   }
 
-  private func protects(_ task: HeldTask) -> Bool {
+  /// Returns whether a few more nacks would make a quorum queue with the default limit drop a task.
+  func isEndangeredByNack(_ task: HeldTask) -> Bool {
     guard task.history.isNearDeliveryLimit, task.ackState == .unacked else { return false }
-    guard let version = sourceBroker.version else { return false }
+    return sourceBroker.version?.limitsNacksByDefault == true
+  }
+
+  private func protects(_ task: HeldTask) -> Bool {
     let mustExit = shutdown.hasSignal || shutdown.reason?.isFailure == true
-    return version.limitsNacksByDefault && !mustExit
+    return isEndangeredByNack(task) && !mustExit
   }
 }

@@ -191,6 +191,9 @@ final class Settler {
       let messageID = ackState == .orphaned || task.mayRunElsewhere ? nil : task.messageID
       recentRequeues.record(messageID: messageID, at: environment.timer.currentTime())
     }
+    if disposition == .nackRequeue, task.wasReplacementRefused, limitGuard.isEndangeredByNack(task) {
+      environment.report(.requeuedNearDeliveryLimit(queue: task.queue.name))
+    }
     if ackState == .orphaned { task.claim?.recordSettlement(as: disposition) }
     tasks.settle(task, as: disposition, isResult: counter == .done)
   }
@@ -454,6 +457,7 @@ final class Settler {
     case .retryQueue, .failedQueue:
       environment.report(.unpublishable(task, reason: reason))
     case .workQueue, .replacement:
+      if failure.branch == .refused { task.wasReplacementRefused = true }
       if !nextPlan.publishes { environment.report(.replacementFailed(task, reason: reason)) }
     }
     for waitingTask in waitingTasks { follow(nextPlan, for: waitingTask) }
