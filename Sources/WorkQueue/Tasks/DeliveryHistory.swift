@@ -14,7 +14,7 @@ package struct DeliveryHistory: Equatable, Sendable {
   /// From this delivery count on, a task is replaced by a copy before it is run or requeued.
   package static let suspiciousDeliveryCount: Int = 10
   /// From this delivery count on, a task is replaced as soon as it is delivered, even if it then waits in the worker.
-  static let criticalDeliveryCount: Int = 15
+  package static let criticalDeliveryCount: Int = 15
   /// A task with this many recorded starts is parked when it is redelivered.
   package static let maxRecordedStarts: Int = 5
 

@@ -79,6 +79,10 @@ extension TaskTemplate {
       throw Failure(.dataError, message: error.detail)
     }
     if let destinationError { throw Failure(.usage, message: destinationError) }
+    if properties.expiration == "0", (delay ?? .zero) == .zero {
+      console.terminalNote(
+        "with --ttl 0, a task is discarded unless a worker takes it at once (for no limit, leave out --ttl)")
+    }
     if let delay {
       let roundedDelay = DelayQueue.roundedDelay(delay)
       if roundedDelay != delay { console.debug("the delay is rounded up to \(roundedDelay.formatted)") }

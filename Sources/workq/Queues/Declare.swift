@@ -93,20 +93,23 @@ struct Declare {
     if deadLetterQueue != name { registryWriter.registerRelatedQueue(deadLetterQueue, of: name) }
   }
 
-  /// Warns about the options that lose tasks in only one type of queue, which may be the virtual host's default type.
+  /// Warns about the options that lose tasks, most of them in only one type of queue, which may be the default type.
   ///
   /// A delay queue gets no warning, because it ignores the options.
-  private func warnAboutLossesOfType(_ name: String, on connection: Connection) throws(AMQPError) {
+  private func warnAboutLosses(in name: String, isNew: Bool, on connection: Connection) throws(AMQPError) {
     guard let queue = queueSettings.declaration(named: name), DelayQueue(name: name) == nil else { return }
+    if isNew, let warning = DeclareAdvice.zeroLimitWarning(forNew: queue) { console.warning(warning) }
     let classicWarning = DeclareAdvice.restartWarning(ifClassic: queue)
-    let quorumWarning = queue.arguments["x-expires"].map { _ in
-      DeclareAdvice.expiryWarning(forQuorumQueue: name)
-    }
-    guard classicWarning != nil || quorumWarning != nil else { return }
+    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    let quorumWarnings = [
+      queue.arguments["x-expires"].map { _ in DeclareAdvice.expiryWarning(forQuorumQueue: name) },
+      isNew ? DeclareAdvice.refusedCopyWarning(ifQuorum: queue, on: version) : nil,
+    ].compactMap(\.self)
+    guard classicWarning != nil || !quorumWarnings.isEmpty else { return }
     var type = queue.arguments.queueType
     if type == nil { type = try detectQuorumType(ofQueue: name, on: connection) ? .quorum : .classic }
     if type == .classic, let classicWarning { console.warning(classicWarning) }
-    if type == .quorum, let quorumWarning { console.warning(quorumWarning) }
+    if type == .quorum { for warning in quorumWarnings { console.warning(warning) } }
   }
 
   private func warnIfTypeVariableIsIgnored(forCreatedQueues names: [String]) {
@@ -179,7 +182,7 @@ struct Declare {
   }
 
   private func report(_ status: Queue.Status, isNew: Bool, on connection: Connection) throws(AMQPError) {
-    try warnAboutLossesOfType(status.name, on: connection)
+    try warnAboutLosses(in: status.name, isNew: isNew, on: connection)
     if !isNew { warnIfConsumerTimeoutIsIgnored(forExistingQueue: status.name, on: connection) }
     console.debug("the type of '\(status.name)' is \(fetchTypeDescription(of: status.name, on: connection))")
     // Scripts match the plural.

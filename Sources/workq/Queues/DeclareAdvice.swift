@@ -4,6 +4,7 @@ internal import WorkQueue
 /// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
   static let conversionRecipe: String = "'Convert a queue to a quorum queue' in docs/recipes.md"
+  private static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
 
   /// Returns a warning if the only name on the command line was taken as the value of `--dead-letter`.
   static func deadLetterOperandWarning(for settings: Settings) -> String? {
@@ -28,14 +29,41 @@ enum DeclareAdvice {
   ///
   /// The type quorum alone is no cure, because a full queue refuses the copies that keep tasks from its delivery limit.
   static func restartWarning(ifClassic queue: Queue) -> String? {
-    let arguments = queue.arguments
-    let hasLengthLimit = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
-    guard hasLengthLimit, arguments["x-overflow"]?.text == "reject-publish",
-      arguments["x-dead-letter-exchange"] == nil
-    else { return nil }
+    guard rejectsWithoutDeadLetters(queue) else { return nil }
     return
       "despite reject-publish, the classic queue '\(queue.name)' drops its oldest tasks if it is full when the "
       + "broker restarts while tasks run (to keep them, create it with --dead-letter)"
+  }
+
+  /// Returns the warning that applies if a new queue with a length limit and `reject-publish` is a quorum queue.
+  static func refusedCopyWarning(ifQuorum queue: Queue, on version: BrokerVersion?) -> String? {
+    guard rejectsWithoutDeadLetters(queue), version?.hasDefaultDeliveryLimit == true else { return nil }
+    // A negative limit turns the delivery limit off.
+    guard (queue.arguments["x-delivery-limit"]?.integer ?? 0) >= 0 else { return nil }
+    return
+      "despite reject-publish, the quorum queue '\(queue.name)' can drop tasks at its delivery limit, because it refuses "
+      + "the workers' copies of them while it is full (to keep them, create it with --dead-letter)"
+  }
+
+  private static func rejectsWithoutDeadLetters(_ queue: Queue) -> Bool {
+    let arguments = queue.arguments
+    let hasLengthLimit = lengthLimits.contains { arguments[$0] != nil }
+    return hasLengthLimit && arguments["x-overflow"]?.text == "reject-publish"
+      && arguments["x-dead-letter-exchange"] == nil
+  }
+
+  /// Returns a warning if a new queue discards tasks because of a limit of 0, which means "no limit" for `--prefetch`.
+  static func zeroLimitWarning(forNew queue: Queue) -> String? {
+    let arguments = queue.arguments
+    guard arguments["x-dead-letter-exchange"] == nil else { return nil }
+    // A full queue that rejects a task makes `publish` fail, so that task is not discarded.
+    let dropsWhenFull = (arguments["x-overflow"]?.text ?? "drop-head") == "drop-head"
+    let limits = ["x-message-ttl"] + (dropsWhenFull ? lengthLimits : [])
+    let zeroLimit = limits.first { arguments[$0]?.integer == 0 }
+    guard let option = zeroLimit.flatMap(QueueSettings.option) else { return nil }
+    return
+      "with \(option) 0, '\(queue.name)' discards each task that no worker takes at once (for no limit, create it "
+      + "without \(option))"
   }
 
   /// Returns a warning if the declaration of an existing queue has a consumer timeout that only a policy could set.
@@ -70,12 +98,14 @@ enum DeclareAdvice {
     }
     let arguments = queue.arguments
     guard arguments["x-dead-letter-exchange"] == nil else { return warnings }
-    // Workers replace a task with a fresh copy before it can reach a higher limit.
+    // Workers replace a task with a fresh copy before it can reach a higher limit. The advised limit is higher still,
+    // because only from that count on does a worker wait for a copy that an alarm blocks.
     let lowestSafeLimit = Int64(DeliveryHistory.suspiciousDeliveryCount)
+    let advisedLimit = DeliveryHistory.criticalDeliveryCount
     if case .int64(let limit) = arguments["x-delivery-limit"], (0..<lowestSafeLimit).contains(limit) {
       warnings.append(
         "with --delivery-limit \(limit), lost connections and killed workers can make the broker drop a task "
-          + "that has never failed (to keep it, add --dead-letter, or use a limit of \(lowestSafeLimit) or more)"
+          + "that has never failed (to keep it, add --dead-letter, or use a limit of \(advisedLimit) or more)"
       )
     }
     return warnings

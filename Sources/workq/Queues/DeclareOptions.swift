@@ -151,7 +151,7 @@ extension Declare {
           "delivery-limit", valueName: "n",
           summary: "Drop a task that is requeued more than <n> times",
           details: """
-            For quorum queues. To keep such tasks, create the queue with --dead-letter, too. If the limit is 10 or \
+            For quorum queues. To keep such tasks, create the queue with --dead-letter, too. If the limit is 15 or \
             more, workq's workers keep their tasks from reaching it, unless they are stopped again and again while \
             the broker accepts no tasks; see WHEN TASKS ARE LOST in workq-queues(7).
             """,
