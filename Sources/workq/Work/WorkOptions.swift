@@ -134,7 +134,9 @@ extension Work {
           "pause-after", valueName: "n", summary: "Pause when this many tasks in a row have failed",
           details: """
             Use this if the tasks need a service that can fail. During the pause, the worker tries one task at \
-            a time, less and less often, until one succeeds. These failures do not count as attempts.
+            a time, less and less often, until one succeeds. These failures do not count as attempts. So if a task \
+            itself is bad, the command must exit with 65, which parks it; otherwise a few bad tasks can keep the \
+            worker paused.
             """,
           apply: OptionValue.integer(in: 1...1_000_000) { $0.work.worker.failuresBeforePause = $1 }),
         .value(

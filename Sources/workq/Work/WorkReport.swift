@@ -338,7 +338,10 @@ struct WorkReport {
     case .nearConsumerTimeout(let task, let limit):
       "task \(task.number) takes long: if the broker's consumer_timeout is \(limit.formatted), it will soon "
         + "redeliver the task (raise consumer_timeout, or set --timeout)"
-    case .pausedAfterFailures(_, let delay, isAgain: true):
+    case .pausedAfterFailures(_, let delay, failedProbeCount: 1):
+      "still failing: trying another task in \(delay.formatted) (if the task itself is bad, the command must exit "
+        + "with 65, or such tasks keep this worker paused)"
+    case .pausedAfterFailures(_, let delay, failedProbeCount: 2...):
       "still failing: trying another task in \(delay.formatted)"
     case .pausedAfterFailures(let failureCount, let delay, _):
       "\(NumberFormat.taskCount(failureCount)) failed in a row: pausing; trying one task in \(delay.formatted)"

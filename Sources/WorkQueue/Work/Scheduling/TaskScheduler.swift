@@ -391,7 +391,7 @@ final class TaskScheduler {
         taskNumber: task.number, isFirstAttempt: isFirstAttempt, message: task.message, isSuccess: isSuccess)
     else { return }
     let limits = environment.options.limits
-    if case .pausedAfterFailures(let failureCount, _, isAgain: true) = event, limits.drains,
+    if case .pausedAfterFailures(let failureCount, _, failedProbeCount: 1...) = event, limits.drains,
       !limits.waitsForRetries
     {
       // The probe has failed, too. Exit rather than pause again: cron starts a new `--drain` worker on each run, and

@@ -190,7 +190,8 @@ package final class Throttle {
     let round = (pause?.round ?? 0) + 1
     let delay = policy.delay(afterAttempt: round)
     pause = Pause(probeTime: timer.currentTime() + delay, round: round)
-    return .pausedAfterFailures(failureCount: consecutiveFailures, retryDelay: delay, isAgain: round > 1)
+    return .pausedAfterFailures(
+      failureCount: consecutiveFailures, retryDelay: delay, failedProbeCount: round - 1)
   }
 
   /// Lets another task be the probe if this task was the probe, because its attempt has shown nothing about the

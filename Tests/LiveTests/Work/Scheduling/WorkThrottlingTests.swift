@@ -58,6 +58,7 @@ import Testing
       running.error.ranges(of: "workq: still failing: trying another task in ").count >= 5
     }
     #expect(running.error.ranges(of: "failed in a row: pausing").count == 1)
+    #expect(running.error.ranges(of: "the command must exit with 65").count == 1)
     #expect(running.error.contains(": the trial run failed: exit status 1, after "), "\(running.error)")
     let runs = try String(contentsOfFile: log, encoding: .utf8).split(separator: "\n").count
     #expect(runs < 24, "one at a time after the first few")
