@@ -159,7 +159,7 @@ extension AMQPError {
   }
 
   /// Whether the broker has refused a request because it takes the queue's node to be down.
-  var blamesHomeNode: Bool { detail.hasPrefix("NOT_FOUND - home node '") }
+  package var blamesHomeNode: Bool { detail.hasPrefix("NOT_FOUND - home node '") }
 
   /// The queue type that the broker names when it refuses an argument.
   ///

@@ -18,6 +18,10 @@ package struct PauseController: ~Copyable {
     case connectionLost(AMQPError, retryDelay: Duration)
     /// The broker has refused the marker queue, so workers that start or reconnect during the pause may run tasks.
     case cannotPauseNewWorkers(AMQPError)
+    /// A queue does not respond, or its node is down, with the same consequence; this is reported only once.
+    case markerUnavailable(AMQPError)
+    /// The broker may have read no pause request for as long as a lease lasts, so tasks may have started.
+    case mayHaveLapsed
     /// The resume request could not be published, so the workers resume only when their leases expire.
     case resumeFailed(AMQPError)
   }
@@ -66,6 +70,8 @@ package struct PauseController: ~Copyable {
   private static let requestIntervalWhileBusy: Duration = .milliseconds(300)
   /// The time between two pause requests after all tasks have finished.
   private static let requestInterval: Duration = .seconds(1)
+  /// How long a repeated pause request waits for the status of the queues.
+  private static let maxStatusWait: Duration = .seconds(3)
   /// The longest delay before a reconnect, which must happen before the workers' leases expire.
   private static let maxReconnectDelay: Duration = .seconds(3)
   /// The number of stop signals after which requests to the broker are interrupted.
@@ -82,8 +88,10 @@ package struct PauseController: ~Copyable {
   private let startTime: Instant = .now
   /// When to send the next pause request or, without a connection, when to connect.
   private var nextRequestTime: Instant = .now
-  /// Whether to publish a pause request as soon as the status of all queues has arrived.
-  private var isRequestDue: Bool = false
+  /// When the status of the queues was requested; nil once the pause request that follows the status is published.
+  private var statusRequestTime: Instant?
+  private var lease: PauseLease = PauseLease()
+  private var hasReportedUnavailableMarker: Bool = false
   private var command: ForegroundCommand?
   /// Whether all workers have paused and finished their tasks.
   private var isPaused: Bool = false
@@ -122,6 +130,7 @@ package struct PauseController: ~Copyable {
         try handleDisconnect(error)
       }
       connector.wait(for: [signals.descriptor, signals.childDescriptor], until: nextRequestTime)
+      if isPaused, lease.takeLapse() { report(.mayHaveLapsed) }
       signals.takeChildEvent()
       if let status = command?.reapIfExited() { return .commandExited(status) }
       for signal in signals.readSignals() {
@@ -154,6 +163,9 @@ package struct PauseController: ~Copyable {
 
   // MARK: Requests
 
+  /// Whether to publish a pause request as soon as the status of all queues has arrived.
+  private var isRequestDue: Bool { statusRequestTime != nil }
+
   /// Reads the broker's events, sends the requests that are due, and starts the command if the workers have paused.
   ///
   /// - Returns: The reason to exit, if there is one.
@@ -164,13 +176,16 @@ package struct PauseController: ~Copyable {
     if nextRequestTime.hasPassed {
       nextRequestTime = .after(isPaused ? Self.requestInterval : Self.requestIntervalWhileBusy)
       connector.recordSuccess()
-      if connection.blockedReason == nil {
+      if connection.blockedReason == nil, !isRequestDue {
         for index in queues.indices { try queues[index].requestStatus(on: connection) }
-        isRequestDue = true
+        statusRequestTime = .now
       }
     }
     // After `connection.blocked`, the broker responds to no more queue requests, so the status is not awaited.
-    guard connection.blockedReason != nil || queues.allSatisfy(\.hasCurrentStatus) else { return nil }
+    guard connection.blockedReason != nil || queues.allSatisfy(\.hasCurrentStatus) else {
+      try renewIfStatusIsLate(on: connection)
+      return nil
+    }
     if !isPaused {
       switch try updateReadiness(on: connection) {
       case .waiting: break
@@ -187,19 +202,52 @@ package struct PauseController: ~Copyable {
       if replyDeadline.hasPassed { connector.dropConnection() }
       nextRequestTime = min(nextRequestTime, replyDeadline)
     } else if isRequestDue {
-      let routingKeys = queues.flatMap(\.requestRoutingKeys)
-      for index in queues.indices { queues[index].recordRequest() }
-      let request = ControlRequest(.pause, argument: options.pauserID)
-      try QueueWorkers.send(request, routingKeys: routingKeys, on: connection)
-      isRequestDue = false
+      try publishPauseRequest(on: connection)
+      statusRequestTime = nil
     }
     return nil
   }
 
+  private mutating func publishPauseRequest(on connection: Connection) throws(AMQPError) {
+    let routingKeys = queues.flatMap(\.requestRoutingKeys)
+    for index in queues.indices { queues[index].recordRequest() }
+    let request = ControlRequest(.pause, argument: options.pauserID)
+    try QueueWorkers.send(request, routingKeys: routingKeys, on: connection)
+    try lease.didSendRequest(on: connection)
+  }
+
+  /// Keeps the connected workers paused while a queue request gets no response.
+  ///
+  /// From RabbitMQ 3.13 on, the declare of a marker queue whose node is dead hangs for longer than a lease lasts, and the
+  /// other queue requests wait behind it (story `pause-with-silent-marker`).
+  private mutating func renewIfStatusIsLate(on connection: Connection) throws(AMQPError) {
+    guard let statusRequestTime, let request = queues.flatMap(\.pendingRequests).first else { return }
+    if (statusRequestTime + PauseMarkerQueue.timeToLive).hasPassed {
+      reportUnavailableMarker(connection.timeoutError(operation: request.operation))
+    }
+    // The first request needs the number of consumers from before it.
+    guard queues[0].hasRequestedPause else { return }
+    let renewalTime = max(statusRequestTime, queues[0].workers.lastRequestTime) + Self.maxStatusWait
+    if renewalTime.hasPassed { try publishPauseRequest(on: connection) }
+  }
+
+  private mutating func reportUnavailableMarker(_ error: AMQPError) {
+    if !hasReportedUnavailableMarker { report(.markerUnavailable(error)) }
+    hasReportedUnavailableMarker = true
+  }
+
   private mutating func handle(_ event: AMQP.Event) throws(AMQPError) {
+    // The queue requests of the previous connection have ended with it.
+    if case .opened = event { statusRequestTime = nil }
+    lease.handle(event)
     for index in queues.indices {
       let error = try queues[index].handle(event, isOnlyQueue: queues.count == 1, on: connector.connection)
-      if let error { report(.cannotPauseNewWorkers(error)) }
+      guard let error else { continue }
+      if error.blamesHomeNode {
+        reportUnavailableMarker(error)
+      } else {
+        report(.cannotPauseNewWorkers(error))
+      }
     }
   }
 
@@ -306,8 +354,15 @@ package struct PauseController: ~Copyable {
     guard queues.contains(where: \.hasRequestedPause) else { return }
     do throws(AMQPError) {
       if !connector.isOpen || connector.connection?.blockedReason != nil { connector.dropConnection() }
+      for queue in queues {
+        do throws(AMQPError) {
+          try queue.removeMarker(on: connector.open())
+        } catch  where error.kind == .timedOut {
+          // The marker is left to expire. The request that hangs would hold up the resume request on this connection.
+          connector.dropConnection()
+        }
+      }
       let connection = try connector.open()
-      for queue in queues { try queue.removeMarker(on: connection) }
       let routingKeys = queues.map { ControlRequest.routingKey(forQueue: $0.workers.queue) }
       let request = ControlRequest(.resume, argument: options.pauserID)
       try QueueWorkers.send(request, routingKeys: routingKeys, on: connection)

@@ -38,14 +38,14 @@ struct PausedQueue {
   private static let silentBusyWorkerTimeout: Duration = .seconds(90)
   /// How long a consumer may take for its first reply, given that a worker listens only after consuming for a second.
   private static let firstReplyTimeout: Duration = .seconds(8)
-  /// How long the `basic.get` that removes the request from the marker queue may take.
-  private static let markerGetTimeout: Duration = .seconds(1)
+  /// How long each request of `removeMarker(on:)` may take.
+  private static let markerRemovalTimeout: Duration = .seconds(1)
 
   var workers: QueueWorkers
   private let markerQueue: Queue
   private var markerState: MarkerState = .missing
   /// The queue requests to which the broker has not responded yet.
-  private var pendingRequests: [QueueRequest] = []
+  private(set) var pendingRequests: [QueueRequest] = []
   private var firstRequest: FirstRequest?
   /// The IDs of the workers that have replied while they were still consumers.
   private var repliedConsumers: Set<String> = []
@@ -193,10 +193,10 @@ struct PausedQueue {
   func removeMarker(on connection: Connection) throws(AMQPError) {
     guard markerState == .published else { return }
     do throws(AMQPError) {
-      if let request = try connection.getTask(of: markerQueue.name, within: Self.markerGetTimeout) {
+      if let request = try connection.getTask(of: markerQueue.name, within: Self.markerRemovalTimeout) {
         connection.settle(request.tag, as: .ack)
       }
-      try connection.perform(.delete(markerQueue.name, ifEmpty: true))
+      try connection.perform(.delete(markerQueue.name, ifEmpty: true), by: .after(Self.markerRemovalTimeout))
     } catch {
       // PRECONDITION_FAILED means that another process still pauses the queue, and NOT_FOUND that the marker expired.
       guard [.preconditionFailed, .notFound].contains(error.kind) else { throw error }

@@ -114,6 +114,13 @@ struct Pause {
         error.kind == .accessRefused
         ? " (permit to configure, write and read 'QUEUE.worker.0', and to read 'amq.direct')" : ""
       console.warning("cannot pause workers that start from now on: \(error.detail)\(hint)")
+    case .markerUnavailable(let error):
+      console.alwaysWarn(
+        "\(error.fullDescription); workers that start or reconnect during the pause may run tasks (if a node is "
+          + "down, see 'Use a cluster' in docs/recipes.md)")
+    case .mayHaveLapsed:
+      console.alwaysWarn(
+        "could not renew the pause of \(Quoted.names(queues)) for 15 s, so tasks may have started")
     case .resumeFailed(let error):
       console.warning(
         "cannot tell the workers that the pause is over: \(error.detail); they resume within 30 s")
