@@ -159,10 +159,13 @@ public final class FaultProxy: @unchecked Sendable {
   }
 
   /// Closes the program's side of all current connections, and leaves the broker's side open.
-  public func halfOpen() {
+  ///
+  /// The next data from the broker closes that side, too, unless `untilStop` is set.
+  public func halfOpen(untilStop: Bool = false) {
     lock.withLock {
       for index in links.indices where links[index].isLive {
         links[index].isHalfOpen = true
+        if untilStop { links[index].isFrozen = true }
         shutdown(links[index].client, Int32(SHUT_RDWR))
       }
     }
@@ -204,6 +207,8 @@ public final class FaultProxy: @unchecked Sendable {
         group.enter()
         Thread.detachNewThread { [self] in
           carry(from, to, isAnswer, of: number)
+          let link = lock.withLock { links[number - 1] }
+          if link.isHalfOpen, link.isFrozen { stayFrozen() }
           if !lock.withLock({ links[number - 1].isHalfOpen }) {
             shutdown(from, Int32(SHUT_RDWR))
             shutdown(to, Int32(SHUT_RDWR))

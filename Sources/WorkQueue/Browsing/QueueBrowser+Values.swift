@@ -130,6 +130,8 @@ extension QueueBrowser {
   package enum Event: Equatable, Sendable {
     /// Another reader has kept the browser waiting for so long that a person would wonder.
     case waitingForLock
+    /// An error has ended a look at this number of tasks, of which the lost connection may hold some for a while.
+    case lookInterrupted(plannedCount: Int)
     /// The target has confirmed another task, so that this number of the expected total is moved.
     case moved(Int, of: Int)
     /// The transform command has failed for the task with this body, which stays in the source.

@@ -136,7 +136,16 @@ package final class QueueBrowser {
     let deadline = Instant.after(options.contentionTimeout)
     while true {
       let browser = try QueueBrowser(options, on: &connection, report: report)
-      let exitReason = try browser.run(visit: visit)
+      let exitReason: ExitReason
+      do throws(AMQPError) {
+        exitReason = try browser.run(visit: visit)
+      } catch {
+        let mayHoldTasks = browser.scan.hasBegun && browser.summary.initialReadyCount > 0
+        if error.isTransient, mayHoldTasks {
+          report(.lookInterrupted(plannedCount: browser.plannedVisitCount))
+        }
+        throw error
+      }
       // Another browser may have taken all tasks since the passive declare.
       let hasMissedAllTasks = browser.summary.visitedCount == 0 && browser.summary.initialReadyCount > 0
       if !hasMissedAllTasks || deadline.hasPassed || exitReason != .complete {

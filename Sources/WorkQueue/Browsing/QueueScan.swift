@@ -122,6 +122,8 @@ struct QueueScan {
     self.connection = connection
   }
 
+  /// Whether the broker may have delivered tasks, even if none has arrived in full.
+  var hasBegun: Bool { consumerNumber > 0 || receivedCount > 0 }
   var isFinished: Bool { phase == .done }
   /// Whether the scan has no consumer, which would receive what is published to the queue.
   var isIdle: Bool { phase == .idle || isFinished }

@@ -7,7 +7,13 @@ struct Failed {
   private static let maxNamedQueues: Int = 3
 
   let settings: Settings
+  private let browser: ReportingBrowser
   private var output: OutputSettings { settings.output }
+
+  init(settings: Settings) {
+    self.settings = settings
+    browser = ReportingBrowser(settings.output.console)
+  }
 
   func run() throws {
     var bufferedConsole = output.console.deferringOutput()
@@ -53,6 +59,7 @@ struct Failed {
       }
       list.flush()
       bufferedConsole.flush()
+      if failure == nil { try browser.checkForMissedTasks() }
       var hint: String?
       if parkedCounts.isEmpty, failure == nil { hint = try fetchNoWorkerHint(for: families, on: &connection) }
       if failure == nil || !parkedCounts.isEmpty {
@@ -79,7 +86,7 @@ struct Failed {
     var matchingCount = 0
     var position = 0
     let options = source.browserOptions(for: .look())
-    let result = try ReportingBrowser(output.console).browse(options, on: &connection) { task in
+    let result = try browser.browse(options, on: &connection) { task in
       position += 1
       guard source.filter.includes(task.message) else { return }
       if !settings.listsTasks {

@@ -19,8 +19,14 @@ struct PeekSettings: Equatable {
 /// `workq peek`: shows the ready tasks of a queue, and requeues them.
 struct Peek {
   let settings: Settings
+  private let browser: ReportingBrowser
   private var peekSettings: PeekSettings { settings.peek }
   private var console: Console { settings.output.console }
+
+  init(settings: Settings) {
+    self.settings = settings
+    browser = ReportingBrowser(settings.output.console)
+  }
 
   func run() throws {
     guard let queue = try settings.resolveQueueNames().first else { return }
@@ -30,7 +36,7 @@ struct Peek {
       bufferedConsole = console.deferringOutput()
       DefaultQueueAdvice(settings, for: .peek).report(near: connection)
       if peekSettings.includesAllStates {
-        var overview = TaskOverview(settings, of: queue, printingTo: bufferedConsole)
+        var overview = TaskOverview(settings, of: queue, browser: browser, printingTo: bufferedConsole)
         try overview.run(on: &connection)
       } else {
         try showTasks(of: queue, on: &connection, to: bufferedConsole)
@@ -45,7 +51,7 @@ struct Peek {
     let maxCount = peekSettings.shownCount(hasFilter: hasFilter)
     var options = QueueBrowser.Options(.look(maxCount: hasFilter ? .max : maxCount), from: queue)
     options.filter = settings.filter
-    let search = TaskSearch(settings)
+    let search = TaskSearch(settings, browser: browser)
     var chosenCount = 0
     var rawBody: [UInt8]?
     var list = TaskList(printLine: bufferedConsole.print)
@@ -79,6 +85,8 @@ struct Peek {
     bufferedConsole.flush()
     if let rawBody { console.print(bytes: rawBody) }
     if let missingQueueError { throw missingQueueError }
+    if chosenCount >= maxCount { browser.didFindEnough(in: queue) }
+    try browser.checkForMissedTasks()
     try outcome.checkIsConclusive(for: settings.filter)
     if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
     if peekSettings.isRaw {

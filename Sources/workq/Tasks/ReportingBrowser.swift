@@ -8,6 +8,10 @@ final class ReportingBrowser {
   private let console: Console
   /// The queues of which the report has warned that readings can end a delay, because a command may read a queue twice.
   private var queuesWithDelayWarning: Set<String> = []
+  /// For each queue whose reading was interrupted, how many tasks a repeated reading must visit to be complete.
+  ///
+  /// A quorum queue keeps the tasks of a dead node's connection for a while, so the next node shows fewer tasks.
+  private var expectedCounts: [String: Int] = [:]
 
   init(_ console: Console) { self.console = console }
 
@@ -17,6 +21,9 @@ final class ReportingBrowser {
   {
     func handle(_ event: QueueBrowser.Event) {
       if event == .waitingForLock { Self.reportWait(for: options.source, to: console) }
+      if case .lookInterrupted(let plannedCount) = event {
+        expectedCounts[options.source] = max(plannedCount, expectedCounts[options.source] ?? 0)
+      }
     }
     let (summary, exitReason) = try QueueBrowser.browse(
       options, on: &connection, report: handle, visit: visit)
@@ -24,7 +31,24 @@ final class ReportingBrowser {
     case .stopped(let signal), .killed(let signal): Signals.die(by: signal)
     case .complete, .publishFailed: report(summary, queue: options.source)
     }
+    if summary.visitedCount >= expectedCounts[options.source] ?? 0 { didFindEnough(in: options.source) }
     return summary
+  }
+
+  /// Whether an interrupted reading may still hold tasks that the command was to find.
+  var mayHaveMissedTasks: Bool { !expectedCounts.isEmpty }
+
+  /// Records that the command needs no further task of a queue, whatever an interrupted reading still holds.
+  func didFindEnough(in queue: String) { expectedCounts[queue] = nil }
+
+  /// Throws if the command `mayHaveMissedTasks`; call this after the tasks that were found are printed.
+  func checkForMissedTasks() throws(Failure) {
+    guard mayHaveMissedTasks else { return }
+    throw Failure(
+      .temporaryFailure,
+      message:
+        "tasks may be missing: the reading of \(Quoted.names(expectedCounts.keys.sorted())) was interrupted, and "
+        + "fewer tasks were found afterwards (try again in a few minutes)")
   }
 
   func report(_ summary: QueueBrowser.Summary, queue: String) {

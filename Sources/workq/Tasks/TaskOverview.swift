@@ -31,12 +31,14 @@ struct TaskOverview {
   /// The failure of the first queue that could not be read.
   private var failure: Failure?
 
-  init(_ settings: Settings, of workQueue: String, printingTo bufferedConsole: Console) {
+  init(
+    _ settings: Settings, of workQueue: String, browser: ReportingBrowser, printingTo bufferedConsole: Console
+  ) {
     self.settings = settings
     self.workQueue = workQueue
     self.bufferedConsole = bufferedConsole
     console = settings.output.console
-    search = TaskSearch(settings)
+    search = TaskSearch(settings, browser: browser)
     list = TaskList(layout: TaskList.layoutWithDueTime, printLine: bufferedConsole.print)
   }
 
@@ -136,6 +138,7 @@ struct TaskOverview {
       // The queue has only refused the `basic.get` that verifies its emptiness.
       return
     }
+    if chosenCount >= maxCount { search.browser.didFindEnough(in: queue.name) }
     outcome += summary.outcome(matchCount: chosenCount)
     ReportingBrowser.reportTasksOfOtherQueues(summary, queue: queue.name, to: console)
     guard !readsWholeQueue, summary.visitedCount == maxCount else { return }
@@ -219,6 +222,7 @@ struct TaskOverview {
   private func reportResult() throws(Failure) {
     let gapText =
       gaps.isEmpty ? nil : "not \(hasFilter ? "searched" : "shown"): \(gaps.joined(separator: "; "))"
+    if failure == nil { try search.browser.checkForMissedTasks() }
     if failure == nil, hasFilter {
       guard !shownCounts.isEmpty else {
         try outcome.checkIsConclusive(for: settings.filter)

@@ -9,9 +9,10 @@ struct TaskSearch {
   private(set) var queues: [SearchedQueue] = []
   private let settings: Settings
 
-  init(_ settings: Settings) {
+  /// Creates a search; a search that repeats an interrupted one needs the same `browser`.
+  init(_ settings: Settings, browser: ReportingBrowser? = nil) {
     self.settings = settings
-    browser = ReportingBrowser(settings.output.console)
+    self.browser = browser ?? ReportingBrowser(settings.output.console)
     idSelection = IDSelection(settings.filter.messageIDs)
   }
 
@@ -46,6 +47,7 @@ struct TaskSearch {
       outcome += try browser.browse(source, on: &connection, visit: idSelection.collectID).outcome(
         matchCount: 0)
     }
+    if browser.mayHaveMissedTasks { outcome.isComplete = false }
     try idSelection.resolveAmongCollectedIDs()
     return outcome
   }

@@ -1,0 +1,58 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Tests readings that are repeated at the next address, while the broker keeps the tasks of the first connection.
+@Suite(.live) struct RepeatedReadingTests {
+  /// Runs a command whose first connection ends while it holds some or all of the tasks in `source`.
+  ///
+  /// The user may not declare the lock, which a dead node would release, but a half-open connection would keep.
+  private func read(_ source: String, type: String, taskCount: Int, with arguments: [String]) throws
+    -> Program.Result
+  {
+    let host = try OwnVirtualHost()
+    try host.workq("declare", "q", "q.failed", "--type", type).succeed()
+    // The bodies are large, so that the slow proxy needs long for the first consumer's ten tasks.
+    try publish(
+      Array(repeating: String(repeating: "x", count: 300_000), count: taskCount), to: source, at: host.broker)
+    var result: Program.Result?
+    try host.withUser(configure: "^$", write: ".*", read: ".*") { user in
+      let proxy = try FaultProxy(to: user)
+      defer { proxy.stop() }
+      proxy.set(.limited(100_000))
+      let reader = try Program.workq(arguments + ["--url", "\(proxy.url(of: user)),\(user.url)"]).start()
+      try waitUntil("the reader holds tasks") {
+        try waiting(in: source, at: host.broker) == max(0, taskCount - 10)
+      }
+      proxy.halfOpen(untilStop: true)
+      result = try reader.end()
+    }
+    return try #require(result)
+  }
+
+  @Test(
+    arguments: ["classic", "quorum"],
+    [["peek", "q.failed", "-c", "all"], ["peek", "q", "--all", "-c", "all"], ["failed", "q", "--list"]])
+  func `a repeat that finds fewer tasks prints them, and exits with 75`(type: String, command: [String])
+    throws
+  {
+    let result = try read("q.failed", type: type, taskCount: 12, with: command + ["--json", "--quiet"])
+    #expect(result.status == 75)
+    #expect(result.error.contains("tasks may be missing"))
+    #expect(result.outputLines.count { $0.contains(#""position":"#) } == 2)
+  }
+
+  @Test func `failed does not report a queue as empty whose tasks the first attempt holds`() throws {
+    let result = try read("q.failed", type: "quorum", taskCount: 5, with: ["failed", "q"])
+    #expect(result.status == 75)
+    #expect(!result.error.contains("no failed tasks"))
+  }
+
+  @Test(arguments: [[], ["--all"], ["--grep", "x"], ["--all", "--grep", "x"]])
+  func `a repeat that finds as many tasks as --count asks for succeeds`(options: [String]) throws {
+    let result = try read(
+      "q", type: "quorum", taskCount: 20, with: ["peek", "q", "-c", "10", "--json"] + options)
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.outputLines.count == 10)
+  }
+}
