@@ -43,6 +43,8 @@ struct CompletionReader: ~Copyable {
   /// The latest time for the next call of `poll(emit:)`.
   var nextDeadline: Instant { connection?.nextDeadline ?? outage.nextAttemptAt }
 
+  private var consumeOperation: String { "consume from queue '\(queue)'" }
+
   private var declaration: Queue {
     Queue(
       name: queue,
@@ -57,6 +59,9 @@ struct CompletionReader: ~Copyable {
       if outage.nextAttemptAt.hasPassed { try connector.connect() }
       while let event = try connector.nextEvent() { try handle(event, emit: emit) }
     } catch {
+      // From RabbitMQ 3.13 on, `basic.consume` hangs while the queue's node is dead (`PublishWaitFaultTests`).
+      let awaitsConsumeOk = connector.isOpen && isDeclared && !isConsuming
+      let error = awaitsConsumeOk && error.kind == .timedOut ? error.with(operation: consumeOperation) : error
       isConsuming = false
       let retryDelay = connector.handleDisconnect(error)
       guard error.isTransient, let retryDelay else { throw error }
@@ -78,7 +83,7 @@ struct CompletionReader: ~Copyable {
       emit(.queueVanished)
       try declareOrConsume()
     case .channelClosed(let error, _):
-      throw error.with(operation: "consume from queue '\(queue)'")
+      throw error.with(operation: consumeOperation)
     case .consumeOK:
       isConsuming = true
       hasConsumed = true

@@ -238,7 +238,7 @@ extension ControlTaskInfo {
 extension QueueWorkers {
   /// The usual reasons why a consumer does not reply for seconds.
   static var causesOfSilence: String {
-    "such as another program, or a worker with --no-control or at a limit of the broker"
+    "such as another program, or a worker with --no-control, at a limit of the broker or on a dead node of a cluster"
   }
 
   /// The warning about consumers of the queue that have not replied, or nil if there are none.
@@ -248,6 +248,6 @@ extension QueueWorkers {
       unresponsiveConsumerCount == 1
       ? "1 consumer does not answer" : "\(unresponsiveConsumerCount) consumers do not answer"
     return "\(consumers) (another program, a worker that has just started, --no-control, "
-      + "a limit of the broker, or no permission for '\(RelatedQueueNames(of: queue).workerPrefix)*')"
+      + "a limit of the broker, a dead node, or no permission for '\(RelatedQueueNames(of: queue).workerPrefix)*')"
   }
 }

@@ -114,4 +114,17 @@ import Testing
     worker.signal(SIGTERM)
     _ = try worker.end()
   }
+
+  @Test(.long) func `names its completion queue if that does not respond after a reconnect`() throws {
+    let proxy = try FaultProxy(to: broker)
+    defer { proxy.stop() }
+    let publisher = try Program.workq("publish", "--wait", "-q", queue, "-u", proxy.url(of: broker), "task")
+      .start()
+    try publisher.waitForError("has no worker")
+    let completionQueue = try #require(try broker.completionQueue(of: queue))
+    try broker.suspend(classicQueue: completionQueue)
+    defer { try? broker.resume(classicQueue: completionQueue) }
+    proxy.cut()
+    try publisher.waitForError("cannot consume from queue '\(completionQueue)': no answer in time")
+  }
 }
