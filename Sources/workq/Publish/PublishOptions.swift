@@ -127,7 +127,8 @@ extension Publish {
           $0.publish.properties.deliveryMode = .persistent
         },
         .flag(
-          "transient", summary: "Do not store the task; a restart of the broker loses it",
+          "transient", summary: "Let a classic queue lose the task when the broker restarts",
+          details: "A quorum queue stores every task, and keeps it.",
           excludes: ["persistent": ""]
         ) { $0.publish.properties.deliveryMode = .transient },
         .value(
