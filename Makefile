@@ -122,7 +122,7 @@ else
 endif
 
 test-all: export WHOLE = 1
-test-all: ## run the suites, test the package, RabbitMQ 4.0 and 4.3, and build on Debian 13 (as root; ALL=1: everything)
+test-all: ## run the suites, and test the package and RabbitMQ 4.0 and 4.3 (as root; ALL=1: everything)
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES) valgrind
 	@Tests/Scripts/all
 
@@ -272,6 +272,7 @@ release-check: ## say whether this commit can be tagged as a release, or what is
 	$(MAKE) --no-print-directory lint || missing 'see above'; \
 	$(MAKE) --no-print-directory test-package TAG='v$(VERSION)' || missing 'see above'; \
 	[ ! -e $(PACKAGES)/left-out ] || missing 'the unit was not tested under systemd'; \
+	Tests/Scripts/in-container trixie release || missing 'the build on Debian 13 has failed'; \
 	echo "ready: git tag v$(VERSION) && git push origin v$(VERSION)"
 
 clean: ## remove what was built
