@@ -17,6 +17,7 @@ extension Connection {
     let request: QueueRequest
     /// The channel on which the request was sent, or nil while the request waits to be sent.
     var channel: Channel?
+    var sendTime: Instant = .past
     var isSecondTry: Bool = false
   }
 
@@ -44,6 +45,7 @@ extension Connection {
         throw error
       }
       pendingRequests[index].channel = channel
+      pendingRequests[index].sendTime = .now
     }
   }
 
@@ -104,6 +106,8 @@ extension Connection {
       let ok = unsafe method.decoded(as: amqp_queue_declare_ok_t.self)
       status = unsafe Queue.Status(
         name: ok.queue.text, readyCount: ok.message_count, consumerCount: ok.consumer_count)
+      let isLate = (pendingRequests[index].sendTime + roundTripTime + Self.leaderTimeoutThreshold).hasPassed
+      status.mayBeFalselyEmpty = isLate && status.readyCount == 0 && status.consumerCount == 0
     case AMQP_QUEUE_PURGE_OK_METHOD:
       status.readyCount = unsafe method.decoded(as: amqp_queue_purge_ok_t.self).message_count
     case AMQP_QUEUE_DELETE_OK_METHOD:
@@ -217,9 +221,6 @@ extension Connection {
   /// A response that takes this much longer than a round trip may come from the broker's 250 ms timeout for a leader.
   private static let leaderTimeoutThreshold: Duration = .milliseconds(200)
 
-  /// When the response to a passive declare that is sent now is so late that counts of zero may be false.
-  package var promptStatusDeadline: Instant { .after(roundTripTime + Self.leaderTimeoutThreshold) }
-
   /// Returns the status of a queue, or nil if the queue does not exist.
   ///
   /// RabbitMQ 3.10 to 4.3 report no tasks and no consumers for a quorum queue whose leader does not respond within 250
@@ -232,12 +233,9 @@ extension Connection {
   ) throws(AMQPError) -> Queue.Status? {
     let retryDeadline = Instant.after(retryTimeout)
     while true {
-      let promptDeadline = promptStatusDeadline
       do throws(AMQPError) {
         let status = try declarePassive(queues: [name])[name]?.get()
-        let looksUnused = status?.readyCount == 0 && status?.consumerCount == 0
-        let mayBeWrong = looksUnused && promptDeadline.hasPassed
-        if !mayBeWrong || retryDeadline.hasPassed { return status }
+        if status?.mayBeFalselyEmpty != true || retryDeadline.hasPassed { return status }
       } catch  where error.kind == .notFound { return nil }
     }
   }

@@ -15,6 +15,9 @@ public struct RabbitMQVersion: Comparable, Sendable, CustomStringConvertible {
     self.init(numbers[0], numbers[1])
   }
 
+  /// Whether a quorum queue with default settings drops a task after 20 requeues of any kind.
+  public var limitsNacks: Bool { (Self(4, 0)..<Self(4, 3)).contains(self) }
+
   public var description: String { "\(major).\(minor)" }
 
   public static func < (one: Self, other: Self) -> Bool {

@@ -27,5 +27,7 @@ package struct Queue: Equatable, Sendable {
     /// The number of tasks that are ready for delivery, which does not include unacked tasks.
     package var readyCount: UInt32
     package var consumerCount: UInt32
+    /// Whether both counts are zero, and came so late that they may only mean that a quorum queue's leader is slow.
+    package var mayBeFalselyEmpty: Bool = false
   }
 }

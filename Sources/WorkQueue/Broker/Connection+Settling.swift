@@ -37,9 +37,8 @@ extension Connection {
   private func checkForReadyTasks(in queue: String, by deadline: Instant) throws(AMQPError) -> Bool {
     // The passive declare has another channel, and could overtake the acks.
     try waitForBarrier(by: deadline)
-    let promptDeadline = promptStatusDeadline
     let status = try perform(.declarePassive(queue), by: deadline)
-    return status.readyCount > 0 || promptDeadline.hasPassed
+    return status.readyCount > 0 || status.mayBeFalselyEmpty
   }
 
   /// Calls `waitForBarrier(by:)`, and returns whether the channel has processed all acks and nacks by the deadline.

@@ -2,6 +2,8 @@ package import AMQP
 
 extension Connection {
   private static let basicGetTimeout: Duration = .seconds(5)
+  /// How long a passive declare is repeated for a slow leader, before `basic.get` is used.
+  private static let slowLeaderTimeout: Duration = .seconds(2)
 
   /// Returns the status of a queue, and verifies with `basic.get` a status that shows neither tasks nor consumers.
   ///
@@ -25,6 +27,13 @@ extension Connection {
     guard let status, status.readyCount == 0, status.consumerCount == 0 else { return status }
     let timeout = min(connection.options.rpcTimeout, Self.basicGetTimeout)
     do throws(AMQPError) {
+      // `basic.get` would requeue the same first task at each stall of the leader, until the delivery limit drops that task.
+      if status.mayBeFalselyEmpty,
+        BrokerVersion(serverVersion: connection.serverVersion)?.limitsNacksByDefault == true
+      {
+        let newStatus = try connection.status(ofQueue: name, retryTimeout: Self.slowLeaderTimeout)
+        guard newStatus?.readyCount == 0, newStatus?.consumerCount == 0 else { return newStatus }
+      }
       guard let task = try connection.getTask(of: name, within: timeout) else { return status }
       // The other tasks are counted before the nack, because a count after the nack might or might not include the
       // task.

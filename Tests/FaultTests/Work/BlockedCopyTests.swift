@@ -7,7 +7,7 @@ import Testing
 /// The stories blocked-copy-*.story have each limit, long alarms and signals.
 @Suite(.live, .long, .everyVersion) struct BlockedCopyTests {
   private static var mustStay: Bool {
-    get throws { try (RabbitMQVersion(4, 0)..<RabbitMQVersion(4, 3)).contains(Broker.shared.version) }
+    get throws { try Broker.shared.version.limitsNacks }
   }
 
   /// Publishes tasks to a new quorum queue, has pika requeue them, and returns the queue's name.

@@ -44,8 +44,8 @@ import Testing
       queue, #"{"max-length":1,"overflow":"reject-publish"}"#, for: "^\(queue)$", priority: 0, in: "/")
     try waitUntil("the queue is full") { try Program.workq("publish", "-q", queue, "x").run().status == 75 }
     let result = try worker(queue, ["--quiet", "--prefetch", "4"], script: "kill $PPID").succeed()
-    let limitsNacks = try (RabbitMQVersion(4, 0)..<RabbitMQVersion(4, 3)).contains(Broker.shared.version)
+    let mustWarn = try Broker.shared.version.limitsNacks && isNearLimit
     let warningCount = result.error.ranges(of: "may be dropped").count
-    #expect(warningCount == (limitsNacks && isNearLimit ? 1 : 0), "\(result.error)")
+    #expect(warningCount == (mustWarn ? 1 : 0), "\(result.error)")
   }
 }

@@ -52,6 +52,21 @@ import Testing
     #expect(result.outputLines.allSatisfy { $0.contains(#""waiting":0"#) })
   }
 
+  @Test(.everyVersion, .enabled(if: try Broker.shared.version.limitsNacks, "RabbitMQ 4.0 to 4.2 limit nacks"))
+  func `a count requeues no task while the leader stalls for a moment`() throws {
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", "quorum").succeed()
+    try publish(["task"], to: queue)
+    try Broker.shared.evaluate(
+      "Leader = binary_to_atom(<<\"%2F_\(queue)\">>), sys:suspend(Leader), timer:apply_after(900, sys, resume, [Leader])"
+    )
+    try expect(
+      Program.workq("declare", "--check", queue).succeed().output,
+      equals: "\(queue): 1 waiting, 0 consumers\n")
+    let task = try Program.workq("peek", queue, "--json").succeed().output
+    #expect(task.contains(#""redelivered":false"#))
+  }
+
   /// From RabbitMQ 4.2.6 on, a passive declare of a missing queue needs a permission for its name.
   @Test(.everyVersion) func `status, purge and publish need permissions for the names of 2.0 only`() throws {
     let queue = freshQueue()
