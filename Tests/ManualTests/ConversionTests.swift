@@ -66,19 +66,51 @@ import Testing
     try host.giveBack()
   }
 
-  @Test(.slow) func `the commands for another property of a quorum queue keep all tasks`() throws {
-    let commands = try #require(Example.shown(marked: "change a quorum queue").first).lines
-    let inspection = Self.inspection.replacing("--type quorum", with: "--type quorum --dead-letter")
-    let steps: [Example.Step] = try [
-      Self.recipe(), .init(command: commands.joined(separator: "\n")),
-      .init(command: inspection),
-    ]
-    let host = try VirtualHost.take()
-    let (result, outputs) = try Example(place: "", preparation: Self.preparation, steps: steps).run(
-      at: host.url)
-    try #require(result.status == 0, "\(outputs)")
-    #expect(outputs[1].stdout.last == "workq: the type of 'invoices' is quorum")
+  @Test(.slow) func `the conversion can be repeated after a mistyped option`() throws {
+    let recipe = try Self.recipe().command
+    let outputs = try Self.run(["\(recipe) --dead-leter || echo $?", recipe, Self.inspection])
+    Self.expectFailure(of: outputs[0], status: 64, reason: "--dead-leter")
     #expect(outputs[2].stdout == Self.tasks)
+  }
+
+  @Test(.slow) func `a change of a quorum queue explains each failure, and then keeps all tasks`() throws {
+    let block = try #require(Example.shown(marked: "change a quorum queue").first)
+    let change = block.lines.joined(separator: "\n")
+    let recipe = try Self.recipe().command
+    let besideWorker = """
+      workq work invoices --quiet --grace 0 -- sh -c 'touch started; exec sleep 600' & worker=$!
+      until [ -e started ]; do kill -0 $worker; sleep 0.1; done
+      \(change) || echo $?
+      kill $worker; wait
+      """
+    let inspection = Self.inspection.replacing("--type quorum", with: "--type quorum --dead-letter")
+    let outputs = try Self.run([
+      recipe, besideWorker, "sh change-quorum invoices --dead-leter || echo $?", change, inspection,
+    ])
+    Self.expectFailure(of: outputs[1], status: 75, reason: "stop its workers")
+    Self.expectFailure(of: outputs[2], status: 64, reason: "--dead-leter")
+    #expect(outputs[3].stdout.last == "workq: the type of 'invoices' is quorum")
+    #expect(outputs[4].stdout == Self.tasks)
+  }
+
+  private typealias Output = (stdout: [String], stderr: [String])
+
+  /// Runs the preparation and the commands in one shell, which must succeed, and returns each command's output.
+  private static func run(_ commands: [String]) throws -> [Output] {
+    let example = Example(
+      place: "", preparation: preparation, steps: commands.map { Example.Step(command: $0) })
+    let host = try VirtualHost.take()
+    let (result, outputs) = try example.run(at: host.url)
+    try #require(result.status == 0, "\(result.error)\(outputs)")
     try host.giveBack()
+    return outputs
+  }
+
+  /// Expects that a script, followed by `|| echo $?`, has said why it failed and how to continue.
+  private static func expectFailure(of output: Output, status: Int, reason: String) {
+    let messages = output.stderr.joined(separator: "\n")
+    #expect(output.stdout.last == String(status), "\(messages)")
+    #expect(messages.contains(reason))
+    #expect(messages.contains("run the script again. Tasks may wait in invoices.converting."))
   }
 }

@@ -69,6 +69,15 @@ import Testing
     try host.giveBack()
   }
 
+  @Test func `the morning job of workq-service(7) prints a parked task for cron to mail`() throws {
+    let crontab = try #require(Crontab.all.first { $0.place.hasPrefix("workq-service.7:") })
+    let job = try #require(crontab.jobs.first { $0.hasPrefix("workq failed ") })
+    let host = try OwnVirtualHost()
+    try host.sh("workq publish -q reports sales; workq work reports --count 1 -- sh -c 'exit 65' || true")
+    let result = try crontab.program(job, home: "/", broker: host.broker.url).succeed()
+    #expect(result.output.contains("'sales'"))
+  }
+
   @Test func `workq-service(7) contains a crontab`() {
     #expect(Crontab.all.contains { $0.place.hasPrefix("workq-service.7:") })
   }

@@ -37,12 +37,9 @@ import Testing
   func `the policies for hosted brokers protect failed queues of both types`() throws {
     let host = try OwnVirtualHost()
     try Broker.shared.setPolicy("all", #"{"max-length": 5}"#, for: ".*", priority: 0, in: host.name)
-    let commands = Example.shown(marked: "policy").flatMap(\.lines).joined(separator: "\n")
-    let script = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
     try host.sh(
       """
-      rabbitmqctl() { '\(script)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
-      \(commands)
+      \(Self.commands(marked: "policy", in: host))
       for type in classic quorum; do
         workq declare $type.failed --type $type
         seq 20 | workq publish --lines -q $type.failed
@@ -52,5 +49,38 @@ import Testing
       for _ in 1...22 { try Peer.borrow(20, from: queue, for: 0, at: host.broker) }
       try expect(host.broker.taskCount(in: queue), equals: 20)
     }
+  }
+
+  @Test(
+    .slow, .everyVersion,
+    .enabled(if: try Broker.shared.version >= RabbitMQVersion(4, 0), "RabbitMQ 3 has no default limit"))
+  func `the operator policy keeps tasks through more than 20 returns`() throws {
+    let host = try OwnVirtualHost()
+    let result = try host.sh(
+      """
+      export WORKQ_QUEUE_TYPE=quorum
+      for queue in mail mailbox; do workq publish -q $queue task; done
+      \(Self.commands(marked: "delivery limit", in: host))
+      workq publish -q mail.later task
+      """)
+    let listedQueues = result.outputLines.filter { $0.hasPrefix("mail") && $0.contains("1000000000") }
+    #expect(listedQueues.count == 1, "\(result.output)")
+    for queue in ["mailbox", "mail", "mail.later"] {
+      for _ in 1...30 { try Peer.borrow(1, from: queue, for: 0, at: host.broker) }
+    }
+    try expect(host.broker.taskCount(in: "mail"), equals: 1)
+    try expect(host.broker.taskCount(in: "mail.later"), equals: 1)
+    // The pattern does not match this queue, whose loss shows that the returns have counted.
+    try expect(host.broker.taskCount(in: "mailbox"), equals: 0)
+  }
+
+  /// Returns the commands after a mark in the docs as a script, whose `rabbitmqctl` acts on a virtual host.
+  private static func commands(marked mark: String, in host: OwnVirtualHost) -> String {
+    let script = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
+    let commands = Example.shown(marked: mark).flatMap(\.lines).joined(separator: "\n")
+    return """
+      rabbitmqctl() { '\(script)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
+      \(commands)
+      """
   }
 }

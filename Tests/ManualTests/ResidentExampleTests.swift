@@ -27,7 +27,7 @@ import Testing
     .slow,
     arguments: [
       ("sh", "printf ", #"{ [ "$task" != bad ] || ! printf 'one\ntwo\n' >&2; } && "#),
-      ("python3", "print(", #"assert task["body"] != "bad", "one\ntwo" * 1000; "#),
+      ("python3", "print(", #"if task["body"] == "bad": raise ValueError("one\ntwo" * 1000)\#n        "#),
       ("awk", #"print "task"#, #"if ($0 == "bad") { print "one\ntwo" > "/dev/stderr"; exit 1 }; "#),
       ("perl", #"print "task"#, #"die "one\ntwo" if $task eq "bad"; "#),
       ("node", "console.log", #"if (task.body == 'bad') throw Error('one\ntwo'); "#),
@@ -39,6 +39,22 @@ import Testing
     let lines = helper.lines.map { $0.replacing(work, with: failure + work) }
     let result = try Self.work(on: ["a", "bad", "b", "c"], with: helper, lines: lines)
     #expect(result.error.contains("3 done"), "\(result.error)")
+    #expect(result.error.contains("1 parked"), "\(result.error)")
+    #expect(result.outputLines == ["task: a", "task: b", "task: c"])
+  }
+
+  @Test(.slow) func `the command in Python gets a new connection after it has lost one`() throws {
+    let helper = try #require(Self.helpers.first { $0.note.contains(" python3 ") })
+    let database = """
+      is_connected = True
+      def store(label, body, flush):
+          global is_connected
+          if body == "disconnect": is_connected = False
+          if not is_connected: raise ConnectionError()
+          print(label, body, flush=flush)
+      """
+    let lines: [String] = [database] + helper.lines.map { $0.replacing("print(", with: "store(") }
+    let result = try Self.work(on: ["a", "disconnect", "b", "c"], with: helper, lines: lines)
     #expect(result.error.contains("1 parked"), "\(result.error)")
     #expect(result.outputLines == ["task: a", "task: b", "task: c"])
   }
