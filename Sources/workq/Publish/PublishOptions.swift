@@ -155,7 +155,7 @@ extension Publish {
         .value(
           "ttl", valueName: "duration", common: true,
           summary: "Discard the task if no worker gets it in this time",
-          details: "This has no effect with --delay.",
+          details: "With 0, a worker must take the task at once. The option has no effect with --delay.",
           apply: OptionValue.duration { $0.publish.properties.expiration = "\($1.roundedMilliseconds)" }),
         .value(
           "delay", valueName: "duration", common: true, summary: "Deliver the task only after this delay",

@@ -101,16 +101,18 @@ extension Declare {
           summary: "Type: classic, quorum or stream",
           details: """
             A classic queue is stored on one node, and can lose its newest tasks in a power cut. A quorum queue keeps \
-            them, and is replicated in a cluster. A stream keeps tasks after they are read, so `workq work` refuses \
+            them, and can have replicas in a cluster. A stream keeps tasks after they are read, so `workq work` refuses \
             it, and exits with 78.
             """,
           apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
         .value(
           "max-length", valueName: "n", common: true, summary: "Maximum number of waiting tasks",
+          details: "With 0, no task can wait. For no limit, leave the option out.",
           apply: setIntegerArgument("x-max-length")),
         .value(
           "max-bytes", valueName: "size",
-          summary: "Maximum size of the waiting tasks' bodies, such as 64k or 16M"
+          summary: "Maximum size of the waiting tasks' bodies, such as 64k or 16M",
+          details: "As with --max-length, 0 is a limit, too."
         ) { (settings, value) throws(UsageError) in
           settings.declare.queue.arguments["x-max-length-bytes"] = .int64(
             try OptionValue.parseByteCount(value))
@@ -123,7 +125,8 @@ extension Declare {
           apply: setWordArgument("x-overflow", allowed: QueueSettings.overflowModes)),
         .value(
           "message-ttl", valueName: "duration", common: true, summary: "Expire tasks after this time",
-          details: "Expired tasks are dropped, or sent to the queue of --dead-letter.",
+          details:
+            "Expired tasks are dropped, or sent to the queue of --dead-letter. With 0, a task expires unless a worker takes it at once.",
           apply: setDurationArgument("x-message-ttl")),
         .value(
           "expires", valueName: "duration",
@@ -152,8 +155,8 @@ extension Declare {
           summary: "Drop a task that is requeued more than <n> times",
           details: """
             For quorum queues. To keep such tasks, create the queue with --dead-letter, too. If the limit is 15 or \
-            more, workq's workers keep their tasks from reaching it, unless they are stopped again and again while \
-            the broker accepts no tasks; see WHEN TASKS ARE LOST in workq-queues(7).
+            more, workq's workers keep their tasks from reaching it, unless they must requeue them again and again \
+            while the broker or the queue accepts no tasks; see WHEN TASKS ARE LOST in workq-queues(7).
             """,
           apply: setIntegerArgument("x-delivery-limit")),
         .flag(

@@ -207,7 +207,8 @@ extension Work {
           summary: "Exit with 69 if the broker is unreachable for this long",
           details: """
             By default, the worker exits at once if its first connection fails; if it loses the connection \
-            later, it keeps trying. Use this if the worker may start before its broker, as with cron's @reboot.
+            later, it keeps trying. Use this if the worker may start before its broker, as with cron's @reboot. \
+            The limit also applies to later outages, so choose a long time, unless something restarts the worker.
             """,
           apply: OptionValue.duration { $0.work.worker.reconnectTimeout = $1 }),
         .flag(
