@@ -9,16 +9,23 @@ extension Connection {
   /// How long the broker gets to pass on its buffered acks where no request can wait for them.
   private static let bufferedAckDelay: Duration = .milliseconds(250)
 
+  /// A way to wait until a queue has applied the acks that the broker has buffered.
+  enum AckWait {
+    /// `basic.get` outlasts any stall of the broker, but the first ready task is requeued once more.
+    case basicGet
+    /// While tasks are ready, a delay takes the place of `basic.get`, so a longer stall can repeat finished tasks.
+    case sparingReadyTasks
+  }
+
+  /// How long `AckWait.sparingReadyTasks` takes on a healthy broker: a barrier, two passive declares and the delay.
+  var sparingAckWaitDuration: Duration { roundTripTime * 3 + Self.bufferedAckDelay }
+
   /// Waits until a queue has applied the acks that were sent, as far as AMQP can show that.
   ///
-  /// Only `basic.get` shows it, and requeues the first ready task once more. On RabbitMQ 4.0 to 4.2, the exits of 21 workers
-  /// would drop that task, so a delay takes the place of `basic.get` while tasks are ready (`WorkerExitTests`).
-  ///
   /// - Returns: `false` if the broker did not respond by the deadline, and `true` after success or any other error.
-  func waitUntilQueueAppliesAcks(queue: String, by deadline: Instant) -> Bool {
+  func waitUntilQueueAppliesAcks(queue: String, using wait: AckWait, by deadline: Instant) -> Bool {
     do throws(AMQPError) {
-      let limitsNacks = BrokerVersion(serverVersion: serverVersion)?.limitsNacksByDefault == true
-      if limitsNacks, try checkForReadyTasks(in: queue, by: deadline) {
+      if wait == .sparingReadyTasks, try checkForReadyTasks(in: queue, by: deadline) {
         let delayEnd = min(deadline, .after(Self.bufferedAckDelay))
         while !delayEnd.hasPassed { _ = try nextEvent(within: delayEnd.remaining ?? .zero) }
       } else if let extraTask = try getTask(of: queue, within: deadline.remaining ?? .zero) {

@@ -104,10 +104,15 @@ final class AckSender {
     return maxOutstandingAcks + queue.pendingAcks.exemptAckCount > Connection.maxUnbufferedAcks
   }
 
-  /// Returns whether an exiting worker must wait until the queue has applied the acks.
-  ///
-  /// With `--also`, each task of a batch can come from a subscription of its own, so the last prefetch is no bound.
-  func mustAwaitAcksAtExit(prefetch: UInt16) -> Bool {
-    hasOverlappingSubscriptions || mayBrokerBufferAcks(prefetch: prefetch)
+  /// Returns how an exiting worker waits until the queue has applied the acks, or nil if the acks are too few to be buffered.
+  func waitAtExit(prefetch: UInt16, on version: BrokerVersion?) -> Connection.AckWait? {
+    if mayBrokerBufferAcks(prefetch: prefetch) {
+      // On RabbitMQ 4.0 to 4.2, the exits of 21 workers would drop the first ready task (`WorkerExitTests`).
+      return version?.limitsNacksByDefault == true ? .sparingReadyTasks : .basicGet
+    }
+    // With `--also`, each task of a batch can come from a subscription of its own, so the last prefetch is no bound.
+    guard hasOverlappingSubscriptions else { return nil }
+    // That overlap may be long past, so it does not justify a nack that counts towards a declared delivery limit.
+    return version?.countsEveryRequeue == true ? .sparingReadyTasks : .basicGet
   }
 }

@@ -321,11 +321,14 @@ final class ConnectionManager {
   func close(prefetch: UInt16) -> Bool {
     defer { connector.dropConnection() }
     guard let connection else { return true }
-    var hasQueueProcessedAcks = !ackSender.mustAwaitAcksAtExit(prefetch: prefetch)
+    let ackWait = ackSender.waitAtExit(
+      prefetch: prefetch, on: BrokerVersion(serverVersion: connection.serverVersion))
+    var hasQueueProcessedAcks = ackWait == nil
 
     func attemptClose(by deadline: Instant) -> Bool {
-      if !hasQueueProcessedAcks {
-        hasQueueProcessedAcks = connection.waitUntilQueueAppliesAcks(queue: queue.name, by: deadline)
+      if let ackWait, !hasQueueProcessedAcks {
+        hasQueueProcessedAcks = connection.waitUntilQueueAppliesAcks(
+          queue: queue.name, using: ackWait, by: deadline)
       }
       guard hasQueueProcessedAcks else { return false }
       guard isStatusPending || pendingSetupRequest != nil else {
@@ -340,7 +343,8 @@ final class ConnectionManager {
 
     // The next signal ends the wait, whether or not a signal has begun the shutdown.
     Signals.interruptRequests(afterSignalCount: 1)
-    let isClosed = attemptClose(by: .after(Self.quietCloseTimeout))
+    let plannedWait = ackWait == .sparingReadyTasks ? connection.sparingAckWaitDuration : .zero
+    let isClosed = attemptClose(by: .after(Self.quietCloseTimeout + plannedWait))
     // Lost nacks do no harm, because the broker requeues unacked tasks anyway.
     if isClosed || !queue.pendingAcks.hasFlushedResults { return true }
     environment.report(.closing(timeout: Self.closeTimeout))

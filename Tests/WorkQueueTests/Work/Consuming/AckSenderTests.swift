@@ -33,7 +33,12 @@ import Testing
       for task in worker.tasks.all(.prefetched) { worker.tasks.settle(task, as: .ack) }
       _ = worker.queues[0].pendingAcks.takeAll(oldestUnsettledTag: nil)
     }
-    #expect(sender.mustAwaitAcksAtExit(prefetch: 1) == mustWait)
+    let waits = [(3, 10), (4, 2), (4, 3)].map {
+      sender.waitAtExit(prefetch: 1, on: BrokerVersion(major: $0.0, minor: $0.1))
+    }
+    let expected: [Connection.AckWait?] =
+      mustWait ? [.sparingReadyTasks, .sparingReadyTasks, .basicGet] : [nil, nil, nil]
+    #expect(waits == expected)
     #expect(!sender.mayBrokerBufferAcks(prefetch: 1), "a keeper still returns tasks by closing its channel")
   }
 }
