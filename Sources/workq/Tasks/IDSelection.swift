@@ -73,6 +73,9 @@ final class IDSelection {
     foundIDs.formUnion([id] + candidates.filter { $0.matches(id) }.map(\.text))
   }
 
+  /// Whether `--id` was given, and each ID has selected a task.
+  var hasFoundAllIDs: Bool { !typedIDs.isEmpty && unmatchedIDs.isEmpty }
+
   private var unmatchedIDs: [TypedID] { typedIDs.filter { !foundIDs.contains(messageID(for: $0)) } }
 
   /// Returns the remedies in parentheses for the end of a message, and before them one for an ID that is too short.

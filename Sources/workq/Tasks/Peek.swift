@@ -86,7 +86,7 @@ struct Peek {
     if let rawBody { console.print(bytes: rawBody) }
     if let missingQueueError { throw missingQueueError }
     if chosenCount >= maxCount { browser.didFindEnough(in: queue) }
-    try browser.checkForMissedTasks()
+    if !search.idSelection.hasFoundAllIDs { try browser.checkForMissedTasks() }
     try outcome.checkIsConclusive(for: settings.filter)
     if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
     if peekSettings.isRaw {

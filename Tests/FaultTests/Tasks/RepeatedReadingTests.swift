@@ -13,8 +13,9 @@ import Testing
     let host = try OwnVirtualHost()
     try host.workq("declare", "q", "q.failed", "--type", type).succeed()
     // The bodies are large, so that the slow proxy needs long for the first consumer's ten tasks.
-    try publish(
-      Array(repeating: String(repeating: "x", count: 300_000), count: taskCount), to: source, at: host.broker)
+    let body = String(repeating: "x", count: 300_000)
+    let records = (1...taskCount).map { #"{"message_id":"task\#($0)","body":"\#(body)"}"# + "\n" }
+    try host.workq("publish", "--jsonl", "-q", source).succeed(input: Array(records.joined().utf8))
     var result: Program.Result?
     try host.withUser(configure: "^$", write: ".*", read: ".*") { user in
       let proxy = try FaultProxy(to: user)
@@ -54,5 +55,12 @@ import Testing
       "q", type: "quorum", taskCount: 20, with: ["peek", "q", "-c", "10", "--json"] + options)
     #expect(result.status == 0, "\(result.error)")
     #expect(result.outputLines.count == 10)
+  }
+
+  @Test(arguments: [[], ["--all"]], ["task1", "task12"])
+  func `a repeated search for an id succeeds only if it finds the task`(options: [String], id: String) throws
+  {
+    let result = try read("q", type: "quorum", taskCount: 12, with: ["peek", "q", "--id", id] + options)
+    #expect(result.status == (id == "task12" ? 0 : 75), "\(result.error)")
   }
 }
