@@ -55,7 +55,7 @@ enum DeclareAdvice {
   /// Returns a warning if a new queue discards tasks because of a limit of 0, which means "no limit" for `--prefetch`.
   static func zeroLimitWarning(forNew queue: Queue) -> String? {
     let arguments = queue.arguments
-    guard arguments["x-dead-letter-exchange"] == nil else { return nil }
+    guard arguments["x-dead-letter-exchange"] == nil, arguments.queueType != .stream else { return nil }
     // A full queue that rejects a task makes `publish` fail, so that task is not discarded.
     let dropsWhenFull = (arguments["x-overflow"]?.text ?? "drop-head") == "drop-head"
     let limits = ["x-message-ttl"] + (dropsWhenFull ? lengthLimits : [])

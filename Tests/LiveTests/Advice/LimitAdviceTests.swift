@@ -20,6 +20,10 @@ import Testing
     try expect(warnings(options + ["--quiet"]), equals: "")
   }
 
+  @Test func `a stream gets no warning of a limit of 0`() throws {
+    try expect(warnings(["--type", "stream", "--max-bytes", "0"]), equals: "")
+  }
+
   @Test func `publish warns of --ttl 0 only at a terminal`() throws {
     let arguments = ["publish", "-q", try emptyQueue(), "--ttl", "0", "task"]
     try expect(Program.workq(arguments).succeed().error, equals: "")
