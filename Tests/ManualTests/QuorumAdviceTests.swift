@@ -34,7 +34,7 @@ import Testing
     .slow, .everyVersion,
     .enabled(
       if: try Broker.shared.version >= RabbitMQVersion(4, 0), "RabbitMQ 3 must not get the second policy"))
-  func `the policies for hosted brokers protect failed queues of both types`() throws {
+  func `the policies for all work queues protect failed queues of both types`() throws {
     let host = try OwnVirtualHost()
     try Broker.shared.setPolicy("all", #"{"max-length": 5}"#, for: ".*", priority: 0, in: host.name)
     try host.sh(
@@ -60,7 +60,8 @@ import Testing
       """
       export WORKQ_QUEUE_TYPE=quorum
       for queue in mail mailbox; do workq publish -q $queue task; done
-      \(Self.commands(marked: "delivery limit", in: host))
+      \(Self.commands(marked: "checklist: delivery limit", in: host)) >/dev/null
+      \(Self.commands(marked: "effective limit", in: host))
       workq publish -q mail.later task
       """)
     let listedQueues = result.outputLines.filter { $0.hasPrefix("mail") && $0.contains("1000000000") }

@@ -37,6 +37,19 @@ import Testing
     }
   }
 
+  @Test func `the manual's policy protects the tasks of a queue that is being converted`() throws {
+    try Broker.shared.addVirtualHost(host)
+    defer { try? Broker.shared.deleteVirtualHost(host) }
+    try Broker.shared.setPolicy("all", #"{"max-length": 1}"#, for: ".*", priority: 0, in: host)
+    let manual = try ManualPolicy()
+    try Broker.shared.setPolicy("workq", manual.definition, for: manual.pattern, priority: 100, in: host)
+    let queue = "mail.failed.converting"
+    _ = try workq("declare", queue, "--type", "quorum").succeed()
+    let tasks = ["1", "2", "3"]
+    for task in tasks { _ = try workq("publish", "-q", queue, task).succeed() }
+    try expect(bodies(queue), equals: tasks)
+  }
+
   /// The policy is the one in the manual.
   @Test(.everyVersion) func `the manual's policy protects delayed and failed tasks from others`() throws {
     try Broker.shared.addVirtualHost(host)
@@ -58,14 +71,14 @@ import Testing
   }
 }
 
-/// The policy of docs/hosted-brokers.md.
+/// The policy of docs/production.md.
 private struct ManualPolicy {
   let pattern: String
   let definition: String
 
   init() throws {
     let page = try String(
-      contentsOfFile: "\(TestEnvironment.repository)/docs/hosted-brokers.md", encoding: .utf8)
+      contentsOfFile: "\(TestEnvironment.repository)/docs/production.md", encoding: .utf8)
     let found = try #require(page.firstMatch(of: /set_policy workq \\\n *'([^']*)' \\\n *'([^']*)'/))
     pattern = String(found.1)
     definition = String(found.2)
