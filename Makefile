@@ -50,7 +50,7 @@ PACKAGES = .build/packages
 BROKERS = .build/brokers
 TARGET = $(DESTDIR)$(PREFIX)
 DOC_DIR = $(TARGET)/share/doc/workq
-DOCS = README.md $(wildcard docs/*)
+DOCS = README.md CHANGELOG.md $(wildcard docs/*)
 EXAMPLES = example.env alerts.yml
 DIRECTORIES = "$(TARGET)/bin" "$(TARGET)/share/man/man1" "$(TARGET)/share/man/man7" \
   "$(TARGET)/share/bash-completion/completions" "$(TARGET)/share/fish/vendor_completions.d" \
@@ -267,7 +267,6 @@ release-check: ## say whether this commit can be tagged as a release, or what is
 	@missing() { echo "v$(VERSION) cannot be tagged yet: $$1"; exit 1; }; \
 	[ -z "$$(git status --porcelain)" ] || missing 'commit your changes'; \
 	grep -qxE '## $(VERSION) - [0-9]{4}(-[0-9]{2}){2}' CHANGELOG.md || missing "CHANGELOG.md has no '## $(VERSION) - DATE'"; \
-	grep -q '^# Upgrade from .* to $(basename $(VERSION))$$' docs/upgrade.md || missing 'docs/upgrade.md is about another version'; \
 	! git rev-parse --quiet --verify 'refs/tags/v$(VERSION)' >/dev/null || missing 'the tag is there, so set the next version'; \
 	$(MAKE) --no-print-directory lint || missing 'see above'; \
 	$(MAKE) --no-print-directory test-package TAG='v$(VERSION)' || missing 'see above'; \

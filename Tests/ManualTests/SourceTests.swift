@@ -114,13 +114,9 @@ import Testing
     }
   }
 
-  @Test func `docs/upgrade.md lists exactly the old names of keys and events`() throws {
-    let path = "\(TestEnvironment.repository)/docs/upgrade.md"
-    let lines = try String(contentsOfFile: path, encoding: .utf8).split(separator: "\n")
-    let rows = lines.drop { $0 != "| where | old | new |" }.dropFirst(2).prefix { $0.hasPrefix("| ") }
-    let listed = rows.map { row in
-      row.split(separator: "|").map { $0.replacing("`", with: "").trimmingCharacters(in: .whitespaces) }
-    }
+  @Test func `workq-json(7) lists exactly the old names of keys and events`() throws {
+    let rows = try ManualPage("workq-json.7").section("OLD NAMES").filter { $0.contains(" Ta Li ") }
+    let listed = rows.map { $0.dropFirst(".It ".count).components(separatedBy: " Ta Li ") }
     let keys = LegacyJSONNames.keys.map { [$0.source.rawValue, $0.legacyName, $0.currentKey.rawValue] }
     let events = LegacyJSONNames.workerEvents.map { ["work event", $0.legacyName, $0.currentName] }
     #expect(listed == keys + events)

@@ -3,7 +3,7 @@ internal import WorkQueue
 /// The names that workq 1.0 gave to the keys and events of its JSON output.
 ///
 /// Scripts still read these names, so they are printed beside the current names. A legacy key is added to the same
-/// object, and an event is printed a second time under its legacy name. docs/upgrade.md lists them all.
+/// object, and an event is printed a second time under its legacy name. workq-json(7) lists them all.
 enum LegacyJSONNames {
   /// The subcommands whose objects had other keys, which for `peek` only concerns the object under `delivery`.
   enum Source: String {
