@@ -10,10 +10,10 @@ struct FilteredPurge {
   private let console: Console
   private var search: TaskSearch
 
-  init(_ settings: Settings) {
+  init(_ settings: Settings, browser: ReportingBrowser) {
     self.settings = settings
     console = settings.output.console
-    search = TaskSearch(settings)
+    search = TaskSearch(settings, browser: browser)
   }
 
   private var idSelection: IDSelection { search.idSelection }

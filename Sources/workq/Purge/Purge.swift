@@ -12,7 +12,7 @@ struct Purge {
   private var canPrompt: Bool { isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 }
   private var hasFilter: Bool { !settings.filter.includesAll }
 
-  func run() throws {
+  func run(with browser: ReportingBrowser) throws {
     let names = try settings.resolveQueueNames()
     guard !purgeSettings.asksFirst || canPrompt else {
       throw Failure(
@@ -33,7 +33,7 @@ struct Purge {
       }
       hasBegun = true
       if hasFilter {
-        var purge = FilteredPurge(settings)
+        var purge = FilteredPurge(settings, browser: browser)
         try purge.run(families, on: &connection) { try readFamiliesAgain(of: names, on: &$0) }
         if contents == nil { report.warnAboutUnlistedDelays() }
         return

@@ -53,7 +53,7 @@ extension Purge {
           "--queue was given twice; using the last one, '\(queue)' (to purge several queues, name them without --queue)"
         )
       },
-      run: { try Purge(settings: $0).run() })
+      run: { settings in try settings.withBrowser { try Purge(settings: settings).run(with: $0) } })
   }
 
   private static let deletionReason: String = "the other tasks would be deleted, too"

@@ -7,13 +7,8 @@ struct Failed {
   private static let maxNamedQueues: Int = 3
 
   let settings: Settings
-  private let browser: ReportingBrowser
+  let browser: ReportingBrowser
   private var output: OutputSettings { settings.output }
-
-  init(settings: Settings) {
-    self.settings = settings
-    browser = ReportingBrowser(settings.output.console)
-  }
 
   func run() throws {
     var bufferedConsole = output.console.deferringOutput()
@@ -214,7 +209,7 @@ extension Failed {
         return [optionGroup, QueueFamilySettings.optionGroup(with: nameOptions)]
       },
       validate: { (settings) throws(UsageError) in try settings.validateAllQueuesOption() },
-      run: { try Failed(settings: $0).run() })
+      run: { settings in try settings.withBrowser { try Failed(settings: settings, browser: $0).run() } })
   }
 
   private static var optionGroup: OptionGroup {

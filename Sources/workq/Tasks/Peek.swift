@@ -19,14 +19,9 @@ struct PeekSettings: Equatable {
 /// `workq peek`: shows the ready tasks of a queue, and requeues them.
 struct Peek {
   let settings: Settings
-  private let browser: ReportingBrowser
+  let browser: ReportingBrowser
   private var peekSettings: PeekSettings { settings.peek }
   private var console: Console { settings.output.console }
-
-  init(settings: Settings) {
-    self.settings = settings
-    browser = ReportingBrowser(settings.output.console)
-  }
 
   func run() throws {
     guard let queue = try settings.resolveQueueNames().first else { return }
@@ -86,7 +81,7 @@ struct Peek {
     if let rawBody { console.print(bytes: rawBody) }
     if let missingQueueError { throw missingQueueError }
     if chosenCount >= maxCount { browser.didFindEnough(in: queue) }
-    if !search.idSelection.hasFoundAllIDs { try browser.checkForMissedTasks() }
+    try search.checkForMissedTasks()
     try outcome.checkIsConclusive(for: settings.filter)
     if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
     if peekSettings.isRaw {
@@ -149,7 +144,7 @@ extension Peek {
           if: settings.queueFamily != QueueFamilySettings() && !settings.peek.includesAllStates,
           reason: "the names of other queues need --all")
       },
-      run: { try Peek(settings: $0).run() })
+      run: { settings in try settings.withBrowser { try Peek(settings: settings, browser: $0).run() } })
   }
 
   private static var optionGroup: OptionGroup {

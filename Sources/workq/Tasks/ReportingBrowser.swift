@@ -2,6 +2,8 @@ internal import AMQP
 internal import WorkQueue
 
 /// Reads queues for one command, and reports what each `QueueBrowser` has done to its queue besides its purpose.
+///
+/// Only `Settings.withBrowser(_:)` makes one, so that no command succeeds after a reading that may have missed tasks.
 final class ReportingBrowser {
   private static let manualSection: String = "EFFECT ON THE QUEUE in 'man workq-peek'"
 
@@ -13,7 +15,7 @@ final class ReportingBrowser {
   /// A quorum queue keeps the tasks of a dead node's connection for a while, so the next node shows fewer tasks.
   private var expectedCounts: [String: Int] = [:]
 
-  init(_ console: Console) { self.console = console }
+  fileprivate init(_ console: Console) { self.console = console }
 
   /// Visits the tasks of a queue and reports the reading; a signal ends the process after the tasks are requeued.
   func browse(_ options: QueueBrowser.Options, on connection: inout Connection, visit: (Delivery) -> Void)
@@ -35,15 +37,17 @@ final class ReportingBrowser {
     return summary
   }
 
-  /// Whether an interrupted reading may still hold tasks that the command was to find.
-  var mayHaveMissedTasks: Bool { !expectedCounts.isEmpty }
-
   /// Records that the command needs no further task of a queue, whatever an interrupted reading still holds.
   func didFindEnough(in queue: String) { expectedCounts[queue] = nil }
 
-  /// Throws if the command `mayHaveMissedTasks`; call this after the tasks that were found are printed.
+  /// Records that the command needs no further task of any queue.
+  func didFindEnough() { expectedCounts = [:] }
+
+  /// Throws if an interrupted reading may still hold tasks that the command was to find.
+  ///
+  /// `Settings.withBrowser(_:)` checks at its end. Check earlier before a message says that a task does not exist.
   func checkForMissedTasks() throws(Failure) {
-    guard mayHaveMissedTasks else { return }
+    guard !expectedCounts.isEmpty else { return }
     throw Failure(
       .temporaryFailure,
       message:
@@ -96,5 +100,21 @@ final class ReportingBrowser {
       "tasks of '\(queue)' were read ten times or more, and the 21st reading starts a task early, so repeated "
         + "readings can use up its attempts (to watch, use 'workq status --watch'; for a policy that prevents "
         + "this, see \(Self.manualSection))")
+  }
+}
+
+extension Settings {
+  /// Runs `body` with a browser, and then throws if the browser's readings may have missed tasks.
+  ///
+  /// Call `withConnection` inside `body`, because a reading that is repeated on another broker needs the same browser.
+  func withBrowser(_ body: (ReportingBrowser) throws -> Void) throws {
+    let browser = ReportingBrowser(output.console)
+    do {
+      try body(browser)
+    } catch {
+      assert(!(error is AMQPError), "an enclosing withConnection would repeat the reading with a new browser")
+      throw error
+    }
+    try browser.checkForMissedTasks()
   }
 }

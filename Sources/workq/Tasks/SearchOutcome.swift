@@ -3,7 +3,7 @@ internal import WorkQueue
 /// How many tasks some readings have chosen, and whether they have seen all tasks.
 struct SearchOutcome {
   var matchCount: Int = 0
-  /// Whether no other reader, and no interrupted reading, may hold further tasks.
+  /// Whether no other reader may hold further tasks.
   var isComplete: Bool = true
 
   static func += (total: inout SearchOutcome, next: SearchOutcome) {

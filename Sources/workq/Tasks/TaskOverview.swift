@@ -222,7 +222,7 @@ struct TaskOverview {
   private func reportResult() throws(Failure) {
     let gapText =
       gaps.isEmpty ? nil : "not \(hasFilter ? "searched" : "shown"): \(gaps.joined(separator: "; "))"
-    if failure == nil, !search.idSelection.hasFoundAllIDs { try search.browser.checkForMissedTasks() }
+    if failure == nil { try search.checkForMissedTasks() }
     if failure == nil, hasFilter {
       guard !shownCounts.isEmpty else {
         try outcome.checkIsConclusive(for: settings.filter)

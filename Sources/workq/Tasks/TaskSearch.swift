@@ -9,10 +9,9 @@ struct TaskSearch {
   private(set) var queues: [SearchedQueue] = []
   private let settings: Settings
 
-  /// Creates a search; a search that repeats an interrupted one needs the same `browser`.
-  init(_ settings: Settings, browser: ReportingBrowser? = nil) {
+  init(_ settings: Settings, browser: ReportingBrowser) {
     self.settings = settings
-    self.browser = browser ?? ReportingBrowser(settings.output.console)
+    self.browser = browser
     idSelection = IDSelection(settings.filter.messageIDs)
   }
 
@@ -47,7 +46,6 @@ struct TaskSearch {
       outcome += try browser.browse(source, on: &connection, visit: idSelection.collectID).outcome(
         matchCount: 0)
     }
-    if browser.mayHaveMissedTasks { outcome.isComplete = false }
     try idSelection.resolveAmongCollectedIDs()
     return outcome
   }
@@ -68,5 +66,11 @@ struct TaskSearch {
         visit(task, position)
       }
     }
+  }
+
+  /// Throws if an interrupted reading may still hold tasks, unless each task of `--id` was found.
+  func checkForMissedTasks() throws(Failure) {
+    if idSelection.hasFoundAllIDs { browser.didFindEnough() }
+    try browser.checkForMissedTasks()
   }
 }

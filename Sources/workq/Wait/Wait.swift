@@ -146,19 +146,23 @@ struct Wait {
       if readyCount == 0 || name == RelatedQueueNames(of: workload.workQueue).failedQueue {
         parkedCount += readyCount
       } else {
-        parkedCount += try countTasks(
-          in: SearchedQueue(snapshot, of: workload.workQueue, settings: settings), readyCount: readyCount)
+        let failedQueue = SearchedQueue(snapshot, of: workload.workQueue, settings: settings)
+        try settings.withBrowser {
+          parkedCount += try countTasks(in: failedQueue, readyCount: readyCount, with: $0)
+        }
       }
     }
     return parkedCount
   }
 
-  private func countTasks(in failedQueue: SearchedQueue, readyCount: Int) throws -> Int {
+  private func countTasks(in failedQueue: SearchedQueue, readyCount: Int, with browser: ReportingBrowser)
+    throws -> Int
+  {
     var count = 0
-    try settings.withConnection(for: "wait", by: deadline) { connection, console in
+    try settings.withConnection(for: "wait", by: deadline) { connection, _ in
       count = 0
       let options = failedQueue.browserOptions(for: .look())
-      let summary = try ReportingBrowser(console).browse(options, on: &connection) { task in
+      let summary = try browser.browse(options, on: &connection) { task in
         if options.filter.includes(task.message) { count += 1 }
       }
       guard count > 0 || summary.visitedCount >= readyCount else {
@@ -167,6 +171,8 @@ struct Wait {
           detail: "somebody else reads the queue, too")
       }
     }
+    // One parked task decides the exit code.
+    if count > 0 { browser.didFindEnough() }
     return count
   }
 }

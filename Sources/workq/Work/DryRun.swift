@@ -24,16 +24,19 @@ struct DryRun {
     var firstTask: Delivery?
     var shownCount = 0
     var readyCount = 0
-    for queue in options.queues where shownCount < wantedCount {
-      let (listing, waiting) = try list(queue, taskCount: wantedCount - shownCount, with: preview)
-      firstTask = firstTask ?? waiting.tasks.first
-      shownCount += listing.taskCount
-      readyCount += waiting.readyCount
-      for step in listing.steps { report(step, queue: queue) }
-      steps += listing.steps
+    try settings.withBrowser { browser in
+      for queue in options.queues where shownCount < wantedCount {
+        let (listing, waiting) = try list(
+          queue, taskCount: wantedCount - shownCount, with: preview, browser: browser)
+        firstTask = firstTask ?? waiting.tasks.first
+        shownCount += listing.taskCount
+        readyCount += waiting.readyCount
+        for step in listing.steps { report(step, queue: queue) }
+        steps += listing.steps
+      }
+      warnAboutCommand(steps: steps, firstTask: firstTask)
     }
 
-    warnAboutCommand(steps: steps, firstTask: firstTask)
     if shownCount == 0 { console.warning("no task waits in \(options.quotedQueueNames)") }
     if shownCount >= wantedCount, readyCount > shownCount {
       console.warning(
@@ -47,14 +50,13 @@ struct DryRun {
   }
 
   /// Lists the steps for a queue's first tasks and, without `--count`, for the further tasks that fill the last batch.
-  private func list(_ queue: String, taskCount: Int, with preview: CommandPreview) throws -> (
-    CommandPreview.Listing, Waiting
-  ) {
+  private func list(_ queue: String, taskCount: Int, with preview: CommandPreview, browser: ReportingBrowser)
+    throws -> (CommandPreview.Listing, Waiting)
+  {
     // With `--count`, the worker starts an incomplete batch, too.
     let fillsBatch = settings.work.worker.limits.maxTaskCount == nil
     let size = fillsBatch ? settings.work.batchSize ?? 1 : 1
     var readCount = ((taskCount - 1) / size + 1) * size
-    let browser = ReportingBrowser(console)
     while true {
       let waiting = try readTasks(of: queue, maxCount: readCount, with: browser)
       let listing = preview.listing(for: waiting.tasks, from: queue, minTaskCount: taskCount)
