@@ -18,7 +18,7 @@ final class LossReport {
   /// The queue for which an output was last dropped.
   private var lastUndeliverableQueue: String?
   private var hasReportedBrokenStdout: Bool = false
-  private var hasReportedDeliveryLimit: Bool = false
+  private var queuesWithDeliveryLimitWarning: Set<String> = []
 
   init(runsShellLines: Bool, currentTime: @escaping () -> Instant = { .now }) {
     self.runsShellLines = runsShellLines
@@ -42,11 +42,13 @@ final class LossReport {
         "staying until the broker's alarm ends: it blocks the copy of a task that its quorum queue may drop if it is "
         + "requeued again (free the broker's disk space or memory)"
     case .requeuedNearDeliveryLimit(let queue):
-      guard !hasReportedDeliveryLimit else { return nil }
-      hasReportedDeliveryLimit = true
+      let isFirstWarning = queuesWithDeliveryLimitWarning.insert(queue).inserted
+      guard isFirstWarning else { return nil }
+      // The worker does not know the queue's arguments and policies, so the words must hold for any of them.
       return
-        "a task of '\(queue)' may be dropped: it was requeued near the delivery limit, because the broker refused its "
-        + "copy (a queue with a length limit needs --dead-letter; see WHEN TASKS ARE LOST in 'man workq-queues')"
+        "a task of '\(queue)' may be dropped unless the queue has --dead-letter or a higher delivery limit: the broker "
+        + "refused the task's copy, so the task was requeued near the default limit (see WHEN TASKS ARE LOST in "
+        + "'man workq-queues')"
     case .killedBackgroundProcesses(let task):
       unreportedKillCount += 1
       lastKillTitle = task?.identifyingTitle

@@ -30,4 +30,18 @@ import Testing
     #expect(report.takeKillWarningIfDue() == nil)
     #expect(kill(after: "d")?.contains("once since the last warning") == true)
   }
+
+  @Test func `the warning of a delivery limit names each queue once`() {
+    let report = LossReport(runsShellLines: false)
+    let warnings = ["a", "a", "b", "a", "b"].compactMap {
+      report.record(.requeuedNearDeliveryLimit(queue: $0))
+    }
+    #expect(warnings.map { $0.prefix("a task of 'a'".count) } == ["a task of 'a'", "a task of 'b'"])
+  }
+
+  @Test func `the warning of a delivery limit is true of a queue with a dead-letter target`() throws {
+    let warning = try #require(
+      LossReport(runsShellLines: false).record(.requeuedNearDeliveryLimit(queue: "q")))
+    #expect(warning.contains("may be dropped unless the queue has --dead-letter"))
+  }
 }
