@@ -66,6 +66,11 @@ package struct PauseController: ~Copyable {
     case failed(ExitReason)
   }
 
+  /// How long one request pauses a worker.
+  package static let leaseDuration: Duration = PauseMarkerQueue.timeToLive
+  /// How long workers can stay paused without a request, because a marker queue that has not yet expired renews a lease.
+  package static let maxTimeToResume: Duration = PauseMarkerQueue.timeToLive + leaseDuration
+
   /// The time between two pause requests while the controller waits for running tasks.
   private static let requestIntervalWhileBusy: Duration = .milliseconds(300)
   /// The time between two pause requests after all tasks have finished.

@@ -108,7 +108,7 @@ struct Pause {
     case .connectionLost(let error, let retryDelay):
       console.warning(
         "connection lost: \(error.detail); connecting again in \(retryDelay.formatted); without contact, "
-          + "the workers resume after 15 s")
+          + "the workers resume after \(PauseController.leaseDuration.formatted)")
     case .cannotPauseNewWorkers(let error):
       let hint =
         error.kind == .accessRefused
@@ -120,10 +120,12 @@ struct Pause {
           + "down, see 'Use a cluster' in docs/recipes.md)")
     case .mayHaveLapsed:
       console.alwaysWarn(
-        "could not renew the pause of \(Quoted.names(queues)) for 15 s, so tasks may have started")
+        "could not renew the pause of \(Quoted.names(queues)) for \(PauseController.leaseDuration.formatted), "
+          + "so tasks may have started")
     case .resumeFailed(let error):
       console.warning(
-        "cannot tell the workers that the pause is over: \(error.detail); they resume within 30 s")
+        "cannot tell the workers that the pause is over: \(error.detail); they resume within "
+          + PauseController.maxTimeToResume.formatted)
     }
   }
 
@@ -167,8 +169,8 @@ extension Pause {
         starts a task until the command has ended. The exit status is that of the command. Without a \
         command, the pause lasts until you press Ctrl-C.
         Workers that start during the pause wait, too. If `workq pause` dies or loses its connection, all \
-        workers resume by themselves after 15 seconds. If other programs take tasks from the queue, `pause` \
-        exits with 1 and does not run the command.
+        workers resume by themselves after \(PauseController.leaseDuration.components.seconds) seconds. If other \
+        programs take tasks from the queue, `pause` exits with 1 and does not run the command.
         Without a queue, `pause` uses that of --queue or WORKQ_QUEUE; --url or WORKQ_URL names the broker.
         """,
       optionGroups: { [optionGroup] }, run: { try Pause(settings: $0).run() })

@@ -354,8 +354,8 @@ struct WorkReport {
     case .resumedByRequest(let queue, _): "the pause is over; resuming '\(queue)'"
     case .pauseIgnored(let queue, let refusal):
       "cannot tell 'workq pause' that a task is running: \(refusal.detail); ignoring the pause, and resuming '\(queue)'"
-    case .controlDelayed(_, let reason):
-      "ps, cancel, pause and wait do not reach this worker: \(reason); trying again within 30 s"
+    case .controlDelayed(_, let reason, let maxRetryDelay):
+      "ps, cancel, pause and wait do not reach this worker: \(reason); trying again within \(maxRetryDelay.formatted)"
     case .controlRestored: "ps, cancel, pause and wait reach this worker now"
     case .gracePeriodOver(let runningCount):
       options.acksAfterRun

@@ -114,7 +114,9 @@ struct ControlListener {
   }
 
   private mutating func scheduleRetry(after error: AMQPError) {
-    if backoff == nil { report(.controlDelayed(queue: workQueue, reason: error.detail)) }
+    if backoff == nil {
+      report(.controlDelayed(queue: workQueue, reason: error.detail, maxRetryDelay: Self.maxRetryDelay))
+    }
     var delays = backoff ?? Backoff(from: .seconds(2), to: Self.maxRetryDelay)
     reset(startingAt: .after(delays.nextDelay()))
     backoff = delays
