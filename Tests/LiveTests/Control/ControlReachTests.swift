@@ -16,6 +16,19 @@ import Testing
     try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker") }
   }
 
+  /// The status of a queue then takes longer than the time between two pause requests.
+  @Test func `pause starts its command over a network with a round trip of 200 ms`() throws {
+    let worker = try worker(queue, [], script: "true").start()
+    try waitForAnswer(queue)
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    proxy.set(.slow(0.1))
+    let result = try Program.workq("pause", queue, "--url", proxy.url(of: .shared), "--", "echo", "started")
+      .succeed()
+    #expect(result.output == "started\n")
+    try worker.wait(for: .paused)
+  }
+
   @Test(.slow, .everyVersion)
   func `workers that start during a pause, for one task or a drain, wait for its end`()
     throws
