@@ -22,7 +22,7 @@ extension Address {
       "certfile": tls?.certificateFile.map(Self.absolutePath),
       "keyfile": tls?.keyFile.map(Self.absolutePath),
       "verify": tls?.verifiesPeer == false ? "verify_none" : nil,
-      "server_name_indication": tls?.serverName,
+      "server_name_indication": tls?.sendsServerName == false ? "disable" : tls?.serverName,
     ]
     return values.compactMap { name, value in value.map { "\(name)=\(Self.percentEncode($0, keeping: "/"))" }
     }

@@ -207,7 +207,11 @@ extension Address {
     case ("verify", "verify_peer"): tls?.verifiesPeer = true
     case ("verify", "verify_none"): tls?.verifiesPeer = false
     case ("verify", _): throw Self.badURLError("verify is neither verify_peer nor verify_none")
-    default: tls?.serverName = value
+    default:
+      // In RabbitMQ's own client (`amqp_uri`), "disable" is no host name, but turns SNI off.
+      let isDisabled = value == "disable"
+      tls?.sendsServerName = !isDisabled
+      tls?.serverName = isDisabled ? nil : value
     }
   }
 

@@ -11,6 +11,8 @@ package struct Address: Equatable, Sendable {
     package var verifiesPeer: Bool = true
     /// The name that the broker's certificate must have, or nil to use the host.
     package var serverName: String?
+    /// Whether the handshake names the server (SNI); the certificate is verified either way.
+    package var sendsServerName: Bool = true
 
     package init() {}
   }

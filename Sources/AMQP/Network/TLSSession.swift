@@ -17,7 +17,7 @@ final class TLSSession {
   private static let maxWriteSize: Int = 65_536
 
   private let settings: Address.TLSSettings
-  /// The name or IP address that the certificate must have; a name is also sent as SNI.
+  /// The name or IP address that the certificate must have; a name is also sent as SNI, unless that is turned off.
   private let serverName: String
   private let context: OpaquePointer
   private let ssl: OpaquePointer
@@ -77,7 +77,7 @@ final class TLSSession {
     // The zone of a link-local address, as in "fe80::1%eth0", is not part of the address in a certificate.
     let name = String(serverName.prefix { $0 != "%" })
     let isIPAddress = unsafe X509_VERIFY_PARAM_set1_ip_asc(parameters, name) == 1
-    if !isIPAddress {
+    if settings.sendsServerName, !isIPAddress {
       // SNI is sent only for a name, because RFC 6066 forbids an IP address in it. A name that OpenSSL refuses for its
       // length is not sent, and is still verified.
       _ = unsafe serverName.withCString {

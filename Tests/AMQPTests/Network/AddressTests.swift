@@ -137,6 +137,14 @@ import Testing
         $0.tls?.serverName = "n"
       }
     ),
+    (
+      "amqps://h?server_name_indication=n&server_name_indication=disable",
+      address {
+        $0.port = 5671
+        $0.tls = .init()
+        $0.tls?.sendsServerName = false
+      }
+    ),
   ]
 
   @Test(arguments: good)
@@ -235,6 +243,7 @@ import Testing
     "amqp://me:@[fe80::1%25eth0]:5672/jobs?heartbeat=0&connection_timeout=1500",
     "amqps://guest:guest@h:5671/v?auth_mechanism=external&cacertfile=/a%26b&certfile=/c&keyfile=/k"
       + "&verify=verify_none&server_name_indication=mq",
+    "amqps://guest:guest@h:5671/v?server_name_indication=disable",
   ])
   func `writes the URL that it has read`(url: String) throws {
     try expect(Address(url: url).secretURL, equals: url)

@@ -110,6 +110,19 @@ import Testing
     #expect(peers[0].output.hasSuffix("asked for None\n"))
   }
 
+  @Test(arguments: [
+    (certificate: "server", outcome: ": cannot log in: "),
+    (certificate: "wrong", outcome: "not for 'localhost'"),
+  ])
+  func `server_name_indication=disable sends no name, and verifies the URL's host`(
+    certificate: String, outcome: String
+  ) throws {
+    let url = "amqps://localhost:\(try peer(certificate))?server_name_indication=disable"
+    let (_, message) = try publish(url, ["--cacert", certificates("ca.pem")])
+    #expect(message.contains(outcome), "\(message)")
+    #expect(Set(peers[0].output.split(separator: "\n").dropFirst()) == ["asked for None"])
+  }
+
   @Test func `--insecure and verify=verify_none accept an untrusted certificate`() throws {
     let (status, message) = try publish(try TLSBroker.url(), ["--insecure"])
     #expect(status == 0)
