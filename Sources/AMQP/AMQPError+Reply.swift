@@ -158,6 +158,9 @@ extension AMQPError {
     detail.hasPrefix("INTERNAL_ERROR") || detail.hasPrefix("NOT_ALLOWED")
   }
 
+  /// Whether an error of a log-in is about the credentials, whereas one about the virtual host is `NOT_ALLOWED`.
+  var blamesCredentials: Bool { detail.hasPrefix("ACCESS_REFUSED") }
+
   /// Whether the broker has refused a request because it takes the queue's node to be down.
   package var blamesHomeNode: Bool { detail.hasPrefix("NOT_FOUND - home node '") }
 

@@ -38,6 +38,12 @@ import Testing
           + "For details see the broker logfile. (check the user, the password, the virtual host, and the "
           + "user's permissions there)"
       ),
+      (
+        "amqp://:hunter2@\(host)", 77,
+        "\(host)/: cannot log in: ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. "
+          + "For details see the broker logfile; the user name is empty (check the user, the password, the "
+          + "virtual host, and the user's permissions there)"
+      ),
     ]
     for (url, status, message) in cases {
       let result = try publish(to: url)

@@ -103,9 +103,9 @@ extension Address {
   private mutating func readUserInfo(_ bytes: ArraySlice<UInt8>) throws(AMQPError) {
     let (name, password) = bytes.split(atFirst: ":")
     guard let password else { throw Self.badURLError("it has a user name without a password") }
+    // The name may be empty, because with OAuth, the password is a token that names the user.
     username = try Self.percentDecode(name, partName: "user name")
     self.password = try Self.percentDecode(password, partName: "password")
-    guard !username.isEmpty else { throw Self.badURLError("its user name is empty") }
   }
 
   private mutating func readAuthority(_ bytes: ArraySlice<UInt8>) throws(AMQPError) {

@@ -155,7 +155,7 @@ import Testing
   static let bad: [(String, String)] = [
     ("", "amqps://"), ("h", "amqps://"), ("http://h", "amqps://"), ("amqp:/h", "amqps://"),
     ("amqp:h", "amqps://"), ("amqp://u@h", "user name without a password"),
-    ("amqp://@h", "user name without a password"), ("amqp://:p@h", "user name is empty"),
+    ("amqp://@h", "user name without a password"),
     ("amqp://h//", "contains a '/'"), ("amqp://h/a/b", "contains a '/'"), ("amqp://h/%00", "%00"),
     ("amqp://h/%zz", "'%'"), ("amqp://h/%4", "'%'"), ("amqp://h/%", "'%'"), ("amqp://h/%ff", "not UTF-8"),
     ("amqp://h/%C3", "not UTF-8"), ("amqp://h:", "port"), ("amqp://h:0", "port"), ("amqp://h:65536", "port"),
@@ -240,6 +240,7 @@ import Testing
 
   @Test(arguments: [
     "amqp://guest:guest@localhost:5672/%2f", "amqp://a%40b:p%2f%3a%2c%25%3f%23%20%c3%a9@host:1/v%2fh",
+    "amqp://:token@h:5672/v",
     "amqp://me:@[fe80::1%25eth0]:5672/jobs?heartbeat=0&connection_timeout=1500",
     "amqps://guest:guest@h:5671/v?auth_mechanism=external&cacertfile=/a%26b&certfile=/c&keyfile=/k"
       + "&verify=verify_none&server_name_indication=mq",
