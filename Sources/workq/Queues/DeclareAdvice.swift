@@ -5,6 +5,8 @@ internal import WorkQueue
 enum DeclareAdvice {
   static let conversionRecipe: String = "'Convert a queue to a quorum queue' in docs/recipes.md"
   private static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
+  /// The delivery limit that is as good as none, because a worker that exits every minute needs two years to reach it.
+  private static let unreachableDeliveryLimit: Int64 = 1_000_000
 
   /// Returns a warning if the only name on the command line was taken as the value of `--dead-letter`.
   static func deadLetterOperandWarning(for settings: Settings) -> String? {
@@ -39,7 +41,11 @@ enum DeclareAdvice {
   static func refusedCopyWarning(ifQuorum queue: Queue, on version: BrokerVersion?) -> String? {
     guard rejectsWithoutDeadLetters(queue), version?.hasDefaultDeliveryLimit == true else { return nil }
     // A negative limit turns the delivery limit off.
-    guard (queue.arguments["x-delivery-limit"]?.integer ?? 0) >= 0 else { return nil }
+    if let limit = queue.arguments["x-delivery-limit"]?.integer,
+      limit < 0 || limit >= unreachableDeliveryLimit
+    {
+      return nil
+    }
     return
       "despite reject-publish, the quorum queue '\(queue.name)' can drop tasks at its delivery limit, because it refuses "
       + "the workers' copies of them while it is full (to keep them, create it with --dead-letter)"

@@ -42,6 +42,18 @@ import Testing
     try expect(warnings(options + ["--dead-letter"]), equals: "")
   }
 
+  @Test(
+    .everyVersion, arguments: [(limit: 999_999, isReachable: true), (limit: 1_000_000, isReachable: false)])
+  func `declare warns of refused copies only below a delivery limit of a million`(
+    limit: Int, isReachable: Bool
+  ) throws {
+    let options = [
+      "--type", "quorum", "--max-length", "5", "--overflow", "reject-publish", "--delivery-limit", "\(limit)",
+    ]
+    let mustWarn = try Broker.shared.version >= RabbitMQVersion(4, 0) && isReachable
+    try expect(warnings(options).contains("at its delivery limit"), equals: mustWarn)
+  }
+
   @Test func `declare advises a delivery limit of 15, and warns only below 10`() throws {
     let warning = try warnings(["--type", "quorum", "--delivery-limit", "9"])
     #expect(warning.contains("a limit of 15 or more"))
