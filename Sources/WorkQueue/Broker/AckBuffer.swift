@@ -35,6 +35,8 @@ struct AckBuffer {
   var needsBarrier: Bool = false
 
   var isEmpty: Bool { ackTags.isEmpty && rejections.isEmpty }
+  /// The number of deliveries whose settlements are buffered.
+  var count: Int { ackTags.count + rejections.count }
 
   /// Buffers the ack, nack or reject of a delivery; `isResult` says that its task was counted as done.
   mutating func add(_ tag: Delivery.Tag, as disposition: Delivery.Disposition, isResult: Bool) {

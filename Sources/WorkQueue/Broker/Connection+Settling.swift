@@ -13,7 +13,7 @@ extension Connection {
   enum AckWait {
     /// `basic.get` outlasts any stall of the broker, but the first ready task is requeued once more.
     case basicGet
-    /// While tasks are ready, a delay takes the place of `basic.get`, so a longer stall can repeat finished tasks.
+    /// While tasks are ready, a delay takes the place of `basic.get`, so acks that stay buffered for longer are lost.
     case sparingReadyTasks
   }
 

@@ -29,6 +29,20 @@ import Testing
     try expect(drain(queue).map(\.text), equals: ["next"])
   }
 
+  /// On RabbitMQ 4.0 to 4.2, these nacks are one transaction.
+  @Test(arguments: ["classic", "quorum"])
+  func `an exit returns many prefetched tasks in their order`(type: String) throws {
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", type).succeed()
+    try publish((1...60).map(String.init), to: queue)
+    let worker = try worker(queue, ["--prefetch", "60", "--grace", "0"], script: "exec sleep 600").start()
+    try worker.waitForState("59 prefetched")
+    worker.signal(SIGTERM)
+    try expect(worker.end().status, equals: 0)
+    try expectWaiting(in: queue, equals: 60)
+    try expect(drain(queue).map(\.text).filter { $0 != "1" }, equals: (2...60).map(String.init))
+  }
+
   @Test(arguments: [(returns: 3, isNearLimit: false), (returns: 15, isNearLimit: true)])
   func `a quiet worker warns once if a full queue refuses the copies of tasks near the limit`(
     returns: Int, isNearLimit: Bool

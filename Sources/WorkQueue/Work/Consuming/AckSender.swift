@@ -3,7 +3,8 @@ internal import SystemSupport
 
 /// Decides when the acks, nacks and rejects of a queue are sent, and when its other deliveries are held.
 ///
-/// The task table fills the queue's `AckBuffer`. `CommitPacing` can delay a flush, and `HoldSchedule` can ask for one.
+/// The task table fills the queue's `AckBuffer`. `CommitPacing` and `ExitAckStrategy` can delay a flush, and
+/// `HoldSchedule` can ask for one.
 final class AckSender {
   private let queue: TaskQueue
   private let timer: LoopTimer
@@ -18,6 +19,8 @@ final class AckSender {
   private var heldCountAtLastAck: Int = 0
   /// Whether a subscription on this connection has begun while earlier subscriptions had many unacked tasks.
   private var hasOverlappingSubscriptions: Bool = false
+  /// The number of commits that `ExitAckStrategy.usesFewCommits` has led to on this connection.
+  private var exitCommitCount: Int = 0
 
   init(queue: TaskQueue, timer: LoopTimer, tasks: TaskTable, shutdown: Shutdown) {
     self.queue = queue
@@ -44,19 +47,27 @@ final class AckSender {
     readCountAtLastAck = nil
     holdSchedule = nil
     hasOverlappingSubscriptions = false
+    exitCommitCount = 0
   }
 
   // MARK: Sending
 
   /// Sends the queue's buffered acks, nacks and rejects, and holds the other deliveries if one of them is old.
   ///
-  /// With `collectsNacks`, nacks stay in the buffer until something else must be sent.
-  func flush(to connection: Connection?, collectsNacks: Bool = false) {
+  /// With `collectsNacks`, nacks stay in the buffer until something else must be sent. With `isLast`, the channel is about
+  /// to close, so that nothing waits for a later commit of the exit.
+  func flush(to connection: Connection?, collectsNacks: Bool = false, isLast: Bool = false) {
     let hasAcks = !queue.pendingAcks.isEmpty
     let isHoldCheckDue = timer.isDueOrSchedule(holdSchedule?.nextCheckTime ?? .never)
     guard hasAcks || isHoldCheckDue, let connection, !mustAwaitCommit(on: connection) else { return }
     if collectsNacks, queue.pendingAcks.hasOnlyNacks, !isHoldCheckDue { return }
     let oldestTask = tasks.oldestUnacked(of: queue)
+    if hasAcks, needsFewCommits(on: connection) {
+      let mayWait: Bool = oldestTask != nil && !isLast && !isHoldCheckDue
+      if mayWait, !timer.isDueOrSchedule(nextExitCommitTime) { return }
+      connection.enterTransactionMode()
+      exitCommitCount += 1
+    }
     // In transaction mode, acks end the hold, so each flush decides anew.
     let needsHoldCheck = isHoldCheckDue || connection.isInTransactionMode
     let holdsRest = needsHoldCheck && checkHold(oldestTask: oldestTask)
@@ -77,6 +88,20 @@ final class AckSender {
       pendingCommitCount: connection.pendingCommitCount, heldCount: tasks.heldCount,
       heldCountAtLastRound: heldCountAtLastAck, isReading: tasks.isBelowByteLimit)
     return !timer.isDueOrSchedule(lastAckTime + wait)
+  }
+
+  /// Returns whether a stopping worker has, or has had, so many tasks to settle that the channel could buffer their acks.
+  ///
+  /// A worker that is only paused sends plain acks, because a channel cannot leave transaction mode.
+  private func needsFewCommits(on connection: Connection) -> Bool {
+    guard shutdown.isUnderway else { return false }
+    let hasManyTasks: Bool = tasks.heldCount + queue.pendingAcks.count > Connection.maxUnbufferedAcks
+    guard hasManyTasks || exitCommitCount > 0 else { return false }
+    return ExitAckStrategy(on: BrokerVersion(serverVersion: connection.serverVersion)).usesFewCommits
+  }
+
+  private var nextExitCommitTime: Instant {
+    exitCommitCount == 0 ? .past : lastAckTime + ExitAckStrategy.interval(afterCommitCount: exitCommitCount)
   }
 
   /// Returns whether to hold the deliveries now.
@@ -106,13 +131,9 @@ final class AckSender {
 
   /// Returns how an exiting worker waits until the queue has applied the acks, or nil if the acks are too few to be buffered.
   func waitAtExit(prefetch: UInt16, on version: BrokerVersion?) -> Connection.AckWait? {
-    if mayBrokerBufferAcks(prefetch: prefetch) {
-      // On RabbitMQ 4.0 to 4.2, the exits of 21 workers would drop the first ready task (`WorkerExitTests`).
-      return version?.limitsNacksByDefault == true ? .sparingReadyTasks : .basicGet
-    }
+    let strategy: ExitAckStrategy = ExitAckStrategy(on: version)
+    if mayBrokerBufferAcks(prefetch: prefetch) { return strategy.waitAfterManyAcks }
     // With `--also`, each task of a batch can come from a subscription of its own, so the last prefetch is no bound.
-    guard hasOverlappingSubscriptions else { return nil }
-    // That overlap may be long past, so it does not justify a nack that counts towards a declared delivery limit.
-    return version?.countsEveryRequeue == true ? .sparingReadyTasks : .basicGet
+    return hasOverlappingSubscriptions ? strategy.waitAfterOverlap : nil
   }
 }

@@ -268,8 +268,8 @@ final class Consumer: MonitoredConsumer {
       to: connection, collectsNacks: subscription.hasManyLateDeliveries && tasks.isBelowByteLimit)
   }
 
-  /// Sends the buffered settlements without collecting nacks, because the channel is about to close.
-  func flushAllAcks() { ackSender.flush(to: connection) }
+  /// Sends the buffered settlements at once, because the channel is about to close.
+  func flushAllAcks() { ackSender.flush(to: connection, isLast: true) }
 
   /// Whether to postpone `basic.cancel` during a shutdown, or before the shutdown for a pending failure.
   ///

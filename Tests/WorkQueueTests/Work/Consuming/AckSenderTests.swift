@@ -41,4 +41,16 @@ import Testing
     #expect(waits == expected)
     #expect(!sender.mayBrokerBufferAcks(prefetch: 1), "a keeper still returns tasks by closing its channel")
   }
+
+  @Test func `a stopping worker uses few commits only where basic.get could drop a task`() {
+    let versions = [(3, 13), (4, 0), (4, 2), (4, 3)].map { BrokerVersion(major: $0.0, minor: $0.1) } + [nil]
+    let strategies = versions.map(ExitAckStrategy.init)
+    #expect(strategies.map(\.usesFewCommits) == [false, true, true, false, false])
+    #expect(strategies.map { $0.waitAfterManyAcks == .basicGet } == [true, false, false, true, true])
+  }
+
+  @Test func `the commits that a channel does not buffer outlast the 30 seconds that an exit waits`() {
+    let intervals = (1..<32).map(ExitAckStrategy.interval)
+    #expect(intervals.reduce(.zero, +) >= .seconds(30))
+  }
 }

@@ -1,0 +1,43 @@
+internal import AMQP
+internal import SystemSupport
+
+/// How a stopping worker keeps its last acks, on each version of RabbitMQ.
+///
+/// A channel passes 33 commands to a quorum queue at once, and buffers further acks until the queue has applied some of
+/// these commands (`rabbit_fifo_client:send_command`). The buffer is lost when the channel closes. The only request
+/// that waits for the buffer is `basic.get`, but its task must be requeued, which can count towards a delivery limit.
+///
+/// | RabbitMQ | a requeue counts | during the shutdown | at the exit |
+/// |---|---|---|---|
+/// | 3 | towards a declared limit | plain acks | `basic.get` |
+/// | 4.0 to 4.2 | towards the default limit | few commits, which the channel need not buffer | no `basic.get` beside ready tasks |
+/// | from 4.3 on, and other brokers | never | plain acks | `basic.get` |
+///
+/// `WorkerExitTests` shows that an exit spares a waiting task, and `StalledExitTests` that the acks outlast a stall.
+struct ExitAckStrategy: Equatable {
+  /// The number of commits that follow their predecessors after `shortCommitInterval`.
+  private static let earlyCommitCount: Int = 12
+  private static let shortCommitInterval: Duration = .milliseconds(250)
+  private static let longCommitInterval: Duration = .milliseconds(1500)
+
+  /// Whether many acks are sent in transactions, because all acks of a commit are one command for each consumer tag.
+  ///
+  /// The count of commands begins at `basic.cancel`, to which the broker responds only after the earlier commands.
+  let usesFewCommits: Bool
+  /// How the exit waits if the channel may have buffered acks.
+  let waitAfterManyAcks: Connection.AckWait
+  /// How the exit waits if subscriptions have overlapped, which may be long past, and so justifies no requeue that counts.
+  let waitAfterOverlap: Connection.AckWait
+
+  init(on version: BrokerVersion?) {
+    let couldGetDropTask: Bool = version?.limitsNacksByDefault == true
+    usesFewCommits = couldGetDropTask
+    waitAfterManyAcks = couldGetDropTask ? .sparingReadyTasks : .basicGet
+    waitAfterOverlap = version?.countsEveryRequeue == true ? .sparingReadyTasks : .basicGet
+  }
+
+  /// Returns the time from a commit to the next, so that 32 commits take longer than an exit waits for a stalled broker.
+  static func interval(afterCommitCount commitCount: Int) -> Duration {
+    commitCount <= earlyCommitCount ? shortCommitInterval : longCommitInterval
+  }
+}
