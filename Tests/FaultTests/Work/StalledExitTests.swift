@@ -6,7 +6,7 @@ import Testing
 @Suite(.live, .everyVersion) struct StalledExitTests {
   /// In the last case, the tasks end one by one, so that a commit for each task would fill the channel's buffer, too.
   @Test(arguments: [
-    (options: ["-j", "3", "--batch", "30"], ending: "[ $1 != 1 ] || sleep 0.3"),
+    (options: ["-j", "6", "--batch", "15"], ending: "[ $1 != 1 ] || sleep 0.3"),
     (options: ["-j", "90"], ending: "sleep $((91 - $1))e-2"),
   ])
   func `tasks that end during a stall do not return to their quorum queue`(options: [String], ending: String)

@@ -35,7 +35,9 @@ import Testing
     let queue = freshQueue()
     try Program.workq("declare", queue, "--type", type).succeed()
     try publish((1...60).map(String.init), to: queue)
-    let worker = try worker(queue, ["--prefetch", "60", "--grace", "0"], script: "exec sleep 600").start()
+    let options = ["--prefetch", "60", "--grace", "0", "--output", "passthrough"]
+    let worker = try worker(queue, options, script: "echo started; exec sleep 600").start()
+    try worker.waitForOutput("started")
     try worker.waitForState("59 prefetched")
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
