@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Runs the recipe "Convert a queue to a quorum queue" on a classic queue with a task in each state.
+/// Runs the recipe "Convert a queue to a quorum queue", and the `ReleasedScripts`, on a classic queue with a task in each state.
 @Suite(.live) struct ConversionTests {
   private static let preparation = """
     workq declare invoices --type classic
@@ -38,16 +38,23 @@ import Testing
 
   private static func recipe() throws -> Example.Step {
     let steps: [Example.Step] = Example.inMarkdown.flatMap(\.steps)
-    return try #require(steps.first { $0.command.hasPrefix("cat >to-quorum") })
+    return try #require(steps.first { $0.command.hasPrefix("workq pause invoices -- workq declare") })
   }
 
-  @Test(.slow, .everyVersion, arguments: earlierRuns)
-  func `the recipe keeps all tasks and attempts, also when it is run again`(earlierRun: String) throws {
-    let recipe = try Self.recipe()
+  @Test(.slow, .everyVersion, arguments: earlierRuns, [false, true])
+  func `the recipe keeps all tasks and attempts, also when it is run again`(
+    earlierRun: String, isScript: Bool
+  )
+    throws
+  {
+    let recipe = isScript ? Example.Step(command: ReleasedScripts.toQuorum) : try Self.recipe()
+    // `pause` refuses a missing queue, so the recipe says to run its command alone then.
+    let lacksQueue = !isScript && earlierRun.hasSuffix("--delete --force")
+    let firstRun = lacksQueue ? Example.Step(command: recipe.command.replacing(#/.* -- /#, with: "")) : recipe
     let inspection = Example.Step(command: Self.inspection)
     let example = Example(
       place: "docs/recipes.md", preparation: "\(Self.preparation)\n\(earlierRun)",
-      steps: [recipe, inspection, recipe, inspection])
+      steps: [firstRun, inspection, recipe, inspection])
     let host = try VirtualHost.take()
     let (result, outputs) = try example.run(at: host.url)
     try #require(result.status == 0, "\(result.error)\(outputs.flatMap(\.stderr).joined(separator: "\n"))")
@@ -57,7 +64,7 @@ import Testing
   }
 
   @Test func `the script creates no queue for a misspelt name`() throws {
-    let misspelt = try Self.recipe().command + " || echo $?"
+    let misspelt = ReleasedScripts.toQuorum + " || echo $?"
     let host = try VirtualHost.take()
     let (_, outputs) = try Example(place: "", preparation: "", steps: [.init(command: misspelt)]).run(
       at: host.url)
@@ -67,30 +74,43 @@ import Testing
   }
 
   @Test(.slow) func `the conversion can be repeated after a mistyped option`() throws {
-    let recipe = try Self.recipe().command
+    let recipe = ReleasedScripts.toQuorum
     let outputs = try Self.run(["\(recipe) --dead-leter || echo $?", recipe, Self.inspection])
     Self.expectFailure(of: outputs[0], status: 64, reason: "--dead-leter")
     #expect(outputs[2].stdout == Self.tasks)
   }
 
   @Test(.slow) func `a change of a quorum queue explains each failure, and then keeps all tasks`() throws {
-    let block = try #require(Example.shown(marked: "change a quorum queue").first)
-    let change = block.lines.joined(separator: "\n")
-    let recipe = try Self.recipe().command
-    let besideWorker = """
-      workq work invoices --quiet --grace 0 -- sh -c 'touch started; exec sleep 600' & worker=$!
-      until [ -e started ]; do kill -0 $worker; sleep 0.1; done
-      \(change) || echo $?
-      kill $worker; wait
-      """
+    let change = ReleasedScripts.changeQuorum
+    let recipe = ReleasedScripts.toQuorum
     let inspection = Self.inspection.replacing("--type quorum", with: "--type quorum --dead-letter")
     let outputs = try Self.run([
-      recipe, besideWorker, "sh change-quorum invoices --dead-leter || echo $?", change, inspection,
+      recipe, Self.besideWorker(change), "sh change-quorum invoices --dead-leter || echo $?", change,
+      inspection,
     ])
     Self.expectFailure(of: outputs[1], status: 75, reason: "stop its workers")
     Self.expectFailure(of: outputs[2], status: 64, reason: "--dead-leter")
     #expect(outputs[3].stdout.last == "workq: the type of 'invoices' is quorum")
     #expect(outputs[4].stdout == Self.tasks)
+  }
+
+  @Test(.slow) func `the lines for a quorum queue stop beside a worker, and then keep all tasks`() throws {
+    let change = try #require(Example.shown(marked: "change a quorum queue").first).lines.joined(
+      separator: "\n")
+    let inspection = Self.inspection.replacing("--type quorum", with: "--type quorum --dead-letter")
+    let outputs = try Self.run([Self.recipe().command, Self.besideWorker(change), change, inspection])
+    #expect(outputs[1].stdout.last == "1")
+    #expect(outputs[3].stdout == Self.tasks)
+  }
+
+  /// Returns a script that runs a command beside a busy worker, and prints the command's exit code if it fails.
+  private static func besideWorker(_ command: String) -> String {
+    """
+    workq work invoices --quiet --grace 0 -- sh -c 'touch started; exec sleep 600' & worker=$!
+    until [ -e started ]; do kill -0 $worker; sleep 0.1; done
+    \(command) || echo $?
+    kill $worker; wait
+    """
   }
 
   private typealias Output = (stdout: [String], stderr: [String])

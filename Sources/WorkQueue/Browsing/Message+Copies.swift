@@ -50,6 +50,23 @@ extension Delivery {
       tag: tag, isRedelivered: isRedelivered, exchange: exchange, routingKey: routingKey, message: message)
   }
 
+  /// Returns the copy for a queue that takes the place of `queue`, which also keeps why and where the task has failed.
+  func copyForTransfer(from queue: String) -> Message {
+    let originalHeaders: FieldTable? = message.properties.headers
+    var copy: Message = message.copyForMove(keepingAttempts: true)
+    copy.recordLastDeath(in: originalHeaders)
+    var headers: FieldTable = copy.properties.headers ?? FieldTable()
+    headers[TaskHeaders.isParked] = originalHeaders?[TaskHeaders.isParked]
+    // The exchange of a dead-lettered task is that of its last hop, and `copyForMove` has recorded the first.
+    let wasRouted: Bool = !exchange.isEmpty || routingKey != queue
+    if wasRouted, DeathRecord.all(in: originalHeaders).isEmpty {
+      headers[TaskHeaders.exchange] = .text(origin.exchange)
+      headers[TaskHeaders.routingKey] = .text(origin.routingKey)
+    }
+    copy.properties.headers = headers.entries.isEmpty ? nil : headers
+    return copy
+  }
+
   /// Returns the copy that replaces a task at the tail of the task's own queue.
   func copy(forTailOf queue: String) -> Message {
     var copy = replacement(in: queue, starts: history.recordedStarts)

@@ -10,6 +10,8 @@ extension QueueBrowser {
     ///
     /// With `keepsAttempts`, a task keeps its failure headers. The output of `transformCommand` replaces its body.
     case move(to: String, keepsAttempts: Bool, transformCommand: Command.Options?)
+    /// The tasks are moved to a queue that takes the place of their own, so they keep their whole state.
+    case transfer(to: String)
     /// The selected tasks are acked without a copy.
     case remove
   }
@@ -31,7 +33,12 @@ extension QueueBrowser {
       self.isFailedQueue = isFailedQueue
     }
 
-    var target: String? { if case .move(let target, _, _) = purpose { target } else { nil } }
+    var target: String? {
+      switch purpose {
+      case .move(let target, _, _), .transfer(let target): target
+      case .look, .remove: nil
+      }
+    }
     var transformCommand: Command.Options? {
       if case .move(_, _, let command) = purpose { command } else { nil }
     }
@@ -41,7 +48,7 @@ extension QueueBrowser {
       let maxCount: Int? =
         switch purpose {
         case .look(let maxCount): maxCount
-        case .move, .remove: filter.includesAll ? filter.maxCount : nil
+        case .move, .transfer, .remove: filter.includesAll ? filter.maxCount : nil
         }
       // The broker may report a ready count of 0 although the queue has tasks.
       return max(1, min(maxCount ?? .max, readyCount))

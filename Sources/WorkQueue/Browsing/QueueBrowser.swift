@@ -172,11 +172,23 @@ package final class QueueBrowser {
   ///   consumer; `timedOut`; or the reason why copies cannot be published, if the queue could drop a task without them.
   package func run(visit: (Delivery) -> Void = { _ in }) throws(AMQPError) -> ExitReason {
     let signals = try Self.catchSignals()
+    return try run(signals: signals, visit: visit) { true }
+  }
+
+  /// Visits the tasks as `run(visit:)` does, for a caller that catches the signals itself.
+  ///
+  /// `mayContinue` is asked in each turn, and may send queue requests on `sourceConnection`. If it returns false, the browser
+  /// visits no more tasks, and ends as `complete`.
+  package func run(
+    signals: borrowing Signals, visit: (Delivery) -> Void = { _ in },
+    mayContinue: () throws(AMQPError) -> Bool
+  ) throws(AMQPError) -> ExitReason {
     if replacementPolicy?.serverVersion?.countsEveryRequeue == true { publishCheck.begin(in: &outbox) }
     let deadline = sourceConnection.options.deadline
     var loop = EventLoop()
     do throws(AMQPError) {
       while true {
+        if exitReason == nil, try !mayContinue() { exitReason = .complete }
         let progress = try advance(readyDescriptors: loop.readyDescriptors, visit: visit)
         if progress == .finished { return exitReason ?? .complete }
         guard !deadline.hasPassed else {
@@ -352,11 +364,14 @@ package final class QueueBrowser {
 
   /// Publishes a copy of `message` to the target; `task` is acked when that copy is confirmed.
   private func move(_ task: Delivery, as message: Message) throws(AMQPError) {
-    guard case .move(let target, let keepsAttempts, _) = options.purpose else {
-      preconditionFailure("only a move has a target")
-    }
+    guard let target = options.target else { preconditionFailure("only a move has a target") }
     summary.unconfirmedCount += 1
-    let copy = message.copyForMove(keepingAttempts: keepsAttempts)
+    let copy: Message =
+      if case .move(_, let keepsAttempts, _) = options.purpose {
+        message.copyForMove(keepingAttempts: keepsAttempts)
+      } else {
+        task.copyForTransfer(from: options.source)
+      }
     outbox.add(BrowserPublish(.move, original: task, message: copy, to: target))
     try outbox.flush()
   }

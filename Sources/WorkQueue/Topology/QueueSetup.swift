@@ -87,7 +87,7 @@ package final class QueueSetup {
   /// From RabbitMQ 4.0 on, a quorum queue drops a task after 20 deliveries by default, and each `peek` is a delivery.
   /// The value -1 turns that limit off. Earlier versions have no default limit, and RabbitMQ 3.10 takes -1 for a limit
   /// that the first requeue exceeds.
-  static func failedQueueDeclaration(_ name: String, version: BrokerVersion?) -> Queue {
+  package static func failedQueueDeclaration(_ name: String, version: BrokerVersion?) -> Queue {
     var queue = Queue(name: name, type: .quorum)
     if version?.hasDefaultDeliveryLimit == true { queue.arguments["x-delivery-limit"] = .int64(-1) }
     return queue

@@ -21,6 +21,9 @@ package struct RelatedQueueNames: Equatable, Sendable {
   /// The queue in which tasks are parked, unless the user names another one.
   package var failedQueue: String { workQueue + Self.failedSuffix }
 
+  /// The queue in which the tasks wait during `declare --recreate`; a failed queue has one of its own.
+  package var conversionQueue: String { workQueue + ".converting" }
+
   /// Returns the name of a `DelayQueue`, such as `mail.retry.10000ms` or `mail.delay.60000ms.2026w48`.
   func delayQueue(for purpose: DelayQueue.Purpose, milliseconds: Int64, week: ISOWeek?) -> String {
     let weekSuffix = week.map { ".\($0)" } ?? ""
@@ -38,7 +41,7 @@ package struct RelatedQueueNames: Equatable, Sendable {
   package var workerPrefix: String { workQueue + Self.workerSeparator }
   /// The name of the `PauseMarkerQueue`.
   var pauseMarker: String { workerPrefix + "0" }
-  /// The beginning of the names of the queues of `--once-per`, and of each `ReadingLock`.
+  /// The beginning of the names of the queues of `--once-per`, and of the locks.
   package var oncePrefix: String { "\(workQueue).once." }
 
   /// Returns a new name for a control queue or a completion queue, which belongs to one process.
@@ -57,6 +60,16 @@ package struct RelatedQueueNames: Equatable, Sendable {
   /// Returns the name of the `ReadingLock` of any queue, on which all readers agree whatever their options are.
   static func readingLock(for queue: String) -> String {
     "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)read.\(queue.octets.digestOrExit()).lock"
+  }
+
+  /// Returns the name of the `RecreateLock` of a work queue or its failed queue.
+  static func recreateLock(for queue: String) -> String {
+    "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)recreate.lock"
+  }
+
+  /// Returns the name of the queue on which the owner of `recreateLock(for:)` tries the new properties.
+  package static func recreateProbe(for queue: String) -> String {
+    "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)recreate.probe"
   }
 
   /// Returns a name for a `DefinitionFlush` that the permission for retry queues covers.

@@ -112,6 +112,8 @@ enum JSONKey: String, CaseIterable {
   case queue
   /// Number of the record in the input, from 1.
   case record
+  /// Whether the queue was replaced by one with other properties.
+  case recreated
   /// Whether the task was delivered before.
   case redelivered
   /// Tasks that were requeued without a failure.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import Glibc
 internal import WorkQueue
 
 /// `workq purge`: chooses the queues and asks; `FamilyEmptier`, `FamilyDeleter` or `FilteredPurge` then removes.
@@ -9,12 +8,11 @@ struct Purge {
   private var purgeSettings: PurgeSettings { settings.purge }
   private var report: PurgeReport { PurgeReport(settings: settings) }
   private var conditions: DeleteConditions { DeleteConditions(settings: settings) }
-  private var canPrompt: Bool { isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 }
   private var hasFilter: Bool { !settings.filter.includesAll }
 
   func run(with browser: ReportingBrowser) throws {
     let names = try settings.resolveQueueNames()
-    guard !purgeSettings.asksFirst || canPrompt else {
+    guard !purgeSettings.asksFirst || Console.canPrompt else {
       throw Failure(
         .usage,
         message: "purge removes tasks permanently, and cannot ask first without a terminal (add --force)")

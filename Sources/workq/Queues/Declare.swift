@@ -28,9 +28,7 @@ struct Declare {
         let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
         let isNew = existingStatus == nil && !declareSettings.onlyChecks
         if !declareSettings.onlyChecks {
-          try declareQueue(name, isNew: isNew, registryWriter: registryWriter, on: connection)
-          try declareDeadLetterQueue(of: name, registryWriter: registryWriter, on: connection)
-          for binding in declareSettings.bindings { try bind(name, to: binding, on: connection) }
+          try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: connection)
         }
         // Even a new queue can be missing, because another client may have deleted it again.
         if let status = try isNew ? connection.status(ofQueue: name) : existingStatus {
@@ -49,8 +47,25 @@ struct Declare {
     }
   }
 
+  /// Declares a single queue as `run()` does, without a report.
+  func declareAndFlush(_ name: String, isNew: Bool, on connection: Connection) throws {
+    defer { newQueueGuard.waitUntilFlushed() }
+    let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
+    defer { registryWriter.finish() }
+    try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: connection)
+  }
+
+  /// Declares a queue, its dead-letter queue and its bindings.
+  private func declareWithRoutes(
+    _ name: String, isNew: Bool, registryWriter: QueueRegistryWriter, on connection: Connection
+  ) throws {
+    try declareQueue(name, isNew: isNew, registryWriter: registryWriter, on: connection)
+    try declareDeadLetterQueue(of: name, registryWriter: registryWriter, on: connection)
+    for binding in declareSettings.bindings { try bind(name, to: binding, on: connection) }
+  }
+
   /// Prints the warnings of `DeclareAdvice` once, because all named queues get the same properties.
-  private func warnAboutProperties(of names: [String], on connection: Connection) {
+  func warnAboutProperties(of names: [String], on connection: Connection) {
     guard let version = BrokerVersion(serverVersion: connection.serverVersion) else { return }
     guard let queue = names.first.flatMap({ queueSettings.declaration(named: $0) }) else { return }
     for warning in DeclareAdvice.warnings(for: queue, on: version) { console.warning(warning) }
@@ -181,16 +196,21 @@ struct Declare {
     }
   }
 
-  private func report(_ status: Queue.Status, isNew: Bool, on connection: Connection) throws(AMQPError) {
+  /// Prints a queue's counts, and with `--recreate` its `outcome`, after the warnings about that queue.
+  func report(
+    _ status: Queue.Status, isNew: Bool, outcome: Recreate.Outcome? = nil, on connection: Connection
+  ) throws(AMQPError) {
     try warnAboutLosses(in: status.name, isNew: isNew, on: connection)
     if !isNew { warnIfConsumerTimeoutIsIgnored(forExistingQueue: status.name, on: connection) }
     console.debug("the type of '\(status.name)' is \(fetchTypeDescription(of: status.name, on: connection))")
     // Scripts match the plural.
     let noun: String = status.consumerCount == 1 && Console.stdoutIsTerminal ? "consumer" : "consumers"
+    let change: String = outcome.map { "\($0.rawValue), " } ?? ""
     console.print(
       json: [
-        .queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount, .created: isNew,
+        .queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount,
+        .created: isNew && outcome != .recreated, .recreated: outcome.map { $0 == .recreated },
       ],
-      orText: "\(status.name): \(status.readyCount) waiting, \(status.consumerCount) \(noun)")
+      orText: "\(status.name): \(change)\(status.readyCount) waiting, \(status.consumerCount) \(noun)")
   }
 }

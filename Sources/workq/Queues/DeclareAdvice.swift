@@ -4,7 +4,7 @@ internal import WorkQueue
 /// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
   static let conversionRecipe: String = "'Convert a queue to a quorum queue' in docs/recipes.md"
-  private static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
+  static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
   /// The delivery limit that is as good as none, because a worker that exits every minute needs two years to reach it.
   private static let unreachableDeliveryLimit: Int64 = 1_000_000
 
@@ -135,8 +135,10 @@ enum DeclareAdvice {
 extension Failure {
   /// Explains that a queue exists with other properties than its declaration has.
   init(_ difference: QueueDifference, of queue: Queue, at location: String) {
-    let wantsQuorum = queue.arguments.queueType == .quorum
-    let conversion = wantsQuorum ? "to change it, see \(DeclareAdvice.conversionRecipe); " : ""
+    let type: QueueType? = queue.arguments.queueType
+    let mayRecreate: Bool = type != .stream && DelayQueue(name: queue.name) == nil
+    let options: String = type == nil ? "--type and --recreate" : "--recreate"
+    let conversion: String = mayRecreate ? "to change a classic queue, add \(options); " : ""
     self.init(
       .configuration,
       message: "\(location): queue '\(queue.name)' exists with other properties: its \(difference.name) is "

@@ -6,6 +6,9 @@ internal import WorkQueue
 struct DeclareSettings: Equatable {
   /// Whether missing queues are only reported, and not created (`--check`).
   var onlyChecks: Bool = false
+  /// Whether a classic queue with other properties is replaced (`--recreate`).
+  var recreates: Bool = false
+  var skipsConfirmation: Bool = false
   var bindings: [Declare.Binding] = []
   var queue: QueueSettings = QueueSettings()
 }
@@ -32,6 +35,8 @@ extension Declare {
         $ workq declare                create task_queue if it is missing
         $ workq declare mail --type quorum
                                        its tasks survive a power cut
+        $ workq declare mail --type quorum --recreate
+                                       change a classic queue, and keep its tasks
         $ workq declare jobs --max-length 1000 --dead-letter
                                        also create jobs.failed, for dead letters
         $ workq declare errors --bind logs:error.#
@@ -41,14 +46,19 @@ extension Declare {
         workq creates the queues that are missing, and prints how many waiting tasks and consumers each has. \
         If you give properties, and an existing queue has others, workq names a difference, and exits with 78. \
         The broker does not compare an --arg that it does not know.
-        To change the type or other properties of a queue, see \(DeclareAdvice.conversionRecipe). For the TTL, \
-        lengths and dead letters, you can use a RabbitMQ policy instead.
+        To change the type or other properties of a classic queue, add --recreate. For the TTL, lengths and \
+        dead letters of any queue, you can use a RabbitMQ policy instead.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
       optionGroups: { [actionOptions, propertyOptions] },
       validate: { (settings) throws(UsageError) in
         let declare = settings.declare
         try declare.queue.validate()
+        // A default would be dangerous: `--dead-letter invoices` leaves the default queue, and after an interruption, a
+        // worker may have created a queue of the default type.
+        try throwUsageError(
+          if: declare.recreates && settings.operands.count != 1, reason: "--recreate needs exactly one queue",
+          advice: "name it first: workq declare QUEUE --type TYPE --recreate")
         if let warning = DeclareAdvice.deadLetterOperandWarning(for: settings) {
           settings.warnings.append(warning)
         }
@@ -57,7 +67,7 @@ extension Declare {
           throw UsageError("--check only checks whether a queue exists: leave out its properties and --bind")
         }
       },
-      run: { try Declare(settings: $0).run() })
+      run: { if $0.declare.recreates { try Recreate.run($0) } else { try Declare(settings: $0).run() } })
   }
 
   private static var actionOptions: OptionGroup {
@@ -80,6 +90,17 @@ extension Declare {
             throw UsageError("invalid binding '\(Quoted.escaped(value))'", advice: "use EXCHANGE:KEY")
           }
           settings.declare.bindings.append(binding)
+        },
+        .flag(
+          "recreate", common: true, summary: "Replace a classic queue if it differs",
+          details: """
+            The tasks stay, but the bindings and the old properties go, so give all that the queue should have; \
+            see CHANGING A QUEUE in workq-declare(1).
+            """,
+          excludes: ["check": ""], needs: ["type"]
+        ) { $0.declare.recreates = true },
+        .flag("force", short: "f", summary: "Do not ask", needs: ["recreate"]) {
+          $0.declare.skipsConfirmation = true
         },
       ])
   }

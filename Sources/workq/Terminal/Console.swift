@@ -53,6 +53,8 @@ struct Console {
 
   static var stdoutIsTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
   static var stderrIsTerminal: Bool { isatty(STDERR_FILENO) == 1 }
+  /// Whether a person can see and answer `promptYesOrNo(_:)`.
+  static var canPrompt: Bool { isatty(STDIN_FILENO) == 1 && stderrIsTerminal }
   /// Whether stdout is a terminal whose cursor can be moved.
   static var stdoutSupportsRedraw: Bool { Terminal.hasWindowSize(STDOUT_FILENO) && canMoveCursor }
   /// Whether stderr is a terminal whose cursor can be moved.

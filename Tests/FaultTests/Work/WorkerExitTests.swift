@@ -38,7 +38,7 @@ import Testing
     let options = ["--prefetch", "60", "--grace", "0", "--output", "passthrough"]
     let worker = try worker(queue, options, script: "echo started; exec sleep 600").start()
     try worker.waitForOutput("started")
-    try worker.waitForState("59 prefetched")
+    try waitUntil("the worker has all tasks") { try waiting(in: queue) == 0 }
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
     try expectWaiting(in: queue, equals: 60)

@@ -97,7 +97,8 @@ import WorkQueue
     #expect(result.output == "")
     #expect(
       result.error.hasSuffix(
-        "its --max-length is \(value) (to use it as it is: workq declare \(queue))\n"), "\(result.error)")
+        "its --max-length is \(value) (to change a classic queue, add --type and --recreate; "
+          + "to use it as it is: workq declare \(queue))\n"), "\(result.error)")
   }
 
   @Test(.everyVersion, arguments: [("classic", "quorum"), ("quorum", "stream"), ("stream", "classic")])

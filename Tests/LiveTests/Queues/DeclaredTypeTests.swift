@@ -27,10 +27,10 @@ import Testing
     #expect(result.error.split(separator: "\n").count == 1)
   }
 
-  @Test func `the refusal of --type quorum names the recipe that converts a queue`() throws {
+  @Test func `the refusal of --type quorum names the option that converts a queue`() throws {
     try host.sh("workq declare q")
     let result = try host.workq("declare", "q", "--type", "quorum").run()
     #expect(result.status == 78)
-    #expect(result.error.contains("'Convert a queue to a quorum queue' in docs/recipes.md"))
+    #expect(result.error.contains("(to change a classic queue, add --recreate; "))
   }
 }

@@ -20,6 +20,28 @@ import Testing
     return message
   }
 
+  @Test func `a transferred task keeps its failure, and stays parked`() {
+    var message = parked
+    message.properties.headers?[TaskHeaders.isParked] = .boolean(true)
+    let headers = Delivery(message).copyForTransfer(from: "q").properties.headers
+    #expect(headers?[TaskHeaders.isParked] == .boolean(true))
+    #expect(headers?[TaskHeaders.attempts] == .int64(5))
+    #expect(headers?[TaskHeaders.reason] == .text("exit status 1"))
+    #expect(headers?["x-delivery-count"] == nil)
+  }
+
+  @Test func `a transferred task gains a header only for an exchange that it came through`() {
+    let message = Message(body: [1])
+    #expect(Delivery(message).copyForTransfer(from: "q") == message)
+    let routed = Delivery(
+      tag: .init(session: 1, number: 1), isRedelivered: false, exchange: "logs", routingKey: "error",
+      message: message)
+    let secondLeg = Delivery(routed.copyForTransfer(from: "q"))
+    let origin = Delivery(secondLeg.copyForTransfer(from: "q")).origin
+    #expect(origin.exchange == "logs")
+    #expect(origin.routingKey == "error")
+  }
+
   @Test func `a moved task keeps its properties, and loses its user ID and its failure headers`() {
     let copy = parked.copyForMove(keepingAttempts: false)
     #expect(copy.body == [1, 2])

@@ -1,0 +1,155 @@
+internal import AMQP
+internal import Glibc
+internal import SystemSupport
+internal import WorkQueue
+
+/// Moves a queue's tasks to `QUEUE.converting`, replaces the queue, and moves the tasks back.
+///
+/// Each task is in one of the two queues at all times, and a queue is deleted only when it is empty. So the same command can
+/// continue from any state, and nothing records how far a run has come.
+final class QueueConversion {
+  /// The limit for the moves from one queue; the later moves fetch the retries and delayed tasks that have become due.
+  private static let maxMoveCount: Int = 3
+  /// How long the old queue must stay empty before its deletion, which shows that no publisher is busy.
+  ///
+  /// The broker confirms a task that reaches a classic queue during its deletion (`handle_eol` in `rabbit_channel`).
+  private static let quietPeriod: Duration = .seconds(1)
+
+  private let plan: RecreatePlan
+  private let lock: RecreateLock
+  private let signals: Signals
+  private var connection: Connection
+  private var checks: RecreateChecks { RecreateChecks(plan: plan) }
+
+  init(_ plan: RecreatePlan, lock: RecreateLock, on connection: Connection) throws(SignalSetupError) {
+    self.plan = plan
+    self.lock = lock
+    self.connection = connection
+    signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
+  }
+
+  /// Brings the queue from `state` to the plan's declaration; after a signal, the process ends here.
+  func run(from state: Recreate.QueueState) throws(Failure) {
+    do {
+      if state == .different { try emptyAndDeleteQueue() }
+      try declareQueue(isNew: state != .equal)
+    } catch {
+      exitIfInterrupted()
+      // `pause` resumes the workers when this process has ended, so the tasks must be where the workers look.
+      let areTasksBack: Bool = recover(from: error)
+      throw plan.failure(for: error, mayHaveStrandedTasks: !areTasksBack)
+    }
+    do {
+      try moveAll(from: plan.temporaryName, to: plan.name)
+      try deleteTemporaryQueue()
+    } catch {
+      exitIfInterrupted()
+      throw plan.failure(for: error, mayHaveStrandedTasks: true)
+    }
+  }
+
+  // MARK: The steps
+
+  private func emptyAndDeleteQueue() throws {
+    // The declaration is that of the scripts in earlier manuals, so that either can finish what the other has begun.
+    try connection.setUp(.queue(plan.temporaryName, type: .quorum))
+    // After `kill -9`, only the list of queues leads a person to the tasks.
+    let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
+    registryWriter.registerCreatedQueue(plan.temporaryName)
+    registryWriter.finish()
+
+    try moveAll(from: plan.name, to: plan.temporaryName, quietPeriod: Self.quietPeriod)
+    try checks.checkKeepsTasks(of: [plan.temporaryName], on: &connection)
+    // The broker's conditions miss the unacked tasks of readers and of stopping workers.
+    var readingLock = try ReadingLock.acquire(for: plan.name, on: &connection) {
+      ReportingBrowser.reportWait(for: plan.name, to: plan.console)
+    }
+    guard readingLock != .timedOut else {
+      throw plan.refusal(.temporaryFailure, "another command is reading it")
+    }
+    try checks.checkUnused(near: connection)
+    exitIfInterrupted()
+    do {
+      try delete(.delete(plan.name, ifUnused: true, ifEmpty: true))
+    } catch let error as AMQPError where error.kind == .preconditionFailed {
+      throw plan.refusal(.temporaryFailure, "\(error.detail) (stop its publishers and workers)")
+    }
+    try readingLock.release(on: connection)
+  }
+
+  private func declareQueue(isNew: Bool) throws {
+    guard try plan.declareUnlessDifferent(on: connection) else {
+      throw plan.refusal(
+        .temporaryFailure,
+        "another client has created it with other properties (stop its publishers and workers)")
+    }
+    try plan.declare.declareAndFlush(plan.name, isNew: isNew, on: connection)
+  }
+
+  /// Deletes the temporary queue, which `moveAll(from:to:quietPeriod:)` has found empty; a quorum queue has no conditions.
+  private func deleteTemporaryQueue() throws {
+    try delete(.delete(plan.temporaryName))
+    let isUnlisted: Bool = FamilyDeleter(settings: plan.settings).unregister(
+      plan.temporaryName, on: connection)
+    if !isUnlisted { plan.console.debug("'\(plan.temporaryName)' may stay in the list of queues") }
+  }
+
+  private func delete(_ request: QueueRequest) throws {
+    guard lock.isHeld(by: connection) else {
+      throw plan.refusal(
+        .temporaryFailure, "the connection with its lock has ended, so another run may have begun")
+    }
+    try connection.perform(request)
+  }
+
+  /// Moves tasks until `source` is missing, or has had neither a task nor a consumer at the end of `quietPeriod`.
+  private func moveAll(from source: String, to target: String, quietPeriod: Duration = .zero) throws {
+    // A new target may not be on the broker's disk yet, even if a killed run or another client has created it.
+    let newQueueGuard = NewQueueGuard()
+    newQueueGuard.add(target, createdOn: connection)
+    newQueueGuard.waitUntilFlushed()
+    for _ in 1...Self.maxMoveCount {
+      try CountedMove(plan, from: source, to: target).run(on: &connection, signals: signals)
+      exitIfInterrupted()
+      let quietDeadline: Instant = .after(quietPeriod)
+      while !quietDeadline.hasPassed {
+        _ = try connection.nextEvent(within: quietDeadline.remaining ?? .zero)
+      }
+      guard let status = try Connection.verifiedStatus(ofQueue: source, on: &connection) else { return }
+      if status.readyCount == 0, status.consumerCount == 0 { return }
+    }
+    throw plan.refusal(
+      .temporaryFailure, "'\(source)' does not stay empty and unused (stop its publishers and workers)")
+  }
+
+  // MARK: After a failure
+
+  /// Moves the tasks back to whichever queue has the name now, and returns whether that has succeeded.
+  private func recover(from error: any Error) -> Bool {
+    do {
+      if error is AMQPError {
+        // Only the end of the connection returns the tasks that a failed move holds.
+        connection.close()
+        connection = try .open(to: connection.address, options: connection.options)
+        _ = try RecreateLock(for: plan.name, on: connection)
+      }
+      guard try connection.status(ofQueue: plan.temporaryName) != nil else { return true }
+      try moveAll(from: plan.temporaryName, to: plan.name)
+      if lock.isHeld(by: connection) { try deleteTemporaryQueue() }
+      return true
+    } catch {
+      exitIfInterrupted()
+      let reason: String =
+        (error as? AMQPError)?.fullDescription ?? (error as? Failure)?.message ?? "\(error)"
+      plan.console.alwaysWarn("not all tasks were moved back: \(reason)")
+      return false
+    }
+  }
+
+  /// Ends the process by the signal that has arrived, if any; the tasks stay where they are, so that they keep their order.
+  private func exitIfInterrupted() {
+    guard let signal = Signals.stopSignal else { return }
+    plan.console.alwaysWarn("stopped: \(plan.whereabouts(mayHaveStrandedTasks: true))")
+    Signals.die(by: signal)
+  }
+}

@@ -1,0 +1,66 @@
+internal import AMQP
+internal import WorkQueue
+
+/// The queue that `declare --recreate` should leave behind, and the messages that all steps of the change share.
+struct RecreatePlan {
+  private(set) var settings: Settings
+  let name: String
+  let address: Address
+
+  var console: Console { settings.output.console }
+  var declare: Declare { Declare(settings: settings) }
+  /// The queue in which the tasks wait during the change.
+  var temporaryName: String { RelatedQueueNames(of: name).conversionQueue }
+  var declaration: Queue {
+    guard let queue = settings.declare.queue.declaration(named: name) else {
+      preconditionFailure("--recreate needs --type, which is a property")
+    }
+    return queue
+  }
+  /// The command line of this process, in which `ArgumentScrubber` has overwritten the passwords.
+  var commandLine: String {
+    (["workq"] + RawArguments.strings().map { Quoted.shellWord($0) }).joined(separator: " ")
+  }
+
+  /// Gives a failed queue the arguments with which a worker would create it, unless the options set them.
+  mutating func addFailedQueueArguments(for version: BrokerVersion?) {
+    let arguments: FieldTable = declaration.arguments
+    guard RelatedQueueNames.isFailedQueue(name), arguments.queueType == .quorum else { return }
+    let usualArguments: FieldTable = QueueSetup.failedQueueDeclaration(name, version: version).arguments
+    settings.declare.queue.extraArguments += usualArguments.entries.filter { arguments[$0.name] == nil }
+  }
+
+  /// Sends `queue.declare`, and returns false if the queue exists with other properties.
+  func declareUnlessDifferent(on connection: Connection) throws -> Bool {
+    do throws(AMQPError) {
+      try connection.perform(.declare(declaration))
+      return true
+    } catch {
+      guard !error.isTransient else { throw error }
+      guard error.mismatch != nil else { throw Failure(declareError: error, at: address.location) }
+      return false
+    }
+  }
+
+  // MARK: Messages
+
+  func refusal(_ status: ExitStatus, _ reason: String) -> Failure {
+    Failure(status, message: "\(address.location): cannot recreate queue '\(name)': \(reason)")
+  }
+
+  /// Returns the failure for an error of an unfinished change, which says where the tasks are.
+  func failure(for error: any Error, mayHaveStrandedTasks: Bool) -> Failure {
+    let brokerFailure: Failure? = (error as? AMQPError).map { Failure($0, at: address.location) }
+    let cause: Failure = brokerFailure ?? error as? Failure ?? Failure(.software, message: "\(error)")
+    return Failure(
+      cause.status, message: "\(cause.message); \(whereabouts(mayHaveStrandedTasks: mayHaveStrandedTasks))")
+  }
+
+  /// Says where the tasks are, and which command finishes the change.
+  func whereabouts(mayHaveStrandedTasks: Bool) -> String {
+    let place: String =
+      mayHaveStrandedTasks
+      ? "tasks may wait in '\(temporaryName)', where no worker looks" : "the tasks are in '\(name)'"
+    return "\(place) (to finish, run: \(commandLine))"
+  }
+}

@@ -1,0 +1,105 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Tests what `declare --recreate` refuses, before any task moves.
+@Suite(.live) struct RecreateRefusalTests {
+  @Test(arguments: [
+    (line: "$q --recreate --force", status: 64, reason: "--type"),
+    (line: "--type quorum --recreate --force --dead-letter $q", status: 64, reason: "exactly one queue"),
+    (line: "$q other --type quorum --recreate --force", status: 64, reason: "exactly one queue"),
+    (line: "$q --type quorum --force", status: 64, reason: "--recreate"),
+    (line: "$q --type quorum --recreate", status: 64, reason: "its bindings and its old properties go"),
+    (line: "$q --type stream --recreate --force", status: 78, reason: "a classic or a quorum queue"),
+    (line: "$q.retry.1000ms --type quorum --recreate --force", status: 78, reason: "whole delay"),
+  ])
+  func `an incomplete or impossible command changes nothing`(line: String, status: Int, reason: String) throws
+  {
+    let fixture = try RecreateFixture()
+    let result = try fixture.sh("workq declare \(line) || echo $?")
+    #expect(result.output == "\(status)\n")
+    #expect(result.error.contains(reason), "\(result.error)")
+    try fixture.expectIntact(as: "classic")
+  }
+
+  @Test(arguments: [
+    "--max-length 1000", "--max-bytes 8000", "--arg x-max-length:=5", "--message-ttl 1h", "--expires 1h",
+    "--max-length 5 --arg x-overflow=reject-publish-dlx", "--type classic --auto-delete",
+    "--type classic --transient",
+  ])
+  func `a property that discards tasks is refused only while tasks wait`(options: String) throws {
+    let fixture = try RecreateFixture()
+    let recreate = fixture.recreate(options.split(separator: " ").map(String.init))
+    let result = try recreate.run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("could discard its waiting tasks"), "\(result.error)")
+    try fixture.expectIntact(as: "classic")
+    if options == "--max-length 1000" { try recreate.succeed() }
+  }
+
+  @Test(
+    .everyVersion,
+    arguments: [(["--max-priority", "5"], "x-max-priority"), (["--bind", "missing:k"], "no exchange")])
+  func `what the broker refuses is found on a probe`(options: [String], reason: String) throws {
+    let fixture = try RecreateFixture()
+    let result = try fixture.recreate(options).run()
+    #expect(result.status == 78)
+    #expect(result.error.contains(reason), "\(result.error)")
+    #expect(!result.error.contains("to finish"))
+    try fixture.expectIntact(as: "classic")
+  }
+
+  @Test(.everyVersion) func `a quorum queue is not deleted, and the message names the other ways`() throws {
+    let fixture = try RecreateFixture()
+    try fixture.recreate().succeed()
+    let result = try fixture.recreate(["--dead-letter"]).run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("policy, or see 'Convert a queue to a quorum queue'"), "\(result.error)")
+    try fixture.expectIntact(as: "quorum")
+  }
+
+  @Test(arguments: ["", ".failed"])
+  func `a stopping worker that still holds a task protects the queue and its failed queue`(suffix: String)
+    throws
+  {
+    let fixture = try RecreateFixture(taskCount: 1, options: ["--dead-letter"])
+    let options = ["--prefetch", "2", "--output", "passthrough"]
+    let worker = try worker(fixture.queue, options, script: "echo started; exec sleep 600").start()
+    try worker.waitForOutput("started")
+    try waitUntil("the worker answers") { try fixture.sh("workq ps $q --json").output.contains("body") }
+    worker.signal(SIGTERM)
+    try waitUntil("the worker is no consumer") { try consumers(of: fixture.queue) == 0 }
+    let result = try fixture.sh("workq declare $q\(suffix) --type quorum --recreate --force || echo $?")
+    #expect(result.output == "75\n")
+    #expect(result.error.contains("'\(fixture.queue)' is in use"), "\(result.error)")
+  }
+
+  @Test func `a second run is refused while the first asks, and the answer no changes nothing`() throws {
+    let fixture = try RecreateFixture()
+    let first = try Program.workq("declare", fixture.queue, "--type", "quorum", "--recreate").inTerminal()
+      .start()
+    try first.waitForOutput("its bindings and its old properties go. [y/N]")
+    let second = try fixture.recreate().run()
+    #expect(second.status == 75)
+    #expect(second.error.contains("another --recreate is running"), "\(second.error)")
+    try first.type("n\n")
+    try expect(first.end().status, equals: 78)
+    try fixture.expectIntact(as: "classic")
+  }
+
+  @Test func `a worker that starts during the question keeps the queue from being deleted`() throws {
+    let fixture = try RecreateFixture()
+    let run = try Program.workq("declare", fixture.queue, "--type", "quorum", "--recreate").inTerminal()
+      .start()
+    try run.waitForOutput("[y/N]")
+    let options = ["--grace", "0", "--output", "passthrough"]
+    let worker = try worker(fixture.queue, options, script: "echo started; exec sleep 600").start()
+    try worker.waitForOutput("started")
+    try run.type("y\n")
+    try expect(run.end().status, equals: 75)
+    worker.signal(SIGTERM)
+    _ = try worker.end()
+    try expectWaiting(in: fixture.queue, equals: 20)
+    try fixture.expectIntact(as: "classic")
+  }
+}
