@@ -149,7 +149,7 @@ final class QueueConversion {
   /// Ends the process by the signal that has arrived, if any; the tasks stay where they are, so that they keep their order.
   private func exitIfInterrupted() {
     guard let signal = Signals.stopSignal else { return }
-    plan.console.alwaysWarn("stopped: \(plan.whereabouts(mayHaveStrandedTasks: true))")
+    plan.console.alwaysWarn("stopped: \(plan.strandedTasksNotice) (to finish, run: \(plan.commandLine))")
     Signals.die(by: signal)
   }
 }

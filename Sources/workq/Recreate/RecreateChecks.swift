@@ -66,7 +66,7 @@ struct RecreateChecks {
       }
       throw plan.refusal(
         .configuration,
-        "\(option) could discard its waiting tasks (leave that out, or wait until the queue is empty)")
+        "\(option) could discard its waiting tasks (change the options, or wait until the queue is empty)")
     }
   }
 

@@ -52,15 +52,10 @@ struct RecreatePlan {
   func failure(for error: any Error, mayHaveStrandedTasks: Bool) -> Failure {
     let brokerFailure: Failure? = (error as? AMQPError).map { Failure($0, at: address.location) }
     let cause: Failure = brokerFailure ?? error as? Failure ?? Failure(.software, message: "\(error)")
+    let place: String = mayHaveStrandedTasks ? strandedTasksNotice : "the tasks are in '\(name)'"
     return Failure(
-      cause.status, message: "\(cause.message); \(whereabouts(mayHaveStrandedTasks: mayHaveStrandedTasks))")
+      cause.status, message: "\(cause.message); \(place) (to finish, correct that, and run: \(commandLine))")
   }
 
-  /// Says where the tasks are, and which command finishes the change.
-  func whereabouts(mayHaveStrandedTasks: Bool) -> String {
-    let place: String =
-      mayHaveStrandedTasks
-      ? "tasks may wait in '\(temporaryName)', where no worker looks" : "the tasks are in '\(name)'"
-    return "\(place) (to finish, run: \(commandLine))"
-  }
+  var strandedTasksNotice: String { "tasks may wait in '\(temporaryName)', where no worker looks" }
 }

@@ -120,7 +120,8 @@ import Testing
     let result = try fixture.recreate().run()
     #expect(result.status == 75)
     #expect(
-      result.error.contains("; the tasks are in '\(fixture.queue)' (to finish, run: workq declare"),
+      result.error.contains(
+        "; the tasks are in '\(fixture.queue)' (to finish, correct that, and run: workq declare"),
       "\(result.error)")
     try expect(exists(fixture.temporary), equals: false)
     let tasks = try fixture.sh("workq peek $q --count all --json | jq -r .body | grep -v new").outputLines
