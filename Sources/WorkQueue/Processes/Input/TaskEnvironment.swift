@@ -50,9 +50,10 @@ package struct TaskEnvironment {
   /// Returns the part of the worker's environment that commands inherit.
   ///
   /// This leaves out the variables that another worker has set if this worker runs as its command, and the variables
-  /// for systemd's notifications and watchdog, which are meant for this worker alone.
+  /// for systemd's notifications and watchdog, which are meant for this worker alone. NODE_CHANNEL_FD, which a supervisor
+  /// such as PM2 sets, would make a command in Node.js send its messages to the result channel.
   static func inheritedVariables(from environment: [[UInt8]]) -> [[UInt8]] {
-    let removedNames = taskVariableNames + processVariableNames + ["NOTIFY_SOCKET"]
+    let removedNames = taskVariableNames + processVariableNames + ["NOTIFY_SOCKET", "NODE_CHANNEL_FD"]
     return environment.filter { entry in
       let name = String(decoding: entry.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
       return !removedNames.contains(name) && !name.hasPrefix(headerPrefix) && !name.hasPrefix("WATCHDOG_")

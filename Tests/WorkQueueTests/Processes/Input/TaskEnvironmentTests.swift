@@ -91,12 +91,12 @@ import Testing
     #expect(size >= TaskEnvironment.maxTotalHeaderSize - 1100)
   }
 
-  @Test func `removes inherited task and systemd variables, and keeps all others byte for byte`() {
+  @Test func `removes inherited task and supervisor variables, and keeps all others byte for byte`() {
     let environment = [
       "PATH=/bin", "WORKQ_URL=amqp://x", "WORKQ_MESSAGE_ID=outer", "WORKQ_HEADER_A=outer", "WORKQ_QUEUE=o",
       "TRACEPARENT=outer", "TRACESTATE=outer",
       "WORKQ_RESULT_FD=3", "WORKQ_BATCH=9", "NOTIFY_SOCKET=/run/systemd/notify", "WATCHDOG_PID=1",
-      "WATCHDOG_USEC=1000000",
+      "WATCHDOG_USEC=1000000", "NODE_CHANNEL_FD=3",
     ].map { Array($0.utf8) }
     let base = TaskEnvironment.inheritedVariables(from: environment + [[0x4e, 0x3d, 0xff]])
     #expect(base == [environment[0], environment[1], [0x4e, 0x3d, 0xff]])
