@@ -7,6 +7,8 @@ package struct JSONParser {
   package struct Malformed: Error, Equatable {
     /// The offset of the byte at which something is wrong or missing, which is the text's length if it ends too early.
     package let index: Int
+    /// The last name that `parseMembers(_:)` has read before that byte.
+    var lastMemberName: String?
   }
 
   /// A member of an object, with its value as it is written in the text.
@@ -22,6 +24,7 @@ package struct JSONParser {
 
   private var remainingBytes: ArraySlice<UInt8>
   private var depth: Int = 0
+  private var lastMemberName: String?
   /// Whether strings that are not Unicode and numbers beyond a `Double` are accepted, because no value is used.
   private let checksOnlySyntax: Bool
 
@@ -55,6 +58,7 @@ package struct JSONParser {
     var members: [Member] = []
     try parser.parseItems(closedBy: UInt8(ascii: "}")) { (parser) throws(Malformed) in
       let name = try parser.parseKey()
+      parser.lastMemberName = name
       parser.skipWhitespace()
       let start = parser.remainingBytes.startIndex
       _ = try parser.parseValue()
@@ -65,8 +69,10 @@ package struct JSONParser {
     return members
   }
 
-  private var errorAtCurrentIndex: Malformed { Malformed(index: remainingBytes.startIndex) }
+  private var errorAtCurrentIndex: Malformed { error(at: remainingBytes.startIndex) }
   private var nextByte: UInt8? { remainingBytes.first }
+
+  private func error(at index: Int) -> Malformed { Malformed(index: index, lastMemberName: lastMemberName) }
 
   private mutating func skipWhitespace() {
     remainingBytes = remainingBytes.drop { " \t\r\n".utf8.contains($0) }
@@ -158,7 +164,7 @@ package struct JSONParser {
         return text
       case UInt8(ascii: "\\"): bytes += try parseEscape()
       // Control characters must be escaped.
-      case 0..<UInt8(ascii: " "): throw Malformed(index: remainingBytes.startIndex - 1)
+      case 0..<UInt8(ascii: " "): throw error(at: remainingBytes.startIndex - 1)
       default: bytes.append(byte)
       }
     }

@@ -17,13 +17,34 @@ package struct TaskFields {
   /// Reads a body; `placeholder` is a field that the command needs, which the reason for a refusal names.
   init(body: [UInt8], neededFor placeholder: String?) throws(RunResult) {
     let members: [JSONParser.Member]
+    let json: [UInt8] = JSONParser.skippingByteOrderMark(body)
     do throws(JSONParser.Malformed) {
-      members = try JSONParser.parseMembers(JSONParser.skippingByteOrderMark(body))
+      members = try JSONParser.parseMembers(json)
     } catch {
+      if json.first(where: { !" \t\r\n".utf8.contains($0) }) == UInt8(ascii: "{") {
+        throw .invalidTask("the task is not a JSON object: \(Self.describe(error, in: json))")
+      }
       let consequence = placeholder.map { "so it has no field \(Self.quoted($0)) (\(Self.braceAdvice))" }
       throw .invalidTask("the task is not a JSON object, \(consequence ?? "which --fields needs")")
     }
     for member in members { sources[member.name] = member.source }
+  }
+
+  /// Describes how and where a text that begins like an object is invalid.
+  ///
+  /// The place is a field instead of an offset, because `workq failed` groups tasks by their reason.
+  private static func describe(_ error: JSONParser.Malformed, in json: [UInt8]) -> String {
+    assert(error.index > 0, "the parser has accepted the opening brace")
+    guard error.index < json.count else { return "it ends too early" }
+    let defect: String =
+      switch json[error.index] {
+      case _ where json[error.index - 1] == UInt8(ascii: "\\"): "a backslash that is not doubled"
+      case UInt8(ascii: "'"): "a single quote"
+      case ..<UInt8(ascii: " "): "a control character"
+      default: "invalid syntax"
+      }
+    let place: String? = error.lastMemberName.map { "in or after the field \(quoted($0))" }
+    return "it has \(defect) \(place ?? "at its first field")"
   }
 
   /// Returns the first of some placeholders, given without braces, that names a field of a body; nil if it is no object.

@@ -49,9 +49,21 @@ import Testing
     #expect(!long.contains("\n"))
   }
 
-  @Test(arguments: ["", "a", "[1]", #""a""#, #"{"a": 1"#, #"{"a": 1} x"#, #"{"a": 1, "b": 1e}"#])
+  @Test(arguments: ["", "a", "[1]", #""a""#])
   func `refuses a task that is no object`(body: String) {
     #expect(reason("{a}", body).hasPrefix("the task is not a JSON object, so it has no field 'a'"))
+  }
+
+  @Test(arguments: [
+    ("{'file': 'a.jpg'}", "it has a single quote at its first field"),
+    (#"{"id":1,"dir":"C:\scans"}"#, "it has a backslash that is not doubled in or after the field 'dir'"),
+    (#"{"a": 1"#, "it ends too early"), (#"{"a": 1} x"#, "it has invalid syntax in or after the field 'a'"),
+    (#"{"a": 1, "b": 1e}"#, "it has invalid syntax in or after the field 'b'"),
+    ("\u{feff} {“a”: 1}", "it has invalid syntax at its first field"),
+    ("{\"a\": \"\n\"}", "it has a control character in or after the field 'a'"),
+  ])
+  func `says where an object is invalid`(body: String, defect: String) {
+    #expect(reason("{a}", body) == "the task is not a JSON object: \(defect)")
   }
 
   @Test(arguments: [#""x": "cut \ud83d""#, #""x": "\udc00""#, #""\ud83d": 0"#, #""x": [{"y": -1e400}]"#])
