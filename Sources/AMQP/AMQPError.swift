@@ -71,6 +71,11 @@ package struct AMQPError: Error, Equatable, Sendable {
   /// Whether `basic.publish` has caused the error, as opposed to a request about a queue or the connection.
   package var isFromPublish: Bool { operation == Self.publishOperation }
 
+  /// How the `operation` of an error that a passive declare has caused begins.
+  static var passiveDeclareOperation: String { "inspect queue" }
+
+  package var isFromPassiveDeclare: Bool { operation.hasPrefix(Self.passiveDeclareOperation) }
+
   package init(_ kind: Kind, operation: String, detail: String, reason: Reason? = nil) {
     self.kind = kind
     self.operation = operation

@@ -52,7 +52,7 @@ struct Failure: Error {
     case .noBroker:
       "is this the AMQP port, usually 5672, or 5671 for amqps? to use another broker, set --url or WORKQ_URL"
     case .unresolvable: "check the host in --url or WORKQ_URL"
-    case .accessRefused: accessHint(for: error.reason)
+    case .accessRefused: accessHint(for: error)
     case .notFound where error.isFromPublish:
       "check the exchange's name; workq does not create exchanges"
     case .notFound where error.reason == .vanishedQueue:
@@ -79,10 +79,14 @@ struct Failure: Error {
   }
 
   /// Returns the hint for a refused login or a missing permission.
-  private static func accessHint(for reason: AMQPError.Reason?) -> String {
-    switch reason {
+  private static func accessHint(for error: AMQPError) -> String {
+    switch error.reason {
     case .reservedName: "names that begin with 'amq.' are reserved for the broker; use another name"
     case .missingVirtualHost: "check the virtual host in the URL or --vhost"
+    // RabbitMQ's text names configure even in the versions that accept any permission; see `ForbiddenQueueTests`.
+    case .permissionDenied("configure", _) where error.isFromPassiveDeclare:
+      "an administrator can grant a permission for this queue: any one is enough to inspect it, but RabbitMQ "
+        + "4.2.6 and 4.3.0 need configure"
     case .permissionDenied(let right, let object):
       permissionHint(right: right, object: object)
     default: "check the user, the password, the virtual host, and the user's permissions there"

@@ -34,4 +34,12 @@ import Testing
     let hint = Failure.hint(for: AMQPError(.accessRefused, operation: "test", detail: reason))
     #expect(hint?.contains(advice) == true, "\(hint ?? "none")")
   }
+
+  @Test(arguments: [true, false]) func `only a declare that is not passive needs configure`(isPassive: Bool) {
+    let error = AMQPError(
+      .accessRefused, operation: QueueRequest.declare(Queue(name: "q"), isPassive: isPassive).operation,
+      detail: "ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'u'")
+    let advice = isPassive ? "any one is enough" : "no permission to configure"
+    #expect(Failure.hint(for: error)?.contains(advice) == true)
+  }
 }

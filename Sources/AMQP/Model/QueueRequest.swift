@@ -26,7 +26,8 @@ package enum QueueRequest: Equatable, Sendable {
   /// The request as a phrase for `AMQPError.operation`.
   package var operation: String {
     switch self {
-    case .declare(let queue, let isPassive): "\(isPassive ? "inspect" : "declare") queue '\(queue.name)'"
+    case .declare(let queue, isPassive: true): "\(AMQPError.passiveDeclareOperation) '\(queue.name)'"
+    case .declare(let queue, isPassive: false): "declare queue '\(queue.name)'"
     case .purge(let name): "purge queue '\(name)'"
     case .delete(let name, _, _): "delete queue '\(name)'"
     case .bind(let name, let exchange, _): "bind queue '\(name)' to exchange '\(exchange)'"

@@ -21,6 +21,19 @@ final class ForbiddenQueueTests {
     try Broker.shared.setPermissions(of: "guest", configure: names, write: names, read: names, in: host.name)
   }
 
+  @Test(arguments: ["configure", "write", "read"])
+  func `any permission is enough to inspect a queue, as the refusal says`(right: String) throws {
+    try permit("none")
+    let refusal = try host.workq("status", "mail").run().error
+    #expect(refusal.contains("any one is enough"), "\(refusal)")
+
+    let pattern = { (name: String) in name == right ? "^mail$" : "^$" }
+    try Broker.shared.setPermissions(
+      of: "guest", configure: pattern("configure"), write: pattern("write"), read: pattern("read"),
+      in: host.name)
+    try host.workq("status", "mail").succeed()
+  }
+
   @Test func `status, failed, retry and purge do not take a refused queue for a missing one`() throws {
     try permit("none")
     try expect(host.workq("status", "--all-queues", "--max-waiting", "0").run().status, equals: 77)
