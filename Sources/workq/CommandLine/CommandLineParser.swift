@@ -39,7 +39,7 @@ struct CommandLineParser {
     hasScannedAllArguments = true
     guard let subcommand else { throw UsageError("no subcommand was given") }
     try resolveOperands(of: subcommand)
-    try Option.validateCombination(givenOptions)
+    try Option.validateCombination(givenOptions, settings: settings)
     try subcommand.validate(&settings)
     reportReplacedQueues(in: subcommand)
     if acceptsTaskWords {

@@ -129,14 +129,16 @@ struct Option {
   }
 
   /// Throws if two of the given options exclude each other, or if an option lacks another option that it needs.
-  static func validateCombination(_ given: [Option]) throws(UsageError) {
+  static func validateCombination(_ given: [Option], settings: Settings) throws(UsageError) {
     for option in given {
       for (name, reason) in option.excludes where given.contains(where: { $0.longName == name }) {
         let explanation = reason.isEmpty ? "" : ": \(reason)"
         throw UsageError("--\(name) and --\(option.longName) cannot be used together\(explanation)")
       }
       guard option.needs.isEmpty || given.contains(where: { option.needs.contains($0.longName) }) else {
-        throw UsageError("--\(option.longName) needs \(formatAlternatives(option.needs))")
+        throw UsageError(
+          "--\(option.longName) needs \(formatAlternatives(option.needs))",
+          advice: Suggestion.replacement(forLone: option, settings: settings))
       }
     }
   }

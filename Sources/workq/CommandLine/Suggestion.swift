@@ -63,7 +63,10 @@ enum Suggestion {
         reason,
         advice: "leave it out: 'workq work' acknowledges each task after its work, unless you add --no-ack")
     }
-    if name == "--delivery-mode" {
+    if name == "--expiration", options.contains(where: { $0.longName == "ttl" }) {
+      return UsageError(reason, advice: "use --ttl, in seconds, or with a unit, as in 500ms")
+    }
+    if ["--delivery-mode", "--delivery_mode"].contains(name) {
       return UsageError(
         reason, advice: "leave it out: 'workq publish' makes tasks persistent, unless you add --transient")
     }
@@ -81,6 +84,18 @@ enum Suggestion {
     let names = options.flatMap { [$0.longName] + $0.aliases }
     let hint = nearest(to: word, among: names).map { "; did you mean '--\($0)'?" } ?? ""
     return UsageError("\(reason)\(hint)")
+  }
+
+  /// Returns what to write instead of an option that lacks the option which it needs, or nil if there is no such advice.
+  static func replacement(forLone option: Option, settings: Settings) -> String? {
+    // Other clients name a queue by the routing key for the default exchange.
+    guard option.longName == "routing-key", let key = settings.publish.routingKey, !key.isEmpty else {
+      return nil
+    }
+    // In `publish rm -r old`, the option is part of the task.
+    guard !settings.layout.optionsAfterFirstWord.contains("-r") else { return nil }
+    guard settings.connection.queue == nil else { return "to publish to the queue, leave it out" }
+    return "to publish to a queue, write -q \(Quoted.escaped(Quoted.shellWord(key)))"
   }
 
   /// Returns the only name that begins with the word, or else the most similar name if it is similar enough.

@@ -40,7 +40,7 @@ struct JSONRecord {
     for (key, value) in values { try apply(key: key, value: value, to: &template) }
     if values["exchange"] != nil && values["routing-key"] == nil { template.routingKey = "" }
     if values["routing-key"] != nil && values["exchange"] == nil && template.exchange.isEmpty {
-      throw ParseError(reason: "its routing_key needs an exchange")
+      throw ParseError(reason: "its routing_key needs an exchange; to name a queue, use queue")
     }
     let saved = SavedDelivery(values["delivery"])
     if !saved.keepsFailureHeaders(in: template.routingKey) {
@@ -211,12 +211,26 @@ struct JSONRecord {
       // The property `expiration` can only be set through the key `ttl`.
       guard let property = Message.Properties.Property(rawValue: key), property.isText,
         property != .expiration
-      else {
-        let quotedKey = Quoted.bytes(Array(key.prefix(maxQuotedKeyLength).utf8))
-        throw ParseError(reason: "\(quotedKey) is not a property; use headers")
-      }
+      else { throw unknownKeyError(key) }
       template.properties[property] = .text(try parseString(key: key, value: value))
     }
+  }
+
+  /// Returns the error for an unknown key, with the right key if AMQP or its clients have this name for a property.
+  ///
+  /// A header of such a name would not have the property's effect.
+  private static func unknownKeyError(_ key: String) -> ParseError {
+    func folded(_ name: String) -> String { name.lowercased().replacing("-", with: "") }
+    let quotedKey: String = Quoted.bytes(Array(key.prefix(maxQuotedKeyLength).utf8))
+    let advice: String
+    switch Message.Properties.Property.allCases.first(where: { folded($0.rawValue) == folded(key) }) {
+    case .expiration: advice = #"use ttl, in seconds, or with a unit, as in "500ms""#
+    case .deliveryMode: advice = "use persistent, which is true or false"
+    case let property?: advice = "use \(property.fieldName)"
+    case nil where key == "properties": advice = "put each property beside the body"
+    case nil: return ParseError(reason: "\(quotedKey) is not a property; use headers")
+    }
+    return ParseError(reason: "\(quotedKey) is not a key of --jsonl; \(advice)")
   }
 
   // MARK: Values

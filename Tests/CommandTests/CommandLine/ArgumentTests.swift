@@ -132,6 +132,10 @@ import WorkQueue
   @Test(arguments: [
     ("work --ack", "unless you add --no-ack"), ("work --manual-ack", "unless you add --no-ack"),
     ("publish --delivery-mode=2 x", "unless you add --transient"),
+    ("publish --delivery_mode=2 x", "unless you add --transient"),
+    ("publish --expiration 1000 x", "use --ttl, in seconds"),
+    ("publish --routing-key=m x", "(to publish to a queue, write -q m)"),
+    ("publish -q m -r m x", "(to publish to the queue, leave it out)"),
     ("publish --at 02:00 x", "let cron or at(1) publish"),
     ("publish --delay 02:00 x", "let cron or at(1) publish"),
     ("failed --grep x", "workq peek QUEUE.failed --grep"), ("failed --id x", "workq peek QUEUE.failed --id"),

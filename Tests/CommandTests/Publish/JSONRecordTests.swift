@@ -212,7 +212,7 @@ import WorkQueue
     (#"{"body": "x", "persistent": true, "transient": false}"#, "it has both persistent and transient"),
     (#"{"body": "x", "queue": "q", "exchange": "e"}"#, "it has both queue and exchange"),
     (#"{"body": "x", "queue": "q", "routing-key": "k"}"#, "it has both queue and routing_key"),
-    (#"{"body": "x", "routing_key": "k"}"#, "its routing_key needs an exchange"),
+    (#"{"body": "x", "routing_key": "k"}"#, "its routing_key needs an exchange; to name a queue, use queue"),
     (
       #"{"body": "x", "exchange": "e", "routing_key": "\#(String(repeating: "k", count: 256))"}"#,
       "its routing_key has 256 bytes, 255 at most"
@@ -265,7 +265,16 @@ import WorkQueue
     (#""Body": "y""#, "'Body' is not a property; use headers"),
     (#""remarks": "y""#, "'remarks' is not a property; use headers"),
     (#""": 1"#, "'' is not a property; use headers"),
-    (#""expiration": "5""#, "'expiration' is not a property; use headers"),
+    (
+      #""expiration": "5""#,
+      #"'expiration' is not a key of --jsonl; use ttl, in seconds, or with a unit, as in "500ms""#
+    ),
+    (
+      #""delivery_mode": 2"#,
+      "'delivery-mode' is not a key of --jsonl; use persistent, which is true or false"
+    ),
+    (#""messageId": "a""#, "'messageId' is not a key of --jsonl; use message_id"),
+    (#""properties": {}"#, "'properties' is not a key of --jsonl; put each property beside the body"),
   ])
   func `refuses an unknown key or a value of the wrong type, and says what is right`(
     member: String, reason: String
