@@ -8,6 +8,10 @@ package enum ProgramPath {
   private static let defaultSearchPath: String = "/bin:/usr/bin"
   /// How many bytes of a script are read to find its `#!` line.
   private static let maxShebangLength: Int = 256
+  /// A byte order mark and `#!`, in UTF-8 and in both forms of UTF-16.
+  private static let markedShebangs: [[UInt8]] = [
+    Array("\u{feff}#!".utf8), [0xff, 0xfe] + "#\0!\0".utf8, [0xfe, 0xff] + "\0#\0!".utf8,
+  ]
   private static let slash: UInt8 = UInt8(ascii: "/")
 
   /// Checks that a program can be executed and, if it is a script, that its interpreter exists.
@@ -22,7 +26,11 @@ package enum ProgramPath {
   package static func hint(for name: [UInt8], error: SystemError) -> String? {
     if error.code == EACCES { return "is it a program? a script needs: chmod +x" }
     if error.code == ENOEXEC {
-      let isBinary = (try? find(name)).map(readBeginning(of:))?.contains(0) == true
+      let beginning: [UInt8] = (try? find(name)).map(readBeginning(of:)) ?? []
+      if markedShebangs.contains(where: { beginning.starts(with: $0) }) {
+        return "the script has a byte order mark before its #!: save it as UTF-8 without BOM"
+      }
+      let isBinary: Bool = beginning.contains(0)
       return isBinary
         ? "is it a program for another processor or system?" : "a script needs a first line like #!/bin/sh"
     }

@@ -5,7 +5,7 @@ struct CommandLineParser {
   private let arguments: [String]
   /// The scanner of the remaining arguments, which is replaced when the subcommand and its options are known.
   private var scanner: OptionScanner
-  private var subcommand: Subcommand?
+  private(set) var subcommand: Subcommand?
   private var settings: Settings = Settings()
   private var givenOptions: [Option] = []
   /// The queue that is named before the `--` of a worker's command.
@@ -105,11 +105,8 @@ struct CommandLineParser {
       // The word names the queue only if a command follows, or if `--shell` or `--fake` makes a command unnecessary.
       // Otherwise, the word may be a command that lacks its `--`.
       guard ["--", "--shell", "--fake"].contains(where: arguments.contains) else {
-        throw UsageError(
-          "unexpected argument '\(Quoted.escaped(word))'",
-          advice:
-            "for a queue, add a command: work \(Quoted.shellWord(word)) -- COMMAND; for a command, put -- before it"
-        )
+        throw MissingSeparatorAdvice(arguments: arguments)
+          .error(after: scanner, hasQueue: settings.connection.queue != nil)
       }
       queueOperand = word
     case .queuesAndCommand where scanner.isPastOptions: settings.control.pauseCommand.append(word)

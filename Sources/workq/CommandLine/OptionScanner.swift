@@ -14,6 +14,8 @@ struct OptionScanner {
   private(set) var remainingArguments: ArraySlice<String>
   /// The argument that was scanned last.
   private(set) var currentArgument: String = ""
+  /// The index of `currentArgument` among the arguments, if the last token is a word.
+  var currentIndex: Int { remainingArguments.startIndex - 1 }
   /// The letters that are not scanned yet in an argument with several short options, such as `-lv`.
   private var remainingShortOptions: Substring = Substring()
   var hasRemainingShortOptions: Bool { !remainingShortOptions.isEmpty }
@@ -27,6 +29,18 @@ struct OptionScanner {
   init(arguments: ArraySlice<String>, options: [Option]) {
     remainingArguments = arguments
     self.options = options
+  }
+
+  /// Returns the indices of the words before `--`, even if some options are invalid.
+  static func wordIndices(in arguments: [String], options: [Option]) -> [Int] {
+    var scanner: OptionScanner = OptionScanner(arguments: arguments[...], options: options)
+    var indices: [Int] = []
+    while !scanner.remainingArguments.isEmpty, !scanner.isPastOptions {
+      // The parser reports the errors.
+      let token: Token? = try? scanner.next()
+      if case .word = token, !scanner.isPastOptions { indices.append(scanner.currentIndex) }
+    }
+    return indices
   }
 
   /// Scans the next option or word, and returns nil after the last argument.

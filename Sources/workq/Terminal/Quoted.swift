@@ -58,7 +58,9 @@ enum Quoted {
   }
 
   /// Returns whether workq would take the name of a queue for an option, if the name were an operand.
-  static func looksLikeOption(_ queue: String) -> Bool { queue.utf8.first == UInt8(ascii: "-") }
+  static func looksLikeOption(_ queue: String) -> Bool {
+    queue.utf8.first == UInt8(ascii: "-") || PastedDashAdvice.beginsWithDash(queue)
+  }
 
   /// Returns the arguments that name the only queue of a suggested command, before or after its options.
   static func queueArgument(_ queue: String) -> String {

@@ -40,6 +40,7 @@ extension Work {
         if let warning = OptionalValueAdvice.warningAboutResident(settings) {
           settings.warnings.append(warning)
         }
+        settings.unsuppressedWarnings += ServiceFileAdvice.warnings(for: settings)
         settings.terminalNotes += CommandAdvice.notes(for: settings)
       },
       run: { try $0.work.isDryRun ? DryRun(settings: $0).run() : Work(settings: $0).run() })
