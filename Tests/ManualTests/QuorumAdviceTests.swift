@@ -75,6 +75,25 @@ import Testing
     try expect(host.broker.taskCount(in: "mailbox"), equals: 0)
   }
 
+  @Test(.slow, .everyVersion)
+  func `the checklist for production makes a quorum queue that keeps its tasks under a policy`() throws {
+    let host = try OwnVirtualHost()
+    try Broker.shared.setPolicy("all", #"{"max-length": 5}"#, for: ".*", priority: 0, in: host.name)
+    let home = try ScratchDirectory()
+    let result = try host.sh(
+      """
+      export HOME='\(home.path)'
+      workq declare mail --type classic
+      seq 3 | workq publish --lines -q mail
+      \(Self.commands(marked: "checklist", in: host).replacing("--recreate", with: "--recreate --force"))
+      seq 20 | workq publish --lines -q mail
+      """)
+    #expect(result.error.contains("the type of 'mail' is quorum"))
+    #expect(result.outputLines.contains { $0 == "mail\tworkq-mail" })
+    // The step for the spool publishes one task.
+    try expect(host.broker.taskCount(in: "mail"), equals: 3 + 1 + 20)
+  }
+
   /// Returns the commands after a mark in the docs as a script, whose `rabbitmqctl` acts on a virtual host.
   private static func commands(marked mark: String, in host: OwnVirtualHost) -> String {
     let script = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
