@@ -10,10 +10,10 @@ import Testing
   }
 
   @Test(arguments: [
-    ("work -q m gzip -9", "work -q m -- gzip -9"), ("-q m work ./job", "-q m work -- ./job"),
+    ("work -q m gzip -9", "work -q m -- gzip ..."), ("-q m work ./job", "-q m work -- ./job"),
     ("work pictures sha256sum", "work pictures -- sha256sum"),
-    ("work pictures -j 4 ./job a*", "work pictures -j 4 -- ./job 'a*'"), ("work gzip -9", "work -- gzip -9"),
-    ("work sh job.sh", "work -- sh job.sh"), ("work ./job data", "work -- ./job data"),
+    ("work pictures -j 4 cat a*", "work pictures ... -- cat ..."), ("work ./job data", "work -- ./job ..."),
+    ("work pictures –", "work pictures -- COMMAND"),
     ("work sort – cat", "work sort -- cat"), ("work — cat", "work -- cat"),
   ])
   func `shows the same line with its two dashes`(typed: String, right: String) {
@@ -21,9 +21,24 @@ import Testing
     #expect(message.hasSuffix("(put -- before the command: workq \(right))"), "\(message)")
   }
 
-  @Test func `shows both lines if the first two words are programs`() {
-    let advice = "(if it is the queue: workq work nice -- cat; if it is the command: workq work -- nice cat)"
-    #expect(message(["work", "nice", "cat"]) == "unexpected argument 'nice' \(advice)")
+  @Test(arguments: [
+    ("nice cat", "workq work nice -- cat", "nice ..."),
+    ("test ./missing", "work test -- COMMAND", "test ..."),
+    ("gzip -9", "work gzip -- COMMAND", "gzip ..."),
+  ])
+  func `shows both lines if the first word is a program, but can be a queue`(
+    typed: String, asQueue: String, command: String
+  ) {
+    let message = message(["work"] + typed.split(separator: " ").map(String.init))
+    let advice = "(if it is the queue: \(asQueue); if it is the command: workq work -- \(command))"
+    #expect(message.hasSuffix(advice), "\(message)")
+  }
+
+  @Test(arguments: [
+    "jobs cat -u bob:SECRET", "env PASSWORD=SECRET cat", "./job --token=SECRET", "cat -u bob:SECRET cat",
+  ])
+  func `shows no argument of the command`(typed: String) {
+    #expect(!message(["work"] + typed.split(separator: " ").map(String.init)).contains("SECRET"))
   }
 
   @Test func `the line has no password`() {
