@@ -16,7 +16,7 @@ enum ServiceFileAdvice {
     guard let (_, word) = zip(range, words).first(where: { operandIndices.contains($0) && $1.beginsComment })
     else { return nil }
     // A service may really be running on a queue such as `#general`.
-    let mayBeQueue: Bool = word.text.dropFirst().first.map { $0.isLetter || $0.isNumber } == true
+    let mayBeQueue: Bool = word.text.first { $0 != "#" }.map { $0 != "-" } == true
     return Slip(
       reason: "WORKQ_OPTIONS: '\(Quoted.escaped(word.text))' does not begin a comment, but names a queue",
       advice: "\(commentAdvice); if the queue is meant, put it in quotes", isFatal: !mayBeQueue)
@@ -31,7 +31,10 @@ enum ServiceFileAdvice {
       command.contains(words.map(\.text))
     else { return nil }
     let advice: String = word.beginsComment ? commentAdvice : "use a script, or sh -c '…'"
-    return "WORKQ_COMMAND: the command gets '\(Quoted.escaped(word.text).withoutPasswords)' as an argument, "
+    // The rest of the word may be a password.
+    let syntax: Substring = word.text.prefix(1) + word.text.dropFirst().prefix { "<>|&".contains($0) }
+    let omission: String = syntax == word.text ? "" : "..."
+    return "WORKQ_COMMAND: the command gets '\(syntax)\(omission)' as an argument, "
       + "because no shell reads the line (\(advice); if the argument is meant, put it in quotes)"
   }
 

@@ -21,8 +21,10 @@ enum Invocation {
     var parser = CommandLineParser(arguments: arguments, options: optionsBeforeSubcommand)
     let invocation: Invocation
     do throws(UsageError) { invocation = try parser.parse() } catch {
-      let message: String = "\(error.reason) (\(error.advice ?? parser.defaultAdvice))"
-      throw Failure(.usage, message: slips(in: arguments, of: parser.subcommand).first?.message ?? message)
+      guard let slip = slips(in: arguments, of: parser.subcommand).first else {
+        throw Failure(.usage, message: "\(error.reason) (\(error.advice ?? parser.defaultAdvice))")
+      }
+      throw Failure(.usage, message: slip.isFatal ? slip.message : "\(error.reason); \(slip.message)")
     }
     guard case .run(let subcommand, var settings) = invocation else { return invocation }
     for slip in slips(in: arguments, of: subcommand) {

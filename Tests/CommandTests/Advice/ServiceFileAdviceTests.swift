@@ -34,8 +34,9 @@ import Testing
     #expect(slip(options)?.isFatal == true)
   }
 
-  @Test func `a comment that can be the name of a queue is only a warning`() {
-    #expect(slip("--argument #general")?.isFatal == false)
+  @Test(arguments: ["#general", "##chan", "#_x"])
+  func `a comment that can be the name of a queue is only a warning`(queue: String) {
+    #expect(slip("--argument \(queue)")?.isFatal == false)
   }
 
   @Test(arguments: ["'#general'", "\"#\"", "\\#", "-q #general", "--then #done --also #", "c#", ""])
@@ -44,10 +45,10 @@ import Testing
   }
 
   @Test(arguments: [
-    ("./job # note", "#"), ("./job #note", "#note"), ("./job >> log 2>&1", ">>"), ("./job 2>&1", "2>&1"),
+    ("./job # note", "#"), ("./job #note", "#..."), ("./job >> log 2>&1", ">>"), ("./job 2>&1", "2>&..."),
     ("./job {} && rm {}", "&&"), ("./job || true", "||"), ("./job | tee log", "|"), ("./job |& cat", "|&"),
-    ("./job ; rm a", ";"), ("./job &", "&"), ("./job &>log", "&>log"), ("./job <in", "<in"),
-    ("./job >'my log'", ">my log"), ("cut -d '|' -f 2 >out", ">out"),
+    ("./job ; rm a", ";"), ("./job &", "&"), ("./job &>log", "&>..."), ("./job <in", "<..."),
+    ("./job >'my log'", ">..."), ("cut -d '|' -f 2 >out", ">..."),
   ])
   func `names the first word of a command that only a shell would interpret`(command: String, word: String) {
     #expect(warning(command)?.hasPrefix("WORKQ_COMMAND: the command gets '\(word)' as an argument") == true)

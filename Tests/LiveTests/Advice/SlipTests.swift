@@ -22,7 +22,8 @@ import Testing
     try publish(["a"], to: queue)
     let result = try runService(options: options, command: "echo")
     #expect(result.status == 64)
-    #expect(result.error.contains(/^workq: WORKQ_OPTIONS: .*a comment needs its own line/), "\(result.error)")
+    #expect(
+      result.error.contains(/^workq: .*WORKQ_OPTIONS: .*a comment needs its own line/), "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
   }
 
@@ -49,6 +50,12 @@ import Testing
     #expect(result.status == 64)
     #expect(result.output.contains("write --delay"), "\(result.output)")
     try expect(exists(queue), equals: false)
+  }
+
+  @Test func `a slip that is only a warning does not hide a usage error`() throws {
+    let result = try Program.workq("publish", "-q", queue, "--ttl", "nonsense", "–v").run()
+    #expect(result.status == 64)
+    #expect(result.error.contains(/--ttl: invalid duration.*typographic dash/), "\(result.error)")
   }
 
   @Test func `a script gets a warning of a pasted dash, and its task is published`() throws {
