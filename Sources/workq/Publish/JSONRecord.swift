@@ -224,7 +224,7 @@ struct JSONRecord {
     let quotedKey: String = Quoted.bytes(Array(key.prefix(maxQuotedKeyLength).utf8))
     let advice: String
     switch Message.Properties.Property.allCases.first(where: { folded($0.rawValue) == folded(key) }) {
-    case .expiration: advice = #"use ttl, in seconds, or with a unit, as in "500ms""#
+    case .expiration: advice = #"use ttl, which is in seconds; milliseconds need their unit, as in "500ms""#
     case .deliveryMode: advice = "use persistent, which is true or false"
     case let property?: advice = "use \(property.fieldName)"
     case nil where key == "properties": advice = "put each property beside the body"

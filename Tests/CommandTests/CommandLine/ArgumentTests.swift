@@ -133,7 +133,7 @@ import WorkQueue
     ("work --ack", "unless you add --no-ack"), ("work --manual-ack", "unless you add --no-ack"),
     ("publish --delivery-mode=2 x", "unless you add --transient"),
     ("publish --delivery_mode=2 x", "unless you add --transient"),
-    ("publish --expiration 1000 x", "use --ttl, in seconds"),
+    ("publish --expiration 1000 x", "use --ttl, which is in seconds"),
     ("publish --routing-key=m x", "(to publish to a queue, write -q m)"),
     ("publish -q m -r m x", "(to publish to the queue, leave it out)"),
     ("publish --at 02:00 x", "let cron or at(1) publish"),

@@ -267,7 +267,7 @@ import WorkQueue
     (#""": 1"#, "'' is not a property; use headers"),
     (
       #""expiration": "5""#,
-      #"'expiration' is not a key of --jsonl; use ttl, in seconds, or with a unit, as in "500ms""#
+      #"'expiration' is not a key of --jsonl; use ttl, which is in seconds; milliseconds need their unit, as in "500ms""#
     ),
     (
       #""delivery_mode": 2"#,

@@ -38,13 +38,13 @@ package struct TaskFields {
     guard error.index < json.count else { return "it ends too early" }
     let defect: String =
       switch json[error.index] {
+      case ..<UInt8(ascii: " "): "a control character"
       case _ where json[error.index - 1] == UInt8(ascii: "\\"): "a backslash that is not doubled"
       case UInt8(ascii: "'"): "a single quote"
-      case ..<UInt8(ascii: " "): "a control character"
       default: "invalid syntax"
       }
     let place: String? = error.lastMemberName.map { "in or after the field \(quoted($0))" }
-    return "it has \(defect) \(place ?? "at its first field")"
+    return "it has \(defect) \(place ?? "near its beginning")"
   }
 
   /// Returns the first of some placeholders, given without braces, that names a field of a body; nil if it is no object.

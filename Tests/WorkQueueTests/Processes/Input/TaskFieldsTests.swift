@@ -55,11 +55,12 @@ import Testing
   }
 
   @Test(arguments: [
-    ("{'file': 'a.jpg'}", "it has a single quote at its first field"),
+    ("{\"a\": \"x\\\\\ty\"}", "it has a control character in or after the field 'a'"),
+    ("{'file': 'a.jpg'}", "it has a single quote near its beginning"),
     (#"{"id":1,"dir":"C:\scans"}"#, "it has a backslash that is not doubled in or after the field 'dir'"),
     (#"{"a": 1"#, "it ends too early"), (#"{"a": 1} x"#, "it has invalid syntax in or after the field 'a'"),
     (#"{"a": 1, "b": 1e}"#, "it has invalid syntax in or after the field 'b'"),
-    ("\u{feff} {“a”: 1}", "it has invalid syntax at its first field"),
+    ("\u{feff} {“a”: 1}", "it has invalid syntax near its beginning"),
     ("{\"a\": \"\n\"}", "it has a control character in or after the field 'a'"),
   ])
   func `says where an object is invalid`(body: String, defect: String) {
