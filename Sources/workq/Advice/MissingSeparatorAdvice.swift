@@ -25,7 +25,7 @@ struct MissingSeparatorAdvice {
     {
       asQueue = line(withCommandAt: second, firstOperand: first)
       if !mayBeProgram || isPastedSeparator(at: second) { return error(at: second, rightLine: asQueue) }
-    } else if isPath {
+    } else if isPath, !scanner.remainingArguments.isEmpty {
       return error(at: first, rightLine: asCommand)
     } else if !mayBeProgram || scanner.remainingArguments.isEmpty {
       return UsageError(
