@@ -64,7 +64,9 @@ final class AckSender {
     let oldestTask = tasks.oldestUnacked(of: queue)
     if hasAcks, needsFewCommits(on: connection) {
       let mayWait: Bool = oldestTask != nil && !isLast && !isHoldCheckDue
-      if mayWait, !timer.isDueOrSchedule(nextExitCommitTime) { return }
+      let interval: Duration = ExitAckStrategy.interval(
+        afterCommitCount: exitCommitCount, unackedCount: tasks.heldCount)
+      if mayWait, interval > .zero, !timer.isDueOrSchedule(lastAckTime + interval) { return }
       connection.enterTransactionMode()
       exitCommitCount += 1
     }
@@ -98,10 +100,6 @@ final class AckSender {
     let hasManyTasks: Bool = tasks.heldCount + queue.pendingAcks.count > Connection.maxUnbufferedAcks
     guard hasManyTasks || exitCommitCount > 0 else { return false }
     return ExitAckStrategy(on: BrokerVersion(serverVersion: connection.serverVersion)).usesFewCommits
-  }
-
-  private var nextExitCommitTime: Instant {
-    exitCommitCount == 0 ? .past : lastAckTime + ExitAckStrategy.interval(afterCommitCount: exitCommitCount)
   }
 
   /// Returns whether to hold the deliveries now.

@@ -15,6 +15,8 @@ internal import SystemSupport
 ///
 /// `WorkerExitTests` shows that an exit spares a waiting task, and `StalledExitTests` that the acks outlast a stall.
 struct ExitAckStrategy: Equatable {
+  /// The number of commits that a channel never buffers; one command is left for a commit that has both acks and nacks.
+  private static let maxUnbufferedCommits: Int = 32
   /// The number of commits that follow their predecessors after `shortCommitInterval`.
   private static let earlyCommitCount: Int = 12
   private static let shortCommitInterval: Duration = .milliseconds(250)
@@ -36,8 +38,14 @@ struct ExitAckStrategy: Equatable {
     waitAfterOverlap = version?.countsEveryRequeue == true ? .sparingReadyTasks : .basicGet
   }
 
-  /// Returns the time from a commit to the next, so that 32 commits take longer than an exit waits for a stalled broker.
-  static func interval(afterCommitCount commitCount: Int) -> Duration {
-    commitCount <= earlyCommitCount ? shortCommitInterval : longCommitInterval
+  /// Returns the time from the last commit to the next, which leaves `unackedCount` tasks for later commits.
+  ///
+  /// The commits that a channel does not buffer must last as long as an exit waits for a stalled broker. But a lost connection
+  /// repeats the tasks whose acks wait, so nothing waits once each remaining task can have a commit of its own.
+  static func interval(afterCommitCount commitCount: Int, unackedCount: Int) -> Duration {
+    guard commitCount > 0, unackedCount > 0, commitCount + 1 + unackedCount > maxUnbufferedCommits else {
+      return .zero
+    }
+    return commitCount <= earlyCommitCount ? shortCommitInterval : longCommitInterval
   }
 }

@@ -50,7 +50,13 @@ import Testing
   }
 
   @Test func `the commits that a channel does not buffer outlast the 30 seconds that an exit waits`() {
-    let intervals = (1..<32).map(ExitAckStrategy.interval)
+    let intervals = (1..<32).map { ExitAckStrategy.interval(afterCommitCount: $0, unackedCount: 100) }
     #expect(intervals.reduce(.zero, +) >= .seconds(30))
+  }
+
+  @Test func `no ack waits if each remaining task can have a commit of its own`() {
+    #expect(ExitAckStrategy.interval(afterCommitCount: 1, unackedCount: 30) == .zero)
+    #expect(ExitAckStrategy.interval(afterCommitCount: 1, unackedCount: 31) > .zero)
+    #expect(ExitAckStrategy.interval(afterCommitCount: 20, unackedCount: 11) == .zero)
   }
 }
