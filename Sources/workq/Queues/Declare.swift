@@ -55,6 +55,14 @@ struct Declare {
     try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: connection)
   }
 
+  /// Declares only the queue of `--dead-letter`, for a queue whose `--type` is given.
+  func declareAndFlushDeadLetterQueue(of name: String, on connection: Connection) throws {
+    defer { newQueueGuard.waitUntilFlushed() }
+    let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
+    defer { registryWriter.finish() }
+    try declareDeadLetterQueue(of: name, registryWriter: registryWriter, on: connection)
+  }
+
   /// Declares a queue, its dead-letter queue and its bindings.
   private func declareWithRoutes(
     _ name: String, isNew: Bool, registryWriter: QueueRegistryWriter, on connection: Connection

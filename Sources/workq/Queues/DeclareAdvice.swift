@@ -136,9 +136,14 @@ extension Failure {
   /// Explains that a queue exists with other properties than its declaration has.
   init(_ difference: QueueDifference, of queue: Queue, at location: String) {
     let type: QueueType? = queue.arguments.queueType
-    let mayRecreate: Bool = type != .stream && DelayQueue(name: queue.name) == nil
     let options: String = type == nil ? "--type and --recreate" : "--recreate"
-    let conversion: String = mayRecreate ? "to change a classic queue, add \(options); " : ""
+    let conversion: String =
+      switch (difference.name, difference.value) {
+      case _ where type == .stream || DelayQueue(name: queue.name) != nil: ""
+      case ("--type", "'stream'"): ""
+      case ("--type", "'quorum'"): "to change it, see \(DeclareAdvice.conversionRecipe); "
+      default: "to change a classic queue, add \(options); "
+      }
     self.init(
       .configuration,
       message: "\(location): queue '\(queue.name)' exists with other properties: its \(difference.name) is "

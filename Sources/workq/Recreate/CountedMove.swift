@@ -4,21 +4,17 @@ internal import WorkQueue
 
 /// One move of a `QueueConversion`, which stops if the target loses tasks, as it does under a policy that AMQP cannot show.
 struct CountedMove {
-  /// The number of moved tasks after which the target is counted again.
-  private static let countInterval: Int = 1000
+  /// The number of moved tasks after which the target is counted again, and which a policy can discard before that.
+  private static let countInterval: Int = 250
 
-  private let plan: RecreatePlan
-  private let source: String
-  private let target: String
+  let plan: RecreatePlan
+  let source: String
+  let target: String
+  /// Whether the move continues unchecked if the target has a consumer, whose tasks look like lost tasks.
+  let toleratesConsumers: Bool
 
-  init(_ plan: RecreatePlan, from source: String, to target: String) {
-    self.plan = plan
-    self.source = source
-    self.target = target
-  }
-
-  /// Moves the tasks that are ready now, or fewer after a signal.
-  func run(on connection: inout Connection, signals: borrowing Signals) throws {
+  /// Moves the tasks that are ready now, or fewer after a signal, and returns their number.
+  func run(on connection: inout Connection, signals: borrowing Signals) throws -> Int {
     defer { ProgressLine.remove() }
     let report = MoveReport(source: source, console: plan.console)
     let options = QueueBrowser.Options(.transfer(to: target), from: source)
@@ -32,29 +28,26 @@ struct CountedMove {
     func compareCounts() throws(AMQPError) {
       countedMoves = browser.summary.movedCount
       let status: Queue.Status = try countTarget(on: browser.sourceConnection)
-      // The count of a queue says nothing once a consumer has taken tasks from it.
       if status.consumerCount > 0 { hasConsumers = true }
-      missingCount = hasConsumers ? 0 : Int(initialStatus.readyCount) + countedMoves - Int(status.readyCount)
+      missingCount = Int(initialStatus.readyCount) + countedMoves - Int(status.readyCount)
     }
 
     let exitReason = try browser.run(signals: signals) { () throws(AMQPError) in
       if browser.summary.movedCount >= countedMoves + Self.countInterval { try compareCounts() }
-      return missingCount <= 0
+      return hasConsumers ? toleratesConsumers : missingCount <= 0
     }
-    if case .killed = exitReason { return }
+    if case .killed = exitReason { return browser.summary.movedCount }
     try compareCounts()
-    guard missingCount <= 0 else {
-      throw plan.refusal(
-        .partiallyPublished,
-        "'\(target)' has lost \(NumberFormat.taskCount(missingCount)) during the move, to a policy's limit, a TTL or "
-          + "another client (see 'rabbitmqctl list_queues name effective_policy_definition')")
-    }
+    if hasConsumers, !toleratesConsumers { throw plan.refusal(forQueueInUse: target) }
+    if !hasConsumers, missingCount > 0 { throw plan.failure(forLostCount: missingCount, in: target) }
     if case .publishFailed(let error) = exitReason {
-      let remainingCount: Int = browser.summary.initialReadyCount - browser.summary.movedCount
+      let tasks: String = NumberFormat.taskCount(
+        browser.summary.initialReadyCount - browser.summary.movedCount)
+      let advice: String = target == plan.temporaryName ? " (\(RecreatePlan.policyAdvice))" : ""
       throw plan.refusal(
-        ExitStatus(error.kind),
-        "'\(target)' has not accepted \(NumberFormat.taskCount(remainingCount)): \(error.detail)")
+        ExitStatus(error.kind), "'\(target)' has not accepted \(tasks): \(error.detail)\(advice)")
     }
+    return browser.summary.movedCount
   }
 
   private func countTarget(on connection: Connection) throws(AMQPError) -> Queue.Status {

@@ -19,6 +19,8 @@ final class QueueConversion {
   private let lock: RecreateLock
   private let signals: Signals
   private var connection: Connection
+  /// The number of tasks that this run has moved to the temporary queue.
+  private var storedCount: Int = 0
   private var checks: RecreateChecks { RecreateChecks(plan: plan) }
 
   init(_ plan: RecreatePlan, lock: RecreateLock, on connection: Connection) throws(SignalSetupError) {
@@ -39,26 +41,27 @@ final class QueueConversion {
       let areTasksBack: Bool = recover(from: error)
       throw plan.failure(for: error, mayHaveStrandedTasks: !areTasksBack)
     }
+    let returnedCount: Int
     do {
-      try moveAll(from: plan.temporaryName, to: plan.name)
+      returnedCount = try moveAll(from: plan.temporaryName, to: plan.name)
       try deleteTemporaryQueue()
     } catch {
       exitIfInterrupted()
       throw plan.failure(for: error, mayHaveStrandedTasks: true)
     }
+    // The moves have counted only their targets, and a TTL can also discard tasks between the moves.
+    guard returnedCount < storedCount else { return }
+    let loss: Failure = plan.failure(forLostCount: storedCount - returnedCount, in: plan.temporaryName)
+    throw Failure(loss.status, message: "\(loss.message); '\(plan.name)' was recreated with the other tasks")
   }
 
   // MARK: The steps
 
   private func emptyAndDeleteQueue() throws {
-    // The declaration is that of the scripts in earlier manuals, so that either can finish what the other has begun.
-    try connection.setUp(.queue(plan.temporaryName, type: .quorum))
-    // After `kill -9`, only the list of queues leads a person to the tasks.
-    let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
-    registryWriter.registerCreatedQueue(plan.temporaryName)
-    registryWriter.finish()
-
-    try moveAll(from: plan.name, to: plan.temporaryName, quietPeriod: Self.quietPeriod)
+    // After the deletion, the new queue could not be changed again if the broker refused its dead-letter queue.
+    try plan.declare.declareAndFlushDeadLetterQueue(of: plan.name, on: connection)
+    if try connection.status(ofQueue: plan.temporaryName) == nil { try createTemporaryQueue() }
+    storedCount = try moveAll(from: plan.name, to: plan.temporaryName, quietPeriod: Self.quietPeriod)
     try checks.checkKeepsTasks(of: [plan.temporaryName], on: &connection)
     // The broker's conditions miss the unacked tasks of readers and of stopping workers.
     var readingLock = try ReadingLock.acquire(for: plan.name, on: &connection) {
@@ -77,6 +80,17 @@ final class QueueConversion {
     try readingLock.release(on: connection)
   }
 
+  private func createTemporaryQueue() throws {
+    // Under a policy with a length limit, the queue then refuses tasks instead of dropping them.
+    let arguments: FieldTable = ["x-overflow": .text("reject-publish")]
+    try connection.perform(.declare(Queue(name: plan.temporaryName, type: .quorum, arguments: arguments)))
+    // After `kill -9`, only the list of queues leads a person to the tasks.
+    let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
+    registryWriter.registerCreatedQueue(plan.temporaryName)
+    registryWriter.finish()
+    try checks.checkTemporaryQueue(on: connection)
+  }
+
   private func declareQueue(isNew: Bool) throws {
     guard try plan.declareUnlessDifferent(on: connection) else {
       throw plan.refusal(
@@ -86,7 +100,7 @@ final class QueueConversion {
     try plan.declare.declareAndFlush(plan.name, isNew: isNew, on: connection)
   }
 
-  /// Deletes the temporary queue, which `moveAll(from:to:quietPeriod:)` has found empty; a quorum queue has no conditions.
+  /// Deletes the temporary queue, which was just found empty; a quorum queue has no conditions.
   private func deleteTemporaryQueue() throws {
     try delete(.delete(plan.temporaryName))
     let isUnlisted: Bool = FamilyDeleter(settings: plan.settings).unregister(
@@ -102,24 +116,37 @@ final class QueueConversion {
     try connection.perform(request)
   }
 
-  /// Moves tasks until `source` is missing, or has had neither a task nor a consumer at the end of `quietPeriod`.
-  private func moveAll(from source: String, to target: String, quietPeriod: Duration = .zero) throws {
+  /// Moves tasks until `source` has had neither a task nor a consumer for `quietPeriod`, and returns their number.
+  private func moveAll(
+    from source: String, to target: String, quietPeriod: Duration = .zero, toleratesConsumers: Bool = false
+  ) throws -> Int {
     // A new target may not be on the broker's disk yet, even if a killed run or another client has created it.
     let newQueueGuard = NewQueueGuard()
     newQueueGuard.add(target, createdOn: connection)
     newQueueGuard.waitUntilFlushed()
-    for _ in 1...Self.maxMoveCount {
-      try CountedMove(plan, from: source, to: target).run(on: &connection, signals: signals)
-      exitIfInterrupted()
-      let quietDeadline: Instant = .after(quietPeriod)
-      while !quietDeadline.hasPassed {
-        _ = try connection.nextEvent(within: quietDeadline.remaining ?? .zero)
+    let move = CountedMove(plan: plan, source: source, target: target, toleratesConsumers: toleratesConsumers)
+    var movedCount: Int = 0
+    var moveCount: Int = 0
+    while try !checkStaysIdle(source, for: quietPeriod) {
+      guard moveCount < Self.maxMoveCount else {
+        throw plan.refusal(
+          .temporaryFailure, "'\(source)' does not stay empty and unused (stop its publishers and workers)")
       }
-      guard let status = try Connection.verifiedStatus(ofQueue: source, on: &connection) else { return }
-      if status.readyCount == 0, status.consumerCount == 0 { return }
+      movedCount += try move.run(on: &connection, signals: signals)
+      moveCount += 1
+      exitIfInterrupted()
     }
-    throw plan.refusal(
-      .temporaryFailure, "'\(source)' does not stay empty and unused (stop its publishers and workers)")
+    return movedCount
+  }
+
+  /// Returns whether a queue is missing, or has neither a task nor a consumer, both now and after `period`.
+  private func checkStaysIdle(_ queue: String, for period: Duration) throws(AMQPError) -> Bool {
+    guard let status = try Connection.verifiedStatus(ofQueue: queue, on: &connection) else { return true }
+    guard status.readyCount == 0, status.consumerCount == 0 else { return false }
+    guard period > .zero else { return true }
+    let deadline: Instant = .after(period)
+    while !deadline.hasPassed { _ = try connection.nextEvent(within: deadline.remaining ?? .zero) }
+    return try checkStaysIdle(queue, for: .zero)
   }
 
   // MARK: After a failure
@@ -134,7 +161,7 @@ final class QueueConversion {
         _ = try RecreateLock(for: plan.name, on: connection)
       }
       guard try connection.status(ofQueue: plan.temporaryName) != nil else { return true }
-      try moveAll(from: plan.temporaryName, to: plan.name)
+      _ = try moveAll(from: plan.temporaryName, to: plan.name, toleratesConsumers: true)
       if lock.isHeld(by: connection) { try deleteTemporaryQueue() }
       return true
     } catch {

@@ -41,6 +41,7 @@ struct Recreate {
       return try report(state == .missing ? .created : .unchanged, on: &connection)
     }
 
+    if isInterrupted { try RecreateChecks(plan: plan).checkTemporaryQueue(on: connection) }
     do {
       try RecreateChecks(plan: plan).checkBeforeQuestion(state, on: &connection)
       try confirm(deletesQueue: state == .different)

@@ -32,7 +32,7 @@ struct RecreateChecks {
     let sources: [String] = [plan.temporaryName] + (state == .different ? [plan.name] : [])
     try checkKeepsTasks(of: sources, on: &connection)
     try checkOnProbe(on: connection)
-    if state == .different { try checkUnused(near: connection) }
+    try checkUnused(near: connection)
   }
 
   /// Refuses a queue that the broker cannot delete on the condition that it is empty.
@@ -50,6 +50,13 @@ struct RecreateChecks {
       .configuration,
       "it has other properties and the type \(type.rawValue), and only a classic queue can be deleted safely\(advice)"
     )
+  }
+
+  /// Refuses a temporary queue that the user may not read, or that is another program's, because workq's is a quorum queue.
+  func checkTemporaryQueue(on connection: Connection) throws {
+    guard let type = try connection.detectType(ofQueue: plan.temporaryName), type != .quorum else { return }
+    throw plan.refusal(
+      .configuration, "workq needs the name '\(plan.temporaryName)', which a \(type.rawValue) queue has")
   }
 
   // MARK: Properties
@@ -117,12 +124,7 @@ struct RecreateChecks {
     var asking: Connection = try .open(to: connection.address, options: connection.options)
     defer { asking.close() }
     for queue in [plan.name, RelatedQueueNames.workQueue(ofFailedQueue: plan.name)].compactMap(\.self) {
-      guard try checkIsInUse(queue, on: &asking) else { continue }
-      let pause: String = plan.settings.connection.suggestedCommand("pause", Quoted.queueArgument(queue))
-      throw plan.refusal(
-        .temporaryFailure,
-        "'\(queue)' is in use (stop other programs' consumers, and pause the workers: \(pause) -- \(plan.commandLine))"
-      )
+      if try checkIsInUse(queue, on: &asking) { throw plan.refusal(forQueueInUse: queue) }
     }
   }
 

@@ -3,6 +3,8 @@ internal import WorkQueue
 
 /// The queue that `declare --recreate` should leave behind, and the messages that all steps of the change share.
 struct RecreatePlan {
+  static let policyAdvice: String = "'rabbitmqctl list_queues name policy operator_policy' shows its policies"
+
   private(set) var settings: Settings
   let name: String
   let address: Address
@@ -48,11 +50,28 @@ struct RecreatePlan {
     Failure(status, message: "\(address.location): cannot recreate queue '\(name)': \(reason)")
   }
 
+  func refusal(forQueueInUse queue: String) -> Failure {
+    let pause: String = settings.connection.suggestedCommand("pause", Quoted.queueArgument(queue))
+    return refusal(
+      .temporaryFailure,
+      "'\(queue)' is in use (stop other programs' consumers, and pause the workers: \(pause) -- \(commandLine))"
+    )
+  }
+
+  func failure(forLostCount count: Int, in queue: String) -> Failure {
+    Failure(
+      .partiallyPublished,
+      message:
+        "\(address.location): '\(queue)' has lost \(NumberFormat.taskCount(count)) during the change, to a "
+        + "policy, a TTL or another client (\(Self.policyAdvice))")
+  }
+
   /// Returns the failure for an error of an unfinished change, which says where the tasks are.
   func failure(for error: any Error, mayHaveStrandedTasks: Bool) -> Failure {
     let brokerFailure: Failure? = (error as? AMQPError).map { Failure($0, at: address.location) }
     let cause: Failure = brokerFailure ?? error as? Failure ?? Failure(.software, message: "\(error)")
-    let place: String = mayHaveStrandedTasks ? strandedTasksNotice : "the tasks are in '\(name)'"
+    let tasks: String = cause.status == .partiallyPublished ? "the other tasks" : "the tasks"
+    let place: String = mayHaveStrandedTasks ? strandedTasksNotice : "\(tasks) are in '\(name)'"
     return Failure(
       cause.status, message: "\(cause.message); \(place) (to finish, correct that, and run: \(commandLine))")
   }

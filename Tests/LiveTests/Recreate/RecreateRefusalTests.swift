@@ -74,6 +74,35 @@ import Testing
     #expect(result.error.contains("'\(fixture.queue)' is in use"), "\(result.error)")
   }
 
+  @Test func `a dead-letter queue that the broker refuses leaves the old queue`() throws {
+    let fixture = try RecreateFixture()
+    try expect(fixture.recreate(["--dead-letter=amq.reserved"]).run().status, equals: 77)
+    try fixture.expectIntact(as: "classic")
+  }
+
+  @Test func `another program's classic queue with the temporary name keeps its tasks`() throws {
+    let fixture = try RecreateFixture()
+    try publish(["foreign"], to: fixture.temporary)
+    try expect(fixture.recreate(["--type", "classic"]).run().status, equals: 78)
+    try expect(drain(fixture.temporary).map(\.text), equals: ["foreign"])
+  }
+
+  @Test func `no task moves back beside a consumer, which would hide a policy's losses`() throws {
+    let fixture = try RecreateFixture(taskCount: 0)
+    try fixture.sh("workq declare $q.converting --type quorum; workq publish -q $q.converting a")
+    let run = try Program.workq("declare", fixture.queue, "--type", "classic", "--recreate").inTerminal()
+      .start()
+    try run.waitForOutput("[y/N]")
+    let worker = try worker(fixture.queue, script: "true").start()
+    defer { worker.signal(SIGTERM) }
+    try waitUntil("the worker consumes") { try consumers(of: fixture.queue) == 1 }
+    try run.type("y\n")
+    let result = try run.end()
+    #expect(result.status == 75)
+    #expect(result.output.contains("workq pause \(fixture.queue) -- workq declare"), "\(result.output)")
+    try expectWaiting(in: fixture.temporary, equals: 1)
+  }
+
   @Test func `a second run is refused while the first asks, and the answer no changes nothing`() throws {
     let fixture = try RecreateFixture()
     let first = try Program.workq("declare", fixture.queue, "--type", "quorum", "--recreate").inTerminal()

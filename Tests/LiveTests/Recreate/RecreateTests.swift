@@ -139,18 +139,42 @@ import Testing
     #expect(tasks.sorted() == fixture.tasks.sorted())
   }
 
-  @Test(.everyVersion) func `a policy that discards moved tasks stops the change with exit code 3`() throws {
-    let fixture = try RecreateFixture(taskCount: 6000)
+  @Test(.everyVersion) func `a policy's limit for the temporary queue loses no task`() throws {
+    let fixture = try RecreateFixture(taskCount: 1000)
     try Broker.shared.setPolicy(
       fixture.queue, #"{"max-length":100}"#, for: "^\(fixture.temporary)$", priority: 0, in: "/")
     let result = try fixture.recreate().run()
+    #expect(result.status == 75)
+    #expect(result.error.contains("shows its policies); the tasks are in"), "\(result.error)")
+    try expect(drain(fixture.queue).map(\.text).sorted(), equals: fixture.tasks.sorted())
+  }
+
+  @Test(.everyVersion) func `a policy that discards moved tasks stops the change with exit code 3`() throws {
+    let fixture = try RecreateFixture(taskCount: 3000)
+    try Broker.shared.setPolicy(
+      fixture.queue, #"{"max-length":100,"overflow":"drop-head"}"#, for: "^\(fixture.temporary)$",
+      priority: 0, in: "/")
+    let result = try fixture.recreate().run()
     #expect(result.status == 3)
-    let lostCount = try #require(
-      result.error.firstMatch(of: #/has lost ([0-9,]+) tasks/#).flatMap { Int($0.1.replacing(",", with: "")) }
-    )
-    #expect(lostCount < 2500)
-    try expectWaiting(in: fixture.queue, equals: 6000 - lostCount)
+    let lostCount = try Self.lostCount(in: result)
+    #expect(lostCount < 1500)
+    try expectWaiting(in: fixture.queue, equals: 3000 - lostCount)
     try expect(Broker.shared.queueTypes()[fixture.queue], equals: "classic")
+  }
+
+  /// The TTL ends while the old queue must stay empty, unless the machine is so busy that it ends during the first move.
+  @Test(.everyVersion) func `tasks that expire in the temporary queue are reported`() throws {
+    let fixture = try RecreateFixture()
+    try Broker.shared.setPolicy(
+      fixture.queue, #"{"message-ttl":500}"#, for: "^\(fixture.temporary)$", priority: 0, in: "/")
+    let result = try fixture.recreate().run()
+    #expect(result.status == 3)
+    #expect(try Self.lostCount(in: result) > 0)
+  }
+
+  private static func lostCount(in result: Program.Result) throws -> Int {
+    let match = try #require(result.error.firstMatch(of: #/has lost ([0-9,]+) task/#), "\(result.error)")
+    return try #require(Int(match.1.replacing(",", with: "")))
   }
 
   @Test(.everyVersion) func `the manual's permissions allow the change of a queue and of its failed queue`()
