@@ -60,8 +60,7 @@ import Testing
       """
       export WORKQ_QUEUE_TYPE=quorum
       for queue in mail mailbox; do workq publish -q $queue task; done
-      \(Self.commands(marked: "checklist: delivery limit", in: host)) >/dev/null
-      \(Self.commands(marked: "effective limit", in: host))
+      \(Self.commands(marked: "checklist: delivery limit", in: host))
       workq publish -q mail.later task
       """)
     let listedQueues = result.outputLines.filter { $0.hasPrefix("mail") && $0.contains("1000000000") }
@@ -80,16 +79,23 @@ import Testing
     let host = try OwnVirtualHost()
     try Broker.shared.setPolicy("all", #"{"max-length": 5}"#, for: ".*", priority: 0, in: host.name)
     let home = try ScratchDirectory()
+    var checklist = Self.commands(marked: "checklist", in: host)
+      .replacing("--recreate", with: "--recreate --force")
+    if try Broker.shared.version < RabbitMQVersion(3, 12) {
+      // Step 2 tells the users of these versions to make both changes.
+      checklist = checklist.replacing("--apply-to quorum_queues", with: "--apply-to queues")
+        .replacing("rabbitmqctl list_queues name effective_policy_definition", with: "")
+    }
     let result = try host.sh(
       """
       export HOME='\(home.path)'
       workq declare mail --type classic
       seq 3 | workq publish --lines -q mail
-      \(Self.commands(marked: "checklist", in: host).replacing("--recreate", with: "--recreate --force"))
+      \(checklist)
       seq 20 | workq publish --lines -q mail
       """)
     #expect(result.error.contains("the type of 'mail' is quorum"))
-    #expect(result.outputLines.contains { $0 == "mail\tworkq-mail" })
+    #expect(result.outputLines.contains { $0 == "mail\tkeep-mail" })
     // The step for the spool publishes one task.
     try expect(host.broker.taskCount(in: "mail"), equals: 3 + 1 + 20)
   }
