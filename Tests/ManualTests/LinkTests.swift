@@ -7,7 +7,7 @@ import Testing
   private static let pages =
     Example.markdown.map(\.name) + [
       "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "Tests/README.md", "Tests/Reliability.md",
-      "Tests/Benchmarks/README.md", "Tests/Simulation/README.md",
+      "Tests/Promises.md", "Tests/Benchmarks/README.md", "Tests/Simulation/README.md",
     ]
 
   /// The anchors that a forge gives the headings of a page.

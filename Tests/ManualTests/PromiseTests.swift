@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Compares docs/promises.md with the promises of README.md, and with the tests that it names.
+/// Compares Tests/Promises.md with the promises of README.md, and with the tests that it names.
 @Suite(.units) struct PromiseTests {
   private static func text(_ path: String) throws -> String {
     try String(contentsOfFile: "\(TestEnvironment.repository)/\(path)", encoding: .utf8)
@@ -29,7 +29,7 @@ import Testing
   {
     let promises = try Self.section("What you can rely on", of: "README.md")
       .matches(of: #/\n- \*\*([^*]+?)\.?\*\*/#).map { String($0.1) }
-    let proofs = try Self.text("docs/promises.md")
+    let proofs = try Self.text("Tests/Promises.md")
       .components(separatedBy: "\n## ").dropFirst().map { $0.components(separatedBy: "\n") }
     try #require(!promises.isEmpty)
     #expect(proofs.map { $0[0] } == promises)
