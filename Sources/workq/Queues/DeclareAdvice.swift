@@ -142,6 +142,8 @@ extension Failure {
       case _ where type == .stream || DelayQueue(name: queue.name) != nil: ""
       case ("--type", "'stream'"): ""
       case ("--type", "'quorum'"): "to change it, see \(DeclareAdvice.conversionRecipe); "
+      case (let option, _) where option != "--type" && type == .quorum:
+        "to change a classic queue, add --recreate; for a quorum queue, see \(DeclareAdvice.conversionRecipe); "
       default: "to change a classic queue, add \(options); "
       }
     self.init(

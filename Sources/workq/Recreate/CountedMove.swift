@@ -4,7 +4,7 @@ internal import WorkQueue
 
 /// One move of a `QueueConversion`, which stops if the target loses tasks, as it does under a policy that AMQP cannot show.
 struct CountedMove {
-  /// The number of moved tasks after which the target is counted again, and which a policy can discard before that.
+  /// The number of moved tasks after which the target is counted again; a policy can discard these and the copies in flight.
   private static let countInterval: Int = 250
 
   let plan: RecreatePlan
@@ -43,9 +43,10 @@ struct CountedMove {
     if case .publishFailed(let error) = exitReason {
       let tasks: String = NumberFormat.taskCount(
         browser.summary.initialReadyCount - browser.summary.movedCount)
-      let advice: String = target == plan.temporaryName ? " (\(RecreatePlan.policyAdvice))" : ""
+      let advice: String =
+        target == plan.temporaryName ? RecreatePlan.policyAdvice : "if it is full, let its workers make room"
       throw plan.refusal(
-        ExitStatus(error.kind), "'\(target)' has not accepted \(tasks): \(error.detail)\(advice)")
+        ExitStatus(error.kind), "'\(target)' has not accepted \(tasks): \(error.detail) (\(advice))")
     }
     return browser.summary.movedCount
   }

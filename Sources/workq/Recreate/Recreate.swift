@@ -44,7 +44,7 @@ struct Recreate {
     if isInterrupted { try RecreateChecks(plan: plan).checkTemporaryQueue(on: connection) }
     do {
       try RecreateChecks(plan: plan).checkBeforeQuestion(state, on: &connection)
-      try confirm(deletesQueue: state == .different)
+      try confirm(deletesQueue: state == .different, isInterrupted: isInterrupted)
     } catch  where isInterrupted {
       throw plan.failure(for: error, mayHaveStrandedTasks: true)
     }
@@ -75,12 +75,14 @@ struct Recreate {
   }
 
   /// Throws unless the user has given `--force`, or agrees at a terminal.
-  private func confirm(deletesQueue: Bool) throws(Failure) {
+  private func confirm(deletesQueue: Bool, isInterrupted: Bool) throws(Failure) {
     guard !plan.settings.declare.skipsConfirmation else { return }
-    let effect: String =
-      deletesQueue
-      ? "its tasks stay, but its bindings and its old properties go"
-      : "the tasks of '\(plan.temporaryName)' move to it, and that queue is deleted"
+    var effects: [String] = []
+    if isInterrupted {
+      effects.append("the tasks of '\(plan.temporaryName)' move to it, and that queue is deleted")
+    }
+    if deletesQueue { effects.append("its tasks stay, but its bindings and its old properties go") }
+    let effect: String = effects.joined(separator: "; ")
     guard Console.canPrompt else {
       throw plan.refusal(.usage, "\(effect), and workq cannot ask first without a terminal (add --force)")
     }

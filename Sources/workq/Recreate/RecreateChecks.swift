@@ -6,6 +6,9 @@ internal import WorkQueue
 struct RecreateChecks {
   /// The `x-expires` that removes the probe of a process that was killed.
   private static let probeExpiryMilliseconds: Int64 = 60_000
+  /// How long the broker may still count the consumer of a run that was killed.
+  private static let staleConsumerTimeout: Duration = .seconds(5)
+  private static let recountInterval: Duration = .milliseconds(100)
 
   let plan: RecreatePlan
 
@@ -31,6 +34,7 @@ struct RecreateChecks {
     // The tasks of a queue that is right already stay where they are.
     let sources: [String] = [plan.temporaryName] + (state == .different ? [plan.name] : [])
     try checkKeepsTasks(of: sources, on: &connection)
+    if state == .different { try checkHasRoom(forTasksOf: sources, on: connection) }
     try checkOnProbe(on: connection)
     try checkUnused(near: connection)
   }
@@ -52,11 +56,19 @@ struct RecreateChecks {
     )
   }
 
-  /// Refuses a temporary queue that the user may not read, or that is another program's, because workq's is a quorum queue.
+  /// Refuses a temporary queue that the user may not read, or that is another program's by its type or its consumers.
   func checkTemporaryQueue(on connection: Connection) throws {
-    guard let type = try connection.detectType(ofQueue: plan.temporaryName), type != .quorum else { return }
-    throw plan.refusal(
-      .configuration, "workq needs the name '\(plan.temporaryName)', which a \(type.rawValue) queue has")
+    let need: String = "workq needs the name '\(plan.temporaryName)'"
+    if let type = try connection.detectType(ofQueue: plan.temporaryName), type != .quorum {
+      throw plan.refusal(.configuration, "\(need), which a \(type.rawValue) queue has")
+    }
+    let deadline: Instant = .after(Self.staleConsumerTimeout)
+    while try connection.status(ofQueue: plan.temporaryName)?.consumerCount ?? 0 > 0 {
+      guard !deadline.hasPassed else {
+        throw plan.refusal(.temporaryFailure, "\(need), which a queue with consumers has")
+      }
+      _ = try connection.nextEvent(within: Self.recountInterval)
+    }
   }
 
   // MARK: Properties
@@ -75,6 +87,18 @@ struct RecreateChecks {
         .configuration,
         "\(option) could discard its waiting tasks (change the options, or wait until the queue is empty)")
     }
+  }
+
+  /// Refuses a `--max-length` below the backlog, which could not be raised again for a quorum queue.
+  private func checkHasRoom(forTasksOf sources: [String], on connection: Connection) throws {
+    guard let limit = plan.declaration.arguments["x-max-length"]?.integer else { return }
+    let counts: [UInt32] = try sources.compactMap { try connection.status(ofQueue: $0)?.readyCount }
+    let taskCount: Int = counts.reduce(0) { $0 + Int($1) }
+    guard taskCount > limit else { return }
+    throw plan.refusal(
+      .temporaryFailure,
+      "--max-length \(limit) has no room for its \(NumberFormat.taskCount(taskCount)) (raise the limit, or let workers run them first)"
+    )
   }
 
   /// Returns the first option by which a queue can discard the tasks that are moved to it.

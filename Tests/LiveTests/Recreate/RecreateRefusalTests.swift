@@ -10,6 +10,10 @@ import Testing
     (line: "$q other --type quorum --recreate --force", status: 64, reason: "exactly one queue"),
     (line: "$q --type quorum --force", status: 64, reason: "--recreate"),
     (line: "$q --type quorum --recreate", status: 64, reason: "its bindings and its old properties go"),
+    (
+      line: "$q --type quorum --recreate --force --max-length 19 --overflow reject-publish", status: 75,
+      reason: "no room"
+    ),
     (line: "$q --type stream --recreate --force", status: 78, reason: "a classic or a quorum queue"),
     (line: "$q.retry.1000ms --type quorum --recreate --force", status: 78, reason: "whole delay"),
   ])
@@ -85,6 +89,18 @@ import Testing
     try publish(["foreign"], to: fixture.temporary)
     try expect(fixture.recreate(["--type", "classic"]).run().status, equals: 78)
     try expect(drain(fixture.temporary).map(\.text), equals: ["foreign"])
+  }
+
+  @Test func `a quorum queue with the temporary name keeps its tasks if it has a consumer`() throws {
+    let fixture = try RecreateFixture()
+    try fixture.sh(
+      "workq declare $q.converting --type quorum; seq 3 | workq publish --lines -q $q.converting")
+    let worker = try worker(fixture.temporary, ["--grace", "0"], script: "exec sleep 600").start()
+    defer { worker.signal(SIGTERM) }
+    try expectWaiting(in: fixture.temporary, equals: 2)
+    try expect(fixture.recreate().run().status, equals: 75)
+    try expect(waiting(in: fixture.temporary), equals: 2)
+    try expect(waiting(in: fixture.queue), equals: 20)
   }
 
   @Test func `no task moves back beside a consumer, which would hide a policy's losses`() throws {

@@ -131,7 +131,7 @@ import Testing
   @Test(.everyVersion, arguments: ["quorum", "classic"])
   func `a new queue that is full leaves the other tasks in the temporary queue`(type: String) throws {
     let fixture = try RecreateFixture(taskCount: 1500)
-    let limit = ["--type", type, "--max-length", "100", "--overflow", "reject-publish"]
+    let limit = ["--type", type, "--max-bytes", "300", "--overflow", "reject-publish"]
     let result = try fixture.recreate(limit).run()
     #expect(result.status == 75)
     #expect(result.error.contains("tasks may wait in '\(fixture.temporary)'"), "\(result.error)")
