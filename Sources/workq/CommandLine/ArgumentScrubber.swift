@@ -39,5 +39,6 @@ extension String {
   var withoutPasswords: String {
     guard utf8.contains("://".utf8) else { return self }
     return replacing(#/(?i)(amqps?:\/\/[^:\s]*:)\S+@/#) { "\($0.1)xxx@" }
+      .replacing(#/(?i)(amqps?:\/\/\S*[?&]password=)[^&\s']+/#) { "\($0.1)xxx" }
   }
 }

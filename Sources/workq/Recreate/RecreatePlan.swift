@@ -19,9 +19,9 @@ struct RecreatePlan {
     }
     return queue
   }
-  /// The command line of this process, in which `ArgumentScrubber` has overwritten the passwords.
+  /// The command line of this process, without passwords.
   var commandLine: String {
-    (["workq"] + RawArguments.strings().map { Quoted.shellWord($0) }).joined(separator: " ")
+    (["workq"] + RawArguments.strings().map { Quoted.shellWord($0) }).joined(separator: " ").withoutPasswords
   }
 
   /// Gives a failed queue the arguments with which a worker would create it, unless the options set them.
