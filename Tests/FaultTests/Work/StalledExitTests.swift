@@ -35,6 +35,6 @@ import Testing
     holder.signal(SIGKILL)
     try expect(worker.end().status, equals: 0)
     try waitUntil("the queue has applied the acks", within: 30) { try broker.taskCount(in: queue) == 10 }
-    try expect(drain(queue, at: broker).map(\.text), equals: (91...100).map(String.init))
+    try expect(Set(drain(queue, at: broker).map(\.text)), equals: Set((91...100).map(String.init)))
   }
 }

@@ -42,7 +42,9 @@ import Testing
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
     try expectWaiting(in: queue, equals: 60)
-    try expect(drain(queue).map(\.text).filter { $0 != "1" }, equals: (2...60).map(String.init))
+    // Task 1 returns after its command, and on other versions, the `basic.get` of the exit requeues task 2 once more.
+    let laterTasks = (3...60).map(String.init)
+    try expect(drain(queue).map(\.text).filter(laterTasks.contains), equals: laterTasks)
   }
 
   @Test(arguments: [(returns: 3, isNearLimit: false), (returns: 15, isNearLimit: true)])
