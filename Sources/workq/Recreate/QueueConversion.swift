@@ -78,6 +78,9 @@ final class QueueConversion {
       throw plan.refusal(.temporaryFailure, "\(error.detail) (stop its publishers and workers)")
     }
     try readingLock.release(on: connection)
+    // On RabbitMQ 3.10, a channel that has used the classic queue crashes at `basic.get` from the new quorum queue
+    // (`RecreateTests`, "a missing queue is created").
+    try connection.closeChannel()
   }
 
   private func createTemporaryQueue() throws {

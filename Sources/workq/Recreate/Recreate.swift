@@ -78,10 +78,10 @@ struct Recreate {
   private func confirm(deletesQueue: Bool, isInterrupted: Bool) throws(Failure) {
     guard !plan.settings.declare.skipsConfirmation else { return }
     var effects: [String] = []
-    if isInterrupted {
-      effects.append("the tasks of '\(plan.temporaryName)' move to it, and that queue is deleted")
-    }
     if deletesQueue { effects.append("its tasks stay, but its bindings and its old properties go") }
+    if isInterrupted {
+      effects.append("'\(plan.temporaryName)' is deleted after its tasks have moved to '\(plan.name)'")
+    }
     let effect: String = effects.joined(separator: "; ")
     guard Console.canPrompt else {
       throw plan.refusal(.usage, "\(effect), and workq cannot ask first without a terminal (add --force)")

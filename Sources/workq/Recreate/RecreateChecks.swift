@@ -34,7 +34,7 @@ struct RecreateChecks {
     // The tasks of a queue that is right already stay where they are.
     let sources: [String] = [plan.temporaryName] + (state == .different ? [plan.name] : [])
     try checkKeepsTasks(of: sources, on: &connection)
-    if state == .different { try checkHasRoom(forTasksOf: sources, on: connection) }
+    if state != .equal { try checkHasRoom(forTasksOf: sources, on: connection) }
     try checkOnProbe(on: connection)
     try checkUnused(near: connection)
   }

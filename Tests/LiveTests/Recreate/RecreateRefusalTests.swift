@@ -78,6 +78,15 @@ import Testing
     #expect(result.error.contains("'\(fixture.queue)' is in use"), "\(result.error)")
   }
 
+  @Test func `a limit below the backlog is also refused if the queue is deleted already`() throws {
+    let fixture = try RecreateFixture()
+    try fixture.sh(
+      "workq declare $q.converting --type quorum; workq move $q $q.converting; workq purge $q --delete -f")
+    try expect(
+      fixture.recreate(["--max-length", "19", "--overflow", "reject-publish"]).run().status, equals: 75)
+    try expect(exists(fixture.queue), equals: false)
+  }
+
   @Test func `a dead-letter queue that the broker refuses leaves the old queue`() throws {
     let fixture = try RecreateFixture()
     try expect(fixture.recreate(["--dead-letter=amq.reserved"]).run().status, equals: 77)

@@ -16,7 +16,9 @@ import Testing
     try fixture.expectIntact(as: type)
   }
 
-  @Test func `a missing queue is created without a question, and JSON says what has happened`() throws {
+  @Test(.everyVersion) func `a missing queue is created without a question, and JSON says what has happened`()
+    throws
+  {
     let queue = freshQueue()
     let outputs = try [["classic"], ["classic"], ["quorum", "--force"]].map {
       try Program.workq(["declare", queue, "--recreate", "--json", "--type"] + $0).succeed().output
