@@ -64,7 +64,7 @@ struct MissingSeparatorAdvice {
     func word(_ text: String) -> String { Quoted.escaped(Quoted.shellWord(text)) }
     // The URL of an option has not been parsed yet, and may lack its scheme.
     let options: [String] = arguments[..<firstOperand].map {
-      $0.replacing(#/(?s):(?!\/\/).*@/#, with: ":xxx@")
+      $0.withURLPlaceholder.replacing(#/(?s):(?!\/\/).*@/#, with: ":xxx@")
     }
     var words: [String] = ["workq"] + options.map(word)
     if index > firstOperand { words.append(word(arguments[firstOperand])) }

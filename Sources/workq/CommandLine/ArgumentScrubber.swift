@@ -35,10 +35,12 @@ enum ArgumentScrubber {
 }
 
 extension String {
+  /// This argument with "URL" in the place of its AMQP URLs, for a suggested command; a query can have a password, too.
+  var withURLPlaceholder: String { replacing(#/(?is)amqps?:\/\/.*/#, with: "URL") }
+
   /// The text with the passwords of AMQP URLs masked, for messages that may quote an argument.
   var withoutPasswords: String {
     guard utf8.contains("://".utf8) else { return self }
     return replacing(#/(?i)(amqps?:\/\/[^:\s]*:)\S+@/#) { "\($0.1)xxx@" }
-      .replacing(#/(?i)(amqps?:\/\/\S*[?&]password=)[^&\s']+/#) { "\($0.1)xxx" }
   }
 }

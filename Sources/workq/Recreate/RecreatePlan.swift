@@ -19,9 +19,10 @@ struct RecreatePlan {
     }
     return queue
   }
-  /// The command line of this process, without passwords.
+  /// The command line of this process, as a command to suggest.
   var commandLine: String {
-    (["workq"] + RawArguments.strings().map { Quoted.shellWord($0) }).joined(separator: " ").withoutPasswords
+    (["workq"] + RawArguments.strings().map { Quoted.shellWord($0.withURLPlaceholder) }).joined(
+      separator: " ")
   }
 
   /// Gives a failed queue the arguments with which a worker would create it, unless the options set them.

@@ -41,14 +41,12 @@ import Testing
     #expect(!message(["work"] + typed.split(separator: " ").map(String.init)).contains("SECRET"))
   }
 
-  @Test func `the password of a key file is masked, too`() {
-    let message = message(["work", "-u", "amqps://h/?password=SECRET&depth=1", "-q", "m", "cat"])
-      .withoutPasswords
-    #expect(message.contains("'amqps://h/?password=xxx&depth=1'"), "\(message)")
-  }
-
-  @Test func `the line has no password`() {
-    let message = message(["work", "--url=amqp://u:top secret@h", "-q", "m", "cat"])
-    #expect(message.hasSuffix("workq work --url=amqp://u:xxx@h -q m -- cat)"), "\(message)")
+  @Test(arguments: [
+    ("amqp://u:top secret@h", "URL"), ("amqps://a/?password=x'y,amqps://b/?password=z", "URL"),
+    ("u:secret@h", "u:xxx@h"),
+  ])
+  func `the line has no password`(url: String, shown: String) {
+    let message = message(["work", "--url=\(url)", "-q", "m", "cat"])
+    #expect(message.hasSuffix("workq work --url=\(shown) -q m -- cat)"), "\(message)")
   }
 }
