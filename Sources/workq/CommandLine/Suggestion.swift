@@ -64,7 +64,8 @@ enum Suggestion {
         advice: "leave it out: 'workq work' acknowledges each task after its work, unless you add --no-ack")
     }
     if name == "--expiration", options.contains(where: { $0.longName == "ttl" }) {
-      return UsageError(reason, advice: "use --ttl, which is in seconds; milliseconds need their unit, as in 500ms")
+      return UsageError(
+        reason, advice: "use --ttl, which is in seconds; milliseconds need their unit, as in 500ms")
     }
     if ["--delivery-mode", "--delivery_mode"].contains(name) {
       return UsageError(
