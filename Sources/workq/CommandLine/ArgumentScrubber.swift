@@ -40,7 +40,9 @@ extension String {
 
   /// The text with the passwords of AMQP URLs masked, for messages that may quote an argument.
   var withoutPasswords: String {
-    guard utf8.contains("://".utf8) else { return self }
+    guard utf8.contains("://".utf8) || utf8.contains("password=".utf8) else { return self }
+    // The parameter is the password of a key file. A final quotation mark belongs to the message.
     return replacing(#/(?i)(amqps?:\/\/[^:\s]*:)\S+@/#) { "\($0.1)xxx@" }
+      .replacing(#/([?&]password=)[^&\s]*[^&\s']/#) { "\($0.1)xxx" }
   }
 }

@@ -49,4 +49,14 @@ import Testing
     let message = message(["work", "--url=\(url)", "-q", "m", "cat"])
     #expect(message.hasSuffix("workq work --url=\(shown) -q m -- cat)"), "\(message)")
   }
+
+  @Test(arguments: [
+    "--url=h/?password=SECRET -q m cat", "–url=amqps://h/?password=SECRET cat",
+    "-q m –url=amqps://a/?verify=verify_peer&password=x'SECRET,amqps://b/?password=SECRET",
+  ])
+  func `the reported message has no password from the query of a URL`(typed: String) {
+    let reported = message(["work"] + typed.split(separator: " ").map(String.init)).withoutPasswords
+    #expect(reported.contains("password=xxx"))
+    #expect(!reported.contains("SECRET"))
+  }
 }
