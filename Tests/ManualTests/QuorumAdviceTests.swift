@@ -60,7 +60,7 @@ import Testing
       """
       export WORKQ_QUEUE_TYPE=quorum
       for queue in mail mailbox; do workq publish -q $queue task; done
-      \(Self.commands(marked: "checklist: delivery limit", in: host))
+      \(Self.commands(marked: "checklist", step: 3, in: host))
       workq publish -q mail.later task
       """)
     let listedQueues = result.outputLines.filter { $0.hasPrefix("mail") && $0.contains("1000000000") }
@@ -82,7 +82,7 @@ import Testing
     var checklist = Self.commands(marked: "checklist", in: host)
       .replacing("--recreate", with: "--recreate --force")
     if try Broker.shared.version < RabbitMQVersion(3, 12) {
-      // Step 2 tells the users of these versions to make both changes.
+      // The table below the checklist tells the users of these versions to make both changes.
       checklist = checklist.replacing("--apply-to quorum_queues", with: "--apply-to queues")
         .replacing("rabbitmqctl list_queues name effective_policy_definition", with: "")
     }
@@ -101,9 +101,15 @@ import Testing
   }
 
   /// Returns the commands after a mark in the docs as a script, whose `rabbitmqctl` acts on a virtual host.
-  private static func commands(marked mark: String, in host: OwnVirtualHost) -> String {
+  ///
+  /// With a `step`, only the commands below the comment with that number are returned.
+  private static func commands(marked mark: String, step: Int? = nil, in host: OwnVirtualHost) -> String {
     let script = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
-    let commands = Example.shown(marked: mark).flatMap(\.lines).joined(separator: "\n")
+    var lines = Example.shown(marked: mark).flatMap(\.lines)[...]
+    if let step {
+      lines = lines.drop { !$0.hasPrefix("# \(step).") }.dropFirst().prefix { !$0.hasPrefix("#") }
+    }
+    let commands = lines.joined(separator: "\n")
     return """
       rabbitmqctl() { '\(script)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
       \(commands)

@@ -87,8 +87,8 @@ extension ProcessList {
           "worker", valueName: "host[:pid]",
           summary: "Show only this worker; exit with 1 if it does not answer",
           details: """
-            Kubernetes can use it as a readiness probe. A process id alone is enough, also that of a command in the column \
-            PID.
+            Kubernetes can use it as a readiness probe. You can also give only a process id, either of the worker or \
+            of one of its commands.
             """
         ) { $0.control.workerFilter = $1 },
       ])

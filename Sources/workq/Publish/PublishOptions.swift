@@ -147,9 +147,8 @@ extension Publish {
           "priority", valueName: "n", common: true,
           summary: "Priority from 0 to 255, in a queue with priorities",
           details: """
-            A quorum queue has priorities from RabbitMQ 4 on. Use 5 or more there, because on 4.3, priorities below 4 \
-            run after tasks without one. To give a classic queue priorities, create it with \
-            `workq declare --max-priority`.
+            A quorum queue has priorities from RabbitMQ 4 on. Give urgent tasks 5 or more there; see QUORUM QUEUES \
+            in workq-queues(7). To give a classic queue priorities, create it with `workq declare --max-priority`.
             """,
           apply: OptionValue.integer(in: 0...UInt8.max) { $0.publish.properties.priority = $1 }),
         .value(

@@ -45,7 +45,7 @@ extension Declare {
       description: """
         workq creates the queues that are missing, and prints how many waiting tasks and consumers each has. \
         If you give properties, and an existing queue has others, workq names a difference, and exits with 78. \
-        The broker does not compare an --arg that it does not know.
+        A difference in an --arg goes unnoticed if the broker does not know that argument.
         To change the type or other properties of a classic queue, add --recreate. For the TTL, lengths and \
         dead letters of any queue, you can use a RabbitMQ policy instead.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
@@ -94,8 +94,8 @@ extension Declare {
         .flag(
           "recreate", common: true, summary: "Replace a classic queue if it differs",
           details: """
-            The tasks stay, but the bindings and the old properties go, so give all that the queue should have; \
-            see CHANGING A QUEUE in workq-declare(1).
+            The tasks are kept, but you must give the queue's bindings and properties again; see CHANGING A QUEUE in \
+            workq-declare(1).
             """,
           excludes: ["check": ""], needs: ["type"]
         ) { $0.declare.recreates = true },
@@ -152,7 +152,7 @@ extension Declare {
         .value(
           "expires", valueName: "duration",
           summary: "Delete the queue, with its tasks, when unused for this long",
-          details: "A quorum queue is also unused while its workers take no tasks, such as during a pause.",
+          details: "Beware that a quorum queue also counts as unused while its workers are paused.",
           apply: setDurationArgument("x-expires")),
         .optionalValue(
           "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },
@@ -175,9 +175,9 @@ extension Declare {
           "delivery-limit", valueName: "n",
           summary: "Drop a task that is requeued more than <n> times",
           details: """
-            For quorum queues. To keep such tasks, create the queue with --dead-letter, too. If the limit is 15 or \
-            more, workq's workers keep their tasks from reaching it, unless they must requeue them again and again \
-            while the broker or the queue accepts no tasks; see WHEN TASKS ARE LOST in workq-queues(7).
+            For quorum queues. To keep such tasks, create the queue with --dead-letter, too. Choose 15 or more, so \
+            that workers can normally reset a task's count before it reaches the limit; see WHEN TASKS ARE LOST in \
+            workq-queues(7).
             """,
           apply: setIntegerArgument("x-delivery-limit")),
         .flag(
@@ -192,7 +192,7 @@ extension Declare {
           details: """
             Unlike other clients, workq's workers normally prevent that, unless they have \
             `--obey-consumer-timeout`. Up to RabbitMQ 4.2, only a policy of the broker can give this limit to an \
-            existing queue. If a queue has two limits, the lower applies.
+            existing queue. If both a policy and this option set a limit, the lower one applies.
             """,
           apply: setDurationArgument("x-consumer-timeout")),
         .value(
@@ -210,10 +210,10 @@ extension Declare {
           details: "Its waiting tasks are lost then."
         ) { $0.declare.queue.isAutoDelete = true },
         .value(
-          "arg", valueName: "k=v", repeats: true, summary: "Any other argument: x-name=text or x-name:=5",
+          "arg", valueName: "k=v", repeats: true, summary: "Set a queue argument that has no option here",
           details: """
-            Use this for RabbitMQ's queue arguments that have no option here. With `:=`, the value is a number, \
-            `true` or `false`. Can be repeated.
+            For text, write `x-name=text`. For a number, `true` or `false`, use `:=`, as in `x-name:=5`. Can be \
+            repeated.
             """
         ) { (settings, value) throws(UsageError) in
           settings.declare.queue.extraArguments.append(

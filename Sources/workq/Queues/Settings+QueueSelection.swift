@@ -188,8 +188,8 @@ extension Settings {
     .flag(
       "all-queues", common: true, summary: "Show all queues that workq has recorded",
       details: """
-        At a terminal, this is the default if you name no queue. It is not the default with --json or \
-        --failed-queue, or if you give a delay or a limit. See workq-queues(7).
+        At a terminal, this is the default if you name no queue. It is not the default with --json, with an option \
+        under 'Names of other queues', or with a check such as `status --max-waiting`. See workq-queues(7).
         """
     ) { $0.selectsAllQueues = true }
   }

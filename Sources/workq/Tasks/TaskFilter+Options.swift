@@ -46,8 +46,8 @@ extension TaskFilter {
         "grep", valueName: "text", repeats: true, common: true,
         summary: "Only tasks whose body or error has this text",
         details: """
-          In a JSON body, workq also finds text that is written with escapes. For a failed task, it also searches \
-          the reason and the error that `workq failed` shows, and the last 1024 bytes of stderr. The text is not a \
+          In a JSON body, escapes are decoded, too, so `a/b` finds `a\\/b`. For a failed task, workq also searches the \
+          reason and the error that `workq failed` shows, and the last 1024 bytes of stderr. The text is not a \
           pattern, and case matters. Can be repeated; then all texts must occur.
           """
       ) { (settings, value) throws(UsageError) in

@@ -211,8 +211,8 @@ extension Wait {
           "force", short: "f", common: true, summary: "Ignore consumers that do not answer",
           details: """
             Such consumers are usually other programs, whose running tasks workq cannot see. With this option, \
-            `wait` also ends if it cannot find out which retry queues exist, or if RabbitMQ may still hide retries \
-            after a restart.
+            `wait` also ignores the retries that it cannot count, because their queues are unknown, or because \
+            RabbitMQ hides them after a restart.
             """
         ) { $0.wait.ignoresDoubts = true },
       ])

@@ -51,8 +51,8 @@ extension Work {
         .flag(
           "no-declare", summary: "Exit with 78 if the queue is missing, instead of creating it",
           details: """
-            If the queue is deleted later, the worker waits until it is created again. With an option such as \
-            --drain or --count, it exits instead.
+            If the queue is deleted later, the worker waits until it is created again. A worker that ends by itself, \
+            as with --drain or --count, exits instead.
             """
         ) { $0.work.worker.declaresMissingQueue = false },
       ])

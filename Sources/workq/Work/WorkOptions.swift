@@ -135,9 +135,9 @@ extension Work {
           "pause-after", valueName: "n", summary: "Pause when this many tasks in a row have failed",
           details: """
             Use this if the tasks need a service that can fail. During the pause, the worker tries one task at \
-            a time, less and less often, until one succeeds. These failures do not count as attempts. So if a task \
-            itself is bad, the command must exit with 65, which parks it; otherwise a few bad tasks can keep the \
-            worker paused.
+            a time, less and less often, until one succeeds. Failures during the pause do not count as attempts. So \
+            if a task itself is bad, the command must exit with 65, which parks it; otherwise a few bad tasks can \
+            keep the worker paused.
             """,
           apply: OptionValue.integer(in: 1...1_000_000) { $0.work.worker.failuresBeforePause = $1 }),
         .value(
@@ -187,8 +187,8 @@ extension Work {
         .value(
           "max-time", valueName: "duration", summary: "Take no more tasks after this time",
           details: """
-            The worker finishes running tasks and exits. While the broker is low on memory or disk space, it may \
-            stay to save a task from a delivery limit; see CRON in workq-service(7).
+            The worker finishes running tasks and exits. While the broker is low on memory or disk space, the worker \
+            can exit late, so that a quorum queue does not drop a task; see CRON in workq-service(7).
             """,
           apply: OptionValue.duration { $0.work.worker.limits.maxTime = $1 }),
         .value(
