@@ -96,8 +96,7 @@ import Testing
       """)
     #expect(result.error.contains("the type of 'mail' is quorum"))
     #expect(result.outputLines.contains { $0 == "mail\tkeep-mail" })
-    // The step for the spool publishes one task.
-    try expect(host.broker.taskCount(in: "mail"), equals: 3 + 1 + 20)
+    try expect(host.broker.taskCount(in: "mail"), equals: 3 + 20)
   }
 
   /// Returns the commands after a mark in the docs as a script, whose `rabbitmqctl` acts on a virtual host.
