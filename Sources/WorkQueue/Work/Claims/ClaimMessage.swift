@@ -27,6 +27,8 @@ struct ClaimMessage: Equatable {
     let digest: String
     /// The name of a kept delivery, which is unique among all workers; nil while the claimant has chosen none.
     var delivery: String?
+    /// Whether a claim is withdrawn because the claimant holds the redelivery itself; workq up to 2.8 ignores this.
+    var isReattached: Bool = false
   }
 
   private static let header: String = "x-workq-claims"
@@ -51,7 +53,10 @@ struct ClaimMessage: Equatable {
   var messages: [Message] {
     stride(from: 0, to: notices.count, by: Self.maxNoticesPerMessage).map { start in
       let list = notices[start...].prefix(Self.maxNoticesPerMessage).map {
-        JSONValue(omittingNil: ["kind": $0.kind.rawValue, "task": $0.digest, "delivery": $0.delivery])
+        JSONValue(omittingNil: [
+          "kind": $0.kind.rawValue, "task": $0.digest, "delivery": $0.delivery,
+          "reattached": $0.isReattached ? true : nil,
+        ])
       }
       let value = JSONValue(omittingNil: [
         "sender": sender, "host": host, "pid": pid, "reply_queue": replyQueue,
@@ -76,7 +81,9 @@ extension ClaimMessage {
       guard let kind = item["kind"]?.text.flatMap(Notice.Kind.init), let digest = item["task"]?.text else {
         return nil
       }
-      return Notice(kind: kind, digest: digest, delivery: item["delivery"]?.text)
+      return Notice(
+        kind: kind, digest: digest, delivery: item["delivery"]?.text,
+        isReattached: item["reattached"] == .boolean(true))
     }
     self.init(
       sender: sender, host: values["host"]?.text ?? "", pid: values["pid"]?.intValue,

@@ -9,7 +9,7 @@ internal import SystemSupport
 /// right after the end of a task, are such a backlog, and do not wait again.
 struct ClaimWait {
   /// How long a redelivery waits once the worker listens.
-  private static let duration: Duration = .seconds(5)
+  static let duration: Duration = .seconds(5)
   private static let maxDuration: Duration = .seconds(30)
   private static let coolDown: Duration = .seconds(30)
   /// How long the finding stands that no long tasks are expected, which may take a look at all tasks.

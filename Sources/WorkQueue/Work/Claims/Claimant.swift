@@ -94,7 +94,9 @@ final class Claimant {
     }
     task.claim = nil
     if claim.wasKeptAtEnd, task.isOrphaned { environment.report(.keeperLost(task)) }
-    return claim.replyQueue == nil ? nil : ClaimMessage.Notice(kind: .withdrawn, digest: claim.digest)
+    guard claim.replyQueue != nil else { return nil }
+    let isReattached: Bool = task.ackState == .unacked && task.state != .settled
+    return ClaimMessage.Notice(kind: .withdrawn, digest: claim.digest, isReattached: isReattached)
   }
 
   /// Handles the answers of a keeper.

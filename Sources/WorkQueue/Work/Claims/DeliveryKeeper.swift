@@ -195,7 +195,9 @@ final class DeliveryKeeper {
       entry.claim = nil
       settler.settleKeptTask(entry.task, as: disposition)
     } else if entry.claim?.claimantID == claimantID {
-      entry.expiry = .past
+      // If the claimant has had the redelivery, the kept delivery is an equal task, or else the claimant has lost its session
+      // again since the notice. In that case, a new claim follows.
+      entry.expiry = notice.isReattached ? timer.turnTime + ClaimWait.duration : .past
     }
   }
 
