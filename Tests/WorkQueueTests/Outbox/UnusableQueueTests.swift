@@ -50,6 +50,7 @@ import Testing
     }[...]
     var results: [Queue: [Int: [AMQPError.Kind?]]] = [:]
     let count = unsent.count
+    let itemForFullQueue = unsent.first { $0.to == .full }
     while results.values.reduce(0, { $0 + $1.count }) < count {
       try outbox.connector.connectIfDue()
       try outbox.flush()
@@ -66,8 +67,11 @@ import Testing
         results[item.to, default: [:]][item.number, default: []].append(error?.kind)
         if item.to == .healthy, results[.healthy]?.count == 50 {
           #expect(results[.silent] == nil, "healthy messages had to wait")
-          queues.open()
         }
+      }
+      // A message that is in flight when its queue gets room passes the nacked messages, which no publisher can prevent.
+      if results[.healthy]?.count == 50, itemForFullQueue?.destinationState.inFlightWeight == 0 {
+        queues.open()
       }
       var loop = EventLoop()
       loop.watch(outbox.connector.connection)
