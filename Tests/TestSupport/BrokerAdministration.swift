@@ -79,7 +79,17 @@ extension Broker {
   }
 
   /// Puts this node into maintenance mode, as `rabbitmq-upgrade drain` does, which closes all its connections.
-  public func drainForMaintenance() throws { try evaluate("ok = rabbit_maintenance:drain()") }
+  ///
+  /// RabbitMQ aborts a drain if a client closes a connection that the drain is about to close, so such a drain is repeated.
+  public func drainForMaintenance() throws {
+    try waitUntil("the node is drained") {
+      try evaluate(
+        """
+        try ok = rabbit_maintenance:drain()
+        catch exit:{_, {gen_server, call, [_, {shutdown, _}, _]}} -> aborted end
+        """) == "ok"
+    }
+  }
 
   /// Ends the maintenance mode, as `rabbitmq-upgrade revive` does.
   public func revive() throws { try evaluate("ok = rabbit_maintenance:revive()") }

@@ -82,7 +82,9 @@ import Testing
   }
 
   /// Both tasks are running while `cancel` sends its requests, and its user has no permission to declare the queues.
-  @Test func `cancel refuses the beginning of ids in several queues, and stops nothing`() throws {
+  ///
+  /// The test runs alone, because `cancel` waits only 300 ms for the second worker's reply.
+  @Test(.alone) func `cancel refuses the beginning of ids in several queues, and stops nothing`() throws {
     let start = String(UUID().uuidString.prefix(7))
     let rest = "-0000-4a3f-8cd0-f93884e511c0"
     let user = "visitor-\(start)"
