@@ -42,7 +42,8 @@ enum TaskState: CaseIterable {
     // A redelivery can get a plan at once: to be parked without a run, or the plan of a retained result.
     case (.prefetched, .prefetched), (.prefetched, .unpublishable):
       return true
-    case (.prefetched, .awaitingClaim), (.prefetched, .kept), (.awaitingClaim, .kept):
+    case (.prefetched, .awaitingClaim), (.prefetched, .kept), (.awaitingClaim, .kept),
+      (.kept, .awaitingClaim):
       return true
     // A task that nobody claims is prefetched again. A task that is put back into its queue may need a replacement.
     case (.awaitingClaim, .prefetched), (.awaitingClaim, .publishing), (.awaitingClaim, .settled),

@@ -15,7 +15,7 @@ final class DeliveryKeeper {
     let task: HeldTask
     /// When the task began to await a claim, or to be kept.
     let since: Instant
-    /// The latest claim to the task; nil while the task awaits one.
+    /// The latest claim to the task; nil while the task awaits its first claim.
     var claim: ClaimTable.Entry?
     /// When the claim lapses.
     var expiry: Instant = .past
@@ -93,10 +93,8 @@ final class DeliveryKeeper {
   private func keep(_ entry: Entry, for claim: ClaimTable.Entry, digest: String, until expiry: Instant)
     -> ClaimMessage.Notice
   {
-    if entry.task.state != .kept {
-      tasks.move(entry.task, to: .kept)
-      environment.report(.runsElsewhere(entry.task, host: claim.host))
-    }
+    if entry.task.state != .kept { tasks.move(entry.task, to: .kept) }
+    if entry.claim == nil { environment.report(.runsElsewhere(entry.task, host: claim.host)) }
     entry.claim = claim
     entry.expiry = expiry
     if claim.hasEnded, entry.settlementDeadline == .past {
@@ -195,9 +193,12 @@ final class DeliveryKeeper {
       entry.claim = nil
       settler.settleKeptTask(entry.task, as: disposition)
     } else if entry.claim?.claimantID == claimantID {
-      // If the claimant has had the redelivery, the kept delivery is an equal task, or else the claimant has lost its session
-      // again since the notice. In that case, a new claim follows.
-      entry.expiry = notice.isReattached ? timer.turnTime + ClaimWait.duration : .past
+      entry.expiry = .past
+      guard notice.isReattached else { return }
+      // The claimant has had the redelivery. So the kept delivery is an equal task, or else the claimant has lost its session
+      // again since the notice, and a new claim follows.
+      entry.expiry = timer.turnTime + ClaimWait.duration
+      tasks.move(entry.task, to: .awaitingClaim)
     }
   }
 
@@ -214,7 +215,7 @@ final class DeliveryKeeper {
       } else if !Self.isWithheld(task) {
         reportReturn(of: entry)
       } else if timer.isDueOrSchedule(deadline(of: entry)) {
-        if task.state == .kept { environment.report(.noLongerRunsElsewhere(task)) }
+        if entry.claim != nil { environment.report(.noLongerRunsElsewhere(task)) }
         unclaimedTasks.append(task)
       } else {
         entries.append(entry)
@@ -225,7 +226,7 @@ final class DeliveryKeeper {
 
   /// Returns when a withheld task may start, unless a claim arrives before.
   private func deadline(of entry: Entry) -> Instant {
-    guard entry.task.state == .awaitingClaim else { return entry.expiry }
+    guard entry.claim == nil else { return entry.expiry }
     let queue: TaskQueue = entry.task.queue
     return queue.claimWait.deadline(ofWaitSince: entry.since, listening: queue.listening)
   }
