@@ -9,6 +9,9 @@ internal import SystemSupport
 /// 2. If the broker refuses the control queue for now, as at a limit of queues, the listener tries again with back-off.
 /// 3. After any other refusal, the listener stays disabled for the life of the process. An outage of the broker does not
 ///    disable the listener.
+/// 4. A connection that the broker closes during the listener's requests counts as a refusal, unless the requests were
+///    sent at once. The `basic.consume` beside them crashes its channel if a quorum queue's leader is changing, so the
+///    listener then tries again on the next connection, a second after that method.
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
   private static let maxRetryDelay: Duration = .seconds(30)
@@ -26,6 +29,10 @@ struct ControlListener {
   private(set) var startTime: Instant = .never
   /// The delays between the attempts since the control queue was refused; nil unless it was.
   private var backoff: Backoff?
+  /// Whether the requests on the current connection begin without `startDelay`.
+  private var startsAtOnce: Bool = false
+  /// Whether the broker has closed a connection during such requests, and has accepted no control queue since.
+  private var isSuspected: Bool = false
 
   init(workQueue: String, isEnabled: Bool, report: @escaping (WorkerEvent) -> Void) {
     self.workQueue = workQueue
@@ -41,16 +48,21 @@ struct ControlListener {
 
   /// Sets `startTime`; call this when the worker consumes for the first time on a connection.
   mutating func scheduleStart(isReconnect: Bool) {
-    if isEnabled { startTime = isReconnect ? .past : .after(Self.startDelay) }
+    startsAtOnce = isReconnect && !isSuspected
+    if isEnabled { startTime = startsAtOnce ? .past : .after(Self.startDelay) }
   }
 
   /// Forgets the control queue, which the broker deletes together with the connection.
   mutating func handleDisconnect(_ error: AMQPError?) {
-    // The connection carries tasks, so the listener does not repeat anything that may have made the broker close it:
+    // The connection carries tasks, so the listener does not keep repeating what may have made the broker close it:
     // a request that was pending, or one channel too many.
     if let error {
       let mayBeCausedByOwnRequest = !pendingRequests.isEmpty && error.isCausedByRequest
-      if mayBeCausedByOwnRequest || error.reason == .channelLimit { disable(reason: error.detail) }
+      if error.reason == .channelLimit || (mayBeCausedByOwnRequest && !startsAtOnce) {
+        disable(reason: error.detail)
+      } else if mayBeCausedByOwnRequest {
+        isSuspected = true
+      }
     }
     reset(startingAt: .never)
   }
@@ -94,6 +106,7 @@ struct ControlListener {
         try connection.send(request)
       } else if let controlQueueName {
         try connection.listen(on: controlQueueName)
+        isSuspected = false
         if backoff.take() != nil { report(.controlRestored(queue: workQueue)) }
       }
     } catch {
