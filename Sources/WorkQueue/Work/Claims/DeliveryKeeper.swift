@@ -253,6 +253,6 @@ final class DeliveryKeeper {
   /// Returns the tasks of a queue that are kept or await a claim, each with whether a claimant would make room for it.
   func withheldTasks(of queue: TaskQueue) -> [(task: HeldTask, isRecalled: Bool)] {
     entries.filter { $0.task.queue === queue && Self.isWithheld($0.task) }
-      .map { (task: $0.task, isRecalled: $0.claim?.recallsTasks == true) }
+      .map { (task: $0.task, isRecalled: $0.task.state == .kept && $0.claim?.recallsTasks == true) }
   }
 }

@@ -11,7 +11,7 @@ import Testing
     let task = try #require(worker.tasks.nextToStart())
     let digest = try #require(task.claimDigest)
     let message = ClaimMessage(
-      sender: "claimant", host: "other", replyQueue: RelatedQueueNames(of: "q").workerPrefix + "1",
+      sender: "claimant", host: "other", pid: 7, replyQueue: RelatedQueueNames(of: "q").workerPrefix + "1",
       notices: [
         .init(kind: .running, digest: digest), .init(kind: .withdrawn, digest: digest, isReattached: true),
       ])
@@ -21,6 +21,8 @@ import Testing
     worker.advanceTime(by: .seconds(4))
     worker.scheduler.admitUnclaimedTasks()
     #expect(worker.tasks.awaitingClaimCount == 1)
+    // A handover would keep a stopping worker waiting, and nobody would recall the task.
+    #expect(worker.keeper.withheldTasks(of: worker.queues[0]).map(\.isRecalled) == [false])
 
     worker.advanceTime(by: .seconds(1))
     worker.scheduler.admitUnclaimedTasks()
