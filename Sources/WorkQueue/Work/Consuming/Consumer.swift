@@ -310,6 +310,7 @@ final class Consumer: MonitoredConsumer {
     // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for
     // systemd or for a script, until the queue is on disk.
     guard !awaitsDefinitionFlush else { return }
+    guard environment.timer.isDueOrSchedule(listener.earliestConsumeTime) else { return }
     ackSender.recordSubscription()
     try subscription.start(demand: demand, requestsTimeout: requestsConsumerTimeout, on: connection)
   }

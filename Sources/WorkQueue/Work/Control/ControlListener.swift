@@ -9,11 +9,12 @@ internal import SystemSupport
 /// 2. If the broker refuses the control queue for now, as at a limit of queues, the listener tries again with back-off.
 /// 3. After any other refusal, the listener stays disabled for the life of the process. An outage of the broker does not
 ///    disable the listener.
-/// 4. A connection that the broker closes during the listener's requests counts as a refusal, unless the requests were
-///    sent at once. The `basic.consume` beside them crashes its channel if a quorum queue's leader is changing, so the
-///    listener then tries again on the next connection, a second after that method.
+/// 4. A connection that the broker closes during the listener's requests counts as a refusal. But if the worker's consumer
+///    may be the cause, the listener gets a second try. That try precedes `basic.consume`, so its failure costs no delivery.
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
+  /// How long the second try may delay `basic.consume`.
+  private static let secondTryTimeout: Duration = .seconds(1)
   private static let maxRetryDelay: Duration = .seconds(30)
 
   private let workQueue: String
@@ -29,10 +30,10 @@ struct ControlListener {
   private(set) var startTime: Instant = .never
   /// The delays between the attempts since the control queue was refused; nil unless it was.
   private var backoff: Backoff?
-  /// Whether the requests on the current connection begin without `startDelay`.
-  private var startsAtOnce: Bool = false
-  /// Whether the broker has closed a connection during such requests, and has accepted no control queue since.
-  private var isSuspected: Bool = false
+  /// Whether the broker has closed a connection during the listener's requests, and has accepted no control queue since.
+  private var isSecondTry: Bool = false
+  /// Until when `basic.consume` waits for the second try; `past` unless that try is underway.
+  private(set) var earliestConsumeTime: Instant = .past
 
   init(workQueue: String, isEnabled: Bool, report: @escaping (WorkerEvent) -> Void) {
     self.workQueue = workQueue
@@ -48,8 +49,9 @@ struct ControlListener {
 
   /// Sets `startTime`; call this when the worker consumes for the first time on a connection.
   mutating func scheduleStart(isReconnect: Bool) {
-    startsAtOnce = isReconnect && !isSuspected
-    if isEnabled { startTime = startsAtOnce ? .past : .after(Self.startDelay) }
+    guard isEnabled else { return }
+    startTime = isReconnect ? .past : .after(Self.startDelay)
+    if isSecondTry { earliestConsumeTime = .after(Self.secondTryTimeout) }
   }
 
   /// Forgets the control queue, which the broker deletes together with the connection.
@@ -58,10 +60,10 @@ struct ControlListener {
     // a request that was pending, or one channel too many.
     if let error {
       let mayBeCausedByOwnRequest = !pendingRequests.isEmpty && error.isCausedByRequest
-      if error.reason == .channelLimit || (mayBeCausedByOwnRequest && !startsAtOnce) {
+      if mayBeCausedByOwnRequest, error.mayBeCausedByConsumer, !isSecondTry {
+        isSecondTry = true
+      } else if mayBeCausedByOwnRequest || error.reason == .channelLimit {
         disable(reason: error.detail)
-      } else if mayBeCausedByOwnRequest {
-        isSuspected = true
       }
     }
     reset(startingAt: .never)
@@ -106,7 +108,8 @@ struct ControlListener {
         try connection.send(request)
       } else if let controlQueueName {
         try connection.listen(on: controlQueueName)
-        isSuspected = false
+        isSecondTry = false
+        earliestConsumeTime = .past
         if backoff.take() != nil { report(.controlRestored(queue: workQueue)) }
       }
     } catch {
@@ -144,6 +147,7 @@ struct ControlListener {
   private mutating func reset(startingAt startTime: Instant) {
     controlQueueName = nil
     pendingRequests = []
+    earliestConsumeTime = .past
     self.startTime = startTime
   }
 }

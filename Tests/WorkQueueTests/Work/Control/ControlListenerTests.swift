@@ -6,19 +6,27 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct ControlListenerTests {
-  @Test(arguments: [(isReconnect: false, lossCount: 1), (isReconnect: true, lossCount: 2)])
+  @Test(arguments: [
+    (reason: "INTERNAL_ERROR", tryCount: 2),
+    (reason: "INTERNAL_ERROR - failed consuming from quorum queue 'q' in vhost '/': noproc", tryCount: 2),
+    (reason: "INTERNAL_ERROR - Cannot declare a queue 'q.worker.1' on node 'a@b': timeout", tryCount: 1),
+  ])
   func `a listener gives up if the broker closes each connection during its declare`(
-    isReconnect: Bool, lossCount: Int
+    reason: String, tryCount: Int
   ) throws {
     let broker = try FakeBroker { while $0.read() != nil {} }
     defer { broker.stop() }
     var listener = ControlListener(workQueue: "q", isEnabled: true) { _ in }
-    for _ in 1...lossCount {
+    for number in 1...tryCount {
       #expect(listener.state == .disconnected)
-      listener.scheduleStart(isReconnect: isReconnect)
+      listener.scheduleStart(isReconnect: true)
+      #expect(
+        (listener.earliestConsumeTime > .past) == (number == 2), "only a second try delays basic.consume")
       listener.declareControlQueue(on: try Connection.open(to: broker.address, options: Connection.Options()))
-      listener.handleDisconnect(AMQPError(replyCode: 541, replyText: "INTERNAL_ERROR", operation: ""))
+      listener.handleDisconnect(AMQPError(replyCode: 541, replyText: reason, operation: ""))
     }
     #expect(listener.state == .disabled)
+    listener.scheduleStart(isReconnect: true)
+    #expect(listener.earliestConsumeTime == .past)
   }
 }
