@@ -106,7 +106,9 @@ final class Consumer: MonitoredConsumer {
   var address: Address? { isConnected ? connection?.address : nil }
   var isConnected: Bool { connectionManager.isConnected }
   var wasConnected: Bool { connectionManager.wasConnected }
-  var awaitsDefinitionFlush: Bool { connectionManager.awaitsDefinitionFlush }
+  var postponesSubscription: Bool {
+    connectionManager.awaitsDefinitionFlush || listener.postponesSubscription
+  }
   var awaitsRedeliveries: Bool {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
@@ -309,8 +311,7 @@ final class Consumer: MonitoredConsumer {
   private func subscribe() throws(AMQPError) {
     // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for
     // systemd or for a script, until the queue is on disk.
-    guard !awaitsDefinitionFlush else { return }
-    guard environment.timer.isDueOrSchedule(listener.earliestConsumeTime) else { return }
+    guard !postponesSubscription else { return }
     ackSender.recordSubscription()
     try subscription.start(demand: demand, requestsTimeout: requestsConsumerTimeout, on: connection)
   }

@@ -13,8 +13,6 @@ internal import SystemSupport
 ///    may be the cause, the listener gets a second try. That try precedes `basic.consume`, so its failure costs no delivery.
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
-  /// How long the second try may delay `basic.consume`.
-  private static let secondTryTimeout: Duration = .seconds(1)
   private static let maxRetryDelay: Duration = .seconds(30)
 
   private let workQueue: String
@@ -32,8 +30,8 @@ struct ControlListener {
   private var backoff: Backoff?
   /// Whether the broker has closed a connection during the listener's requests, and has accepted no control queue since.
   private var isSecondTry: Bool = false
-  /// Until when `basic.consume` waits for the second try; `past` unless that try is underway.
-  private(set) var earliestConsumeTime: Instant = .past
+  /// Whether `basic.consume` must wait, because the second try has not yet succeeded, failed or timed out.
+  private(set) var postponesSubscription: Bool = false
 
   init(workQueue: String, isEnabled: Bool, report: @escaping (WorkerEvent) -> Void) {
     self.workQueue = workQueue
@@ -51,7 +49,7 @@ struct ControlListener {
   mutating func scheduleStart(isReconnect: Bool) {
     guard isEnabled else { return }
     startTime = isReconnect ? .past : .after(Self.startDelay)
-    if isSecondTry { earliestConsumeTime = .after(Self.secondTryTimeout) }
+    postponesSubscription = isSecondTry
   }
 
   /// Forgets the control queue, which the broker deletes together with the connection.
@@ -90,6 +88,7 @@ struct ControlListener {
   mutating func handleResponse(_ response: QueueResponse, on connection: Connection?) {
     guard let connection else { return }
     if case .failure(let error) = response {
+      postponesSubscription = false
       // After a timeout the request stays pending, because the broker may still respond by closing the connection.
       guard error.kind != .timedOut else { return }
       guard case .declare = pendingRequests.first, error.isTransient else {
@@ -109,7 +108,7 @@ struct ControlListener {
       } else if let controlQueueName {
         try connection.listen(on: controlQueueName)
         isSecondTry = false
-        earliestConsumeTime = .past
+        postponesSubscription = false
         if backoff.take() != nil { report(.controlRestored(queue: workQueue)) }
       }
     } catch {
@@ -147,7 +146,7 @@ struct ControlListener {
   private mutating func reset(startingAt startTime: Instant) {
     controlQueueName = nil
     pendingRequests = []
-    earliestConsumeTime = .past
+    postponesSubscription = false
     self.startTime = startTime
   }
 }

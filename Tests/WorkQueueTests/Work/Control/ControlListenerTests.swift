@@ -21,12 +21,12 @@ import Testing
       #expect(listener.state == .disconnected)
       listener.scheduleStart(isReconnect: true)
       #expect(
-        (listener.earliestConsumeTime > .past) == (number == 2), "only a second try delays basic.consume")
+        listener.postponesSubscription == (number == 2), "only a second try delays basic.consume")
       listener.declareControlQueue(on: try Connection.open(to: broker.address, options: Connection.Options()))
       listener.handleDisconnect(AMQPError(replyCode: 541, replyText: reason, operation: ""))
     }
     #expect(listener.state == .disabled)
     listener.scheduleStart(isReconnect: true)
-    #expect(listener.earliestConsumeTime == .past)
+    #expect(!listener.postponesSubscription)
   }
 }
