@@ -106,9 +106,8 @@ final class Consumer: MonitoredConsumer {
   var address: Address? { isConnected ? connection?.address : nil }
   var isConnected: Bool { connectionManager.isConnected }
   var wasConnected: Bool { connectionManager.wasConnected }
-  var postponesSubscription: Bool {
-    connectionManager.awaitsDefinitionFlush || listener.postponesSubscription
-  }
+  var postponesSubscription: Bool { connectionManager.awaitsDefinitionFlush || awaitsListener }
+  private var awaitsListener: Bool { listener.postponesSubscription && !shutdown.isUnderway }
   var awaitsRedeliveries: Bool {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
@@ -196,7 +195,7 @@ final class Consumer: MonitoredConsumer {
   /// Closes the socket without `connection.close`; the broker requeues the unacked tasks.
   func dropConnection(after error: AMQPError? = nil) {
     connectionManager.dropConnection()
-    listener.handleDisconnect(error)
+    listener.handleDisconnect(error, isStopping: shutdown.isUnderway)
     resetConnectionState()
   }
 
@@ -234,7 +233,10 @@ final class Consumer: MonitoredConsumer {
     let openConnection = connectionManager.openConnection
     try queue.pauses.checkMarkerIfDue(timer: environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
-    if session.redeliveryDeadline == .never {
+    if awaitsListener {
+      // Nothing can be redelivered yet.
+      restartRedeliveryWait()
+    } else if session.redeliveryDeadline == .never {
       session.redeliveryDeadline = environment.timer.turnTime + Self.redeliveryTimeoutAfterConnect
       environment.timer.setNeedsAnotherPass()
     }

@@ -11,6 +11,7 @@ internal import SystemSupport
 ///    disable the listener.
 /// 4. A connection that the broker closes during the listener's requests counts as a refusal. But if the worker's consumer
 ///    may be the cause, the listener gets a second try. That try precedes `basic.consume`, so its failure costs no delivery.
+///    If the broker does not respond to that try, the worker consumes only after the request's timeout.
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
   private static let maxRetryDelay: Duration = .seconds(30)
@@ -53,12 +54,14 @@ struct ControlListener {
   }
 
   /// Forgets the control queue, which the broker deletes together with the connection.
-  mutating func handleDisconnect(_ error: AMQPError?) {
+  ///
+  /// A stopping worker gets no second try, because it must consume at once to settle its orphaned tasks.
+  mutating func handleDisconnect(_ error: AMQPError?, isStopping: Bool) {
     // The connection carries tasks, so the listener does not keep repeating what may have made the broker close it:
     // a request that was pending, or one channel too many.
     if let error {
       let mayBeCausedByOwnRequest = !pendingRequests.isEmpty && error.isCausedByRequest
-      if mayBeCausedByOwnRequest, error.mayBeCausedByConsumer, !isSecondTry {
+      if mayBeCausedByOwnRequest, error.mayBeCausedByConsumer, !isSecondTry, !isStopping {
         isSecondTry = true
       } else if mayBeCausedByOwnRequest || error.reason == .channelLimit {
         disable(reason: error.detail)

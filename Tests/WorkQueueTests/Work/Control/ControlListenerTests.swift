@@ -7,12 +7,12 @@ import Testing
 
 @Suite(.units) struct ControlListenerTests {
   @Test(arguments: [
-    (reason: "INTERNAL_ERROR", tryCount: 2),
-    (reason: "INTERNAL_ERROR - failed consuming from quorum queue 'q' in vhost '/': noproc", tryCount: 2),
-    (reason: "INTERNAL_ERROR - Cannot declare a queue 'q.worker.1' on node 'a@b': timeout", tryCount: 1),
+    ("INTERNAL_ERROR", false, 2), ("INTERNAL_ERROR", true, 1),
+    ("INTERNAL_ERROR - failed consuming from quorum queue 'q' in vhost '/': noproc", false, 2),
+    ("INTERNAL_ERROR - Cannot declare a queue 'q.worker.1' on node 'a@b': timeout", false, 1),
   ])
   func `a listener gives up if the broker closes each connection during its declare`(
-    reason: String, tryCount: Int
+    reason: String, isStopping: Bool, tryCount: Int
   ) throws {
     let broker = try FakeBroker { while $0.read() != nil {} }
     defer { broker.stop() }
@@ -23,7 +23,8 @@ import Testing
       #expect(
         listener.postponesSubscription == (number == 2), "only a second try delays basic.consume")
       listener.declareControlQueue(on: try Connection.open(to: broker.address, options: Connection.Options()))
-      listener.handleDisconnect(AMQPError(replyCode: 541, replyText: reason, operation: ""))
+      listener.handleDisconnect(
+        AMQPError(replyCode: 541, replyText: reason, operation: ""), isStopping: isStopping)
     }
     #expect(listener.state == .disabled)
     listener.scheduleStart(isReconnect: true)
