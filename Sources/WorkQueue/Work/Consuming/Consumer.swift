@@ -106,8 +106,9 @@ final class Consumer: MonitoredConsumer {
   var address: Address? { isConnected ? connection?.address : nil }
   var isConnected: Bool { connectionManager.isConnected }
   var wasConnected: Bool { connectionManager.wasConnected }
-  var postponesSubscription: Bool { connectionManager.awaitsDefinitionFlush || awaitsListener }
-  private var awaitsListener: Bool { listener.postponesSubscription && !shutdown.isUnderway }
+  var postponesSubscription: Bool {
+    connectionManager.awaitsDefinitionFlush || listener.postponesSubscription
+  }
   var awaitsRedeliveries: Bool {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
@@ -233,7 +234,7 @@ final class Consumer: MonitoredConsumer {
     let openConnection = connectionManager.openConnection
     try queue.pauses.checkMarkerIfDue(timer: environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
-    if awaitsListener {
+    if listener.postponesSubscription {
       // Nothing can be redelivered yet.
       restartRedeliveryWait()
     } else if session.redeliveryDeadline == .never {
