@@ -158,13 +158,6 @@ extension AMQPError {
     detail.hasPrefix("INTERNAL_ERROR") || detail.hasPrefix("NOT_ALLOWED")
   }
 
-  /// Whether the broker may have closed the connection because a quorum queue's leader has changed under a consumer.
-  ///
-  /// The text has no reason if the channel has crashed, as on RabbitMQ 3.10.
-  package var mayBeCausedByConsumer: Bool {
-    detail == "INTERNAL_ERROR" || detail.contains(" consuming from quorum ")
-  }
-
   /// Whether an error of a log-in is about the credentials, whereas one about the virtual host is `NOT_ALLOWED`.
   var blamesCredentials: Bool { detail.hasPrefix("ACCESS_REFUSED") }
 

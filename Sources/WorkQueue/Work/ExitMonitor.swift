@@ -115,8 +115,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     // A throttled drain may still end, because other workers may empty the queues. A drain of paused queues may not,
     // because the command of `workq pause` may have taken their tasks out for the moment.
     let isThrottled = !admitsDeliveries && !consumers.allSatisfy(\.queue.isPaused)
-    // A queue whose subscription is postponed may have tasks, even if the worker has only just created it.
-    let canSeeAllQueues = consumers.allSatisfy { $0.isConnected && !$0.postponesSubscription }
+    // A queue that the worker has just created is not consumed before it is on disk, and may have tasks by then.
+    let canSeeAllQueues = consumers.allSatisfy { $0.isConnected && !$0.awaitsDefinitionFlush }
     let mayBeIdle = admitsDeliveries || (isThrottled && limits.drains)
     // A kept delivery can keep ready tasks from this worker, and is this worker's task if its claimant dies.
     let isIdle = tasks.isIdle && tasks.keptCount == 0 && canSeeAllQueues && mayBeIdle

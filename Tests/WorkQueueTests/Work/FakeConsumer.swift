@@ -8,7 +8,7 @@ final class FakeConsumer: MonitoredConsumer {
   let queue: TaskQueue
   var isConnected = true
   var wasConnected = true
-  var postponesSubscription = false
+  var awaitsDefinitionFlush = false
   var awaitsRedeliveries = false
   var isSubscribed = false
   var receivedCount = 0

@@ -106,9 +106,7 @@ final class Consumer: MonitoredConsumer {
   var address: Address? { isConnected ? connection?.address : nil }
   var isConnected: Bool { connectionManager.isConnected }
   var wasConnected: Bool { connectionManager.wasConnected }
-  var postponesSubscription: Bool {
-    connectionManager.awaitsDefinitionFlush || listener.postponesSubscription
-  }
+  var awaitsDefinitionFlush: Bool { connectionManager.awaitsDefinitionFlush }
   var awaitsRedeliveries: Bool {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
@@ -196,7 +194,7 @@ final class Consumer: MonitoredConsumer {
   /// Closes the socket without `connection.close`; the broker requeues the unacked tasks.
   func dropConnection(after error: AMQPError? = nil) {
     connectionManager.dropConnection()
-    listener.handleDisconnect(error, isStopping: shutdown.isUnderway)
+    listener.handleDisconnect(error)
     resetConnectionState()
   }
 
@@ -234,10 +232,7 @@ final class Consumer: MonitoredConsumer {
     let openConnection = connectionManager.openConnection
     try queue.pauses.checkMarkerIfDue(timer: environment.timer, on: openConnection).map(environment.report)
     guard let openConnection else { return }
-    if listener.postponesSubscription {
-      // Nothing can be redelivered yet.
-      restartRedeliveryWait()
-    } else if session.redeliveryDeadline == .never {
+    if session.redeliveryDeadline == .never {
       session.redeliveryDeadline = environment.timer.turnTime + Self.redeliveryTimeoutAfterConnect
       environment.timer.setNeedsAnotherPass()
     }
@@ -314,7 +309,7 @@ final class Consumer: MonitoredConsumer {
   private func subscribe() throws(AMQPError) {
     // Publishers do not flush a queue that exists. A worker that has created its queue is therefore not ready, for
     // systemd or for a script, until the queue is on disk.
-    guard !postponesSubscription else { return }
+    guard !awaitsDefinitionFlush else { return }
     ackSender.recordSubscription()
     try subscription.start(demand: demand, requestsTimeout: requestsConsumerTimeout, on: connection)
   }

@@ -10,8 +10,8 @@ protocol MonitoredConsumer: AnyObject {
   var isConnected: Bool { get }
   /// Whether the queue was found on any connection so far.
   var wasConnected: Bool { get }
-  /// Whether `basic.consume` waits until a new queue is on disk, or for the second try of `ControlListener`.
-  var postponesSubscription: Bool { get }
+  /// Whether the worker has just created the queue, and does not consume it until the broker has written it to disk.
+  var awaitsDefinitionFlush: Bool { get }
   /// Whether the queue has orphaned tasks whose redeliveries may still come to this worker.
   var awaitsRedeliveries: Bool { get }
 

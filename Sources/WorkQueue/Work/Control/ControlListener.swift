@@ -9,9 +9,6 @@ internal import SystemSupport
 /// 2. If the broker refuses the control queue for now, as at a limit of queues, the listener tries again with back-off.
 /// 3. After any other refusal, the listener stays disabled for the life of the process. An outage of the broker does not
 ///    disable the listener.
-/// 4. A connection that the broker closes during the listener's requests counts as a refusal. But if the worker's consumer
-///    may be the cause, the listener gets a second try. That try precedes `basic.consume`, so its failure costs no delivery.
-///    If the broker does not respond to that try, the worker consumes only after the request's timeout.
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
   private static let maxRetryDelay: Duration = .seconds(30)
@@ -29,10 +26,6 @@ struct ControlListener {
   private(set) var startTime: Instant = .never
   /// The delays between the attempts since the control queue was refused; nil unless it was.
   private var backoff: Backoff?
-  /// Whether the broker has closed a connection during the listener's requests, and has accepted no control queue since.
-  private var isSecondTry: Bool = false
-  /// Whether `basic.consume` must wait, because the second try has not yet succeeded, failed or timed out.
-  private(set) var postponesSubscription: Bool = false
 
   init(workQueue: String, isEnabled: Bool, report: @escaping (WorkerEvent) -> Void) {
     self.workQueue = workQueue
@@ -48,24 +41,16 @@ struct ControlListener {
 
   /// Sets `startTime`; call this when the worker consumes for the first time on a connection.
   mutating func scheduleStart(isReconnect: Bool) {
-    guard isEnabled else { return }
-    startTime = isReconnect ? .past : .after(Self.startDelay)
-    postponesSubscription = isSecondTry
+    if isEnabled { startTime = isReconnect ? .past : .after(Self.startDelay) }
   }
 
   /// Forgets the control queue, which the broker deletes together with the connection.
-  ///
-  /// A stopping worker gets no second try, because it must consume at once to settle its orphaned tasks.
-  mutating func handleDisconnect(_ error: AMQPError?, isStopping: Bool) {
-    // The connection carries tasks, so the listener does not keep repeating what may have made the broker close it:
+  mutating func handleDisconnect(_ error: AMQPError?) {
+    // The connection carries tasks, so the listener does not repeat anything that may have made the broker close it:
     // a request that was pending, or one channel too many.
     if let error {
       let mayBeCausedByOwnRequest = !pendingRequests.isEmpty && error.isCausedByRequest
-      if mayBeCausedByOwnRequest, error.mayBeCausedByConsumer, !isSecondTry, !isStopping {
-        isSecondTry = true
-      } else if mayBeCausedByOwnRequest || error.reason == .channelLimit {
-        disable(reason: error.detail)
-      }
+      if mayBeCausedByOwnRequest || error.reason == .channelLimit { disable(reason: error.detail) }
     }
     reset(startingAt: .never)
   }
@@ -91,7 +76,6 @@ struct ControlListener {
   mutating func handleResponse(_ response: QueueResponse, on connection: Connection?) {
     guard let connection else { return }
     if case .failure(let error) = response {
-      postponesSubscription = false
       // After a timeout the request stays pending, because the broker may still respond by closing the connection.
       guard error.kind != .timedOut else { return }
       guard case .declare = pendingRequests.first, error.isTransient else {
@@ -110,8 +94,6 @@ struct ControlListener {
         try connection.send(request)
       } else if let controlQueueName {
         try connection.listen(on: controlQueueName)
-        isSecondTry = false
-        postponesSubscription = false
         if backoff.take() != nil { report(.controlRestored(queue: workQueue)) }
       }
     } catch {
@@ -149,7 +131,6 @@ struct ControlListener {
   private mutating func reset(startingAt startTime: Instant) {
     controlQueueName = nil
     pendingRequests = []
-    postponesSubscription = false
     self.startTime = startTime
   }
 }
