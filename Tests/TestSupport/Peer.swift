@@ -81,7 +81,7 @@ public enum Peer {
   }
 
   /// Starts a client that declares an exclusive queue and keeps it until the client exits, after at most 60 s.
-  public static func holder(ofExclusive queue: String) throws -> RunningProgram {
+  public static func holder(ofExclusive queue: String, at broker: Broker = .shared) throws -> RunningProgram {
     let script = """
       import os, sys, time, pika
       connection = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"]))
@@ -89,7 +89,7 @@ public enum Peer {
       print("ready", flush=True)
       connection.process_data_events(time_limit=60)
       """
-    return try Program("/usr/bin/python3", ["-c", script, queue]).start()
+    return try Program("/usr/bin/python3", ["-c", script, queue]).at(broker).start()
   }
 
   /// Declares a queue with `x-expires`, and keeps it in use until `body` has returned.

@@ -28,6 +28,20 @@ package enum QueueLifetimeProbe {
     return error.reason == .invalidProperty(invalidArgument)
   }
 
+  /// Returns whether a queue exists with exactly these properties, and never creates the queue.
+  ///
+  /// - Throws: `accessRefused` without the permission to configure the queue.
+  static func checkExists(_ queue: Queue, on connection: Connection) throws(AMQPError) -> Bool {
+    var probe: Queue = queue
+    probe.arguments[invalidArgument] = .text("none")
+    do throws(AMQPError) {
+      try connection.perform(.declare(probe))
+      return true
+    } catch  where error.kind == .preconditionFailed {
+      return false
+    }
+  }
+
   /// Learns the declaration of a queue, by adopting the value that each refusal names and declaring the queue again.
   ///
   /// - Returns: The properties that were learnt, and whether these are all. A missing permission hides all properties,

@@ -29,6 +29,18 @@ package struct RecreateLock {
     }
   }
 
+  /// Returns whether another connection has the lock, without acquiring it; false if the lock may not be inspected.
+  static func checkIsTaken(for name: String, on connection: Connection) throws(AMQPError) -> Bool {
+    let lockName: String = RelatedQueueNames.recreateLock(for: name)
+    guard lockName.utf8.count <= ShortString.maxLength else { return false }
+    do throws(AMQPError) {
+      _ = try connection.status(ofQueue: lockName)
+      return false
+    } catch  where [.locked, .accessRefused].contains(error.kind) {
+      return error.kind == .locked
+    }
+  }
+
   /// Returns whether `connection` is the one that has acquired the lock.
   package func isHeld(by connection: Connection) -> Bool { connection === owner }
 

@@ -7,6 +7,7 @@ package enum WaitDoubt: Equatable {
   case silentConsumers(Int, queue: String)
   /// Workers cannot be asked, or retry queues cannot be found or inspected.
   case unreadable(AMQPError)
+  case interruptedConversion(UnfinishedConversion)
 }
 
 /// Decides from a series of counts when no task of some work queues is left; it does no I/O and reads no clock.
@@ -37,6 +38,8 @@ struct IdleDetector {
     var mayLackReplies: Bool = false
     /// Whether the broker may hold due retries; see `HiddenRetries`.
     var mayHideRetries: Bool = false
+    /// The conversions that the last search has found.
+    var conversions: [UnfinishedConversion] = []
   }
 
   enum Verdict: Equatable {
@@ -100,7 +103,8 @@ struct IdleDetector {
   /// Updates `doubts`, and returns false if something is unknown that may become known within a moment.
   private mutating func updateDoubts(from count: Count) -> Bool {
     doubts = count.refusal.map { [.unreadable($0)] } ?? []
-    var isSettled = !count.mayLackReplies
+    doubts += count.conversions.filter { $0.state == .interrupted }.map(WaitDoubt.interruptedConversion)
+    var isSettled = !count.mayLackReplies && !count.conversions.contains { $0.state == .running }
 
     var silentCounts: [String: Int] = [:]
     // If the broker refuses the requests, every consumer is silent, and the refusal is the only doubt worth naming.

@@ -21,6 +21,8 @@ package final class QueueWaiter {
     case hiddenRetries(Duration)
     /// A worker of this queue uses `--retry-by broker`, whose retries no count includes.
     case brokerRetries(queue: String)
+    /// A conversion is running, so the waiter keeps waiting, or is unidentified, so the waiter ignores it.
+    case conversion(UnfinishedConversion)
   }
 
   package enum ExitReason {
@@ -30,8 +32,8 @@ package final class QueueWaiter {
     case idle(doubts: [WaitDoubt], registry: RegistryContents?)
     case timedOut
     case stopped(signal: Int32)
-    /// These work queues do not exist.
-    case missingQueues([String])
+    /// These work queues do not exist; `conversions` are those that may have deleted one of the queues, and have ended.
+    case missingQueues([String], conversions: [UnfinishedConversion])
   }
 
   /// How long a count waits for the replies of workers, which is also the time between two counts.
@@ -139,8 +141,9 @@ package final class QueueWaiter {
     recordSuccess()
     let workQueueSnapshots = counter.workloads.map(\.snapshots.work)
     if let error = workQueueSnapshots.compactMap(\.error).first(where: { !$0.isTransient }) { throw error }
-    let missingQueues = workQueueSnapshots.filter(\.isMissing).map(\.member.name)
-    guard missingQueues.isEmpty else { return .missingQueues(missingQueues) }
+    if workQueueSnapshots.contains(where: \.isMissing), let reason = try checkMissingQueues(of: counter) {
+      return reason
+    }
 
     let haveRepliesArrived = sleep(until: replyDeadline)
     guard haveRepliesArrived else { return nil }
@@ -156,6 +159,27 @@ package final class QueueWaiter {
     reportObstacles(alarmReason: counter.survey.alarmReason, mayLackReplies: counter.survey.mayLackReplies)
     slowDownIfCountsAreLogged(by: counter)
     return nil
+  }
+
+  /// Returns the reason to exit, unless each missing work queue is being recreated, or is back already.
+  private func checkMissingQueues(of counter: WorkloadCounter) throws(AMQPError) -> ExitReason? {
+    try searchForConversions(with: counter)
+    try counter.readKnownQueues()
+    let changingQueues: [String] = counter.conversions.filter { $0.state == .running }.map(\.queue)
+    let missingQueues: [String] = counter.workloads.filter(\.snapshots.work.isMissing).map(\.workQueue)
+      .filter { !changingQueues.contains($0) }
+    guard !missingQueues.isEmpty else { return nil }
+    let conversions = counter.conversions.filter {
+      missingQueues.contains($0.queue) && $0.state != .unidentified
+    }
+    return .missingQueues(missingQueues, conversions: conversions)
+  }
+
+  private func searchForConversions(with counter: WorkloadCounter) throws(AMQPError) {
+    try counter.searchForConversions()
+    for conversion in counter.conversions where [.running, .unidentified].contains(conversion.state) {
+      reportOnce(.conversion(conversion), key: "\(conversion.state) \(conversion.queue)")
+    }
   }
 
   private func connect() throws(AMQPError) -> WorkloadCounter {
@@ -188,8 +212,12 @@ package final class QueueWaiter {
     if !newQueues.isEmpty { nextSearchTime = .past }
     soughtQueues.formUnion(newQueues)
     let verdict = detector.evaluate(makeCount(of: counter, at: time, isSearch: false))
-    guard verdict == .needsSearch || nextSearchTime.hasPassed else { return verdict }
-    try counter.searchForQueues()
+    guard verdict == .needsSearch || nextSearchTime.hasPassed || counter.hasRunningConversion else {
+      return verdict
+    }
+    try searchForConversions(with: counter)
+    // The `basic.get` that verifies an empty queue could take a task that the conversion is about to count.
+    if !counter.hasRunningConversion { try counter.readAllQueues() }
     // An outage may begin before the next count has read the retry queues that the search has found.
     hiddenRetries?.record(counter.workloads, at: time)
     if nextSearchTime.hasPassed { nextSearchTime = .after(searchBackoff.nextDelay()) }
@@ -202,12 +230,14 @@ package final class QueueWaiter {
       time: time, workloads: counter.workloads, queues: counter.knownQueues, isSearch: isSearch,
       searchError: counter.searchError, refusal: counter.survey.refusal,
       hasAlarm: counter.survey.alarmReason != nil, mayLackReplies: counter.survey.mayLackReplies,
-      mayHideRetries: time < hiddenRetries?.endTime ?? .past)
+      mayHideRetries: time < hiddenRetries?.endTime ?? .past, conversions: counter.conversions)
   }
 
   /// Pauses if each count needs a new connection or meets an error, unless the end is near.
   private func slowDownIfCountsAreLogged(by counter: WorkloadCounter) {
-    let isLogged = counter.survey.alarmReason != nil || workloads.contains { $0.countError != nil }
+    let isLogged =
+      counter.survey.alarmReason != nil || counter.hasRunningConversion
+      || workloads.contains { $0.countError != nil }
     guard isLogged else {
       slowdown = Self.initialSlowdown
       return
@@ -255,6 +285,7 @@ package final class QueueWaiter {
       switch doubt {
       case .silentConsumers(_, let queue): reportOnce(.doubt(doubt), key: "silence \(queue)")
       case .unreadable(let error): reportOnce(.doubt(doubt), key: error.operation)
+      case .interruptedConversion(let conversion): reportOnce(.doubt(doubt), key: conversion.temporaryName)
       }
     }
   }

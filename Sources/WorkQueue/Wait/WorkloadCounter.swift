@@ -24,6 +24,8 @@ final class WorkloadCounter {
   private(set) var searchError: AMQPError?
   /// The registry that the last search has read; without one, it has found only the queues whose names it has guessed.
   private(set) var lastRegistry: RegistryContents?
+  /// The conversions that `searchForConversions()` has last found.
+  private(set) var conversions: [UnfinishedConversion] = []
 
   /// Creates a counter on an open connection, and opens a second connection for the requests to workers.
   init(
@@ -46,16 +48,15 @@ final class WorkloadCounter {
   /// The names of all queues that the next count reads.
   var knownQueues: Set<String> { Set(knownFamilies.flatMap(\.members).map(\.name)) }
 
+  var hasRunningConversion: Bool { conversions.contains { $0.state == .running } }
+
   // MARK: Counting
 
   /// Reads the known queues, and sends a request to their workers.
   ///
   /// - Returns: When to call `finishCount()`, which is after `replyTimeout` unless the workers are many or far away.
   func beginCount(replyTimeout: Duration) throws(AMQPError) -> Instant {
-    // Verifying an empty queue takes a `basic.get`, which is left to the search.
-    var reader = QueueStatusReader(
-      families: knownFamilies, reportsAccessErrors: true, verifiesEmptyQueues: false)
-    update(snapshotsByFamily: try reader.readFamilies(on: &connection))
+    try readKnownQueues()
 
     // A related queue can have workers, too, such as one that sends an alert for each parked task.
     let consumedSnapshots = snapshotsByFamily.flatMap(\.all).filter {
@@ -65,6 +66,13 @@ final class WorkloadCounter {
       workersOf: Set(consumedSnapshots.map(\.member.name)).sorted(),
       consumerCount: consumedSnapshots.reduce(0) { $0 + Int($1.status?.consumerCount ?? 0) },
       usualTimeout: replyTimeout)
+  }
+
+  func readKnownQueues() throws(AMQPError) {
+    // Verifying an empty queue takes a `basic.get`, which is left to the search.
+    var reader = QueueStatusReader(
+      families: knownFamilies, reportsAccessErrors: true, verifiesEmptyQueues: false)
+    update(snapshotsByFamily: try reader.readFamilies(on: &connection))
   }
 
   /// Collects the replies of the workers.
@@ -97,8 +105,20 @@ final class WorkloadCounter {
 
   /// Reads the registry, and then all queues that may belong to the work queues.
   func searchForQueues() throws(AMQPError) {
-    searchError = nil
     lastRegistry = try readRegistry()
+    try readAllQueues()
+  }
+
+  /// Reads the registry, and then looks for the tasks that `declare --recreate` has put aside.
+  func searchForConversions() throws(AMQPError) {
+    lastRegistry = try readRegistry()
+    let families: [QueueFamily] = resolveFamilies(lastRegistry ?? RegistryContents())
+    conversions = try UnfinishedConversion.find(in: families, registry: lastRegistry, on: &connection)
+    for case .unreadable(let error) in conversions.map(\.state) { searchError = error }
+  }
+
+  /// Reads all queues that may belong to the work queues according to `lastRegistry`.
+  func readAllQueues() throws(AMQPError) {
     let registry = lastRegistry ?? RegistryContents()
     var reader = QueueStatusReader(families: familiesToSearch(registry: registry), reportsAccessErrors: true)
     var permittedSnapshots = try reader.readFamilies(on: &connection)
@@ -133,6 +153,7 @@ final class WorkloadCounter {
 
   /// Returns the content of the registry, or nil if the registry is missing, or if this sets `searchError`.
   private func readRegistry() throws(AMQPError) -> RegistryContents? {
+    searchError = nil
     do throws(AMQPError) {
       return try QueueRegistry.read(at: connection.pinnedAddress, options: connection.options)
     } catch {

@@ -23,6 +23,10 @@ struct Purge {
       let contents = try settings.readRegistry(on: connection, console: console).contents
       let registry = contents?.entries ?? [:]
       DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
+      try UnfinishedConversion.report(
+        in: names.map { family(of: $0, registeredNames: registry[$0] ?? []) }, registry: contents,
+        on: &connection
+      ) { if purgeSettings.includesRelatedQueues { console.alwaysWarn($0) } else { console.warning($0) } }
       let families = try readFamilies(of: names, registry: contents, on: &connection)
       // All queues are checked first, so that nothing is removed if one name is misspelt.
       try checkExistence(of: names, families: families, registry: registry)

@@ -33,10 +33,13 @@ struct Status {
 
   private func watch(every interval: Duration) throws {
     var selection = QueueSelection(families: [], contents: nil, lacksRegistry: false)
+    var conversions: [UnfinishedConversion] = []
     try settings.withConnection(for: "status") { connection, console in
       selection = try selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
       if settings.selectsAllQueues { selection.reportMissingRegistry(to: console) }
+      conversions = try UnfinishedConversion.find(
+        in: selection.families, registry: selection.contents, on: &connection)
     }
     let names = try settings.resolveWorkQueueNames()
     var reader = QueueStatusReader(families: selection.families, reportsAccessErrors: showsSummary)
@@ -57,18 +60,22 @@ struct Status {
           selection = QueueSelection(families: families, contents: registry, lacksRegistry: false)
           reader = QueueStatusReader(families: families, reportsAccessErrors: showsSummary)
         }
+        if let registry {
+          conversions = try UnfinishedConversion.find(
+            in: selection.families, registry: registry, on: &connection)
+        }
       }
       let snapshotsByFamily = try reader.readFamilies(on: &connection)
       var snapshots = visibleSnapshots(
         among: QueueStatusReader.distinctSnapshots(in: snapshotsByFamily.flatMap(\.all)))
-      guard showsSummary else { return (snapshots, nil) }
+      guard showsSummary else { return (snapshots, nil, conversions) }
       // The summary has a question mark for a forbidden queue, guessed or not, so the screen needs no note.
       snapshots.removeAll { $0.member.role != .work && $0.error?.kind == .accessRefused }
       if !summary.isAskingRefused { try refresh(&workerConnection, near: connection) }
       let usableConnection = workerConnection?.blockedReason == nil ? workerConnection : nil
       let summaries = try summary.summarize(snapshotsByFamily, of: selection, askingOn: usableConnection)
       if summary.isAskingRefused { workerConnection.take()?.close() }
-      return (snapshots, summaries)
+      return (snapshots, summaries, conversions)
     }
   }
 
@@ -93,6 +100,9 @@ struct Status {
       try settings.queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
       let selection = try selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
+      try UnfinishedConversion.report(in: selection.families, registry: selection.contents, on: &connection) {
+        console.warning($0)
+      }
       var reader = QueueStatusReader(
         families: selection.families, reportsAccessErrors: thresholds.hasThresholds || showsSummary)
       let snapshotsByFamily = try reader.readFamilies(on: &connection)

@@ -22,13 +22,21 @@ struct StatusScreen: WatchReport {
   var histories: [String: RateEstimator] = [:]
   /// The reason why the numbers are out of date, if they are.
   var connectionWarning: String?
+  var conversions: [UnfinishedConversion] = []
+  /// The `conversions` that the previous snapshot did not have in the same state.
+  var newConversions: [UnfinishedConversion] = []
 
   mutating func record(
-    _ snapshot: (queues: [QueueSnapshot], summaries: [QueueSummary]?), at time: Duration,
+    _ snapshot: (queues: [QueueSnapshot], summaries: [QueueSummary]?, conversions: [UnfinishedConversion]),
+    at time: Duration,
     from address: Address
   ) {
     snapshots = snapshot.queues
     summaries = snapshot.summaries
+    newConversions = snapshot.conversions.filter { conversion in
+      !conversions.contains { $0.queue == conversion.queue && $0.state == conversion.state }
+    }
+    conversions = snapshot.conversions
     location = address.location
     timeText = WallClock.localTimeOfDay
     let previousHistories = histories
@@ -41,6 +49,7 @@ struct StatusScreen: WatchReport {
   }
 
   func printSnapshot(to console: Console) {
+    for conversion in newConversions { console.warning(conversion.message) }
     if let summaries { return StatusSummary.print(summaries, to: console) }
     for snapshot in snapshots {
       let rate = histories[snapshot.member.name]?.ratePerSecond
@@ -96,6 +105,7 @@ struct StatusScreen: WatchReport {
   /// Returns the warnings below the table, about the connection, errors, missing consumers and parked tasks.
   private func notes() -> [String] {
     var notes = connectionWarning.map { [$0] } ?? []
+    notes += conversions.flatMap { [$0.finding, $0.remedy].compactMap(\.self) }
     if snapshots.isEmpty {
       notes.append("no queue is in the list of queues (for another queue, give its name)")
     }

@@ -84,10 +84,8 @@ final class QueueConversion {
   }
 
   private func createTemporaryQueue() throws {
-    // Under a policy with a length limit, the queue then refuses tasks instead of dropping them.
-    let arguments: FieldTable = ["x-overflow": .text("reject-publish")]
-    try connection.perform(.declare(Queue(name: plan.temporaryName, type: .quorum, arguments: arguments)))
-    // After `kill -9`, only the list of queues leads a person to the tasks.
+    try connection.perform(.declare(UnfinishedConversion.temporaryDeclaration(for: plan.name)))
+    // Only the list of queues leads other commands to the tasks.
     let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
     registryWriter.registerCreatedQueue(plan.temporaryName)
     registryWriter.finish()

@@ -18,6 +18,9 @@ struct Failed {
       let selection = try settings.selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .failed).report(near: connection, registry: selection.registry)
       let families = selection.families.map { $0.filtered(byRoles: .work, .retry, .failed) }
+      try UnfinishedConversion.report(
+        in: families.map { $0.filtered(byRoles: .failed) }, registry: selection.contents, on: &connection
+      ) { console.warning($0) }
       let search = try settings.findFailedTaskSources(
         in: families, on: &connection, console: console, subcommand: .failed)
       var list = TaskList(

@@ -30,6 +30,9 @@ struct TaskOverview {
   private var lastTask: (queue: String, id: String?)?
   /// The failure of the first queue that could not be read.
   private var failure: Failure?
+  private var conversions: [UnfinishedConversion] = []
+  /// The queues that had no consumer, and yet have had fewer tasks at their reading than at their count.
+  private var shrunkenQueues: [String] = []
 
   init(
     _ settings: Settings, of workQueue: String, browser: ReportingBrowser, printingTo bufferedConsole: Console
@@ -67,12 +70,14 @@ struct TaskOverview {
     bufferedConsole.flush()
     reportOmittedTasks()
     suggestDetailsOfOnlyMatch()
+    try findLateConversions(on: &connection)
+    try reportConversions()
     try reportResult()
   }
 
   // MARK: Reading
 
-  private mutating func readFamily(on connection: inout Connection) throws(AMQPError) -> FamilySnapshot {
+  private mutating func readFamily(on connection: inout Connection) throws -> FamilySnapshot {
     let names = settings.queueFamily
     try names.warnIfFailedQueueIsMissing(on: connection, console: console)
     let registry = try settings.readRegistry(on: connection, console: console).contents
@@ -86,6 +91,7 @@ struct TaskOverview {
     if hasFilter || settings.peek.maxCount != nil || registry == nil {
       family = family.includingAllRetryQueues
     }
+    conversions = try UnfinishedConversion.find(in: [family], registry: registry, on: &connection)
     var reader = QueueStatusReader(families: [family], reportsAccessErrors: true)
     var snapshot = try reader.readFamilies(on: &connection)[0]
     // The names of workq 1.0 are no gap, because the documented permissions do not cover them.
@@ -94,6 +100,7 @@ struct TaskOverview {
     }
     snapshot.related.removeAll(where: \.isRefusedGuess)
     guard !snapshot.all.allSatisfy(\.isMissing) else {
+      try reportConversions()
       throw AMQPError(
         .notFound, operation: "get tasks of queue '\(workQueue)'", detail: "there is no such queue")
     }
@@ -138,12 +145,25 @@ struct TaskOverview {
       // The queue has only refused the `basic.get` that verifies its emptiness.
       return
     }
+    let expectedCount: Int = min(
+      Int(queue.snapshot.status?.readyCount ?? 0), readsWholeQueue ? .max : maxCount)
+    if !state.hasDueTime, !queue.snapshot.hasConsumers, summary.visitedCount < expectedCount {
+      shrunkenQueues.append(queue.name)
+    }
     if chosenCount >= maxCount { search.browser.didFindEnough(in: queue.name) }
     outcome += summary.outcome(matchCount: chosenCount)
     ReportingBrowser.reportTasksOfOtherQueues(summary, queue: queue.name, to: console)
     guard !readsWholeQueue, summary.visitedCount == maxCount else { return }
     omittedCounts[state, default: 0] += max(0, summary.initialReadyCount - maxCount)
     if chosenCount < maxCount { hasSharedFailedQueue = true }
+  }
+
+  /// Reads the registry again if a conversion that has begun since the first count may have taken tasks.
+  private mutating func findLateConversions(on connection: inout Connection) throws(AMQPError) {
+    guard conversions.isEmpty, !shrunkenQueues.isEmpty else { return }
+    let registry: RegistryContents? = try settings.readRegistry(on: connection, console: console).contents
+    let family = QueueFamily(workQueue: workQueue, relatedNames: shrunkenQueues)
+    conversions = try UnfinishedConversion.find(in: [family], registry: registry, on: &connection)
   }
 
   // MARK: Lines
@@ -216,6 +236,17 @@ struct TaskOverview {
     let command = settings.connection.suggestedCommand(
       "peek", Quoted.queueArgument(lastTask.queue), filter.arguments)
     console.terminalNote("to see all of this task: \(command)")
+  }
+
+  /// Names the conversions, and throws if the output may lack their tasks.
+  private func reportConversions() throws(Failure) {
+    let messages: [String] = conversions.map(\.message)
+    guard conversions.contains(where: { $0.state != .unidentified }), !search.idSelection.hasFoundAllIDs
+    else {
+      return messages.forEach(console.alwaysWarn)
+    }
+    if let failure { console.warning(failure.message) }
+    throw Failure(.temporaryFailure, message: "tasks may be missing: \(messages.joined(separator: "; "))")
   }
 
   /// Says what was not found and what was not searched, and throws unless the exit code is 0.

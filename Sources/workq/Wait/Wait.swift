@@ -47,9 +47,14 @@ struct Wait {
       throw Failure(.temporaryFailure, message: "\(location): after \(elapsed), \(remainder(of: waiter))")
     case .stopped(let signal):
       Publish.terminate(bySignal: signal, at: location, summary: remainder(of: waiter), output: output)
-    case .missingQueues(let names):
+    case .missingQueues(let names, let conversions):
       let list = names.map { "'\($0)'" }.joined(separator: ", ")
-      throw Failure(.configuration, message: "\(location): no such queue: \(list) (check the name)")
+      let isTemporary: Bool = conversions.count == names.count && !settings.wait.ignoresDoubts
+      let advice: String =
+        conversions.isEmpty ? " (check the name)" : conversions.map { "; \($0.message)" }.joined()
+      throw Failure(
+        isTemporary ? .temporaryFailure : .configuration,
+        message: "\(location): no such queue: \(list)\(advice)")
     }
   }
 
@@ -212,7 +217,7 @@ extension Wait {
           details: """
             Such consumers are usually other programs, whose running tasks workq cannot see. With this option, \
             `wait` also ignores the retries that it cannot count, because their queues are unknown, or because \
-            RabbitMQ hides them after a restart.
+            RabbitMQ hides them after a restart, and the tasks of an interrupted `declare --recreate`.
             """
         ) { $0.wait.ignoresDoubts = true },
       ])

@@ -29,6 +29,11 @@ final class WaitReport {
       event.report(to: console)
     case .stalled(let stall):
       console.warning(stall.message())
+    case .conversion(let conversion) where conversion.state == .unidentified:
+      // The exit code may be 0 although tasks are left, so `--quiet` must not hide this.
+      console.alwaysWarn(conversion.message)
+    case .conversion(let conversion), .doubt(.interruptedConversion(let conversion)):
+      console.warning("\(conversion.message); still waiting")
     case .doubt(let doubt):
       console.warning("\(Self.description(of: doubt)), so workq may miss tasks")
     case .uncountable(let error):
@@ -116,6 +121,8 @@ final class WaitReport {
       return "\(subject) not answer, \(QueueWorkers.causesOfSilence)"
     case .unreadable(let error):
       return error.fullDescription
+    case .interruptedConversion(let conversion):
+      return conversion.message
     }
   }
 }

@@ -1,0 +1,75 @@
+package import AMQP
+internal import SystemSupport
+
+/// A `declare --recreate` that may have tasks in `QUEUE.converting`, where no count of the queue's family includes them.
+///
+/// The search takes no task, creates no queue and never holds the `RecreateLock`, so it cannot disturb a conversion.
+package struct UnfinishedConversion: Equatable {
+  package enum State: Equatable {
+    /// A process holds the lock. That process can hold all tasks, so a count of zero proves nothing.
+    case running
+    case interrupted
+    /// A missing permission hides whether the queue is workq's, or a user's queue that happens to have the name.
+    case unidentified
+    /// The queue or the lock cannot be inspected at present.
+    case unreadable(AMQPError)
+  }
+
+  /// The work queue or failed queue that is being changed.
+  package let queue: String
+  package let state: State
+  /// The number of ready tasks in `temporaryName`; nil if the broker has counted none, although there may be some.
+  package var taskCount: UInt32?
+
+  package var temporaryName: String { RelatedQueueNames(of: queue).conversionQueue }
+
+  /// Returns the declaration of `QUEUE.converting`, by which workq also tells that queue from a user's.
+  package static func temporaryDeclaration(for queue: String) -> Queue {
+    // Under a policy with a length limit, the queue refuses tasks instead of dropping them. But a policy that also sets
+    // `drop-head` overrides the argument, which `CountedMove` notices only after a loss.
+    let arguments: FieldTable = ["x-overflow": .text("reject-publish")]
+    return Queue(name: RelatedQueueNames(of: queue).conversionQueue, type: .quorum, arguments: arguments)
+  }
+
+  /// Finds the conversions of the queues in some families, and sends no request unless the registry lists a temporary queue.
+  ///
+  /// The caller must count the families afterwards, because a conversion that has just ended has returned its tasks.
+  package static func find(
+    in families: [QueueFamily], registry: RegistryContents?, on connection: inout Connection
+  ) throws(AMQPError) -> [UnfinishedConversion] {
+    let queues: [String] = families.flatMap(\.members).map(\.name).filter {
+      registry?.entries[RelatedQueueNames(of: $0).conversionQueue] != nil
+    }
+    var conversions: [UnfinishedConversion] = []
+    for queue in Set(queues).sorted() {
+      do throws(AMQPError) {
+        if let conversion = try inspect(queue, on: connection) { conversions.append(conversion) }
+      } catch  where error.kind != .interrupted {
+        conversions.append(UnfinishedConversion(queue: queue, state: .unreadable(error)))
+        // The broker may have closed the connection, or may never respond to the pending request.
+        connection = try .open(to: connection.address, options: connection.options)
+      }
+    }
+    return conversions
+  }
+
+  private static func inspect(_ queue: String, on connection: Connection) throws(AMQPError)
+    -> UnfinishedConversion?
+  {
+    let declaration: Queue = temporaryDeclaration(for: queue)
+    // The count follows the look at the lock, so that it includes the tasks that the lock's last owner has held.
+    let isLocked: Bool = try RecreateLock.checkIsTaken(for: queue, on: connection)
+    var state: State = isLocked ? .running : .interrupted
+    var taskCount: UInt32?
+    do throws(AMQPError) {
+      guard let status = try connection.status(ofQueue: declaration.name) else { return nil }
+      let isEmpty: Bool = status.readyCount == 0 && status.consumerCount == 0 && !status.mayBeFalselyEmpty
+      guard isLocked || !isEmpty else { return nil }
+      if status.readyCount > 0 { taskCount = status.readyCount }
+      guard try QueueLifetimeProbe.checkExists(declaration, on: connection) else { return nil }
+    } catch  where error.kind == .accessRefused {
+      if !isLocked { state = .unidentified }
+    }
+    return UnfinishedConversion(queue: queue, state: state, taskCount: taskCount)
+  }
+}

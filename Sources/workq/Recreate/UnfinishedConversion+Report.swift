@@ -1,0 +1,37 @@
+internal import AMQP
+internal import WorkQueue
+
+extension UnfinishedConversion {
+  /// Says where the tasks are, and what brings them back.
+  var message: String { remedy.map { "\(finding) (\($0))" } ?? finding }
+
+  var finding: String {
+    let tasks: String = taskCount.map { "has \(NumberFormat.taskCount($0))" } ?? "may have tasks"
+    let place: String = "'\(temporaryName)' \(tasks)"
+    return switch state {
+    case .running: "\(place) of a running --recreate"
+    case .interrupted: "\(place) of an unfinished --recreate"
+    case .unidentified:
+      "\(place), and the user lacks the permission to tell whether that queue is part of '\(queue)'"
+    case .unreadable(let error): "\(place) of '\(queue)': \(error.fullDescription)"
+    }
+  }
+
+  /// The advice, which is nil if the queue may be a user's own, whose tasks `--recreate` would take.
+  var remedy: String? {
+    let command: String = "repeat: workq declare \(Quoted.queueArgument(queue)) ... --recreate"
+    return switch state {
+    case .running: "after an interruption, \(command)"
+    case .interrupted: "to finish it, \(command)"
+    case .unidentified, .unreadable: nil
+    }
+  }
+
+  /// Passes the message about each conversion in some families to `warn`.
+  static func report(
+    in families: [QueueFamily], registry: RegistryContents?, on connection: inout Connection,
+    to warn: (String) -> Void
+  ) throws(AMQPError) {
+    for conversion in try find(in: families, registry: registry, on: &connection) { warn(conversion.message) }
+  }
+}

@@ -1,0 +1,123 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Tests what other commands make of the tasks that `declare --recreate` has put aside.
+@Suite(.live) struct UnfinishedConversionTests {
+  private let host: OwnVirtualHost
+  private let notice =
+    "'q.converting' has 3 tasks of an unfinished --recreate (to finish it, repeat: workq declare q ... --recreate)"
+
+  init() throws { host = try OwnVirtualHost() }
+
+  /// Leaves three tasks of a queue where a killed `--recreate` leaves them.
+  private func putTasksAside(of queue: String = "q", type: String = "classic") throws {
+    try host.sh(
+      """
+      workq declare q \(queue) --type \(type)
+      workq declare \(queue).converting --type quorum --overflow reject-publish
+      seq 3 | workq publish --lines -q \(queue).converting
+      """)
+  }
+
+  private func expectRun(
+    _ line: String, status: Int32, says text: String, as user: Broker? = nil,
+    sourceLocation: SourceLocation = #_sourceLocation
+  ) throws {
+    let result = try Program.workq(line.split(separator: " ").map(String.init)).at(user ?? host.broker).run()
+    #expect(result.status == status, "\(line): \(result.error)", sourceLocation: sourceLocation)
+    #expect(result.error.contains(text), "\(line): \(result.error)", sourceLocation: sourceLocation)
+  }
+
+  @Test(.everyVersion, arguments: ["classic", "quorum"])
+  func `an interrupted change fails a wait and a save, and other commands warn`(type: String) throws {
+    try putTasksAside(type: type)
+    for line in ["wait q", "peek q --all --json", "peek q --all --grep 1"] {
+      try expectRun(line, status: 75, says: notice)
+    }
+    for line in ["status q", "purge q --all --force --quiet"] { try expectRun(line, status: 0, says: notice) }
+    #expect(try !host.sh("workq wait q --force; workq failed q").error.contains("converting"))
+
+    try host.sh("workq purge q --delete --all --force")
+    for line in ["wait q", "peek q --all"] { try expectRun(line, status: 75, says: notice) }
+    for line in ["wait q --force", "status q"] { try expectRun(line, status: 78, says: notice) }
+    try expect(
+      host.sh("workq declare q --type \(type) --recreate --force").output,
+      equals: "q: recreated, 3 waiting, 0 consumers\n")
+    try expect(host.sh("workq status q").error, equals: "")
+  }
+
+  @Test(.everyVersion) func `the interrupted change of a failed queue counts, too`() throws {
+    try putTasksAside(of: "q.failed")
+    let notice = "'q.failed.converting' has 3 tasks of an unfinished --recreate"
+    for line in ["wait q", "peek q --all"] { try expectRun(line, status: 75, says: notice) }
+    for line in ["status q", "failed q", "retry q", "purge q --all --force"] {
+      try expectRun(line, status: 0, says: notice)
+    }
+  }
+
+  @Test(.everyVersion, arguments: ["classic", "quorum"])
+  func `a wait outlasts the lock, although the queue is missing and no count shows a task`(type: String)
+    throws
+  {
+    try host.sh("workq declare q.converting --type quorum --overflow reject-publish")
+    let lock = try Peer.holder(ofExclusive: "q.once.recreate.lock", at: host.broker)
+    try lock.waitForOutput("ready")
+    let waiter = try host.workq("wait", "q", "--force", "--json").start()
+    let notice = "'q.converting' may have tasks of a running --recreate"
+    try waiter.waitForError(notice)
+    try expectRun("peek q --all", status: 75, says: notice)
+    try host.sh("workq declare q --type \(type); workq publish -q q a")
+    lock.signal(SIGKILL)
+    try waiter.waitForOutput(#""waiting":1"#)
+    try host.sh("workq work -q q --count 1 -- true")
+    try expect(waiter.end().status, equals: 0)
+  }
+
+  @Test(.slow, .everyVersion, arguments: ["classic", "quorum"])
+  func `a wait beside a change ends after the last task`(type: String) throws {
+    try host.sh("workq declare q --type classic; seq 200 | workq publish --lines -q q")
+    let waiter = try host.workq("wait", "q", "--json").start()
+    try waiter.waitForOutput(#""waiting":200"#)
+    try host.sh("workq declare q --type \(type) --dead-letter --recreate --force")
+    try waiter.waitForOutput(#""waiting":200"#, count: 2)
+    try host.sh("workq work -q q --drain -- true")
+    try expect(waiter.end().status, equals: 0)
+  }
+
+  @Test(
+    .everyVersion,
+    arguments: [
+      "classic --overflow reject-publish", "quorum", "quorum --overflow reject-publish --max-length 9",
+    ])
+  func `a user's own queue with that name changes nothing`(properties: String) throws {
+    try host.sh(
+      "workq declare q; workq declare q.converting --type \(properties); workq publish -q q.converting film")
+    #expect(try !host.sh("workq wait q; workq peek q --all; workq status q").error.contains("converting"))
+  }
+
+  @Test(.everyVersion) func `a queue that the user may not identify is only named`() throws {
+    try putTasksAside()
+    try host.withUser(configure: #"^q\.worker\."#, write: ".*", read: ".*") { user in
+      let notice = "the user lacks the permission to tell whether that queue is part of 'q'\n"
+      for line in ["wait q --quiet", "peek q --all", "status q"] {
+        try expectRun(line, status: 0, says: notice, as: user)
+      }
+    }
+  }
+
+  @Test func `an ordinary run does not look for a change`() throws {
+    try host.sh(
+      "workq declare q; workq wait q; workq peek q --all; workq status q; workq failed q; workq purge q --all -f"
+    )
+    try expect(host.logLines(with: "converting") + host.logLines(with: "recreate.lock"), equals: [])
+  }
+
+  @Test func `a watch warns once`() throws {
+    try putTasksAside()
+    let watch = try host.workq("status", "q", "--watch=500ms", "--json").start()
+    try watch.waitForOutput("\n", count: 3)
+    watch.signal(SIGTERM)
+    try expect(watch.end().error, equals: "workq: \(notice)\n")
+  }
+}
