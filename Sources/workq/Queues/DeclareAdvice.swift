@@ -141,6 +141,7 @@ extension Failure {
       switch (difference.name, difference.value) {
       case _ where type == .stream || DelayQueue(name: queue.name) != nil: ""
       case ("--type", "'stream'"): ""
+      case ("--type", "'quorum'") where type == nil: "add --type quorum; "
       case ("--type", "'quorum'"): "to change it, see \(DeclareAdvice.conversionRecipe); "
       case (let option, _) where option != "--type" && type == .quorum:
         "to change a classic queue, add --recreate; for a quorum queue, see \(DeclareAdvice.conversionRecipe); "

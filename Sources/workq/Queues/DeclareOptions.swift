@@ -36,7 +36,7 @@ extension Declare {
         $ workq declare mail --type quorum
                                        its tasks survive a power cut
         $ workq declare mail --type quorum --recreate
-                                       change a classic queue, and keep its tasks
+                                       change a queue; stop its publishers first
         $ workq declare jobs --max-length 1000 --dead-letter
                                        also create jobs.failed, for dead letters
         $ workq declare errors --bind logs:error.#
@@ -94,8 +94,8 @@ extension Declare {
         .flag(
           "recreate", common: true, summary: "Replace a classic queue if it differs",
           details: """
-            The tasks are kept, but you must give the queue's bindings and properties again; see CHANGING A QUEUE in \
-            workq-declare(1).
+            Stop the queue's publishers first, or a new task can be lost. Waiting tasks are kept, but you must give the \
+            queue's bindings and properties again; see CHANGING A QUEUE in workq-declare(1).
             """,
           excludes: ["check": ""], needs: ["type"]
         ) { $0.declare.recreates = true },

@@ -14,7 +14,9 @@ struct CountedMove {
   let toleratesConsumers: Bool
 
   /// Moves the tasks that are ready now, or fewer after a signal, and returns their number.
-  func run(on connection: inout Connection, signals: borrowing Signals) throws -> Int {
+  func run(on connection: inout Connection, signals: borrowing Signals, visit: (Delivery) -> Void) throws
+    -> Int
+  {
     defer { ProgressLine.remove() }
     let report = MoveReport(source: source, console: plan.console)
     let options = QueueBrowser.Options(.transfer(to: target), from: source)
@@ -32,7 +34,7 @@ struct CountedMove {
       missingCount = Int(initialStatus.readyCount) + countedMoves - Int(status.readyCount)
     }
 
-    let exitReason = try browser.run(signals: signals) { () throws(AMQPError) in
+    let exitReason = try browser.run(signals: signals, visit: visit) { () throws(AMQPError) in
       if browser.summary.movedCount >= countedMoves + Self.countInterval { try compareCounts() }
       return hasConsumers ? toleratesConsumers : missingCount <= 0
     }

@@ -14,6 +14,8 @@ final class QueueConversion {
   ///
   /// The broker confirms a task that reaches a classic queue during its deletion (`handle_eol` in `rabbit_channel`).
   private static let quietPeriod: Duration = .seconds(1)
+  private static let arrivalAdvice: String =
+    "stop its publishers and workers, and choose a time when no retries or delayed tasks become due"
 
   private let plan: RecreatePlan
   private let lock: RecreateLock
@@ -43,7 +45,7 @@ final class QueueConversion {
     }
     let returnedCount: Int
     do {
-      returnedCount = try moveAll(from: plan.temporaryName, to: plan.name)
+      returnedCount = try moveTasksBack()
       try deleteTemporaryQueue()
     } catch {
       exitIfInterrupted()
@@ -75,8 +77,9 @@ final class QueueConversion {
     do {
       try delete(.delete(plan.name, ifUnused: true, ifEmpty: true))
     } catch let error as AMQPError where error.kind == .preconditionFailed {
-      throw plan.refusal(.temporaryFailure, "\(error.detail) (stop its publishers and workers)")
+      throw plan.refusal(.temporaryFailure, "\(error.detail) (\(Self.arrivalAdvice))")
     }
+    plan.console.info("any old bindings of '\(plan.name)' are gone; the new queue gets only those of --bind")
     try readingLock.release(on: connection)
     // On RabbitMQ 3.10, a channel that has used the classic queue crashes at `basic.get` from the new quorum queue
     // (`RecreateTests`, "a missing queue is created").
@@ -101,6 +104,20 @@ final class QueueConversion {
     try plan.declare.declareAndFlush(plan.name, isNew: isNew, on: connection)
   }
 
+  /// Moves the tasks to the new queue, warns of those that a restart would take, and returns the number of all.
+  private func moveTasksBack() throws -> Int {
+    var transientCount: Int = 0
+    let movedCount: Int = try moveAll(from: plan.temporaryName, to: plan.name) { task in
+      if task.message.properties.deliveryMode != .persistent { transientCount += 1 }
+    }
+    if transientCount > 0, plan.declaration.arguments.queueType == .classic {
+      plan.console.warning(
+        "a restart of the broker will remove \(NumberFormat.taskCount(transientCount)) from '\(plan.name)', because a "
+          + "classic queue keeps only persistent tasks (to keep all, recreate it with --type quorum)")
+    }
+    return movedCount
+  }
+
   /// Deletes the temporary queue, which was just found empty; a quorum queue has no conditions.
   private func deleteTemporaryQueue() throws {
     try delete(.delete(plan.temporaryName))
@@ -119,7 +136,8 @@ final class QueueConversion {
 
   /// Moves tasks until `source` has had neither a task nor a consumer for `quietPeriod`, and returns their number.
   private func moveAll(
-    from source: String, to target: String, quietPeriod: Duration = .zero, toleratesConsumers: Bool = false
+    from source: String, to target: String, quietPeriod: Duration = .zero, toleratesConsumers: Bool = false,
+    visit: (Delivery) -> Void = { _ in }
   ) throws -> Int {
     // A new target may not be on the broker's disk yet, even if a killed run or another client has created it.
     let newQueueGuard = NewQueueGuard()
@@ -131,9 +149,9 @@ final class QueueConversion {
     while try !checkStaysIdle(source, for: quietPeriod) {
       guard moveCount < Self.maxMoveCount else {
         throw plan.refusal(
-          .temporaryFailure, "'\(source)' does not stay empty and unused (stop its publishers and workers)")
+          .temporaryFailure, "'\(source)' does not stay empty and unused (\(Self.arrivalAdvice))")
       }
-      movedCount += try move.run(on: &connection, signals: signals)
+      movedCount += try move.run(on: &connection, signals: signals, visit: visit)
       moveCount += 1
       exitIfInterrupted()
     }

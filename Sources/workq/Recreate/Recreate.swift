@@ -78,7 +78,11 @@ struct Recreate {
   private func confirm(deletesQueue: Bool, isInterrupted: Bool) throws(Failure) {
     guard !plan.settings.declare.skipsConfirmation else { return }
     var effects: [String] = []
-    if deletesQueue { effects.append("its tasks stay, but its bindings and its old properties go") }
+    if deletesQueue {
+      effects.append(
+        "its bindings and its old properties go; its tasks stay, but a new task can be lost unless you stop its publishers first"
+      )
+    }
     if isInterrupted {
       effects.append("'\(plan.temporaryName)' is deleted after its tasks have moved to '\(plan.name)'")
     }

@@ -125,6 +125,7 @@ import Testing
       result.error.contains(
         "; the tasks are in '\(fixture.queue)' (to finish, correct that, and run: workq declare"),
       "\(result.error)")
+    #expect(result.error.contains("no retries or delayed tasks become due"), "\(result.error)")
     try expect(exists(fixture.temporary), equals: false)
     let tasks = try fixture.sh("workq peek $q --count all --json | jq -r .body | grep -v new").outputLines
     #expect(tasks == fixture.tasks)
@@ -201,5 +202,33 @@ import Testing
           "mail.failed",
         ])
     }
+  }
+
+  @Test func `a change names the publishers before, and the bindings after a deletion`() throws {
+    let fixture = try RecreateFixture()
+    let refusal = try Program.workq("declare", fixture.queue, "--type", "quorum", "--recreate").run()
+    #expect(refusal.error.contains("can be lost unless you stop its publishers"), "\(refusal.error)")
+    try expect(
+      fixture.recreate(["--type", "classic", "--max-priority", "2", "--quiet"]).succeed().error, equals: "")
+    #expect(
+      try fixture.recreate().succeed().error.contains("any old bindings of '\(fixture.queue)' are gone"))
+    try expect(fixture.recreate().succeed().error, equals: "")
+  }
+
+  @Test(.everyVersion) func `transient tasks cause a warning only in a classic queue`() throws {
+    let fixture = try RecreateFixture()
+    try fixture.sh("seq 2 | workq publish --lines --transient -q $q")
+    try Peer.amqp("amqp-publish", "-r", fixture.queue, "-b", "hello").succeed()
+    let warning = try fixture.recreate(["--type", "classic", "--max-priority", "2"]).succeed().error
+    #expect(warning.contains("a restart of the broker will remove 3 tasks"), "\(warning)")
+    #expect(try !fixture.recreate().succeed().error.contains("restart"))
+  }
+
+  @Test(.everyVersion) func `a declare that only lacks the type is not sent to a conversion`() throws {
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", "quorum").succeed()
+    let result = try Program.workq("declare", queue, "--durable").run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("(add --type quorum; to use it as it is"), "\(result.error)")
   }
 }
