@@ -81,16 +81,16 @@ struct WorkReport {
       }
       LegacyJSONNames.currentAndLegacyEvents(for: object).forEach(console.print)
     }
-    let lossMessage = lossReport.record(event)
+    let urgentMessage = lossReport.record(event) ?? suspensionText(for: event)
     if output.logsJSON {
-      let isLogged = !console.isQuiet || lossMessage != nil
+      let isLogged = !console.isQuiet || urgentMessage != nil
       if isLogged, let object = jsonObject(for: event) {
         LegacyJSONNames.currentAndLegacyEvents(for: object).forEach(console.logJSON)
       }
     }
     if isSimulated { reportTutorial(event) }
     if !output.logsJSON {
-      if let lossMessage { console.alwaysWarn(lossMessage) } else { reportText(event) }
+      if let urgentMessage { console.alwaysWarn(urgentMessage) } else { reportText(event) }
     }
     switch event {
     // These lines stay in the buffer until the next `flushPoint` at the latest, because many may come at once.
@@ -167,6 +167,20 @@ struct WorkReport {
       reportStopping(reason: reason, runningCount: runningCount, releasedCount: releasedCount)
     case .stopped(let state): reportSummary(counts: state.counts, uptime: state.uptime)
     default: if let text = warningText(for: event) { console.warning(text) }
+    }
+  }
+
+  /// Returns a message that `--quiet` must not hide, because a task can run during a pause that misses its worker.
+  private func suspensionText(for event: WorkerEvent) -> String? {
+    switch event {
+    case .controlSuspended(let queue, let reason):
+      let end: String =
+        options.acksAfterRun
+        ? "the broker has recovered and the worker holds no task" : "you restart the worker"
+      return "ps, cancel, pause and wait do not reach this worker of '\(queue)' until \(end): \(reason)"
+    case .controlRestored(let queue, wasSuspended: true):
+      return "ps, cancel, pause and wait reach this worker of '\(queue)' again"
+    default: return nil
     }
   }
 

@@ -4,7 +4,7 @@ internal import SystemSupport
 /// Whether a worker hears the control requests and the claims for one of its queues, and for how long it has.
 struct Listening {
   enum State: Equatable {
-    /// The worker has `--no-control`, or the broker has refused its control queue for good.
+    /// The worker has `--no-control`, or the broker has refused its control queue, for good or by an internal error.
     case disabled
     case disconnected
     /// The worker is connected, and has no control queue yet.

@@ -90,9 +90,7 @@ final class Consumer: MonitoredConsumer {
     connectionManager = ConnectionManager(
       queue: queue, environment: environment, tasks: tasks, shutdown: shutdown, sourceBroker: sourceBroker,
       registryWriter: registryWriter, ackSender: ackSender)
-    listener = ControlListener(
-      workQueue: queue.name, isEnabled: environment.options.acceptsControlRequests, report: environment.report
-    )
+    listener = ControlListener(workQueue: queue.name, environment: environment, sourceBroker: sourceBroker)
     subscription = Subscription(
       queue: queue.name, baseTag: environment.options.consumerTag,
       priority: environment.options.consumerPriority)
@@ -111,6 +109,7 @@ final class Consumer: MonitoredConsumer {
     queue.orphanCount > 0 && !environment.timer.isDueOrSchedule(session.redeliveryDeadline)
   }
   var controlQueue: String? { listener.controlQueueName }
+  @inline(__always) var controlProbeConnection: Connection? { listener.probe?.connection }
   var isSubscribed: Bool { subscription.state == .active }
   var isUnsubscribed: Bool { subscription.state == .inactive }
   var receivedCount: Int { subscription.receivedCount }
@@ -202,6 +201,17 @@ final class Consumer: MonitoredConsumer {
   ///
   /// - Returns: False if the broker may redeliver tasks that are done.
   func close() -> Bool { connectionManager.close(prefetch: subscription.prefetch) }
+
+  /// Continues the listener's probe if there is one, and resumes the listener once a further error would cost nothing.
+  func advanceControlProbe() {
+    guard let probe = listener.probe else { return }
+    guard isConnected, !shutdown.isUnderway, let connection else { return probe.reset() }
+    probe.advance(at: connection.pinnedAddress)
+    let hasUnsentAcks: Bool = !queue.pendingAcks.isEmpty || connection.pendingCommitCount > 0
+    guard probe.hasSucceeded, tasks.heldCount == 0, !hasUnsentAcks else { return }
+    listener.resume()
+    environment.timer.setNeedsAnotherPass()
+  }
 
   private func resetConnectionState() {
     resetSession()

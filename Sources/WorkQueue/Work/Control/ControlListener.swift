@@ -7,14 +7,18 @@ internal import SystemSupport
 /// 1. The control queue is declared when the worker has consumed for a second, so that short runs declare nothing. After
 ///    a reconnect it is declared at once, because claims are urgent then.
 /// 2. If the broker refuses the control queue for now, as at a limit of queues, the listener tries again with back-off.
-/// 3. After any other refusal, the listener stays disabled for the life of the process. An outage of the broker does not
+/// 3. If the broker closes the connection with `INTERNAL_ERROR` during the setup, the listener is disabled until a
+///    `ControlProbe` has succeeded.
+/// 4. After any other refusal, the listener stays disabled for the life of the process. An outage of the broker does not
 ///    disable the listener.
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
   private static let maxRetryDelay: Duration = .seconds(30)
+  private static let initialProbeInterval: Duration = .seconds(30)
 
   private let workQueue: String
-  private let report: (WorkerEvent) -> Void
+  private let environment: WorkerEnvironment
+  private let sourceBroker: SourceBroker
   private var isEnabled: Bool
   /// The control queue on the current connection, from the moment at which its `queue.declare` is sent.
   private(set) var controlQueueName: String?
@@ -26,11 +30,16 @@ struct ControlListener {
   private(set) var startTime: Instant = .never
   /// The delays between the attempts since the control queue was refused; nil unless it was.
   private var backoff: Backoff?
+  /// The probe after whose success the owner may call `resume()`; nil unless an internal error has disabled the listener.
+  private(set) var probe: ControlProbe?
+  /// The interval of the latest probe; nil if no internal error has occurred since the listener was last active.
+  private var probeInterval: Duration?
 
-  init(workQueue: String, isEnabled: Bool, report: @escaping (WorkerEvent) -> Void) {
+  init(workQueue: String, environment: WorkerEnvironment, sourceBroker: SourceBroker) {
     self.workQueue = workQueue
-    self.report = report
-    self.isEnabled = isEnabled
+    self.environment = environment
+    self.sourceBroker = sourceBroker
+    isEnabled = environment.options.acceptsControlRequests
   }
 
   var state: Listening.State {
@@ -50,9 +59,23 @@ struct ControlListener {
     // a request that was pending, or one channel too many.
     if let error {
       let mayBeCausedByOwnRequest = !pendingRequests.isEmpty && error.isCausedByRequest
-      if mayBeCausedByOwnRequest || error.reason == .channelLimit { disable(reason: error.detail) }
+      if mayBeCausedByOwnRequest, error.reason == .internalError {
+        suspend(reason: error.detail)
+      } else if mayBeCausedByOwnRequest || error.reason == .channelLimit {
+        disable(reason: error.detail)
+      }
     }
+    // A success of the probe says nothing about the broker after an outage.
+    probe?.reset()
     reset(startingAt: .never)
+  }
+
+  /// Enables the listener again; call this when a further loss of the connection would cost no task a delivery.
+  mutating func resume() {
+    assert(probe?.hasSucceeded == true, "only a successful probe ends a suspension")
+    probe = nil
+    isEnabled = true
+    startTime = .past
   }
 
   /// Begins to declare and bind the control queue; call this when `startTime` has passed.
@@ -94,7 +117,11 @@ struct ControlListener {
         try connection.send(request)
       } else if let controlQueueName {
         try connection.listen(on: controlQueueName)
-        if backoff.take() != nil { report(.controlRestored(queue: workQueue)) }
+        if backoff != nil || probeInterval != nil {
+          environment.report(.controlRestored(queue: workQueue, wasSuspended: probeInterval != nil))
+        }
+        backoff = nil
+        probeInterval = nil
       }
     } catch {
       // A name is too long, or the broker allows too few channels.
@@ -115,16 +142,31 @@ struct ControlListener {
 
   private mutating func scheduleRetry(after error: AMQPError) {
     if backoff == nil {
-      report(.controlDelayed(queue: workQueue, reason: error.detail, maxRetryDelay: Self.maxRetryDelay))
+      environment.report(
+        .controlDelayed(queue: workQueue, reason: error.detail, maxRetryDelay: Self.maxRetryDelay))
     }
     var delays = backoff ?? Backoff(from: .seconds(2), to: Self.maxRetryDelay)
     reset(startingAt: .after(delays.nextDelay()))
     backoff = delays
   }
 
-  private mutating func disable(reason: String) {
-    if isEnabled { report(.controlUnavailable(reason)) }
+  private mutating func suspend(reason: String) {
+    if probeInterval == nil { environment.report(.controlSuspended(queue: workQueue, reason: reason)) }
     isEnabled = false
+    // With `--no-ack`, a further loss of the connection could lose a task.
+    guard environment.options.acksAfterRun else { return }
+    // An error that the probe does not meet would otherwise end a connection in each interval, and restart `--idle-timeout`.
+    let interval: Duration = probeInterval.map { $0 * 2 } ?? Self.initialProbeInterval
+    probeInterval = interval
+    probe = ControlProbe(
+      workQueue: workQueue, options: sourceBroker.furtherConnectionOptions(environment.connectionOptions),
+      interval: interval, timer: environment.timer)
+  }
+
+  private mutating func disable(reason: String) {
+    if isEnabled { environment.report(.controlUnavailable(reason)) }
+    isEnabled = false
+    probe = nil
     reset(startingAt: .never)
   }
 
