@@ -40,6 +40,8 @@ struct KnownQueues {
   /// The setup that awaits a response.
   private var setup: QueueSetup?
   private var reportedWarnings: Set<QueueSetupEvent.Warning> = []
+  /// The queues that the broker may have created although their declares have failed, and that a later setup takes for new.
+  private var unansweredCreations: [QueueSetup.ResolvedQueue] = []
 
   /// Returns the result for a target, or nil if the target needs a setup.
   func cachedResult(for target: Target) -> LookupResult? {
@@ -57,6 +59,7 @@ struct KnownQueues {
 
   /// Empties the cache, and abandons the running setup.
   mutating func forgetAll() {
+    recordUnansweredCreation()
     cache = nil
     setup = nil
   }
@@ -76,6 +79,7 @@ struct KnownQueues {
     guard let setup else { return nil }
     let cache = self.cache ?? Cache()
     self.cache = cache
+    if error?.isTransient == true { recordUnansweredCreation() }
     setup.recordResponse(error: error)
     if cache.entries.count >= Self.cachePruneThreshold {
       cache.entries = cache.entries.filter { !$0.value.expiry.hasPassed }
@@ -87,8 +91,13 @@ struct KnownQueues {
       self.setup = nil
       cache.entries[setup.target] = Entry(result: .failure(setupError), expiry: .after(failureTimeToLive))
       return nil
-    case .ready(let queue):
+    case .ready(var queue):
       self.setup = nil
+      if let index = unansweredCreations.firstIndex(where: { $0.name == queue.name }) {
+        let creation: QueueSetup.ResolvedQueue = unansweredCreations.remove(at: index)
+        queue.isNew = true
+        queue.event = queue.event ?? creation.event
+      }
       let expiry: Instant = queue.timeToLive.map { .after($0) } ?? .never
       cache.entries[setup.target] = Entry(result: .success(queue.name), expiry: expiry)
       if let event = queue.event { reportUnlessRepeated(event) }
@@ -97,6 +106,12 @@ struct KnownQueues {
       }
       return queue
     }
+  }
+
+  private mutating func recordUnansweredCreation() {
+    guard let queue = setup?.pendingCreation, !unansweredCreations.contains(where: { $0.name == queue.name })
+    else { return }
+    unansweredCreations.append(queue)
   }
 
   private mutating func reportUnlessRepeated(_ event: QueueSetupEvent) {

@@ -72,7 +72,15 @@ package final class QueueSetup {
   func recordResponse(error: AMQPError?) { responseErrors.append(error) }
 
   /// The step that follows from the responses so far.
-  var nextStep: Step {
+  var nextStep: Step { step(after: responseErrors) }
+
+  /// The queue that the request of `nextStep` creates if it succeeds; nil for any other request.
+  var pendingCreation: ResolvedQueue? {
+    guard case .ready(let queue) = step(after: responseErrors + [nil]), queue.isNew else { return nil }
+    return queue
+  }
+
+  private func step(after responseErrors: [AMQPError?]) -> Step {
     var procedure = SetupProcedure(
       target: target, serverVersion: serverVersion, unusedResponseErrors: responseErrors[...])
     do throws(Step) {

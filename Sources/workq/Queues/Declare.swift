@@ -16,6 +16,8 @@ struct Declare {
     var remainingNames = names
     var missingNames: [String] = []
     var createdNames: [String] = []
+    // A queue stays new for the next broker, because an unanswered declare may have created the queue.
+    var newNames: Set<String> = []
     defer { warnIfTypeVariableIsIgnored(forCreatedQueues: createdNames) }
     // One flush covers all queues, including queues that were created before a failure.
     defer { newQueueGuard.waitUntilFlushed() }
@@ -26,7 +28,8 @@ struct Declare {
       let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection) {
         name, connection in
         let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
-        let isNew = existingStatus == nil && !declareSettings.onlyChecks
+        if existingStatus == nil, !declareSettings.onlyChecks { newNames.insert(name) }
+        let isNew = newNames.contains(name)
         if !declareSettings.onlyChecks {
           try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: connection)
         }
@@ -38,6 +41,7 @@ struct Declare {
           missingNames.append(name)
         }
         remainingNames.removeAll { $0 == name }
+        newNames.remove(name)
       }
       if let failure { throw failure }
       guard missingNames.isEmpty else {

@@ -156,4 +156,33 @@ import Testing
     #expect(error.kind == .notFound)
     #expect(error.detail == "queue 'r' does not exist")
   }
+
+  @Test(arguments: [true, false])
+  func `takes a queue for new once after its own unanswered declare`(isConnectionLost: Bool) throws {
+    let delayQueue = DelayQueue.delay(of: "q", by: .seconds(60), in: ISOWeek(secondsSince1970: 1_800_000_000))
+    var queues = KnownQueues()
+    var created: [DelayQueue] = []
+    queues.didCreateDelayQueue = { created.append($0) }
+    for target in [QueueSetup.Target.delayQueue(delayQueue), .queue("q.failed")] {
+      queues.beginSetup(of: target, serverVersion: "RabbitMQ 4.0.5")
+      queues.handleResponse(error: missing)
+      if isConnectionLost { queues.forgetAll() } else { queues.handleResponse(error: error(.timedOut)) }
+    }
+    for expectedEvents in [[QueueSetupEvent.created(queue: "q.failed")], []] {
+      _ = try setUp(.delayQueue(delayQueue), [nil, nil], &queues)
+      #expect(created == [delayQueue])
+      let setup = try setUp(.queue("q.failed"), [nil], &queues)
+      #expect(setup.events == expectedEvents)
+    }
+  }
+
+  @Test func `does not take a queue for new after a refused declare or an unanswered passive declare`() throws
+  {
+    for responses in [[missing, error(.accessRefused)], [error(.timedOut)]] {
+      var queues = KnownQueues()
+      _ = try setUp(.queue("q"), responses, &queues)
+      let setup = try setUp(.queue("q"), [nil], &queues)
+      #expect(setup.events == [])
+    }
+  }
 }
