@@ -12,6 +12,8 @@ package enum ProgramPath {
   private static let markedShebangs: [[UInt8]] = [
     Array("\u{feff}#!".utf8), [0xff, 0xfe] + "#\0!\0".utf8, [0xfe, 0xff] + "\0#\0!".utf8,
   ]
+  private static let lineEndAdvice: String =
+    "its first line ends with CR LF: convert it, for example with dos2unix"
   private static let slash: UInt8 = UInt8(ascii: "/")
 
   /// Checks that a program can be executed and, if it is a script, that its interpreter exists.
@@ -22,7 +24,7 @@ package enum ProgramPath {
 
   /// Returns advice for the user about a program that could not be executed.
   ///
-  /// For `ENOENT`, the advice names a missing interpreter, or the directory against which a relative path was resolved.
+  /// For `ENOENT`, the advice names a missing interpreter, or says where the program was looked for.
   package static func hint(for name: [UInt8], error: SystemError) -> String? {
     if error.code == EACCES { return "is it a program? a script needs: chmod +x" }
     if error.code == ENOEXEC {
@@ -38,13 +40,22 @@ package enum ProgramPath {
     if let path = try? find(name) {
       return missingInterpreter(of: path).map { interpreter in
         interpreter.last == UInt8(ascii: "\r")
-          ? "the file exists, but its first line ends with CR LF: convert it, for example with dos2unix"
+          ? "the file exists, but \(lineEndAdvice)"
           : "the file exists: its first line names '\(String(decoding: interpreter, as: UTF8.self))'"
       }
     }
-    let isRelativePath = name.contains(slash) && name.first != slash
-    guard isRelativePath else { return nil }
+    guard let firstByte = name.first, firstByte != slash else { return nil }
+    guard name.contains(slash) else { return "it is not in PATH: give its full path, or set PATH" }
     return FilePath.currentDirectory.map { "looked in \($0)" }
+  }
+
+  /// Returns advice about a script that exec(2) accepts, but for which env(1) looks for an interpreter with CR in its name.
+  package static func hintForEnvScript(_ name: [UInt8]) -> String? {
+    guard let path = try? find(name), let words = shebangWords(of: path), words.count == 2 else { return nil }
+    let isEnv: Bool = words[0].split(separator: slash).last?.elementsEqual("env".utf8) == true
+    // With the option -S, env takes CR for a blank.
+    let isBrokenName: Bool = words[1].first != UInt8(ascii: "-") && words[1].last == UInt8(ascii: "\r")
+    return isEnv && isBrokenName ? lineEndAdvice : nil
   }
 
   /// Returns the path of the first executable file of this name in PATH, or the name itself if it contains a slash.
@@ -92,14 +103,18 @@ package enum ProgramPath {
     return Files.read(maxShebangLength, from: file)
   }
 
-  /// Returns the interpreter that a script's `#!` line names, if that interpreter does not exist.
-  private static func missingInterpreter(of path: [CChar]) -> [UInt8]? {
+  /// Returns the words of a script's `#!` line; nil for any other file.
+  private static func shebangWords(of path: [CChar]) -> [ArraySlice<UInt8>]? {
     let firstLine = readBeginning(of: path).prefix { $0 != UInt8(ascii: "\n") }
     let shebang = "#!".utf8
     guard firstLine.starts(with: shebang) else { return nil }
-    let blanks = " \t".utf8
-    let commandLine = firstLine.dropFirst(shebang.count).drop { blanks.contains($0) }
-    let interpreter = commandLine.prefix { !blanks.contains($0) }
+    return firstLine.dropFirst(shebang.count).split { " \t".utf8.contains($0) }
+  }
+
+  /// Returns the interpreter that a script's `#!` line names, if that interpreter does not exist.
+  private static func missingInterpreter(of path: [CChar]) -> [UInt8]? {
+    guard let words = shebangWords(of: path) else { return nil }
+    let interpreter = words.first ?? []
     let exists = unsafe access(interpreter.map(CChar.init(bitPattern:)) + [0], F_OK) == 0
     return exists ? nil : Array(interpreter)
   }

@@ -15,7 +15,7 @@ struct Pause {
     let queues = try settings.connection.queueNames(settings.operands)
     let names = queues.map { "'\($0)'" }.joined(separator: ", ")
     let command = settings.control.pauseCommand
-    if let program = command.first { try Work.checkExecutable(program) }
+    if let program = command.first { try Work.checkExecutable(program, console: settings.output.console) }
     let brokers = try settings.connection.resolveBrokers(console: console)
     var options = PauseController.Options()
     options.queues = queues

@@ -87,7 +87,10 @@ extension Declare {
             """
         ) { (settings, value) throws(UsageError) in
           guard let binding = Binding(argument: value) else {
-            throw UsageError("invalid binding '\(Quoted.escaped(value))'", advice: "use EXCHANGE:KEY")
+            let exchange: String = Binding(argument: "\(value):") == nil ? "EXCHANGE" : Quoted.escaped(value)
+            throw UsageError(
+              "invalid binding '\(Quoted.escaped(value))'",
+              advice: "use EXCHANGE:KEY, or '\(exchange):' for an empty key")
           }
           settings.declare.bindings.append(binding)
         },

@@ -10,4 +10,9 @@ enum FailureReason {
   static func withHint(_ reason: String) -> String {
     reason.hasSuffix(RunResult.signalled(SIGKILL).description) ? "\(reason) (out of memory?)" : reason
   }
+
+  /// Returns the reason of a single task, with the hint that its body allows.
+  static func withHint(_ reason: String, body: [UInt8]) -> String {
+    TaskFields.explanation(of: reason, forJSONString: body) ?? withHint(reason)
+  }
 }

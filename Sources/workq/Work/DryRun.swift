@@ -93,7 +93,8 @@ struct DryRun {
       if tasks.count == 1 { object[.messageID] = tasks[0].message.properties.messageID }
       console.print(object)
     case .park(let task, let reason):
-      console.alwaysWarn("would park '\(TaskName.forLog(task.message.body))': \(reason.description)")
+      let explanation: String = FailureReason.withHint(reason.description, body: task.message.body)
+      console.alwaysWarn("would park '\(TaskName.forLog(task.message.body))': \(explanation)")
       guard settings.output.isJSON else { return }
       var object: JSONObject = [.queue: queue, .action: "park", .error: reason.description]
       object[.messageID] = task.message.properties.messageID
@@ -105,7 +106,9 @@ struct DryRun {
   /// Gives the warnings of a real run, without their delay because no task is at risk.
   private func warnAboutCommand(steps: [CommandPreview.Step], firstTask: Delivery?) {
     if let program = settings.operands.first {
-      do throws(Failure) { try Work.checkExecutable(program) } catch { console.alwaysWarn(error.message) }
+      do throws(Failure) { try Work.checkExecutable(program, console: console) } catch {
+        console.alwaysWarn(error.message)
+      }
     }
     let advice = CommandAdvice(settings)
     let hasUnterminatedInput = steps.contains { step in

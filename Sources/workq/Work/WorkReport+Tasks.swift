@@ -52,7 +52,7 @@ extension WorkReport {
     if runResult == .cancelled {
       return "cancelled\(task.hasStarted ? " after \(duration)" : "")\(consequence)"
     }
-    let cause = FailureReason.withHint(runResult.description)
+    let cause = FailureReason.withHint(runResult.description, body: task.delivery.message.body)
     let reason = Quoted.escaped(result.reportedReason.map { "\($0) (\(cause))" } ?? cause)
     guard task.hasStarted else { return "not run: \(reason)\(consequence)" }
     // The description of a timeout already contains the duration.

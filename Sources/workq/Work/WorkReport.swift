@@ -304,7 +304,7 @@ struct WorkReport {
       LossReport.undeliveredOutputMessage(for: task, queue: queue, reason: reason)
     case .publishingDelayed(let error, let taskCount, let retryDelay):
       "cannot \(options.outputRouting == OutputRouting() ? "retry or park" : "reply to, retry or park") "
-        + "\(NumberFormat.taskCount(taskCount)): \(error.operation): \(error.detailWithRemedy); "
+        + "\(NumberFormat.taskCount(taskCount)): the worker could not \(error.operation): \(error.detailWithRemedy); "
         + (options.acksAfterRun ? "the broker keeps the originals\(blockedJobSuffix); " : "")
         + "trying again in \(retryDelay.formatted)"
     case .loginRefused(let error, _, waitsForFile: true):

@@ -251,7 +251,10 @@ import WorkQueue
       #expect(throws: Never.self) { try Work.checkExecutable(program) }
     }
     let missing: [(String, String)] = [
-      ("no-such-command", "cannot run 'no-such-command': No such file or directory"),
+      (
+        "no-such-command",
+        "cannot run 'no-such-command': No such file or directory (it is not in PATH: give its full path, or set PATH)"
+      ),
       (
         "/etc/passwd",
         "cannot run '/etc/passwd': Permission denied (is it a program? a script needs: chmod +x)"

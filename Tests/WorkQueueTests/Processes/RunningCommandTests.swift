@@ -165,7 +165,9 @@ import Testing
     let file = try TemporaryFile(executable: "no program")
     #expect(
       failure("no-such-command")
-        == .unrunnable("cannot run 'no-such-command': No such file or directory", isTemporary: false))
+        == .unrunnable(
+          "cannot run 'no-such-command': No such file or directory (it is not in PATH: give its full path, or set PATH)",
+          isTemporary: false))
     #expect(failure("") == .unrunnable("cannot run '': No such file or directory", isTemporary: false))
     let hint = "is it a program? a script needs: chmod +x"
     #expect(

@@ -7,6 +7,7 @@ package struct TaskFields {
   /// How many Unicode scalars of a name a reason shows.
   private static let maxNameLength: Int = 40
   private static let braceAdvice: String = "for literal braces, write {{ }}"
+  private static let nonObjectReason: String = "the task is not a JSON object"
 
   /// The JSON of each field, which is decoded only if the command uses the field.
   private var sources: [String: ArraySlice<UInt8>] = [:]
@@ -22,12 +23,22 @@ package struct TaskFields {
       members = try JSONParser.parseMembers(json)
     } catch {
       if json.first(where: { !" \t\r\n".utf8.contains($0) }) == UInt8(ascii: "{") {
-        throw .invalidTask("the task is not a JSON object: \(Self.describe(error, in: json))")
+        throw .invalidTask("\(Self.nonObjectReason): \(Self.describe(error, in: json))")
       }
       let consequence = placeholder.map { "so it has no field \(Self.quoted($0)) (\(Self.braceAdvice))" }
-      throw .invalidTask("the task is not a JSON object, \(consequence ?? "which --fields needs")")
+      throw .invalidTask("\(Self.nonObjectReason), \(consequence ?? "which --fields needs")")
     }
     for member in members { sources[member.name] = member.source }
+  }
+
+  /// Returns a better text for people than the `reason` for which a body was refused; nil unless the body is a JSON string.
+  ///
+  /// The reason itself stays, because `workq failed` groups the tasks of all versions of workq by it.
+  package static func explanation(of reason: String, forJSONString body: [UInt8]) -> String? {
+    guard reason.hasPrefix(nonObjectReason),
+      case .text = try? JSONParser.parse(JSONParser.skippingByteOrderMark(body))
+    else { return nil }
+    return "\(nonObjectReason), but a JSON string (perhaps it was encoded twice)"
   }
 
   /// Describes how and where a text that begins like an object is invalid.

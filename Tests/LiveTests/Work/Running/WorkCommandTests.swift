@@ -194,4 +194,28 @@ import Testing
     #expect(stopped["done"] as? Int == 1)
     #expect(stopped["retried"] as? Int == 1)
   }
+
+  @Test(arguments: [("sh\r", 1), ("sh", 0), ("-S sh\r", 0)])
+  func `a script whose CR LF only env would notice gets one warning`(argument: String, warningCount: Int)
+    throws
+  {
+    let directory = try ScratchDirectory()
+    try directory.write(Array("#!/usr/bin/env \(argument)\ntrue\n".utf8), to: "job")
+    let queue = freshQueue()
+    try publish(["a", "b"], to: queue)
+    let script = #"chmod +x "$2"; "$0" work -q "$1" --count 2 --max-attempts 1 -- "$2""#
+    let result = try shell(script, queue, "\(directory.path)/job").run()
+    #expect(result.error.ranges(of: "ends with CR LF: convert it").count == warningCount, "\(result.error)")
+    #expect(result.status == (warningCount == 0 ? 0 : 1))
+  }
+
+  @Test func `a task that was encoded twice is explained, and keeps the reason of other texts`() throws {
+    let queue = freshQueue()
+    try publish([#""{\"f\":\"a\"}""#], to: queue)
+    for option in ["--dry-run", "--drain"] {
+      let error = try Program.workq("work", "-q", queue, option, "--fields", "--", "echo", "{f}").run().error
+      #expect(error.contains("but a JSON string (perhaps it was encoded twice)"), "\(error)")
+    }
+    #expect(try Program.workq("failed", queue, "--json").succeed().output.contains("so it has no field 'f'"))
+  }
 }

@@ -99,7 +99,7 @@ import Testing
     try publish(["bad", "bad", "bad", "good"], to: queue)
     let script = "read t; [ $t != bad ] && echo $t"
     let worker = try worker(queue, ["--on-failure", "park"], script: script).start()
-    try worker.waitForError("cannot retry or park 1 task")
+    try worker.waitForError("cannot retry or park 1 task: the worker could not publish")
     try worker.wait(for: .retrying)
     // The tasks that cannot be parked stop counting against the prefetch, so the good task runs.
     try worker.waitForOutput("good\n")
