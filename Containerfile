@@ -11,6 +11,7 @@ RUN make release && mkdir /state
 
 FROM scratch
 COPY --from=build /source/.build/release/workq /usr/bin/workq
+COPY --from=build /source/packaging/THIRD-PARTY-NOTICES /usr/share/doc/workq/
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY packaging/container /
 # A volume that is mounted here gets this owner. STATE_DIRECTORY is not set, because without a volume, the files that show a

@@ -232,6 +232,7 @@ install: ## install the release build below PREFIX (and DESTDIR)
 	install -Dm644 completions/_workq "$(DESTDIR)$(ZSH_DIR)/_workq"
 	install -Dm644 completions/workq.fish "$(TARGET)/share/fish/vendor_completions.d/workq.fish"
 	for doc in $(DOCS); do install -Dm644 $$doc "$(DOC_DIR)/$$doc" || exit 1; done
+	install -Dm644 -t "$(DOC_DIR)" packaging/THIRD-PARTY-NOTICES
 	install -Dm644 -t "$(DOC_DIR)/examples" $(addprefix packaging/,$(EXAMPLES))
 	sed 's|@bindir@|$(PREFIX)/bin|' packaging/workq@.service.in >"$(DESTDIR)$(UNIT_DIR)/workq@.service"
 	chmod 644 "$(DESTDIR)$(UNIT_DIR)/workq@.service"
@@ -244,7 +245,7 @@ uninstall: ## remove what 'make install' has installed, and the directories that
 	rm -f "$(DESTDIR)$(ZSH_DIR)/_workq"
 	rm -f "$(TARGET)/share/fish/vendor_completions.d/workq.fish"
 	rm -f "$(DESTDIR)$(UNIT_DIR)/workq@.service"
-	for doc in $(DOCS) $(addprefix examples/,$(EXAMPLES)); do rm -f "$(DOC_DIR)/$$doc" || exit 1; done
+	for doc in $(DOCS) THIRD-PARTY-NOTICES $(addprefix examples/,$(EXAMPLES)); do rm -f "$(DOC_DIR)/$$doc" || exit 1; done
 	[ ! -d "$(DESTDIR)/etc/workq" ] || rmdir --ignore-fail-on-non-empty "$(DESTDIR)/etc/workq" || [ "$$(id -u)" != 0 ]
 	packaging/directories remove $(DIRECTORIES) "$(DESTDIR)/etc"
 

@@ -78,6 +78,12 @@ import Testing
     try expectWaiting(in: "\(queue).2", equals: 1)
   }
 
+  @Test func `the container image has the third-party notices`() throws {
+    let image = try Image()
+    #expect(
+      FileManager.default.fileExists(atPath: "\(image.root.path)/usr/share/doc/workq/THIRD-PARTY-NOTICES"))
+  }
+
   @Test func `resolves host names and loads CA certificates in the container image`() throws {
     let image = try Image()
     try Data("127.0.0.1 broker.example\n".utf8).write(to: image.root.appending(path: "etc/hosts"))

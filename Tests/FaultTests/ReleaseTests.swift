@@ -80,6 +80,7 @@ import Testing
     for file in [
       "share/man/man1/workq-work.1", "share/zsh/site-functions/_workq", "share/doc/workq/README.md",
       "share/doc/workq/LICENSE", "share/doc/workq/examples/alerts.yml", "lib/systemd/system/workq@.service",
+      "share/doc/workq/THIRD-PARTY-NOTICES",
     ] {
       #expect(FileManager.default.fileExists(atPath: "\(root.path)/\(file)"), "\(file)")
     }
