@@ -71,7 +71,7 @@ import Testing
     try gate.write("ab")
     let result = try running.end()
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.contains("2 done"), "\(result.error)")
+    #expect(result.error.containsWhole("2 done"), "\(result.error)")
   }
 
   @Test(.enabled(if: SmallDisk.isPossible, "only root may mount a small disk"))
@@ -109,7 +109,7 @@ import Testing
     worker.environment["TMPDIR"] = disk.path
     let result = try worker.run()
     #expect(result.status == 1, "\(result.error)")
-    #expect(result.error.contains("1 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("1 done, 1 parked"), "\(result.error)")
     let parked = try #require(try SeenMessage.take(from: "\(queue).failed"))
     #expect(parked.body == "large")
     #expect((parked.headers["x-workq-reason"] as? String) == "its output does not fit in TMPDIR")

@@ -40,7 +40,7 @@ import Testing
     let result = try crontab.program(work, home: home.path, broker: host.url).run()
     try host.giveBack()
     #expect(result.status == 1, "\(result.error)")
-    #expect(result.error.contains("1 parked in"), "\(result.error)")
+    #expect(result.error.containsWhole("1 parked in"), "\(result.error)")
   }
 
   @Test(arguments: Crontab.all)

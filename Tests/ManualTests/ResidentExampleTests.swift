@@ -18,7 +18,7 @@ import Testing
     let bodies = (1...20).map { "it's no. \($0) \\ é" }
     let result = try Self.work(on: bodies, with: helper, lines: helper.lines)
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.contains("20 done; "), "\(result.error)")
+    #expect(result.error.containsWhole("20 done; "), "\(result.error)")
     #expect(result.outputLines == bodies.map { "task: \($0)" })
   }
 
@@ -38,8 +38,8 @@ import Testing
     let helper = try #require(Self.helpers.first { $0.note.contains(" \(language) ") })
     let lines = helper.lines.map { $0.replacing(work, with: failure + work) }
     let result = try Self.work(on: ["a", "bad", "b", "c"], with: helper, lines: lines)
-    #expect(result.error.contains("3 done"), "\(result.error)")
-    #expect(result.error.contains("1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done"), "\(result.error)")
+    #expect(result.error.containsWhole("1 parked"), "\(result.error)")
     #expect(result.outputLines == ["task: a", "task: b", "task: c"])
   }
 
@@ -55,7 +55,7 @@ import Testing
       """
     let lines: [String] = [database] + helper.lines.map { $0.replacing("print(", with: "store(") }
     let result = try Self.work(on: ["a", "disconnect", "b", "c"], with: helper, lines: lines)
-    #expect(result.error.contains("1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("1 parked"), "\(result.error)")
     #expect(result.outputLines == ["task: a", "task: b", "task: c"])
   }
 

@@ -10,7 +10,7 @@ extension RunningProgram {
   public func waitForState(_ text: String) throws {
     try waitUntil("the state has '\(text)' (so far: \(error))") {
       signal(SIGUSR1)
-      return error.split(separator: "\n").contains { $0.contains(", consuming '") && $0.contains(text) }
+      return error.split(separator: "\n").contains { $0.contains(", consuming '") && $0.containsWhole(text) }
     }
   }
 

@@ -70,10 +70,10 @@ public final class RunningProgram {
     try keyboard?.write(contentsOf: Data(text.utf8))
   }
 
-  /// Waits until stdout contains at least `count` occurrences of `text`.
+  /// Waits until stdout contains at least `count` occurrences of `text`, whose numbers must be whole.
   public func waitForOutput(_ text: String, count: Int = 1, within limit: Double = 120) throws {
     try waitUntil("\(description) prints '\(text)' (so far: \(output)\(error))", within: limit) {
-      output.ranges(of: text).count >= count
+      output.wholeRanges(of: text).count >= count
     }
   }
 
@@ -85,12 +85,12 @@ public final class RunningProgram {
   /// Returns whether the program has reported an event on stderr so far.
   public func hasReported(_ event: ReportedEvent) -> Bool { error.contains(event.message) }
 
-  /// Waits until stderr contains `text`.
+  /// Waits until stderr contains `text`, whose numbers must be whole.
   ///
   /// This is meant for tests of a message's wording. Other tests use `wait(for:within:)`.
   public func waitForError(_ text: String, within limit: Double = 120) throws {
     try waitUntil("\(description) says '\(text)' (so far: \(output)\(error))", within: limit) {
-      error.contains(text)
+      error.containsWhole(text)
     }
   }
 

@@ -25,7 +25,7 @@ import Testing
     now = now + .seconds(1)
     let second = try #require(report.takeKillWarningIfDue())
     #expect(second.hasPrefix("[0] c: counted as done"), "\(second)")
-    #expect(second.contains("2 times since the last warning"), "\(second)")
+    #expect(second.containsWhole("2 times since the last warning"), "\(second)")
     now = now + .seconds(3600)
     #expect(report.takeKillWarningIfDue() == nil)
     #expect(kill(after: "d")?.contains("once since the last warning") == true)

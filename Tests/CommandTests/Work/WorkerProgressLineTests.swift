@@ -43,7 +43,7 @@ import Testing
     #expect(line.sampleAndFormat(growing, columns: 80) == "200 done, 0 running, 2,000 waiting, 10/s")
     var last = state(done: 200, scheduled: 1, waiting: 0, seconds: 21)
     last.timeUntilNextRetry = .seconds(9)
-    #expect(line.sampleAndFormat(last, columns: 80).hasSuffix("0 waiting, next retry in 9 s"))
+    #expect(line.sampleAndFormat(last, columns: 80).hasSuffix(" 0 waiting, next retry in 9 s"))
   }
 
   @Test func `the live line computes the rate over the last 10 s`() {

@@ -73,7 +73,7 @@ import Testing
     #expect(result.status == (isForced ? 0 : 75))
     #expect(result.output == (isForced ? "ran\n" : ""))
     let consequence = isForced ? " (--force)" : ", and may still run tasks"
-    #expect(result.error.contains("1 consumer has not answered\(consequence)"), "\(result.error)")
+    #expect(result.error.containsWhole("1 consumer has not answered\(consequence)"), "\(result.error)")
     try worker.waitForError("cannot answer ps, cancel, pause and wait: NOT_ALLOWED")
   }
 
@@ -101,7 +101,7 @@ import Testing
     try worker.waitForError("ps, cancel, pause and wait do not reach this worker: PRECONDITION_FAILED")
     try limit("max-queues", to: -1)
     try worker.waitForError("ps, cancel, pause and wait reach this worker now")
-    try waitUntil("the worker answers") { try host.workq("ps", "q").run().error.contains("1 worker on") }
+    try waitUntil("the worker answers") { try host.workq("ps", "q").run().error.containsWhole("1 worker on") }
   }
 
   /// The broker samples the unacked tasks of its channels, until the source is empty.

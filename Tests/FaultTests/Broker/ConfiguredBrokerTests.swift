@@ -113,7 +113,7 @@ private final class OrdinaryDay {
     for _ in 1...2 { try succeed(["publish", "-q", queue, "--once-per", "1h", "once"]) }
     try succeed(["publish", "-q", queue, "--delay", "300ms", "delayed"])
     try waitUntil("status counts all tasks") {
-      try succeed(["status", queue, "--json"]).contains(#""waiting":5"#)
+      try succeed(["status", queue, "--json"]).containsWhole(#""waiting":5"#)
     }
     try expect(bodies(in: queue), equals: ["plain", "flaky", "broken", "once", "delayed"])
   }

@@ -67,7 +67,7 @@ import Testing
     try worker.waitForError("not acknowledged within the broker's consumer_timeout of 6 s")
     #expect(worker.error.contains("raise consumer_timeout in rabbitmq.conf"))
     try worker.waitForError("takes long: if the broker's consumer_timeout")
-    #expect(worker.error.contains("1 task is still running"))
+    #expect(worker.error.containsWhole("1 task is still running"))
     let result = try worker.end()
     #expect(result.outputLines == ["long", "last"], "each ran once")
     #expect(result.error.contains(": 2 done;"), "\(result.error)")
@@ -136,7 +136,7 @@ import Testing
     let pause = try Program.workq(["pause"] + queues + ["--", "echo", "upgraded"]).at(broker).run()
     try broker.clear(.memory)
     #expect(pause.status == 0, "\(pause.error)")
-    #expect(pause.error.contains("2 workers are paused"), "\(pause.error)")
+    #expect(pause.error.containsWhole("2 workers are paused"), "\(pause.error)")
     // The broker may drop the blocked request to resume with its connection. The workers then resume by themselves.
     for (worker, queue) in zip(workers, queues) {
       try publish(["next"], to: queue, at: broker)

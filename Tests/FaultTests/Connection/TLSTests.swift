@@ -377,7 +377,7 @@ import Testing
     #expect(peek.output == "bad", "\(peek.error)")
     try expect(TLSBroker.workq(["move", "\(queue).failed", queue]).run().status, equals: 0)
     let status = try TLSBroker.workq(["status", "--json", queue]).run()
-    #expect(status.output.contains("\"waiting\":1"), "\(status.output)")
+    #expect(status.output.containsWhole("\"waiting\":1"), "\(status.output)")
     try expect(TLSBroker.workq(["purge", "--force", queue]).run().status, equals: 0)
   }
 

@@ -29,7 +29,7 @@ import Testing
     let batch = try publish("-l", input: Array(records.joined(separator: "\n").utf8))
     #expect(batch.status == 3)
     #expect(
-      batch.error.contains("499 published, 1 not: record 250 (PRECONDITION_FAILED - message size"),
+      batch.error.containsWhole("499 published, 1 not: record 250 (PRECONDITION_FAILED - message size"),
       "\(batch.error)")
     let arrived = try drain(queue, at: broker).compactMap { Int($0.text) }
     #expect(Set(arrived) == Set(1...500).subtracting([250]))
@@ -60,7 +60,7 @@ import Testing
       "--jsonl", input: Array("{\"body\": \"a\"}\n\(headers)\n{\"body\": \"c\"}\n".utf8))
     #expect(batch.status == 3)
     #expect(
-      batch.error.contains("2 published, 1 not: record 2 (the headers have "), "\(batch.error)")
+      batch.error.containsWhole("2 published, 1 not: record 2 (the headers have "), "\(batch.error)")
     try expect(drain(queue, at: broker).map(\.text), equals: ["a", "c"])
   }
 
@@ -106,7 +106,7 @@ import Testing
     try pipe.close()
     let result = try publish.end()
     #expect(result.status == 75)
-    #expect(result.error.contains("3 tasks not done"), "\(result.error)")
+    #expect(result.error.containsWhole("3 tasks not done"), "\(result.error)")
   }
 
   @Test func `publish --spool stores tasks during an alarm, and sends none of them twice`() throws {
@@ -156,7 +156,7 @@ import Testing
     let result = try running.end()
     #expect(result.status == 3)
     #expect(
-      result.error.contains(
+      result.error.containsWhole(
         "1 published, 1 not: cannot publish: the broker blocks publishers: low on memory"))
     let single = try publish("--confirm-timeout", "1s", "x")
     #expect(single.status == 75, "\(single.error)")

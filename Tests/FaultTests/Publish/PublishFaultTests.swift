@@ -53,7 +53,7 @@ import Testing
     let result = try publish.end()
     proxy.stop()
     #expect(result.status == 3, "\(result.error)")
-    #expect(result.error.contains("1 published, 0 not: "), "\(result.error)")
+    #expect(result.error.containsWhole("1 published, 0 not: "), "\(result.error)")
     #expect(result.error.contains("the broker sent nothing for two heartbeats"), "\(result.error)")
   }
 
@@ -136,7 +136,7 @@ import Testing
     // One of the two tasks is published, so the exit code is not 75.
     #expect(result.status == 3, "\(result.error)")
     #expect(
-      result.error.contains(
+      result.error.containsWhole(
         "1 published, 1 not: cannot publish: the broker has not confirmed the task in time"))
   }
 

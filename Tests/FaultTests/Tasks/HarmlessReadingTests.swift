@@ -85,7 +85,7 @@ import Testing
     try workq("peek q").succeed()
     let result = try workq("purge q --grep 1100 --force").succeed()
     #expect(result.output == "q: 1 removed, 1089 left\n")
-    #expect(result.error.contains("10 tasks did not come back to 'q'"))
+    #expect(result.error.containsWhole("10 tasks did not come back to 'q'"))
   }
 
   @Test(.everyVersion) func `readings warn once for each queue before the default limit ends a long delay`()

@@ -66,7 +66,7 @@ import Testing
         end.error.firstMatch(of: /stopped now: moved 0; up to (\d+) tasks? may/), "\(end.error)")
       #expect((1...100).contains(Int(more.1) ?? 0), "\(end.error)")
     } else {
-      #expect(end.error.contains("stopped: moved 0"), "\(end.error)")
+      #expect(end.error.containsWhole("stopped: moved 0"), "\(end.error)")
     }
     try broker.clear(.memory)
     try waitUntil("all tasks are in the source") { try waiting(in: source, at: broker) == 100 }

@@ -25,7 +25,7 @@ import Testing
     try publish(["first"], to: queue, at: broker)
     let options = ["--count", "1", "--retry-delay", "1s"]
     let result = try worker(queue, options, script: "exit 1").at(broker).run()
-    #expect(result.error.contains("1 scheduled for retry"), "\(result.error)")
+    #expect(result.error.containsWhole("1 scheduled for retry"), "\(result.error)")
     try waitUntil("the task is back") { try waiting(in: queue, at: broker) == 1 }
     return retryQueue(of: queue, after: .seconds(1))
   }
@@ -78,7 +78,7 @@ import Testing
     try expect(publish.run().status, equals: 0)
     let options = ["--count", "2", "--max-attempts", "2", "--retry-delay", "300ms"]
     let result = try worker(queue, options, script: "exit 1").at(there).run()
-    #expect(result.error.contains("0 done, 1 parked; "), "\(result.error)")
+    #expect(result.error.containsWhole("0 done, 1 parked; "), "\(result.error)")
     let types = try broker.queueTypes(in: host)
     let names = [
       delayQueue(of: queue, by: .milliseconds(300)), retryQueue(of: queue, after: .milliseconds(300)),

@@ -46,7 +46,7 @@ import Testing
     #expect(result.error.contains("[1] a: done"), "\(result.error)")
     #expect(
       result.error.contains("[2] b: attempt 1 of 5 failed: no result on descriptor 3: '"), "\(result.error)")
-    #expect(result.error.contains("2 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("2 done, 1 parked"), "\(result.error)")
   }
 
   @Test(arguments: ["yes | tr -d '\\n' >&3", "yes >&3", "trap '' TERM; yes hello >&3; sleep 600"])
@@ -54,7 +54,7 @@ import Testing
     try publish(["a", "b"], to: queue)
     let result = try limited("ulimit -v 400000", ["--timeout", "20s"], script: "read x; \(script)")
     #expect(result.status == 1, "\(result.error)")
-    #expect(result.error.contains("2 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("2 parked"), "\(result.error)")
     #expect(
       result.error.contains("on descriptor 3: 'y") || result.error.contains("'hello'"), "\(result.error)")
   }
@@ -68,7 +68,7 @@ import Testing
     let options = ["-j", "2", "--window", "3", "--timeout", "2s", "--output", "passthrough"]
     let result = try run(options, script: "exec sleep 600")
     #expect(result.status == 1)
-    #expect(result.error.contains("6 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("6 parked"), "\(result.error)")
     #expect(!result.error.contains("connection lost"), "\(result.error)")
   }
 
@@ -97,7 +97,7 @@ import Testing
     let script = "read x; exec 0<&-; sleep 0.3; echo 0 >&3; exec sleep 600"
     let result = try run(["--window", "2", "--timeout", "20s"], script: script)
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.contains("3 done"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done"), "\(result.error)")
   }
 
   /// A worker under a resource limit that the shell sets.

@@ -47,7 +47,7 @@ import Testing
     #expect(result.output == "a\nb\n", "\(result.error)")
     #expect(result.status == 1)
     #expect(result.error.contains("cannot retry or park task 1"), "\(result.error)")
-    #expect(result.error.contains("2 done, 1 held"), "\(result.error)")
+    #expect(result.error.containsWhole("2 done, 1 held"), "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
   }
 
@@ -145,7 +145,7 @@ import Testing
       queue, ["-v", "--prefetch", "0"], script: "[ $(cat) = 0 ] || read x <'\(gate.path)'"
     ).start()
     try waitUntil("the worker has all tasks") {
-      try Program.workq("ps", queue).run().error.contains("5999 prefetched")
+      try Program.workq("ps", queue).run().error.containsWhole("5999 prefetched")
     }
     worker.signal(SIGTERM)
     try worker.waitForError("requeued 5,999 tasks")

@@ -269,7 +269,7 @@ import Testing
     try expect(publish("-l", input: "1\n2\n3\n4\n5\n").status, equals: 0)
     let result = try worker(queue, ["--max-failures", "2"], script: "read t; [ $t = 1 ]").run()
     #expect(result.status == 1)
-    #expect(result.error.contains("2 attempts failed (--max-failures)"), "\(result.error)")
+    #expect(result.error.containsWhole("2 attempts failed (--max-failures)"), "\(result.error)")
     try expectWaiting(in: queue, equals: 2)
   }
 

@@ -45,7 +45,9 @@ import Testing
     func startWorker(of queue: String) throws -> RunningProgram {
       let worker = try worker(queue, ["--verbose", "--grace", "0"], script: "exec sleep 600").at(host.broker)
         .start()
-      try waitUntil("the worker answers") { try host.workq("ps", queue).run().error.contains("1 worker on") }
+      try waitUntil("the worker answers") {
+        try host.workq("ps", queue).run().error.containsWhole("1 worker on")
+      }
       return worker
     }
     func psError() throws -> String { try host.workq("ps", "--json").succeed().error }
@@ -68,7 +70,9 @@ import Testing
     // The queue is not in the registry, so only its worker's reply shows it.
     try host.workq("declare", "mail", "--expires", "1h").succeed()
     let worker = try worker("mail", script: "true").at(host.broker).start()
-    try waitUntil("the worker answers") { try host.workq("ps", "mail").run().error.contains("1 worker on") }
+    try waitUntil("the worker answers") {
+      try host.workq("ps", "mail").run().error.containsWhole("1 worker on")
+    }
     let advice = "'mail' has workers (for them: workq pause mail -- COMMAND)"
     let missing = try host.workq("pause", "--json", "--", "true").run()
     #expect(missing.status == 78)

@@ -12,7 +12,9 @@ import Testing
     try #expect(!drain.inTerminal().succeed().output.contains(advice))
     try #expect(!drain.succeed().error.contains(advice))
     // The search gives up after two seconds, which a busy broker can need.
-    try waitUntil("the drain names the retry") { try drain.inTerminal().succeed().output.contains(advice) }
+    try waitUntil("the drain names the retry") {
+      try drain.inTerminal().succeed().output.containsWhole(advice)
+    }
   }
 
   @Test func `a resumed drain names the retry of an earlier run, unless it has run nothing`() throws {
@@ -23,7 +25,7 @@ import Testing
     // The search gives up after two seconds, which a busy broker can need.
     try waitUntil("the drain names the retry") {
       try publish(["next"], to: "mail", at: host.broker)
-      return try drain.succeed().error.contains("1 task of 'mail' is scheduled for retry")
+      return try drain.succeed().error.containsWhole("1 task of 'mail' is scheduled for retry")
     }
   }
 }

@@ -69,7 +69,9 @@ import Testing
   @Test func `the pause has all queues, even if a name looks like an option`() throws {
     let worker = try worker(queue, ["--also", "-x"], script: "true").at(host.broker).start()
     for name in [queue, "-x"] {
-      try waitUntil("the worker answers") { try workq("ps", "-q", name).run().error.contains("1 worker on") }
+      try waitUntil("the worker answers") {
+        try workq("ps", "-q", name).run().error.containsWhole("1 worker on")
+      }
     }
     let pause = try Program.workq("pause", "--vhost", host.name, queue, "--", "true").succeed()
     let replacements = ["workq": TestEnvironment.binary, "COMMAND": "true"]

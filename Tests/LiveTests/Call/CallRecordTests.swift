@@ -26,7 +26,7 @@ import Testing
     #expect(result.output == "1\n2\n\n4\n5\n6\n7\n8\n")
     #expect(result.status == 1)
     #expect(result.error.contains("record 3: exit status 1\n"), "\(result.error)")
-    #expect(result.error.contains("1 of 8 calls failed"), "\(result.error)")
+    #expect(result.error.containsWhole("1 of 8 calls failed"), "\(result.error)")
     let null = try call("--null", input: "1\0" + "2\0")
     #expect(null.output == "1\n\0" + "2\n\0", "\(null.error)")
     _ = service

@@ -133,7 +133,7 @@ import Testing
     let result = try Program.workq("pause", queue, "--", "echo", "overlap").run()
     #expect(result.status == 1, "\(result.error)")
     #expect(result.output == "")
-    #expect(result.error.contains("1 consumer does not answer"), "\(result.error)")
+    #expect(result.error.containsWhole("1 consumer does not answer"), "\(result.error)")
     #expect(worker.error.ranges(of: "ignoring the pause").count == 1, "\(worker.error)")
   }
 

@@ -52,11 +52,11 @@ import Testing
 
     try waitUntil("ps names the consumer beside the task", within: 30) {
       let list = try Program.workq("ps", queue).succeed()
-      return list.output.contains("first") && list.error.contains("1 consumer does not answer")
+      return list.output.contains("first") && list.error.containsWhole("1 consumer does not answer")
     }
     let pause = try Program.workq("pause", queue, "--", "echo", "ran").run()
     #expect(pause.status == 1)
-    #expect(pause.error.contains("1 consumer does not answer"), "\(pause.error)")
+    #expect(pause.error.containsWhole("1 consumer does not answer"), "\(pause.error)")
     #expect(consumer.isRunning)
   }
 }

@@ -13,7 +13,7 @@ import Testing
   }
 
   private func waitForAnswer(_ queue: String) throws {
-    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker") }
+    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.containsWhole("1 worker") }
   }
 
   /// The status of a queue then takes longer than the time between two pause requests.
@@ -123,7 +123,7 @@ import Testing
     #expect(
       result.error.contains("cannot use 127.0.0.1:1/, from AMQP_URL: this is the command of a worker at "),
       "\(result.error)")
-    #expect(result.error.contains("2 tasks failed: exit status 64; "), "\(result.error)")
+    #expect(result.error.containsWhole("2 tasks failed: exit status 64; "), "\(result.error)")
   }
 
   /// The test runs alone, because `ps` waits only a second for the answer.

@@ -64,7 +64,7 @@ import Testing
     #expect(tasks["a"]?["pid"] as? Int == Int(worker.pid))
     let table = try Program.workq("ps", queue).succeed()
     #expect(table.output.contains("  40% of a  a\n"), "\(table.output)")
-    #expect(table.error.contains("1 worker on 1 host, 2 tasks running"), "\(table.error)")
+    #expect(table.error.containsWhole("1 worker on 1 host, 2 tasks running"), "\(table.error)")
     let result = try cancel(tasks["a"])
     #expect(result.status == 0, "\(result.error)")
     #expect(result.output.contains(": cancelled and parked ("), "\(result.output)")
@@ -148,7 +148,7 @@ import Testing
     let several = try cancel(arguments: "--id", "7c")
     #expect(several.status == 64)
     #expect(
-      several.error.contains("2 tasks have ids that begin with '7c': \(ids.joined(separator: ", "))"),
+      several.error.containsWhole("2 tasks have ids that begin with '7c': \(ids.joined(separator: ", "))"),
       "\(several.error)")
     // A prefix selects only a random id, so "7d" matches nothing, and "7d1" does not match "7d12".
     for (id, status) in [("8", 1), ("7d", 1), ("7c1", 0), ("7d1", 0)] as [(String, Int32)] {
@@ -164,7 +164,7 @@ import Testing
     let runs = try TemporaryFile("")
     let script = "read x; echo $x >>'\(runs.path)'; sleep 0.$((x % 6))5"
     let worker = try worker(queue, [], script: script).start()
-    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker on") }
+    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.containsWhole("1 worker on") }
     for number in 1...count {
       _ = try Program.workq("publish", "-q", queue, "--message-id", "id\(number)", "\(number)").succeed()
       try waitUntil("it has started") {
@@ -190,7 +190,7 @@ import Testing
     let queue = freshQueue("kept")
     let worker = try Peer.keepInUse(queue, type: "classic", expiresAfter: 4) {
       let worker = try TestSupport.worker(queue, script: "cat; echo").start()
-      try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker") }
+      try waitUntil("it answers") { try Program.workq("ps", queue).run().error.containsWhole("1 worker") }
       return worker
     }
     let pause = try Program.workq("pause", queue, "--", "sleep", "6").start()
@@ -231,7 +231,7 @@ import Testing
     let result = try pause.end()
     #expect(result.output == "upgrading\n")
     #expect(result.status == 7)
-    #expect(result.error.contains("1 worker is paused, and no task is running"), "\(result.error)")
+    #expect(result.error.containsWhole("1 worker is paused, and no task is running"), "\(result.error)")
     try worker.wait(for: .pauseOver)
     _ = try running(["c"])
   }
@@ -333,7 +333,7 @@ import Testing
 
   @Test func `pause starts its command although --timeout is shorter than the time for answers`() throws {
     let worker = try worker(queue, [], script: "cat").start()
-    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker on") }
+    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.containsWhole("1 worker on") }
     let result = try Program.workq("pause", queue, "--timeout", "100ms", "--", "echo", "ran").run()
     #expect(result.output == "ran\n", "\(result.error)")
     #expect(worker.isRunning)
@@ -346,7 +346,7 @@ import Testing
     let result = try Program.workq("pause", queue, "--timeout", "1s", "--", "echo", "ran").run(limit: 60)
     #expect(result.status == 75)
     #expect(result.output == "")
-    #expect(result.error.contains("1 task is still running"), "\(result.error)")
+    #expect(result.error.containsWhole("1 task is still running"), "\(result.error)")
     try worker.wait(for: .pauseOver)
     let id = try #require(tasks["a"]?["message_id"] as? String)
     let ended = try Program.workq("cancel", queue, "--id", id, "--json").succeed()
@@ -370,7 +370,7 @@ import Testing
 
   @Test(.slow, .long) func `a worker goes on by itself when the pause was killed`() throws {
     let worker = try worker(queue, [], script: "cat").start()
-    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.contains("1 worker on") }
+    try waitUntil("it answers") { try Program.workq("ps", queue).run().error.containsWhole("1 worker on") }
     let pause = try Program.workq("pause", queue).start()
     try pause.wait(for: .workerPaused)
     try publish(["a"], to: queue)
@@ -384,12 +384,12 @@ import Testing
     try publish(["a"], to: queue)
     try worker.waitForOutput("a")
     let result = try Program.workq("ps", queue).run()
-    #expect(result.error.contains("1 consumer does not answer"), "\(result.error)")
+    #expect(result.error.containsWhole("1 consumer does not answer"), "\(result.error)")
     // Once a worker that started later replies to `ps`, the first worker would have declared its control queue, too.
     let other = try emptyQueue("heard")
     let heard = try TestSupport.worker(other, script: "cat").start()
     try waitUntil("a later worker answers") {
-      try Program.workq("ps", other).run().error.contains("1 worker on")
+      try Program.workq("ps", other).run().error.containsWhole("1 worker on")
     }
     let names = try Broker.shared.queues()
     #expect(names.contains { $0.hasPrefix("\(other).worker.") })

@@ -18,7 +18,7 @@ import Testing
     let script = #"cd "$2"; { echo a; head -c 600M /dev/zero; } | "$0" publish -l -q "$1" --failed-to rest"#
     let result = try shell(script, freshQueue(), directory.path).run()
     #expect(result.status == 3, "\(result.error)")
-    #expect(result.error.contains("1 published, 1 not: "))
+    #expect(result.error.containsWhole("1 published, 1 not: "))
     #expect(result.error.contains("the rest of stdin were not read, and are not in 'rest'"))
   }
 

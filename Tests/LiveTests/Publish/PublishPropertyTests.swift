@@ -55,7 +55,7 @@ import Testing
     try expect(offline(["--content-type", fits, "x"]).run().status, equals: 69)
     let refused = try offline(["--content-type", long, "x"]).run()
     #expect(refused.status == 64, "\(refused.error)")
-    #expect(refused.error.contains("256 bytes, 255 at most"), "\(refused.error)")
+    #expect(refused.error.containsWhole("256 bytes, 255 at most"), "\(refused.error)")
     for arguments in [
       ["-q", long, "x"], ["-H", "\(long)=v", "x"],
       ["-q", String(repeating: "q", count: 250), "--delay", "1s", "x"], ["-e", "", "x"],
@@ -100,7 +100,7 @@ import Testing
           + #""record":3,"status":"failed"}"#,
         #"{"error":"it is not a JSON object","event":"failed","reason":"it is not a JSON object","record":2,"status":"failed"}"#,
       ])
-    #expect(publish.error.contains("1 published, 3 not"))
+    #expect(publish.error.containsWhole("1 published, 3 not"))
     #expect(publish.error.contains("record 2 (it is not a JSON object)"))
   }
 

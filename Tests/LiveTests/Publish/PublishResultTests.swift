@@ -22,7 +22,7 @@ import Testing
     lines.insert(refused, at: 500)
     let publish = try jsonl(lines, "-q", queue)
     #expect(publish.status == 3)
-    #expect(publish.error.contains("1000 published, 1 not: record 501 ("), "\(publish.error)")
+    #expect(publish.error.containsWhole("1000 published, 1 not: record 501 ("), "\(publish.error)")
     try expect(drain(queue).map(\.text), equals: bodies)
   }
 
@@ -83,7 +83,7 @@ import Testing
     let publish = try Program.workq("publish", "-l", "-q", queue, "--failed-to", failed)
       .at(broker.with(url: url)).run(input: Array("a\nb\nc\n".utf8))
     #expect(publish.status == 77, "\(publish.error)")
-    #expect(publish.error.contains("0 published, 3 not"), "\(publish.error)")
+    #expect(publish.error.containsWhole("0 published, 3 not"), "\(publish.error)")
     #expect(!publish.error.contains("geheim"))
     try expect(
       String(contentsOfFile: failed, encoding: .utf8).split(separator: "\n").sorted(),
@@ -217,7 +217,8 @@ import Testing
     try pipe.close()
     let result = try publish.end()
     #expect(result.status == 3)
-    #expect(result.error.contains("2 published, 5 not: records 2-6 (the queue is full"), "\(result.error)")
+    #expect(
+      result.error.containsWhole("2 published, 5 not: records 2-6 (the queue is full"), "\(result.error)")
     try waitUntil("the delayed task is in its queue") { try waiting(in: quorum) == 1 }
   }
 

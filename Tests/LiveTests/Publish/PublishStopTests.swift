@@ -80,7 +80,7 @@ import Testing
     try pipe.write("1\n")
     let result = try publish.end()
     #expect(result.status == 74)
-    #expect(result.error.contains("1 published"), "\(result.error)")
+    #expect(result.error.containsWhole("1 published"), "\(result.error)")
   }
 
   @Test func `publish says that tasks may have arrived whose connection was lost`() throws {
@@ -92,7 +92,7 @@ import Testing
     try waitUntil("the other tasks have arrived") { try waiting(in: queue) == 3 }
     proxy.cut()
     let result = try publish.end()
-    #expect(result.error.contains("1 published, 2 not"), "\(result.error)")
+    #expect(result.error.containsWhole("1 published, 2 not"), "\(result.error)")
     #expect(result.error.contains("up to 2 of these may have arrived"), "\(result.error)")
   }
 

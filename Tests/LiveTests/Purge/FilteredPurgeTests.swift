@@ -40,7 +40,7 @@ import Testing
     let result = try host.workq("purge", "mail", "--all", "--delete", "--dry-run").succeed()
     let places = ["mail", retries, "mail.failed"]
     #expect(result.outputLines == places.map { "\($0): 2 would be removed, and the queue deleted" })
-    #expect(result.error.contains("2 delayed tasks remain"))
+    #expect(result.error.containsWhole("2 delayed tasks remain"))
     try #expect(host.workq("status", "--all-queues").succeed().output.contains(#/mail +2 /#))
     for queue in places { try expectWaiting(in: queue, at: host.broker, equals: 2) }
   }

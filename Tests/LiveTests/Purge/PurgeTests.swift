@@ -65,7 +65,7 @@ import Testing
     // With room in its prefetch, a stopping worker cancels its consumer before its running task ends.
     let worker = try worker(queue, ["--prefetch", "2"], script: "head -c 1 '\(gate.path)'").start()
     try waitUntil("it answers") {
-      try Program.workq("ps", queue).run().error.contains("1 worker on 1 host, 1 task running")
+      try Program.workq("ps", queue).run().error.containsWhole("1 worker on 1 host, 1 task running")
     }
     worker.signal(SIGTERM)
     try waitUntil("the worker consumes no more") { try consumers(of: queue) == 0 }

@@ -49,7 +49,7 @@ import Testing
     let result = try Program.workq(["status", "--max-waiting", "0", "--json"] + queues).run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.outputLines.count == queues.count)
-    #expect(result.outputLines.allSatisfy { $0.contains(#""waiting":0"#) })
+    #expect(result.outputLines.allSatisfy { $0.containsWhole(#""waiting":0"#) })
   }
 
   @Test(.everyVersion, .enabled(if: try Broker.shared.version.limitsNacks, "RabbitMQ 4.0 to 4.2 limit nacks"))

@@ -105,7 +105,7 @@ import Testing
     // Streams and quorum queues update their counts with a delay.
     try waitUntil("status reports two tasks") {
       let result = try Program.workq("status", "--json", queue).run()
-      return result.output.contains(#""waiting":2"#)
+      return result.output.containsWhole(#""waiting":2"#)
     }
     if type == "classic" {
       let peek = try Program.workq("peek", queue, "--json").run()
@@ -126,7 +126,7 @@ import Testing
     #expect(table.outputLines.last?.hasPrefix("\(failed) ") == true, "\(table.output)")
     let check = try Program.workq("status", queue, "--max-failed", "0", "--failed-queue", failed).run()
     #expect(check.status == 75)
-    #expect(check.error.contains("'\(failed)' has 1 parked task, more than 0"))
+    #expect(check.error.containsWhole("'\(failed)' has 1 parked task, more than 0"))
   }
 
   @Test func `status exits with 75 and one line when more tasks are parked than --max-failed`() throws {
@@ -223,7 +223,7 @@ import Testing
     #expect(screen.hasPrefix("127.0.0.1:\(Broker.shared.port)/  "))
     #expect(screen.contains("Ctrl-C ends"))
     #expect(!screen.contains("before"))
-    #expect(screen.contains("1 task is parked (to see why: workq failed \(queue))"))
+    #expect(screen.containsWhole("1 task is parked (to see why: workq failed \(queue))"))
     try publish(7, to: queue)
     try terminal.waitFor("7 tasks and the missing consumer") {
       $0.contains(#/w-\S+ +7 +0 +0 +0 +1 +0 +\+/#) && $0.contains("'\(queue)' has no consumers")

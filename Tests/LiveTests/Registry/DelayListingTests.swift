@@ -52,7 +52,8 @@ import Testing
 
   @Test func `purge counts the delayed tasks, which stay listed without their work queue`() throws {
     let result = try host.workq("purge", "mail", "--all", "--delete", "--force").succeed()
-    #expect(result.error.contains("2 delayed tasks remain for 'mail' (to remove them, too, add --delay all)"))
+    #expect(
+      result.error.containsWhole("2 delayed tasks remain for 'mail' (to remove them, too, add --delay all)"))
     try expect(delayedRows("--all-queues", "--delay", "all"), equals: 2)
     try host.workq("purge", "mail", "--all", "--delete", "--delay", "all", "--force").succeed()
     try expect(delayedRows("--all-queues", "--delay", "all"), equals: 0)

@@ -119,7 +119,8 @@ import Testing
   {
     try host.workq("declare", "mail").succeed()
     try host.workq("publish", "-q", "mail.failed", "parked").succeed()
-    try #expect(host.workq("failed", "--all-queues").run().error.contains("1 task parked in 'mail.failed'"))
+    try #expect(
+      host.workq("failed", "--all-queues").run().error.containsWhole("1 task parked in 'mail.failed'"))
   }
 
   @Test(.everyVersion) func `queues that are created together are all listed`() throws {
@@ -156,7 +157,7 @@ import Testing
       _ = try worker(queue, ["--drain", "--failed-queue", "bad"], script: "exit 65").at(host.broker).run()
     }
     try host.workq("purge", "--delete", "--force", "a", "b").succeed()
-    try #expect(host.workq("failed", "--all-queues").run().error.contains("2 tasks parked in 'bad'"))
+    try #expect(host.workq("failed", "--all-queues").run().error.containsWhole("2 tasks parked in 'bad'"))
   }
 
   @Test func `purge removes the names of deleted queues`() throws {
@@ -165,7 +166,7 @@ import Testing
     _ = try Peer.delete("vanished", at: host.broker)
     let table = try host.workq("status").inTerminal().run().output
     #expect(
-      table.contains(
+      table.containsWhole(
         "1 listed queue no longer exists (to remove names from the list: workq purge --delete --all vanished)"
       ),
       "\(table)")

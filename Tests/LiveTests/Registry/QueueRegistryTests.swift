@@ -42,14 +42,15 @@ import Testing
       "pictures      3  exit status 3 (retry within 3 min)", "'http://a': why",
       "3 tasks parked in 'fetch.failed', 'trouble', 3 tasks scheduled for retry ",
       "(to retry them: workq retry --all-queues)",
-    ] { #expect(seen.contains(part), "\(seen)") }
+    ] { #expect(seen.containsWhole(part), "\(seen)") }
     let back = try night.run("retry", "--all-queues")
     #expect(
       back.output
         == "fetch.failed -> fetch: 1 moved\ntrouble -> mail: 2 moved\npictures.retry.180000ms -> pictures: 3 moved\n"
     )
     let status = try night.run("status", inTerminal: true).output
-    #expect(status.contains("pictures        3        0      0        0       0          0"), "\(status)")
+    #expect(
+      status.containsWhole("pictures        3        0      0        0       0          0"), "\(status)")
     let nothing = try night.run("failed", "--all-queues")
     #expect(nothing.error.contains(/no failed tasks in [0-9]+ queues/), "\(nothing.error)")
   }
@@ -63,14 +64,14 @@ import Testing
       night.run("retry", "--all-queues", "--count", "2").output,
       equals: "fetch.failed -> fetch: 1 moved\ntrouble -> mail: 1 moved\n")
     try #expect(
-      night.run("failed", "pictures").error.contains(
+      night.run("failed", "pictures").error.containsWhole(
         "3 tasks scheduled for retry (to retry them: workq retry pictures --now)")
     )
     try expect(
       night.run("retry", "pictures", "--now").output, equals: "pictures.retry.180000ms -> pictures: 3 moved\n"
     )
     try #expect(
-      night.run("failed", "mail").error.contains(
+      night.run("failed", "mail").error.containsWhole(
         "1 task parked in 'trouble' (to retry it: workq retry mail)"))
     try expect(night.run("retry", "mail").output, equals: "trouble -> mail: 1 moved\n")
     let script = try night.run("failed")
@@ -143,7 +144,7 @@ import Testing
     try Program.workq("publish", "-q", "new", "task").at(broker).succeed()
     _ = try worker("new", ["--drain"], script: "exit 1").at(broker).run()
     let look = try Program.workq("failed", "--all-queues").at(broker).run()
-    #expect(look.error.contains("1 task parked in 'bad', 1 task scheduled for retry"), "\(look.error)")
+    #expect(look.error.containsWhole("1 task parked in 'bad', 1 task scheduled for retry"), "\(look.error)")
   }
 
   /// The user has the permissions that earlier versions documented, which do not cover the queue registry.
@@ -159,7 +160,7 @@ import Testing
       let result = try worker(queue, ["--drain", "--max-attempts", "1"], script: "exit 1").at(user).run()
       return (result, try Program.workq("failed", "--all-queues").at(user).run())
     }
-    #expect(result.error.contains("0 done, 2 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("0 done, 2 parked"), "\(result.error)")
     #expect(look.status == 77)
     #expect(look.error.contains("workq.queues"), "\(look.error)")
   }

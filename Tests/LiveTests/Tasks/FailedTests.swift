@@ -92,7 +92,7 @@ import Testing
     let look = try Program.workq(["failed", other, "--list"] + failed).run()
     #expect(look.outputLines.count == 2, "\(look.output)")
     #expect(look.error.contains("'\(one).bad' also has 1 task from other queues"), "\(look.error)")
-    #expect(look.error.contains("1 task parked in '\(one).bad'"), "\(look.error)")
+    #expect(look.error.containsWhole("1 task parked in '\(one).bad'"), "\(look.error)")
     let retry = try Program.workq(["retry", other] + failed).run()
     #expect(retry.output == "\(one).bad -> \(other): 1 moved, 1 left\n", "\(retry.error)")
     try expect(bodies(other), equals: ["of \(other)"])

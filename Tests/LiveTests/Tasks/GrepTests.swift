@@ -22,7 +22,7 @@ import Testing
     ] {
       let output = try Program.workq("retry", queue, "--dry-run", "--grep", text).succeed().output
       #expect(output.contains("'\(body)'"), "\(text): \(output)")
-      #expect(output.contains("1 would be moved, 2 left"), "\(text): \(output)")
+      #expect(output.containsWhole("1 would be moved, 2 left"), "\(text): \(output)")
     }
     try Program.workq("retry", queue, "--grep", "A.JPG").succeed()
     try Program.workq("retry", queue, "--grep", "Köln", "--match", "x-workq-exit-status=3").succeed()

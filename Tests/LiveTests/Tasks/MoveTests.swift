@@ -89,7 +89,7 @@ import Testing
 
   @Test func `moves tasks to a stream, and refuses a stream or single active consumer as source`() throws {
     let (source, stream) = try queues(3, target: ["--type", "stream"])
-    #expect(try Program.workq("move", source, stream).run().output.hasSuffix("3 moved\n"))
+    #expect(try Program.workq("move", source, stream).run().output.hasSuffix(" 3 moved\n"))
     let back = try Program.workq("move", stream, source).run()
     #expect(back.status == 78)
     #expect(back.error.contains("basic.get not supported by stream queues"))
@@ -119,7 +119,7 @@ import Testing
     try expect(Program.workq("purge", "--force", target).run().status, equals: 0)
     try expect(Program.workq("move", "--keep-attempts", source, target).run().status, equals: 0)
     let tried = try Program.workq("peek", target).run().output
-    #expect(tried.contains("attempts        5"))
+    #expect(tried.containsWhole("attempts        5"))
     #expect(tried.contains("broken"))
     #expect(!tried.contains("x-death"))
   }
@@ -130,8 +130,8 @@ import Testing
     #expect(move.output == #"{"from":"\#(source)","left":6,"moved":4,"to":"\#(target)"}"# + "\n")
     try expect(bodies(source), equals: (4..<10).map(String.init))
     try expect(bodies(target), equals: ["0", "1", "2", "3"])
-    #expect(try Program.workq("move", "-c", "100", source, target).run().output.hasSuffix("6 moved\n"))
-    #expect(try Program.workq("move", source, target).run().output.hasSuffix("0 moved\n"))
+    #expect(try Program.workq("move", "-c", "100", source, target).run().output.hasSuffix(" 6 moved\n"))
+    #expect(try Program.workq("move", source, target).run().output.hasSuffix(" 0 moved\n"))
   }
 
   @Test(.everyVersion, arguments: ["classic", "quorum"])
@@ -146,7 +146,7 @@ import Testing
     #expect(rest.output == "\(source) -> \(target): 90 moved, 200 left\n")
     try expect(bodies(source), equals: (0..<300).filter { $0 % 3 != 0 }.map(String.init))
     let both = try Program.workq("move", "--match", "kind=b", "--match", "n:=7", source, target).run()
-    #expect(both.output.hasSuffix("1 moved, 199 left\n"))
+    #expect(both.output.hasSuffix(" 1 moved, 199 left\n"))
     try expect(bodies(target).last, equals: "7")
   }
 
@@ -188,7 +188,7 @@ import Testing
     #expect(Set(try bodies(source) + bodies(target)) == Set((0..<3000).map(String.init)))
     let none = try Program.workq("move", source, target).run()
     #expect(none.status == 75)
-    #expect(none.output.contains("0 moved"))
+    #expect(none.output.containsWhole("0 moved"))
     try expectWaiting(in: source, equals: 3000 - moved)
   }
 

@@ -48,7 +48,7 @@ import Testing
     #expect(publish.error.contains("using a classic queue"), "\(publish.error)")
     let options = ["--count", "2", "--max-attempts", "2", "--retry-delay", "300ms"]
     let work = try worker(queue, options, script: "exit 1").at(broker).run()
-    #expect(work.error.contains("0 done, 1 parked; "), "\(work.error)")
+    #expect(work.error.containsWhole("0 done, 1 parked; "), "\(work.error)")
     #expect(!work.error.contains("classic"), "\(work.error)")
     let types = try broker.queueTypes()
     let names = [
@@ -68,7 +68,7 @@ import Testing
     try publish(["task"], to: queue)
     let options = ["--count", "2", "--max-attempts", "2", "--retry-delay", "300ms"]
     let result = try worker(queue, options, script: "exit 1").run()
-    #expect(result.error.contains("0 done, 1 parked; "), "\(result.error)")
+    #expect(result.error.containsWhole("0 done, 1 parked; "), "\(result.error)")
   }
 
   // MARK: Permissions
@@ -89,7 +89,7 @@ import Testing
     #expect(publish.error.ranges(of: "using '\(queue).delay.300' instead").count == 1)
     let options = ["--count", "4", "--max-attempts", "2", "--retry-delay", "300ms"]
     let work = try worker(queue, options, script: "exit 1").at(user).run()
-    #expect(work.error.contains("0 done, 2 parked; "), "\(work.error)")
+    #expect(work.error.containsWhole("0 done, 2 parked; "), "\(work.error)")
     #expect(work.error.ranges(of: "using '\(queue).retry.300' instead").count == 1)
     #expect(work.error.contains("grant permission to configure and read '\(queue).retry.300ms'"))
   }
@@ -105,7 +105,7 @@ import Testing
     #expect(publish.error == "workq: declared the missing queue '\(queue)'\n")
     let options = ["--count", "2", "--max-attempts", "2", "--retry-delay", "300ms"]
     let work = try worker(queue, options, script: "exit 1").at(user).run()
-    #expect(work.error.contains("0 done, 1 parked; "), "\(work.error)")
+    #expect(work.error.containsWhole("0 done, 1 parked; "), "\(work.error)")
     #expect(!work.error.contains("workq 1.0"), "\(work.error)")
   }
 

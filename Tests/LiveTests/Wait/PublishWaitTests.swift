@@ -42,7 +42,7 @@ import Testing
     let result = try publish.end()
     #expect(result.status == 1)
     let failures = "2 of 10 tasks failed: '3' (exit status 3); '5' (dropped: exit status 4)"
-    #expect(result.error.contains("\(failures); for details: workq failed \(queue)"), "\(result.error)")
+    #expect(result.error.containsWhole("\(failures); for details: workq failed \(queue)"), "\(result.error)")
   }
 
   @Test func `names three tasks for each reason, and says where the others are`() throws {
@@ -293,7 +293,7 @@ import Testing
     try pipe.write("go\n")
     let result = try publish.end()
     #expect(result.status == 75)
-    #expect(result.error.contains("2 of 3 tasks failed: records 2-3 (lost: "), "\(result.error)")
+    #expect(result.error.containsWhole("2 of 3 tasks failed: records 2-3 (lost: "), "\(result.error)")
     withExtendedLifetime(worker) {}
   }
 
@@ -325,7 +325,7 @@ import Testing
     try publish(1, "--wait").waitForError("'\(queue)' has no worker")
     let result = try publish(1, "--wait=3s").end()
     #expect(result.status == 75)
-    let rest = #/1 task not done after [\d.]+ s: '.*' has no consumer \(to wait again for '.*': workq wait /#
+    let rest = #/ 1 task not done after [\d.]+ s: '.*' has no consumer \(to wait again for '.*': workq wait /#
     #expect(result.error.contains(rest), "\(result.error)")
   }
 
@@ -396,7 +396,7 @@ import Testing
     let result = try publish.end()
     #expect(result.status == 1)
     #expect(
-      result.error.contains("1 of 3 tasks failed: '2' (exit status 1); for details: workq failed\n"),
+      result.error.containsWhole("1 of 3 tasks failed: '2' (exit status 1); for details: workq failed\n"),
       "\(result.error)")
   }
 

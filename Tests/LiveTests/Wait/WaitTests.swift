@@ -45,7 +45,7 @@ import Testing
     let result = try startWait().end()
     #expect(result.status == 0, "\(result.error)")
     #expect(worker.output.split(separator: "\n").sorted() == ["1", "2"])
-    #expect(result.output.contains(#""scheduled":2"#), "\(result.output)")
+    #expect(result.output.containsWhole(#""scheduled":2"#), "\(result.output)")
     let last = try #require(result.outputLines.last)
     #expect(last.hasPrefix(#"{"event":"ended","parked":0,"queue":"\#(queue)","time":"#))
   }
@@ -117,7 +117,7 @@ import Testing
     try Program.workq(["wait", queue] + option).succeed()
     let result = try Program.workq(["wait", other] + option).run()
     #expect(result.status == 1)
-    #expect(result.error.contains("2 tasks of '\(other)' are parked"), "\(result.error)")
+    #expect(result.error.containsWhole("2 tasks of '\(other)' are parked"), "\(result.error)")
   }
 
   @Test func `waits for delayed tasks only with --delay`() throws {
@@ -139,7 +139,7 @@ import Testing
     let forced = try startWait("--force")
     let result = try Program.workq("wait", queue).run()
     #expect(result.status == 75)
-    #expect(result.error.contains("1 consumer of '\(queue)' does not answer"), "\(result.error)")
+    #expect(result.error.containsWhole("1 consumer of '\(queue)' does not answer"), "\(result.error)")
     try expect(forced.end().status, equals: 0)
     withExtendedLifetime(consumer) {}
   }

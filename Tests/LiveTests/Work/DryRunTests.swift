@@ -121,7 +121,7 @@ import Testing
     try publish((1...30).map(String.init), to: queue)
     let result = try dryRun("--batch", "4", "--argument", "--", "echo")
     #expect(result.outputLines.dropFirst() == ["echo 1 2 3 4", "echo 5 6 7 8", "echo 9 10 11 12"])
-    #expect(result.error.contains("showed 13 of 31"), "\(result.error)")
+    #expect(result.error.containsWhole("showed 13 of 31"), "\(result.error)")
   }
 
   @Test func `shows the whole of a batch of more than ten tasks`() throws {

@@ -35,12 +35,12 @@ import Testing
     try expect(running.end().status, equals: 0)
     let text = try String(contentsOfFile: file, encoding: .utf8)
     let labels = #"queue="\#(queue)",worker="a \"b\"""#
-    #expect(text.contains(#"workq_tasks_total{\#(labels),outcome="done"} 2"#), "\(text)")
-    #expect(text.contains(#"workq_tasks_total{\#(labels),outcome="parked"} 2"#), "\(text)")
-    #expect(text.contains(#"workq_attempts_total{\#(labels)} 3"#), "\(text)")
-    #expect(text.contains(#"workq_run_seconds_bucket{\#(labels),le="+Inf"} 3"#), "\(text)")
-    #expect(text.contains(#"workq_run_seconds_count{\#(labels)} 3"#), "\(text)")
-    #expect(text.contains(#"workq_connected{\#(labels)} 0"#), "\(text)")
+    #expect(text.containsWhole(#"workq_tasks_total{\#(labels),outcome="done"} 2"#), "\(text)")
+    #expect(text.containsWhole(#"workq_tasks_total{\#(labels),outcome="parked"} 2"#), "\(text)")
+    #expect(text.containsWhole(#"workq_attempts_total{\#(labels)} 3"#), "\(text)")
+    #expect(text.containsWhole(#"workq_run_seconds_bucket{\#(labels),le="+Inf"} 3"#), "\(text)")
+    #expect(text.containsWhole(#"workq_run_seconds_count{\#(labels)} 3"#), "\(text)")
+    #expect(text.containsWhole(#"workq_connected{\#(labels)} 0"#), "\(text)")
     let update = try #require(text.firstMatch(of: /workq_last_update_timestamp_seconds\{.*\} (\d+)/)).1
     #expect((stopTime...time(nil)).contains(Int(update) ?? 0))
     let checked = try Program(

@@ -88,7 +88,7 @@ import Testing
     let running = try program.start()
     try running.waitForOutput("done")
     try waitUntil("the worker is ready") { socket.told.contains("READY=1") }
-    try waitUntil("the status is told") { socket.told.contains { $0.hasSuffix("0 running, 1 done") } }
+    try waitUntil("the status is told") { socket.told.contains { $0.hasSuffix(" 0 running, 1 done") } }
     running.signal(SIGTERM)
     try expect(running.end().status, equals: 0)
     #expect(socket.told.count { $0 == "READY=1" } == 1)
@@ -147,7 +147,7 @@ import Testing
     program.environment["WATCHDOG_USEC"] = "200000"
     let running = try program.start()
     try running.wait(for: .finishing(1))
-    try waitUntil("the status is told") { socket.told.contains { $0.contains("1 running") } }
+    try waitUntil("the status is told") { socket.told.contains { $0.containsWhole("1 running") } }
     try waitUntil("the worker notifies the watchdog") { socket.told.count { $0 == "WATCHDOG=1" } >= 10 }
     #expect(!socket.told.contains("STOPPING=1"))
     try gate.write("\n")

@@ -142,7 +142,7 @@ import Testing
     let script = "if grep -q pdf; then nosuch; fi"
     let result = try worker(queue, ["--drain", "--max-attempts", "1"] + options, script: script).run()
     #expect(result.status == 1, "\(result.error)")
-    #expect(result.error.contains("1 task failed: exit status 127"), "\(result.error)")
+    #expect(result.error.containsWhole("1 task failed: exit status 127"), "\(result.error)")
     try expectEmpty(queue)
     try expectWaiting(in: "\(queue).failed", equals: 1)
   }
@@ -154,7 +154,8 @@ import Testing
     let result = try worker(queue, ["--resident=lines"] + options, script: script).run()
     #expect(result.status == 1, "\(result.error)")
     #expect(result.output == "a\nb\n")
-    #expect(result.error.contains("1 task failed: ended without a result: exit status 3"), "\(result.error)")
+    #expect(
+      result.error.containsWhole("1 task failed: ended without a result: exit status 3"), "\(result.error)")
   }
 
   @Test func `a resident command that never gives a result cannot be run`() throws {
@@ -331,7 +332,7 @@ import Testing
     try publish(["a", "b"], to: queue)
     let options = "--resident=lines --count 2 --timeout 300ms --kill-after 100ms --max-attempts 1"
     let result = try asRoot("cat >/dev/null", options).run()
-    #expect(result.error.contains("0 done, 2 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("0 done, 2 parked"), "\(result.error)")
   }
 
   @Test func `a process that outlives its task and the worker can write to stderr`() throws {

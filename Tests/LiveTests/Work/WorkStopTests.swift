@@ -122,7 +122,7 @@ import Testing
     try publish(["task"], to: queue)
     let impatient = try worker(queue, ["--drain", "--retry-delay", "2s"], script: "exit 1").run()
     #expect(impatient.status == 0)
-    #expect(impatient.error.contains("1 scheduled for retry"))
+    #expect(impatient.error.containsWhole("1 scheduled for retry"))
     try waitUntil("the retry is in the queue") { try waiting(in: queue) == 1 }
     let options = ["--drain", "--retry-delay", "1s", "--idle-timeout", "1m"]
     let script = "[ $WORKQ_ATTEMPT = 3 ] && echo done"
@@ -223,7 +223,7 @@ import Testing
     let result = try worker.end()
     #expect(result.status == 0)
     #expect(result.error.contains("stopping and requeueing 1 task"))
-    #expect(result.error.contains("1 requeued"))
+    #expect(result.error.containsWhole("1 requeued"))
     try expectWaiting(in: queue, equals: 1)
     let fake = try Program.workq("work", "-q", queue, "--dot", "1h", "--grace", "300ms").start()
     try publish(["."], to: queue)
@@ -241,7 +241,7 @@ import Testing
     try worker.waitForState("2 prefetched")
     worker.signal(SIGTERM)
     let result = try worker.end()
-    #expect(result.error.contains("1 task lost (--no-ack)"), "\(result.error)")
+    #expect(result.error.containsWhole("1 task lost (--no-ack)"), "\(result.error)")
     #expect(result.error.contains(" 0 done, 2 requeued, 1 lost; "), "\(result.error)")
     try expectWaiting(in: queue, equals: 2)
   }
@@ -413,7 +413,7 @@ import Testing
     #expect(result.status == 0)
     #expect(result.outputLines == ["0"])
     #expect(
-      result.error.contains("1 task is still running, and may also start on another worker"))
+      result.error.containsWhole("1 task is still running, and may also start on another worker"))
     #expect(result.error.contains(": 1 done;"))
     // The acknowledgement may still be in the proxy when the worker has exited.
     try expectEmpty(queue, within: 120)

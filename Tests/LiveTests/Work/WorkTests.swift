@@ -211,7 +211,7 @@ import Testing
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0)
-    #expect(result.error.contains("1 done, 1 dropped; "), "\(result.error)")
+    #expect(result.error.containsWhole("1 done, 1 dropped; "), "\(result.error)")
     let lines = result.error.split(separator: "\n")
     for end in ["[1] good: done", "[2] bad: attempt 1 of 5 failed"] {
       let line = lines.first { $0.contains(end) }

@@ -160,7 +160,7 @@ import Testing
   @Test func `a pause of one queue leaves the batches of the other`() throws {
     let options = ["--also", bulk, "--batch", "10", "--batch-wait", "3s"]
     let running = try TestSupport.worker(urgent, options, script: "cat").start()
-    try waitUntil("it answers") { try Program.workq("ps", urgent).run().error.contains("1 worker on") }
+    try waitUntil("it answers") { try Program.workq("ps", urgent).run().error.containsWhole("1 worker on") }
     let pause = try Program.workq("pause", urgent).start()
     try pause.wait(for: .workerPaused)
     try publish(["b"], to: bulk)

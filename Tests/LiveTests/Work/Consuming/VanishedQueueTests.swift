@@ -34,7 +34,7 @@ import Testing
     try gate.write("end\n")
     let result = try worker.end()
     #expect(result.status == 1, "\(result.error)")
-    #expect(result.error.hasSuffix("3 tasks may be lost with queue '\(bulk)'\n"), "\(result.error)")
+    #expect(result.error.hasSuffix(" 3 tasks may be lost with queue '\(bulk)'\n"), "\(result.error)")
     try expectEmpty(urgent)
   }
 
@@ -58,7 +58,7 @@ import Testing
     try worker.waitForOutput(#""event":"consuming""#)
     try Peer.delete(bulk)
     try worker.waitForError(#""event":"vanished""#)
-    #expect(worker.error.contains(#""tasks":2"#), "\(worker.error)")
+    #expect(worker.error.containsWhole(#""tasks":2"#), "\(worker.error)")
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
   }

@@ -22,7 +22,7 @@ import Testing
     let result = try worker(queue, mode + ["--drain", "--json"], script: "sleep 600 &").run()
     let kills = result.outputLines.filter { $0.contains(#""event":"background_killed""#) }
     #expect(kills.count == (mode.isEmpty ? 2 : 1), "\(result.output)")
-    #expect(kills.first?.contains(#""task":1"#) == true, "\(result.output)")
+    #expect(kills.first?.containsWhole(#""task":1"#) == true, "\(result.output)")
   }
 
   @Test(arguments: [

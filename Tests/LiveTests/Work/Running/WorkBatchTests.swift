@@ -80,7 +80,7 @@ import Testing
         "10 \(queue)", "1 2 3 4 5 6 7 8 9 10", "10 \(queue)", "11 12 13 14 15 16 17 18 19 20", "3 \(queue)",
         "21 22 23",
       ])
-    #expect(result.error.contains("23 done; "), "\(result.error)")
+    #expect(result.error.containsWhole("23 done; "), "\(result.error)")
     try expectEmpty(queue)
   }
 
@@ -90,7 +90,7 @@ import Testing
     let script = "echo run >>'\(runs.path)'; ! grep -q bad"
     let result = try batch(of: 500, ["--quiet"], script: script).run()
     #expect(result.status == 1)
-    #expect(result.error.contains("1 task failed: exit status 1; 1 parked in"), "\(result.error)")
+    #expect(result.error.containsWhole("1 task failed: exit status 1; 1 parked in"), "\(result.error)")
     let parked = try peek("\(queue).failed")
     #expect(parked.map(\.body) == ["bad"])
     #expect(parked.first?.headers["x-workq-attempts"] as? Int == 1)
@@ -163,7 +163,7 @@ import Testing
     let parked = try peek("\(queue).failed")
     #expect(Set(parked.map(\.body)) == ["bad 1", "bad 2"])
     #expect(parked.allSatisfy { $0.headers["x-workq-attempts"] as? Int == 2 })
-    #expect(result.error.contains("1 done, 2 parked; "), "\(result.error)")
+    #expect(result.error.containsWhole("1 done, 2 parked; "), "\(result.error)")
   }
 
   @Test(arguments: [0, 1])
@@ -176,7 +176,7 @@ import Testing
     #expect(result.status == 1)
     #expect(
       result.error.contains("[2] b: attempt 1 of 5 failed: no picture (exit status 65)"), "\(result.error)")
-    #expect(result.error.contains("2 done, 1 scheduled for retry, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("2 done, 1 scheduled for retry, 1 parked"), "\(result.error)")
   }
 
   @Test func `an invalid result line halves the batch, down to the task that causes it`() throws {
@@ -185,7 +185,7 @@ import Testing
     let result = try batch(of: 4, script: script).run()
     #expect(result.status == 1)
     #expect(result.error.contains("failed: no result on descriptor 3: '"), "\(result.error)")
-    #expect(result.error.contains("3 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done, 1 parked"), "\(result.error)")
   }
 
   @Test func `what a batch writes without a newline is no result`() throws {
@@ -250,7 +250,7 @@ import Testing
     try #require(FileManager.default.createFile(atPath: gate, contents: nil))
     let result = try running.end()
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.contains("3 done, 2 requeued"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done, 2 requeued"), "\(result.error)")
   }
 
   @Test func `runs the incomplete batch at --max-time`() throws {
@@ -258,7 +258,7 @@ import Testing
     let options = ["--batch", "10", "--batch-wait", "1h"]
     let timed = try worker(queue, options + ["--max-time", "5s"], script: "cat | xargs").run()
     #expect(timed.output == "a b c\n")
-    #expect(timed.error.contains("3 done"), "\(timed.error)")
+    #expect(timed.error.containsWhole("3 done"), "\(timed.error)")
   }
 
   /// On other versions this test runs ten times to provoke a race.
@@ -283,7 +283,7 @@ import Testing
     #expect(
       result.error.contains("[2] slow: attempt 1 of 5 failed: timed out after 2 s; "), "\(result.error)"
     )
-    #expect(result.error.contains("1 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("1 done, 1 parked"), "\(result.error)")
   }
 
   @Test
@@ -343,7 +343,7 @@ import Testing
       ##"sed -n 's/^{"task":\([0-9]*\),"body":"\([^"]*\)".*/\1 \2/p' | while read n body; do "##
       + ##"[ $body = bad ] && echo "#$n 9" || echo "#$n 0"; done >&3"##
     let result = try batch(of: 4, ["--batch", "2", "--batch-format", "jsonl"], script: script).run()
-    #expect(result.error.contains("3 done"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done"), "\(result.error)")
     try expect(peek("\(queue).failed").map(\.body), equals: ["bad"])
   }
 

@@ -35,7 +35,7 @@ import Testing
     try expect(Program.workq("publish", "-q", queue).run(input: body).status, equals: 0)
     let result = try Program.workq("work", "-q", queue, "--drain", "--", "true").run()
     #expect(result.status == 0)
-    #expect(result.error.contains("1 done"))
+    #expect(result.error.containsWhole("1 done"))
     try expectEmpty(queue)
   }
 

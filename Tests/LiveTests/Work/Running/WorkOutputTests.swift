@@ -151,9 +151,9 @@ import Testing
     try publish((1...4).map { "\($0)" }, to: queue)
     let terminal = try Tmux(columns: 80, rows: 10)
     try terminal.type("$WORKQ work -q \(queue) -v --prefetch 4 -- sh -c 'exec sleep 600'")
-    try terminal.waitFor("the status line") { $0.contains("0 done, 1 running, 3 waiting") }
+    try terminal.waitFor("the status line") { $0.containsWhole("0 done, 1 running, 3 waiting") }
     try terminal.resize(columns: 20, rows: 10)
-    try terminal.waitFor("a shorter status line") { $0.contains("0 done, 3 waiting\n") }
+    try terminal.waitFor("a shorter status line") { $0.containsWhole("0 done, 3 waiting\n") }
     #expect(try !terminal.screen().contains("running"))
     try terminal.resize(columns: 80, rows: 10)
     try terminal.press("C-c")

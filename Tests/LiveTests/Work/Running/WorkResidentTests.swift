@@ -37,7 +37,8 @@ import Testing
         "[3] 75 retry-in=37s slow down: attempt 1 of 5 failed: slow down (exit status 75), "),
       "\(result.error)")
     #expect(result.error.contains("[4] 9: attempt 1 of 5 failed: exit status 9, "), "\(result.error)")
-    #expect(result.error.contains("2 done, 1 scheduled for retry, 1 parked, 1 dropped; "), "\(result.error)")
+    #expect(
+      result.error.containsWhole("2 done, 1 scheduled for retry, 1 parked, 1 dropped; "), "\(result.error)")
     try expectWaiting(in: retryQueue(of: queue, after: .seconds(40)), equals: 1)
     let headers = try #require(try parked(queue)["65 not a picture"])
     #expect(headers["x-workq-reason"] as? String == "not a picture")
@@ -75,7 +76,7 @@ import Testing
     let result = try resident(queue, ["-j", "3", "--output", "passthrough"], script: script).run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.output.ranges(of: "start").count == 3)
-    let summary = try #require(result.error.ranges(of: "20 done").last)
+    let summary = try #require(result.error.wholeRanges(of: "20 done").last)
     let ends = result.error.ranges(of: "finished")
     #expect(ends.count == 3)
     #expect(ends.allSatisfy { $0.upperBound < summary.lowerBound }, "\(result.error)")
@@ -90,7 +91,7 @@ import Testing
       "read a; read b; read c; read d; echo '#3 0' >&3; echo 0 >&3; echo '#4 7' >&3; echo 0 >&3; cat"
     let result = try resident(queue, ["--window", "4"], script: script).run()
     #expect(result.status == 1)
-    #expect(result.error.contains("3 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done, 1 parked"), "\(result.error)")
     try expect(Array(parked(queue).keys), equals: ["d"])
   }
 
@@ -134,7 +135,7 @@ import Testing
     let result = try resident(queue, script: loop("echo 0 >&3")).run()
     #expect(result.status == 1)
     #expect(result.error.contains("the task contains a newline, which ends a task in the format 'lines'"))
-    #expect(result.error.contains("1 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("1 done, 1 parked"), "\(result.error)")
   }
 
   @Test func `the null format ends each body with a NUL byte`() throws {
@@ -192,7 +193,7 @@ import Testing
     #expect(
       result.error.contains("[2] stuck: attempt 1 of 5 failed: timed out after 2 s; "),
       "\(result.error)")
-    #expect(result.error.contains("3 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done, 1 parked"), "\(result.error)")
     #expect(result.output.ranges(of: "start").count == 2)
     #expect(result.output.ranges(of: "first").count == 3)
   }
@@ -208,7 +209,7 @@ import Testing
     #expect(result.status == 1)
     #expect(
       result.error.contains("[4] late: attempt 1 of 5 failed: timed out after 2.5 s"), "\(result.error)")
-    #expect(result.error.contains("3 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done, 1 parked"), "\(result.error)")
   }
 
   @Test(.slow, .long) func `reports a possible cause once when no result arrives for 30 s`() throws {
@@ -255,7 +256,7 @@ import Testing
     let result = try resident(queue, ["-j", "6", "--window", "2"], script: script).run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.error.ranges(of: "before its first result").count == 1, "\(result.error)")
-    #expect(result.error.contains("12 done; "), "\(result.error)")
+    #expect(result.error.containsWhole("12 done; "), "\(result.error)")
   }
 
   @Test(arguments: [("exit 0", "exit status 0"), ("kill -SEGV $$", "killed by SIGSEGV")])
@@ -270,7 +271,7 @@ import Testing
     #expect(
       result.error.contains("[2] bad: attempt 1 of 5 failed: ended without a result: \(reason), after "),
       "\(result.error)")
-    #expect(result.error.contains("3 done, 1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done, 1 parked"), "\(result.error)")
     let headers = try #require(try parked(queue)["bad"])
     #expect(headers["x-workq-reason"] as? String == "ended without a result: \(reason)")
     #expect(headers["x-workq-attempts"] as? Int == 1)
@@ -284,7 +285,7 @@ import Testing
     let result = try resident(queue, script: "read x; echo $x; echo 0 >&3").run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.outputLines == ["a", "b", "c"])
-    #expect(result.error.contains("3 done; "), "\(result.error)")
+    #expect(result.error.containsWhole("3 done; "), "\(result.error)")
   }
 
   @Test func `stops when the command closes its stdin without reading, and does not exit`() throws {
@@ -324,7 +325,7 @@ import Testing
     let result = try running.end()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.outputLines == ["1", "2", "3", "finished"])
-    #expect(result.error.contains("3 done"), "\(result.error)")
+    #expect(result.error.containsWhole("3 done"), "\(result.error)")
     try expectWaiting(in: queue, equals: 6)
   }
 
@@ -360,7 +361,7 @@ import Testing
     let work = Program.workq(arguments + ["--no-control", "--", "python3", "-c", helper])
     let result = try work.at(host.broker.with(url: proxy.url(of: host.broker))).run()
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.contains("300 done"), "\(result.error)")
+    #expect(result.error.containsWhole("300 done"), "\(result.error)")
     // The frames are for login, consume and cancel, and one ack for every hundred tasks.
     #expect(proxy.framesSent < 30)
     try expectEmpty(queue, at: host.broker)
@@ -385,7 +386,7 @@ import Testing
       let result = try resident(queue, ["--kill-after", "3s", "--max-tasks", "1"], script: script).run()
       #expect(result.status == 0)
       #expect(result.output == "")
-      try #require(result.error.contains("5 done"), "\(result.error)")
+      try #require(result.error.containsWhole("5 done"), "\(result.error)")
     }
   }
 
@@ -442,7 +443,7 @@ import Testing
     running.signal(SIGTERM)
     let result = try running.end()
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.contains("0 done, 2 requeued"), "\(result.error)")
+    #expect(result.error.containsWhole("0 done, 2 requeued"), "\(result.error)")
     try expectWaiting(in: queue, equals: 2)
   }
 

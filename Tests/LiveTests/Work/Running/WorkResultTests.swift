@@ -30,7 +30,7 @@ import Testing
     #expect(
       result.error.contains("[2] bad: attempt 1 of 5 failed: not a picture (exit status 65), after "),
       "\(result.error)")
-    #expect(result.error.contains("1 task failed: not a picture; 1 parked in"), "\(result.error)")
+    #expect(result.error.containsWhole("1 task failed: not a picture; 1 parked in"), "\(result.error)")
     let headers = try #require(try parked(queue)["bad"])
     #expect(headers["x-workq-reason"] as? String == "not a picture")
     #expect(headers["x-workq-exit-status"] as? Int == 65)
@@ -130,7 +130,7 @@ import Testing
     try gate.write(String(repeating: "\n", count: 12))
     // The malformed line ends each command, which would otherwise sleep.
     let result = try worker.end()
-    #expect(result.error.contains("12 dropped"), "\(result.error)")
+    #expect(result.error.containsWhole("12 dropped"), "\(result.error)")
   }
 
   @Test func `runs more jobs than the soft limit on open files would allow`() throws {

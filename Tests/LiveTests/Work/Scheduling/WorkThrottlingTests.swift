@@ -82,7 +82,7 @@ import Testing
     let script = "echo x >>'\(directory.path)/log'; [ $(wc -l <'\(directory.path)/log') -gt 2 ]"
     let result = try worker(queue, options, script: script).run()
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error.contains("2 done"), "\(result.error)")
+    #expect(result.error.containsWhole("2 done"), "\(result.error)")
   }
 
   @Test(arguments: [["--rate", "0/s"], ["--rate", "5/d"], ["--pause-after", "0"]])

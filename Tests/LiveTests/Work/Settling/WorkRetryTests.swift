@@ -16,7 +16,7 @@ import Testing
       "--retry-delay", "100ms",
     ]
     let result = try worker(queue, options, script: script).run()
-    #expect(result.error.contains("1 parked"), "\(result.error)")
+    #expect(result.error.containsWhole("1 parked"), "\(result.error)")
     try expect(SeenMessage.take(from: "\(queue).failed")?.body, equals: "bad")
   }
 
@@ -107,7 +107,7 @@ import Testing
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0)
-    #expect(result.error.contains("3 requeued"), "\(result.error)")
+    #expect(result.error.containsWhole("3 requeued"), "\(result.error)")
     try expectWaiting(in: queue, equals: 3)
   }
 
@@ -173,7 +173,7 @@ import Testing
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0)
-    #expect(result.error.contains("2 scheduled for retry"), "\(result.error)")
+    #expect(result.error.containsWhole("2 scheduled for retry"), "\(result.error)")
     try expect(consumers(of: queue, at: host.broker), equals: 0)
     try expectEmpty(queue, at: host.broker)
   }
@@ -198,6 +198,6 @@ import Testing
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(result.status == 0)
-    #expect(result.error.contains("2 scheduled for retry"), "\(result.error)")
+    #expect(result.error.containsWhole("2 scheduled for retry"), "\(result.error)")
   }
 }
