@@ -248,7 +248,7 @@ import WorkQueue
 
   @Test func `finds a command in PATH or by its path, and reports why it cannot run`() {
     for program in ["sh", "/bin/sh"] {
-      #expect(throws: Never.self) { try Work.checkExecutable(program) }
+      #expect(throws: Never.self) { try Work.checkExecutable(program, console: OutputSettings().console) }
     }
     let missing: [(String, String)] = [
       (
@@ -266,7 +266,9 @@ import WorkQueue
       ),
     ]
     for (program, message) in missing {
-      let failure = #expect(throws: Failure.self) { try Work.checkExecutable(program) }
+      let failure = #expect(throws: Failure.self) {
+        try Work.checkExecutable(program, console: OutputSettings().console)
+      }
       #expect(failure?.status == .configuration)
       #expect(failure?.message == message)
     }
