@@ -126,7 +126,7 @@ extension WorkReport {
     case .resumedByRequest(let queue, _): [.event: "fleet_resumed", .queue: queue]
     case .pauseIgnored(let queue, let refusal):
       [.event: "fleet_resumed", .queue: queue, .error: refusal.detail]
-    case .controlDelayed(let queue, let reason, _), .controlSuspended(let queue, let reason):
+    case .controlDelayed(let queue, let reason, _), .controlSuspended(let queue, let reason, _):
       [.event: "control_unavailable", .queue: queue, .error: reason]
     case .controlRestored(let queue, _): [.event: "control_available", .queue: queue]
     case .commandUnavailable(let reason, let retryDelay):

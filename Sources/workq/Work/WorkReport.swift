@@ -173,10 +173,8 @@ struct WorkReport {
   /// Returns a message that `--quiet` must not hide, because a task can run during a pause that misses its worker.
   private func suspensionText(for event: WorkerEvent) -> String? {
     switch event {
-    case .controlSuspended(let queue, let reason):
-      let end: String =
-        options.acksAfterRun
-        ? "the broker has recovered and the worker holds no task" : "you restart the worker"
+    case .controlSuspended(let queue, let reason, let isFinal):
+      let end: String = isFinal ? "you restart the worker" : "the broker has recovered and the worker is idle"
       return "ps, cancel, pause and wait do not reach this worker of '\(queue)' until \(end): \(reason)"
     case .controlRestored(let queue, wasSuspended: true):
       return "ps, cancel, pause and wait reach this worker of '\(queue)' again"

@@ -202,13 +202,14 @@ final class Consumer: MonitoredConsumer {
   /// - Returns: False if the broker may redeliver tasks that are done.
   func close() -> Bool { connectionManager.close(prefetch: subscription.prefetch) }
 
-  /// Continues the listener's probe if there is one, and resumes the listener once a further error would cost nothing.
+  /// Continues the listener's probe, if there is one, while a further loss of the connection would requeue no task.
   func advanceControlProbe() {
     guard let probe = listener.probe else { return }
-    guard isConnected, !shutdown.isUnderway, let connection else { return probe.reset() }
+    let isIdle: Bool =
+      tasks.heldCount == 0 && queue.pendingAcks.isEmpty && connection?.pendingCommitCount == 0
+    guard isIdle, isConnected, !shutdown.isUnderway, let connection else { return probe.reset() }
     probe.advance(at: connection.pinnedAddress)
-    let hasUnsentAcks: Bool = !queue.pendingAcks.isEmpty || connection.pendingCommitCount > 0
-    guard probe.hasSucceeded, tasks.heldCount == 0, !hasUnsentAcks else { return }
+    guard probe.hasSucceeded else { return }
     listener.resume()
     environment.timer.setNeedsAnotherPass()
   }

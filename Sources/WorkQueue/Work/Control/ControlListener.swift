@@ -14,7 +14,6 @@ internal import SystemSupport
 struct ControlListener {
   private static let startDelay: Duration = .seconds(1)
   private static let maxRetryDelay: Duration = .seconds(30)
-  private static let initialProbeInterval: Duration = .seconds(30)
 
   private let workQueue: String
   private let environment: WorkerEnvironment
@@ -32,8 +31,8 @@ struct ControlListener {
   private var backoff: Backoff?
   /// The probe after whose success the owner may call `resume()`; nil unless an internal error has disabled the listener.
   private(set) var probe: ControlProbe?
-  /// The interval of the latest probe; nil if no internal error has occurred since the listener was last active.
-  private var probeInterval: Duration?
+  /// Whether an internal error has occurred since the listener was last active.
+  private var isSuspended: Bool = false
 
   init(workQueue: String, environment: WorkerEnvironment, sourceBroker: SourceBroker) {
     self.workQueue = workQueue
@@ -65,8 +64,6 @@ struct ControlListener {
         disable(reason: error.detail)
       }
     }
-    // A success of the probe says nothing about the broker after an outage.
-    probe?.reset()
     reset(startingAt: .never)
   }
 
@@ -117,11 +114,11 @@ struct ControlListener {
         try connection.send(request)
       } else if let controlQueueName {
         try connection.listen(on: controlQueueName)
-        if backoff != nil || probeInterval != nil {
-          environment.report(.controlRestored(queue: workQueue, wasSuspended: probeInterval != nil))
+        if backoff != nil || isSuspended {
+          environment.report(.controlRestored(queue: workQueue, wasSuspended: isSuspended))
         }
         backoff = nil
-        probeInterval = nil
+        isSuspended = false
       }
     } catch {
       // A name is too long, or the broker allows too few channels.
@@ -151,16 +148,16 @@ struct ControlListener {
   }
 
   private mutating func suspend(reason: String) {
-    if probeInterval == nil { environment.report(.controlSuspended(queue: workQueue, reason: reason)) }
+    // The error can return just after a successful probe, and end the connection once more. That is risked only once, and
+    // not at all with `--no-ack`, where it could lose a task, or with `--idle-timeout`, which it would restart.
+    let isFinal: Bool =
+      isSuspended || !environment.options.acksAfterRun || environment.options.limits.idleTimeout != nil
+    environment.report(.controlSuspended(queue: workQueue, reason: reason, isFinal: isFinal))
     isEnabled = false
-    // With `--no-ack`, a further loss of the connection could lose a task.
-    guard environment.options.acksAfterRun else { return }
-    // An error that the probe does not meet would otherwise end a connection in each interval, and restart `--idle-timeout`.
-    let interval: Duration = probeInterval.map { $0 * 2 } ?? Self.initialProbeInterval
-    probeInterval = interval
-    probe = ControlProbe(
-      workQueue: workQueue, options: sourceBroker.furtherConnectionOptions(environment.connectionOptions),
-      interval: interval, timer: environment.timer)
+    isSuspended = true
+    guard !isFinal else { return }
+    let options: Connection.Options = sourceBroker.furtherConnectionOptions(environment.connectionOptions)
+    probe = ControlProbe(workQueue: workQueue, options: options, timer: environment.timer)
   }
 
   private mutating func disable(reason: String) {

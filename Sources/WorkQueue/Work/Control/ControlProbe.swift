@@ -14,35 +14,47 @@ final class ControlProbe {
     case succeeded
   }
 
+  private static let interval: Duration = .seconds(30)
+  /// How long a try may take, during which its connection counts towards the broker's limits.
+  private static let timeout: Duration = .seconds(5)
+  /// How long the worker must be idle before a try, because the next task of a backlog follows each ack.
+  private static let minIdleDuration: Duration = .seconds(1)
+
   private let workQueue: String
   private let options: Connection.Options
-  private let interval: Duration
   private let timer: LoopTimer
-  private var nextTryTime: Instant
+  /// When the last try began, or else when the error occurred.
+  private var lastTryTime: Instant
+  /// The time of the first `advance(at:)` since the last `reset()`.
+  private var idleSince: Instant?
   private var state: State = .trying
   private(set) var connection: Connection?
 
-  /// Creates a probe whose first try begins after `interval`.
-  init(workQueue: String, options: Connection.Options, interval: Duration, timer: LoopTimer) {
+  init(workQueue: String, options: Connection.Options, timer: LoopTimer) {
     var options = options
     options.name += " probe"
     self.workQueue = workQueue
     self.options = options
-    self.interval = interval
     self.timer = timer
-    nextTryTime = timer.turnTime + interval
+    lastTryTime = timer.turnTime
   }
 
   var hasSucceeded: Bool { state == .succeeded }
 
-  /// Begins a try at a node if one is due, in place of an unanswered try, and handles the responses that have arrived.
+  /// Begins a try at a node if one is due, and handles the responses that have arrived; call this while the worker is idle.
   func advance(at address: Address) {
-    guard !hasSucceeded else { return }
+    assert(!hasSucceeded, "a success is used at once, because the error may return")
+    let idleStart: Instant = idleSince ?? timer.turnTime
+    idleSince = idleStart
     do throws(AMQPError) {
-      let isTryDue: Bool = timer.advanceIfDue(&nextTryTime, every: interval)
-      if isTryDue {
-        reset()
+      if timer.isDueOrSchedule(max(lastTryTime + Self.interval, idleStart + Self.minIdleDuration)) {
+        abandonTry()
+        lastTryTime = timer.turnTime
+        timer.setNeedsAnotherPass()
         connection = try Connection(to: address, options: options)
+      }
+      if let connection, timer.isDueOrSchedule(lastTryTime + Self.timeout) {
+        throw connection.timeoutError(operation: "declare a control queue")
       }
       while let event = try connection?.nextEvent(within: .zero) { try handle(event) }
     } catch  where state == .closing {
@@ -51,12 +63,17 @@ final class ControlProbe {
       state = .succeeded
     } catch {
       options.logVerbose("ps, cancel and pause still do not reach this worker: \(error.fullDescription)")
-      reset()
+      abandonTry()
     }
   }
 
-  /// Abandons the running try, and forgets a success.
+  /// Records that the worker is not idle, and frees the connection of a running try, which a failed task may need.
   func reset() {
+    idleSince = nil
+    abandonTry()
+  }
+
+  private func abandonTry() {
     connection.take()?.close(within: .zero)
     state = .trying
   }
