@@ -51,10 +51,10 @@ package enum ProgramPath {
 
   /// Returns advice about a script that exec(2) accepts, but for which env(1) looks for an interpreter with CR in its name.
   package static func hintForEnvScript(_ name: [UInt8]) -> String? {
-    guard let path = try? find(name), let words = shebangWords(of: path), words.count == 2 else { return nil }
+    guard let path = try? find(name), let words = shebangWords(of: path), words.count > 1 else { return nil }
     let isEnv: Bool = words[0].split(separator: slash).last?.elementsEqual("env".utf8) == true
     // With the option -S, env takes CR for a blank.
-    let isBrokenName: Bool = words[1].first != UInt8(ascii: "-") && words[1].last == UInt8(ascii: "\r")
+    let isBrokenName: Bool = words[1].first != UInt8(ascii: "-") && words.last?.last == UInt8(ascii: "\r")
     return isEnv && isBrokenName ? lineEndAdvice : nil
   }
 

@@ -16,7 +16,7 @@ struct Declare {
     var remainingNames = names
     var missingNames: [String] = []
     var createdNames: [String] = []
-    // A queue stays new for the next broker, because an unanswered declare may have created the queue.
+    // The next broker lists these queues even if they exist, because an unanswered declare may have created them.
     var newNames: Set<String> = []
     defer { warnIfTypeVariableIsIgnored(forCreatedQueues: createdNames) }
     // One flush covers all queues, including queues that were created before a failure.
@@ -28,8 +28,12 @@ struct Declare {
       let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection) {
         name, connection in
         let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
-        if existingStatus == nil, !declareSettings.onlyChecks { newNames.insert(name) }
-        let isNew = newNames.contains(name)
+        let isNew = existingStatus == nil && !declareSettings.onlyChecks
+        if isNew {
+          newNames.insert(name)
+        } else if newNames.contains(name), queueSettings.isWorthListing {
+          registryWriter.registerCreatedQueue(name)
+        }
         if !declareSettings.onlyChecks {
           try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: connection)
         }
@@ -41,7 +45,6 @@ struct Declare {
           missingNames.append(name)
         }
         remainingNames.removeAll { $0 == name }
-        newNames.remove(name)
       }
       if let failure { throw failure }
       guard missingNames.isEmpty else {

@@ -87,10 +87,11 @@ extension Declare {
             """
         ) { (settings, value) throws(UsageError) in
           guard let binding = Binding(argument: value) else {
-            let exchange: String = Binding(argument: "\(value):") == nil ? "EXCHANGE" : Quoted.escaped(value)
+            let lacksOnlyKey: Bool = Binding(argument: "\(value):") != nil
             throw UsageError(
               "invalid binding '\(Quoted.escaped(value))'",
-              advice: "use EXCHANGE:KEY, or '\(exchange):' for an empty key")
+              advice: "use EXCHANGE:KEY"
+                + (lacksOnlyKey ? ", or '\(Quoted.escaped(value)):' for an empty key" : ""))
           }
           settings.declare.bindings.append(binding)
         },

@@ -195,7 +195,7 @@ import Testing
     #expect(stopped["retried"] as? Int == 1)
   }
 
-  @Test(arguments: [("sh\r", 1), ("sh", 0), ("-S sh\r", 0)])
+  @Test(arguments: [("sh\r", 1), ("sh \r", 1), ("sh", 0), ("-S sh\r", 0)])
   func `a script whose CR LF only env would notice gets one warning`(argument: String, warningCount: Int)
     throws
   {
