@@ -31,8 +31,6 @@ struct TaskOverview {
   /// The failure of the first queue that could not be read.
   private var failure: Failure?
   private var conversions: [UnfinishedConversion] = []
-  /// The queues that had no consumer, and yet have had fewer tasks at their reading than at their count.
-  private var shrunkenQueues: [String] = []
 
   init(
     _ settings: Settings, of workQueue: String, browser: ReportingBrowser, printingTo bufferedConsole: Console
@@ -70,7 +68,6 @@ struct TaskOverview {
     bufferedConsole.flush()
     reportOmittedTasks()
     suggestDetailsOfOnlyMatch()
-    try findLateConversions(on: &connection)
     try reportConversions()
     try reportResult()
   }
@@ -122,6 +119,8 @@ struct TaskOverview {
   }
 
   private mutating func read(_ queue: SearchedQueue, on connection: inout Connection) throws(AMQPError) {
+    // A reading would hold tasks that the conversion counts, and so make the conversion fail.
+    guard !conversions.contains(where: { $0.queue == queue.name && $0.state == .running }) else { return }
     if let error = queue.snapshot.error { throw error }
     let state = ListedState(queue.role)
     // The head of a failed queue with another name than `QUEUE.failed` may have only the tasks of other work queues.
@@ -145,10 +144,9 @@ struct TaskOverview {
       // The queue has only refused the `basic.get` that verifies its emptiness.
       return
     }
-    let expectedCount: Int = min(
-      Int(queue.snapshot.status?.readyCount ?? 0), readsWholeQueue ? .max : maxCount)
-    if !state.hasDueTime, !queue.snapshot.hasConsumers, summary.visitedCount < expectedCount {
-      shrunkenQueues.append(queue.name)
+    let readyCount: Int = Int(queue.snapshot.status?.readyCount ?? 0)
+    if !state.hasDueTime, summary.visitedCount < min(readyCount, readsWholeQueue ? .max : maxCount) {
+      try findLateConversion(of: queue, on: &connection)
     }
     if chosenCount >= maxCount { search.browser.didFindEnough(in: queue.name) }
     outcome += summary.outcome(matchCount: chosenCount)
@@ -158,11 +156,14 @@ struct TaskOverview {
     if chosenCount < maxCount { hasSharedFailedQueue = true }
   }
 
-  /// Reads the registry again if a conversion that has begun since the first count may have taken tasks.
-  private mutating func findLateConversions(on connection: inout Connection) throws(AMQPError) {
-    guard conversions.isEmpty, !shrunkenQueues.isEmpty else { return }
+  /// Reads the registry again for a queue that has shrunk since its count, because a conversion may have begun meanwhile.
+  private mutating func findLateConversion(of queue: SearchedQueue, on connection: inout Connection)
+    throws(AMQPError)
+  {
+    // A queue with consumers shrinks all the time, so there only a save of all tasks is worth the request.
+    guard conversions.isEmpty, !queue.snapshot.hasConsumers || settings.peek.maxCount == .max else { return }
     let registry: RegistryContents? = try settings.readRegistry(on: connection, console: console).contents
-    let family = QueueFamily(workQueue: workQueue, relatedNames: shrunkenQueues)
+    let family = QueueFamily(workQueue: queue.name, relatedNames: [])
     conversions = try UnfinishedConversion.find(in: [family], registry: registry, on: &connection)
   }
 
@@ -241,8 +242,9 @@ struct TaskOverview {
   /// Names the conversions, and throws if the output may lack their tasks.
   private func reportConversions() throws(Failure) {
     let messages: [String] = conversions.map(\.message)
-    guard conversions.contains(where: { $0.state != .unidentified }), !search.idSelection.hasFoundAllIDs
-    else {
+    let hasEnoughMatches: Bool = hasFilter && shownCounts.values.contains(maxCount)
+    let isSatisfied: Bool = hasEnoughMatches || search.idSelection.hasFoundAllIDs
+    guard !isSatisfied, conversions.contains(where: { $0.state != .unidentified }) else {
       return messages.forEach(console.alwaysWarn)
     }
     if let failure { console.warning(failure.message) }

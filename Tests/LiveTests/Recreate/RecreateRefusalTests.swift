@@ -132,7 +132,9 @@ import Testing
     let fixture = try RecreateFixture()
     let first = try Program.workq("declare", fixture.queue, "--type", "quorum", "--recreate").inTerminal()
       .start()
-    try first.waitForOutput("its bindings and its old properties go. [y/N]")
+    try first.waitForOutput(
+      "its bindings and its old properties go; its tasks stay, but a new task can be lost unless you stop its publishers first. [y/N]"
+    )
     let second = try fixture.recreate().run()
     #expect(second.status == 75)
     #expect(second.error.contains("another --recreate is running"), "\(second.error)")

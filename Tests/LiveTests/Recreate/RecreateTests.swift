@@ -218,7 +218,7 @@ import Testing
   @Test(.everyVersion) func `transient tasks cause a warning only in a classic queue`() throws {
     let fixture = try RecreateFixture()
     try fixture.sh("seq 2 | workq publish --lines --transient -q $q")
-    try Peer.amqp("amqp-publish", "-r", fixture.queue, "-b", "hello").succeed()
+    try Peer.amqp("publish", "-r", fixture.queue, "-b", "hello").succeed()
     let warning = try fixture.recreate(["--type", "classic", "--max-priority", "2"]).succeed().error
     #expect(warning.contains("a restart of the broker will remove 3 tasks"), "\(warning)")
     #expect(try !fixture.recreate().succeed().error.contains("restart"))

@@ -2,6 +2,8 @@ import Foundation
 import TestSupport
 import Testing
 
+@testable import WorkQueue
+
 /// Tests what other commands make of the tasks that `declare --recreate` has put aside.
 @Suite(.live) struct UnfinishedConversionTests {
   private let host: OwnVirtualHost
@@ -119,5 +121,31 @@ import Testing
     try watch.waitForOutput("\n", count: 3)
     watch.signal(SIGTERM)
     try expect(watch.end().error, equals: "workq: \(notice)\n")
+  }
+
+  @Test func `a search that has found enough succeeds, and warns`() throws {
+    try putTasksAside()
+    try host.sh("workq publish -q q wanted")
+    try expectRun("peek q --all --grep wanted --count 1", status: 0, says: notice)
+  }
+
+  /// The lock of another reader holds the save between its count and its reading.
+  @Test(arguments: ["classic", "quorum"])
+  func `a save notices a change that begins after its count`(type: String) throws {
+    try host.sh(
+      "workq declare q --type \(type); seq 3 | workq publish --lines -q q; workq publish -q q --delay 1h late"
+    )
+    let delayQueue = try #require(
+      Broker.shared.queueTypes(in: host.name).keys.first { $0.hasPrefix("q.delay.") })
+    let lock = try Peer.holder(ofExclusive: RelatedQueueNames.readingLock(for: delayQueue), at: host.broker)
+    try lock.waitForOutput("ready")
+    let save = try host.workq("peek", "q", "--all", "--count", "all", "--json").start()
+    try save.waitForError(delayQueue)
+    try host.sh(
+      "workq declare q.converting --type quorum --overflow reject-publish; workq move q q.converting")
+    lock.signal(SIGKILL)
+    let result = try save.end()
+    #expect(result.status == 75)
+    #expect(result.error.contains(notice), "\(result.error)")
   }
 }
