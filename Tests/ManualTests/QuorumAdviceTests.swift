@@ -60,7 +60,8 @@ import Testing
       """
       export WORKQ_QUEUE_TYPE=quorum
       for queue in mail mailbox; do workq publish -q $queue task; done
-      \(Self.commands(marked: "checklist", step: 3, in: host))
+      \(Self.commands(marked: "checklist", step: 2, in: host))
+      rabbitmqctl list_queues name effective_policy_definition
       workq publish -q mail.later task
       """)
     let listedQueues = result.outputLines.filter { $0.hasPrefix("mail") && $0.contains("1000000000") }
@@ -74,43 +75,74 @@ import Testing
     try expect(host.broker.taskCount(in: "mailbox"), equals: 0)
   }
 
-  @Test(.slow, .everyVersion)
-  func `the checklist for production makes a quorum queue that keeps its tasks under a policy`() throws {
+  /// Commands that set policies under which a quorum queue discards tasks.
+  ///
+  /// A policy without a priority has 0, so it cannot override these.
+  private static let discardingPolicies: [String] = [
+    #"rabbitmqctl set_policy all '.*' '{"max-length":5}' --priority 1"#,
+    #"rabbitmqctl set_operator_policy all '.*' '{"max-length":5}' --priority 1"#,
+    #"rabbitmqctl set_policy all '.*' '{"max-length-bytes":5}' --priority 1"#,
+    // A quorum queue ignores the second policy, so the limit begins to apply during the conversion.
+    """
+    rabbitmqctl set_policy all '.*' '{"max-length":1}' --priority 1
+    rabbitmqctl set_policy lazy '.*' '{"queue-mode":"lazy"}' --priority 2
+    """,
+  ]
+
+  @Test(.slow, .everyVersion, arguments: discardingPolicies)
+  func `the checklist for production makes a quorum queue that keeps its tasks under a policy`(
+    policies: String
+  ) throws {
     let host = try OwnVirtualHost()
-    try Broker.shared.setPolicy("all", #"{"max-length": 5}"#, for: ".*", priority: 0, in: host.name)
     let home = try ScratchDirectory()
     var checklist = Self.commands(marked: "checklist", in: host)
       .replacing("--recreate", with: "--recreate --force")
-    if try Broker.shared.version < RabbitMQVersion(3, 12) {
+    let isSpecialCase = try Broker.shared.version < RabbitMQVersion(3, 12)
+    if isSpecialCase {
       // The table below the checklist tells the users of these versions to make both changes.
       checklist = checklist.replacing("--apply-to quorum_queues", with: "--apply-to queues")
-        .replacing("rabbitmqctl list_queues name effective_policy_definition", with: "")
+        .replacing("effective_policy_definition", with: "policy")
     }
     let result = try host.sh(
       """
       export HOME='\(home.path)'
+      \(Self.rabbitmqctl(in: host))
+      \(policies)
       workq declare mail --type classic
       seq 3 | workq publish --lines -q mail
       \(checklist)
       seq 20 | workq publish --lines -q mail
       """)
     #expect(result.error.contains("the type of 'mail' is quorum"))
-    #expect(result.outputLines.contains { $0 == "mail\tkeep-mail" })
+    let finalCheck = try #require(result.outputLines.first { $0.hasPrefix("mail\t") })
+    if isSpecialCase {
+      #expect(finalCheck == "mail\tkeep-mail")
+    } else {
+      let limits: [String] = finalCheck.matches(of: #/\d+/#).map { String($0.0) }
+      #expect(limits == ["1000000000", "1000000000"], "\(finalCheck)")
+    }
     try expect(host.broker.taskCount(in: "mail"), equals: 3 + 20)
+  }
+
+  /// Returns the definition of a shell function `rabbitmqctl` that acts on a virtual host.
+  private static func rabbitmqctl(in host: OwnVirtualHost) -> String {
+    let script = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
+    return """
+      rabbitmqctl() { '\(script)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
+      """
   }
 
   /// Returns the commands after a mark in the docs as a script, whose `rabbitmqctl` acts on a virtual host.
   ///
   /// With a `step`, only the commands below the comment with that number are returned.
   private static func commands(marked mark: String, step: Int? = nil, in host: OwnVirtualHost) -> String {
-    let script = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
     var lines = Example.shown(marked: mark).flatMap(\.lines)[...]
     if let step {
       lines = lines.drop { !$0.hasPrefix("# \(step).") }.dropFirst().prefix { !$0.hasPrefix("#") }
     }
     let commands = lines.joined(separator: "\n")
     return """
-      rabbitmqctl() { '\(script)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
+      \(Self.rabbitmqctl(in: host))
       \(commands)
       """
   }
