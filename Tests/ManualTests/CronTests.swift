@@ -60,9 +60,8 @@ import Testing
     let crontab = try Crontab(#require(Example.shown(marked: "one job").first))
     let job = try #require(crontab.jobs.first).replacing("/usr/local/bin/workq", with: TestEnvironment.binary)
     let host = try VirtualHost.take()
-    var program = crontab.program(job, home: "/", broker: host.url)
-    program.environment["WORKQ_URL"] = host.url
-    let result = try program.succeed()
+    try #require(crontab.settings["WORKQ_URL"] != nil)
+    let result = try crontab.program(job, home: "/", broker: host.url).succeed()
     #expect(result.output + result.error == "")
     let status = try Program.workq("declare", "--url", host.url, "reports").succeed()
     #expect(status.output == "reports: 1 waiting, 0 consumers\n")
