@@ -8,7 +8,7 @@ import Testing
   private func publishedFiles(after commands: String) throws -> [String] {
     let recipe = try #require(Example.all.first { $0.steps[0].command.hasPrefix("cat >publish-new") })
     let listing = "workq work scans --drain --quiet --argument -- basename"
-    let laterSteps = ["\(commands)\nbash publish-new", listing].map { Example.Step(command: $0) }
+    let laterSteps = ["\(commands)\n./publish-new", listing].map { Example.Step(command: $0) }
     let host = try VirtualHost.take()
     let example = Example(
       place: recipe.place, preparation: recipe.preparation, steps: recipe.steps + laterSteps)
@@ -24,7 +24,7 @@ import Testing
   }
 
   @Test func `the next run publishes the file of a run that has not reached the broker`() throws {
-    let failedRun = "if WORKQ_URL=amqp://127.0.0.1:1 bash publish-new; then exit 1; fi"
+    let failedRun = "if WORKQ_URL=amqp://127.0.0.1:1 ./publish-new; then exit 1; fi"
     let files = try publishedFiles(after: "touch scans/b.pdf; \(failedRun)")
     #expect(files == ["a.pdf", "b.pdf"])
   }
