@@ -140,7 +140,7 @@ import Testing
     let lock = try Peer.holder(ofExclusive: RelatedQueueNames.readingLock(for: delayQueue), at: host.broker)
     try lock.waitForOutput("ready")
     let save = try host.workq("peek", "q", "--all", "--count", "all", "--json").start()
-    try save.waitForError(delayQueue)
+    try waitUntil("the save asks for the lock") { try !host.logLines(with: "q.once.read.").isEmpty }
     try host.sh(
       "workq declare q.converting --type quorum --overflow reject-publish; workq move q q.converting")
     lock.signal(SIGKILL)
