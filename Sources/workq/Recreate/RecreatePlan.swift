@@ -3,7 +3,7 @@ internal import WorkQueue
 
 /// The queue that `declare --recreate` should leave behind, and the messages that all steps of the change share.
 struct RecreatePlan {
-  static let policyAdvice: String = "'rabbitmqctl list_queues name policy operator_policy' shows its policies"
+  static let policyAdvice: String = "rabbitmqctl's list_policies or list_operator_policies shows its policies"
 
   private(set) var settings: Settings
   let name: String
