@@ -9,9 +9,9 @@ package struct UnfinishedConversion: Equatable {
     /// A process holds the lock. That process can hold all tasks, so a count of zero proves nothing.
     case running
     case interrupted
-    /// A missing permission hides whether the queue is workq's, or a user's queue that happens to have the name.
-    case unidentified
-    /// The queue or the lock cannot be inspected at present.
+    /// This error hides whether the queue is workq's, or a user's queue that happens to have the name.
+    case unidentified(AMQPError)
+    /// The inspection has failed for a reason that may pass, such as a lost connection.
     case unreadable(AMQPError)
   }
 
@@ -22,6 +22,8 @@ package struct UnfinishedConversion: Equatable {
   package var taskCount: UInt32?
 
   package var temporaryName: String { RelatedQueueNames(of: queue).conversionQueue }
+  /// Whether the queue may be a user's own, which commands name without changing their exit code.
+  package var isUnidentified: Bool { if case .unidentified = state { true } else { false } }
 
   /// Returns the declaration of `QUEUE.converting`, by which workq also tells that queue from a user's.
   package static func temporaryDeclaration(for queue: String) -> Queue {
@@ -43,7 +45,7 @@ package struct UnfinishedConversion: Equatable {
     var conversions: [UnfinishedConversion] = []
     for queue in Set(queues).sorted() {
       do throws(AMQPError) {
-        if let conversion = try inspect(queue, on: connection) { conversions.append(conversion) }
+        if let conversion = try inspect(queue, on: &connection) { conversions.append(conversion) }
       } catch  where error.kind != .interrupted {
         conversions.append(UnfinishedConversion(queue: queue, state: .unreadable(error)))
         // The broker may have closed the connection, or may never respond to the pending request.
@@ -53,7 +55,7 @@ package struct UnfinishedConversion: Equatable {
     return conversions
   }
 
-  private static func inspect(_ queue: String, on connection: Connection) throws(AMQPError)
+  private static func inspect(_ queue: String, on connection: inout Connection) throws(AMQPError)
     -> UnfinishedConversion?
   {
     let declaration: Queue = temporaryDeclaration(for: queue)
@@ -68,7 +70,11 @@ package struct UnfinishedConversion: Equatable {
       if status.readyCount > 0 { taskCount = status.readyCount }
       guard try QueueLifetimeProbe.checkExists(declaration, on: connection) else { return nil }
     } catch  where error.kind == .accessRefused {
-      if !isLocked { state = .unidentified }
+      if !isLocked { state = .unidentified(error) }
+    } catch  where error.kind == .unavailable && !isLocked && taskCount == nil {
+      // This is usual for a classic queue whose node is down, whereas a quorum queue is counted even without a leader.
+      state = .unidentified(error)
+      connection = try .open(to: connection.address, options: connection.options)
     }
     return UnfinishedConversion(queue: queue, state: state, taskCount: taskCount)
   }

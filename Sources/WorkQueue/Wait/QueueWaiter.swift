@@ -170,15 +170,15 @@ package final class QueueWaiter {
       .filter { !changingQueues.contains($0) }
     guard !missingQueues.isEmpty else { return nil }
     let conversions = counter.conversions.filter {
-      missingQueues.contains($0.queue) && $0.state != .unidentified
+      missingQueues.contains($0.queue) && !$0.isUnidentified
     }
     return .missingQueues(missingQueues, conversions: conversions)
   }
 
   private func searchForConversions(with counter: WorkloadCounter) throws(AMQPError) {
     try counter.searchForConversions()
-    for conversion in counter.conversions where [.running, .unidentified].contains(conversion.state) {
-      reportOnce(.conversion(conversion), key: "\(conversion.state) \(conversion.queue)")
+    for conversion in counter.conversions where conversion.state == .running || conversion.isUnidentified {
+      reportOnce(.conversion(conversion), key: "conversion \(conversion.isUnidentified) \(conversion.queue)")
     }
   }
 

@@ -11,8 +11,8 @@ extension UnfinishedConversion {
     return switch state {
     case .running: "\(place) of a running --recreate"
     case .interrupted: "\(place) of an unfinished --recreate"
-    case .unidentified:
-      "\(place), and the user lacks the permission to tell whether that queue is part of '\(queue)'"
+    case .unidentified(let error):
+      "\(place), and workq cannot tell whether that queue is part of '\(queue)': \(error.detail)"
     case .unreadable(let error): "\(place) of '\(queue)': \(error.fullDescription)"
     }
   }

@@ -244,7 +244,7 @@ struct TaskOverview {
     let messages: [String] = conversions.map(\.message)
     let hasEnoughMatches: Bool = hasFilter && shownCounts.values.contains(maxCount)
     let isSatisfied: Bool = hasEnoughMatches || search.idSelection.hasFoundAllIDs
-    guard !isSatisfied, conversions.contains(where: { $0.state != .unidentified }) else {
+    guard !isSatisfied, conversions.contains(where: { !$0.isUnidentified }) else {
       return messages.forEach(console.alwaysWarn)
     }
     if let failure { console.warning(failure.message) }

@@ -29,7 +29,7 @@ final class WaitReport {
       event.report(to: console)
     case .stalled(let stall):
       console.warning(stall.message())
-    case .conversion(let conversion) where conversion.state == .unidentified:
+    case .conversion(let conversion) where conversion.isUnidentified:
       // The exit code may be 0 although tasks are left, so `--quiet` must not hide this.
       console.alwaysWarn(conversion.message)
     case .conversion(let conversion), .doubt(.interruptedConversion(let conversion)):

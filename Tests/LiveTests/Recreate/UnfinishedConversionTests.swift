@@ -101,7 +101,7 @@ import Testing
   @Test(.everyVersion) func `a queue that the user may not identify is only named`() throws {
     try putTasksAside()
     try host.withUser(configure: #"^q\.worker\."#, write: ".*", read: ".*") { user in
-      let notice = "the user lacks the permission to tell whether that queue is part of 'q'\n"
+      let notice = "workq cannot tell whether that queue is part of 'q': ACCESS_REFUSED"
       for line in ["wait q --quiet", "peek q --all", "status q"] {
         try expectRun(line, status: 0, says: notice, as: user)
       }
@@ -147,5 +147,15 @@ import Testing
     let result = try save.end()
     #expect(result.status == 75)
     #expect(result.error.contains(notice), "\(result.error)")
+  }
+
+  @Test(.slow) func `a user's classic queue that does not answer is only named`() throws {
+    let fixture = try RecreateFixture(taskCount: 0)
+    try fixture.sh("workq declare $q.converting --type classic")
+    try Broker.shared.suspend(classicQueue: fixture.temporary)
+    defer { try? Broker.shared.resume(classicQueue: fixture.temporary) }
+    let warnings = try fixture.sh("workq wait $q; workq peek $q --all").error
+    #expect(warnings.ranges(of: "'\(fixture.temporary)' may have tasks").count == 2, "\(warnings)")
+    #expect(!warnings.contains("--recreate"))
   }
 }
