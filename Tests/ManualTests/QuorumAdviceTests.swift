@@ -103,18 +103,14 @@ import Testing
       checklist = checklist.replacing("--apply-to quorum_queues", with: "--apply-to queues")
         .replacing("effective_policy_definition", with: "policy")
     }
-    let result = try host.sh(
-      """
-      export HOME='\(home.path)'
-      \(Self.rabbitmqctl(in: host))
-      \(policies)
-      workq declare mail --type classic
-      seq 3 | workq publish --lines -q mail
-      \(checklist)
-      seq 20 | workq publish --lines -q mail
-      """)
-    #expect(result.error.contains("the type of 'mail' is quorum"))
-    let finalCheck = try #require(result.outputLines.first { $0.hasPrefix("mail\t") })
+    let preparation = "\(policies); workq declare mail --type classic; seq 3 | workq publish --lines -q mail"
+    // Each step has a time limit of its own, because rabbitmqctl can take half a minute on a busy machine.
+    let steps = checklist.replacing("\n# ", with: "\0# ").split(separator: "\0").map(String.init)
+    let results = try ([preparation] + steps + ["seq 20 | workq publish --lines -q mail"]).map {
+      try host.sh("export HOME='\(home.path)'\n\(Self.rabbitmqctl(in: host))\n\($0)")
+    }
+    #expect(results.map(\.error).joined().contains("the type of 'mail' is quorum"))
+    let finalCheck = try #require(results.flatMap(\.outputLines).first { $0.hasPrefix("mail\t") })
     if isSpecialCase {
       #expect(finalCheck == "mail\tkeep-mail")
     } else {
