@@ -42,6 +42,14 @@ public func expectEmpty(
   }
 }
 
+/// Waits until the broker counts a new stream as empty.
+///
+/// The broker samples the offsets of its streams every five seconds. A sample taken during the creation of a stream counts
+/// one message.
+public func waitUntilCountedAsEmpty(stream: String) throws {
+  try waitUntil("the new stream is counted as empty") { try waiting(in: stream) == 0 }
+}
+
 /// Returns the consumer count of a queue, or 0 if the queue does not exist.
 public func consumers(of queue: String, at broker: Broker = .shared) throws -> Int {
   try Int(QueueProbe.status(of: queue, at: broker)?.consumerCount ?? 0)

@@ -63,6 +63,11 @@ import WorkQueue
     options: [String], arguments: String
   ) throws {
     let queue = freshQueue()
+    if options.contains("stream") {
+      // The count that this declare prints is not reliable yet.
+      try Program.workq(["declare", queue] + options).succeed()
+      try waitUntilCountedAsEmpty(stream: queue)
+    }
     for _ in 1...2 {
       let result = try Program.workq(["declare", queue] + options).run()
       #expect(result.status == 0, "\(result.error)")

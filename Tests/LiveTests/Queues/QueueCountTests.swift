@@ -45,6 +45,7 @@ import Testing
     let queues = types.map { _ in freshQueue() }
     for (queue, options) in zip(queues, types) {
       try expect(Program.workq(["declare", queue] + options).run().status, equals: 0)
+      if options.contains("stream") { try waitUntilCountedAsEmpty(stream: queue) }
     }
     let result = try Program.workq(["status", "--max-waiting", "0", "--json"] + queues).run()
     #expect(result.status == 0, "\(result.error)")
