@@ -114,6 +114,11 @@ final class WorkloadCounter {
     lastRegistry = try readRegistry()
     let families: [QueueFamily] = resolveFamilies(lastRegistry ?? RegistryContents())
     conversions = try UnfinishedConversion.find(in: families, registry: lastRegistry, on: &connection)
+    // A temporary queue that the user has named is counted like any work queue, so it hides no task once the lock is gone.
+    let namedQueues: [String] = families.map(\.workQueue)
+    conversions.removeAll {
+      ($0.state == .interrupted || $0.isUnidentified) && namedQueues.contains($0.temporaryName)
+    }
     for case .unreadable(let error) in conversions.map(\.state) { searchError = error }
   }
 

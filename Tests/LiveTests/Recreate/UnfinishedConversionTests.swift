@@ -98,6 +98,20 @@ import Testing
     #expect(try !host.sh("workq wait q; workq peek q --all; workq status q").error.contains("converting"))
   }
 
+  @Test(.everyVersion, arguments: ["classic", "quorum"])
+  func `a wait that names the temporary queue succeeds once a worker has emptied it`(type: String) throws {
+    try putTasksAside(type: type)
+    let waiter = try host.workq("wait", "q", "q.converting", "--json").start()
+    try waiter.waitForOutput(#""waiting":3"#)
+    let consumer = try worker("q.converting", script: "true").at(host.broker).start()
+    let result = try waiter.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(!result.error.contains("--recreate"))
+    try expect(host.broker.taskCount(in: "q.converting"), equals: 0)
+    consumer.signal(SIGTERM)
+    try expect(consumer.end().status, equals: 0)
+  }
+
   @Test(.everyVersion) func `a queue that the user may not identify is only named`() throws {
     try putTasksAside()
     try host.withUser(configure: #"^q\.worker\."#, write: ".*", read: ".*") { user in
