@@ -112,6 +112,27 @@ import Testing
     try expect(consumer.end().status, equals: 0)
   }
 
+  @Test(.everyVersion) func `a wait that names the temporary queue still outlasts the lock`() throws {
+    try host.sh("workq declare q; workq declare q.converting --type quorum --overflow reject-publish")
+    let lock = try Peer.holder(ofExclusive: "q.once.recreate.lock", at: host.broker)
+    try lock.waitForOutput("ready")
+    let waiter = try host.workq("wait", "q", "q.converting").start()
+    try waiter.waitForError("'q.converting' may have tasks of a running --recreate")
+    lock.signal(SIGKILL)
+    try expect(waiter.end().status, equals: 0)
+  }
+
+  @Test(.everyVersion) func `a wait that names the temporary queue need not identify it`() throws {
+    try putTasksAside()
+    let consumer = try worker("q.converting", script: "echo done").at(host.broker).start()
+    try consumer.waitForOutput("done", count: 3)
+    try host.withUser(configure: #"\.worker\."#, write: ".*", read: ".*") { user in
+      try expect(Program.workq("wait", "q", "q.converting", "--quiet").at(user).succeed().error, equals: "")
+    }
+    consumer.signal(SIGTERM)
+    try expect(consumer.end().status, equals: 0)
+  }
+
   @Test(.everyVersion) func `a queue that the user may not identify is only named`() throws {
     try putTasksAside()
     try host.withUser(configure: #"^q\.worker\."#, write: ".*", read: ".*") { user in
