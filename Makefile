@@ -55,6 +55,8 @@ EXAMPLES = example.env alerts.yml
 DIRECTORIES = "$(TARGET)/bin" "$(TARGET)/share/man/man1" "$(TARGET)/share/man/man7" \
   "$(TARGET)/share/bash-completion/completions" "$(TARGET)/share/fish/vendor_completions.d" \
   "$(DESTDIR)$(ZSH_DIR)" "$(DESTDIR)$(UNIT_DIR)" "$(DOC_DIR)/docs" "$(DOC_DIR)/examples"
+# A user's own installation needs no /etc/workq.
+ETC_IS_CLOSED = { [ -e "$(DESTDIR)/etc" ] && [ ! -w "$(DESTDIR)/etc" ]; }
 VERSION := $(shell sed -n 's/.*current = "\(.*\)"/\1/p' Sources/workq/Version.swift)
 ARCHIVE = workq-$(VERSION)-linux-$(shell uname -m)
 PACKAGE = workq_$(VERSION)_$(shell dpkg --print-architecture 2>/dev/null).deb
@@ -236,7 +238,7 @@ install: ## install the release build below PREFIX (and DESTDIR)
 	install -Dm644 -t "$(DOC_DIR)/examples" $(addprefix packaging/,$(EXAMPLES))
 	sed 's|@bindir@|$(PREFIX)/bin|' packaging/workq@.service.in >"$(DESTDIR)$(UNIT_DIR)/workq@.service"
 	chmod 644 "$(DESTDIR)$(UNIT_DIR)/workq@.service"
-	packaging/directories create "$(DESTDIR)/etc/workq" || [ "$$(id -u)" != 0 ] # a user's own installation needs none
+	$(ETC_IS_CLOSED) || packaging/directories create "$(DESTDIR)/etc/workq"
 
 uninstall: ## remove what 'make install' has installed, and the directories that it created
 	rm -f "$(TARGET)/bin/workq"
@@ -246,7 +248,7 @@ uninstall: ## remove what 'make install' has installed, and the directories that
 	rm -f "$(TARGET)/share/fish/vendor_completions.d/workq.fish"
 	rm -f "$(DESTDIR)$(UNIT_DIR)/workq@.service"
 	for doc in $(DOCS) THIRD-PARTY-NOTICES $(addprefix examples/,$(EXAMPLES)); do rm -f "$(DOC_DIR)/$$doc" || exit 1; done
-	[ ! -d "$(DESTDIR)/etc/workq" ] || rmdir --ignore-fail-on-non-empty "$(DESTDIR)/etc/workq" || [ "$$(id -u)" != 0 ]
+	$(ETC_IS_CLOSED) || [ ! -d "$(DESTDIR)/etc/workq" ] || rmdir --ignore-fail-on-non-empty "$(DESTDIR)/etc/workq"
 	packaging/directories remove $(DIRECTORIES) "$(DESTDIR)/etc"
 
 deb: deps-package release ## build the package .build/packages/workq_VERSION_CPU.deb (LINK=)

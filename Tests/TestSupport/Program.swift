@@ -60,12 +60,16 @@ public struct Program {
     return program
   }
 
+  /// The user and the group of `unprivileged()`, if the tests run as root.
+  public static let ordinaryUserID = 64998
+
   /// Returns this program as it runs for an ordinary user, even if the tests run as root.
   public func unprivileged() -> Program {
     guard geteuid() == 0 else { return self }
     var program = self
     program.path = "/usr/bin/setpriv"
-    program.arguments = ["--reuid=64998", "--regid=64998", "--clear-groups", path] + arguments
+    program.arguments =
+      ["--reuid=\(Self.ordinaryUserID)", "--regid=\(Self.ordinaryUserID)", "--clear-groups", path] + arguments
     program.environment["HOME"] = "/nonexistent"
     return program
   }
