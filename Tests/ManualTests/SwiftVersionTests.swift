@@ -59,14 +59,21 @@ import Testing
     let script = #"""
       tools=${PATH%%:*}
       for tool in bash dirname realpath sed sort uname xargs; do ln -s "$(command -v $tool)" "$tools"; done
-      ln -s /bin/true "$tools/clang"
-      printf '#!/bin/sh\necho %s\n' "$tools" >"$tools/pkg-config"; chmod +x "$tools/pkg-config"
+      tool clang :; tool pkg-config "echo $tools"
       ! \#(hasArchives) || touch "$tools/librabbitmq.a" "$tools/libssl.a"
       PATH=$tools LINK=\#(link) exec Tests/Scripts/install-packages --build librabbitmq-dev
       """#
-    let result = try Self.run(["sh", "-ec", script], withSwift: "6.3")
+    let result = try Self.run(script: script, withSwift: "6.3")
     #expect(result.status == (isRefused ? 1 : 0), "\(result.error)")
     #expect(result.error.contains("LINK=dynamic") == isRefused)
+  }
+
+  /// Runs a script in which `tool NAME CODE` puts a program on the PATH.
+  ///
+  /// A link to true(1) would not do, because the coreutils of uutils choose their tool by the name of the link.
+  private static func run(script: String, withSwift version: String) throws -> Program.Result {
+    let tool = #"tool() { printf '#!/bin/sh\n%s\n' "$2" >"${PATH%%:*}/$1"; chmod +x "${PATH%%:*}/$1"; }"#
+    return try run(["sh", "-ec", "\(tool)\n\(script)"], withSwift: version)
   }
 
   /// Runs a command in the repository, with a `swift` that only prints this version.
@@ -91,28 +98,27 @@ import Testing
       printf '#!/bin/sh\ncase $* in *native*) \#(isOffered) || exit 64; esac; echo "$@"\n' >"${PATH%%:*}/swift"
       exec make --silent build
       """#
-    let result = try Self.run(["sh", "-ec", script], withSwift: "6.4")
+    let result = try Self.run(script: script, withSwift: "6.4")
     #expect(result.output == (isOffered ? "build --build-system native\n" : "build\n"), "\(result.error)")
   }
 
   @Test(arguments: [true, false]) func `the release gets --icf only if the linker accepts it`(
     isAccepted: Bool
   ) throws {
-    let script = #"ln -s /bin/\#(isAccepted) "${PATH%%:*}/swiftc"; exec make --dry-run release"#
-    let result = try Self.run(["sh", "-ec", script], withSwift: "6.4")
+    let script = #"tool swiftc \#(isAccepted); exec make --dry-run release"#
+    let result = try Self.run(script: script, withSwift: "6.4")
     #expect(result.status == 0, "\(result.error)")
     #expect(result.output.contains("--icf=safe") == isAccepted)
   }
 
   @Test func `the packages of the libraries that a static OpenSSL names are installed`() throws {
     let script = #"""
-      tool() { printf '#!/bin/sh\n%s\n' "$2" >"${PATH%%:*}/$1"; chmod +x "${PATH%%:*}/$1"; }
       tool pkg-config 'echo -lssl -lcrypto -l:libjitterentropy.a -lz'
       tool dpkg-query 'case $* in *libssl-dev) echo installed; esac'
       tool id 'echo 0'; tool clang 'echo /'; tool apt-cache :; tool apt-get :
       exec Tests/Scripts/install-packages libssl-dev
       """#
-    let result = try Self.run(["sh", "-ec", script], withSwift: "6.3")
+    let result = try Self.run(script: script, withSwift: "6.3")
     #expect(result.error == "workq: installing zlib1g-dev libjitterentropy3-dev\n")
   }
 }
