@@ -256,7 +256,7 @@ import Testing
 
   @Test func `failed names the tasks that have left no failed queue behind them, and wait`() throws {
     try expect(publish("x").status, equals: 0)
-    let options = ["--drain", "--retry-delay", "100ms"]
+    let options = ["--count", "1", "--retry-delay", "100ms"]
     try expect(worker(queue, options, script: "exit 1").run().status, equals: 0)
     try waitUntil("the retry is due") { try waiting(in: queue) == 1 }
     let failed = try Program.workq("failed", queue).run()

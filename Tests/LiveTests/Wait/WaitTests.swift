@@ -45,9 +45,20 @@ import Testing
     let result = try startWait().end()
     #expect(result.status == 0, "\(result.error)")
     #expect(worker.output.split(separator: "\n").sorted() == ["1", "2"])
-    #expect(result.output.containsWhole(#""scheduled":2"#), "\(result.output)")
     let last = try #require(result.outputLines.last)
     #expect(last.hasPrefix(#"{"event":"ended","parked":0,"queue":"\#(queue)","time":"#))
+  }
+
+  @Test(.everyVersion) func `counts retries with a delay of their own as scheduled`() throws {
+    try publish(["1", "2"], to: queue)
+    let worker = try worker(queue, ["-j", "2", "--retry-delay", "3210s"], script: "\(gatedScript); exit 1")
+      .start()
+    let wait = try startWait()
+    try wait.waitForOutput(#""running":2"#)
+    try gate.write("\n\n")
+    try wait.waitForOutput(#""scheduled":2"#)
+    #expect(wait.isRunning)
+    withExtendedLifetime(worker) {}
   }
 
   @Test(.slow) func `waits for the task of a worker that no longer consumes`() throws {

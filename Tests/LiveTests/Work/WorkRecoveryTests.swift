@@ -202,7 +202,7 @@ import Testing
   @Test func `a task without attempts left is parked with the reason of its last run`() throws {
     try publish(["task"], to: queue)
     let first = try worker(
-      queue, ["--drain", "--retry-delay", "100ms"], script: "echo no disk >&2; exit 7"
+      queue, ["--count", "1", "--retry-delay", "100ms"], script: "echo no disk >&2; exit 7"
     ).run()
     #expect(first.status == 0, "\(first.error)")
     try waitUntil("the retry is due") { try waiting(in: queue) == 1 }

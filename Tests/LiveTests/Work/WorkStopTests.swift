@@ -120,10 +120,10 @@ import Testing
   @Test func `--drain waits for retries only when they are due within --idle-timeout`() throws {
     let queue = freshQueue()
     try publish(["task"], to: queue)
-    let impatient = try worker(queue, ["--drain", "--retry-delay", "2s"], script: "exit 1").run()
+    let impatient = try worker(queue, ["--drain", "--retry-delay", "1h"], script: "exit 1").run()
     #expect(impatient.status == 0)
     #expect(impatient.error.containsWhole("1 scheduled for retry"))
-    try waitUntil("the retry is in the queue") { try waiting(in: queue) == 1 }
+    try Peer.move(from: retryQueue(of: queue, after: .seconds(3600)), to: queue)
     let options = ["--drain", "--retry-delay", "1s", "--idle-timeout", "1m"]
     let script = "[ $WORKQ_ATTEMPT = 3 ] && echo done"
     let patient = try worker(queue, options, script: script).run()
