@@ -114,13 +114,13 @@ test-speed: release ## count the instructions of a publish and a task, and fail 
 	@Tests/Scripts/install-packages $(BROKER_PACKAGES) valgrind
 	@Tests/TestSupport/broker run Tests/Benchmarks/instructions
 
-test-fresh: ## run 'make test' on HEAD in a fresh Debian 13, as under Docker (as root; ALL=1: also the demo, and Debian 12)
+test-fresh: ## run 'make test' on HEAD in a fresh Debian 13, as under Docker (as root; ALL=1: also the demo, a user with sudo, Debian 12)
 	@Tests/Scripts/install-packages $(FRESH_PACKAGES)
 ifeq ($(filter-out 0,$(ALL)),)
-	Tests/Scripts/in-container trixie test
+	Tests/Scripts/in-container trixie root 'make test'
 else
-	Tests/Scripts/in-container trixie demo test
-	Tests/Scripts/in-container bookworm demo test
+	Tests/Scripts/in-container trixie user 'make demo && sudo make install && make test packages && sudo make uninstall'
+	Tests/Scripts/in-container bookworm root 'make demo test'
 endif
 
 test-all: export WHOLE = 1
@@ -274,7 +274,7 @@ release-check: ## say whether this commit can be tagged as a release, or what is
 	$(MAKE) --no-print-directory lint || missing 'see above'; \
 	$(MAKE) --no-print-directory test-package TAG='v$(VERSION)' || missing 'see above'; \
 	[ ! -e $(PACKAGES)/left-out ] || missing 'the unit was not tested under systemd'; \
-	Tests/Scripts/in-container trixie release || missing 'the build on Debian 13 has failed'; \
+	Tests/Scripts/in-container trixie root 'make release' || missing 'the build on Debian 13 has failed'; \
 	echo "ready: git tag v$(VERSION) && git push origin v$(VERSION)"
 
 clean: ## remove what was built
