@@ -73,8 +73,17 @@ SHELLCHECKED_SCRIPTS = packaging/machine packaging/try-service packaging/try-des
   test-fresh record-help man completions format lint size install uninstall deb dist packages needs-version clean
 .NOTPARALLEL:
 
-help: ## list what make can do
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# Prints the heading $(1), and the descriptions of the targets $(2).
+describe = printf '%b:\n' '$(1)'; for target in $(2); do \
+  printf '  make %-14s %s\n' $$target "$$(sed -n "s/^$$target:.*\#\# //p" Makefile)"; done
+
+help:
+	@$(call describe,To use workq,demo test broker release install uninstall clean)
+	@$(call describe,\nTo change it,build test-unit test-one format lint record)
+	@$(call describe,\nTo test more,test-slow test-faults test-version test-package test-fresh test-all simulate soak day)
+	@$(call describe,\nTo measure,bench test-speed coverage size)
+	@$(call describe,\nTo package and release,deb dist packages recording release-check)
+	@$(call describe,\nTo install dependencies in advance,deps deps-test deps-package deps-recording deps-bench)
 
 demo: deps release ## build workq, and watch a demonstration for a minute
 	@echo "starting a private RabbitMQ, which takes about ten seconds ..."
