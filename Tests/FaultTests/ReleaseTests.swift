@@ -23,11 +23,13 @@ import Testing
     #expect(hasEssentials.status == 1, "FoundationEssentials is in it")
   }
 
-  /// The limit leaves room for new code beside today's 17 MB, but not for the 5 MB of FoundationEssentials.
-  @Test(.needsStaticBuild)
-  func `the static binary is smaller than 20 MB`() throws {
-    let attributes = try FileManager.default.attributesOfItem(atPath: TestEnvironment.binary)
-    #expect(try #require(attributes[.size] as? Int) < 20_000_000)
+  /// Symbols and Foundation are what would bloat the program, whose size otherwise depends on the system's libraries.
+  @Test func `the release binary has neither symbols nor debugging information`() throws {
+    let sections = try Program("/usr/bin/readelf", ["--sections", "--wide", TestEnvironment.binary]).succeed()
+      .output
+    try #require(sections.contains(" .text "))
+    #expect(!sections.contains(" .symtab "))
+    #expect(!sections.contains(" .debug_info "))
   }
 
   @Test func `make install puts all files below DESTDIR and PREFIX, and uninstall removes them`() throws {
