@@ -2,8 +2,6 @@ import AMQP
 import TestSupport
 import Testing
 
-@testable import WorkQueue
-
 @Suite(.units) struct BrokerVersionTests {
   @Test(arguments: [
     ("RabbitMQ 3.10.8", 3, 10), ("RabbitMQ 4.3.0-beta.1", 4, 3), ("RabbitMQ 3.13.7+2", 3, 13),

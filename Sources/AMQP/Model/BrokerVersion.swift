@@ -42,7 +42,7 @@ package struct BrokerVersion: Comparable, Sendable {
   package var countsEveryRequeue: Bool { self < BrokerVersion(major: 4, minor: 3) }
 
   /// Whether nacks alone can make a quorum queue with default settings drop a task, which holds from RabbitMQ 4.0 to 4.2.
-  var limitsNacksByDefault: Bool { hasDefaultDeliveryLimit && countsEveryRequeue }
+  package var limitsNacksByDefault: Bool { hasDefaultDeliveryLimit && countsEveryRequeue }
 
   /// Whether a quorum queue keeps nacking all messages of a channel whose first message found it without a leader.
   ///
@@ -54,10 +54,10 @@ package struct BrokerVersion: Comparable, Sendable {
   /// Whether a quorum queue without a delivery limit puts a nacked task at its tail; see `ClaimTests`.
   ///
   /// The tasks of a closed channel return to the head.
-  var requeuesAtTail: Bool { !hasDefaultDeliveryLimit }
+  package var requeuesAtTail: Bool { !hasDefaultDeliveryLimit }
 
   /// Whether a new quorum queue accepts messages before it knows its `x-message-ttl`; see `NewDelayQueues`.
-  var appliesQueueTTLLate: Bool { self < BrokerVersion(major: 4, minor: 1) }
+  package var appliesQueueTTLLate: Bool { self < BrokerVersion(major: 4, minor: 1) }
 
   /// Whether a quorum queue can delay the redelivery of a requeued task.
   package var supportsDelayedRetry: Bool { self >= BrokerVersion(major: 4, minor: 3) }
