@@ -4,7 +4,7 @@ internal import CRabbitMQ
 ///
 /// 1. The patterns match the texts of RabbitMQ 3.10 to 4.3, which `ReasonTests` lists. For any other text, the reply
 ///    code alone decides.
-/// 2. RabbitMQ shortens a text to 255 bytes (`rabbit_binary_generator:amqp_exception_explanation`), and most texts
+/// 2. RabbitMQ shortens a text to 255 bytes, or from 4.0.5 on to 255 characters (see `UnencodableReply`), and most texts
 ///    contain names that users choose. So the patterns match the beginning of a text wherever they can, because a name
 ///    can neither imitate the beginning nor push it out of the text.
 extension AMQPError {
@@ -156,6 +156,26 @@ extension AMQPError {
   /// Whether the broker has closed the connection because it refused a request, or failed to carry it out.
   package var isCausedByRequest: Bool {
     detail.hasPrefix("INTERNAL_ERROR") || detail.hasPrefix("NOT_ALLOWED")
+  }
+
+  private static let unencodableReplyPrefix: String = "INTERNAL_ERROR, probably because "
+
+  /// Whether the error probably stands for an `UnencodableReply`; its detail then ends with the remedy.
+  package var mayBeCausedByName: Bool { detail.hasPrefix(Self.unencodableReplyPrefix) }
+
+  /// Adds the probable cause to a bare `INTERNAL_ERROR`, if a reply about one of the queues may be unencodable.
+  func explained(byUnansweredQueues queues: [String], in vhost: String, on serverVersion: String) -> AMQPError
+  {
+    guard detail == "INTERNAL_ERROR", let version = BrokerVersion(serverVersion: serverVersion) else {
+      return self
+    }
+    let replies: [UnencodableReply] = queues.compactMap {
+      UnencodableReply(aboutQueue: $0, in: vhost, on: version)
+    }
+    guard let reply = replies.first else { return self }
+    // The reason is stored, because the name in the new detail could imitate another text of the broker.
+    return AMQPError(
+      kind, operation: operation, detail: Self.unencodableReplyPrefix + reply.cause, reason: reason)
   }
 
   /// Whether an error of a log-in is about the credentials, whereas one about the virtual host is `NOT_ALLOWED`.

@@ -33,6 +33,8 @@ struct Channel {
   var lastPublishTag: UInt64 = 0
   /// One barrier for each `basic.qos` that awaits its `basic.qos-ok`, oldest first.
   var pendingBarriers: ArraySlice<Barrier> = []
+  /// The queue of the `basic.consume` that awaits its `basic.consume-ok`.
+  var pendingConsumeQueue: String?
   var isConsumingDirectReplies: Bool = false
   var transaction: AckTransaction
   var assembler: ContentAssembler = ContentAssembler()

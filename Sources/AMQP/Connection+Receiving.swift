@@ -119,8 +119,9 @@ extension Connection {
       var ok = amqp_connection_close_ok_t()
       try? unsafe writer.appendMethod(AMQP_CONNECTION_CLOSE_OK_METHOD, on: 0, fields: &ok)
       flush()
-      throw unsafe AMQPError(
+      let error = unsafe AMQPError(
         replyCode: close.reply_code, replyText: close.reply_text.text, operation: "use the connection")
+      throw error.explained(byUnansweredQueues: unansweredQueues, in: address.vhost, on: serverVersion)
     case AMQP_CONNECTION_CLOSE_OK_METHOD:
       isClosed = true
       throw AMQPError(.connectionLost, operation: "use the connection", detail: "it is closed")
@@ -131,6 +132,7 @@ extension Connection {
       return .confirmed(tag: tag, multiple: true, accepted: true)
     case AMQP_BASIC_CONSUME_OK_METHOD:
       taskChannel.recordResponse()
+      taskChannel.pendingConsumeQueue = nil
       return .consumeOK
     case AMQP_BASIC_CANCEL_OK_METHOD:
       taskChannel.recordResponse()
@@ -141,6 +143,13 @@ extension Connection {
     default: throw unsafe AMQPError.unexpected(method.name)
     }
     return nil
+  }
+
+  /// The queues of the requests and of the `basic.consume` that were sent, and have no response yet.
+  private var unansweredQueues: [String] {
+    var queues: [String] = pendingRequests.filter { $0.channel != nil }.map(\.request.queueName)
+    if let queue = taskChannel.pendingConsumeQueue { queues.append(queue) }
+    return queues
   }
 
   /// Responds to the broker's `channel.close`, frees the channel's number, and returns the broker's reason.

@@ -83,6 +83,7 @@ extension Connection {
       ticket: 0, queue: try pool.shortString(queue), consumer_tag: pool.bytes(consumerTag), no_local: 0,
       no_ack: manualAck ? 0 : 1, exclusive: 0, nowait: 0, arguments: pool.table(arguments))
     try unsafe taskChannel.sendRequest(AMQP_BASIC_CONSUME_METHOD, method: &consume, using: &writer)
+    taskChannel.pendingConsumeQueue = queue
   }
 
   /// Sends `basic.cancel`; deliveries that are in flight arrive before `Event.consumerCancelled`.

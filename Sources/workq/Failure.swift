@@ -61,6 +61,7 @@ struct Failure: Error {
     case .preconditionFailed where error.reason == .plainDelayQueue:
       "rescue them with 'workq move', then delete it with 'workq purge --delete'"
     case .preconditionFailed: "use the queue as it is, or delete it and declare it again"
+    case .connectionLost where error.mayBeCausedByName: nil
     case .connectionLost, .timedOut, .unavailable: "try again later"
     case .connectionRefused: "the broker accepts no new connections at the moment; try again later"
     case .locked: "another connection is using it exclusively; try again later"

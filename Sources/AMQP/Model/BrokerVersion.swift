@@ -2,10 +2,12 @@
 package struct BrokerVersion: Comparable, Sendable {
   package let major: Int
   package let minor: Int
+  private let patch: Int
 
-  package init(major: Int, minor: Int) {
+  package init(major: Int, minor: Int, patch: Int = 0) {
     self.major = major
     self.minor = minor
+    self.patch = patch
   }
 
   /// Parses the product and version that a broker reports, such as "RabbitMQ 3.10.8".
@@ -16,7 +18,8 @@ package struct BrokerVersion: Comparable, Sendable {
     guard words.count == 2, words[0] == "RabbitMQ" else { return nil }
     let numbers = words[1].split(separator: ".")
     guard numbers.count >= 2, let major = Int(numbers[0]), let minor = Int(numbers[1]) else { return nil }
-    self.init(major: major, minor: minor)
+    let patch: Int? = numbers.count > 2 ? Int(numbers[2].prefix { $0 != "-" && $0 != "+" }) : nil
+    self.init(major: major, minor: minor, patch: patch ?? 0)
   }
 
   // MARK: Differences between versions
@@ -62,7 +65,16 @@ package struct BrokerVersion: Comparable, Sendable {
   /// Whether a quorum queue can delay the redelivery of a requeued task.
   package var supportsDelayedRetry: Bool { self >= BrokerVersion(major: 4, minor: 3) }
 
+  /// Whether a reply text has the virtual host's name as characters, and not as bytes (`rabbit_misc:rs`).
+  var decodesVirtualHostInReplies: Bool { self >= BrokerVersion(major: 3, minor: 11, patch: 5) }
+
+  /// Whether a reply text has a queue's name as characters, and not as bytes (`rabbit_misc:rs`).
+  var decodesQueueInReplies: Bool { self >= BrokerVersion(major: 3, minor: 12) }
+
+  /// Whether the characters of a reply text are sent as UTF-8, and not as Latin-1; see `UnencodableReply`.
+  var encodesRepliesAsUTF8: Bool { self >= BrokerVersion(major: 4, minor: 0, patch: 5) }
+
   package static func < (left: Self, right: Self) -> Bool {
-    (left.major, left.minor) < (right.major, right.minor)
+    (left.major, left.minor, left.patch) < (right.major, right.minor, right.patch)
   }
 }

@@ -19,6 +19,13 @@ package enum QueueRequest: Equatable, Sendable {
     .declare(Queue(name: name), isPassive: true)
   }
 
+  var queueName: String {
+    switch self {
+    case .declare(let queue, _): queue.name
+    case .purge(let name), .delete(let name, _, _), .bind(let name, _, _): name
+    }
+  }
+
   var isPassiveDeclare: Bool {
     if case .declare(_, isPassive: true) = self { true } else { false }
   }

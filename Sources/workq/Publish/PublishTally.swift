@@ -120,7 +120,8 @@ extension PublishTally {
     var reason = readFailure?.message
     if let abortError {
       let brokerError = abortError.brokerError
-      let wouldRetryHelp = brokerError?.kind == .connectionLost && !isRetryEnabled
+      let wouldRetryHelp =
+        brokerError?.kind == .connectionLost && brokerError?.mayBeCausedByName == false && !isRetryEnabled
       let advice = wouldRetryHelp ? "to reconnect, use --retry-for" : brokerError.flatMap(Failure.hint)
       let hint = advice.map { " (\($0))" } ?? ""
       reason = "\(abortError.sentence)\(hint)"

@@ -4,10 +4,14 @@ import Testing
 
 @Suite(.units) struct BrokerVersionTests {
   @Test(arguments: [
-    ("RabbitMQ 3.10.8", 3, 10), ("RabbitMQ 4.3.0-beta.1", 4, 3), ("RabbitMQ 3.13.7+2", 3, 13),
+    ("RabbitMQ 3.10.8", 3, 10, 8), ("RabbitMQ 4.3.0-beta.1", 4, 3, 0), ("RabbitMQ 3.13.7+2", 3, 13, 7),
+    ("RabbitMQ 4.1", 4, 1, 0),
   ])
-  func `reads the version from the broker's description`(description: String, major: Int, minor: Int) {
-    #expect(BrokerVersion(serverVersion: description) == BrokerVersion(major: major, minor: minor))
+  func `reads the version from the broker's description`(
+    description: String, major: Int, minor: Int, patch: Int
+  ) {
+    #expect(
+      BrokerVersion(serverVersion: description) == BrokerVersion(major: major, minor: minor, patch: patch))
   }
 
   @Test(arguments: ["", "LavinMQ 2.1.0", "RabbitMQ", "RabbitMQ x.y", "RabbitMQ 3"])
