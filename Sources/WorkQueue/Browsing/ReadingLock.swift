@@ -27,28 +27,55 @@ package enum ReadingLock: Equatable {
       min(timeout, connection.options.deadline.remaining.map { $0 / 2 } ?? timeout))
     var noticeTime = Instant.after(noticeDelay)
     var backoff = Backoff(from: .milliseconds(20), to: .milliseconds(500))
+    var isKnownToBePermitted: Bool = false
     while !deadline.hasPassed {
-      do throws(AMQPError) {
-        try connection.perform(.declare(.exclusive(named: name)))
-        return .held(name: name)
-      } catch  where error.kind == .locked {
-        if noticeTime.hasPassed {
-          noticeTime = .never
-          reportWait()
-        }
-        // Waiting for an event, instead of sleeping, keeps the heartbeats going.
-        _ = try connection.nextEvent(within: backoff.nextDelay())
-      } catch {
-        if error.isCausedByRequest {
-          connection = try .open(to: connection.address, options: connection.options)
-        } else if [.connectionLost, .timedOut, .interrupted].contains(error.kind) {
-          throw error
-        }
-        connection.options.logVerbose("reading '\(queue)' without a lock: \(error.detail)")
+      guard let refusal = try declareLock(named: name, on: &connection) else { return .held(name: name) }
+      // A refusal that the broker cannot encode may be a 405 or a 403.
+      if refusal.mayBeCausedByName, !isKnownToBePermitted {
+        isKnownToBePermitted = try checkMayLock(queue, on: &connection)
+        // The broker logs up to 24 KB for each such refusal.
+        backoff = Backoff(from: .milliseconds(100), to: .seconds(2))
+      }
+      let isTaken: Bool = refusal.kind == .locked || (refusal.mayBeCausedByName && isKnownToBePermitted)
+      guard isTaken else {
+        connection.options.logVerbose("reading '\(queue)' without a lock: \(refusal.detail)")
         return .notHeld
       }
+      if noticeTime.hasPassed {
+        noticeTime = .never
+        reportWait()
+      }
+      // Waiting for an event, instead of sleeping, keeps the heartbeats going.
+      _ = try connection.nextEvent(within: min(backoff.nextDelay(), deadline.remaining ?? .zero))
     }
     return .timedOut
+  }
+
+  /// Declares a lock, and returns the broker's refusal, if any; a connection that the refusal has closed is replaced.
+  private static func declareLock(named name: String, on connection: inout Connection) throws(AMQPError)
+    -> AMQPError?
+  {
+    do throws(AMQPError) {
+      try connection.perform(.declare(.exclusive(named: name)))
+      return nil
+    } catch {
+      if error.isCausedByRequest {
+        connection = try .open(to: connection.address, options: connection.options)
+      } else if [.connectionLost, .timedOut, .interrupted].contains(error.kind) {
+        throw error
+      }
+      return error
+    }
+  }
+
+  /// Returns whether the broker grants a lock of the same form that no other reader has.
+  private static func checkMayLock(_ queue: String, on connection: inout Connection) throws(AMQPError) -> Bool
+  {
+    let probe: String = RelatedQueueNames.readingLock(for: queue, salt: String(UInt64.random(in: 0 ... .max)))
+    let refusal: AMQPError? = try declareLock(named: probe, on: &connection)
+    guard refusal == nil else { return false }
+    try connection.perform(.delete(probe))
+    return true
   }
 
   /// Releases the lock if it is held.

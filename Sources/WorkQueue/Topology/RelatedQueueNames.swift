@@ -58,8 +58,11 @@ package struct RelatedQueueNames: Equatable, Sendable {
   }
 
   /// Returns the name of the `ReadingLock` of any queue, on which all readers agree whatever their options are.
-  static func readingLock(for queue: String) -> String {
-    "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)read.\(queue.octets.digestOrExit()).lock"
+  ///
+  /// With a `salt`, the name has another digest, but needs the same permission.
+  static func readingLock(for queue: String, salt: String = "") -> String {
+    let digest: String = (queue + salt).octets.digestOrExit()
+    return "\(RelatedQueueNames(of: workQueue(of: queue)).oncePrefix)read.\(digest).lock"
   }
 
   /// Returns the name of the `RecreateLock` of a work queue or its failed queue.
