@@ -86,6 +86,8 @@ package struct SpooledPublish: ~Copyable {
       let backlogCount = spooledCount + readyCount
       // A fatal error must end the command with a failure, however many tasks are waiting.
       if fatalBrokerError == nil, backlogCount >= limit.count {
+        // The tasks of a blocked spool count as waiting, so every later run would be skipped in silence, too.
+        if let brokerError, brokerError.mayBeCausedByName { report(.keepingTasks(because: brokerError)) }
         return .skipped(queue: limit.queues.workQueue, backlogCount: backlogCount)
       }
     }

@@ -45,6 +45,8 @@ package final class QueueWaiter {
   /// The delays between the searches while tasks are left, which only complete the figures that the user sees.
   private static let initialSearchBackoff: Backoff = Backoff(from: .seconds(10), to: .seconds(3600))
   private static let keepAliveInterval: Duration = .milliseconds(500)
+  /// After this many errors in a row that a name may have caused, the first count is not expected to succeed any more.
+  private static let maxNameErrorCount: Int = 3
 
   private let workQueues: [String]
   private let resolveFamilies: WorkloadCounter.FamilyResolver
@@ -52,6 +54,7 @@ package final class QueueWaiter {
   private let report: (Event) -> Void
   private var connector: ReconnectingConnection
   private var outage: Outage = Outage()
+  private var consecutiveNameErrorCount: Int = 0
   /// The counter on the current connection, if there is one.
   private var counter: WorkloadCounter?
   private var detector: IdleDetector = IdleDetector()
@@ -113,6 +116,9 @@ package final class QueueWaiter {
     guard Signals.stopSignal == nil, !deadline.hasPassed else { return }
     let retryDelay = connector.handleDisconnect(error)
     guard error.isTransient, let retryDelay else { throw error }
+    consecutiveNameErrorCount = error.mayBeCausedByName ? consecutiveNameErrorCount + 1 : 0
+    // A complete count has shown that the names work, so that a later error of this kind can pass.
+    if workloads.isEmpty, consecutiveNameErrorCount >= Self.maxNameErrorCount { throw error }
     detector = IdleDetector()
     stalledSince = [:]
     if let event = outage.recordFailure(error, retryDelay: retryDelay) { report(.outage(event)) }

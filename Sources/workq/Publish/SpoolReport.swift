@@ -43,7 +43,7 @@ struct SpoolReport {
 
   private func printReasonForKeepingTasks(_ error: AMQPError) {
     let line = "\(error.fullDescription); keeping the tasks in '\(spool.directory)'"
-    if !error.isTransient {
+    if !error.isTransient || error.mayBeCausedByName {
       // An error that somebody has to correct must not stay unnoticed, even with `--quiet`.
       console.alwaysWarn(line)
     } else if settings.connection.isBrokerSpecified {
