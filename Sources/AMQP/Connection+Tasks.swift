@@ -45,6 +45,15 @@ extension Connection {
     if taskChannel.pendingBarriers.last != barrier { try sendQoS(prefetch: 0, as: barrier) }
   }
 
+  /// Publishes an unroutable message; `Event.confirmed` or `channelClosed` then shows that no alarm blocks publishers.
+  package func sendAlarmProbe() throws(AMQPError) {
+    // No queue has an empty name.
+    _ = try publish(Message(body: []), exchange: "", routingKey: "", confirms: false)
+    // The broker still processes the first message during an alarm, so a publisher confirm could arrive before
+    // `connection.blocked`. The barrier behind that message gets no response.
+    try sendPublishBarrier()
+  }
+
   /// Asks whether the broker has read all acks, nacks and rejects so far; the response is `Event.barrierReached`.
   package func sendBarrier() throws(AMQPError) { try sendQoS(prefetch: 0, as: .acks) }
 

@@ -86,15 +86,10 @@ package struct Publisher: ~Copyable {
   package mutating func checkForResourceAlarm() throws(AMQPError) {
     let options = options
     try withRetryingConnection { (connection) throws(AMQPError) in
-      // No queue has an empty name.
-      _ = try connection.publish(Message(body: []), exchange: "", routingKey: "", confirms: false)
-      // The broker still processes the first message during an alarm, so a publisher confirm could arrive before
-      // `connection.blocked`. The barrier behind that message gets no response.
-      try connection.sendPublishBarrier()
+      try connection.sendAlarmProbe()
       while true {
         switch try connection.nextEvent(within: options.confirmTimeout) {
         case .confirmed, .channelClosed:
-          // A `channel.close` also shows that the broker has read the message.
           return
         case .blocked(let reason):
           throw AMQPError(

@@ -72,7 +72,8 @@ package struct UnfinishedConversion: Equatable {
     } catch  where error.kind == .accessRefused {
       if !isLocked { state = .unidentified(error) }
     } catch  where error.kind == .unavailable && !isLocked && taskCount == nil {
-      // This is usual for a classic queue whose node is down, whereas a quorum queue is counted even without a leader.
+      // This is usual for a classic queue whose node is down. A quorum queue without a leader responds instead,
+      // but with a count of zero, so such a leftover can pass for empty.
       state = .unidentified(error)
       connection = try .open(to: connection.address, options: connection.options)
     }

@@ -23,18 +23,22 @@ final class QueueConversion {
   private var connection: Connection
   /// The number of tasks that this run has moved to the temporary queue.
   private var storedCount: Int = 0
+  private var listing: ConversionListing
   private var checks: RecreateChecks { RecreateChecks(plan: plan) }
 
   init(_ plan: RecreatePlan, lock: RecreateLock, on connection: Connection) throws(SignalSetupError) {
     self.plan = plan
     self.lock = lock
     self.connection = connection
+    listing = ConversionListing(plan: plan, options: connection.options)
     signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
   }
 
   /// Brings the queue from `state` to the plan's declaration; after a signal, the process ends here.
   func run(from state: Recreate.QueueState) throws(Failure) {
     do {
+      // The run that has created the temporary queue may have ended before it could list the queue.
+      if try connection.status(ofQueue: plan.temporaryName) != nil { listing.list() }
       if state == .different { try emptyAndDeleteQueue() }
       try declareQueue(isNew: state != .equal)
     } catch {
@@ -88,10 +92,7 @@ final class QueueConversion {
 
   private func createTemporaryQueue() throws {
     try connection.perform(.declare(UnfinishedConversion.temporaryDeclaration(for: plan.name)))
-    // Only the list of queues leads other commands to the tasks.
-    let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
-    registryWriter.registerCreatedQueue(plan.temporaryName)
-    registryWriter.finish()
+    listing.list()
     try checks.checkTemporaryQueue(on: connection)
   }
 
@@ -136,14 +137,14 @@ final class QueueConversion {
 
   /// Moves tasks until `source` has had neither a task nor a consumer for `quietPeriod`, and returns their number.
   private func moveAll(
-    from source: String, to target: String, quietPeriod: Duration = .zero, toleratesConsumers: Bool = false,
+    from source: String, to target: String, quietPeriod: Duration = .zero, isRecovering: Bool = false,
     visit: (Delivery) -> Void = { _ in }
   ) throws -> Int {
     // A new target may not be on the broker's disk yet, even if a killed run or another client has created it.
     let newQueueGuard = NewQueueGuard()
     newQueueGuard.add(target, createdOn: connection)
     newQueueGuard.waitUntilFlushed()
-    let move = CountedMove(plan: plan, source: source, target: target, toleratesConsumers: toleratesConsumers)
+    let move = CountedMove(plan: plan, source: source, target: target, toleratesConsumers: isRecovering)
     var movedCount: Int = 0
     var moveCount: Int = 0
     while try !checkStaysIdle(source, for: quietPeriod) {
@@ -151,6 +152,8 @@ final class QueueConversion {
         throw plan.refusal(
           .temporaryFailure, "'\(source)' does not stay empty and unused (\(Self.arrivalAdvice))")
       }
+      if !isRecovering { try listing.repeatIfFailed(keepingAlive: connection) }
+      exitIfInterrupted()
       movedCount += try move.run(on: &connection, signals: signals, visit: visit)
       moveCount += 1
       exitIfInterrupted()
@@ -180,7 +183,7 @@ final class QueueConversion {
         _ = try RecreateLock(for: plan.name, on: connection)
       }
       guard try connection.status(ofQueue: plan.temporaryName) != nil else { return true }
-      _ = try moveAll(from: plan.temporaryName, to: plan.name, toleratesConsumers: true)
+      _ = try moveAll(from: plan.temporaryName, to: plan.name, isRecovering: true)
       if lock.isHeld(by: connection) { try deleteTemporaryQueue() }
       return true
     } catch {

@@ -1,0 +1,54 @@
+internal import AMQP
+internal import SystemSupport
+internal import WorkQueue
+
+/// Adds `QUEUE.converting` to the list of queues, which alone leads other commands to the tasks that are put aside.
+struct ConversionListing {
+  private static let signalPollInterval: Duration = .milliseconds(100)
+
+  private let plan: RecreatePlan
+  private let options: Connection.Options
+  private var needsSecondTry: Bool = false
+
+  init(plan: RecreatePlan, options: Connection.Options) {
+    self.plan = plan
+    self.options = options
+  }
+
+  /// Tries to list the queue without waiting for an alarm's end, which the change of an empty queue does not need.
+  mutating func list() {
+    let writer = QueueRegistryWriter(options, at: plan.address)
+    writer.registerCreatedQueue(plan.temporaryName)
+    let isListed: Bool = writer.finish()
+    needsSecondTry = !isListed
+  }
+
+  /// Repeats a failed `list()` when the broker accepts publishes, for which the next move would have to wait anyway.
+  ///
+  /// There is no third try, because the user may lack the permission to write the list.
+  ///
+  /// - Throws: `timedOut` if an alarm outlasts the time limit of a request.
+  mutating func repeatIfFailed(keepingAlive connection: Connection) throws(AMQPError) {
+    guard needsSecondTry else { return }
+    try waitForEndOfAlarm(keepingAlive: connection)
+    if Signals.stopSignal == nil { list() }
+    needsSecondTry = false
+  }
+
+  /// Waits until the broker reads a publish, or a signal arrives.
+  private func waitForEndOfAlarm(keepingAlive connection: Connection) throws(AMQPError) {
+    // An alarm blocks a connection that has published, so the conversion's own connection cannot be used.
+    let probe: Connection = try .open(to: plan.address, options: options)
+    defer { probe.close() }
+    try probe.sendAlarmProbe()
+    while Signals.stopSignal == nil {
+      switch try probe.nextEvent(within: Self.signalPollInterval) {
+      case .confirmed, .channelClosed: return
+      case .blocked(let reason):
+        OutboxReport.report(.blocked(reason: reason, timeout: options.rpcTimeout), to: plan.console)
+      case .unblocked: OutboxReport.report(.unblocked, to: plan.console)
+      default: connection.keepAlive()
+      }
+    }
+  }
+}
