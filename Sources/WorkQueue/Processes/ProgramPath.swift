@@ -14,6 +14,11 @@ package enum ProgramPath {
   ]
   private static let lineEndAdvice: String =
     "its first line ends with CR LF: convert it, for example with dos2unix"
+  /// The words that begin a shell's command, and for which no program exists.
+  private static let shellBuiltins: [String] = [
+    ".", "cd", "command", "eval", "exec", "exit", "export", "for", "if", "read", "set", "source", "ulimit",
+    "umask", "while",
+  ]
   private static let slash: UInt8 = UInt8(ascii: "/")
 
   /// Checks that a program can be executed and, if it is a script, that its interpreter exists.
@@ -24,8 +29,15 @@ package enum ProgramPath {
 
   /// Returns advice for the user about a program that could not be executed.
   ///
-  /// For `ENOENT`, the advice names a missing interpreter, or says where the program was looked for.
+  /// For `ENOENT`, the advice names a missing interpreter or shell, or says where the program was looked for.
   package static func hint(for name: [UInt8], error: SystemError) -> String? {
+    // A command line can cause each of these errors, such as EACCES if PATH has a directory that the user may not search.
+    let isLookupError: Bool = [ENOENT, ENOTDIR, ENAMETOOLONG, EACCES].contains(error.code)
+    if isLookupError, !candidatePaths(for: name).contains(where: isRegularFile),
+      let hint = shellHint(for: name)
+    {
+      return hint
+    }
     if error.code == EACCES { return "is it a program? a script needs: chmod +x" }
     if error.code == ENOEXEC {
       let beginning: [UInt8] = (try? find(name)).map(readBeginning(of:)) ?? []
@@ -47,6 +59,26 @@ package enum ProgramPath {
     guard let firstByte = name.first, firstByte != slash else { return nil }
     guard name.contains(slash) else { return "it is not in PATH: give its full path, or set PATH" }
     return FilePath.currentDirectory.map { "looked in \($0)" }
+  }
+
+  /// Returns advice about the name of a missing program, if a shell would understand that name.
+  private static func shellHint(for name: [UInt8]) -> String? {
+    let needsShell = "a command line needs a shell: sh -c 'LINE'; if each task is a command line, use --shell"
+    let words: [ArraySlice<UInt8>] = name.split(separator: UInt8(ascii: " "))
+    guard let firstWord = words.first else { return nil }
+    let isBuiltin: Bool = shellBuiltins.contains { $0.utf8.elementsEqual(firstWord) }
+    let isAssignment: Bool = firstWord.prefix { $0 != slash }.contains(UInt8(ascii: "="))
+    if isBuiltin || isAssignment || name.contains(where: "|&;<>$*`".utf8.contains) { return needsShell }
+    guard words.count > 1 else { return nil }
+    // The blank in a name such as "./my scripts/job" is part of a path.
+    if firstWord.contains(slash), !isRegularFile(Array(firstWord)) { return nil }
+    return "leave out the quotes around the program and its arguments; with them, \(needsShell)"
+  }
+
+  private static func isRegularFile(_ path: [UInt8]) -> Bool {
+    var status = stat()
+    guard unsafe stat(path.map(CChar.init(bitPattern:)) + [0], &status) == 0 else { return false }
+    return status.st_mode & S_IFMT == S_IFREG
   }
 
   /// Returns advice about a script that exec(2) accepts, but for which env(1) looks for an interpreter with CR in its name.
