@@ -376,9 +376,9 @@ package final class Connection {
         ? "not trust the client certificate" : "require a client certificate (see --cert and --key)"
       detail += " after the TLS handshake; the broker may \(guess)"
     }
-    if error.blamesCredentials, login.address.mechanism == .plain, login.address.username.isEmpty {
+    if error.blamesCredentials, let note = login.noteOnRefusedUser {
       if detail.hasSuffix(".") { detail.removeLast() }
-      detail += "; the user name is empty"
+      detail += "; \(note)"
     }
     if [.connectionLost, .protocolViolation, .timedOut].contains(kind) { kind = .noBroker }
     return AMQPError(kind, operation: "log in", detail: detail)

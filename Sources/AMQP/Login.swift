@@ -53,6 +53,15 @@ struct Login: ~Copyable {
 
   var isDone: Bool { state == .done }
 
+  /// What a person may not know about a user whom the broker has refused, because the URL need not show it.
+  var noteOnRefusedUser: String? {
+    guard address.mechanism == .plain else { return nil }
+    if address.username.isEmpty { return "the user name is empty" }
+    let isDefaultLogin: Bool = address.username == "guest" && address.password == "guest"
+    return isDefaultLogin
+      ? "the user was 'guest', whom RabbitMQ by default accepts only from its own machine" : nil
+  }
+
   /// Appends the protocol header, and in a pipelined log-in also all methods of the log-in.
   mutating func begin(using writer: inout FrameWriter) throws(AMQPError) {
     writer.append(Self.protocolHeader)
