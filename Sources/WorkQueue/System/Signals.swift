@@ -143,6 +143,9 @@ package struct Signals: ~Copyable {
   /// Whether somebody has pressed Ctrl-C; a SIGINT that a process has sent does not count.
   package static var wasInterruptedAtTerminal: Bool { hasTerminalInterrupt.load(ordering: .relaxed) }
 
+  /// Whether Ctrl-C has no effect, as in a script's background job.
+  package static var ignoresInterrupt: Bool { csystem_is_ignored(SIGINT) }
+
   /// Sets the number of further stop signals after which requests to the broker are interrupted.
   package static func interruptRequests(afterSignalCount count: Int) {
     signalsUntilInterrupt.store(count, ordering: .relaxed)

@@ -111,7 +111,8 @@ struct DefaultQueueAdvice {
     let runsCommand: Bool = reader == .pause && !settings.control.pauseCommand.isEmpty
     guard runsCommand, Console.stderrIsTerminal else { return console.warning(warning) }
     console.warning(
-      "\(warning); press Ctrl-C within \(Self.secondsToInterrupt) s to keep the command from starting")
+      "\(warning); \(Console.stopInstruction) within \(Self.secondsToInterrupt) s to keep the command from starting"
+    )
     sleep(Self.secondsToInterrupt)
   }
 

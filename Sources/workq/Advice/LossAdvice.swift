@@ -69,7 +69,8 @@ final class LossAdvice {
   /// At a terminal, the caller must delay the tasks by `secondsToInterrupt`, because the message promises that time.
   private func warnOfLoss(_ reason: String) {
     if Console.stderrIsTerminal {
-      console.alwaysWarn("\(reason); press Ctrl-C within \(Self.secondsToInterrupt) s to keep the tasks")
+      console.alwaysWarn(
+        "\(reason); \(Console.stopInstruction) within \(Self.secondsToInterrupt) s to keep the tasks")
     } else {
       console.alwaysWarn(reason)
     }

@@ -86,7 +86,8 @@ struct Pause {
     case .paused(let workerCount, let ignoredCount, let continuingQueues):
       ProgressLine.remove()
       let nextStep =
-        settings.control.pauseCommand.isEmpty ? "press Ctrl-C to end the pause" : "starting the command"
+        settings.control.pauseCommand.isEmpty
+        ? "\(Console.stopInstruction) to end the pause" : "starting the command"
       let queueNames = Quoted.names(queues)
       let tasks = continuingQueues.isEmpty ? "no task" : "no task of \(queueNames)"
       let state =

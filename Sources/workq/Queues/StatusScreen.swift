@@ -68,7 +68,7 @@ struct StatusScreen: WatchReport {
   func lines(columns: Int, rows: Int) -> [ScreenLine] {
     guard !location.isEmpty else { return [] }
     return ScreenLine.layOutScreen(
-      title: "\(location)  \(timeText), every \(interval.formatted), Ctrl-C ends",
+      title: "\(location)  \(timeText), every \(interval.formatted), \(Console.stopKeyOrCommand) ends",
       table: summaries.map { summaryTable($0, columns: columns) } ?? queueTable(columns: columns),
       notes: notes(), footer: summaries == nil ? [Self.footnote] : [], columns: columns, rows: rows)
   }

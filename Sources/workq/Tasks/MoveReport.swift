@@ -35,7 +35,7 @@ final class MoveReport {
       console.relay(bytes, to: stream)
     case .commandStopped(SIGTTIN), .commandStopped(SIGTTOU):
       console.warning(
-        "the command is suspended: it tried to use the terminal (press Ctrl-C, and use a command that "
+        "the command is suspended: it tried to use the terminal (\(Console.stopInstruction), and use a command that "
           + "asks no questions)")
     case .commandStopped:
       console.warning("the command was suspended by a signal (to continue it, send SIGCONT)")

@@ -231,8 +231,13 @@ struct Console {
   /// Returns advice such as "; press Ctrl-C to exit" for the end of a message; empty in the journal, whose reader has no
   /// such key to press.
   static func interruptHint(_ purpose: String) -> String {
-    stderrIsJournal ? "" : "; press Ctrl-C \(purpose)"
+    stderrIsJournal ? "" : "; \(stopInstruction) \(purpose)"
   }
+
+  /// The key with which a person stops this process, or a command if the process ignores that key.
+  static var stopKeyOrCommand: String { Signals.ignoresInterrupt ? "'kill \(getpid())'" : "Ctrl-C" }
+  /// `stopKeyOrCommand` with its verb, such as "press Ctrl-C".
+  static var stopInstruction: String { "\(Signals.ignoresInterrupt ? "run" : "press") \(stopKeyOrCommand)" }
 
   /// Whether stderr is the journal's socket (`JOURNAL_STREAM` in systemd.exec(5)), which reads a priority before each
   /// line.
