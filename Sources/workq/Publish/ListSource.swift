@@ -61,6 +61,7 @@ struct ListSource: RecordSource {
       }
       recordNumber += 1
       soleRecord = recordNumber == 1 && inputSettings.hasDelimiter && !inputSettings.isJSONLines ? bytes : nil
+      if !inputSettings.hasDelimiter { suggestLinesForSoleFile(bytes) }
       // Blank JSON lines are skipped, as jq skips them. They are counted, so that records keep their line numbers.
       if inputSettings.isJSONLines && bytes.allSatisfy(JSONRecord.isWhitespace) { continue }
       if reader.openedInputCount != checkedInputNumber {
@@ -151,6 +152,14 @@ struct ListSource: RecordSource {
         ? #"the lines end with CR alone, so they become one task (to split them, use -D '\r', not --lines)"#
         : #"record \#(recordNumber) ends with CR LF, and its task with CR (to remove CR from all: tr -d '\r')"#
     )
+  }
+
+  /// Suggests `--lines` at a terminal, if the only file looks like a list; several files show that each is meant as a task.
+  private func suggestLinesForSoleFile(_ body: [UInt8]) {
+    guard inputSettings.files.count == 1, inputSettings.files != ["-"], Console.stderrIsTerminal else {
+      return
+    }
+    if let note = InputAdvice.note(onSingleTask: body) { console.terminalNote(note) }
   }
 
   /// Suggests another delimiter at a terminal, if the whole input was one record with several newlines or NUL bytes.
