@@ -117,6 +117,8 @@ extension AMQPError {
     case vanishedQueue
     /// A queue with the name of a delay queue lacks the arguments of one.
     case plainDelayQueue
+    /// An exchange other than the default exchange has no binding that matches a task.
+    case missingBinding
     /// An error in the broker ended the connection.
     case internalError
   }

@@ -128,7 +128,10 @@ struct ConfirmWindow<Item: PendingPublish> {
     if let key = publish.authorizationKey { confirmedAuthorizationKeys.insert(key) }
     guard let reason = takeReturn(matching: publish) else { return (publish, nil) }
     let detail = "unroutable: \(reason)"
-    return (publish, AMQPError(.unroutable, operation: AMQPError.publishOperation, detail: detail))
+    let cause: AMQPError.Reason? = publish.envelope.exchange.isEmpty ? nil : .missingBinding
+    return (
+      publish, AMQPError(.unroutable, operation: AMQPError.publishOperation, detail: detail, reason: cause)
+    )
   }
 
   /// Removes a `basic.return` of a message that equals `publish`, and returns its reason.

@@ -112,7 +112,7 @@ final class CallReport {
         .tasksFailed, exitCode: result.status == 0 ? 1 : result.status,
         message: "\(location): the task failed: \(FailureReason.withHint(reason))\(result.errorSuffix)")
     case .refused(let cause):
-      return Failure(cause.exitStatus, message: "\(location): \(reason)")
+      return Failure(cause.exitStatus, message: "\(location): \(reason)\(result.errorSuffix)")
     case .timedOut:
       let timeout = settings.call.timeout.formatted
       let hint = "is 'workq work --reply' running for '\(call.queue)'?"
@@ -145,8 +145,9 @@ extension PendingCall.Result {
     }
   }
 
-  /// The error line of the worker's command, ready to be appended to `failure`.
+  /// The error line of the worker's command, or a hint, ready to be appended to `failure`.
   var errorSuffix: String {
+    if case .refused(.publishFailed(let error)) = self { return error.bindingHintSuffix }
     guard case .replied(let reply) = self, let line = TaskHeaders.errorLine(in: reply.properties.headers)
     else { return "" }
     return ": \(Quoted.escaped(line))"

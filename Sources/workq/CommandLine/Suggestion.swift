@@ -30,6 +30,9 @@ enum Suggestion {
   static let timeOfDayAdvice: String =
     "for a time of day, let cron or at(1) publish the task; see 'Run a task at a time of day' in docs/recipes.md"
 
+  static let bindingAdvice: String =
+    "to bind a queue to an exchange, use 'workq declare QUEUE --bind EXCHANGE:KEY'"
+
   /// Returns the error for an unknown subcommand, with a synonym or a similar name if there is any.
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.escaped(word))'"
@@ -80,11 +83,25 @@ enum Suggestion {
         advice:
           "use 'workq peek QUEUE.failed \(name) ...'; with retries, 'workq peek QUEUE --all \(name) ...'")
     }
+    if let advice = adviceOnBinding(for: name, among: options) { return UsageError(reason, advice: advice) }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.longName] + $0.aliases }
     let hint = nearest(to: word, among: names).map { "; did you mean '--\($0)'?" } ?? ""
     return UsageError("\(reason)\(hint)")
+  }
+
+  /// Returns advice if an unknown option is `--bind`, or one by which amqp-consume binds its queue.
+  private static func adviceOnBinding(for name: String, among options: [Option]) -> String? {
+    let longNames: [String] = options.map(\.longName)
+    if name == "--bind" {
+      // In `publish gunicorn --bind :80`, the option is part of the task.
+      let takesTask: Bool = longNames.contains("lines")
+      return takesTask
+        ? "if this is part of the task, put -- before the task; \(bindingAdvice)" : bindingAdvice
+    }
+    let isWorkOrDeclare: Bool = longNames.contains("drain") || longNames.contains("bind")
+    return isWorkOrDeclare && ["-e", "--exchange", "--routing-key"].contains(name) ? bindingAdvice : nil
   }
 
   /// Returns what to write instead of an option that lacks the option which it needs, or nil if there is no such advice.

@@ -23,7 +23,10 @@ struct PublishTally {
     }
 
     /// The tasks and their reason, such as "records 2, 5-6 (the queue is full)" or "'a.csv' and 3 more (cancelled)".
-    var summary: String { "\(taskNames.isEmpty ? recordList : nameList) (\(error.detail))" }
+    var summary: String {
+      "\(taskNames.isEmpty ? recordList : nameList) (\(error.detail))"
+        + (error.brokerError?.bindingHintSuffix ?? "")
+    }
 
     private var nameList: String {
       let more = count > taskNames.count ? " and \(count - taskNames.count) more" : ""
@@ -165,7 +168,7 @@ extension PublishTally {
       case .notFound: "to create it, leave out --no-declare"
       default: Failure.messageSizeHint(for: error)
       }
-    let message = "\(location): not published: \(error.detail)"
+    let message = "\(location): not published: \(error.detail)\(error.bindingHintSuffix)"
     return Failure(exitStatus, message: advice.map { "\(message) (\($0))" } ?? message)
   }
 
