@@ -1,0 +1,121 @@
+import Foundation
+import TestSupport
+import Testing
+
+@testable import WorkQueue
+
+extension Trait where Self == ConditionTrait {
+  fileprivate static var hasEncodingFault: Self {
+    .enabled(if: try Broker.shared.version >= RabbitMQVersion(3, 12), "RabbitMQ 3.10 encodes every reply")
+  }
+}
+
+/// Tests queues about which RabbitMQ cannot encode some replies; see `UnencodableReply`.
+@Suite(.live, .everyVersion) struct NonASCIINameTests {
+  private static let types = ["classic", "quorum"]
+  /// This name is so long that even RabbitMQ 4.3 cannot say that such a queue is missing.
+  private let longName = String(repeating: "я", count: 110)
+  private let advice = "(use an ASCII name"
+  private let host: OwnVirtualHost
+
+  init() throws { host = try OwnVirtualHost() }
+
+  private func fill(_ queue: String, type: String) throws {
+    try Peer.declare(queue, #"{"x-queue-type": "\#(type)"}"#, at: host.broker)
+    try publish(["1", "2"], to: queue, at: host.broker)
+  }
+
+  @Test(arguments: types) func `a reader waits for the lock`(type: String) throws {
+    try fill("aufträge", type: type)
+    let lockName = RelatedQueueNames.readingLock(for: "aufträge")
+    let lock = try Peer.holder(ofExclusive: lockName, at: host.broker)
+    try lock.waitForOutput("ready")
+    let reader = try host.workq("peek", "aufträge", "--count", "all", "--json").inTerminal().start()
+    try reader.waitForOutput("waiting for another command")
+    #expect(!reader.output.contains(#""body""#))
+    lock.signal(SIGKILL)
+    let result = try reader.end()
+    #expect(result.status == 0, "\(result.output)")
+    #expect(result.output.ranges(of: #""body""#).count == 2)
+  }
+
+  @Test(arguments: types) func `a reader who may not lock reads at once`(type: String) throws {
+    try fill("aufträge", type: type)
+    // The user's name makes the text of the 403 too long.
+    let user = freshQueue("user") + String(repeating: "u", count: 150)
+    try Broker.shared.addUser(user, password: "secret")
+    defer { try? Broker.shared.deleteUser(user) }
+    try Broker.shared.setPermissions(of: user, configure: "^[^.]*$", write: ".*", read: ".*", in: host.name)
+    let login = host.broker.with(url: host.broker.url.replacing("guest:guest@", with: "\(user):secret@"))
+    let result = try host.workq("move", "aufträge", emptyTarget(), "--verbose").at(login).succeed()
+    let refusal = try Broker.shared.version >= RabbitMQVersion(4, 0) ? "INTERNAL_ERROR" : "ACCESS_REFUSED"
+    #expect(result.error.contains("without a lock: \(refusal)"), "\(result.error)")
+    try expectWaiting(in: "target", at: host.broker, equals: 2)
+  }
+
+  private func emptyTarget() throws -> String {
+    try host.workq("declare", "target").succeed()
+    return "target"
+  }
+
+  @Test(.hasEncodingFault, arguments: types) func `commands end, and blame the name`(type: String) throws {
+    try fill(longName, type: type)
+    for command in [["wait"], ["status"], ["publish", "--lines", "--delay", "1h", "-q"]] {
+      let result = try Program.workq(command + [longName]).at(host.broker).run(input: Array("a\n".utf8))
+      #expect(result.status == 69, "\(command): \(result.error)")
+      #expect(result.error.contains(advice), "\(command): \(result.error)")
+      #expect(!result.error.contains(/try again later|--retry-for/), "\(command): \(result.error)")
+    }
+  }
+
+  @Test(.hasEncodingFault) func `a refused consume blames the name`() throws {
+    try fill(longName, type: "classic")
+    try host.withUser(configure: ".*", write: ".*", read: "[.]") { user in
+      let result = try host.workq("move", longName, emptyTarget()).at(user).run()
+      #expect(result.error.contains(advice), "\(result.error)")
+    }
+  }
+
+  @Test(.slow, .enabled(if: try Broker.shared.version >= RabbitMQVersion(4, 0), "RabbitMQ 3 encodes umlauts"))
+  func `a wait that has counted outlasts three such errors`() throws {
+    let queue = "aufträge-der-nächtlichen-läufe-für-köln"
+    try fill(queue, type: "classic")
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let waiter = try host.workq("wait", queue, "--json", "--url", proxy.url(of: host.broker)).start()
+    try waiter.waitForOutput(#""waiting":2"#)
+    // The waiter must not see that the queue is missing. Each later count gets a 405 that the broker cannot encode.
+    waiter.signal(SIGSTOP)
+    try Peer.delete(queue, at: host.broker)
+    let holder = try Peer.holder(ofExclusive: queue, at: host.broker)
+    try holder.waitForOutput("ready")
+    waiter.signal(SIGCONT)
+    try waiter.waitForError(advice)
+    let connectionCount = proxy.connections
+    try waitUntil("the waiter has reconnected three times, with two connections") {
+      proxy.connections >= connectionCount + 3 * 2
+    }
+    waiter.signal(SIGINT)
+    try expect(waiter.end().status, equals: 128 + SIGINT)
+    withExtendedLifetime(holder) {}
+  }
+
+  @Test(.hasEncodingFault, arguments: types) func `a blocked spool warns despite --quiet`(type: String) throws
+  {
+    try fill(longName, type: type)
+    let spool = try ScratchDirectory.inMemory()
+    for options in [
+      ["-q", longName, "--delay", "1h"], ["-q", "mail"], ["-q", "mail", "--unless-waiting", "1"],
+    ] {
+      let publish = Program.workq(["publish", "--quiet", "--spool=\(spool.path)"] + options + ["task"])
+      let result = try publish.at(host.broker).succeed()
+      #expect(result.error.contains(advice), "\(options): \(result.error)")
+    }
+  }
+
+  @Test(arguments: types) func `a worker moves the tasks to a queue with an ASCII name`(type: String) throws {
+    try fill("задачи", type: type)
+    try host.sh("workq work задачи --drain --then new -- cat")
+    try expect(drain("new", at: host.broker).map(\.text), equals: ["1", "2"])
+  }
+}
