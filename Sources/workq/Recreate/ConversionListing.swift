@@ -8,7 +8,8 @@ struct ConversionListing {
 
   private let plan: RecreatePlan
   private let options: Connection.Options
-  private var needsSecondTry: Bool = false
+  /// Whether the queue is yet to be listed before tasks move.
+  private var isPending: Bool = true
 
   init(plan: RecreatePlan, options: Connection.Options) {
     self.plan = plan
@@ -20,19 +21,19 @@ struct ConversionListing {
     let writer = QueueRegistryWriter(options, at: plan.address)
     writer.registerCreatedQueue(plan.temporaryName)
     let isListed: Bool = writer.finish()
-    needsSecondTry = !isListed
+    isPending = !isListed
   }
 
-  /// Repeats a failed `list()` when the broker accepts publishes, for which the next move would have to wait anyway.
+  /// Unless `list()` has succeeded, lists the queue when the broker accepts publishes, for which the move would wait anyway.
   ///
-  /// There is no third try, because the user may lack the permission to write the list.
+  /// There is no further try, because the user may lack the permission to write the list.
   ///
   /// - Throws: `timedOut` if an alarm outlasts the time limit of a request.
-  mutating func repeatIfFailed(keepingAlive connection: Connection) throws(AMQPError) {
-    guard needsSecondTry else { return }
+  mutating func listBeforeMove(keepingAlive connection: Connection) throws(AMQPError) {
+    guard isPending else { return }
     try waitForEndOfAlarm(keepingAlive: connection)
     if Signals.stopSignal == nil { list() }
-    needsSecondTry = false
+    isPending = false
   }
 
   /// Waits until the broker reads a publish, or a signal arrives.

@@ -37,8 +37,7 @@ final class QueueConversion {
   /// Brings the queue from `state` to the plan's declaration; after a signal, the process ends here.
   func run(from state: Recreate.QueueState) throws(Failure) {
     do {
-      // The run that has created the temporary queue may have ended before it could list the queue.
-      if try connection.status(ofQueue: plan.temporaryName) != nil { listing.list() }
+      try listLeftoverUnlessTasksMove(from: state)
       if state == .different { try emptyAndDeleteQueue() }
       try declareQueue(isNew: state != .equal)
     } catch {
@@ -62,6 +61,18 @@ final class QueueConversion {
   }
 
   // MARK: The steps
+
+  /// Lists the temporary queue of an earlier run, which may have ended before it could do that.
+  ///
+  /// If tasks must move, their move lists the queue. A try during an alarm would leave a blocked connection behind, which
+  /// counts towards a limit on connections, and could thus take the place of the move's connection.
+  private func listLeftoverUnlessTasksMove(from state: Recreate.QueueState) throws(AMQPError) {
+    guard let leftover = try connection.status(ofQueue: plan.temporaryName), leftover.readyCount == 0 else {
+      return
+    }
+    if state == .different, try connection.status(ofQueue: plan.name)?.readyCount ?? 0 > 0 { return }
+    listing.list()
+  }
 
   private func emptyAndDeleteQueue() throws {
     // After the deletion, the new queue could not be changed again if the broker refused its dead-letter queue.
@@ -152,7 +163,7 @@ final class QueueConversion {
         throw plan.refusal(
           .temporaryFailure, "'\(source)' does not stay empty and unused (\(Self.arrivalAdvice))")
       }
-      if !isRecovering { try listing.repeatIfFailed(keepingAlive: connection) }
+      if !isRecovering { try listing.listBeforeMove(keepingAlive: connection) }
       exitIfInterrupted()
       movedCount += try move.run(on: &connection, signals: signals, visit: visit)
       moveCount += 1

@@ -15,6 +15,11 @@ import Testing
     ).at(broker)
   }
 
+  private func raiseAlarm(at broker: Broker) throws {
+    try broker.raise(.disk)
+    try waitUntil("the alarm is raised") { try broker.evaluate("rabbit_alarm:get_alarms()") != "[]" }
+  }
+
   /// Takes the readers' lock of the temporary queue, which keeps a change from moving the tasks back.
   private func holdTasksAside(at broker: Broker) throws -> RunningProgram {
     let lock = try Peer.holder(
@@ -37,9 +42,8 @@ import Testing
       try Peer.declare(
         "\(queue).converting", #"{"x-queue-type": "quorum", "x-overflow": "reject-publish"}"#, at: broker)
     }
-    try broker.raise(.disk)
+    try raiseAlarm(at: broker)
     defer { try? broker.clear(.disk) }
-    try waitUntil("the alarm is raised") { try broker.evaluate("rabbit_alarm:get_alarms()") != "[]" }
     let change = try recreate(as: type, at: broker).start()
     try change.waitForError("waiting up to 30 s")
 
@@ -54,14 +58,35 @@ import Testing
     withExtendedLifetime(lock) {}
   }
 
+  @Test(arguments: ["", ".converting"])
+  func `a repeated change outlasts an alarm with three connections`(sourceSuffix: String) throws {
+    let broker = try DisposableBroker.get()
+    try Program.workq("declare", queue, "--type", "classic").at(broker).succeed()
+    try Program.workq("declare", "\(queue).converting", "--type", "quorum").at(broker).succeed()
+    try publish(["1", "2"], to: queue + sourceSuffix, at: broker)
+    try broker.addUser(queue, password: "secret")
+    defer { try? broker.deleteUser(queue) }
+    try broker.limit(user: queue, "max-connections", to: 3)
+    try raiseAlarm(at: broker)
+    defer { try? broker.clear(.disk) }
+    let login = broker.url.replacing("guest:guest@", with: "\(queue):secret@")
+    // A queue that is right already needs no second look for workers, which would block a further connection.
+    let type = sourceSuffix.isEmpty ? "quorum" : "classic"
+    let change = try Program.workq("declare", queue, "--type", type, "--recreate", "--force", "--url", login)
+      .start()
+    try change.waitForError("waiting up to 30 s")
+    try broker.clear(.disk)
+    try expect(change.end().status, equals: 0)
+    try expectWaiting(in: queue, at: broker, equals: 2)
+  }
+
   @Test func `during an alarm, an empty queue is changed, and a signal ends the wait of another`() throws {
     let broker = try DisposableBroker.get()
     let empty = freshQueue("empty")
     try Peer.declare(empty, "{}", at: broker)
     try Peer.fill([queue], with: ["1", "2"], at: broker)
-    try broker.raise(.disk)
+    try raiseAlarm(at: broker)
     defer { try? broker.clear(.disk) }
-    try waitUntil("the alarm is raised") { try broker.evaluate("rabbit_alarm:get_alarms()") != "[]" }
     let change = try recreate(at: broker).start()
     try change.waitForError("waiting up to 30 s")
     change.signal(SIGTERM)
