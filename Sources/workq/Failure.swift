@@ -111,7 +111,7 @@ extension AMQPError {
   /// The end of a message about a task that an exchange cannot route; empty for any other error.
   var bindingHintSuffix: String {
     kind == .unroutable && reason == .missingBinding
-      ? " (check the routing key; \(Suggestion.bindingAdvice))" : ""
+      ? " (no binding matches; \(Suggestion.bindingAdvice))" : ""
   }
 
   /// The detail for a summary or an event, which have no hints, except for tasks that must be rescued.

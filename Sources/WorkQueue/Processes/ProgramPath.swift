@@ -66,19 +66,29 @@ package enum ProgramPath {
     let needsShell = "a command line needs a shell: sh -c 'LINE'; if each task is a command line, use --shell"
     let words: [ArraySlice<UInt8>] = name.split(separator: UInt8(ascii: " "))
     guard let firstWord = words.first else { return nil }
+    // A directory such as "year=2024" or "my scripts" shows that the name is a mistyped path.
+    let firstComponent: [UInt8] = Array(name.prefix { $0 != slash })
+    if firstComponent.contains(where: "= ".utf8.contains), fileType(at: firstComponent) == S_IFDIR {
+      return nil
+    }
     let isBuiltin: Bool = shellBuiltins.contains { $0.utf8.elementsEqual(firstWord) }
-    let isAssignment: Bool = firstWord.prefix { $0 != slash }.contains(UInt8(ascii: "="))
-    if isBuiltin || isAssignment || name.contains(where: "|&;<>$*`".utf8.contains) { return needsShell }
+    let isAssignment: Bool = String(decoding: firstWord, as: UTF8.self).prefixMatch(of: #/\w+=/#) != nil
+    let hasShellSyntax: Bool =
+      name.first == UInt8(ascii: "~") || name.contains(where: "|&;<>$*`\"".utf8.contains)
+    if isBuiltin || isAssignment || hasShellSyntax { return needsShell }
     guard words.count > 1 else { return nil }
     // The blank in a name such as "./my scripts/job" is part of a path.
     if firstWord.contains(slash), !isRegularFile(Array(firstWord)) { return nil }
     return "leave out the quotes around the program and its arguments; with them, \(needsShell)"
   }
 
-  private static func isRegularFile(_ path: [UInt8]) -> Bool {
+  private static func isRegularFile(_ path: [UInt8]) -> Bool { fileType(at: path) == S_IFREG }
+
+  /// Returns the bits `S_IFMT` of a file's mode; nil if stat(2) fails.
+  private static func fileType(at path: [UInt8]) -> mode_t? {
     var status = stat()
-    guard unsafe stat(path.map(CChar.init(bitPattern:)) + [0], &status) == 0 else { return false }
-    return status.st_mode & S_IFMT == S_IFREG
+    guard unsafe stat(path.map(CChar.init(bitPattern:)) + [0], &status) == 0 else { return nil }
+    return status.st_mode & S_IFMT
   }
 
   /// Returns advice about a script that exec(2) accepts, but for which env(1) looks for an interpreter with CR in its name.

@@ -12,6 +12,8 @@ import Testing
     ("cd", "a command line needs a shell"), (".", "a command line needs a shell"),
     ("cat | wc", "a command line needs a shell"), ("mytool", "it is not in PATH"),
     ("./my scripts/job", "looked in"), ("./year=2024/job", "looked in"), ("./a & b", "is it a program?"),
+    ("~/job x", "a command line needs a shell"), ("a=b c/job", "looked in"),
+    ("--jobs=4", "it is not in PATH"),
   ])
   func `a command that cannot run gets the same advice at the start and at a task`(
     program: String, advice: String
@@ -19,8 +21,10 @@ import Testing
     let directory = try ScratchDirectory()
     try directory.write([], to: "a & b")
     try publish(["task"], to: queue)
-    let result = try shell(#"cd "$2" && "$0" work "$1" --drain -- "$3""#, queue, directory.path, program)
-      .run()
+    let result = try shell(
+      #"cd "$2" && mkdir 'a=b c' && "$0" work "$1" --drain -- "$3""#, queue, directory.path, program
+    )
+    .run()
     #expect(result.status == 78)
     #expect(result.error.ranges(of: "(\(advice)").count == 2, "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
