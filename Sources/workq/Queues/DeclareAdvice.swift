@@ -87,7 +87,8 @@ enum DeclareAdvice {
     ]
     return
       "RabbitMQ \(version.major).\(version.minor) neither changes nor compares the --consumer-timeout of '\(queue.name)', "
-      + "which exists (to set it, use a policy: \(command.map { Quoted.shellWord($0) }.joined(separator: " ")))"
+      + "which exists (if it has a policy, see 'Add a policy later' in docs/production.md; "
+      + "otherwise, use a policy: \(command.map { Quoted.shellWord($0) }.joined(separator: " ")))"
   }
 
   /// Returns a warning for each property that the broker ignores, or that loses tasks where users do not expect it.

@@ -231,6 +231,7 @@ import WorkQueue
     let policy = #"\.a\+b$' '{"consumer-timeout":7200000}')"#
     #expect(
       result.error.contains(version < RabbitMQVersion(3, 12) ? "needs 3.12" : policy), "\(result.error)")
+    #expect(result.error.contains("'Add a policy later'") == (version >= RabbitMQVersion(3, 12)))
     try expect(Program.workq(["declare", "--quiet"] + arguments).succeed().error, equals: "")
   }
 
