@@ -30,24 +30,22 @@ import Testing
   }
 
   /// For a classic queue, the broker ignores a whole policy that has `delivery-limit`.
-  @Test(
-    .slow, .everyVersion,
-    .enabled(
-      if: try Broker.shared.version >= RabbitMQVersion(4, 0), "RabbitMQ 3 must not get the second policy"))
-  func `the policies for all work queues protect failed queues of both types`() throws {
+  @Test(.slow, .everyVersion, arguments: [true, false])
+  func `the checklist protects failed queues of both types`(maySetOperatorPolicy: Bool) throws {
     let host = try OwnVirtualHost()
-    try Broker.shared.setPolicy("all", #"{"max-length": 5}"#, for: ".*", priority: 0, in: host.name)
-    try host.sh(
-      """
-      \(Self.commands(marked: "policy", in: host))
-      for type in classic quorum; do
-        workq declare $type.failed --type $type
-        seq 20 | workq publish --lines -q $type.failed
-      done
-      """)
-    for queue in ["classic.failed", "quorum.failed"] {
-      for _ in 1...22 { try Peer.borrow(20, from: queue, for: 0, at: host.broker) }
-      try expect(host.broker.taskCount(in: queue), equals: 20)
+    let replacement: String = try Self.commands(marked: "without operator policy")
+    try Self.run(#"rabbitmqctl set_policy all '.*' '{"max-length":5}' --priority 1"#, in: host)
+    for type in ["classic", "quorum"] {
+      let steps: String = try Self.checklist(maySetOperatorPolicy ? 2...3 : 2...2, for: type)
+      try Self.run(
+        """
+        \(steps)
+        \(maySetOperatorPolicy ? "" : replacement)
+        workq declare \(type).failed --type \(type)
+        seq 20 | workq publish --lines -q \(type).failed
+        """, in: host)
+      for _ in 1...22 { try Peer.borrow(20, from: "\(type).failed", for: 0, at: host.broker) }
+      try expect(host.broker.taskCount(in: "\(type).failed"), equals: 20)
     }
   }
 
@@ -56,23 +54,42 @@ import Testing
     .enabled(if: try Broker.shared.version >= RabbitMQVersion(4, 0), "RabbitMQ 3 has no default limit"))
   func `the operator policy keeps tasks through more than 20 returns`() throws {
     let host = try OwnVirtualHost()
-    let result = try host.sh(
-      """
-      export WORKQ_QUEUE_TYPE=quorum
-      for queue in mail mailbox; do workq publish -q $queue task; done
-      \(Self.commands(marked: "checklist", step: 2, in: host))
-      rabbitmqctl list_queues name effective_policy_definition
-      workq publish -q mail.later task
-      """)
-    let listedQueues = result.outputLines.filter { $0.hasPrefix("mail") && $0.contains("1000000000") }
-    #expect(listedQueues.count == 1, "\(result.output)")
-    for queue in ["mailbox", "mail", "mail.later"] {
+    try host.sh("for queue in mail mailbox; do WORKQ_QUEUE_TYPE=quorum workq publish -q $queue task; done")
+    try Self.run(Self.checklist(2...3), in: host)
+    let retryQueue: String = "mail.retry.3600000ms"
+    try host.sh("workq work mail --drain --retry-delay 1h -- false; workq publish -q mail task")
+    for queue in ["mailbox", "mail", retryQueue] {
       for _ in 1...30 { try Peer.borrow(1, from: queue, for: 0, at: host.broker) }
     }
     try expect(host.broker.taskCount(in: "mail"), equals: 1)
-    try expect(host.broker.taskCount(in: "mail.later"), equals: 1)
+    try expect(host.broker.taskCount(in: retryQueue), equals: 1)
     // The pattern does not match this queue, whose loss shows that the returns have counted.
     try expect(host.broker.taskCount(in: "mailbox"), equals: 0)
+  }
+
+  /// Only this test runs the real rabbitmqctl.
+  @Test(.slow, .everyVersion) func `the whole checklist passes its final check`() throws {
+    let host = try OwnVirtualHost()
+    let home = try ScratchDirectory()
+    let hasOperatorColumn: Bool = try Broker.shared.version >= RabbitMQVersion(3, 12)
+    try host.sh("workq declare mail --type classic; workq declare mail.failed --type quorum")
+    var lines: [String] = []
+    // Each step has a time limit of its own, because rabbitmqctl can take half a minute on a busy machine.
+    for step in 1...6 {
+      var commands: String = try Self.checklist(step...step)
+      // The page lists this as a special case.
+      if !hasOperatorColumn { commands = commands.replacing(" operator_policy", with: "") }
+      let result = try host.sh(
+        """
+        export HOME='\(home.path)'
+        rabbitmqctl() { '\(Self.brokerScript)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
+        \(commands)
+        """)
+      lines = result.outputLines
+    }
+    let policies: String = hasOperatorColumn ? "protect-mail\tprotect-mail" : "protect-mail"
+    #expect(lines.contains("mail\tquorum\t\(policies)"))
+    #expect(lines.contains("mail.failed\tquorum\t\(policies)"))
   }
 
   /// Commands that set policies under which a quorum queue discards tasks.
@@ -94,52 +111,102 @@ import Testing
     policies: String
   ) throws {
     let host = try OwnVirtualHost()
-    let home = try ScratchDirectory()
-    var checklist = Self.commands(marked: "checklist", in: host)
-      .replacing("--recreate", with: "--recreate --force")
-    let isSpecialCase = try Broker.shared.version < RabbitMQVersion(3, 12)
-    if isSpecialCase {
-      // The table below the checklist tells the users of these versions to make both changes.
-      checklist = checklist.replacing("--apply-to quorum_queues", with: "--apply-to queues")
-        .replacing("effective_policy_definition", with: "policy")
-    }
-    let preparation = "\(policies); workq declare mail --type classic; seq 3 | workq publish --lines -q mail"
-    // Each step has a time limit of its own, because rabbitmqctl can take half a minute on a busy machine.
-    let steps = checklist.replacing("\n# ", with: "\0# ").split(separator: "\0").map(String.init)
-    let results = try ([preparation] + steps + ["seq 20 | workq publish --lines -q mail"]).map {
-      try host.sh("export HOME='\(home.path)'\n\(Self.rabbitmqctl(in: host))\n\($0)")
-    }
-    #expect(results.map(\.error).joined().contains("the type of 'mail' is quorum"))
-    let finalCheck = try #require(results.flatMap(\.outputLines).first { $0.hasPrefix("mail\t") })
-    if isSpecialCase {
-      #expect(finalCheck == "mail\tkeep-mail")
-    } else {
-      let limits: [String] = finalCheck.matches(of: #/\d+/#).map { String($0.0) }
-      #expect(limits == ["1000000000", "1000000000"], "\(finalCheck)")
-    }
+    try Self.run(policies, in: host)
+    try host.sh("workq declare mail --type classic; seq 3 | workq publish --lines -q mail")
+    try Self.run(Self.checklist(2...4), in: host)
+    try host.sh("seq 20 | workq publish --lines -q mail")
+    try expect(Broker.shared.queueTypes(in: host.name)["mail"], equals: "quorum")
     try expect(host.broker.taskCount(in: "mail"), equals: 3 + 20)
   }
 
-  /// Returns the definition of a shell function `rabbitmqctl` that acts on a virtual host.
-  private static func rabbitmqctl(in host: OwnVirtualHost) -> String {
-    let script = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
-    return """
-      rabbitmqctl() { '\(script)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
+  /// The limit is the queue's own, but its `reject-publish` comes from a policy that the checklist replaces.
+  @Test(.slow, .everyVersion, arguments: [false, true])
+  func `a full queue still refuses new tasks after the checklist`(addsLaterPolicy: Bool) throws {
+    let host = try OwnVirtualHost()
+    try Self.run(
       """
+      rabbitmqctl set_policy all '.*' '{"overflow":"reject-publish"}' --priority 1
+      workq declare mail --type quorum --max-length 5
+      seq 5 | workq publish --lines -q mail
+      """, in: host)
+    try Self.run(Self.checklist(2...4).replacing("--recreate", with: "--max-length 5 --recreate"), in: host)
+    if addsLaterPolicy { try Self.run(Self.commands(marked: "later policy"), in: host) }
+    // A quorum queue accepts a few tasks beyond its limit.
+    let publishing = try host.sh(
+      "for task in $(seq 6 12); do workq publish -q mail $task || echo refused; done")
+    #expect(publishing.outputLines.contains("refused"))
+    let tasks: [String] = try host.sh("workq work mail --drain --quiet --argument -- echo").outputLines
+    #expect(Array(tasks.prefix(5)) == ["1", "2", "3", "4", "5"])
   }
 
-  /// Returns the commands after a mark in the docs as a script, whose `rabbitmqctl` acts on a virtual host.
-  ///
-  /// With a `step`, only the commands below the comment with that number are returned.
-  private static func commands(marked mark: String, step: Int? = nil, in host: OwnVirtualHost) -> String {
-    var lines = Example.shown(marked: mark).flatMap(\.lines)[...]
-    if let step {
-      lines = lines.drop { !$0.hasPrefix("# \(step).") }.dropFirst().prefix { !$0.hasPrefix("#") }
-    }
-    let commands = lines.joined(separator: "\n")
-    return """
-      \(Self.rabbitmqctl(in: host))
-      \(commands)
+  @Test(.slow, .everyVersion) func `renewed tasks outlive the TTL of a replaced policy`() throws {
+    let host = try OwnVirtualHost()
+    let steps: String = try Self.checklist(2...4)
+    let renewal: String = try Self.commands(marked: "renew")
+    let failedRenewal: String = renewal.replacing("from=$q ", with: "from=$q.failed ")
+    try Self.run(
       """
+      rabbitmqctl set_policy all '.*' '{"message-ttl":15000}' --priority 1
+      workq declare mail mail.failed mailbox --type quorum
+      for queue in mail mail.failed mailbox; do seq 3 | workq publish --lines -q $queue; done
+      \(steps)
+      \(renewal)
+      \(failedRenewal)
+      """, in: host)
+    try waitUntil("the younger tasks of an unprotected queue have expired") {
+      // Each question costs the broker some processor time.
+      usleep(500_000)
+      return try host.broker.taskCount(in: "mailbox") == 0
+    }
+    let types: [String: String] = try Broker.shared.queueTypes(in: host.name)
+    for queue in ["mail", "mail.failed"] {
+      try expect(host.broker.taskCount(in: queue), equals: 3)
+      #expect(types["\(queue).converting"] == nil)
+    }
+  }
+
+  @Test(.slow, .everyVersion) func `the checklist for further queues leaves the first one protected`() throws
+  {
+    let host = try OwnVirtualHost()
+    let queues: [String] = ["mail", "mail.urgent", "a+b (c)"]
+    try Self.run(#"rabbitmqctl set_policy all '.*' '{"max-length":5}' --priority 1"#, in: host)
+    for queue in queues { try Self.run(Self.checklist(2...4, for: queue), in: host) }
+    for queue in queues {
+      try host.sh("seq 20 | workq publish --lines -q '\(queue)'")
+      try expect(host.broker.taskCount(in: queue), equals: 20)
+    }
+  }
+
+  private static let brokerScript: String = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
+
+  /// Runs a script whose `rabbitmqctl` can only set policies, but does so without starting an Erlang machine.
+  ///
+  /// The arguments must be in the order of the docs: name, pattern, definition, `--priority`, and any `--apply-to`.
+  private static func run(_ script: String, in host: OwnVirtualHost) throws {
+    try host.sh(
+      #"""
+      rabbitmqctl() {
+        case $1 in set_policy) setter=parse_set ;; set_operator_policy) setter=parse_set_op ;; *) return 1 ;; esac
+        binaries=$(printf '%s\n' '\#(host.name)' "$2" "$3" "$4" "$6" "${8:-all}" tests |
+          sed 's/[\\"]/\\&/g; s/.*/<<"&">>/' | paste -s -d , -)
+        '\#(brokerScript)' evaluate "$WORKQ_TEST_BROKER" "ok = rabbit_policy:$setter($binaries)"
+      }
+      \#(script)
+      """#)
+  }
+
+  /// Returns the commands after a mark in the docs.
+  private static func commands(marked mark: String) throws -> String {
+    let block = try #require(Example.shown(marked: mark).first)
+    return block.lines.joined(separator: "\n")
+  }
+
+  /// Returns the checklist's variables and some of its steps as a script; the final check counts as step 6.
+  private static func checklist(_ steps: ClosedRange<Int>, for queue: String = "mail") throws -> String {
+    let parts: [String] = try commands(marked: "checklist").components(separatedBy: "\n# ")
+    try #require(parts.count == 7)
+    let variables: String = parts[0].replacing("q=mail;", with: "q='\(queue)';")
+    let chosenParts: [String] = [variables] + Array(parts[steps])
+    return chosenParts.joined(separator: "\n# ").replacing("--recreate", with: "--recreate --force")
   }
 }

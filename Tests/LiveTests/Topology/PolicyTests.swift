@@ -42,7 +42,7 @@ import Testing
     defer { try? Broker.shared.deleteVirtualHost(host) }
     try Broker.shared.setPolicy("all", #"{"max-length": 1}"#, for: ".*", priority: 0, in: host)
     let manual = try ManualPolicy()
-    try Broker.shared.setPolicy("workq", manual.definition, for: manual.pattern, priority: 100, in: host)
+    try Broker.shared.setPolicy("mail", manual.definition, for: manual.pattern, priority: 100, in: host)
     let queue = "mail.failed.converting"
     _ = try workq("declare", queue, "--type", "quorum").succeed()
     let tasks = ["1", "2", "3"]
@@ -57,7 +57,7 @@ import Testing
     let all = #"{"expires": 1000, "message-ttl": 100, "overflow": "drop-head", "delivery-limit": 1}"#
     try Broker.shared.setPolicy("all", all, for: ".*", priority: 0, in: host)
     let manual = try ManualPolicy()
-    try Broker.shared.setPolicy("workq", manual.definition, for: manual.pattern, priority: 100, in: host)
+    try Broker.shared.setPolicy("mail", manual.definition, for: manual.pattern, priority: 100, in: host)
     _ = try workq("publish", "--delay", "3s", "-q", "mail", "later").succeed()
     _ = try workq("publish", "-q", "mail", "fails").succeed()
     let worker = try workq(
@@ -71,7 +71,7 @@ import Testing
   }
 }
 
-/// The policy of docs/production.md.
+/// The ordinary policy that the checklist in docs/production.md sets for the queue `mail`.
 private struct ManualPolicy {
   let pattern: String
   let definition: String
@@ -79,8 +79,9 @@ private struct ManualPolicy {
   init() throws {
     let page = try String(
       contentsOfFile: "\(TestEnvironment.repository)/docs/production.md", encoding: .utf8)
-    let found = try #require(page.firstMatch(of: /set_policy workq \\\n *'([^']*)' \\\n *'([^']*)'/))
-    pattern = String(found.1)
-    definition = String(found.2)
+    let assignment = try #require(page.firstMatch(of: #/q=mail; pattern="([^"]*)"/#))
+    let command = try #require(page.firstMatch(of: #/set_policy "protect-\$q" "\$pattern" '([^']*)'/#))
+    pattern = String(assignment.1).replacing("$q", with: "mail")
+    definition = String(command.1)
   }
 }
