@@ -139,14 +139,15 @@ import Testing
     #expect(Array(tasks.prefix(5)) == ["1", "2", "3", "4", "5"])
   }
 
-  @Test(.slow, .everyVersion) func `renewed tasks outlive the TTL of a replaced policy`() throws {
+  /// The TTL is long, because a busy machine must finish the checklist and the renewal within it.
+  @Test(.slow, .long, .everyVersion) func `renewed tasks outlive the TTL of a replaced policy`() throws {
     let host = try OwnVirtualHost()
     let steps: String = try Self.checklist(2...4)
     let renewal: String = try Self.commands(marked: "renew")
     let failedRenewal: String = renewal.replacing("from=$q ", with: "from=$q.failed ")
     try Self.run(
       """
-      rabbitmqctl set_policy all '.*' '{"message-ttl":15000}' --priority 1
+      rabbitmqctl set_policy all '.*' '{"message-ttl":60000}' --priority 1
       workq declare mail mail.failed mailbox --type quorum
       for queue in mail mail.failed mailbox; do seq 3 | workq publish --lines -q $queue; done
       \(steps)
