@@ -3,6 +3,9 @@ internal import SystemSupport
 internal import WorkQueue
 
 /// Adds `QUEUE.converting` to the list of queues, which alone leads other commands to the tasks that are put aside.
+///
+/// The run that has created the queue may have ended before it could list the queue, so a repeated run lists it, too, but
+/// only before tasks move. A try during an alarm would leave a blocked connection, which counts towards the broker's limits.
 struct ConversionListing {
   private static let signalPollInterval: Duration = .milliseconds(100)
 

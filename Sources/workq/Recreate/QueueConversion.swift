@@ -37,7 +37,6 @@ final class QueueConversion {
   /// Brings the queue from `state` to the plan's declaration; after a signal, the process ends here.
   func run(from state: Recreate.QueueState) throws(Failure) {
     do {
-      try listLeftoverUnlessTasksMove(from: state)
       if state == .different { try emptyAndDeleteQueue() }
       try declareQueue(isNew: state != .equal)
     } catch {
@@ -61,18 +60,6 @@ final class QueueConversion {
   }
 
   // MARK: The steps
-
-  /// Lists the temporary queue of an earlier run, which may have ended before it could do that.
-  ///
-  /// If tasks must move, their move lists the queue. A try during an alarm would leave a blocked connection behind, which
-  /// counts towards a limit on connections, and could thus take the place of the move's connection.
-  private func listLeftoverUnlessTasksMove(from state: Recreate.QueueState) throws(AMQPError) {
-    guard let leftover = try connection.status(ofQueue: plan.temporaryName), leftover.readyCount == 0 else {
-      return
-    }
-    if state == .different, try connection.status(ofQueue: plan.name)?.readyCount ?? 0 > 0 { return }
-    listing.list()
-  }
 
   private func emptyAndDeleteQueue() throws {
     // After the deletion, the new queue could not be changed again if the broker refused its dead-letter queue.

@@ -20,6 +20,18 @@ import Testing
     try waitUntil("the alarm is raised") { try broker.evaluate("rabbit_alarm:get_alarms()") != "[]" }
   }
 
+  /// Changes the queue as a user who may not create the list, and counts the tries to list before the queue's deletion.
+  private func countRefusedListings(in host: OwnVirtualHost) throws -> Int {
+    var log = ""
+    try host.withUser(configure: "^\(queue)", write: ".*", read: ".*") { user in
+      var change = recreate(at: user)
+      change.arguments.append("--verbose")
+      log = try change.succeed().error
+    }
+    return log.components(separatedBy: "any old bindings")[0].ranges(of: "cannot add to the list of queues")
+      .count
+  }
+
   /// Takes the readers' lock of the temporary queue, which keeps a change from moving the tasks back.
   private func holdTasksAside(at broker: Broker) throws -> RunningProgram {
     let lock = try Peer.holder(
@@ -80,6 +92,13 @@ import Testing
     try expectWaiting(in: queue, at: broker, equals: 2)
   }
 
+  @Test func `a repeated change without tasks spends no connection on the list before the deletion`() throws {
+    let host = try OwnVirtualHost()
+    try Peer.declare(queue, "{}", at: host.broker)
+    try Peer.declare("\(queue).converting", #"{"x-queue-type": "quorum"}"#, at: host.broker)
+    try expect(countRefusedListings(in: host), equals: 0)
+  }
+
   @Test func `during an alarm, an empty queue is changed, and a signal ends the wait of another`() throws {
     let broker = try DisposableBroker.get()
     let empty = freshQueue("empty")
@@ -98,12 +117,7 @@ import Testing
   @Test func `a user who may not write the list changes a queue after one more try`() throws {
     let host = try OwnVirtualHost()
     try Peer.fill([queue], with: ["1", "2"], at: host.broker)
-    try host.withUser(configure: "^\(queue)", write: ".*", read: ".*") { user in
-      var change = recreate(at: user)
-      change.arguments.append("--verbose")
-      let beforeDeletion = try change.succeed().error.components(separatedBy: "any old bindings")[0]
-      #expect(beforeDeletion.ranges(of: "cannot add to the list of queues").count == 2, "\(beforeDeletion)")
-    }
+    try expect(countRefusedListings(in: host), equals: 2)
     try expectWaiting(in: queue, at: host.broker, equals: 2)
   }
 }
