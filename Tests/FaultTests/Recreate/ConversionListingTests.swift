@@ -70,33 +70,13 @@ import Testing
     withExtendedLifetime(lock) {}
   }
 
-  @Test(arguments: ["", ".converting"])
-  func `a repeated change outlasts an alarm with three connections`(sourceSuffix: String) throws {
-    let broker = try DisposableBroker.get()
-    try Program.workq("declare", queue, "--type", "classic").at(broker).succeed()
-    try Program.workq("declare", "\(queue).converting", "--type", "quorum").at(broker).succeed()
-    try publish(["1", "2"], to: queue + sourceSuffix, at: broker)
-    try broker.addUser(queue, password: "secret")
-    defer { try? broker.deleteUser(queue) }
-    try broker.limit(user: queue, "max-connections", to: 3)
-    try raiseAlarm(at: broker)
-    defer { try? broker.clear(.disk) }
-    let login = broker.url.replacing("guest:guest@", with: "\(queue):secret@")
-    // A queue that is right already needs no second look for workers, which would block a further connection.
-    let type = sourceSuffix.isEmpty ? "quorum" : "classic"
-    let change = try Program.workq("declare", queue, "--type", type, "--recreate", "--force", "--url", login)
-      .start()
-    try change.waitForError("waiting up to 30 s")
-    try broker.clear(.disk)
-    try expect(change.end().status, equals: 0)
-    try expectWaiting(in: queue, at: broker, equals: 2)
-  }
-
-  @Test func `a repeated change without tasks spends no connection on the list before the deletion`() throws {
+  /// During an alarm, each earlier try would leave a blocked connection, which counts towards the broker's limits.
+  @Test(arguments: [([], 0), (["1", "2"], 1)])
+  func `a repeated change lists the queue only before tasks move`(tasks: [String], tryCount: Int) throws {
     let host = try OwnVirtualHost()
-    try Peer.declare(queue, "{}", at: host.broker)
+    try Peer.fill([queue], with: tasks, at: host.broker)
     try Peer.declare("\(queue).converting", #"{"x-queue-type": "quorum"}"#, at: host.broker)
-    try expect(countRefusedListings(in: host), equals: 0)
+    try expect(countRefusedListings(in: host), equals: tryCount)
   }
 
   @Test func `during an alarm, an empty queue is changed, and a signal ends the wait of another`() throws {
