@@ -68,7 +68,7 @@ import Testing
     let (options, script) = command(mode, records)
     let common = [
       "-j", "2", "--quiet", "--retry-delay", "100ms", "--max-attempts", "0", "--heartbeat", "5s",
-      "--retry-for", "10m",
+      "--retry-for", "10m", "--retry-max-delay", "100ms",
     ]
     let work = worker(queue, options + common, script: script)
     let far = work.at(Broker.shared.with(url: proxy.url(of: .shared)))
@@ -106,7 +106,11 @@ import Testing
       let result = try worker.end()
       #expect(result.status == 0, "\(result.error)")
     }
-    // A task whose worker died between running it and acking it may still be in the queue.
+    // A task runs again if its command or its worker died just after the task was recorded. A drain waits neither for
+    // such a retry nor for the deliveries of a dead worker, so both must be back in the queue first.
+    try waitUntil("the broker has removed all consumers") { try consumers(of: queue) == 0 }
+    let retries = retryQueue(of: queue, after: .milliseconds(100))
+    if try exists(retries) { try expectEmpty(retries, within: 120) }
     try expect(worker(queue, options + common + ["--drain"], script: script).run().status, equals: 0)
     let done = records.lines(records.done)
     #expect(Set(done.map(String.init)) == Set(ids))
