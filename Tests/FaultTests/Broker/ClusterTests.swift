@@ -89,6 +89,8 @@ import Testing
     // Parsing the workers' output is slow, so it begins only when the workers have received the last tasks.
     try waitUntil("no task is waiting") { try waiting(in: queue, at: nodes[2]) == 0 }
     try waitUntil("all tasks are done") { try Set(workers.flatMap(done)).count >= Self.count }
+    // The workers may still hold duplicates, which a stop would requeue.
+    try expectEmpty(queue, at: nodes[2], within: 120)
     for worker in workers { worker.signal(SIGTERM) }
     for worker in workers { try expect(worker.end().status, equals: 0, "\(worker.output.suffix(2000))") }
     let all = try workers.flatMap(done)
@@ -96,7 +98,6 @@ import Testing
     #expect(Set(all).count == Self.count)
     // The third worker's own node was never down.
     for worker in workers[..<2] { #expect(worker.output.contains(#""event":"reconnected""#)) }
-    try expectEmpty(queue, at: nodes[2], within: 120)
     print("\(all.count - Self.count) of \(Self.count) tasks were done twice")
   }
 

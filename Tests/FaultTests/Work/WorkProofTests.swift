@@ -129,7 +129,7 @@ import Testing
     let options = ["--max-attempts", "2", "--retry-delay", "1s"]
     let (broker, faults) = try injectFaults(
       queue, type, ids, work: program(queue, options, script: script), records: records)
-    // Tasks that the broker is dead-lettering appear in no count.
+    // Tasks that the broker is dead-lettering appear in no ready count.
     let good = Set(ids).subtracting(bad)
     let last = try program(queue, options, script: script).at(broker).start()
     try last.wait(for: .consuming)
@@ -138,9 +138,9 @@ import Testing
     try waitUntil("every task is done or parked (\(last.error.suffix(2000)))", within: 600) {
       guard Set(records.done) == good, try waiting(in: failed, at: broker) >= bad.count else { return false }
       let bodies = try look.run().output.matches(of: /"body":"([^"]*)"/).map { String($0.1) }
-      // A task that was published twice is done twice.
-      let retries = try waiting(in: retryQueue(of: queue, after: .seconds(1)), at: broker)
-      return try Set(bodies) == bad && retries == 0 && broker.taskCount(in: queue) == 0
+      // A duplicate may still be on its way to its second attempt. The counts follow that way, so that one of them sees it.
+      let route = [queue, retryQueue(of: queue, after: .seconds(1)), queue]
+      return try Set(bodies) == bad && route.allSatisfy { try broker.taskCount(in: $0) == 0 }
     }
     last.signal(SIGTERM)
     try expect(last.end().status, equals: 0)
