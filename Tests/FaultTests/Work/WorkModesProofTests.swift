@@ -66,9 +66,11 @@ import Testing
     let proxy = try FaultProxy(to: .shared)
     defer { proxy.stop() }
     let (options, script) = command(mode, records)
+    // With a constant delay, all retries are in one queue.
+    let retryMilliseconds = 100
     let common = [
-      "-j", "2", "--quiet", "--retry-delay", "100ms", "--max-attempts", "0", "--heartbeat", "5s",
-      "--retry-for", "10m", "--retry-max-delay", "100ms",
+      "-j", "2", "--quiet", "--retry-delay", "\(retryMilliseconds)ms", "--max-attempts", "0",
+      "--heartbeat", "5s", "--retry-for", "10m", "--retry-max-delay", "\(retryMilliseconds)ms",
     ]
     let work = worker(queue, options + common, script: script)
     let far = work.at(Broker.shared.with(url: proxy.url(of: .shared)))
@@ -109,7 +111,7 @@ import Testing
     // A task runs again if its command or its worker died just after the task was recorded. A drain waits neither for
     // such a retry nor for the deliveries of a dead worker, so both must be back in the queue first.
     try waitUntil("the broker has removed all consumers") { try consumers(of: queue) == 0 }
-    let retries = retryQueue(of: queue, after: .milliseconds(100))
+    let retries = retryQueue(of: queue, after: .milliseconds(retryMilliseconds))
     if try exists(retries) { try expectEmpty(retries, within: 120) }
     try expect(worker(queue, options + common + ["--drain"], script: script).run().status, equals: 0)
     let done = records.lines(records.done)

@@ -138,7 +138,7 @@ import Testing
     try waitUntil("every task is done or parked (\(last.error.suffix(2000)))", within: 600) {
       guard Set(records.done) == good, try waiting(in: failed, at: broker) >= bad.count else { return false }
       let bodies = try look.run().output.matches(of: /"body":"([^"]*)"/).map { String($0.1) }
-      // A duplicate may still be on its way to its second attempt. The counts follow that way, so that one of them sees it.
+      // A duplicate may still be retried. Counting the queues in the order in which it passes them cannot miss it.
       let route = [queue, retryQueue(of: queue, after: .seconds(1)), queue]
       return try Set(bodies) == bad && route.allSatisfy { try broker.taskCount(in: $0) == 0 }
     }
