@@ -43,6 +43,8 @@ extension Worker {
     package var unreplacedPlaceholders: [String] = []
     /// How long the first task waits after the warning that it has such a field.
     package var unreplacedFieldDelay: Duration = .zero
+    /// The texts in braces that stop the worker if its first task has such a field; see `FieldGuard`.
+    package var refusedPlaceholders: [String] = []
     /// The maximum rate of starts; nil means no limit.
     package var rate: Throttle.Rate?
     package var outputRouting: OutputRouting = OutputRouting()

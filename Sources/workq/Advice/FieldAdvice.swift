@@ -13,12 +13,21 @@ struct FieldAdvice {
   /// The texts between the braces: of `{name}` without `--fields`, and of `{{name}}` with it.
   let placeholders: [String]
   private let replacesFields: Bool
+  /// Whether `-I` keeps the task from the command's stdin, although no argument gets the task.
+  private let hidesTask: Bool
+
+  /// The `placeholders` for which a matching field is an error, because the command cannot see its task at all.
+  var refusedPlaceholders: [String] { hidesTask ? placeholders : [] }
 
   init(_ settings: Settings) {
     let work = settings.work
     let command = settings.operands
     let replacesFields = work.command.replacement == .bodyAndFields
     self.replacesFields = replacesFields
+    hidesTask =
+      work.command.replacement == .body && !work.command.passesBodyAsArgument
+      && !work.command.alsoPassesBodyOnStdin
+      && command.dropFirst().allSatisfy { work.firstPlaceholder(in: $0) == nil }
     let allowsFields = work.batchSize == nil && work.residentFormat == nil
     let hasOwnNames = command.contains { Self.programsWithOwnNames.contains(CommandScript.basename(of: $0)) }
     guard allowsFields, !hasOwnNames, !work.command.alsoPassesBodyOnStdin else {

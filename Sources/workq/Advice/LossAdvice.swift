@@ -23,6 +23,8 @@ final class LossAdvice {
       return warnOfLossAndWait(
         "no command given: tasks from \(options.quotedQueueNames) will be removed without being done")
     }
+    // `--quiet` hides warnings, but does not lift a refusal.
+    options.refusedPlaceholders = fieldAdvice.refusedPlaceholders
     guard !console.isQuiet else { return }
     let advice = CommandAdvice(settings)
     if let reason = advice.reasonForLoss { return warnOfLossAndWait(reason) }

@@ -28,7 +28,10 @@ struct DryRun {
       for queue in options.queues where shownCount < wantedCount {
         let (listing, waiting) = try list(
           queue, taskCount: wantedCount - shownCount, with: preview, browser: browser)
-        firstTask = firstTask ?? waiting.tasks.first
+        if firstTask == nil, let task = waiting.tasks.first {
+          try throwIfWorkerWouldRefuse(firstTask: task)
+          firstTask = task
+        }
         shownCount += listing.taskCount
         readyCount += waiting.readyCount
         for step in listing.steps { report(step, queue: queue) }
@@ -101,6 +104,12 @@ struct DryRun {
       object.setBytes(task.message.body, textKey: .body, base64Key: .bodyBase64)
       console.print(object)
     }
+  }
+
+  private func throwIfWorkerWouldRefuse(firstTask: Delivery) throws(Failure) {
+    let placeholders: [String] = FieldAdvice(settings).refusedPlaceholders
+    guard let reason = FieldGuard.refusal(of: placeholders, firstTask: firstTask.message) else { return }
+    throw Failure(.configuration, message: reason)
   }
 
   /// Gives the warnings of a real run, without their delay because no task is at risk.

@@ -225,7 +225,10 @@ final class TaskScheduler {
   ///   both the original and its copy would be in the queue.
   func startTasks(hasPendingBarrier: Bool) {
     while let task = tasks.nextToStart(), mayStart(task) {
-      fieldGuard.inspect(body: task.message.body, now: environment.timer.turnTime, report: environment.report)
+      if let refusal = fieldGuard.inspect(task, now: environment.timer.turnTime, report: environment.report) {
+        shutdown.begin(refusal)
+        break
+      }
       guard environment.timer.isDueOrSchedule(fieldGuard.earliestStart) else { break }
       newlineGuard.inspect(
         body: task.message.body, now: environment.timer.turnTime, report: environment.report)
