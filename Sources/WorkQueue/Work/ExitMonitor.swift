@@ -18,7 +18,10 @@ internal import SystemSupport
 final class ExitMonitor<Source: MonitoredConsumer> {
   enum Verdict {
     case keepRunning
-    case limitReached
+    /// `--max-time` is up, although tasks may be waiting.
+    case timeUp
+    /// `--drain` or `--idle-timeout` has found no more tasks.
+    case noTasksLeft
     /// Only unconfirmed publishes were left for too long; the worker requeues their tasks and stops.
     case publishesTimedOut
   }
@@ -89,7 +92,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     -> Verdict
   {
     guard limits.isBounded else { return .keepRunning }
-    if timer.isDueOrSchedule(deadline) { return .limitReached }
+    if timer.isDueOrSchedule(deadline) { return .timeUp }
     guard limits.stopsWhenIdle else { return .keepRunning }
 
     onlyPublishingSince = tasks.isOnlyPublishing ? onlyPublishingSince ?? timer.turnTime : nil
@@ -101,7 +104,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     updateIdlePeriod()
     guard idlePeriod.receivedCount != nil else { return .keepRunning }
     if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout {
-      if timer.isDueOrSchedule(readySince + timeout) { return .limitReached }
+      if timer.isDueOrSchedule(readySince + timeout) { return .noTasksLeft }
     }
     return limits.drains ? advanceDrain(retries: retries(), requeueDeadline: requeueDeadline()) : .keepRunning
   }
@@ -140,7 +143,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
       idlePeriod.nextCountTime = retryTime
     }
     if idlePeriod.nextCountTime == nil { scheduleCountUnlessEmpty(requeueDeadline: requeueDeadline) }
-    guard let nextCountTime = idlePeriod.nextCountTime else { return .limitReached }
+    guard let nextCountTime = idlePeriod.nextCountTime else { return .noTasksLeft }
     // The count behind a `basic.get` waits for the response, by which a busy queue has caught up.
     guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
 

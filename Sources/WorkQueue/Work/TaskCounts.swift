@@ -61,6 +61,10 @@ package struct TaskCounts: Equatable, Sendable {
   package internal(set) var settledAfterRedelivery: Int = 0
   /// The retries that this worker has scheduled and that are still to come; set only in the sum of all queues.
   package var scheduledRetryCount: Int = 0
+  /// This worker's other retries that have not started here; set only at the exit of a worker that may have left tasks.
+  ///
+  /// Each of these retries was due, so it either waits in its work queue, or has gone to another worker.
+  package internal(set) var overdueRetryCount: Int = 0
   /// The runs of the command that have failed, whatever has become of their tasks.
   package var failedAttempts: Int = 0
   /// The parked and dropped tasks, by the reason for their last failure.

@@ -51,7 +51,16 @@ import Testing
     scene.evaluate(after: .seconds(1))
     #expect(!scene.consumer.isStatusPending, "deliveries may arrive until basic.cancel-ok")
     scene.consumer.isSubscribed = false
-    try expect(scene.count(ready: 0, consumers: 0), equals: .limitReached)
+    try expect(scene.count(ready: 0, consumers: 0), equals: .noTasksLeft)
+  }
+
+  @Test(arguments: [.milliseconds(600), .seconds(2), .seconds(10)] as [Duration])
+  func `a drain ends before a retry that is almost due`(delay: Duration) throws {
+    let scene = Scene { $0.drains = true }
+    scene.retries.add(Message(body: []), after: delay, from: scene.worker.timer.turnTime)
+    try scene.count(ready: 0)
+    scene.consumer.isSubscribed = false
+    try expect(scene.count(ready: 0, consumers: 0), equals: .noTasksLeft)
   }
 
   @Test func `a drain subscribes again when the second count finds a task`() throws {
@@ -115,7 +124,7 @@ import Testing
     #expect(!scene.consumer.isDeclarePending, "the queue may still be busy")
     scene.consumer.isGetPending = false
     try expect(
-      scene.count(ready: readyCount, consumers: 0), equals: readyCount == 0 ? .limitReached : .keepRunning)
+      scene.count(ready: readyCount, consumers: 0), equals: readyCount == 0 ? .noTasksLeft : .keepRunning)
   }
 
   @Test(arguments: [true, false])
@@ -140,14 +149,14 @@ import Testing
     scene.consumer.isConnected = true
     scene.evaluate()
     #expect(scene.worker.timer.nextWakeUp == scene.worker.timer.turnTime + .seconds(10))
-    #expect(scene.evaluate(after: .seconds(10)) == .limitReached)
+    #expect(scene.evaluate(after: .seconds(10)) == .noTasksLeft)
   }
 
   @Test func `the maximum time ends a run even while a task is running`() {
     let scene = Scene { $0.maxTime = .seconds(2) }
     scene.worker.deliver("long.....")
     #expect(scene.evaluate(after: .seconds(1)) == .keepRunning)
-    #expect(scene.evaluate(after: .seconds(1)) == .limitReached)
+    #expect(scene.evaluate(after: .seconds(1)) == .timeUp)
   }
 
   @Test func `a drain gives up after 30 s in which only an unconfirmed copy is left`() {

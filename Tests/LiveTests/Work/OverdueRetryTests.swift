@@ -1,0 +1,77 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// `--fail-on-retry` with a retry that was due before the end of the run, and has not started in the worker.
+@Suite(.live) struct OverdueRetryTests {
+  private static let doubt: String = "workq: 1 task failed, and its retry may still be waiting"
+
+  private let queue = freshQueue("overdue")
+  private let gate: NamedPipe
+
+  init() throws { gate = try NamedPipe() }
+
+  /// Returns a worker that runs its second task until the gate opens, while the first task's retry waits behind a third.
+  private func startWorker(_ options: [String], type: String = "classic", at broker: Broker = .shared) throws
+    -> RunningProgram
+  {
+    try Program.workq("declare", queue, "--type", type).succeed()
+    try publish(["bad", "long", "last"], to: queue)
+    let script = "read task; case $task in bad) exit 1 ;; long) echo started; read x <'\(gate.path)' ;; esac"
+    let running = try worker(queue, options + ["--retry-delay", "100ms"], script: script).at(broker).start()
+    try running.waitForOutput("started")
+    try waitUntil("the retry is due") { try waiting(in: queue) == 2 }
+    return running
+  }
+
+  /// Removes the retry, as another worker would.
+  private func takeRetry() throws { try Program.workq("purge", queue, "--grep", "bad", "--force").succeed() }
+
+  private func finish(_ worker: RunningProgram) throws -> Program.Result {
+    try gate.write("\n")
+    return try worker.end()
+  }
+
+  @Test(
+    arguments: ["classic", "quorum"],
+    [["--drain"], ["--drain", "--wait-for-retries"], ["--idle-timeout", "1h"]])
+  func `a retry that a limit leaves behind fails the run`(type: String, options: [String]) throws {
+    let result = try finish(startWorker(options + ["--count", "3", "--fail-on-retry"], type: type))
+    #expect(result.status == 1)
+    #expect(result.error.hasSuffix("\(Self.doubt)\n"), "\(result.error)")
+    try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test func `the retry does not fail a run without the option`() throws {
+    try expect(finish(startWorker(["--drain", "--count", "3"])).status, equals: 0)
+  }
+
+  @Test func `the retry does not fail a run that a signal has stopped`() throws {
+    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"])
+    worker.signal(SIGTERM)
+    try worker.waitForError("finishing 1 running task")
+    try expect(finish(worker).status, equals: 0)
+  }
+
+  @Test(arguments: ["classic", "quorum"])
+  func `an empty queue shows that another worker has taken the retry`(type: String) throws {
+    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"], type: type)
+    try takeRetry()
+    let result = try finish(worker)
+    #expect(result.status == 0, "\(result.error)")
+  }
+
+  /// With `--count 4`, the drain ends first, and has seen the empty queue itself.
+  @Test(arguments: [("3", 1), ("4", 0)] as [(String, Int32)])
+  func `a count that fails leaves the doubt only after a limit`(count: String, status: Int32) throws {
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    let broker = Broker.shared.with(url: proxy.url(of: .shared))
+    let worker = try startWorker(["--drain", "--count", count, "--fail-on-retry"], at: broker)
+    try takeRetry()
+    proxy.refuse(true)
+    let result = try finish(worker)
+    #expect(result.status == status, "\(result.error)")
+    #expect(result.error.contains("\(Self.doubt): ") == (status == 1), "\(result.error)")
+  }
+}
