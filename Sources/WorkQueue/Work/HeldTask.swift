@@ -50,6 +50,8 @@ package final class HeldTask {
   package internal(set) var hasStarted: Bool = false
   /// Whether a resident process has exited before its first result while this was its oldest task.
   var hasSeenEarlyExit: Bool = false
+  /// Whether the task was in a batch that has failed, so that the failure of a part of that batch is not reported again.
+  var wasInFailedBatch: Bool = false
   /// The process that works on the task.
   var commandPID: Int32?
   /// The file in `--output-dir` of the last process that has worked on the task.

@@ -53,6 +53,11 @@ struct WorkReport {
       if let warning = lossReport.takeKillWarningIfDue() { console.alwaysWarn(warning) }
       console.flush()
     case .output(let stream, let bytes): handleCommandOutput(bytes, stream: stream)
+    case .batchFailed(let taskCount, let runResult):
+      // A worker that is stopping requeues the tasks instead of splitting the batch.
+      console.warning(
+        "a batch of \(NumberFormat.taskCount(taskCount)) failed: \(runResult.description); "
+          + "its tasks may run again, and repeat their output")
     case .batchSplit(let tasks): capturedOutput.stash(forSplitBatch: tasks)
     case .stdinUnread:
       console.terminalNote(

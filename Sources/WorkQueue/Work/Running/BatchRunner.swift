@@ -117,6 +117,11 @@ final class BatchRunner: CommandRunner {
       }
       return
     }
+    if tasksWithoutLine.contains(where: { !$0.wasInFailedBatch }) {
+      environment.report(
+        .batchFailed(taskCount: process.keptResults.count + tasksWithoutLine.count, runResult))
+      for task in tasksWithoutLine { task.wasInFailedBatch = true }
+    }
     if process.keptResults.isEmpty { environment.report(.batchSplit(tasksWithoutLine)) }
     unassigned.putBack(tasksWithoutLine)
   }

@@ -40,6 +40,39 @@ import Testing
       Set(output) == ["3 4\n", "1 2\n1\n", "2\n"] || Set(output) == ["3 4\n", "1 2\n2\n", "1\n"], "\(output)")
   }
 
+  @Test(
+    arguments: [
+      (#"awk '$1 == 5 {exit 7}'"#, 1),
+      (##"[ $WORKQ_BATCH = 8 ] || exit 0; echo '#1 0' >&3; exit 7"##, 0),
+    ] as [(String, Int32)])
+  func `a failed batch is reported once, and its parts are not`(script: String, status: Int32) throws {
+    try publish((1...8).map(String.init), to: queue)
+    let result = try batch(of: 8, script: script).run()
+    #expect(result.status == status, "\(result.error)")
+    let warning = "a batch of 8 tasks failed: exit status 7; its tasks may run again, and repeat their output"
+    #expect(result.error.split(separator: "\n").filter { $0.contains("a batch") } == ["workq: \(warning)"])
+  }
+
+  @Test func `--quiet says nothing about a failed batch whose halves succeed`() throws {
+    try publish(["1", "2"], to: queue)
+    let result = try batch(of: 2, ["--quiet"], script: "cat; [ $WORKQ_BATCH = 1 ]").succeed()
+    #expect(result.output == "1\n2\n1\n2\n")
+    #expect(result.error == "")
+  }
+
+  @Test func `a batch that fails during a stop is reported, and its tasks are requeued`() throws {
+    let gate = try NamedPipe()
+    try publish(["1", "2"], to: queue)
+    let running = try batch(of: 2, script: "echo started; read x <'\(gate.path)'; exit 7").start()
+    try running.waitForOutput("started")
+    running.signal(SIGTERM)
+    try running.waitForError("finishing 2 running tasks")
+    try gate.write("\n")
+    let result = try running.end()
+    #expect(result.error.contains("a batch of 2 tasks failed: exit status 7"), "\(result.error)")
+    try expectWaiting(in: queue, equals: 2)
+  }
+
   @Test func `a batch runs although the next task may start only much later`() throws {
     let queue = freshQueue()
     try publish(["a"], to: queue)
