@@ -1,5 +1,8 @@
 /// An AMQP message, which consists of a body of arbitrary bytes and of properties.
 package struct Message: Equatable, Sendable {
+  /// The highest `max_message_size` that RabbitMQ can be given (`MAX_MSG_SIZE` in rabbit.hrl), in bytes.
+  package static let maxBodySize: Int = 512 << 20
+
   package var body: [UInt8]
   package var properties: Properties
 

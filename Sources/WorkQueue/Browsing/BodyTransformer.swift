@@ -41,8 +41,8 @@ final class BodyTransformer {
     do throws(RunResult) {
       let setup = Command.Setup(capturesStdout: true)
       let child = try command.start(ParkedTask(delivery: task, queueName: workQueue), setup: setup)
-      // Only the broker limits the size of the new body.
-      child.output.removeStdoutLimit()
+      // The new body may be as large as any broker allows.
+      child.output.setStdoutLimit(Message.maxBodySize)
       supervisor.add(CommandRun(child))
     } catch {
       startFailure = error
@@ -69,6 +69,10 @@ final class BodyTransformer {
     guard let runResult = failureToStart ?? finishedRun?.result else { return nil }
     currentTask = nil
     guard runResult == .exited(0), let finishedRun else { return (task, .failure(runResult)) }
+    guard finishedRun.child.output.capturedStdoutSize <= Message.maxBodySize else {
+      let reason: String = "its output is larger than \(Message.maxBodySize >> 20) MiB, the limit for a task"
+      return (task, .failure(.noResult(reason)))
+    }
 
     let oldBody = task.message.body
     var newBody = finishedRun.child.output.capturedStdout(upTo: .max)

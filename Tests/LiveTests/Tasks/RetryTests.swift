@@ -84,6 +84,14 @@ import Testing
     try expect(bodies("\(queue).failed"), equals: ["1", "3"])
   }
 
+  @Test func `retry --through leaves a task parked whose new body no broker would accept`() throws {
+    let queue = try parked(1)
+    let result = try Program.workq("retry", queue, "--through", "head -c 513M /dev/zero").run()
+    #expect(result.status == 1)
+    #expect(result.error.contains("0: not retried: its output is larger than 512 MiB"), "\(result.error)")
+    try expect(bodies("\(queue).failed"), equals: ["0"])
+  }
+
   @Test func `a signal stops the command of retry --through, and its task stays parked`() throws {
     let queue = try parked(2)
     let file = try TemporaryFile("")

@@ -140,6 +140,8 @@ final class CommandOutput {
   var readEnds: [Int32] { sources.map(\.ends.read) }
   /// Whether buffered output was lost because it could not be written to the disk.
   var isTruncated: Bool { sources.contains { $0.buffer?.isTruncated == true } }
+  /// The number of bytes of a captured stdout that are stored.
+  var capturedStdoutSize: Int { stdoutBuffer?.size ?? 0 }
   /// Whether `drain(byteBudget:into:)` cannot continue until workq's own output is writable.
   var isDrainBlocked: Bool { sources.first?.isBlocked == true }
   /// Whether any channel is not read until workq's own output, or the file, accepts more.
@@ -161,10 +163,10 @@ final class CommandOutput {
 
   // MARK: While the command runs
 
-  /// Stores a captured stdout of any size; call this before the first read.
-  func removeStdoutLimit() {
+  /// Stores up to this many bytes of a captured stdout, and one more as a sign of excess; call this before the first read.
+  func setStdoutLimit(_ maxSize: Int) {
     assert(capturedStdout(upTo: 1).isEmpty, "no output has been read, so none has been discarded")
-    stdoutBuffer?.maxSize = .max
+    stdoutBuffer?.maxSize = maxSize + 1
   }
 
   /// Makes the event loop wait for each channel to be readable or, if it is blocked, for workq's output to be writable.

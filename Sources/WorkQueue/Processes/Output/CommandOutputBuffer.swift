@@ -15,7 +15,7 @@ final class CommandOutputBuffer {
   private var bytes: [UInt8] = []
   /// The file, which has the output if `bytes` is empty.
   private var fileDescriptor: Int32?
-  private var size: Int = 0
+  private(set) var size: Int = 0
   /// Whether creating or writing the file has failed, as on a full disk, so that all later output is discarded.
   private(set) var isTruncated: Bool = false
   /// The number of bytes after which output is discarded because nobody would read it; that is not `isTruncated`.

@@ -1,3 +1,5 @@
+internal import AMQP
+
 /// How a `CSVReader` reads its tables.
 package struct CSVOptions {
   /// The separator of cells, or nil if each table shows its separator.
@@ -6,7 +8,7 @@ package struct CSVOptions {
   let keepsText: Bool
   /// Whether the reader returns no rows, and only looks for a reason to refuse a table.
   package var onlyChecks: Bool = false
-  var sizeLimit: Int = RecordReader.maxRecordSize
+  var sizeLimit: Int = Message.maxBodySize
 
   package init(separator: UInt8? = nil, keepsText: Bool = false) {
     self.separator = separator

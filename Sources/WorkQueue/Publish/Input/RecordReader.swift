@@ -28,9 +28,6 @@ package struct RecordReader {
     case unchanged
   }
 
-  /// The highest `max_message_size` that RabbitMQ can be given (`MAX_MSG_SIZE` in rabbit.hrl).
-  package static let maxRecordSize: Int = 512 << 20
-
   /// The inputs that have not been opened yet.
   private var inputs: Fifo<Input>
   /// The delimiter of records, without which each input is one record.
@@ -44,7 +41,7 @@ package struct RecordReader {
   package private(set) var bytesRead: Int = 0
   package private(set) var openedInputCount: Int = 0
 
-  package init(_ inputs: [Input], delimiter: [UInt8], sizeLimit: Int = maxRecordSize) {
+  package init(_ inputs: [Input], delimiter: [UInt8], sizeLimit: Int = Message.maxBodySize) {
     self.inputs = Fifo(inputs)
     self.delimiter = delimiter
     self.sizeLimit = sizeLimit
