@@ -41,4 +41,20 @@ import Testing
     ).run()
     #expect(second.output == "1\n", "\(second.error)")
   }
+
+  @Test func `a negative decimal of pika keeps its sign, also in a copy`() throws {
+    let queue = try emptyQueue()
+    let script = """
+      import decimal, pika, sys
+      channel = pika.BlockingConnection(pika.URLParameters(sys.argv[1])).channel()
+      channel.confirm_delivery()
+      properties = pika.BasicProperties(headers={"amount": decimal.Decimal("-1.5")})
+      channel.basic_publish("", sys.argv[2], "task", properties)
+      """
+    try Program("/usr/bin/python3", ["-c", script, Broker.shared.url, queue]).succeed()
+    let result = try worker(queue, ["--drain"], script: "echo $WORKQ_HEADER_AMOUNT; exit 65").run()
+    #expect(result.output == "-15e-1\n")
+    let parked = try Program.workq("peek", "\(queue).failed", "--json").succeed()
+    #expect(parked.output.contains(#""amount":"-1.5""#), "\(parked.output)")
+  }
 }

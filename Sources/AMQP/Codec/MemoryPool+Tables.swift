@@ -36,7 +36,7 @@ extension FieldValue {
     case AMQP_FIELD_KIND_F32: self = unsafe .float(value.f32)
     case AMQP_FIELD_KIND_F64: self = unsafe .double(value.f64)
     case AMQP_FIELD_KIND_DECIMAL:
-      self = unsafe .decimal(scale: value.decimal.decimals, value: value.decimal.value)
+      self = unsafe .decimal(scale: value.decimal.decimals, value: Int32(bitPattern: value.decimal.value))
     case AMQP_FIELD_KIND_UTF8:
       let array = unsafe value.bytes.array
       self = String(validating: array, as: UTF8.self).map { .text($0) } ?? .octets(array)
@@ -109,7 +109,7 @@ extension MemoryPool {
       unsafe field.value.f64 = content
     case .decimal(let scale, let content):
       kind = AMQP_FIELD_KIND_DECIMAL
-      unsafe field.value.decimal = amqp_decimal_t(decimals: scale, value: content)
+      unsafe field.value.decimal = amqp_decimal_t(decimals: scale, value: UInt32(bitPattern: content))
     case .text(let content):
       kind = AMQP_FIELD_KIND_UTF8
       unsafe field.value.bytes = bytes(content)

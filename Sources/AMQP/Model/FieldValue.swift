@@ -13,8 +13,8 @@ package indirect enum FieldValue: Equatable, Sendable {
   case uint64(UInt64)
   case float(Float)
   case double(Double)
-  /// `value` divided by ten to the power of `scale`.
-  case decimal(scale: UInt8, value: UInt32)
+  /// `value` divided by ten to the power of `scale`; rabbitmq-c declares `value` as unsigned, but pika writes a sign.
+  case decimal(scale: UInt8, value: Int32)
   /// A long string that is UTF-8.
   case text(String)
   /// A long string as raw bytes; decoding gives this case only for invalid UTF-8, but a sender may use it for any

@@ -139,10 +139,12 @@ extension JSONValue {
 
 extension FieldValue {
   /// Formats an AMQP decimal, such as "3.14" for the value 314 with the scale 2.
-  package static func decimalText(_ value: UInt32, scale: UInt8) -> String {
+  package static func decimalText(_ value: Int32, scale: UInt8) -> String {
     guard scale > 0 else { return "\(value)" }
-    let leadingZeros = String(repeating: "0", count: max(0, Int(scale) + 1 - String(value).count))
-    let digits = leadingZeros + String(value)
-    return "\(digits.dropLast(Int(scale))).\(digits.suffix(Int(scale)))"
+    let sign = value < 0 ? "-" : ""
+    let magnitude = String(value.magnitude)
+    let leadingZeros = String(repeating: "0", count: max(0, Int(scale) + 1 - magnitude.count))
+    let digits = leadingZeros + magnitude
+    return "\(sign)\(digits.dropLast(Int(scale))).\(digits.suffix(Int(scale)))"
   }
 }

@@ -127,6 +127,14 @@ import Testing
     #expect(headers["ts"] as? Int == 7)
   }
 
+  @Test(
+    arguments: [
+      (-15, 1, "-1.5"), (-5, 3, "-0.005"), (-7, 0, "-7"), (.min, 2, "-21474836.48"), (.max, 2, "21474836.47"),
+    ] as [(Int32, UInt8, String)])
+  func `a decimal keeps its sign`(value: Int32, scale: UInt8, text: String) {
+    #expect(FieldValue.decimal(scale: scale, value: value).description == text)
+  }
+
   @Test func `formats nested, decimal, binary and void header values as text`() {
     let value: FieldValue = .array([.table(["k": .int64(1)]), .text("x"), .decimal(scale: 0, value: 7)])
     #expect(value.description == "[{k: 1}, x, 7]")
