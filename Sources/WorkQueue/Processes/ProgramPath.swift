@@ -63,8 +63,11 @@ package enum ProgramPath {
 
   /// Returns advice about the name of a missing program, if a shell would understand that name.
   private static func shellHint(for name: [UInt8]) -> String? {
-    let needsShell = "a command line needs a shell: sh -c 'LINE'; if each task is a command line, use --shell"
     let words: [ArraySlice<UInt8>] = name.split(separator: UInt8(ascii: " "))
+    // Debian's sh is dash, which has no `source`.
+    let shell: String = words.contains { $0.elementsEqual("source".utf8) } ? "bash" : "sh"
+    let needsShell =
+      "a command line needs a shell: \(shell) -c 'LINE'; if each task is a command line, use --shell"
     guard let firstWord = words.first else { return nil }
     // A directory such as "year=2024" or "my scripts" shows that the name is a mistyped path.
     let firstComponent: [UInt8] = Array(name.prefix { $0 != slash })

@@ -80,7 +80,9 @@ extension Publish {
             The first row names the columns, and each other row becomes a JSON object. A comma, a semicolon, \#
             a TAB (`\t`) or `|` is recognised if you give no <separator>. See TABLES in workq-publish(1).
             """#,
-          excludes: ["lines": "", "null": "", "delimiter": "", "jsonl": ""]
+          excludes: [
+            "lines": "", "null": "", "delimiter": "to separate cells, write --csv=';'", "jsonl": "",
+          ]
         ) { (settings, value) throws(UsageError) in
           let separator = value.flatMap(InputSettings.separator)
           if let value, separator == nil {

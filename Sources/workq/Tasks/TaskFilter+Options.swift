@@ -39,8 +39,8 @@ extension TaskFilter {
           must match.
           """
       ) { (settings, value) throws(UsageError) in
-        settings.filter.requiredHeaders.append(
-          try OptionValue.parseTableEntry(value, acceptedForms: "HEADER=VALUE"))
+        let forms: String = "HEADER=VALUE" + (value.contains("=") ? "" : "; to search the body, use --grep")
+        settings.filter.requiredHeaders.append(try OptionValue.parseTableEntry(value, acceptedForms: forms))
       },
       .value(
         "grep", valueName: "text", repeats: true, common: true,

@@ -13,7 +13,8 @@ import Testing
     ("cat | wc", "a command line needs a shell"), ("mytool", "it is not in PATH"),
     ("./my scripts/job", "looked in"), ("./year=2024/job", "looked in"), ("./a & b", "is it a program?"),
     ("~/job x", "a command line needs a shell"), ("a=b c/job", "looked in"),
-    ("--jobs=4", "it is not in PATH"),
+    ("--jobs=4", "it is not in PATH"), ("source", "a command line needs a shell: bash -c"),
+    ("cd app && source env.sh", "a command line needs a shell: bash -c"),
   ])
   func `a command that cannot run gets the same advice at the start and at a task`(
     program: String, advice: String
@@ -28,6 +29,18 @@ import Testing
     #expect(result.status == 78)
     #expect(result.error.ranges(of: "(\(advice)").count == 2, "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test(arguments: [
+    (["publish", "--csv", "--delimiter", ";"], "to separate cells, write --csv=';'"),
+    (["peek", "--match", "bob"], "(use HEADER=VALUE; to search the body, use --grep)"),
+    (["peek", "--match", "=bob"], "(use HEADER=VALUE)"),
+  ])
+  func `a refused option names the option that was probably meant`(arguments: [String], advice: String) throws
+  {
+    let result = try Program.workq(arguments).run()
+    #expect(result.status == 64)
+    #expect(result.error.contains(advice), "\(result.error)")
   }
 
   @Test(arguments: [("work", "to exit"), ("pause", "to end the pause")])
