@@ -139,6 +139,31 @@ import Testing
     #expect(Array(tasks.prefix(5)) == ["1", "2", "3", "4", "5"])
   }
 
+  @Test(.slow, .everyVersion) func `the later policy does not bring a delivery limit back`() throws {
+    let host = try OwnVirtualHost()
+    try Self.run(Self.checklist(2...4), in: host)
+    try Self.run(Self.commands(marked: "later policy"), in: host)
+    try host.sh("workq publish -q mail task")
+    for _ in 1...25 { try Peer.borrow(1, from: "mail", for: 0, at: host.broker) }
+    try expect(host.broker.taskCount(in: "mail"), equals: 1)
+  }
+
+  @Test(.slow, .everyVersion) func `the policy for --once-per keeps expired markers out of the failed queue`()
+    throws
+  {
+    let host = try OwnVirtualHost()
+    let keys: String = #""dead-letter-exchange":"","dead-letter-routing-key":"mail.failed","overflow""#
+    let steps: String = try Self.checklist(2...4).replacing(#""overflow""#, with: keys)
+    try Self.run("\(steps)\n\(Self.commands(marked: "once policy"))\nworkq declare mail.failed", in: host)
+    try waitUntil("the first marker has expired") {
+      // Each question costs the broker some processor time.
+      usleep(500_000)
+      try host.sh("workq publish -q mail --once-per 10s task")
+      return try host.broker.taskCount(in: "mail") > 1
+    }
+    try expect(host.broker.taskCount(in: "mail.failed"), equals: 0)
+  }
+
   /// The TTL is long, because a busy machine must finish the checklist and the renewal within it.
   @Test(.slow, .long, .everyVersion) func `renewed tasks outlive the TTL of a replaced policy`() throws {
     let host = try OwnVirtualHost()
