@@ -32,7 +32,8 @@ extension Purge {
         workq removes the waiting tasks of queues permanently, and prints how many it removed. Tasks that \
         workers have already received stay, unless you delete the whole queue with --delete.
         Tasks that are scheduled for retry, delayed or parked are in other queues. To remove them, too, add \
-        --all, and for delayed tasks also --delay all; with --delete, this deletes their queues.
+        --all, and for delayed tasks also --delay all; with --delete, this deletes their queues. A \
+        shared failed queue loses the tasks of other queues, too.
         --id, --grep and --match remove only the chosen tasks. With them, --all includes the delayed tasks.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,

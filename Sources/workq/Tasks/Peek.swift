@@ -129,8 +129,8 @@ extension Peek {
         workq prints the first waiting tasks of a queue: properties, headers, the start of the body, and why \
         a task failed. To read the tasks, it receives them and requeues them in the same order, so workers \
         see them as redelivered.
-        With --all, it prints a line for each task that is running, waiting, scheduled for retry, delayed or \
-        parked. --id, --grep and --match search whole queues; if no task matches, the exit code is 1. \
+        With --all, it lists the first ten tasks of each state: running, waiting, scheduled for retry, delayed \
+        and parked. --id, --grep and --match search whole queues; if no task matches, the exit code is 1. \
         Finished tasks are not kept; `workq work --json` is the log of them.
         Up to RabbitMQ 4.2, a quorum queue counts this as a failed delivery. workq replaces tasks with \
         copies before a delivery limit drops them, so the user must be permitted to publish. Long bodies and \
