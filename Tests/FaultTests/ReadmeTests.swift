@@ -10,7 +10,8 @@ import Testing
 
   @Test(.long) func `the examples of the README print what they show, after make broker`() throws {
     let readme = try String(contentsOfFile: "\(TestEnvironment.repository)/README.md", encoding: .utf8)
-    let blocks = readme.matches(of: #/(?s)\n```sh\n(.*?)\n```/#).map { String($0.1) }
+    // The first block is an overview, which `ExampleTests` runs.
+    let blocks = readme.matches(of: #/(?s)\n```sh\n(.*?)\n```/#).dropFirst().map { String($0.1) }
     try #require(blocks.count > 2)
     try #require(blocks[0].hasPrefix("make demo "))
     let home = try ScratchDirectory()

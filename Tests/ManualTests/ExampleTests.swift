@@ -56,6 +56,21 @@ import Testing
     }
   }
 
+  @Test func `the overview of the README runs a list, shows the failed task, and retries it`() throws {
+    let block = try #require(Example.shown(marked: "overview").first)
+    // gzip fails if its output exists, and a reader's shell continues after an error.
+    let example = Example(
+      place: block.place, preparation: "touch good.log bad.log bad.log.gz; set +e",
+      steps: (block.lines + ["ls"]).map { Example.Step(command: $0) })
+    let host = try VirtualHost.take()
+    let outputs = try example.run(at: host.url).outputs.map(\.stdout)
+    try host.giveBack()
+    try #require(outputs.count == 5)
+    #expect(outputs[2].joined().contains("bad.log"), "\(outputs[2])")
+    #expect(outputs[3] == ["logs.failed -> logs: 1 moved"])
+    #expect(outputs[4] == ["bad.log", "bad.log.gz", "good.log.gz"])
+  }
+
   @Test func `the first example of the README that is run is the tutorial`() throws {
     let tutorial = try #require(Example.inMarkdown.first { $0.place.hasPrefix("README.md:") })
     let commands = tutorial.steps.map(\.command).joined(separator: "\n")
