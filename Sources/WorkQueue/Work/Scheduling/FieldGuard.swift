@@ -22,17 +22,26 @@ package struct FieldGuard {
   }
 
   /// Returns why a command that cannot see the body must not run with these placeholders; nil if the command may run.
-  ///
-  /// The command may fill in a placeholder itself from a header's variable, so headers of the publisher let it run.
   package static func refusal(of placeholders: [String], firstTask message: Message) -> String? {
     guard let name = TaskFields.first(of: placeholders, in: message.body) else { return nil }
-    let hasPublisherHeader: Bool = (message.properties.headers?.entries ?? []).contains {
-      !$0.name.hasPrefix(TaskHeaders.prefix) && !TaskHeaders.isBrokerHeader($0.name)
-    }
-    guard !hasPublisherHeader else { return nil }
+    guard !mayFillIn(name, fromVariablesOf: message) else { return nil }
     return
       "cannot run the command: -I does not replace '{\(name.sanitized)}', so the command would not see its task "
       + "(for a field, use --fields instead of -I; if the command is right, add --stdin)"
+  }
+
+  /// Returns whether a command may fill in a placeholder itself: from any header of the publisher, or from an id that
+  /// has the field's value.
+  private static func mayFillIn(_ placeholder: String, fromVariablesOf message: Message) -> Bool {
+    let properties: Message.Properties = message.properties
+    let hasPublisherHeader: Bool = (properties.headers?.entries ?? []).contains {
+      !$0.name.hasPrefix(TaskHeaders.prefix) && !TaskHeaders.isBrokerHeader($0.name)
+    }
+    if hasPublisherHeader { return true }
+    guard let field = try? TaskFields(body: message.body, neededFor: nil).field(for: placeholder) else {
+      return false
+    }
+    return [properties.messageID, properties.correlationID].contains { $0?.octets == field.value }
   }
 
   /// Takes note of the next task to start, and reports `unreplacedField` if it is the first task and has such a field.

@@ -49,6 +49,13 @@ import Testing
     try expectEmpty(queue)
   }
 
+  @Test func `a command that fills in a field from the id of its task runs`() throws {
+    try Program.workq("publish", "-q", queue, "--message-id", "7", #"{"id": 7}"#).succeed()
+    let job = try TemporaryFile(executable: "#!/bin/sh\necho \"$1\" | sed \"s/{id}/$WORKQ_MESSAGE_ID/\"\n")
+    let result = try Program.workq("work", queue, "--drain", "-I", "--", job.path, "out/{id}").succeed()
+    #expect(result.output == "out/7\n")
+  }
+
   @Test func `a command that fills in a name from a header runs`() throws {
     try publishTable(["--header", "customer=acme"])
     let job = try TemporaryFile(
