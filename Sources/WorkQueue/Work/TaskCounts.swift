@@ -61,10 +61,11 @@ package struct TaskCounts: Equatable, Sendable {
   package internal(set) var settledAfterRedelivery: Int = 0
   /// The retries that this worker has scheduled and that are still to come; set only in the sum of all queues.
   package var scheduledRetryCount: Int = 0
-  /// This worker's other retries that have not started here; set only at the exit of a worker that may have left tasks.
+  /// This worker's retries that were due at its stop, and have not started here, by the name of their work queue.
   ///
-  /// Each of these retries was due, so it either waits in its work queue, or has gone to another worker.
-  package internal(set) var overdueRetryCount: Int = 0
+  /// Each retry either waits in that queue, or has gone to another worker. This is set only at the worker's exit, and
+  /// not if the worker has run out of tasks.
+  package internal(set) var overdueRetriesByQueue: [String: Int] = [:]
   /// The runs of the command that have failed, whatever has become of their tasks.
   package var failedAttempts: Int = 0
   /// The parked and dropped tasks, by the reason for their last failure.

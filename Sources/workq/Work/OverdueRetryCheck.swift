@@ -10,30 +10,27 @@ enum OverdueRetryCheck {
   /// How long the count may delay the worker's exit; this outlasts the verification of a quorum queue's count of zero.
   private static let timeout: Duration = .seconds(5)
 
-  static func throwIfRetryMayWait(in queues: [String], counts: TaskCounts, settings: Settings) throws(Failure)
-  {
-    guard settings.work.failsOnRetry, counts.overdueRetryCount > 0 else { return }
-    let message: String =
-      counts.overdueRetryCount == 1
-      ? "1 task failed, and its retry may still be waiting"
-      : "\(NumberFormat.taskCount(counts.overdueRetryCount)) failed, and their retries may still be waiting"
+  static func throwIfRetryMayWait(counts: TaskCounts, settings: Settings) throws(Failure) {
+    guard settings.work.failsOnRetry, !counts.overdueRetriesByQueue.isEmpty else { return }
+    var doubtfulRetries: [String: Int] = counts.overdueRetriesByQueue
     do {
-      guard try hasReadyTasks(in: queues, settings: settings) else { return }
+      try settings.withConnection(for: "work", by: .after(timeout)) { connection, _ in
+        doubtfulRetries = try doubtfulRetries.filter { queue, _ in
+          let status: Queue.Status? = try Connection.verifiedStatus(ofQueue: queue, on: &connection)
+          return (status?.readyCount ?? 0) > 0
+        }
+      }
     } catch {
       let reason: String = (error as? Failure)?.message ?? "\(error)"
-      throw Failure(.tasksFailed, message: "\(message): \(reason)")
+      throw Failure(.tasksFailed, message: "\(message(about: doubtfulRetries)): \(reason)")
     }
-    throw Failure(.tasksFailed, message: message)
+    guard !doubtfulRetries.isEmpty else { return }
+    throw Failure(.tasksFailed, message: message(about: doubtfulRetries))
   }
 
-  private static func hasReadyTasks(in queues: [String], settings: Settings) throws -> Bool {
-    var result: Bool = false
-    try settings.withConnection(for: "work", by: .after(timeout)) { connection, _ in
-      result = try queues.contains { queue in
-        let status: Queue.Status? = try Connection.verifiedStatus(ofQueue: queue, on: &connection)
-        return (status?.readyCount ?? 0) > 0
-      }
-    }
-    return result
+  private static func message(about retriesByQueue: [String: Int]) -> String {
+    let count: Int = retriesByQueue.values.reduce(0, +)
+    return
+      "\(NumberFormat.taskCount(count)) failed, and \(count == 1 ? "its retry" : "their retries") may still be waiting"
   }
 }

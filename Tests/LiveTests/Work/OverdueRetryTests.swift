@@ -61,6 +61,16 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
   }
 
+  @Test func `the backlog of another queue does not fail the run`() throws {
+    let otherQueue = freshQueue("bulk")
+    try publish(["other"], to: otherQueue)
+    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry", "--also", otherQueue])
+    try takeRetry()
+    let result = try finish(worker)
+    #expect(result.status == 0, "\(result.error)")
+    try expectWaiting(in: otherQueue, equals: 1)
+  }
+
   /// With `--count 4`, the drain ends first, and has seen the empty queue itself.
   @Test(arguments: [("3", 1), ("4", 0)] as [(String, Int32)])
   func `a count that fails leaves the doubt only after a limit`(count: String, status: Int32) throws {

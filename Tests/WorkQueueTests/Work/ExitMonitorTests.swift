@@ -57,7 +57,7 @@ import Testing
   @Test(arguments: [.milliseconds(600), .seconds(2), .seconds(10)] as [Duration])
   func `a drain ends before a retry that is almost due`(delay: Duration) throws {
     let scene = Scene { $0.drains = true }
-    scene.retries.add(Message(body: []), after: delay, from: scene.worker.timer.turnTime)
+    scene.retries.add(Message(body: []), of: "q", after: delay, from: scene.worker.timer.turnTime)
     try scene.count(ready: 0)
     scene.consumer.isSubscribed = false
     try expect(scene.count(ready: 0, consumers: 0), equals: .noTasksLeft)
@@ -133,7 +133,7 @@ import Testing
       limits.drains = true
       limits.waitsForRetries = waitsForRetries
     }
-    scene.retries.add(Message(body: []), after: .seconds(60), from: scene.worker.timer.turnTime)
+    scene.retries.add(Message(body: []), of: "q", after: .seconds(60), from: scene.worker.timer.turnTime)
     scene.evaluate(after: .seconds(59))
     #expect(scene.consumer.isStatusPending == !waitsForRetries)
   }

@@ -7,13 +7,18 @@ internal import SystemSupport
 /// A retry is removed when its task comes back to this worker. A task that does not come back went to another worker,
 /// or is late because its work queue is full. It is still expected for a grace period after its time.
 struct RetryCalendar {
+  private struct Key: Hashable {
+    let workQueue: String
+    let copyHash: Int
+  }
+
   /// How long after its time a task is expected, because dead-lettering takes a moment.
   private static let defaultGracePeriod: Duration = .seconds(1)
   /// How long after its time a task is expected by a drain that waits for all its retries.
   static let drainGracePeriod: Duration = .seconds(10)
   private static let minPruneThreshold: Int = 1000
 
-  private var dueTimesByKey: [Int: [Instant]] = [:]
+  private var dueTimesByKey: [Key: [Instant]] = [:]
   private var count: Int = 0
   /// The due time that the last outage has given to its retries, which a further outage postpones again.
   private var postponedDueTime: Instant = .past
@@ -22,9 +27,9 @@ struct RetryCalendar {
 
   private var allDueTimes: some Sequence<Instant> { dueTimesByKey.values.lazy.joined() }
 
-  /// Records that the broker has confirmed a copy that waits for `delay`.
-  mutating func add(_ copy: Message, after delay: Duration, from now: Instant = .now) {
-    dueTimesByKey[copy.copyHash, default: []].append(now + delay)
+  /// Records that the broker has confirmed a copy that returns to a work queue after `delay`.
+  mutating func add(_ copy: Message, of workQueue: String, after delay: Duration, from now: Instant = .now) {
+    dueTimesByKey[Key(workQueue: workQueue, copyHash: copy.copyHash), default: []].append(now + delay)
     count += 1
     if count > pruneThreshold { prune(at: now) }
   }
@@ -39,11 +44,11 @@ struct RetryCalendar {
   /// Removes the retry of a task that starts here, if this worker has scheduled one.
   ///
   /// Every task passes through here, so the message is not even copied while no retry is scheduled.
-  mutating func remove(_ startingTask: @autoclosure () -> Message) {
+  mutating func remove(_ startingTask: @autoclosure () -> Message, of workQueue: @autoclosure () -> String) {
     guard count > 0 else { return }
     let message = startingTask()
     guard message.properties.headers?[TaskHeaders.attempts] != nil else { return }
-    let key = message.copyHash
+    let key = Key(workQueue: workQueue(), copyHash: message.copyHash)
     guard var dueTimes = dueTimesByKey[key] else { return }
     dueTimes.removeFirst()
     dueTimesByKey[key] = dueTimes.isEmpty ? nil : dueTimes
@@ -66,6 +71,12 @@ struct RetryCalendar {
 
   /// Returns the number of retries that are due after `time`.
   func scheduledCount(after time: Instant = .now) -> Int { allDueTimes.count { $0 > time } }
+
+  /// Returns the number of retries that were due by `time`, for each work queue that has any.
+  func countsByQueue(dueBy time: Instant) -> [String: Int] {
+    let counts = dueTimesByKey.map { key, dueTimes in (key.workQueue, dueTimes.count { $0 <= time }) }
+    return Dictionary(counts, uniquingKeysWith: +).filter { $0.value > 0 }
+  }
 
   /// Returns until when the earliest retry is expected, or nil if none is expected any more.
   ///

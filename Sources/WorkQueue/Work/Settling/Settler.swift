@@ -109,7 +109,7 @@ final class Settler {
   }
 
   /// Records that an attempt begins, so that the task no longer counts as a scheduled retry.
-  func recordAttempt(of task: HeldTask) { retryCalendar.remove(task.message) }
+  func recordAttempt(of task: HeldTask) { retryCalendar.remove(task.message, of: task.queue.name) }
 
   /// Lets a drain wait for its retries that the broker may hold after an outage; see `HiddenRetries`.
   func expectHiddenRetries(dueSince lastContact: Instant) {
@@ -420,7 +420,8 @@ final class Settler {
   private func handleConfirm(of publish: TaskPublish) {
     let task = publish.task
     if let delay = publish.destination.retryDelay {
-      retryCalendar.add(publish.message, after: delay, from: environment.timer.currentTime())
+      retryCalendar.add(
+        publish.message, of: task.queue.name, after: delay, from: environment.timer.currentTime())
     }
     guard publish.isAwaited, case .publish(_, let nextPlan, _, _) = task.plan else {
       // The task has moved on without the copy: it was requeued, its session has ended, or it runs as it is. A

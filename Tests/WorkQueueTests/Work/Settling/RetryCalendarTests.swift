@@ -14,24 +14,24 @@ import Testing
 
   @Test func `counts a task once when it is scheduled for another retry after its return`() {
     var calendar = RetryCalendar()
-    calendar.add(failed("a", attempts: 1), after: .seconds(10))
-    calendar.remove(failed("a", attempts: 1))
-    calendar.add(failed("a", attempts: 2), after: .seconds(20))
+    calendar.add(failed("a", attempts: 1), of: "q", after: .seconds(10))
+    calendar.remove(failed("a", attempts: 1), of: "q")
+    calendar.add(failed("a", attempts: 2), of: "q", after: .seconds(20))
     #expect(calendar.scheduledCount() == 1)
   }
 
   @Test func `keeps a scheduled task when another task returns`() {
     var calendar = RetryCalendar()
-    calendar.add(failed("a", attempts: 1), after: .seconds(10))
-    calendar.remove(failed("b", attempts: 1))
-    calendar.remove(failed("a", attempts: 2))
+    calendar.add(failed("a", attempts: 1), of: "q", after: .seconds(10))
+    calendar.remove(failed("b", attempts: 1), of: "q")
+    calendar.remove(failed("a", attempts: 2), of: "q")
     #expect(calendar.scheduledCount() == 1)
   }
 
   @Test func `expects an overdue task for 10 s, and does not count it as scheduled`() {
     let now = Instant.now
     var calendar = RetryCalendar()
-    calendar.add(failed("a", attempts: 1), after: .seconds(5))
+    calendar.add(failed("a", attempts: 1), of: "q", after: .seconds(5))
     #expect(calendar.scheduledCount(after: now + .seconds(6)) == 0)
     #expect(
       calendar.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: now + .seconds(6)) != nil)
@@ -44,8 +44,8 @@ import Testing
     let now = Instant.now
     #expect(calendar.nextExpectedTime(dueBy: .after(.seconds(3600))) == nil)
     #expect(calendar.nextExpectedTime() == nil)
-    calendar.add(Message(body: [1]), after: .seconds(100))
-    calendar.add(Message(body: [2]), after: .seconds(10))
+    calendar.add(Message(body: [1]), of: "q", after: .seconds(100))
+    calendar.add(Message(body: [2]), of: "q", after: .seconds(10))
     #expect(calendar.nextExpectedTime(dueBy: .after(.seconds(20))) != nil)
     #expect(calendar.nextExpectedTime(dueBy: .after(.seconds(5))) == nil)
     let next = try #require(calendar.nextExpectedTime())
@@ -60,14 +60,14 @@ import Testing
     let start = Instant.now
     var calendar = RetryCalendar()
     for (body, seconds) in [("old", 5), ("due", 30), ("later", 500)] {
-      calendar.add(failed(body, attempts: 1), after: .seconds(seconds), from: start)
+      calendar.add(failed(body, attempts: 1), of: "q", after: .seconds(seconds), from: start)
     }
     let now = start + .seconds(60)
     #expect(calendar.postponeRetries(dueSince: start + .seconds(20), now: now) == 1)
     #expect(
       calendar.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: now) == now + .seconds(200))
     #expect(calendar.postponeRetries(dueSince: now, now: now + .seconds(100)) == 1, "after a second outage")
-    calendar.remove(failed("due", attempts: 1))
+    calendar.remove(failed("due", attempts: 1), of: "q")
     #expect(calendar.scheduledCount(after: now) == 1)
   }
 }
