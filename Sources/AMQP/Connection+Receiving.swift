@@ -49,6 +49,7 @@ extension Connection {
     guard isOpen else { return nil }
     heartbeats = Heartbeats(every: login.heartbeatSeconds, sendingEvery: login.serverHeartbeatSeconds)
     freeChannels.removeAll { $0.number > login.channelMax }
+    options.didLogIn(address)
     return .opened
   }
 

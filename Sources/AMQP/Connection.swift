@@ -33,6 +33,8 @@ package final class Connection {
     package var refreshLogin: (Address) -> Address = { $0 }
     /// Supplies the credentials in place of `refreshLogin`, and other credentials after a refusal.
     package var loginCache: LoginCache?
+    /// Receives the address of each connection whose log-in is complete.
+    package var didLogIn: (Address) -> Void = { _ in }
 
     package init() {}
   }

@@ -8,6 +8,8 @@ package final class BrokerList {
   /// Whether a new password can reach this process, which a pipe or a variable does not allow.
   package let canRenewPassword: Bool
   private let reload: (() -> [Address]?)?
+  /// The `Address.location` of the broker that has last accepted a log-in; nil before the first log-in.
+  package private(set) var lastReachedLocation: String?
 
   /// Creates a list that `reload` keeps up to date.
   ///
@@ -35,6 +37,9 @@ package final class BrokerList {
     // A list may name one broker twice, so that a second password is tried after the first.
     return candidates.contains(address) ? address : candidates.first ?? address
   }
+
+  /// Records that the broker at `address` has accepted a log-in.
+  package func recordLogin(at address: Address) { lastReachedLocation = address.location }
 
   package var locations: String { addresses.locations }
 }

@@ -6,8 +6,16 @@ internal import SystemSupport
 /// Connecting does not block, except in `open()`. A pipelined log-in is sent together with the first messages. If it
 /// fails, the log-in is repeated step by step, because some brokers do not support pipelining.
 package struct ReconnectingConnection: ~Copyable {
+  /// The broker at which the first attempt begins.
+  package enum FirstBroker {
+    case firstListed
+    /// The broker that this process has reached last, if any, so that an unresponsive node cannot use up a deadline.
+    case lastReached
+  }
+
   let brokers: BrokerList
   let options: Connection.Options
+  private let firstBroker: FirstBroker
   /// Whether the first attempt at each broker uses a pipelined log-in.
   private var pipelinesLogin: Bool
   /// How long to retry after a failure, or nil for no limit.
@@ -34,9 +42,11 @@ package struct ReconnectingConnection: ~Copyable {
   private var retries: RetrySchedule = RetrySchedule()
 
   package init(
-    brokers: BrokerList, options: Connection.Options, pipelinesLogin: Bool = false, retryTimeout: Duration?
+    brokers: BrokerList, startingAt firstBroker: FirstBroker = .firstListed, options: Connection.Options,
+    pipelinesLogin: Bool = false, retryTimeout: Duration?
   ) {
     self.brokers = brokers
+    self.firstBroker = firstBroker
     self.options = options
     self.pipelinesLogin = pipelinesLogin
     self.retryTimeout = retryTimeout
@@ -61,6 +71,14 @@ package struct ReconnectingConnection: ~Copyable {
 
   // MARK: Connecting
 
+  /// The index in `addresses` of the broker to try first.
+  private var firstBrokerIndex: Int {
+    switch firstBroker {
+    case .firstListed: 0
+    case .lastReached: addresses.firstIndex { $0.location == brokers.lastReachedLocation } ?? 0
+    }
+  }
+
   /// Starts to connect if there is no connection and the next attempt is due.
   mutating func connectIfDue() throws(AMQPError) {
     if nextAttemptAt.hasPassed { try connect() }
@@ -74,8 +92,8 @@ package struct ReconnectingConnection: ~Copyable {
     let currentAddresses = brokers.refresh()
     if currentAddresses != addresses {
       addresses = currentAddresses
-      brokerCursor = 0
-      roundStartCursor = 0
+      brokerCursor = firstBrokerIndex
+      roundStartCursor = brokerCursor
     }
     connectErrors = []
     attemptStartedAt = .now

@@ -32,6 +32,14 @@ struct ConnectionSettings: Equatable {
     }
   }
 
+  /// Holds the result of `resolveBrokers(console:)` for all copies of the settings.
+  private final class BrokerCache: Equatable {
+    var brokers: BrokerList?
+
+    /// A cache is no setting, so it does not distinguish two command lines.
+    static func == (_: BrokerCache, _: BrokerCache) -> Bool { true }
+  }
+
   var urls: [String] = []
   var urlFile: FilePath?
   var host: String?
@@ -52,6 +60,7 @@ struct ConnectionSettings: Equatable {
   /// The value of WORKQ_QUEUE_LIST, which is read after the command line.
   var usesRegistry: Bool = true
   var queue: String?
+  private let cache: BrokerCache = BrokerCache()
 
   /// The queue that RabbitMQ's tutorial on work queues uses.
   static let defaultQueue: String = QueueFamily.defaultWorkQueue
@@ -61,10 +70,21 @@ struct ConnectionSettings: Equatable {
 
   /// Returns the brokers in the order in which to try them.
   ///
-  /// This method reads the files of `--url-file` and `--password-file`, warns about a password that other users can
-  /// see, and reports with `--verbose` which option or variable chose the broker. The returned list reads the files
-  /// again at each refresh, and keeps the last URL and password while that fails.
+  /// Every call returns the same list, because a pipe with the URL or the password can be read only once. So a setting
+  /// that is changed after the first call has no effect on the brokers, even in a copy of the settings.
   func resolveBrokers(console: Console) throws -> BrokerList {
+    if let brokers = cache.brokers { return brokers }
+    let brokers: BrokerList = try readBrokers(console: console)
+    cache.brokers = brokers
+    return brokers
+  }
+
+  /// Makes the list of brokers from the options, their files and the environment.
+  ///
+  /// This method reads the files of `--url-file` and `--password-file`, warns about a password that other users can
+  /// see, and reports with `--verbose` which option or variable chose the broker. The returned list reads regular files
+  /// again at each refresh, and keeps the last URL and password while that fails.
+  private func readBrokers(console: Console) throws -> BrokerList {
     var urlFile = urlFile.map(SecretFile.init)
     var passwordFile = passwordFile.map(SecretFile.init)
     let (given, source) = try readAddresses(urlFile: &urlFile, console: console)
@@ -131,6 +151,7 @@ struct ConnectionSettings: Equatable {
     options.usesStreams = usesRegistry
     options.logVerbose = { console.debug($0) }
     options.refreshLogin = brokers.refreshingLogin(of:)
+    options.didLogIn = brokers.recordLogin(at:)
     return options
   }
 

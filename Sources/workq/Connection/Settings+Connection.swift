@@ -46,7 +46,7 @@ extension Settings {
     return resolvedNames
   }
 
-  /// Connects, runs `body`, and closes the connection.
+  /// Connects, beginning at the broker that this process has reached last, runs `body`, and closes the connection.
   ///
   /// After a transient error, `body` runs again on the next broker if `isRepeatable` is true. That expression is
   /// evaluated after the error, and must only be true if `body` has neither changed nor printed anything. `purpose` is
@@ -60,7 +60,8 @@ extension Settings {
     let brokers = try connection.resolveBrokers(console: console)
     var options = connection.connectionOptions(for: purpose, to: brokers, console: console)
     options.deadline = deadline
-    var connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
+    var connector = ReconnectingConnection(
+      brokers: brokers, startingAt: .lastReached, options: options, retryTimeout: .zero)
     // An error from a broker that was reached says more than a later failure to connect to the other brokers.
     var lastBrokerError: AMQPError?
     try withBrokerLocationInErrors(brokers) {

@@ -112,7 +112,8 @@ struct PublishWait {
     options.deadline = .after(Self.consumerCheckTimeout)
     var queues: [String] = []
     do throws(AMQPError) {
-      var connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
+      var connector = ReconnectingConnection(
+        brokers: brokers, startingAt: .lastReached, options: options, retryTimeout: .zero)
       var connection = try connector.open()
       defer { connection.close() }
       for queue in waiter.workQueues {

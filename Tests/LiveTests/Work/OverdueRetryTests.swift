@@ -61,6 +61,48 @@ import Testing
     #expect(result.status == 0, "\(result.error)")
   }
 
+  /// The pipe stays open, so a second read would wait for ever.
+  @Test(arguments: ["classic", "quorum"], ["--url-file", "--password-file"])
+  func `the count does not read a secret from its pipe again`(type: String, option: String) throws {
+    let secret = try NamedPipe()
+    try secret.write(option == "--url-file" ? "\(Broker.shared.url)\n" : "guest\n")
+    let worker = try startWorker(
+      ["--drain", "--count", "3", "--fail-on-retry", option, secret.path], type: type)
+    try takeRetry()
+    let result = try finish(worker)
+    #expect(result.status == 0, "\(result.error)")
+    withExtendedLifetime(secret) {}
+  }
+
+  @Test func `the count reads a new password from its file`() throws {
+    let user = freshQueue("user")
+    try Broker.shared.addUser(user, password: "first")
+    defer { try? Broker.shared.deleteUser(user) }
+    let file = try TemporaryFile("first\n")
+    try #require(chmod(file.path, 0o600) == 0)
+    let login = ["--username", user, "--password-file", file.path]
+    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"] + login)
+    try takeRetry()
+    try Broker.shared.addUser(user, password: "second")
+    try "second\n".write(toFile: file.path, atomically: false, encoding: .utf8)
+    let result = try finish(worker)
+    #expect(result.status == 0, "\(result.error)")
+  }
+
+  @Test(.slow) func `the count begins at the node that the worker has reached`() throws {
+    let silentNode = try FaultProxy(to: .shared)
+    defer { silentNode.stop() }
+    silentNode.set(.frozen)
+    let nodes = Broker.shared.with(url: "\(silentNode.url(of: .shared)),\(Broker.shared.url)")
+    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"], at: nodes)
+    try takeRetry()
+    let earlierCount = silentNode.connections
+    let result = try finish(worker)
+    #expect(result.status == 0, "\(result.error)")
+    #expect(earlierCount > 0)
+    #expect(silentNode.connections == earlierCount)
+  }
+
   @Test func `the backlog of another queue does not fail the run`() throws {
     let otherQueue = freshQueue("bulk")
     try publish(["other"], to: otherQueue)
