@@ -35,13 +35,19 @@ package struct FieldGuard {
   private static func mayFillIn(_ placeholder: String, fromVariablesOf message: Message) -> Bool {
     let properties: Message.Properties = message.properties
     let hasPublisherHeader: Bool = (properties.headers?.entries ?? []).contains {
-      !$0.name.hasPrefix(TaskHeaders.prefix) && !TaskHeaders.isBrokerHeader($0.name)
+      !isAutomaticHeader($0.name)
     }
     if hasPublisherHeader { return true }
     guard let field = try? TaskFields(body: message.body, neededFor: nil).field(for: placeholder) else {
       return false
     }
     return [properties.messageID, properties.correlationID].contains { $0?.octets == field.value }
+  }
+
+  /// Returns whether workq or RabbitMQ adds a header unasked, as `publish` does with the trace context of a CI system.
+  private static func isAutomaticHeader(_ name: String) -> Bool {
+    name.hasPrefix(TaskHeaders.prefix) || TaskHeaders.isBrokerHeader(name)
+      || [TraceContext.parentHeader, TraceContext.stateHeader].contains(name)
   }
 
   /// Takes note of the next task to start, and reports `unreplacedField` if it is the first task and has such a field.

@@ -25,6 +25,19 @@ import Testing
     try expectWaiting(in: queue, equals: 2)
   }
 
+  @Test(arguments: ["classic", "quorum"])
+  func `the trace context that publish adds by itself does not lift the refusal`(type: String) throws {
+    try Program.workq("declare", queue, "--type", type).succeed()
+    var publisher = Program.workq("publish", "--csv", "-q", queue)
+    publisher.environment["TRACEPARENT"] = "00-11111111111111111111111111111111-2222222222222222-01"
+    publisher.environment["TRACESTATE"] = "ci=1"
+    try publisher.succeed(input: Array("Name\nA\nB\n".utf8))
+    try #expect(Program.workq("peek", queue, "--json").succeed().output.contains("tracestate"))
+    let result = try Program.workq("work", queue, "--drain", "--quiet", "-I", "--", "echo", "{Name}").run()
+    #expect(result.status == 78)
+    try expectWaiting(in: queue, equals: 2)
+  }
+
   /// Each refusal requeues the first task, which then gets headers from the broker and from its replacement.
   @Test(.slow, .everyVersion) func `a worker that is restarted after each refusal loses no task`() throws {
     try publishTable(type: "quorum")
