@@ -62,6 +62,7 @@ final class BodyTransformer {
     guard let task = currentTask else { return nil }
     supervisor.readOutput(readyDescriptors)
     reapChildren()
+    stopCommandIfOutputIsUnusable()
     _ = supervisor.processDeadlines(at: .now) { $0.result == .exited(0) }
     let finishedRun = supervisor.drainAndTakeFinished(at: .now).first
     _ = supervisor.takeVanished(at: .now)
@@ -69,10 +70,7 @@ final class BodyTransformer {
     guard let runResult = failureToStart ?? finishedRun?.result else { return nil }
     currentTask = nil
     guard runResult == .exited(0), let finishedRun else { return (task, .failure(runResult)) }
-    guard finishedRun.child.output.capturedStdoutSize <= Message.maxBodySize else {
-      let reason: String = "its output is larger than \(Message.maxBodySize >> 20) MiB, the limit for a task"
-      return (task, .failure(.noResult(reason)))
-    }
+    if let failure = Self.failure(for: finishedRun.child.output) { return (task, .failure(failure)) }
 
     let oldBody = task.message.body
     var newBody = finishedRun.child.output.capturedStdout(upTo: .max)
@@ -81,6 +79,19 @@ final class BodyTransformer {
     if newBody.last == newline, oldBody.last != newline { newBody.removeLast() }
     if newBody.isEmpty && !oldBody.isEmpty { return (task, .failure(.noResult("it printed nothing"))) }
     return (task, .success(newBody))
+  }
+
+  /// Stops a command whose output can no longer become a body, because a command such as yes(1) never ends by itself.
+  private func stopCommandIfOutputIsUnusable() {
+    guard let run = supervisor.live.first, run.lifecycle.isRunning else { return }
+    if let failure = Self.failure(for: run.child.output) { supervisor.stop(run, result: failure) }
+  }
+
+  /// Returns why the output cannot become a body, whatever the command writes later; nil if the output is usable so far.
+  private static func failure(for output: CommandOutput) -> RunResult? {
+    if output.isTruncated { return .outputTruncated }
+    guard output.capturedStdoutSize > Message.maxBodySize else { return nil }
+    return .noResult("its output is larger than \(Message.maxBodySize >> 20) MiB, the limit for a task")
   }
 
   /// Reaps the child processes that have exited, and reports the child processes that a signal has suspended.

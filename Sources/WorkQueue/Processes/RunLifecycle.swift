@@ -146,7 +146,7 @@ struct RunLifecycle {
 
     case (.draining(var outcome), .outputTruncated):
       guard !outcome.isImposed, outcome.result != .interrupted else { break }
-      outcome.result = .noResult("its output does not fit in TMPDIR")
+      outcome.result = .outputTruncated
       phase = .draining(outcome)
     case (.draining(let outcome), .outputForwarded):
       phase = .finished(outcome)

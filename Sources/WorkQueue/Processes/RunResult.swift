@@ -37,6 +37,9 @@ package enum RunResult: Error, Equatable {
   /// `isTemporary` is true if the cause may pass, such as a shortage of memory or processes.
   case unrunnable(String, isTemporary: Bool)
 
+  /// The result of a command whose buffered output could not be written to the disk.
+  static let outputTruncated: RunResult = .noResult("its output does not fit in TMPDIR")
+
   /// The exit statuses by which a shell reports that a signal has killed its command.
   ///
   /// 129, for SIGHUP, is left out because git uses that status for a usage error.

@@ -92,6 +92,32 @@ import Testing
     try expect(bodies("\(queue).failed"), equals: ["0"])
   }
 
+  /// The command makes an endless output for the first task, and repairs the second.
+  private static let endlessRepair = #"if [ "$(cat)" = 0 ]; then yes; else echo repaired; fi"#
+
+  @Test func `retry --through stops a command whose output never ends, and continues`() throws {
+    let queue = try parked(2)
+    let result = try Program.workq("retry", queue, "--through", Self.endlessRepair).run()
+    #expect(result.status == 3)
+    #expect(result.error.contains("0: not retried: its output is larger than 512 MiB"), "\(result.error)")
+    try expect(bodies("\(queue).failed"), equals: ["0"])
+    try expect(bodies(queue), equals: ["repaired"])
+  }
+
+  @Test(.enabled(if: SmallDisk.isPossible, "only root may mount a small disk"))
+  func `retry --through stops a command whose endless output has filled the disk`() throws {
+    let disk = try SmallDisk()
+    defer { withExtendedLifetime(disk) {} }
+    let queue = try parked(2)
+    var retry = Program.workq("retry", queue, "--through", Self.endlessRepair)
+    retry.environment["TMPDIR"] = disk.path
+    let result = try retry.run()
+    #expect(result.status == 3)
+    #expect(result.error.contains("0: not retried: its output does not fit in TMPDIR"), "\(result.error)")
+    try expect(bodies("\(queue).failed"), equals: ["0"])
+    try expect(bodies(queue), equals: ["repaired"])
+  }
+
   @Test func `a signal stops the command of retry --through, and its task stays parked`() throws {
     let queue = try parked(2)
     let file = try TemporaryFile("")
