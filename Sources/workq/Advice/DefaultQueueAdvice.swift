@@ -84,8 +84,13 @@ struct DefaultQueueAdvice {
   }
 
   /// Prints the advice for the first of the brokers that accepts a connection.
-  func report(at brokers: BrokerList, options: Connection.Options, registry: QueueRegistry.Entries? = nil) {
-    guard isApplicable else { return }
+  ///
+  /// - Returns: Whether the advice has named other queues.
+  @discardableResult
+  func report(at brokers: BrokerList, options: Connection.Options, registry: QueueRegistry.Entries? = nil)
+    -> Bool
+  {
+    guard isApplicable else { return false }
     var queues: [String] = []
     if registry?.keys.contains(where: { $0 != defaultQueue }) != false {
       var options = options
@@ -104,6 +109,7 @@ struct DefaultQueueAdvice {
     } else if reader.showsAllQueuesAtTerminal {
       console.terminalNote("showing only '\(defaultQueue)' (to see all queues, use --all-queues)")
     }
+    return !queues.isEmpty
   }
 
   private func warn(otherQueues queues: [String]) {

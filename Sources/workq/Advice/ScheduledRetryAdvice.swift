@@ -12,11 +12,13 @@ enum ScheduledRetryAdvice {
   /// How long the search may delay the worker's exit.
   private static let timeout: Duration = .seconds(2)
 
-  static func report(for options: Worker.Options, counts: TaskCounts, settings: Settings) {
+  /// Prints the advice if it applies, and returns whether it has named any retries.
+  static func report(for options: Worker.Options, counts: TaskCounts, settings: Settings) -> Bool {
     let console = settings.output.console
     let isEmptyRun = counts == TaskCounts()
     let isWanted = isEmptyRun ? Console.stderrIsTerminal : options.limits.waitsForRetries
-    guard options.limits.drains, isWanted, !console.isQuiet, Signals.stopSignal == nil else { return }
+    guard options.limits.drains, isWanted, !console.isQuiet, Signals.stopSignal == nil else { return false }
+    var hasNamedRetries: Bool = false
     do {
       try settings.withConnection(for: "work", by: .after(timeout)) { connection, _ in
         let registry = try QueueRegistry.read(at: connection.address, options: connection.options)
@@ -34,10 +36,12 @@ enum ScheduledRetryAdvice {
           console.info(
             "\(subject) \(count == 1 ? "is" : "are") "
               + "scheduled for retry (to make \(count == 1 ? "it" : "them") due now: \(command))")
+          hasNamedRetries = true
         }
       }
     } catch {
       console.debug("cannot look for scheduled retries: \((error as? Failure)?.message ?? "\(error)")")
     }
+    return hasNamedRetries
   }
 }
