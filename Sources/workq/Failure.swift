@@ -60,7 +60,9 @@ struct Failure: Error {
     case .notFound: "check the name; to create a queue, use 'workq declare'"
     case .preconditionFailed where error.reason == .plainDelayQueue:
       "rescue them with 'workq move', then delete it with 'workq purge --delete'"
-    case .preconditionFailed: "use the queue as it is, or delete it and declare it again"
+    case .preconditionFailed where error.mismatch != nil:
+      "use the queue as it is, or delete it and declare it again"
+    case .preconditionFailed: nil
     case .connectionLost where error.mayBeCausedByName: nil
     case .connectionLost, .timedOut, .unavailable: "try again later"
     case .connectionRefused: "the broker accepts no new connections at the moment; try again later"

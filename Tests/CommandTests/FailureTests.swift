@@ -35,6 +35,16 @@ import Testing
     #expect(hint?.contains(advice) == true, "\(hint ?? "none")")
   }
 
+  @Test(arguments: [
+    ("inequivalent arg 'durable' for queue 'q' in vhost '/': received 'false' but current is 'true'", true),
+    ("invalid arg 'x-max-priority' for queue 'q' in vhost '/' of queue type rabbit_quorum_queue", false),
+    (#"invalid message: {unacceptable_type_in_header,"CC",binary}"#, false),
+  ])
+  func `only a queue with other properties gets the advice to delete it`(reason: String, isAdvised: Bool) {
+    let error = AMQPError(.preconditionFailed, operation: "test", detail: "PRECONDITION_FAILED - \(reason)")
+    #expect(Failure(error, at: "mq").message.contains("delete it and declare it again") == isAdvised)
+  }
+
   @Test(arguments: [true, false]) func `only a declare that is not passive needs configure`(isPassive: Bool) {
     let error = AMQPError(
       .accessRefused, operation: QueueRequest.declare(Queue(name: "q"), isPassive: isPassive).operation,

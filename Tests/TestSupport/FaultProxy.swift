@@ -56,7 +56,7 @@ public final class FaultProxy: @unchecked Sendable {
   private var isOver = false
   /// The pending corruption that `spoil(inAnswer:after:bits:)` requested.
   private var damage: (isInAnswer: Bool, bytesToGo: Int, bits: UInt8)?
-  private var replacements: [(bytes: [UInt8], others: [UInt8], remainingCount: Int)] = []
+  private var replacements: [(isInAnswer: Bool, bytes: [UInt8], others: [UInt8], remainingCount: Int)] = []
   /// All connections so far; connection N is at index N - 1.
   private var links: [Link] = []
   /// The numbers of the connections on which data from the broker is discarded.
@@ -97,7 +97,13 @@ public final class FaultProxy: @unchecked Sendable {
   /// A sequence that spans two chunks is not replaced.
   public func replaceInAnswers(_ bytes: [UInt8], by others: [UInt8], times: Int = .max) {
     precondition(bytes.count == others.count)
-    lock.withLock { replacements.append((bytes, others, times)) }
+    lock.withLock { replacements.append((true, bytes, others, times)) }
+  }
+
+  /// Replaces a byte sequence in all further data from the program, as `replaceInAnswers(_:by:times:)` does for the broker.
+  public func replaceInRequests(_ bytes: [UInt8], by others: [UInt8]) {
+    precondition(bytes.count == others.count)
+    lock.withLock { replacements.append((false, bytes, others, .max)) }
   }
 
   /// Discards all further data from the broker on the connection with this number.
@@ -235,7 +241,7 @@ public final class FaultProxy: @unchecked Sendable {
       guard passes(count, isAnswer) else { continue }
       if isAnswer && lock.withLock({ muted.contains(number) }) { continue }
       damage(&buffer, count, isAnswer)
-      if isAnswer { replaceBytes(of: &buffer, count) }
+      replaceBytes(of: &buffer, count, isAnswer)
       if !isAnswer { lock.withLock { _ = links[number - 1].requests.pass(buffer[..<count], upTo: nil) } }
       if isAnswer, let allowed = allowance(of: buffer[..<count], on: number), allowed < count {
         _ = forward(buffer[..<allowed], to: to)
@@ -349,9 +355,9 @@ public final class FaultProxy: @unchecked Sendable {
     }
   }
 
-  private func replaceBytes(of buffer: inout [UInt8], _ count: Int) {
+  private func replaceBytes(of buffer: inout [UInt8], _ count: Int, _ isAnswer: Bool) {
     lock.withLock {
-      for (index, replacement) in replacements.enumerated() {
+      for (index, replacement) in replacements.enumerated() where replacement.isInAnswer == isAnswer {
         for range in buffer[..<count].ranges(of: replacement.bytes).prefix(replacement.remainingCount) {
           buffer.replaceSubrange(range, with: replacement.others)
           replacements[index].remainingCount -= 1

@@ -30,6 +30,13 @@ package struct ControlRequest: Equatable, Sendable {
   /// The exchange to which requests are published, which exists in every virtual host.
   static let exchange: String = "amq.direct"
 
+  /// The most entries that RabbitMQ 4.4 accepts in each of the headers `CC` and `BCC`, according to its page on limits.
+  ///
+  /// Late releases of 4.2 and 4.3 may have the same limit, so no request depends on the version; see `ManyQueuesTests`.
+  private static let maxRoutingHeaderCount: Int = 64
+  /// The most routing keys that every broker accepts for one message: its own key, and the entries of `CC` and `BCC`.
+  static let maxPortableKeyCount: Int = 1 + 2 * maxRoutingHeaderCount
+
   /// Returns the routing key that reaches the workers of a queue, or the workers of all queues if `queue` is nil.
   static func routingKey(forQueue queue: String?) -> String { queue.map { "workq.\($0)" } ?? "workq" }
 
@@ -57,6 +64,17 @@ package struct ControlRequest: Equatable, Sendable {
     properties.expiration = kind == .pause ? nil : "\(Self.timeToLive.milliseconds)"
     properties.headers = [Self.kindHeader: .text(kind.rawValue), Self.argumentHeader: .verbatim(argument)]
     return Message(body: [], properties: properties)
+  }
+
+  /// Returns the message with further routing keys in `CC`, and in `BCC` all those for which `CC` has no room.
+  func message(alsoRoutedBy keys: ArraySlice<String>) -> Message {
+    let values: [FieldValue] = keys.map { .text($0) }
+    let ccValues: [FieldValue] = Array(values.prefix(Self.maxRoutingHeaderCount))
+    let bccValues: [FieldValue] = Array(values.dropFirst(Self.maxRoutingHeaderCount))
+    var message: Message = message
+    if !ccValues.isEmpty { message.properties.headers?["CC"] = .array(ccValues) }
+    if !bccValues.isEmpty { message.properties.headers?["BCC"] = .array(bccValues) }
+    return message
   }
 }
 

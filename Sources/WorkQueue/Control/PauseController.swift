@@ -71,6 +71,9 @@ package struct PauseController: ~Copyable {
   /// How long workers can stay paused without a request, because a marker queue that has not yet expired renews a lease.
   package static let maxTimeToResume: Duration = PauseMarkerQueue.timeToLive + leaseDuration
 
+  /// The most queues that every broker lets one process pause; each needs a routing key for its workers and its marker.
+  package static let maxPortableQueueCount: Int = ControlRequest.maxPortableKeyCount / 2
+
   /// The time between two pause requests while the controller waits for running tasks.
   private static let requestIntervalWhileBusy: Duration = .milliseconds(300)
   /// The time between two pause requests after all tasks have finished.
@@ -213,6 +216,9 @@ package struct PauseController: ~Copyable {
     return nil
   }
 
+  /// Publishes one message for all queues, even if the broker may refuse so many routing keys.
+  ///
+  /// A broker with an alarm would read only the first of several messages, and the other queues' leases would expire.
   private mutating func publishPauseRequest(on connection: Connection) throws(AMQPError) {
     let routingKeys = queues.flatMap(\.requestRoutingKeys)
     for index in queues.indices { queues[index].recordRequest() }

@@ -105,16 +105,13 @@ package struct QueueWorkers: Sendable {
 
   /// Publishes a request to all workers that listen to any of the routing keys; the replies arrive as events.
   ///
-  /// The request is a single message with the further keys in its `CC` header, because a broker with an alarm accepts
-  /// only one message from each connection.
+  /// The request is a single message, because a broker with an alarm accepts only one message from each connection. A
+  /// broker may refuse a message with more than `ControlRequest.maxPortableKeyCount` keys.
   static func send(
     _ request: ControlRequest, routingKeys: [String], on connection: Connection
   ) throws(AMQPError) {
     try connection.consumeDirectReplies()
-    var message = request.message
-    if routingKeys.count > 1 {
-      message.properties.headers?["CC"] = .array(routingKeys.dropFirst().map { .text($0) })
-    }
+    let message: Message = request.message(alsoRoutedBy: routingKeys.dropFirst())
     _ = try connection.publish(
       message, exchange: ControlRequest.exchange, routingKey: routingKeys[0], confirms: false)
     connection.flush()
@@ -264,6 +261,7 @@ package struct QueueWorkers: Sendable {
   ) throws(AMQPError) -> [String: [ControlReply]]? {
     guard !consumerCounts.isEmpty else { return [:] }
     let asked: [String?] = consumerCounts.count < maxRoutingKeyCount ? consumerCounts.keys.sorted() : [nil]
+    assert(asked.count <= ControlRequest.maxPortableKeyCount, "every broker accepts the request")
     let request = ControlRequest(.list, argument: ControlRequest.unusedIDPrefix)
     try send(request, routingKeys: asked.map(ControlRequest.routingKey), on: connection)
     let fullTimeout = replyTimeout(consumerCount: 0, on: connection)

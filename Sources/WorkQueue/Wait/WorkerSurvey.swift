@@ -17,9 +17,9 @@ struct WorkerSurvey {
 
   /// Why the broker blocks publishers, if it has blocked the last request.
   ///
-  /// The broker has still routed that request, but routes only one reply of each worker.
+  /// The broker has still routed the first message of that request, but routes only one reply of each worker.
   var alarmReason: String? { connection.blockedReason }
-  /// Whether an alarm may have held up the replies of workers that consume more than one of the queues.
+  /// Whether an alarm may have held up a part of the request, or the replies of workers with several of the queues.
   var mayLackReplies: Bool { alarmReason != nil && askedQueues.count > 1 }
 
   /// Sends a request to the workers of the queues, which have `consumerCount` consumers in all.
@@ -34,7 +34,12 @@ struct WorkerSurvey {
       try QueueWorkers.reconnectIfBlocked(&connection)
       do throws(AMQPError) {
         let request = ControlRequest(.list, argument: ControlRequest.unusedIDPrefix)
-        try QueueWorkers.send(request, routingKeys: queues.map(ControlRequest.routingKey), on: connection)
+        // During an alarm, the broker reads only the first of these messages, which `mayLackReplies` covers.
+        for start in stride(from: 0, to: queues.count, by: ControlRequest.maxPortableKeyCount) {
+          let askedPart: ArraySlice<String> = queues[start...].prefix(ControlRequest.maxPortableKeyCount)
+          try QueueWorkers.send(
+            request, routingKeys: askedPart.map(ControlRequest.routingKey), on: connection)
+        }
       } catch {
         try recordRefusal(error)
       }

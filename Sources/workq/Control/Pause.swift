@@ -32,7 +32,14 @@ struct Pause {
       var controller = PauseController(options, on: brokers, connectionOptions: connectionOptions) {
         report($0, queues: queues)
       }
-      let reason = try controller.run(signals: controller.catchSignals())
+      let reason: PauseController.ExitReason
+      do {
+        reason = try controller.run(signals: controller.catchSignals())
+      } catch let error as AMQPError
+        where error.kind == .preconditionFailed && queues.count > PauseController.maxPortableQueueCount
+      {
+        throw tooManyQueuesFailure(error, queueCount: queues.count, at: brokers.locations)
+      }
       ProgressLine.remove()
       switch reason {
       case .commandExited(let status):
@@ -70,6 +77,16 @@ struct Pause {
             + "(to pause the others, use --force)")
       }
     }
+  }
+
+  /// Explains the broker's refusal of a pause request that has more routing keys than RabbitMQ 4.4 accepts.
+  private func tooManyQueuesFailure(_ error: AMQPError, queueCount: Int, at location: String) -> Failure {
+    let command: String = nestedCommand(arguments: ["A...", "B..."])
+    return Failure(
+      .configuration,
+      message:
+        "\(location): cannot pause \(queueCount) queues: \(error.detail) (newer RabbitMQ lets one pause "
+        + "cover at most \(PauseController.maxPortableQueueCount) queues; for more, use: \(command))")
   }
 
   private func report(_ event: PauseController.Event, queues: [String]) {
@@ -137,6 +154,11 @@ struct Pause {
     let plainQueues: [String] = queues.filter { !Quoted.looksLikeOption($0) }
     var arguments: [String] = queues.filter(Quoted.looksLikeOption).map(Quoted.queueArgument)
     if !plainQueues.isEmpty { arguments.append(Quoted.queueOperands(plainQueues)) }
+    return nestedCommand(arguments: arguments)
+  }
+
+  /// Returns a command line in which each `pause` has one of the arguments, and runs the next `pause` as its command.
+  private func nestedCommand(arguments: [String]) -> String {
     var commands: [String] = arguments.map { settings.connection.suggestedCommand("pause", $0) }
     if !settings.control.pauseCommand.isEmpty { commands.append("COMMAND") }
     return commands.joined(separator: " -- ")

@@ -16,6 +16,18 @@ import Testing
     #expect(request.message.body.isEmpty)
   }
 
+  @Test(arguments: [(0, 0, 0), (1, 1, 0), (64, 64, 0), (65, 64, 1), (128, 64, 64), (200, 64, 136)])
+  func `further routing keys fill CC up to its limit, and then BCC`(count: Int, ccCount: Int, bccCount: Int) {
+    let keys = (0..<count).map { "key\($0)" }
+    func header(_ keys: ArraySlice<String>) -> FieldValue? {
+      keys.isEmpty ? nil : .array(keys.map { .text($0) })
+    }
+    let message = ControlRequest(.list).message(alsoRoutedBy: keys[...])
+    #expect(message.properties.headers?["CC"] == header(keys.prefix(ccCount)))
+    #expect(message.properties.headers?["BCC"] == header(keys.suffix(bccCount)))
+    #expect(ControlRequest(message) == ControlRequest(.list))
+  }
+
   /// In containers, processes on several machines can have the same host name and PID.
   @Test func `workers of the same name and number are told from each other`() throws {
     let workerIDs = try (1...2).map { instance in
