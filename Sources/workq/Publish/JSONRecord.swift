@@ -33,9 +33,9 @@ struct JSONRecord {
     guard let bodyValue = textBody ?? base64Body else {
       throw ParseError(reason: "it has neither body nor body_base64; to publish lines unchanged, use --lines")
     }
-    // The broker has routed a saved task by these headers before, and would duplicate it.
+    // The broker has obeyed these headers of a saved task before, and would now duplicate or hide the task.
     if values["delivery"] != nil, case .object(let headers) = values["headers"] {
-      values["headers"] = .object(headers.filter { !TaskHeaders.isRoutingHeader($0.key) })
+      values["headers"] = .object(headers.filter { !TaskHeaders.isDeliveryInstruction($0.key) })
     }
     for (key, value) in values { try apply(key: key, value: value, to: &template) }
     if values["exchange"] != nil && values["routing-key"] == nil { template.routingKey = "" }
