@@ -91,9 +91,26 @@ enum DeclareAdvice {
       + "otherwise, use a policy: \(command.map { Quoted.shellWord($0) }.joined(separator: " ")))"
   }
 
-  /// Returns a warning for each property that the broker ignores, or that loses tasks where users do not expect it.
+  /// Returns a warning for each property that the broker ignores, or that unexpectedly hangs the queue or loses tasks.
   static func warnings(for queue: Queue, on version: BrokerVersion) -> [String] {
-    ignoredOptionWarnings(for: queue, on: version) + taskLossWarnings(for: queue)
+    ignoredOptionWarnings(for: queue, on: version) + hangWarnings(for: queue, on: version)
+      + taskLossWarnings(for: queue)
+  }
+
+  /// Returns a warning if delayed retries can exceed the length limit of a queue that drops its head.
+  ///
+  /// Such a queue finds no task to drop, and tries again for ever (`rabbit_fifo:evaluate_limit0`; seen on RabbitMQ 4.3.6).
+  /// `LimitAdviceTests` tests only the warning, because the queue does not recover even after a restart.
+  private static func hangWarnings(for queue: Queue, on version: BrokerVersion) -> [String] {
+    let arguments: FieldTable = queue.arguments
+    guard arguments["x-delayed-retry-type"] != nil, version.supportsDelayedRetry else { return [] }
+    guard lengthLimits.contains(where: { arguments[$0] != nil }),
+      arguments["x-overflow"]?.text != "reject-publish"
+    else { return [] }
+    return [
+      "with --retry-delay, a length limit and drop-head, the queue hangs for good once its delayed retries exceed "
+        + "the limit (to prevent that, create it with --overflow reject-publish --dead-letter)"
+    ]
   }
 
   private static func taskLossWarnings(for queue: Queue) -> [String] {

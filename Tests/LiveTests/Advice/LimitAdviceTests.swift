@@ -54,6 +54,21 @@ import Testing
     try expect(warnings(options).contains("at its delivery limit"), equals: mustWarn)
   }
 
+  @Test(.everyVersion, arguments: [["--max-length", "20"], ["--max-bytes", "1M"]])
+  func `declare warns that delayed retries can hang a queue that drops its head`(limit: [String]) throws {
+    let cure = ["--overflow", "reject-publish", "--dead-letter"]
+    let delayed = ["--type", "quorum", "--retry-delay", "1m"]
+    let delaysRetries = try Broker.shared.version >= RabbitMQVersion(4, 3)
+    for options in [[], ["--overflow", "drop-head"], ["--dead-letter"]] {
+      let warning = try warnings(delayed + limit + options)
+      #expect(
+        warning.contains("create it with \(cure.joined(separator: " "))") == delaysRetries, "\(warning)")
+    }
+    for options in [delayed + limit + cure, delayed, ["--type", "quorum"] + limit] {
+      try #expect(!warnings(options).contains("hangs"))
+    }
+  }
+
   @Test func `declare advises a delivery limit of 15, and warns only below 10`() throws {
     let warning = try warnings(["--type", "quorum", "--delivery-limit", "9"])
     #expect(warning.contains("a limit of 15 or more"))
