@@ -3,7 +3,7 @@ name: workq
 
 services:
   broker:
-    image: docker.io/library/rabbitmq:4.2
+    image: docker.io/library/rabbitmq:4.3
     # RabbitMQ keeps its data under its host name, so a new name would begin without the tasks.
     hostname: broker
     ports:

@@ -119,7 +119,9 @@ extension Declare {
         },
         .flag(
           "transient", summary: "Do not survive a restart of the broker",
-          details: "RabbitMQ 4.3 may refuse such queues; the exit code is then 78.", excludes: ["durable": ""]
+          details: """
+            RabbitMQ 4.3 and later refuse such queues by default, except in Debian's package; the exit code is then 78.
+            """, excludes: ["durable": ""]
         ) { $0.declare.queue.isTransient = true },
         .value(
           "type", valueName: "type", complete: .values(QueueSettings.types), common: true,
@@ -201,8 +203,8 @@ extension Declare {
           apply: setDurationArgument("x-consumer-timeout")),
         .value(
           "retry-delay", valueName: "duration",
-          summary: "Let the broker delay retries by this time (RabbitMQ 4.3)",
-          details: "For `work --retry-by broker`. Needs --type quorum.",
+          summary: "Let the broker delay retries by this time",
+          details: "For `work --retry-by broker`. Needs --type quorum, and RabbitMQ 4.3 or later.",
           apply: setDurationArgument("x-delayed-retry-min", atMost: DelayQueue.maxDelay)),
         .value(
           "retry-max-delay", valueName: "duration",

@@ -145,7 +145,7 @@ extension Work {
           summary: "How a retry is delayed: copy or broker",
           details: """
             With `copy`, workq publishes a copy of the task to a retry queue. With `broker`, the queue \
-            itself delays the task; this needs a quorum queue of RabbitMQ 4.3. See RETRIES BY THE BROKER in \
+            itself delays the task; this needs a quorum queue of RabbitMQ 4.3 or later. See RETRIES BY THE BROKER in \
             workq-queues(7).
             """,
           apply: OptionValue.choice([("copy", false), ("broker", true)]) {

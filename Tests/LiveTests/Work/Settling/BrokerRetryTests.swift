@@ -112,7 +112,7 @@ import Testing
     try expect(Program.workq("declare", queue, "--type", "quorum").run().status, equals: 0)
     let result = try worker(queue, ["--retry-by", "broker", "--drain"], script: "exit 1").run()
     #expect(result.status == 78)
-    #expect(result.error.contains("--retry-by broker needs RabbitMQ 4.3, but this is RabbitMQ "))
+    #expect(result.error.contains("--retry-by broker needs RabbitMQ 4.3 or later, but this is RabbitMQ "))
   }
 
   @Test(
