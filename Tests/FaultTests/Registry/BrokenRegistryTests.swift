@@ -25,6 +25,8 @@ import Testing
     try Program.workq("publish", "-q", "meanwhile", "task").at(broker).succeed()
     let retry = try Program.workq("retry", "--now", "--quiet", "meanwhile").at(broker).succeed()
     #expect(retry.error.contains("only queues with the usual names are found"), "\(retry.error)")
+    let save = Program.workq("peek", "meanwhile", "--all", "--delay", "all", "--count", "all", "--json")
+    try expect(save.at(broker).run().status, equals: 75)
     try expectWaitToExplainThatItCannotSearch(at: broker)
 
     try repair(broker)
