@@ -58,7 +58,7 @@ import Testing
 
   @Test func `the README's line publishes a task, and prints nothing`() throws {
     let crontab = try Crontab(#require(Example.shown(marked: "one job").first))
-    let job = try #require(crontab.jobs.first).replacing("/usr/local/bin/workq", with: TestEnvironment.binary)
+    let job = try #require(crontab.jobs.first)
     let host = try VirtualHost.take()
     try #require(crontab.settings["WORKQ_URL"] != nil)
     let result = try crontab.program(job, home: "/", broker: host.url).succeed()

@@ -56,19 +56,31 @@ import Testing
     }
   }
 
-  @Test func `the overview of the README runs a list, shows the failed task, and retries it`() throws {
+  /// Runs the README's overview beside a file of the reader, and returns the stdout of its lines, and then of `ls`.
+  private func runOverview(after preparation: String) throws -> [[String]] {
     let block = try #require(Example.shown(marked: "overview").first)
-    // gzip fails if its output exists, and a reader's shell continues after an error.
     let example = Example(
-      place: block.place, preparation: "touch good.log bad.log bad.log.gz; set +e",
+      place: block.place, preparation: "touch own.log; \(preparation)",
       steps: (block.lines + ["ls"]).map { Example.Step(command: $0) })
+    #expect(Example.all.allSatisfy { $0.queues.isDisjoint(with: example.queues) })
     let host = try VirtualHost.take()
-    let outputs = try example.run(at: host.url).outputs.map(\.stdout)
+    let (result, outputs) = try example.run(at: host.url)
     try host.giveBack()
-    try #require(outputs.count == 5)
-    #expect(outputs[2].joined().contains("bad.log"), "\(outputs[2])")
-    #expect(outputs[3] == ["logs.failed -> logs: 1 moved"])
-    #expect(outputs[4] == ["bad.log", "bad.log.gz", "good.log.gz"])
+    try #require(result.status == 0, "\(outputs.flatMap(\.stderr))")
+    return outputs.map(\.stdout)
+  }
+
+  @Test func `the overview of the README succeeds as it is pasted, and changes no file`() throws {
+    let outputs = try runOverview(after: "")
+    #expect(outputs[1].contains { $0.wholeMatch(of: #/[0-9a-f]{64}  /bin/sh/#) != nil }, "\(outputs[1])")
+    #expect(outputs[4] == ["own.log"])
+  }
+
+  @Test func `the overview of the README runs a list, shows the failed task, and retries it`() throws {
+    // A reader's shell continues after an error.
+    let outputs = try runOverview(after: "workq publish -q sums missing; set +e")
+    #expect(outputs[2].joined().contains("missing"), "\(outputs[2])")
+    #expect(outputs[3] == ["sums.failed -> sums: 1 moved"])
   }
 
   @Test func `the first example of the README that is run is the tutorial`() throws {
