@@ -94,7 +94,9 @@ extension OptionGroup {
           "verbose", short: "v", common: true, summary: "Report each step on stderr",
           details: "The first line shows the broker, and which option or variable chose it."
         ) { $0.output.isVerbose = true },
-        .flag("quiet", common: true, summary: "Print errors only", excludes: ["verbose": ""]) {
+        .flag(
+          "quiet", common: true, summary: "Print only errors and urgent warnings", excludes: ["verbose": ""]
+        ) {
           $0.output.isQuiet = true
         },
         .flag(
