@@ -53,6 +53,7 @@ public final class FaultProxy: @unchecked Sendable {
   // `lock` guards all the following properties.
   private var condition = Condition.normal
   private var refuses = false
+  private var freezesNewLinks = false
   private var isOver = false
   /// The pending corruption that `spoil(inAnswer:after:bits:)` requested.
   private var damage: (isInAnswer: Bool, bytesToGo: Int, bits: UInt8)?
@@ -84,6 +85,9 @@ public final class FaultProxy: @unchecked Sendable {
 
   /// Sets whether the proxy closes new connections as soon as it has accepted them.
   public func refuse(_ refuses: Bool) { lock.withLock { self.refuses = refuses } }
+
+  /// Makes each further connection silent from its start, while the current connections keep working.
+  public func freezeNewConnections() { lock.withLock { freezesNewLinks = true } }
 
   /// Inverts `bits` in one byte, after forwarding `bytes` more bytes unchanged in the same direction.
   ///
@@ -205,7 +209,7 @@ public final class FaultProxy: @unchecked Sendable {
         continue
       }
       let number = lock.withLock {
-        links.append(Link(client: client, broker: broker))
+        links.append(Link(client: client, broker: broker, isFrozen: freezesNewLinks))
         return links.count
       }
       let group = DispatchGroup()

@@ -103,6 +103,20 @@ import Testing
     #expect(silentNode.connections == earlierCount)
   }
 
+  @Test(.slow) func `the count continues at the next node if the worker's node has gone silent`() throws {
+    let nodes = try [FaultProxy(to: .shared), FaultProxy(to: .shared)]
+    defer { for node in nodes { node.stop() } }
+    nodes[0].refuse(true)
+    let broker = Broker.shared.with(url: nodes.map { $0.url(of: .shared) }.joined(separator: ","))
+    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"], at: broker)
+    try takeRetry()
+    nodes[0].refuse(false)
+    nodes[1].freezeNewConnections()
+    let result = try finish(worker)
+    #expect(result.status == 0, "\(result.error)")
+    #expect(nodes[0].connections == 1)
+  }
+
   @Test func `the backlog of another queue does not fail the run`() throws {
     let otherQueue = freshQueue("bulk")
     try publish(["other"], to: otherQueue)
