@@ -15,7 +15,7 @@ enum EmptyDrainAdvice {
     if StandardStreams.stdinIsRedirected {
       let command: String = settings.connection.suggestedCommand(
         "publish", "--lines -q", Quoted.shellWord(options.queues[0]))
-      note += "; a worker does not read stdin (pass a list to: \(command))"
+      note += "; tasks do not come from stdin (pass a list to: \(command))"
     }
     output.console.terminalNote(note)
   }

@@ -21,7 +21,7 @@ import Testing
   @Test func `a list on stdin stays unread, and the note names the command for it`() throws {
     let script = #"echo a.log | { "$0" work "$1" --drain -I -- gzip {}; sed 's/^/unread: /'; }"#
     let screen = try shell(script, queue).inTerminal().succeed().output
-    #expect(screen.contains("\(Self.note) '\(queue)'; a worker does not read stdin"), "\(screen)")
+    #expect(screen.contains("\(Self.note) '\(queue)'; tasks do not come from stdin"), "\(screen)")
     #expect(screen.contains("workq publish --lines -q \(queue))"), "\(screen)")
     #expect(screen.contains("unread: a.log"), "\(screen)")
   }
