@@ -95,7 +95,7 @@ extension OptionGroup {
           details: "The first line shows the broker, and which option or variable chose it."
         ) { $0.output.isVerbose = true },
         .flag(
-          "quiet", common: true, summary: "Print only errors and urgent warnings", excludes: ["verbose": ""]
+          "quiet", common: true, summary: "Print only errors and a few warnings", excludes: ["verbose": ""]
         ) {
           $0.output.isQuiet = true
         },
