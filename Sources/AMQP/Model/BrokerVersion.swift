@@ -65,6 +65,9 @@ package struct BrokerVersion: Comparable, Sendable {
   /// Whether a quorum queue can delay the redelivery of a requeued task.
   package var supportsDelayedRetry: Bool { self >= BrokerVersion(major: 4, minor: 3) }
 
+  /// Whether a quorum queue hides a new message until the time in its `x-opt-delivery-time`; see `DeliveryTimeTests`.
+  package var obeysDeliveryTime: Bool { self >= BrokerVersion(major: 4, minor: 4) }
+
   /// Whether a reply text has the virtual host's name as characters, and not as bytes (`rabbit_misc:rs`).
   var decodesVirtualHostInReplies: Bool { self >= BrokerVersion(major: 3, minor: 11, patch: 5) }
 

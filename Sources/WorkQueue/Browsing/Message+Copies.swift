@@ -9,7 +9,7 @@ extension Message {
     var copy = self
     copy.properties.userID = nil
     copy.properties.headers?.entries.removeAll { entry in
-      TaskHeaders.isBrokerHeader(entry.name) || TaskHeaders.isDeliveryInstruction(entry.name)
+      TaskHeaders.isBrokerHeader(entry.name) || TaskHeaders.isRoutingHeader(entry.name)
         || entry.name == TaskHeaders.isParked || (!keepingAttempts && TaskHeaders.isFailureHeader(entry.name))
     }
     // If another program has rejected the task, only `x-death`, which the copy lacks, has the original exchange and

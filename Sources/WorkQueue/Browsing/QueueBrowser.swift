@@ -46,6 +46,7 @@ package final class QueueBrowser {
   private let options: Options
   private let hazards: ReadingHazards
   private var lock: ReadingLock = .notHeld
+  private let version: BrokerVersion?
   private let isSourceDelayQueue: Bool
   /// Whether the source is a delay queue whose delivery limit counts readings.
   private let isSourceLimitedDelayQueue: Bool
@@ -93,6 +94,7 @@ package final class QueueBrowser {
     let readyCount = Int(status.readyCount)
     self.options = options
     self.report = report
+    self.version = version
     isSourceDelayQueue = DelayQueue.isDelayQueueName(options.source)
     isSourceLimitedDelayQueue = DelayQueue(name: options.source)?.limitsReadings(on: version) == true
     summary = Summary(
@@ -366,12 +368,13 @@ package final class QueueBrowser {
   private func move(_ task: Delivery, as message: Message) throws(AMQPError) {
     guard let target = options.target else { preconditionFailure("only a move has a target") }
     summary.unconfirmedCount += 1
-    let copy: Message =
+    var copy: Message =
       if case .move(_, let keepsAttempts, _) = options.purpose {
         message.copyForMove(keepingAttempts: keepsAttempts)
       } else {
         task.copyForTransfer(from: options.source)
       }
+    copy.removeDeliveryTime(ifObeyedBy: version)
     outbox.add(BrowserPublish(.move, original: task, message: copy, to: target))
     try outbox.flush()
   }

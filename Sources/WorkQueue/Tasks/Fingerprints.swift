@@ -11,20 +11,11 @@ extension Delivery {
     return hasIDAndTimestamp || properties.headers?[TaskHeaders.identity] != nil
   }
 
-  /// Returns all that a command can see of a task, without the headers that change from one delivery to the next.
-  func stableContent(in queue: String) -> Message {
-    var content: Message = replacement(in: queue, starts: 0)
-    // Only a copy loses this header. It tells two tasks apart, and the claims of workq up to 2.9.3 include it.
-    content.properties.headers?[TaskHeaders.deliveryTime] =
-      message.properties.headers?[TaskHeaders.deliveryTime]
-    return content
-  }
-
-  /// Returns a hash of `stableContent(in:)`.
+  /// Returns a hash of all that a command can see of a task, without the headers that change from one delivery to the next.
   ///
   /// `Hasher` is SipHash with a random key, so a publisher cannot construct two tasks with the same fingerprint.
   func fingerprint(in queue: String) -> Int {
-    let message = stableContent(in: queue)
+    let message = replacement(in: queue, starts: 0)
     var hasher = Hasher()
     hasher.combine(queue)
     message.hashBody(into: &hasher)
@@ -39,7 +30,7 @@ extension Delivery {
   /// Returns a SHA-256 hash by which all workers recognise the task; nil if the task cannot be told from equal tasks.
   func claimDigest(in queue: String) -> String? {
     guard isIdentifiable else { return nil }
-    var message = stableContent(in: queue)
+    var message = replacement(in: queue, starts: 0)
     // RabbitMQ sorts the headers when it adds one of its own.
     message.properties.headers?.entries.sort { $0.name < $1.name }
     guard let encoded = try? EncodedMessage(message, exchange: "", routingKey: queue) else { return nil }

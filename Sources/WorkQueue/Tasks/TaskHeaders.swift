@@ -46,8 +46,8 @@ package enum TaskHeaders {
   /// The exchange and the routing key of the task's first publish, unless that went directly to the work queue.
   package static let exchange: String = "x-workq-exchange"
   package static let routingKey: String = "x-workq-routing-key"
-  /// RabbitMQ's own header for the time until which a quorum queue hides a new task, from 4.4 on.
-  static let deliveryTime: String = "x-opt-delivery-time"
+  /// RabbitMQ's own header for the time until which a quorum queue hides a new task.
+  package static let deliveryTime: String = "x-opt-delivery-time"
 
   /// Returns whether a header describes a task's failures, and so is removed when the task gets a fresh start.
   package static func isFailureHeader(_ name: String) -> Bool {
@@ -81,14 +81,8 @@ package enum TaskHeaders {
       || name.hasPrefix("x-first-death-") || name.hasPrefix("x-last-death-")
   }
 
-  /// Returns whether a header tells RabbitMQ where or when to deliver a new task, and must not apply to a copy again.
-  ///
-  /// `CC` and `BCC` would route the copy to further queues. `deliveryTime` would hide the copy, although a task that workq
-  /// has received is due. No count shows a hidden task, so `--recreate` would delete it with its temporary queue; see
-  /// `DeliveryTimeTests`.
-  package static func isDeliveryInstruction(_ name: String) -> Bool {
-    name == "CC" || name == "BCC" || name == deliveryTime
-  }
+  /// Returns whether RabbitMQ routes a message to further queues by this header, which must not get a copy, too.
+  package static func isRoutingHeader(_ name: String) -> Bool { name == "CC" || name == "BCC" }
 }
 
 extension Delivery {
@@ -134,9 +128,7 @@ extension Delivery {
     // A TTL of the message would cut short its delay, or expire it in the failed queue.
     copy.properties.expiration = nil
     var headers = copy.properties.headers ?? FieldTable()
-    headers.entries.removeAll {
-      TaskHeaders.isBrokerHeader($0.name) || TaskHeaders.isDeliveryInstruction($0.name)
-    }
+    headers.entries.removeAll { TaskHeaders.isBrokerHeader($0.name) || TaskHeaders.isRoutingHeader($0.name) }
     let origin = origin
     if !origin.exchange.isEmpty || origin.routingKey != queue {
       headers[TaskHeaders.exchange] = .text(origin.exchange)
@@ -152,6 +144,19 @@ extension Message {
   /// Removes the headers that RabbitMQ has added to the message.
   mutating func removeBrokerHeaders() {
     properties.headers?.entries.removeAll { TaskHeaders.isBrokerHeader($0.name) }
+    if properties.headers?.entries.isEmpty == true { properties.headers = nil }
+  }
+
+  /// Removes the delivery time from a copy or an output, unless the broker is known to ignore that header.
+  ///
+  /// A task that workq has received is due. No count shows a hidden copy, so `--recreate` would delete it with its
+  /// temporary queue. A replacement must keep the header, by which a worker recognises its running task; the task's own
+  /// queue has delivered the task, and so will not hide it.
+  mutating func removeDeliveryTime(ifObeyedBy version: BrokerVersion?) {
+    guard version?.obeysDeliveryTime != false, properties.headers?[TaskHeaders.deliveryTime] != nil else {
+      return
+    }
+    properties.headers?[TaskHeaders.deliveryTime] = nil
     if properties.headers?.entries.isEmpty == true { properties.headers = nil }
   }
 }

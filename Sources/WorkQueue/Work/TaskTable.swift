@@ -225,9 +225,12 @@ final class TaskTable {
   func orphanedTask(redeliveredAs delivery: Delivery, from queue: TaskQueue) -> HeldTask? {
     guard queue.orphanCount > 0, delivery.history.wasDeliveredBefore else { return nil }
     guard let candidates = orphansByFingerprint[delivery.fingerprint(in: queue.name)] else { return nil }
-    // Different tasks can share a fingerprint.
-    let content = delivery.stableContent(in: queue.name)
-    func hasSameContent(_ task: HeldTask) -> Bool { task.delivery.stableContent(in: queue.name) == content }
+    // Different tasks can share a fingerprint. Their replacements are compared, because a replacement lacks the headers
+    // that a redelivery changes.
+    let content = delivery.replacement(in: queue.name, starts: 0)
+    func hasSameContent(_ task: HeldTask) -> Bool {
+      task.delivery.replacement(in: queue.name, starts: 0) == content
+    }
     if delivery.isIdentifiable { return candidates.last(where: hasSameContent) }
     var onlyRunningTask: HeldTask?
     for task in candidates.reversed() where task.state == .running && hasSameContent(task) {

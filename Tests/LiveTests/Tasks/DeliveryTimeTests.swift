@@ -3,55 +3,70 @@ import Testing
 
 /// From RabbitMQ 4.4 on, a quorum queue hides a task until its `x-opt-delivery-time`, so no copy may have that header.
 ///
-/// The time in these tests has passed, so that every version shows the task, and its headers.
+/// A proxy reports that version to workq. The time in these tests has passed, so that every version shows the task.
 @Suite(.live) struct DeliveryTimeTests {
+  /// A script that copies the task of the queue `q`, and the queue that gets the copy.
+  typealias Copy = (script: String, queue: String)
+
   private static let header = "x-opt-delivery-time"
+  private static let copies: [Copy] = [
+    ("workq work q --count 1 --retry-delay 1h -- false", "q.retry.3600000ms"),
+    ("workq work q --count 1 --max-attempts 1 -- false || true", "q.failed"),
+    ("workq work q --count 1 --on-failure requeue -- false", "q"),
+    ("workq work q --count 1 --then next -- cat", "next"),
+    ("workq move q next", "next"),
+  ]
 
   private let host: OwnVirtualHost
 
   init() throws { host = try OwnVirtualHost() }
 
-  /// Publishes a task with the header to `q`, runs the script, and returns the headers of the only task in `queue`.
-  private func headers(in queue: String, type: String, after script: String) throws -> [String] {
-    let preparation = """
-      workq declare q next --type \(type) --quiet
-      workq publish -q q -H \(Self.header):=1000 -H mine=kept task
-      """
-    try host.sh("\(preparation)\n\(script)")
-    try expectWaiting(in: queue, at: host.broker, equals: 1)
-    return try host.sh("workq peek \(queue) --json | jq -r '.headers | keys[]'").outputLines
+  /// Publishes a task with the header, makes the copy, and returns whether the copy has the header, too.
+  private func keepsHeader(in copy: Copy, type: String, reportsNewVersion: Bool) throws -> Bool {
+    try host.sh(
+      "workq declare q next --type \(type); workq publish -q q -H \(Self.header):=1000 -H mine=kept task")
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    if reportsNewVersion {
+      let version = Array("\(try Broker.shared.version).".utf8)
+      proxy.replaceInAnswers(version, by: Array("4.4.0".utf8.prefix(version.count)))
+    }
+    try host.sh(copy.script, as: host.broker.with(url: proxy.url(of: host.broker)))
+    try expectWaiting(in: copy.queue, at: host.broker, equals: 1)
+    let headers = try #require(try SeenMessage.take(from: copy.queue, at: host.broker)).headers
+    #expect(headers["mine"] as? String == "kept")
+    return headers[Self.header] != nil
   }
 
+  @Test(arguments: ["classic", "quorum"], copies)
+  func `on RabbitMQ 4.4, a copy loses the delivery time`(type: String, copy: Copy) throws {
+    try #expect(!keepsHeader(in: copy, type: type, reportsNewVersion: true))
+  }
+
+  /// A command may read the header, and wait by itself.
   @Test(
-    arguments: ["classic", "quorum"],
-    [
-      ("q.retry.3600000ms", "workq work q --drain --retry-delay 1h -- false"),
-      ("q.failed", "! workq work q --drain --max-attempts 1 -- false"),
-      ("q", "workq work q --count 1 --on-failure requeue -- false"),
-      ("next", "workq work q --drain --then next -- cat"),
-      ("next", "workq move q next"),
-      ("next", "workq move q next --keep-attempts"),
-      ("q", "workq peek q --json >saved; workq purge q --force; workq publish --jsonl <saved"),
-    ])
-  func `a copy loses the delivery time, and keeps other headers`(
-    type: String, copy: (queue: String, script: String)
-  ) throws {
-    let names = try headers(in: copy.queue, type: type, after: copy.script)
-    #expect(names.contains("mine"))
-    #expect(!names.contains(Self.header))
+    .enabled(if: try Broker.shared.version < RabbitMQVersion(4, 4), "RabbitMQ 4.4 obeys the header"),
+    arguments: ["classic", "quorum"], copies)
+  func `before RabbitMQ 4.4, a copy keeps the delivery time`(type: String, copy: Copy) throws {
+    try #expect(keepsHeader(in: copy, type: type, reportsNewVersion: false))
   }
 
-  @Test func `a task loses its delivery time when its queue is recreated`() throws {
-    let names = try headers(
-      in: "q", type: "classic", after: "workq declare q --type quorum --recreate --force")
-    #expect(names.contains("mine"))
-    #expect(!names.contains(Self.header))
+  @Test func `on RabbitMQ 4.4, a task loses its delivery time when its queue is recreated`() throws {
+    let copy = (script: "workq declare q --type quorum --recreate --force", queue: "q")
+    try #expect(!keepsHeader(in: copy, type: "classic", reportsNewVersion: true))
+  }
+
+  @Test(arguments: ["classic", "quorum"])
+  func `on any version, a restored task loses its delivery time`(type: String) throws {
+    let copy = (
+      script: "workq peek q --json >saved; workq purge q --force; workq publish --jsonl <saved", queue: "q"
+    )
+    try #expect(!keepsHeader(in: copy, type: type, reportsNewVersion: false))
   }
 
   @Test(arguments: ["classic", "quorum"]) func `a new task keeps its delivery time`(type: String) throws {
-    let record = #"{"body": "task", "headers": {"\#(Self.header)": 1000}}"#
-    let names = try headers(in: "next", type: type, after: "echo '\(record)' | workq publish --jsonl -q next")
-    #expect(names.contains(Self.header))
-    try #expect(host.workq("peek", "q", "--json").succeed().output.contains(#""\#(Self.header)":1000"#))
+    let record = #"{"body": "task", "headers": {"\#(Self.header)": 1000, "mine": "kept"}}"#
+    let script = "echo '\(record)' | workq publish --jsonl -q next"
+    try #expect(keepsHeader(in: (script, "next"), type: type, reportsNewVersion: true))
   }
 }

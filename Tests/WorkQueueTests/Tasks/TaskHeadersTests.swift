@@ -65,10 +65,10 @@ import Testing
     #expect(copy.properties == expected)
   }
 
-  @Test func `a copy omits the broker's headers, delivery instructions, the user ID and the expiration`() {
+  @Test func `a copy omits the broker's headers, CC, BCC, the user ID and the expiration`() {
     let names = [
       "x-death", "x-first-death-queue", "x-first-death-reason", "x-first-death-exchange",
-      "x-last-death-queue", "x-delivery-count", "x-acquired-count", "CC", "BCC", "x-opt-delivery-time",
+      "x-last-death-queue", "x-delivery-count", "x-acquired-count", "CC", "BCC",
     ]
     let headers = FieldTable(entries: names.map { .init(name: $0, value: .int64(1)) })
     let copy = copy(
@@ -82,16 +82,18 @@ import Testing
   }
 
   /// The digest is that of workq 2.9.3, whose workers must understand the claims of later releases.
-  @Test func `the delivery time, which a copy loses, still identifies a task`() {
-    func task(at time: Int64) -> Delivery {
-      delivery(headers: ["x-opt-delivery-time": .int64(time), "z": .text("last")]) {
-        $0.messageID = "id"
-        $0.timestamp = 5
-        $0.deliveryMode = .persistent
-      }
+  @Test func `a replacement keeps the delivery time, so that a claim still matches it`() {
+    let original = delivery(headers: [TaskHeaders.deliveryTime: .int64(1000), "z": .text("last")]) {
+      $0.messageID = "id"
+      $0.timestamp = 5
+      $0.deliveryMode = .persistent
     }
-    #expect(task(at: 1000).stableContent(in: "q") != task(at: 2000).stableContent(in: "q"))
-    #expect(task(at: 1000).claimDigest(in: "q") == "1761fdcb9f36fa727622c89910776063")
+    let replacement = TaskPublish(
+      for: HeldTask(original, from: TaskQueue("q"), at: .now), to: .replacement(recordedStarts: 1),
+      options: Worker.Options(), on: BrokerVersion(major: 4, minor: 4), at: .now)
+    for message in [original.message, replacement.message, original.copy(forTailOf: "q")] {
+      #expect(delivery { $0 = message.properties }.claimDigest(in: "q") == "1761fdcb9f36fa727622c89910776063")
+    }
   }
 
   @Test func `a replacement keeps the task, records its starts and omits the broker's headers`() {

@@ -52,7 +52,7 @@ extension HeldTask {
   private func forwardsHeader(named name: String) -> Bool {
     if name == TaskHeaders.waiter { return forwardsWaiterHeader }
     return !name.hasPrefix(TaskHeaders.prefix) && !TaskHeaders.isBrokerHeader(name)
-      && !TaskHeaders.isDeliveryInstruction(name)
+      && !TaskHeaders.isRoutingHeader(name)
   }
 
   /// Returns the properties that a reply and a follow-up task have in common.

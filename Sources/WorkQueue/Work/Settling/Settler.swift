@@ -172,7 +172,8 @@ final class Settler {
       }
       begin(
         TaskPublish(
-          for: task, to: destination, options: environment.options, at: environment.timer.currentTime()))
+          for: task, to: destination, options: environment.options, on: sourceBroker.version,
+          at: environment.timer.currentTime()))
     }
   }
 

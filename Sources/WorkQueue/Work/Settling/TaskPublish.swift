@@ -65,8 +65,10 @@ final class TaskPublish: PendingPublish {
   }
 
   /// Creates the publish of a task for a destination, and builds its message from the task and its result.
-  convenience init(for task: HeldTask, to destination: Destination, options: Worker.Options, at now: Instant)
-  {
+  convenience init(
+    for task: HeldTask, to destination: Destination, options: Worker.Options, on version: BrokerVersion?,
+    at now: Instant
+  ) {
     let queue =
       switch destination {
       case .retryQueue, .workQueue, .replacement: task.queue.name
@@ -74,7 +76,7 @@ final class TaskPublish: PendingPublish {
       case .replyQueue, .replyQueueCheck: task.delivery.replyTo ?? ""
       case .nextQueue: options.outputRouting.nextQueue ?? ""
       }
-    let message =
+    var message =
       switch destination {
       case .retryQueue, .workQueue, .failedQueue:
         Self.copy(of: task, for: destination, options: options, at: now)
@@ -84,6 +86,7 @@ final class TaskPublish: PendingPublish {
         task.followUpTask(in: queue, forwardsCall: !options.outputRouting.sendsReplies, at: now)
       case .replyQueueCheck: Message(body: [])
       }
+    if !destination.isBeforeRun { message.removeDeliveryTime(ifObeyedBy: version) }
     let deadline = destination.isBeforeRun ? now + Self.timeoutBeforeRun : .never
     self.init(of: task, message: message, to: destination, queue: queue, deadline: deadline)
   }

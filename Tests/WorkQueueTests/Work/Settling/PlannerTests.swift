@@ -240,7 +240,7 @@ import Testing
           let isConfirmed = !isHit(trouble)
           // An unconfirmed copy may arrive nevertheless.
           if isConfirmed || Bool.random(using: &random) {
-            let copy = TaskPublish(for: task, to: destination, options: options, at: .now).message
+            let copy = TaskPublish(for: task, to: destination, options: options, on: nil, at: .now).message
             if destination == .failedQueue { parked += 1 } else { copies.append((copy, 0)) }
           }
           plan = isConfirmed ? then : Bool.random(using: &random) ? refused : late ?? .leaveUnacked
