@@ -103,12 +103,13 @@ import Testing
     #expect(silentNode.connections == earlierCount)
   }
 
-  @Test(.slow) func `the count continues at the next node if the worker's node has gone silent`() throws {
+  @Test(.slow, arguments: [[], ["--connect-timeout", "1m"]])
+  func `the count continues at the next node if the worker's node has gone silent`(options: [String]) throws {
     let nodes = try [FaultProxy(to: .shared), FaultProxy(to: .shared)]
     defer { for node in nodes { node.stop() } }
     nodes[0].refuse(true)
     let broker = Broker.shared.with(url: nodes.map { $0.url(of: .shared) }.joined(separator: ","))
-    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"], at: broker)
+    let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"] + options, at: broker)
     try takeRetry()
     nodes[0].refuse(false)
     nodes[1].freezeNewConnections()
