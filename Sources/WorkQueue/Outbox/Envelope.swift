@@ -19,6 +19,8 @@ package struct Envelope: Equatable, Sendable {
   package var hasSavedState: Bool = false
   /// Whether the user ID is that of a saved task, and is dropped if the broker refuses it; the spool does not store this.
   package var hasSavedUserID: Bool = false
+  /// Whether the delivery time is that of a saved task, and is dropped if the broker obeys it; the spool does not store this.
+  package var hasSavedDeliveryTime: Bool = false
 
   package init(_ message: Message, exchange: String = "", routingKey: String, delay: Duration? = nil) {
     self.message = message

@@ -56,6 +56,8 @@ extension Outbox {
     }
     try connector.connect()
     guard maySend else { return .allMustWait }
+    // During a pipelined log-in, the broker may not have reported its version yet.
+    if publish.envelope.hasSavedDeliveryTime, !connector.isOpen { return .allMustWait }
 
     if publish.requiredQueue != nil || destination.isBackingOff {
       let route = router.route(of: publish, in: connector.knownQueues)
@@ -97,10 +99,13 @@ extension Outbox {
     }
     // Only a message that changes is copied, because a copy adds 4 % to the instructions of a publish.
     let expiration = missingExpiration(of: publish)
-    if expiration != nil || publish.envelope.hasSavedUserID {
+    if expiration != nil || publish.envelope.hasSavedUserID || publish.envelope.hasSavedDeliveryTime {
       var message = publish.envelope.message
       if let expiration { message.properties.expiration = expiration }
       if refusedUserIDs.contains(message.properties.userID) { message.properties.userID = nil }
+      if publish.envelope.hasSavedDeliveryTime {
+        message.removeDeliveryTime(ifObeyedBy: BrokerVersion(serverVersion: connector.serverVersion))
+      }
       send(publish, as: message)
     } else {
       send(publish, as: publish.envelope.message)

@@ -33,11 +33,11 @@ struct JSONRecord {
     guard let bodyValue = textBody ?? base64Body else {
       throw ParseError(reason: "it has neither body nor body_base64; to publish lines unchanged, use --lines")
     }
-    // The broker has obeyed these headers of a saved task before, and would now duplicate or hide the task. The broker's
-    // version is not known yet, because the task may go to the spool.
+    var hasSavedDeliveryTime: Bool = false
+    // The broker has routed a saved task by these headers before, and would duplicate it.
     if values["delivery"] != nil, case .object(let headers) = values["headers"] {
-      values["headers"] = .object(
-        headers.filter { !TaskHeaders.isRoutingHeader($0.key) && $0.key != TaskHeaders.deliveryTime })
+      values["headers"] = .object(headers.filter { !TaskHeaders.isRoutingHeader($0.key) })
+      hasSavedDeliveryTime = headers[TaskHeaders.deliveryTime] != nil
     }
     for (key, value) in values { try apply(key: key, value: value, to: &template) }
     if values["exchange"] != nil && values["routing-key"] == nil { template.routingKey = "" }
@@ -55,6 +55,7 @@ struct JSONRecord {
     var envelope = template.makeEnvelope(body: body, messageIDs: &messageIDs)
     envelope.parkedFrom = parkedFrom
     envelope.hasSavedUserID = values["delivery"] != nil && values["user-id"] != nil
+    envelope.hasSavedDeliveryTime = hasSavedDeliveryTime
     envelope.hasSavedState = saved.state != nil
     return envelope
   }

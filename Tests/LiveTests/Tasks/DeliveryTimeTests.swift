@@ -15,6 +15,9 @@ import Testing
     ("workq work q --count 1 --on-failure requeue -- false", "q"),
     ("workq work q --count 1 --then next -- cat", "next"),
     ("workq move q next", "next"),
+    ("workq peek q --json >saved; workq purge q --force; workq publish --jsonl <saved", "q"),
+    // Without a declare, a restore could send the task before the broker has reported its version.
+    ("workq peek q --json >saved; workq purge q --force; workq publish --jsonl --no-declare <saved", "q"),
   ]
 
   private let host: OwnVirtualHost
@@ -54,14 +57,6 @@ import Testing
   @Test func `on RabbitMQ 4.4, a task loses its delivery time when its queue is recreated`() throws {
     let copy = (script: "workq declare q --type quorum --recreate --force", queue: "q")
     try #expect(!keepsHeader(in: copy, type: "classic", reportsNewVersion: true))
-  }
-
-  @Test(arguments: ["classic", "quorum"])
-  func `on any version, a restored task loses its delivery time`(type: String) throws {
-    let copy = (
-      script: "workq peek q --json >saved; workq purge q --force; workq publish --jsonl <saved", queue: "q"
-    )
-    try #expect(!keepsHeader(in: copy, type: type, reportsNewVersion: false))
   }
 
   @Test(arguments: ["classic", "quorum"]) func `a new task keeps its delivery time`(type: String) throws {
