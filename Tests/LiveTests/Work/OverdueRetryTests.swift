@@ -21,6 +21,12 @@ import Testing
     let running = try worker(queue, options + ["--retry-delay", "100ms"], script: script).at(broker).start()
     try running.waitForOutput("started")
     try waitUntil("the retry is due") { try waiting(in: queue) == 2 }
+    // The worker counts the delay from the confirm, which a busy broker sends after the retry has returned.
+    try waitUntil("the worker's state has no scheduled retry") {
+      running.signal(SIGUSR1)
+      let state = running.error.split(separator: "\n").last { $0.contains(" 1 running, ") }
+      return state?.contains("scheduled for retry") == false
+    }
     return running
   }
 
