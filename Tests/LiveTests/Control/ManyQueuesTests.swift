@@ -24,11 +24,13 @@ import Testing
     return queues
   }
 
-  private func observedRequests() throws -> Set<Request> {
+  /// Returns the requests in `observer`, and empties that queue.
+  private func takeRequests() throws -> [Request] {
     let script =
       #"workq peek observer --count all --json | jq -r '"\(.delivery.routing_key) \(.headers.CC | length)"'"#
     let lines = try host.sh(script).outputLines.map { $0.split(separator: " ") }
-    return try Set(lines.map { Request(routingKey: String($0[0]), ccCount: try #require(Int($0[1]))) })
+    try host.workq("purge", "observer", "--force").succeed()
+    return try lines.map { Request(routingKey: String($0[0]), ccCount: try #require(Int($0[1]))) }
   }
 
   /// Starts a worker whose task runs until the gate opens.
@@ -71,7 +73,7 @@ import Testing
     try starting.wait(for: .paused)
     try gate.write("\n")
     try expect(pause.end().status, equals: 0)
-    let requests = try observedRequests()
+    let requests = try takeRequests()
     #expect(Set(requests.map(\.routingKey)) == ["workq.q000"])
     #expect(requests.map(\.ccCount).max() == 64)
   }
@@ -90,14 +92,16 @@ import Testing
     let running = try startTask(in: queues[count - 1], gate: gate)
     try host.workq("purge", "observer", "--force").succeed()
     let wait = try Program.workq(["wait", "--force"] + queues).at(host.broker).start()
-    // A wait that sees no task ends after fewer requests.
+    // A wait that sees no task ends after fewer requests. Each request expires after ten seconds, so it is taken at once.
+    var requests: [Request] = []
     try waitUntil("the wait has asked many times, or exits") {
-      try waiting(in: "observer", at: host.broker) >= 10 || !wait.isRunning
+      requests += try takeRequests()
+      return requests.count >= 10 || !wait.isRunning
     }
     #expect(wait.isRunning, "\(wait.error)")
     try gate.write("\n")
     try expect(wait.end().status, equals: 0)
-    try expect(observedRequests(), equals: [request])
+    #expect(Set(requests) == [request])
     #expect(running.isRunning)
   }
 
