@@ -26,7 +26,10 @@ import Testing
     let retry = try Program.workq("retry", "--now", "--quiet", "meanwhile").at(broker).succeed()
     #expect(retry.error.contains("only queues with the usual names are found"), "\(retry.error)")
     let save = Program.workq("peek", "meanwhile", "--all", "--delay", "all", "--count", "all", "--json")
-    try expect(save.at(broker).run().status, equals: 75)
+    let saved = try save.at(broker).run()
+    // The exit code follows the broker's error: 69 on RabbitMQ 4.3, and 75 on 3.10 and 4.0.
+    #expect([69, 75].contains(saved.status), "\(saved.error)")
+    #expect(saved.error.contains("see THE LIST OF QUEUES in workq-queues(7)"), "\(saved.error)")
     try expectWaitToExplainThatItCannotSearch(at: broker)
 
     try repair(broker)
