@@ -27,8 +27,8 @@ import Testing
     #expect(retry.error.contains("only queues with the usual names are found"), "\(retry.error)")
     let save = Program.workq("peek", "meanwhile", "--all", "--delay", "all", "--count", "all", "--json")
     let saved = try save.at(broker).run()
-    // The exit code follows the broker's error: 69 on RabbitMQ 4.3, and 75 on 3.10 and 4.0.
-    #expect([69, 75].contains(saved.status), "\(saved.error)")
+    // RabbitMQ 4.3 answers with INTERNAL_ERROR, while 3.10 and 4.0 report that the stream's node is down.
+    #expect(saved.status == (saved.error.contains("INTERNAL_ERROR") ? 69 : 75), "\(saved.error)")
     #expect(saved.error.contains("see THE LIST OF QUEUES in workq-queues(7)"), "\(saved.error)")
     try expectWaitToExplainThatItCannotSearch(at: broker)
 
