@@ -4,7 +4,8 @@ internal import SystemSupport
 ///
 /// That is the last line, without colour codes, that is neither blank nor part of the end of a stack trace. Such an end
 /// consists of frames, their headings, Node's require stack and block of properties, and a runtime's footer. Ruby
-/// and Rust mark where an error of several lines begins, so for these the error's first line is chosen.
+/// and Rust mark where an error of several lines begins, so for these the error's first line is chosen. If the last
+/// line is a `ClosingRemark`, the error above that remark is chosen.
 enum ErrorLine {
   private typealias Bytes = ArraySlice<UInt8>
 
@@ -14,7 +15,7 @@ enum ErrorLine {
   private static let remarkPrefixes: [String] = ["Node.js v", "(Use `node --trace-", "Emitted 'error' event"]
   /// The beginnings of the lines that Go prints between its error and a frame.
   private static let goHeadingPrefixes: [String] = ["goroutine ", "[signal SIG", "runtime stack:", "..."]
-  /// How many lines before a trace are searched for the beginning of the error.
+  /// How many lines before a trace or a closing remark are searched for the beginning of the error.
   private static let maxLinesPerError: Int = 20
   private static let escape: UInt8 = 0x1b
   /// The bytes that end an escape sequence, such as the "m" of a colour.
@@ -37,8 +38,10 @@ enum ErrorLine {
         unread = droppingLastLines(of: unread, while: isRubyFrame)
         if let error = rubyError(atEndOf: unread) { return text(of: error) }
       } else if !isFrameOrRemark(line) {
-        let error = endsRubyHint(line, after: unread) ? rubyError(atEndOf: unread) : nil
-        return text(of: error ?? line)
+        if endsRubyHint(line, after: unread), let error = rubyError(atEndOf: unread) {
+          return text(of: error)
+        }
+        return text(of: ClosingRemark.error(closedBy: line, in: lastLines(of: unread)) ?? line)
       }
     }
     return nil
