@@ -29,6 +29,13 @@ extension Broker {
     try evaluate("ok = application:set_env(rabbit, \(setting), \(value))")
   }
 
+  /// Sets `max_message_size` for the channels that are opened from now on.
+  public func setMaxMessageSize(_ bytes: Int) throws {
+    // Up to RabbitMQ 3.13 the limit is an application setting, and in later versions a persistent term.
+    try set("max_message_size", "\(bytes)")
+    try evaluate("persistent_term:put(max_message_size, \(bytes))")
+  }
+
   /// Sets `consumer_timeout` and the interval in which channels check it; without arguments, to RabbitMQ's defaults.
   public func setConsumerTimeout(milliseconds: Int = 1_800_000, checkedEvery tick: Int = 60_000) throws {
     try set("consumer_timeout", "\(milliseconds)")

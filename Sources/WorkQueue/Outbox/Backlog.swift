@@ -24,6 +24,9 @@ struct Backlog<Item: PendingPublish> {
   private var lastDestination: DestinationState?
   /// The destinations of earlier messages, or nil while all messages have had the same destination.
   private var otherDestinations: DestinationTable?
+  /// The sequence numbers of the messages that were in flight when the broker refused one of several, in the order of
+  /// sending; empty once the refused message is found.
+  private var inFlightAtRefusal: [Int] = []
 
   var count: Int { unsent.count + window.count }
 
@@ -91,6 +94,32 @@ struct Backlog<Item: PendingPublish> {
     let removed = unsent.filter(shouldRemove)
     unsent.removeAll(where: shouldRemove)
     return removed
+  }
+
+  // MARK: Refused messages
+
+  /// Makes all messages in flight unsent again, after the broker has closed the channel because of an unknown one.
+  mutating func requeueAfterRefusalOfUnknownMessage() {
+    inFlightAtRefusal = window.publishes.elements.map(\.sequenceNumber)
+    requeueUnconfirmed()
+  }
+
+  /// Makes all messages in flight unsent again, after the broker has closed the channel because of this message.
+  ///
+  /// The broker reads a channel in order. So it has routed the messages that were sent before the refused message, and
+  /// has discarded the later ones.
+  ///
+  /// - Returns: How many messages are sent twice, because the broker had routed but not confirmed them.
+  mutating func requeueAfterRefusal(of refused: Item) -> Int {
+    assert(window.publishes.elements.contains { $0 === refused }, "the refused message must be in flight")
+    // Any other message in flight was overtaken by a confirm, and so was sent before the refused message.
+    var duplicateCount = window.count - 1
+    if let earlierCount = inFlightAtRefusal.firstIndex(of: refused.sequenceNumber) {
+      duplicateCount += earlierCount
+      inFlightAtRefusal = []
+    }
+    requeueUnconfirmed()
+    return duplicateCount
   }
 
   // MARK: Unresponsive destinations

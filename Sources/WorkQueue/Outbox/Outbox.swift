@@ -341,12 +341,13 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
         // several candidates again.
         candidate.destinationState.resetBackoff()
       }
-      backlog.requeueUnconfirmed()
+      backlog.requeueAfterRefusalOfUnknownMessage()
       return
     }
     // A missing permission for the default exchange affects the messages for every queue.
     if error.kind == .accessRefused, publish.envelope.exchange.isEmpty { throw error }
-    backlog.requeueUnconfirmed()
+    let duplicateCount = backlog.requeueAfterRefusal(of: publish)
+    if duplicateCount > 0 { report(.sentTwice(count: duplicateCount)) }
     if publish.envelope.hasSavedUserID, error.reason == .foreignUserID {
       // The message is sent again without its user ID.
       return refusedUserIDs.append(publish.envelope.message.properties.userID)

@@ -11,6 +11,10 @@ package enum OutboxEvent: Equatable, Sendable {
   /// The broker has sent `connection.blocked`, and the publisher waits for at most `timeout`.
   case blocked(reason: String, timeout: Duration)
   case unblocked
+  /// The broker has refused a message by closing the channel before it had confirmed this many earlier messages.
+  ///
+  /// The earlier messages are sent again, although their queues may have them already.
+  case sentTwice(count: Int)
   /// For the first time, a task was nacked or has failed with another recoverable error, such as a confirm timeout.
   ///
   /// Such tasks are retried for `timeout` after the last confirm.

@@ -59,6 +59,11 @@ struct OutboxReport {
           + "waiting up to \(timeout.formatted)")
     case .unblocked:
       console.warning("the broker accepts tasks again")
+    case .sentTwice(let count):
+      let pronoun = count == 1 ? "it" : "them"
+      console.alwaysWarn(
+        "\(NumberFormat.taskCount(count)) may run twice: the broker refused a later task before it had confirmed "
+          + "\(pronoun), so workq sent \(pronoun) again")
     case .nacked(let reason, let timeout):
       console.warning("the broker refused a task: \(reason); trying again for up to \(timeout.formatted)")
     case .disconnected(let error, let unconfirmedCount, let retryDelay):

@@ -236,17 +236,11 @@ import Testing
   @Test(.everyVersion) func `looks warn of a task that is too large for a copy`() throws {
     let broker = try DisposableBroker.get()
     let queue = freshQueue()
-    func limit(_ bytes: Int) throws {
-      // Up to RabbitMQ 3.13 the limit is an application setting, and in later versions a persistent term.
-      try broker.evaluate(
-        "application:set_env(rabbit, max_message_size, \(bytes)), persistent_term:put(max_message_size, \(bytes))"
-      )
-    }
     try expect(Program.workq("declare", queue, "--type", "quorum").at(broker).run().status, equals: 0)
     let body = [UInt8](repeating: 7, count: 100_000)
     try expect(Program.workq("publish", "-q", queue).at(broker).run(input: body).status, equals: 0)
-    try limit(10_000)
-    defer { try? limit(DisposableBroker.largestMessage) }
+    try broker.setMaxMessageSize(10_000)
+    defer { try? broker.setMaxMessageSize(DisposableBroker.largestMessage) }
     let looks = try (1...7).map { _ in try Program.workq("peek", queue).at(broker).run() }
     #expect(looks.map(\.status) == Array(repeating: 0, count: 7))
     let counts = try broker.version < RabbitMQVersion(4, 3)

@@ -84,6 +84,8 @@ final class CopyPublisher {
       case .unblocked: report(.publishingUnblocked)
       // The worker reports failed publishes itself, with the number of tasks that they hold up.
       case .connected, .declaring, .createdDelayQueue, .nacked, .disconnected: break
+      // The worker does not report duplicates of its copies and outputs, whatever their cause is.
+      case .sentTwice: break
       }
     }
   }
