@@ -1,9 +1,10 @@
+import Foundation
 import TestSupport
 import Testing
 
-/// Runs the first line of the recipe "Save a queue to a file", after whose exit code 0 the reader removes the queue.
+/// Runs the save and the count of the recipe "Save a queue to a file", after whose exit codes 0 the reader removes the queue.
 ///
-/// `BrokenRegistryTests` has the exit code 75 for a list of queues that is down.
+/// `BrokenRegistryTests` has a list of queues that a crash has broken, for which a save exits with 69 or 75.
 @Suite(.live) struct SaveTests {
   private let host: OwnVirtualHost
 
@@ -46,5 +47,54 @@ import Testing
     try expect(run(command).first, equals: "64")
     let named = command.replacing("--delay all", with: "--delay 1h --retry-delay 7h")
     try expect(run(named), equals: ["0", "delayed", "retry", "waiting"])
+  }
+
+  @Test(.slow, .everyVersion, arguments: ["classic", "quorum"])
+  func `the count accepts a whole save, and refuses one that lacks a delay queue`(type: String) throws {
+    try publishTasks(type: type)
+    try host.sh(
+      """
+      workq publish -q archive.failed parked
+      workq publish -q archive --once-per 1h once
+      workq publish -q archive.old other
+      """)
+    try expect(saveAndCount(taskCount: 5), equals: ["5 of 5 tasks are saved", "0"])
+    try host.sh("WORKQ_QUEUE_LIST=off workq publish -q archive --delay 5h unlisted")
+    try expect(saveAndCount(taskCount: 6), equals: ["5 of 6 tasks are saved", "1"])
+  }
+
+  @Test func `the count refuses a save if the broker lacks the queue, as in another virtual host`() throws {
+    let script = "rabbitmqctl() { printf 'name\\tmessages\\nmail\\t0\\n'; }; echo '{}' >tasks.jsonl"
+    let result = try host.sh("\(script); \(countCommand()) || echo $?")
+    #expect(result.outputLines == ["there is no queue archive", "1"])
+  }
+
+  private func countCommand() throws -> String {
+    try #require(Example.shown(marked: "count a save").first).lines.joined(separator: "\n")
+  }
+
+  /// Saves the queue, whose family has this many tasks, and returns the output and the exit code of the recipe's count.
+  private func saveAndCount(taskCount: Int) throws -> [String] {
+    let directory = try ScratchDirectory()
+    try host.sh("cd '\(directory.path)'; OLD_URL=$AMQP_URL; \(saveCommand())")
+    // The recipe waits ten seconds instead, because rabbitmqctl reads a quorum queue's count from its statistics.
+    let statistics = """
+      lists:sum([N || Q <- rabbit_amqqueue:list(<<"\(host.name)">>), [{_, N}] <- [rabbit_amqqueue:info(Q, [messages])],
+        re:run(element(4, amqqueue:get_name(Q)), "^archive($|[.](retry|delay|failed))") /= nomatch])
+      """
+    try waitUntil("the statistics have all tasks") {
+      // Each question costs the broker some processor time.
+      usleep(500_000)
+      return try Broker.shared.evaluate(statistics) == String(taskCount)
+    }
+    let brokerScript = "\(TestEnvironment.repository)/Tests/TestSupport/broker"
+    return try host.sh(
+      """
+      cd '\(directory.path)'; set +e
+      rabbitmqctl() { '\(brokerScript)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
+      \(countCommand())
+      echo $?
+      """
+    ).outputLines
   }
 }
