@@ -326,7 +326,9 @@ extension Publish {
           "spool", valueName: "dir", complete: .directory, common: true,
           default: "$XDG_STATE_HOME/workq/spool/HOST_PORT_VHOST",
           summary: "Store tasks on disk while no broker is reachable",
-          details: "The next `workq publish` with the same directory publishes them."
+          details: """
+            The next `workq publish` that has --spool or --flush-spool, with the same directory, publishes them.
+            """
         ) { (settings, value) throws(UsageError) in try settings.enableSpool(directory: value) },
         .value(
           "spool-directory", valueName: "dir", complete: .directory, summary: "The same as --spool=<dir>"

@@ -109,7 +109,8 @@ enum DeclareAdvice {
     else { return [] }
     return [
       "with --retry-delay, a length limit and drop-head, the queue hangs for good once its delayed retries exceed "
-        + "the limit (to prevent that, create it with --overflow reject-publish --dead-letter)"
+        + "the limit, unless a policy sets reject-publish (to prevent that, create it with --overflow "
+        + "reject-publish --dead-letter)"
     ]
   }
 

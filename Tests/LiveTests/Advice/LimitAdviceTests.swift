@@ -63,6 +63,7 @@ import Testing
       let warning = try warnings(delayed + limit + options)
       #expect(
         warning.contains("create it with \(cure.joined(separator: " "))") == delaysRetries, "\(warning)")
+      #expect(warning.contains("unless a policy sets reject-publish") == delaysRetries, "\(warning)")
     }
     for options in [delayed + limit + cure, delayed, ["--type", "quorum"] + limit] {
       try #expect(!warnings(options).contains("hangs"))
