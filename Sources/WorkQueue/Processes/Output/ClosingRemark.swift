@@ -31,17 +31,25 @@ struct ClosingRemark {
     }
   }
 
+  private static let tarRemark: [Pattern] = [
+    .begins("tar: Exiting with failure status"), .begins("tar: Error is not recoverable"),
+  ]
+  private static let rsyncRemark: [Pattern] = [.begins("rsync error: ", has: "(see previous errors)")]
+  /// The first lines of the other messages of PostgreSQL that can have a position, a hint or a context.
+  private static let psqlNonError: [Pattern] = [.has("NOTICE:  "), .has("WARNING:  "), .has("FATAL:  ")]
+
   private static let table: [ClosingRemark] = [
-    // tar, whose subprocesses call themselves "tar (child)" and "tar (grandchild)"
+    // tar, which runs gzip as a filter, and calls its subprocesses "tar (child)" and "tar (grandchild)"
     ClosingRemark(
-      remark: [.begins("tar: Exiting with failure status"), .begins("tar: Error is not recoverable")],
+      remark: tarRemark,
       error: [
-        .begins("gzip: "), .begins("tar: ", has: ": Cannot "), .begins("tar (", has: ": Cannot "),
-        .begins("tar: ", has: ": Not found in archive"), .begins("tar: ", has: "Unexpected EOF"),
-      ]),
+        .begins("gzip: stdin"), .begins("gzip: stdout"), .begins("tar: ", has: ": Cannot "),
+        .begins("tar (", has: ": Cannot "), .begins("tar: ", has: ": Not found in archive"),
+        .begins("tar: ", has: "Unexpected EOF"),
+      ],
+      boundary: tarRemark + [.begins("tar: ", has: ": Warning: Cannot ")]),
     // rsync
-    ClosingRemark(
-      remark: [.begins("rsync error: ", has: "(see previous errors)")], error: [.begins("rsync: ")]),
+    ClosingRemark(remark: rsyncRemark, error: [.begins("rsync: ")], boundary: rsyncRemark),
     // GNU tools
     ClosingRemark(
       remark: [.begins("Try '", has: " --help'")], error: [.beginsWithProgramOfRemark], maxDistance: 1),
@@ -52,8 +60,11 @@ struct ClosingRemark {
       error: [.begins("error: ")]),
     ClosingRemark(remark: [.begins("and the repository exists.")], error: [.begins("fatal: ")]),
     // psql
-    ClosingRemark(remark: [.only("^")], lineAbove: [.begins("LINE ", has: ":")], error: [.has("ERROR:  ")]),
-    ClosingRemark(remark: [.begins("HINT:  "), .begins("CONTEXT:  ")], error: [.has("ERROR:  ")]),
+    ClosingRemark(
+      remark: [.only("^")], lineAbove: [.begins("LINE ", has: ":")], error: [.has("ERROR:  ")],
+      boundary: psqlNonError),
+    ClosingRemark(
+      remark: [.begins("HINT:  "), .begins("CONTEXT:  ")], error: [.has("ERROR:  ")], boundary: psqlNonError),
     // PHP
     ClosingRemark(remark: [.begins("  thrown in ")], error: [.has("Fatal error: ")]),
     // Perl
@@ -65,13 +76,19 @@ struct ClosingRemark {
   /// What must be directly above a remark that other programs print, too; nil if any line may be there.
   private let lineAbove: [Pattern]?
   private let error: [Pattern]
+  /// The lines at which the upward search gives up, because they are warnings, or end an earlier run of the program.
+  private let boundary: [Pattern]
   /// How many lines the error may be above the remark.
   private let maxDistance: Int
 
-  private init(remark: [Pattern], lineAbove: [Pattern]? = nil, error: [Pattern], maxDistance: Int = .max) {
+  private init(
+    remark: [Pattern], lineAbove: [Pattern]? = nil, error: [Pattern], boundary: [Pattern] = [],
+    maxDistance: Int = .max
+  ) {
     self.remark = remark
     self.lineAbove = lineAbove
     self.error = error
+    self.boundary = boundary
     self.maxDistance = maxDistance
   }
 
@@ -86,6 +103,7 @@ struct ClosingRemark {
     let candidates = linesAbove().suffix(row.maxDistance)
     guard let previousLine = candidates.last else { return nil }
     if let lineAbove = row.lineAbove, !matches(previousLine, anyOf: lineAbove) { return nil }
-    return candidates.last { matches($0, anyOf: row.error) }
+    let upToBoundary = candidates.reversed().prefix { !matches($0, anyOf: row.boundary) }
+    return upToBoundary.first { matches($0, anyOf: row.error) }
   }
 }

@@ -7,6 +7,8 @@ import Testing
 @Suite(.units) struct ClosingRemarkTests {
   private static let tarRemark = "tar: Exiting with failure status due to previous errors"
   private static let fatalTarRemark = "tar: Error is not recoverable: exiting now"
+  private static let rsyncRemark =
+    "rsync error: some files/attrs were not transferred (see previous errors) (code 23) at main.c(1394) [sender=3.5.0]"
 
   /// Expects that the line that begins with the mark "→" is chosen from the output without that mark.
   private func expectMarkedLine(in sample: String) throws {
@@ -29,10 +31,8 @@ import Testing
     tar: Child returned status 2
     \(fatalTarRemark)
     """,
-    """
-    →rsync: [sender] link_stat "/srv/missing" failed: No such file or directory (2)
-    rsync error: some files/attrs were not transferred (see previous errors) (code 23) at main.c(1394) [sender=3.5.0]
-    """,
+    "\n→gzip: stdout: No space left on device\ntar: Child returned status 1\n\(fatalTarRemark)",
+    "→rsync: [sender] link_stat \"/srv/missing\" failed: No such file or directory (2)\n\(rsyncRemark)",
     "→cp: unrecognized option '--x'\nTry 'cp --help' for more information.",
     "→/bin/cp: missing file operand\nTry '/bin/cp --help' for more information.",
     """
@@ -86,6 +86,10 @@ import Testing
     "→tar: a: Cannot stat: No such file or directory\ntariffs: Cannot be changed.txt\n\(tarRemark)",
     "unpacking job 7\n→\(fatalTarRemark)",
     "→\(tarRemark)",
+    "tar: a: Warning: Cannot stat: No such file or directory\ncompressor: out of memory\n→\(fatalTarRemark)",
+    "gzip: a.gz already exists; not overwritten\ntar: This does not look like a tar archive\n→\(tarRemark)",
+    "tar: y: Not found in archive\n\(tarRemark)\ntar: This does not look like a tar archive\n→\(tarRemark)",
+    "rsync: [sender] link_stat failed\n\(rsyncRemark)\nsymlink has no referent: \"a\"\n→\(rsyncRemark)",
     "rsync: [sender] link_stat failed\n→rsync error: received SIGINT, SIGTERM, or SIGHUP (code 20)",
     "mv: cannot stat 'a'\n→Try 'cp --help' for more information.",
     "cpio: premature end of archive\n→Try 'cp --help' for more information.",
@@ -94,7 +98,9 @@ import Testing
     "error: no cache, continuing\nPlease free some space.\n→Aborting",
     "error: no cache, continuing\n→the disk is full",
     "ERROR:  relation \"old\" does not exist\nwidth = = 3\n→        ^",
-    "ERROR: no cache, continuing\nWARNING:  slow\n→HINT:  add an index",
+    "ERROR: no cache, continuing\n→HINT:  add an index",
+    "ERROR:  table \"old\" does not exist\nWARNING:  slow\n→HINT:  add an index",
+    "ERROR:  table \"old\" does not exist\nWARNING:  nonstandard use of escape\nLINE 1: select\n→        ^",
     "PHP Warning:  Undefined variable $a\n→  thrown in job.php on line 1",
     "no width at job.pl line 1.\n→BEGIN failed--compilation aborted at job.pl line 1.",
   ])
