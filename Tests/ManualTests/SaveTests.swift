@@ -91,8 +91,8 @@ import Testing
     return try host.sh(
       """
       cd '\(directory.path)'; set +e
-      rabbitmqctl() { '\(brokerScript)' ctl "$WORKQ_TEST_BROKER" "$@" -p '\(host.name)'; }
-      \(countCommand())
+      rabbitmqctl() { '\(brokerScript)' ctl "$WORKQ_TEST_BROKER" "$@"; }
+      \(countCommand().replacing("-p /", with: "-p \(host.name)"))
       echo $?
       """
     ).outputLines
