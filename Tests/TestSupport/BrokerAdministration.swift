@@ -125,6 +125,13 @@ extension Broker {
     try setPermissions(of: name, configure: configure, write: write, read: read)
   }
 
+  /// Changes a user's password; unlike `addUser`, this keeps the user's connections open.
+  public func changePassword(of name: String, to password: String) throws {
+    try evaluate(
+      "ok = rabbit_auth_backend_internal:change_password(\(binary(name)), \(binary(password)), <<\"tests\">>)"
+    )
+  }
+
   public func setPermissions(
     of name: String, configure: String = ".*", write: String = ".*", read: String = ".*",
     in vhost: String = "/"

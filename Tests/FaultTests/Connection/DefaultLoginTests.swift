@@ -6,8 +6,7 @@ import Testing
   @Test func `a refusal names guest, although the URL has no user`() throws {
     let broker = try DisposableBroker.get()
     func setPassword(_ password: String) throws {
-      try broker.evaluate(
-        #"ok = rabbit_auth_backend_internal:change_password(<<"guest">>, <<"\#(password)">>, <<"test">>)"#)
+      try broker.changePassword(of: "guest", to: password)
     }
     try setPassword("other")
     defer { try? setPassword("guest") }

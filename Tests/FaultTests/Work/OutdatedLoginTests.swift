@@ -29,8 +29,7 @@ import Testing
   @Test(.long) func `a worker that waits long for its password leaves its tasks to others, and resumes`()
     throws
   {
-    try Broker.shared.evaluate(
-      #"rabbit_auth_backend_internal:change_password(<<"\#(user)">>, <<"new">>, <<"tests">>)"#)
+    try Broker.shared.changePassword(of: user, to: "new")
     try publish(["a"], to: queue)
     try worker.waitForError("taking no new tasks until the login works again", within: 180)
     try waitUntil("the task is back", within: 240) {

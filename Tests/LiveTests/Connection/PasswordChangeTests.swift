@@ -23,8 +23,7 @@ import Testing
   private var script: String { "read task; echo $task; if [ $task = long ]; then read x <'\(gate.path)'; fi" }
 
   private func changePasswordAtBroker() throws {
-    try Broker.shared.evaluate(
-      #"ok = rabbit_auth_backend_internal:change_password(<<"\#(user)">>, <<"new">>, <<"tests">>)"#)
+    try Broker.shared.changePassword(of: user, to: "new")
   }
 
   private func changePasswordInFile() throws {

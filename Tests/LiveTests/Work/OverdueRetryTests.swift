@@ -89,7 +89,7 @@ import Testing
     let login = ["--username", user, "--password-file", file.path]
     let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"] + login)
     try takeRetry()
-    try Broker.shared.addUser(user, password: "second")
+    try Broker.shared.changePassword(of: user, to: "second")
     try "second\n".write(toFile: file.path, atomically: false, encoding: .utf8)
     let result = try finish(worker)
     #expect(result.status == 0, "\(result.error)")
