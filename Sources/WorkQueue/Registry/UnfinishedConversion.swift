@@ -26,7 +26,19 @@ package struct UnfinishedConversion: Equatable {
   package var isUnidentified: Bool { if case .unidentified = state { true } else { false } }
 
   /// Returns the declaration of `QUEUE.converting`, by which workq also tells that queue from a user's.
+  ///
+  /// From RabbitMQ 4.3 on, a policy with delayed retries would hide the tasks that an interrupted move has held, and the
+  /// repeated command would delete those tasks with the queue. The broker takes the lower of an argument's and a policy's
+  /// delay, so the delay 0 prevents that; the type `disabled` does not. Earlier versions ignore the argument. See
+  /// `RecreateTests`.
   package static func temporaryDeclaration(for queue: String) -> Queue {
+    var declaration: Queue = plainTemporaryDeclaration(for: queue)
+    declaration.arguments["x-delayed-retry-min"] = .int64(0)
+    return declaration
+  }
+
+  /// Returns `QUEUE.converting` as the recipes in the docs and workq up to 2.9.5 declare it.
+  private static func plainTemporaryDeclaration(for queue: String) -> Queue {
     // Under a policy with a length limit, the queue refuses tasks instead of dropping them. But a policy that also sets
     // `drop-head` overrides the argument, which `CountedMove` notices only after a loss.
     let arguments: FieldTable = ["x-overflow": .text("reject-publish")]
@@ -58,17 +70,17 @@ package struct UnfinishedConversion: Equatable {
   private static func inspect(_ queue: String, on connection: inout Connection) throws(AMQPError)
     -> UnfinishedConversion?
   {
-    let declaration: Queue = temporaryDeclaration(for: queue)
+    let temporaryName: String = RelatedQueueNames(of: queue).conversionQueue
     // The count follows the look at the lock, so that it includes the tasks that the lock's last owner has held.
     let isLocked: Bool = try RecreateLock.checkIsTaken(for: queue, on: connection)
     var state: State = isLocked ? .running : .interrupted
     var taskCount: UInt32?
     do throws(AMQPError) {
-      guard let status = try connection.status(ofQueue: declaration.name) else { return nil }
+      guard let status = try connection.status(ofQueue: temporaryName) else { return nil }
       let isEmpty: Bool = status.readyCount == 0 && status.consumerCount == 0 && !status.mayBeFalselyEmpty
       guard isLocked || !isEmpty else { return nil }
       if status.readyCount > 0 { taskCount = status.readyCount }
-      guard try QueueLifetimeProbe.checkExists(declaration, on: connection) else { return nil }
+      guard try checkIsOwnTemporaryQueue(of: queue, on: connection) else { return nil }
     } catch  where error.kind == .accessRefused {
       if !isLocked { state = .unidentified(error) }
     } catch  where error.kind == .unavailable && !isLocked && taskCount == nil {
@@ -78,5 +90,13 @@ package struct UnfinishedConversion: Equatable {
       connection = try .open(to: connection.address, options: connection.options)
     }
     return UnfinishedConversion(queue: queue, state: state, taskCount: taskCount)
+  }
+
+  /// Returns whether `QUEUE.converting` has one of workq's declarations, and so is not a user's queue.
+  private static func checkIsOwnTemporaryQueue(of queue: String, on connection: Connection) throws(AMQPError)
+    -> Bool
+  {
+    if try QueueLifetimeProbe.checkExists(temporaryDeclaration(for: queue), on: connection) { return true }
+    return try QueueLifetimeProbe.checkExists(plainTemporaryDeclaration(for: queue), on: connection)
   }
 }

@@ -142,6 +142,23 @@ import Testing
     #expect(tasks.sorted() == fixture.tasks.sorted())
   }
 
+  /// The full queue interrupts the move back at a certain point, at which the move holds tasks of the temporary queue.
+  @Test(
+    .everyVersion,
+    .enabled(if: try Broker.shared.version >= RabbitMQVersion(4, 3), "RabbitMQ 4.3 has delayed retries"),
+    arguments: ["quorum", "classic"], ["all", "returned"])
+  func `a repeated change keeps all tasks under a policy with delayed retries`(
+    type: String, retryType: String
+  ) throws {
+    let fixture = try RecreateFixture(taskCount: 1000)
+    let retries = #"{"delayed-retry-type":"\#(retryType)","delayed-retry-min":600000}"#
+    try Broker.shared.setPolicy(fixture.queue, retries, for: "^\(fixture.temporary)$", priority: 0, in: "/")
+    let limit = ["--type", "classic", "--max-bytes", "300", "--overflow", "reject-publish"]
+    try expect(fixture.recreate(limit).run().status, equals: 75)
+    try fixture.recreate(["--type", type]).succeed()
+    try expect(drain(fixture.queue).map(\.text).sorted(), equals: fixture.tasks.sorted())
+  }
+
   @Test(.everyVersion) func `a policy's limit for the temporary queue loses no task`() throws {
     let fixture = try RecreateFixture(taskCount: 1000)
     try Broker.shared.setPolicy(

@@ -12,7 +12,7 @@ import Testing
 
   init() throws { host = try OwnVirtualHost() }
 
-  /// Leaves three tasks of a queue where a killed `--recreate` leaves them.
+  /// Leaves three tasks of a queue where an interrupted recipe, or a killed `--recreate` of workq 2.9.5, leaves them.
   private func putTasksAside(of queue: String = "q", type: String = "classic") throws {
     try host.sh(
       """
@@ -47,6 +47,18 @@ import Testing
       host.sh("workq declare q --type \(type) --recreate --force").output,
       equals: "q: recreated, 3 waiting, 0 consumers\n")
     try expect(host.sh("workq status q").error, equals: "")
+  }
+
+  @Test(.everyVersion, arguments: ["classic", "quorum"])
+  func `the temporary queue that a change has declared itself is recognised`(type: String) throws {
+    try host.sh("workq declare q --type classic; seq 1000 | workq publish --lines -q q")
+    let change = "declare q --type \(type) --max-bytes 300 --overflow reject-publish --recreate --force"
+    try expectRun(change, status: 75, says: "tasks may wait in 'q.converting'")
+    // `wait` would first wait for the tasks that have moved back.
+    try host.sh("workq purge q --force")
+    for line in ["wait q", "peek q --all"] {
+      try expectRun(line, status: 75, says: "of an unfinished --recreate")
+    }
   }
 
   @Test(.everyVersion) func `the interrupted change of a failed queue counts, too`() throws {
