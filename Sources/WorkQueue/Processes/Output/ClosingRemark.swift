@@ -47,6 +47,7 @@ struct ClosingRemark {
         .begins("tar (", has: ": Cannot "), .begins("tar: ", has: ": Not found in archive"),
         .begins("tar: ", has: "Unexpected EOF"),
       ],
+      consequence: [.has(": Cannot write: Broken pipe")],
       boundary: tarRemark + [.begins("tar: ", has: ": Warning: Cannot ")]),
     // rsync
     ClosingRemark(remark: rsyncRemark, error: [.begins("rsync: ")], boundary: rsyncRemark),
@@ -76,18 +77,21 @@ struct ClosingRemark {
   /// What must be directly above a remark that other programs print, too; nil if any line may be there.
   private let lineAbove: [Pattern]?
   private let error: [Pattern]
+  /// The errors that follow from an earlier error, and so are chosen only if the program has printed no other.
+  private let consequence: [Pattern]
   /// The lines at which the upward search gives up, because they are warnings, or end an earlier run of the program.
   private let boundary: [Pattern]
   /// How many lines the error may be above the remark.
   private let maxDistance: Int
 
   private init(
-    remark: [Pattern], lineAbove: [Pattern]? = nil, error: [Pattern], boundary: [Pattern] = [],
-    maxDistance: Int = .max
+    remark: [Pattern], lineAbove: [Pattern]? = nil, error: [Pattern], consequence: [Pattern] = [],
+    boundary: [Pattern] = [], maxDistance: Int = .max
   ) {
     self.remark = remark
     self.lineAbove = lineAbove
     self.error = error
+    self.consequence = consequence
     self.boundary = boundary
     self.maxDistance = maxDistance
   }
@@ -104,6 +108,7 @@ struct ClosingRemark {
     guard let previousLine = candidates.last else { return nil }
     if let lineAbove = row.lineAbove, !matches(previousLine, anyOf: lineAbove) { return nil }
     let upToBoundary = candidates.reversed().prefix { !matches($0, anyOf: row.boundary) }
-    return upToBoundary.first { matches($0, anyOf: row.error) }
+    let errors: [Line] = upToBoundary.filter { matches($0, anyOf: row.error) }
+    return errors.first { !matches($0, anyOf: row.consequence) } ?? errors.first
   }
 }

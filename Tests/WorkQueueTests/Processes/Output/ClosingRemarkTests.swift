@@ -31,6 +31,14 @@ import Testing
     tar: Child returned status 2
     \(fatalTarRemark)
     """,
+    """
+    →tar (child): /nodir/a.tgz: Cannot open: No such file or directory
+    tar (child): Error is not recoverable: exiting now
+    tar: /nodir/a.tgz: Cannot write: Broken pipe
+    tar: Child returned status 2
+    \(fatalTarRemark)
+    """,
+    "→tar: a.tgz: Cannot write: Broken pipe\ntar: Child returned status 1\n\(fatalTarRemark)",
     "\n→gzip: stdout: No space left on device\ntar: Child returned status 1\n\(fatalTarRemark)",
     "→rsync: [sender] link_stat \"/srv/missing\" failed: No such file or directory (2)\n\(rsyncRemark)",
     "→cp: unrecognized option '--x'\nTry 'cp --help' for more information.",
