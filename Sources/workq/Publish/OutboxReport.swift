@@ -4,6 +4,8 @@ internal import WorkQueue
 /// Prints what happens to the connection and the queues of `workq publish`.
 struct OutboxReport {
   let settings: Settings
+  /// The type with which the publisher creates a missing queue, or nil for the virtual host's default type.
+  let newQueueType: QueueType?
   var lastCreatedQueue: String?
   private var console: Console { settings.output.console }
 
@@ -31,12 +33,21 @@ struct OutboxReport {
       for note in settings.terminalNotes { console.info(note) }
     }
     guard (settings.publish.properties.priority ?? 0) > 0 else { return }
-    let name = Quoted.queueArgument(queue)
-    let purge = settings.connection.suggestedCommand("purge", "--delete", name)
-    let declare = settings.connection.suggestedCommand("declare", "--type classic --max-priority 10", name)
-    console.info(
+    console.info(priorityNote(forCreatedQueue: queue))
+  }
+
+  /// Says in which queues `--priority` has an effect, and how a classic queue gets priorities without losing its tasks.
+  ///
+  /// Without `newQueueType`, the queue has the virtual host's default type, which the publisher does not know. If that type
+  /// is quorum, `--recreate` refuses the queue, and changes nothing.
+  private func priorityNote(forCreatedQueue queue: String) -> String {
+    let explanation: String =
       "--priority has an effect only if '\(queue)' is a quorum queue of RabbitMQ 4, where urgent tasks need 5 or "
-        + "more, or has priorities (to add them: \(purge) && \(declare); then publish the task again)")
+      + "more, or has priorities"
+    guard newQueueType != .quorum else { return explanation }
+    let declare: String = settings.connection.suggestedCommand(
+      "declare", "--type classic --max-priority 10 --recreate", Quoted.queueArgument(queue))
+    return "\(explanation) (to add them to a classic queue, let its publishers end, and run: \(declare))"
   }
 
   /// Prints an event of the outbox; `call` and `move` use this method, too.

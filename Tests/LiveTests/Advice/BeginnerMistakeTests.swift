@@ -192,9 +192,23 @@ import Testing
 
   @Test func `publish says that a priority has no effect in the queue that it creates`() throws {
     let result = try publish("--priority", "9", "x")
-    let advice = "workq purge --delete \(queue) && workq declare --type classic --max-priority 10 \(queue)"
+    let advice = "workq declare --type classic --max-priority 10 --recreate \(queue)"
     #expect(result.error.contains(advice), "\(result.error)")
     try expect(publish("--priority", "9", "x").error, equals: "")
+  }
+
+  @Test func `the advice on priorities keeps the tasks of a classic queue, and gives it priorities`() throws {
+    let host = try OwnVirtualHost()
+    let note = try host.sh("seq 100 | WORKQ_QUEUE_TYPE=classic workq publish --lines -q q --priority 3").error
+    let command = try #require(note.firstMatch(of: #/: (workq [^)]*)\)/#), "\(note)").1
+    try host.sh("\(command) --force; workq publish -q q --priority 9 urgent")
+    let tasks = try host.sh("workq work q --drain --argument -- echo").outputLines
+    #expect(tasks == ["urgent"] + (1...100).map(String.init))
+  }
+
+  @Test func `the note on priorities has no command for a quorum queue`() throws {
+    let note = try OwnVirtualHost().sh("WORKQ_QUEUE_TYPE=quorum workq publish -q q --priority 3 x").error
+    #expect(note.hasSuffix("where urgent tasks need 5 or more, or has priorities\n"), "\(note)")
   }
 
   // MARK: Working
