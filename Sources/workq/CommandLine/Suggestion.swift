@@ -84,11 +84,30 @@ enum Suggestion {
           "use 'workq peek QUEUE.failed \(name) ...'; with retries, 'workq peek QUEUE --all \(name) ...'")
     }
     if let advice = adviceOnBinding(for: name, among: options) { return UsageError(reason, advice: advice) }
+    let isPurge: Bool = options.contains { $0.longName == "if-empty" }
+    if isPurge, let advice = adviceOnPurging(for: name) { return UsageError(reason, advice: advice) }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.longName] + $0.aliases }
-    let hint = nearest(to: word, among: names).map { "; did you mean '--\($0)'?" } ?? ""
-    return UsageError("\(reason)\(hint)")
+    guard let similar = nearest(to: word, among: names) else { return UsageError(reason) }
+    let looksLikeFilter: Bool = isPurge && ["failed-queue", "delay"].contains(similar)
+    return UsageError(
+      "\(reason); did you mean '--\(similar)'?",
+      advice: looksLikeFilter ? "with that option, the waiting tasks are still removed" : nil)
+  }
+
+  /// Returns the right command if an unknown option of `purge` asks for only the tasks in one state.
+  ///
+  /// With the similar options `--failed-queue` and `--delay`, `purge` would remove the waiting tasks instead.
+  private static func adviceOnPurging(for name: String) -> String? {
+    switch name {
+    case "--failed", "--parked", "--dead":
+      "to remove only the parked tasks, use 'workq purge QUEUE.failed'"
+    case "--delayed", "--delays", "--retry", "--retries", "--scheduled":
+      "to remove only some tasks, find their ids with 'workq peek QUEUE --all', "
+        + "and use 'workq purge QUEUE --all --id ID'"
+    default: nil
+    }
   }
 
   /// Returns advice if an unknown option is `--bind`, or one by which amqp-consume binds its queue.

@@ -22,6 +22,7 @@ extension Purge {
       examples: """
         $ workq purge                       asks before it removes tasks
         $ workq purge --force old older     in a script
+        $ workq purge mail.failed           only the parked tasks of mail
         $ workq purge --all mail            also its retries and parked tasks
         $ workq purge mail --all --id 7c1e55a0     one task, wherever it waits
         $ workq purge mail --all --grep bob@example.org --dry-run
@@ -34,6 +35,8 @@ extension Purge {
         Tasks that are scheduled for retry, delayed or parked are in other queues. To remove them, too, add \
         --all, and for delayed tasks also --delay all; with --delete, this deletes their queues. A \
         shared failed queue loses the tasks of other queues, too.
+        The options under 'Names of other queues' never spare the waiting tasks. To remove only the parked \
+        tasks, name the failed queue instead of the work queue.
         --id, --grep and --match remove only the chosen tasks. With them, --all includes the delayed tasks.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,

@@ -71,6 +71,32 @@ import WorkQueue
     #expect(failure?.message.hasSuffix("(use \(ours))") == true)
   }
 
+  @Test(arguments: [
+    (["--failed", "--parked", "--dead"], "use 'workq purge QUEUE.failed')"),
+    (["--delayed", "--delays", "--retry", "--retries", "--scheduled"], "'workq purge QUEUE --all --id ID')"),
+  ])
+  func `purge answers the name of a state with the command that spares the waiting tasks`(
+    options: [String], advice: String
+  ) throws {
+    for option in options {
+      let failure = try #require(throws: Failure.self) { try Invocation.parse(["purge", "mail", option]) }
+      #expect(failure.status == .usage)
+      #expect(failure.message.hasSuffix(advice))
+      #expect(!failure.message.contains("did you mean"))
+      let elsewhere = try #require(throws: Failure.self) { try Invocation.parse(["peek", "mail", option]) }
+      #expect(!elsewhere.message.contains("purge"))
+    }
+  }
+
+  @Test(arguments: [
+    ("--fail", "--failed-queue"), ("--failed-queu", "--failed-queue"), ("--delayd", "--delay"),
+  ])
+  func `purge says that a suggested name of another queue is no filter`(typed: String, meant: String) {
+    let failure = #expect(throws: Failure.self) { try Invocation.parse(["purge", "mail", typed]) }
+    let hint = "did you mean '\(meant)'? (with that option, the waiting tasks are still removed)"
+    #expect(failure?.message == "unknown option '\(typed)'; \(hint)")
+  }
+
   @Test func `arguments that are not UTF-8 keep their bytes when converted to text and back`() {
     var random = SeededRandom(seed: 2)
     for _ in Fuzz.cases(300) {
