@@ -39,6 +39,12 @@ package struct FailureSummary {
     /// When the task has failed last, in seconds since 1970.
     fileprivate let time: UInt64?
     fileprivate let errorLine: String?
+
+    /// Whether the task's recorded stderr has more than one line that is not blank.
+    package var hasSeveralStderrLines: Bool {
+      let stderr: String = task.message.properties.headers?[TaskHeaders.stderr]?.scalarText ?? ""
+      return stderr.split(whereSeparator: \.isNewline).count { !$0.allSatisfy(\.isWhitespace) } > 1
+    }
   }
 
   private struct GroupKey: Hashable {

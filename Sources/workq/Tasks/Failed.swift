@@ -49,12 +49,10 @@ struct Failed {
       // A failure of a retry queue is only a warning, because some users are permitted to read only the failed queue.
       let retryFailure = try browseSources(withRole: .retry)
       if let retryFailure { console.warning(retryFailure.message) }
-      if !settings.listsTasks {
-        let summaries = families.compactMap { family in
-          summariesByWorkQueue[family.workQueue].map { (family.workQueue, $0) }
-        }
-        printSummaries(summaries, to: bufferedConsole)
+      let summaries = families.compactMap { family in
+        summariesByWorkQueue[family.workQueue].map { (queue: family.workQueue, summary: $0) }
       }
+      if !settings.listsTasks { printSummaries(summaries, to: bufferedConsole) }
       list.flush()
       bufferedConsole.flush()
       if failure == nil { try browser.checkForMissedTasks() }
@@ -70,6 +68,7 @@ struct Failed {
       if families.count > 1 { reportUnservedQueues(search.unservedWorkQueues, to: console) }
       selection.reportMissingRegistry(to: console)
       search.reportForbiddenQueues(to: console)
+      reportLongerErrors(in: summaries.map(\.summary), to: console)
       if let failure { throw failure }
     }
   }
@@ -146,6 +145,18 @@ struct Failed {
       "tasks wait in \(Quoted.names(queues)), perhaps for a retry (to see them: \(command))")
   }
 
+  /// Tells a person who reads the table that `peek` shows more of stderr, and names the table's first such failed queue.
+  ///
+  /// The line in the table can be useless, such as ffmpeg's "Conversion failed!".
+  private func reportLongerErrors(in summaries: [FailureSummary], to console: Console) {
+    guard Console.stdoutIsTerminal, !output.isJSON, !settings.listsTasks else { return }
+    let parkedGroups: [FailureSummary.Group] = summaries.flatMap(\.groups).filter { $0.queue.role == .failed }
+    guard let group = parkedGroups.first(where: { $0.samples.contains(where: \.hasSeveralStderrLines) })
+    else { return }
+    let command: String = settings.connection.suggestedCommand("peek", Quoted.queueArgument(group.queue.name))
+    console.terminalNote("only one line of each error is shown (to see more: \(command))")
+  }
+
   /// Says which queues have no failed tasks.
   private func noFailuresText(for families: [QueueFamily], search: FailedTaskSearch, hasSeenRetries: Bool)
     -> String
@@ -201,8 +212,8 @@ extension Failed {
         workq counts the tasks in the failed queue by reason. For each reason it prints the times of the \
         first and the last failure, and up to three different errors, each with its latest task. An error is \
         usually the last line of stderr; blank lines and the end of a stack trace are skipped, and so are the \
-        closing remarks of some programs, such as tar, git and psql. Failed tasks that are scheduled for retry are \
-        shown, too.
+        closing remarks of some programs, such as tar, git and psql. To see more of a parked task's stderr, run \
+        `workq peek QUEUE.failed`. Failed tasks that are scheduled for retry are shown, too.
         To read the tasks, workq receives them all, and requeues them in the same order. For 100,000 tasks, \
         this takes some seconds. Up to RabbitMQ 4.2, the user must also be permitted to publish; see \
         workq-peek(1).

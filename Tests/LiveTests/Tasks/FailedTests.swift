@@ -121,6 +121,45 @@ import Testing
     #expect(result.error.contains("(to retry it: workq retry \(queue) --failed-queue \(queue).bad)"))
   }
 
+  /// Lets a task of each queue fail with this format of printf(1) on stderr, and be parked unless `options` say otherwise.
+  private func fail(
+    in queues: [String], on host: OwnVirtualHost, stderr: String, type: String = "classic",
+    options: String = "--max-attempts 1"
+  ) throws {
+    for queue in queues {
+      try host.sh(
+        """
+        workq declare \(queue) --type \(type); workq publish -q \(queue) task
+        workq work \(queue) --drain \(options) -- sh -c 'printf "\(stderr)" >&2; exit 1' || [ $? = 1 ]
+        """)
+    }
+  }
+
+  @Test(arguments: ["classic", "quorum"])
+  func `a terminal is told where the rest of an error is, always with the same queue`(type: String) throws {
+    let host = try OwnVirtualHost()
+    try fail(in: ["a"], on: host, stderr: #"no such file\n"#, type: type)
+    try fail(in: ["d", "b", "c"], on: host, stderr: #"odd height\nConversion failed!\n"#, type: type)
+    for _ in 1...3 {
+      let screen = try host.workq("failed").inTerminal().succeed().outputLines
+      #expect(screen.last?.contains("(to see more: workq peek b.failed)") == true, "\(screen)")
+    }
+    #expect(try host.workq("peek", "b.failed").succeed().output.contains("odd height"))
+  }
+
+  @Test func `only the table at a terminal has the note, and only for several lines of a parked task`() throws
+  {
+    let host = try OwnVirtualHost()
+    try fail(in: ["long"], on: host, stderr: #"one\ntwo\n"#)
+    try fail(in: ["short"], on: host, stderr: #"\none\n \n"#)
+    try fail(in: ["retried"], on: host, stderr: #"one\ntwo\n"#, options: "--retry-delay 1h")
+    for words in ["short", "retried", "long --list", "long --json", "long --quiet", "long | cat"] {
+      let screen = try shell(#""$0" failed \#(words)"#, "", at: host.broker).inTerminal().succeed().output
+      #expect(screen.contains("exit status 1"), "\(words): \(screen)")
+      #expect(!screen.contains("peek"), "\(words): \(screen)")
+    }
+  }
+
   /// This test also covers `peek`, which browses a queue in the same way.
   @Test(.slow, .everyVersion)
   func `loses no task when it is killed, and keeps the order unless that is repeated`()
