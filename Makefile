@@ -10,7 +10,7 @@ ZSH_DIR ?= $(PREFIX)/share/zsh/site-functions
 BUILD_PACKAGES = librabbitmq-dev libssl-dev pkg-config
 BROKER_PACKAGES = rabbitmq-server
 TEST_PACKAGES = amqp-tools openssl python3 python3-pika mandoc strace bsdutils procps binutils zsh fish tmux \
-  bash-completion nodejs systemd jq wget shellcheck
+  bash-completion nodejs systemd jq curl shellcheck
 FRESH_PACKAGES = mmdebstrap debian-archive-keyring
 PACKAGE_PACKAGES = debhelper dpkg-dev fakeroot lintian systemd-container $(FRESH_PACKAGES)
 BENCH_PACKAGES = amqp-tools gcc libc6-dev python3 python3-pika gnuplot-nox time valgrind strace

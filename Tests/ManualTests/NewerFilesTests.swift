@@ -23,6 +23,11 @@ import Testing
     #expect(files == ["a.pdf", "b.pdf"])
   }
 
+  @Test func `a new file is found if the directory is a symbolic link`() throws {
+    let files = try publishedFiles(after: "mv scans uploads; ln -s uploads scans; touch scans/b.pdf")
+    #expect(files == ["a.pdf", "b.pdf"])
+  }
+
   @Test func `the next run publishes the file of a run that has not reached the broker`() throws {
     let failedRun = "if WORKQ_URL=amqp://127.0.0.1:1 ./publish-new; then exit 1; fi"
     let files = try publishedFiles(after: "touch scans/b.pdf; \(failedRun)")

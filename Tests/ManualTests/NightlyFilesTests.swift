@@ -12,7 +12,15 @@ import Testing
     crontab = try Crontab(#require(Example.shown(marked: "nightly").first))
     try FileManager.default.createDirectory(
       at: home.url.appending(path: "inbox"), withIntermediateDirectories: true)
-    for name in ["mon.csv", "tue 2.csv"] { try Data().write(to: home.url.appending(path: "inbox/\(name)")) }
+    for name in ["mon.csv", "tue 2.csv"] { try addFile(name) }
+  }
+
+  /// Creates a file in the inbox, whose last change was this many minutes ago.
+  private func addFile(_ name: String, ageInMinutes: Double = 60) throws {
+    let file = home.url.appending(path: "inbox/\(name)")
+    try Data().write(to: file)
+    let date = Date(timeIntervalSinceNow: -60 * ageInMinutes)
+    try FileManager.default.setAttributes([.modificationDate: date], ofItemAtPath: file.path)
   }
 
   /// Returns a virtual host with the queue, as an earlier worker would have left it.
@@ -52,6 +60,29 @@ import Testing
     try host.giveBack()
   }
 
+  @Test func `the files are found if the inbox is a symbolic link`() throws {
+    let inbox = "\(home.path)/inbox"
+    try FileManager.default.moveItem(atPath: inbox, toPath: "\(home.path)/uploads")
+    try FileManager.default.createSymbolicLink(atPath: inbox, withDestinationPath: "uploads")
+    try expect(filesLeftAfterNight(), equals: [])
+  }
+
+  @Test func `a file that has just changed is left for the next night`() throws {
+    try addFile("uploading.csv", ageInMinutes: 0)
+    try expect(filesLeftAfterNight(), equals: ["uploading.csv"])
+  }
+
+  /// Runs a good night beside a worker that removes each file, and returns the names that are left in the inbox.
+  private func filesLeftAfterNight() throws -> [String] {
+    let host = try takeHost()
+    let worker = try startWorker(at: host.url, count: 3, script: #"rm "$0""#)
+    try expect(mail(at: host.url, limit: "2m"), equals: "")
+    worker.signal(SIGTERM)
+    _ = try worker.end()
+    try host.giveBack()
+    return try FileManager.default.contentsOfDirectory(atPath: "\(home.path)/inbox/")
+  }
+
   @Test func `the mail names the file that has failed`() throws {
     let host = try takeHost()
     let worker = try startWorker(at: host.url, script: #"[ "${0##*/}" = mon.csv ] || exit 65"#)
@@ -77,7 +108,7 @@ import Testing
     let script = #"[ "${0##*/}" != "tue 2.csv" ] || exit 65; rm "$0""#
     let worker = try startWorker(at: host.url, count: 3, script: script)
     try expect(runNight(at: host.url, limit: "2m").status, equals: 1)
-    try Data().write(to: home.url.appending(path: "inbox/wed.csv"))
+    try addFile("wed.csv")
     let secondNight = try runNight(at: host.url, limit: "2m")
     #expect(secondNight.status == 0, "\(secondNight.error)")
     #expect(secondNight.error.containsWhole("1 task of 'inbox' is parked"), "\(secondNight.error)")

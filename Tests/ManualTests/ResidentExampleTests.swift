@@ -30,7 +30,7 @@ import Testing
       ("python3", "print(", #"if task["body"] == "bad": raise ValueError("one\ntwo" * 1000)\#n        "#),
       ("awk", #"print "task"#, #"if ($0 == "bad") { print "one\ntwo" > "/dev/stderr"; exit 1 }; "#),
       ("perl", #"print "task"#, #"die "one\ntwo" if $task eq "bad"; "#),
-      ("node", "console.log", #"if (task.body == 'bad') throw Error('one\ntwo'); "#),
+      ("node", "fs.writeFileSync(1", #"if (task.body == 'bad') throw Error('one\ntwo'); "#),
     ])
   func `an error of several lines fails only its own task`(language: String, work: String, failure: String)
     throws
@@ -41,6 +41,21 @@ import Testing
     #expect(result.error.containsWhole("3 done"), "\(result.error)")
     #expect(result.error.containsWhole("1 parked"), "\(result.error)")
     #expect(result.outputLines == ["task: a", "task: b", "task: c"])
+  }
+
+  @Test(arguments: ["perl", "node"])
+  func `a task whose output cannot be written is not done`(language: String) throws {
+    let helper = try #require(Self.helpers.first { $0.note.contains(" \(language) ") })
+    let format = try #require(helper.note.split(separator: " ").last)
+    let file = try TemporaryFile(helper.lines.joined(separator: "\n") + "\n")
+    defer { withExtendedLifetime(file) {} }
+    let queue = freshQueue("helper")
+    try publish(["a"], to: queue)
+    let options = ["work", queue, "--resident=\(format)", "--drain", "--max-attempts", "1", "--"]
+    let command = ["sh", "-c", #"exec "$@" >/dev/full"#, "sh", try #require(Self.find(language)), file.path]
+    let result = try Program.workq(options + command).run()
+    #expect(result.error.contains("1 parked"), "\(result.error)")
+    #expect(result.error.lowercased().contains("no space left"), "\(result.error)")
   }
 
   @Test(.slow) func `the command in Python gets a new connection after it has lost one`() throws {

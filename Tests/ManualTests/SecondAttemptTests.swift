@@ -1,0 +1,176 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Runs recipes with the text of their page, and lets their first attempt fail.
+@Suite(.live) struct SecondAttemptTests {
+  private static let queueTypes = ["classic", "quorum"]
+
+  /// Returns the commands of the recipe that uses this queue.
+  private func commands(ofRecipeFor queue: String) throws -> [String] {
+    let recipe = Example.all.first { $0.place.hasPrefix("docs/recipes.md:") && $0.queues.contains(queue) }
+    return try #require(recipe).steps.map(\.command)
+  }
+
+  /// Runs the commands in one shell, which must succeed, and returns the stdout of the last command.
+  private func run(_ commands: [String], type: String) throws -> [String] {
+    let steps = commands.map { Example.Step(command: $0) }
+    let example = Example(place: "", preparation: "export WORKQ_QUEUE_TYPE=\(type)", steps: steps)
+    let host = try VirtualHost.take()
+    let (result, outputs) = try example.run(at: host.url)
+    try #require(result.status == 0, "\(result.error)\(outputs)")
+    try host.giveBack()
+    return try #require(outputs.last).stdout
+  }
+
+  // MARK: Download files
+
+  /// Returns commands that start a proxy, which cuts off its first reply to each URL, and that stop it when the shell exits.
+  ///
+  /// Like a real server, the proxy answers 304 if the client has a file that is newer than the proxy's own.
+  private func startProxy(framing: String) -> String {
+    #"""
+    cat >proxy.py <<'END'
+    import http.server, sys
+    seen_urls = set()
+    class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+        def do_GET(self):
+            is_unchanged = "If-Modified-Since" in self.headers
+            self.send_response(304 if is_unchanged else 200)
+            self.send_header("Last-Modified", "Mon, 01 Jan 2001 00:00:00 GMT")
+            self.send_header("Connection", "close")
+            if is_unchanged:
+                return self.end_headers()
+            if sys.argv[1] == "length":
+                self.send_header("Content-Length", "10")
+                start, end = b"start\n", b"end\n"
+            else:
+                self.send_header("Transfer-Encoding", "chunked")
+                start, end = b"6\r\nstart\n\r\n", b"4\r\nend\n\r\n0\r\n\r\n"
+            self.end_headers()
+            self.wfile.write(start + end if self.path in seen_urls else start)
+            seen_urls.add(self.path)
+    server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
+    print(server.server_port, flush=True)
+    server.serve_forever()
+    END
+    mkfifo port
+    # The subshell keeps the proxy from being a job, for which the end of an example would wait.
+    (python3 proxy.py \#(framing) >port & echo $! >pid)
+    read -r proxy <pid
+    trap 'kill $proxy' EXIT
+    read -r port <port
+    export http_proxy=http://127.0.0.1:$port
+    """#
+  }
+
+  @Test(arguments: ["length", "chunks"], queueTypes)
+  func `a download that is cut off is completed by its retry`(framing: String, type: String) throws {
+    let preparation = [startProxy(framing: framing), "echo http://example.org/2026/report.pdf >urls"]
+    let recipe = try commands(ofRecipeFor: "downloads")
+    let file = try run(preparation + recipe + ["cat example.org/2026/report.pdf"], type: type)
+    #expect(file == ["start", "end"])
+  }
+
+  @Test func `a URL cannot write outside the directory of the downloads`() throws {
+    let urls = "printf 'http://example.org/%s.pdf\\n' 2026/report ../../outside >urls"
+    let preparation = [startProxy(framing: "length"), "mkdir mirror; cd mirror; \(urls)"]
+    let recipe = try commands(ofRecipeFor: "downloads")
+    let inspection = "find .. -name 'outside*'; workq failed downloads --json | jq -r .error"
+    try expect(run(preparation + recipe + [inspection], type: "classic"), equals: ["exit status 65"])
+  }
+
+  // MARK: Postpone one task
+
+  private let publishReminder = "id=$(workq publish -q reminders --delay 1h --print-id call Bob)"
+  private let listReminders = #"workq peek reminders --all --json | jq -r '"\(.queue) \(.body)"'"#
+
+  /// Returns the commands of the recipe "Postpone one task", which `&&` joins.
+  private func postponeCommand() throws -> String {
+    let commands = Example.inMarkdown.flatMap(\.steps).map(\.command)
+    return try #require(commands.first { $0.hasPrefix("workq peek reminders") })
+  }
+
+  @Test(arguments: queueTypes) func `a task is not removed if jq is missing`(type: String) throws {
+    let withoutJq = #"(PATH=$PWD/bin; \#(try postponeCommand())) || echo "exit code $?""#
+    let script = #"mkdir bin; ln -s "$(command -v workq)" bin; \#(withoutJq); \#(listReminders)"#
+    let output = try run([publishReminder, script], type: type)
+    #expect(output.first == "exit code 127")
+    #expect(output.last?.wholeMatch(of: /reminders\.delay\.3600000ms\S* call Bob/) != nil, "\(output)")
+  }
+
+  @Test(arguments: queueTypes)
+  func `the saved task survives a second run after the broker has failed its publish`(type: String) throws {
+    let recipe = try postponeCommand()
+    let failingPublish =
+      #"workq() { [ "$1" != publish ] || set -- "$@" --url amqp://127.0.0.1:1; command workq "$@"; }"#
+    let failedRuns = ["(\(failingPublish); \(recipe))", recipe].map { "if \($0); then exit 1; fi" }
+    let lastCommand = try #require(recipe.split(separator: "\n").last)
+    let output = try run([publishReminder] + failedRuns + [String(lastCommand), listReminders], type: type)
+    #expect(output.count == 1)
+    #expect(output.last?.wholeMatch(of: /reminders\.delay\.18000000ms\S* call Bob/) != nil, "\(output)")
+  }
+
+  // MARK: Run tasks that take hours
+
+  /// A model whose weights are its epochs, and which stops the worker once, during the second epoch of "cats".
+  private let writeModel = """
+    cat >model.py <<'END'
+    import os, signal
+    epochs = []
+    def train(name, epoch):
+        epochs.append(str(epoch))
+        if (name, epoch) == ("cats", 1) and not os.path.exists("stopped"):
+            os.mkdir("stopped")
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+            os.kill(os.getppid(), signal.SIGTERM)
+            signal.sigwait([signal.SIGTERM])
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+            signal.raise_signal(signal.SIGTERM)
+    def dump(): return " ".join(epochs) + "\\n"
+    def load(weights): epochs[:] = weights.split()
+    END
+    """
+
+  @Test(arguments: queueTypes)
+  func `a stopped training continues with its weights, and leaves no checkpoint`(type: String) throws {
+    let recipe = try #require(commands(ofRecipeFor: "training").first)
+    let worker = try #require(recipe.firstMatch(of: /(?s)workq work .*train\.py/)).output
+    let inspection = "cat cats.model dogs.model; find . -name '*.checkpoint'"
+    let commands = [writeModel, recipe, "test -e cats.checkpoint", String(worker), inspection]
+    try expect(run(commands, type: type), equals: ["0 1 2", "0 1 2"])
+  }
+
+  // MARK: Queue the mail that a server receives
+
+  /// Passes a mail to the command of the alias, which is split into words and started without a shell, as Exim does it.
+  private func deliver(_ mail: String, to url: String) throws -> Program.Result {
+    let lines = Example.markdown.flatMap(\.lines)
+    let command = try #require(lines.lazy.compactMap { $0.wholeMatch(of: #/tickets: "\|(.*)"/#) }.first).1
+    let directory = try ScratchDirectory()
+    let urlFile = "\(directory.path)/url"
+    let attributes: [FileAttributeKey: Any] = [.posixPermissions: 0o600]
+    try #require(
+      FileManager.default.createFile(atPath: urlFile, contents: Data(url.utf8), attributes: attributes))
+    let binary = "\(directory.path)/workq"
+    try FileManager.default.createSymbolicLink(atPath: binary, withDestinationPath: TestEnvironment.binary)
+    let words = command.matches(of: /'([^']*)'|\S+/).map {
+      String($0.1 ?? $0.0).replacing("/usr/local/bin/workq", with: binary)
+        .replacing("/etc/workq/url", with: urlFile)
+    }
+    defer { withExtendedLifetime(directory) {} }
+    return try Program(words[0], Array(words.dropFirst())).run(input: Array(mail.utf8))
+  }
+
+  @Test(arguments: queueTypes) func `a mail is deferred without a broker, and then is the task`(type: String)
+    throws
+  {
+    let mail = "Subject: no paper\n\nThe printer is empty.\n"
+    let host = try OwnVirtualHost()
+    try host.sh("workq declare tickets --type \(type)")
+    try expect(deliver(mail, to: "amqp://127.0.0.1:1").status, equals: 75)
+    try expect(deliver(mail, to: host.broker.url).status, equals: 0)
+    try expect(host.sh("workq work tickets --drain -- cat").output, equals: mail)
+  }
+}
