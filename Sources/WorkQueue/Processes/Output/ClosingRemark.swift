@@ -31,6 +31,12 @@ struct ClosingRemark {
     }
   }
 
+  /// An error that is skipped if one of its causes is above it; any other error above it is one that the program has survived.
+  private struct Consequence {
+    let error: Pattern
+    let causes: [Pattern]
+  }
+
   private static let tarRemark: [Pattern] = [
     .begins("tar: Exiting with failure status"), .begins("tar: Error is not recoverable"),
   ]
@@ -47,7 +53,9 @@ struct ClosingRemark {
         .begins("tar (", has: ": Cannot "), .begins("tar: ", has: ": Not found in archive"),
         .begins("tar: ", has: "Unexpected EOF"),
       ],
-      consequence: [.has(": Cannot write: Broken pipe")],
+      consequence: Consequence(
+        error: .has(": Cannot write: Broken pipe"),
+        causes: [.begins("tar (", has: ": Cannot "), .begins("gzip: stdout")]),
       boundary: tarRemark + [.begins("tar: ", has: ": Warning: Cannot ")]),
     // rsync
     ClosingRemark(remark: rsyncRemark, error: [.begins("rsync: ")], boundary: rsyncRemark),
@@ -77,15 +85,14 @@ struct ClosingRemark {
   /// What must be directly above a remark that other programs print, too; nil if any line may be there.
   private let lineAbove: [Pattern]?
   private let error: [Pattern]
-  /// The errors that follow from an earlier error, and so are chosen only if the program has printed no other.
-  private let consequence: [Pattern]
+  private let consequence: Consequence?
   /// The lines at which the upward search gives up, because they are warnings, or end an earlier run of the program.
   private let boundary: [Pattern]
   /// How many lines the error may be above the remark.
   private let maxDistance: Int
 
   private init(
-    remark: [Pattern], lineAbove: [Pattern]? = nil, error: [Pattern], consequence: [Pattern] = [],
+    remark: [Pattern], lineAbove: [Pattern]? = nil, error: [Pattern], consequence: Consequence? = nil,
     boundary: [Pattern] = [], maxDistance: Int = .max
   ) {
     self.remark = remark
@@ -108,7 +115,10 @@ struct ClosingRemark {
     guard let previousLine = candidates.last else { return nil }
     if let lineAbove = row.lineAbove, !matches(previousLine, anyOf: lineAbove) { return nil }
     let upToBoundary = candidates.reversed().prefix { !matches($0, anyOf: row.boundary) }
-    let errors: [Line] = upToBoundary.filter { matches($0, anyOf: row.error) }
-    return errors.first { !matches($0, anyOf: row.consequence) } ?? errors.first
+    guard let error = upToBoundary.first(where: { matches($0, anyOf: row.error) }) else { return nil }
+    guard let consequence = row.consequence, consequence.error.matches(error, remark: line) else {
+      return error
+    }
+    return upToBoundary.first { matches($0, anyOf: consequence.causes) } ?? error
   }
 }

@@ -39,6 +39,7 @@ import Testing
     \(fatalTarRemark)
     """,
     "→tar: a.tgz: Cannot write: Broken pipe\ntar: Child returned status 1\n\(fatalTarRemark)",
+    "→gzip: stdout: No space left on device\ntar: -: Cannot write: Broken pipe\n\(fatalTarRemark)",
     "\n→gzip: stdout: No space left on device\ntar: Child returned status 1\n\(fatalTarRemark)",
     "→rsync: [sender] link_stat \"/srv/missing\" failed: No such file or directory (2)\n\(rsyncRemark)",
     "→cp: unrecognized option '--x'\nTry 'cp --help' for more information.",
@@ -92,6 +93,7 @@ import Testing
     // `tar -v` lists files between its error and its remark.
     "→tar: a: Cannot stat: No such file or directory\nu/b\n\(tarRemark)",
     "→tar: a: Cannot stat: No such file or directory\ntariffs: Cannot be changed.txt\n\(tarRemark)",
+    "tar: a: Cannot stat: No such file or directory\n→tar: -: Cannot write: Broken pipe\n\(fatalTarRemark)",
     "unpacking job 7\n→\(fatalTarRemark)",
     "→\(tarRemark)",
     "tar: a: Warning: Cannot stat: No such file or directory\ncompressor: out of memory\n→\(fatalTarRemark)",
