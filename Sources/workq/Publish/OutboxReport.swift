@@ -46,7 +46,7 @@ struct OutboxReport {
       + "more, or has priorities"
     guard newQueueType != .quorum else { return explanation }
     let declare: String = settings.connection.suggestedCommand(
-      "declare", "--type classic --max-priority 10 --recreate", Quoted.queueArgument(queue))
+      "declare", "--type classic --max-priority 10 --recreate", Quoted.queueOperands([queue]))
     return "\(explanation) (to add them to a classic queue, let its publishers end, and run: \(declare))"
   }
 

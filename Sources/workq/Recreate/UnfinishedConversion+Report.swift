@@ -19,7 +19,11 @@ extension UnfinishedConversion {
 
   /// The advice, which is nil if the queue may be a user's own, whose tasks `--recreate` would take.
   var remedy: String? {
-    let command: String = "repeat: workq declare \(Quoted.queueArgument(queue)) ... --recreate"
+    // `--recreate` does not accept `--queue`, so a name that begins with a dash must come last, after `--`.
+    let operand: String = Quoted.queueOperands([queue])
+    let arguments: String =
+      Quoted.looksLikeOption(queue) ? "... --recreate \(operand)" : "\(operand) ... --recreate"
+    let command: String = "repeat: workq declare \(arguments)"
     return switch state {
     case .running: "after an interruption, \(command)"
     case .interrupted: "to finish it, \(command)"

@@ -197,12 +197,16 @@ import Testing
     try expect(publish("--priority", "9", "x").error, equals: "")
   }
 
-  @Test func `the advice on priorities keeps the tasks of a classic queue, and gives it priorities`() throws {
+  @Test(arguments: ["q", "-q"])
+  func `the advice on priorities keeps the tasks of a classic queue, and gives it priorities`(name: String)
+    throws
+  {
     let host = try OwnVirtualHost()
-    let note = try host.sh("seq 100 | WORKQ_QUEUE_TYPE=classic workq publish --lines -q q --priority 3").error
-    let command = try #require(note.firstMatch(of: #/: (workq [^)]*)\)/#), "\(note)").1
-    try host.sh("\(command) --force; workq publish -q q --priority 9 urgent")
-    let tasks = try host.sh("workq work q --drain --argument -- echo").outputLines
+    let publish = "WORKQ_QUEUE_TYPE=classic workq publish --queue=\(name)"
+    let note = try host.sh("seq 100 | \(publish) --lines --priority 3").error
+    let arguments = try #require(note.firstMatch(of: #/: workq declare ([^)]*)\)/#), "\(note)").1
+    try host.sh("workq declare --force \(arguments); \(publish) --priority 9 urgent")
+    let tasks = try host.sh("workq work --queue=\(name) --drain --argument -- echo").outputLines
     #expect(tasks == ["urgent"] + (1...100).map(String.init))
   }
 

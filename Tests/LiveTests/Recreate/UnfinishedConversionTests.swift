@@ -162,6 +162,15 @@ import Testing
     try expect(host.logLines(with: "converting") + host.logLines(with: "recreate.lock"), equals: [])
   }
 
+  @Test func `the advice names a queue that begins with a dash as --recreate accepts it`() throws {
+    try host.sh(
+      """
+      workq declare --type quorum --overflow reject-publish -- -q -q.converting
+      workq publish --queue=-q.converting task
+      """)
+    try expectRun("status --queue=-q", status: 0, says: "repeat: workq declare ... --recreate -- -q)")
+  }
+
   @Test func `a watch warns once`() throws {
     try putTasksAside()
     let watch = try host.workq("status", "q", "--watch=500ms", "--json").start()
