@@ -145,16 +145,22 @@ struct Failed {
       "tasks wait in \(Quoted.names(queues)), perhaps for a retry (to see them: \(command))")
   }
 
-  /// Tells a person who reads the table that `peek` shows more of stderr, and names the table's first such failed queue.
+  /// Tells a person who reads the table that `peek` shows more of stderr, and names the table's first such task.
   ///
-  /// The line in the table can be useless, such as ffmpeg's "Conversion failed!".
+  /// The line in the table can be useless, such as ffmpeg's "Conversion failed!". The command needs the task's id, because the
+  /// table has the latest tasks, and `peek` would show only the oldest.
   private func reportLongerErrors(in summaries: [FailureSummary], to console: Console) {
     guard Console.stdoutIsTerminal, !output.isJSON, !settings.listsTasks else { return }
     let parkedGroups: [FailureSummary.Group] = summaries.flatMap(\.groups).filter { $0.queue.role == .failed }
-    guard let group = parkedGroups.first(where: { $0.samples.contains(where: \.hasSeveralStderrLines) })
-    else { return }
-    let command: String = settings.connection.suggestedCommand("peek", Quoted.queueArgument(group.queue.name))
-    console.terminalNote("only one line of each error is shown (to see more: \(command))")
+    for group in parkedGroups {
+      guard let sample = group.samples.first(where: \.hasSeveralStderrLines) else { continue }
+      var arguments: String = Quoted.queueArgument(group.queue.name)
+      if let id = sample.task.message.properties.messageID, !id.isEmpty {
+        arguments += " --id \(Quoted.escaped(Quoted.shellWord(id)))"
+      }
+      let command: String = settings.connection.suggestedCommand("peek", arguments)
+      return console.terminalNote("only one line of each error is shown (to see more: \(command))")
+    }
   }
 
   /// Says which queues have no failed tasks.

@@ -142,9 +142,21 @@ import Testing
     try fail(in: ["d", "b", "c"], on: host, stderr: #"odd height\nConversion failed!\n"#, type: type)
     for _ in 1...3 {
       let screen = try host.workq("failed").inTerminal().succeed().outputLines
-      #expect(screen.last?.contains("(to see more: workq peek b.failed)") == true, "\(screen)")
+      #expect(screen.last?.contains("(to see more: workq peek b.failed --id ") == true, "\(screen)")
     }
     #expect(try host.workq("peek", "b.failed").succeed().output.contains("odd height"))
+  }
+
+  @Test(arguments: ["classic", "quorum"])
+  func `the suggested peek shows the error although many older tasks are parked`(type: String) throws {
+    let host = try OwnVirtualHost()
+    try host.sh(
+      "workq declare video video.failed --type \(type); seq 20 | workq publish --lines -q video.failed")
+    try fail(in: ["video"], on: host, stderr: #"odd height\nConversion failed!\n"#, type: type)
+    let screen = try host.workq("failed", "video").inTerminal().succeed().output
+    let suggestion = try #require(screen.firstMatch(of: /to see more: workq (.*)\)/), "\(screen)")
+    let details = try shell(#""$0" \#(suggestion.1)"#, "", at: host.broker).succeed().output
+    #expect(details.contains("odd height"), "\(details)")
   }
 
   @Test func `only the table at a terminal has the note, and only for several lines of a parked task`() throws
