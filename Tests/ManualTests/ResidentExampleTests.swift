@@ -58,6 +58,15 @@ import Testing
     #expect(result.error.lowercased().contains("no space left"), "\(result.error)")
   }
 
+  @Test func `the command in Node waits for a full pipe, also beside other output`() throws {
+    let helper = try #require(Self.helpers.first { $0.note.contains(" node ") })
+    let lines = helper.lines.map { $0.replacing("const task =", with: "console.log('start'); const task =") }
+    let bodies = Array(repeating: String(repeating: "x", count: 1_000_000), count: 3)
+    let result = try Self.work(on: bodies, with: helper, lines: lines)
+    #expect(result.status == 0, "\(result.error.suffix(1000))")
+    #expect(result.outputLines.map(\.count) == bodies.flatMap { ["start".count, "task: \($0)".count] })
+  }
+
   @Test(.slow) func `the command in Python gets a new connection after it has lost one`() throws {
     let helper = try #require(Self.helpers.first { $0.note.contains(" python3 ") })
     let database = """
