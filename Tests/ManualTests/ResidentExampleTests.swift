@@ -62,7 +62,8 @@ import Testing
     let helper = try #require(Self.helpers.first { $0.note.contains(" node ") })
     let lines = helper.lines.map { $0.replacing("const task =", with: "console.log('start'); const task =") }
     let bodies = Array(repeating: String(repeating: "x", count: 1_000_000), count: 3)
-    let result = try Self.work(on: bodies, with: helper, lines: lines)
+    let result = try Self.work(
+      on: bodies, with: helper, lines: lines, wrapper: ["sh", "-c", #""$@" | cat"#, "sh"])
     #expect(result.status == 0, "\(result.error.suffix(1000))")
     #expect(result.outputLines.map(\.count) == bodies.flatMap { ["start".count, "task: \($0)".count] })
   }
@@ -84,7 +85,11 @@ import Testing
   }
 
   /// Publishes tasks to a new queue, and drains it with a script in the language and format of `helper`.
-  private static func work(on bodies: [String], with helper: Example.Block, lines: [String]) throws
+  ///
+  /// `wrapper` is a command that starts the interpreter.
+  private static func work(
+    on bodies: [String], with helper: Example.Block, lines: [String], wrapper: [String] = []
+  ) throws
     -> Program.Result
   {
     let fields = helper.note.split(separator: " ").map(String.init)
@@ -100,7 +105,7 @@ import Testing
       "--wait-for-retries", "--timeout", "60s", "--",
     ]
     let flags = fields[0] == "awk" ? isMawk(interpreter) ? ["-W", "interactive", "-f"] : ["-f"] : []
-    return try Program.workq(options + [interpreter] + flags + [file.path]).run()
+    return try Program.workq(options + wrapper + [interpreter] + flags + [file.path]).run()
   }
 
   private static func find(_ name: String) -> String? {
