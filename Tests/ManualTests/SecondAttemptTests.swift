@@ -82,11 +82,12 @@ import Testing
   }
 
   @Test func `a download's name has no password or fragment, and a directory's name is its index`() throws {
-    let urls = "printf 'http://%s\\n' bob:secret@example.org/a/b.pdf#page=2 example.org/a/ example.org >urls"
+    let urls =
+      "printf 'http://%s\\n' bob:secret@example.org/a/b.pdf#page=2 example.org/a/ 'example.org?a@b' >urls"
     let recipe = try commands(ofRecipeFor: "downloads")
     let inspection = "find . -path '*example.org*' -type f ! -name '*.part' | LC_ALL=C sort"
     let files = try run([startProxy(framing: "length"), urls] + recipe + [inspection], type: "classic")
-    #expect(files == ["./example.org/a/b.pdf", "./example.org/a/index.html", "./example.org/index.html"])
+    #expect(files == ["./example.org/a/b.pdf", "./example.org/a/index.html", "./example.org?a@b/index.html"])
   }
 
   // MARK: Postpone one task
