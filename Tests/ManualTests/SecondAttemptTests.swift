@@ -23,12 +23,35 @@ import Testing
     return try #require(outputs.last).stdout
   }
 
+  // MARK: Make a command safe to repeat
+
+  @Test(arguments: queueTypes)
+  func `the guard of the key parks a task without an id, and runs a task with an id`(type: String) throws {
+    let page = try #require(Example.markdown.first { $0.name == "docs/recipes.md" }).lines.joined()
+    let keyGuard = try #require(page.firstMatch(of: /`(: [^`]*WORKQ_MESSAGE_ID[^`]*)`/)?.1)
+    let writeScript = """
+      cat >store <<'END'
+      \(keyGuard)
+      echo "$WORKQ_MESSAGE_ID $(cat)" | tee -a table
+      END
+      """
+    let commands = [
+      writeScript,
+      "workq publish -q orders --message-id order-17 'with an id'",
+      #"amqp-publish --url "$AMQP_URL" -r orders -b 'without an id'"#,
+      "workq work orders --count 3 --max-attempts 2 --retry-delay 100ms -- sh store || test $? = 1",
+      #"cat table; workq peek orders.failed --json | jq -r '"parked: \(.body)"'"#,
+    ]
+    try expect(run(commands, type: type), equals: ["order-17 with an id", "parked: without an id"])
+  }
+
   // MARK: Download files
 
   /// Returns commands that start a proxy, which cuts off its first reply to each URL, and that stop it when the shell exits.
   ///
   /// Like a real server, the proxy answers 304 if the client has a file that is newer than the proxy's own.
-  private func startProxy(framing: String) -> String {
+  /// With `stalls`, the proxy keeps the connection of a cut reply open until the client closes it.
+  private func startProxy(framing: String, stalls: Bool = false) -> String {
     #"""
     cat >proxy.py <<'END'
     import http.server, sys
@@ -49,15 +72,18 @@ import Testing
                 self.send_header("Transfer-Encoding", "chunked")
                 start, end = b"6\r\nstart\n\r\n", b"4\r\nend\n\r\n0\r\n\r\n"
             self.end_headers()
-            self.wfile.write(start + end if self.path in seen_urls else start)
+            is_cut = self.path not in seen_urls
             seen_urls.add(self.path)
+            self.wfile.write(start if is_cut else start + end)
+            if is_cut and sys.argv[2] == "true":
+                self.rfile.read()
     server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
     print(server.server_port, flush=True)
     server.serve_forever()
     END
     mkfifo port
     # The subshell keeps the proxy from being a job, for which the end of an example would wait.
-    (python3 proxy.py \#(framing) >port & echo $! >pid)
+    (python3 proxy.py \#(framing) \#(stalls) >port & echo $! >pid)
     read -r proxy <pid
     trap 'kill $proxy' EXIT
     read -r port <port
@@ -69,6 +95,17 @@ import Testing
   func `a download that is cut off is completed by its retry`(framing: String, type: String) throws {
     let preparation = [startProxy(framing: framing), "echo http://example.org/2026/report.pdf >urls"]
     let recipe = try commands(ofRecipeFor: "downloads")
+    let file = try run(preparation + recipe + ["cat example.org/2026/report.pdf"], type: type)
+    #expect(file == ["start", "end"])
+  }
+
+  @Test(arguments: queueTypes) func `a download that stalls is completed by its retry`(type: String) throws {
+    let urls = "echo http://example.org/2026/report.pdf >urls"
+    let preparation = [startProxy(framing: "length", stalls: true), urls]
+    // Only the first attempt gets the short limit, so that a busy machine cannot fail the retry.
+    let recipe = try commands(ofRecipeFor: "downloads").map {
+      $0.replacing("--speed-time 900", with: "--speed-time $((WORKQ_ATTEMPT == 1 ? 1 : 900))")
+    }
     let file = try run(preparation + recipe + ["cat example.org/2026/report.pdf"], type: type)
     #expect(file == ["start", "end"])
   }
@@ -123,14 +160,18 @@ import Testing
 
   // MARK: Run tasks that take hours
 
-  /// A model whose weights are its epochs, and which stops the worker once, during the second epoch of "cats".
-  private let writeModel = """
+  /// Returns a command that writes a model whose weights are its epochs, and which stops the worker once, during an epoch of "cats".
+  ///
+  /// The model appends each epoch that it runs to the file `NAME.epochs`.
+  private func writeModel(stoppingInEpoch stopEpoch: Int) -> String {
+    """
     cat >model.py <<'END'
     import os, signal
     epochs = []
     def train(name, epoch):
         epochs.append(str(epoch))
-        if (name, epoch) == ("cats", 1) and not os.path.exists("stopped"):
+        with open(name + ".epochs", "a") as file: print(epoch, file=file)
+        if (name, epoch) == ("cats", \(stopEpoch)) and not os.path.exists("stopped"):
             os.mkdir("stopped")
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
             os.kill(os.getppid(), signal.SIGTERM)
@@ -141,14 +182,29 @@ import Testing
     def load(weights): epochs[:] = weights.split()
     END
     """
+  }
+
+  /// Returns the training's recipe, and its command that starts the worker.
+  private func trainingCommands() throws -> (recipe: String, worker: String) {
+    let recipe = try #require(commands(ofRecipeFor: "training").first)
+    let worker = try #require(recipe.firstMatch(of: /(?s)workq work .*train\.py/)).output
+    return (recipe, String(worker))
+  }
 
   @Test(arguments: queueTypes)
   func `a stopped training continues with its weights, and leaves no checkpoint`(type: String) throws {
-    let recipe = try #require(commands(ofRecipeFor: "training").first)
-    let worker = try #require(recipe.firstMatch(of: /(?s)workq work .*train\.py/)).output
+    let (recipe, worker) = try trainingCommands()
     let inspection = "cat cats.model dogs.model; find . -name '*.checkpoint'"
-    let commands = [writeModel, recipe, "test -e cats.checkpoint", String(worker), inspection]
+    let commands = [writeModel(stoppingInEpoch: 1), recipe, "test -e cats.checkpoint", worker, inspection]
     try expect(run(commands, type: type), equals: ["0 1 2", "0 1 2"])
+  }
+
+  @Test(arguments: queueTypes)
+  func `a training that is stopped in its last epoch runs each epoch once`(type: String) throws {
+    let (recipe, worker) = try trainingCommands()
+    let inspection = "cat cats.epochs cats.model"
+    let commands = [writeModel(stoppingInEpoch: 2), recipe, "test -e stopped", worker, inspection]
+    try expect(run(commands, type: type), equals: ["0", "1", "2", "0 1 2"])
   }
 
   // MARK: Queue the mail that a server receives
