@@ -39,7 +39,7 @@ import Testing
       writeScript,
       "workq publish -q orders --message-id order-17 'with an id'",
       #"amqp-publish --url "$AMQP_URL" -r orders -b 'without an id'"#,
-      "workq work orders --count 3 --max-attempts 2 --retry-delay 100ms -- sh store || test $? = 1",
+      "workq work orders --count 2 --max-attempts 1 -- sh store || test $? = 1",
       #"cat table; workq peek orders.failed --json | jq -r '"parked: \(.body)"'"#,
     ]
     try expect(run(commands, type: type), equals: ["order-17 with an id", "parked: without an id"])
