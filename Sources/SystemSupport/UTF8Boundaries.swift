@@ -1,4 +1,4 @@
-/// Repairs the ends of UTF-8 that was cut after a number of bytes.
+/// Cuts UTF-8 after a number of bytes, and repairs the ends of the parts.
 extension ArraySlice<UInt8> {
   /// The most bytes that follow the first byte of a character.
   private static var maxContinuationCount: Int { 3 }
@@ -13,6 +13,14 @@ extension ArraySlice<UInt8> {
   package var droppingIncompleteFirstCharacter: [UInt8] {
     let candidates = (0...Self.maxContinuationCount).lazy.map { dropFirst($0) }
     return Array(candidates.first(where: \.isUTF8) ?? self)
+  }
+
+  /// Returns the bytes with an ellipsis in place of all but about `maxBytesPerEnd` bytes at each end.
+  package func cuttingMiddle(maxBytesPerEnd: Int) -> [UInt8] {
+    guard count > 2 * maxBytesPerEnd else { return Array(self) }
+    let start: [UInt8] = prefix(maxBytesPerEnd).droppingIncompleteLastCharacter
+    let end: [UInt8] = suffix(maxBytesPerEnd).droppingIncompleteFirstCharacter
+    return start + "…".utf8 + end
   }
 
   private var isUTF8: Bool { String(validating: self, as: UTF8.self) != nil }

@@ -20,21 +20,15 @@ package enum BodyExcerpt {
 
   /// Returns the body with an ellipsis for each query, and for all but about `maxBytesPerEnd` bytes at each end.
   package static func make(of body: [UInt8], maxBytesPerEnd: Int) -> [UInt8] {
-    let scannedBytes = cuttingMiddle(of: body, maxBytesPerEnd: maxScannedBytesPerEnd)
-    return cuttingMiddle(
-      of: hidingQueries(in: hidingPasswords(in: scannedBytes)), maxBytesPerEnd: maxBytesPerEnd)
+    let scannedBytes = body[...].cuttingMiddle(maxBytesPerEnd: maxScannedBytesPerEnd)
+    let shownBytes = hidingQueries(in: hidingPasswords(in: scannedBytes))
+    return shownBytes[...].cuttingMiddle(maxBytesPerEnd: maxBytesPerEnd)
   }
 
   /// Returns up to `maxBytes` bytes from the beginning of the body, with the passwords of URLs hidden.
   package static func beginning(of body: [UInt8], maxBytes: Int) -> [UInt8] {
     let bytes = hidingPasswords(in: Array(body.prefix(maxBytes + maxLoginLength)))
     return bytes.count > maxBytes ? bytes.prefix(maxBytes).droppingIncompleteLastCharacter : bytes
-  }
-
-  private static func cuttingMiddle(of bytes: [UInt8], maxBytesPerEnd: Int) -> [UInt8] {
-    guard bytes.count > 2 * maxBytesPerEnd else { return bytes }
-    return bytes.prefix(maxBytesPerEnd).droppingIncompleteLastCharacter + ellipsis
-      + bytes.suffix(maxBytesPerEnd).droppingIncompleteFirstCharacter
   }
 
   /// Replaces the password of each URL with "xxx", as messages do for a broker's URL.
