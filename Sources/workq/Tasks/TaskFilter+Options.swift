@@ -47,8 +47,8 @@ extension TaskFilter {
         summary: "Only tasks whose body or error has this text",
         details: """
           In a JSON body, escapes are decoded, too, so `a/b` finds `a\\/b`. For a failed task, workq also searches the \
-          reason and the error that `workq failed` shows, and the last 1024 bytes of stderr. The text is not a \
-          pattern, and case matters. Can be repeated; then all texts must occur.
+          last attempt's reason and error, as `workq failed` shows them, and the last 1024 bytes of its stderr. The \
+          text is not a pattern, and case matters. Can be repeated; then all texts must occur.
           """
       ) { (settings, value) throws(UsageError) in
         guard !value.isEmpty else { throw UsageError("the text is empty") }

@@ -50,7 +50,7 @@ import Testing
       ])
   }
 
-  private func sampleLines(stderr: [String]) -> [String] {
+  private func sampleLines(stderr: [String], firstErrors: [String]? = nil) -> [String] {
     var summary = FailureSummary()
     for (time, line) in stderr.enumerated() {
       let failed = task(Array("\(time).jpg".utf8)) {
@@ -58,6 +58,7 @@ import Testing
           "x-workq-exit-status": .int64(2), "x-workq-last-failure": .timestamp(UInt64(time)),
           "x-workq-stderr": .text("reading \(time).jpg\n\(line)\n"),
         ]
+        $0.headers?["x-workq-first-error"] = firstErrors.map { .text($0[time]) }
       }
       summary.add(failed, in: QueueFamily.Member(name: "q.failed", role: .failed))
     }
@@ -74,5 +75,19 @@ import Testing
     #expect(
       sampleLines(stderr: ["a", "b", "c", "d"])
         == ["'3.jpg': d", "'2.jpg': c", "'1.jpg': b", "and other messages (to see all, add --list)"])
+  }
+
+  @Test func `different first errors do not crowd out another last line`() {
+    #expect(
+      sampleLines(stderr: ["no room", "exists", "exists", "exists"], firstErrors: ["a", "b", "c", "d"]) == [
+        "'3.jpg': exists", "  first attempt: d", "'2.jpg': exists", "  first attempt: c", "'0.jpg': no room",
+        "  first attempt: a", "and other first errors (to see all, use peek q.failed --count all)",
+      ])
+  }
+
+  @Test func `a first error is escaped, and keeps its end at a narrow terminal`() throws {
+    let firstError = "\u{1b}[2J\n\(String(repeating: "x", count: 200)) end"
+    let line = try #require(sampleLines(stderr: ["exists"], firstErrors: [firstError]).last)
+    #expect(line.wholeMatch(of: #/  first attempt: \\x1b\[2J\\nx+…x+ end/#) != nil, "\(line)")
   }
 }

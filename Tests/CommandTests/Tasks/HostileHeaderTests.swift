@@ -24,6 +24,7 @@ import Testing
   private static let names = [
     TaskHeaders.attempts, TaskHeaders.starts, TaskHeaders.reason, TaskHeaders.exitStatus, TaskHeaders.signal,
     TaskHeaders.firstFailure, TaskHeaders.lastFailure, TaskHeaders.host, TaskHeaders.stderr,
+    TaskHeaders.firstError,
     TaskHeaders.callTimeout, TaskHeaders.queue, TaskHeaders.exchange, TaskHeaders.routingKey,
     "x-delivery-count", "x-acquired-count", "x-death", "x-first-death-queue", "x-first-death-reason",
     "traceparent", "tracestate", "mine",

@@ -60,7 +60,7 @@ import Testing
       "mine": .text("kept"), TaskHeaders.attempts: .int64(2), TaskHeaders.reason: .text("why"),
       TaskHeaders.exitStatus: .int64(3), TaskHeaders.firstFailure: .timestamp(1_700_000_000),
       TaskHeaders.lastFailure: .timestamp(1_700_000_000), TaskHeaders.host: .text("here"),
-      TaskHeaders.queue: .text("q"),
+      TaskHeaders.firstError: .text("why"), TaskHeaders.queue: .text("q"),
     ]
     #expect(copy.properties == expected)
   }
@@ -162,6 +162,23 @@ import Testing
     }
   }
 
+  @Test func `a long first error loses its middle between characters, and still equals the same last error`()
+    throws
+  {
+    let stderr = Array("start \(String(repeating: "€", count: 300)) end".utf8)
+    let once = copy(delivery(), stderr: stderr)
+    let text = try #require(once.properties.headers?[TaskHeaders.firstError]?.text)
+    #expect(text.wholeMatch(of: /why: start €+…€+ end/) != nil, "\(text)")
+    #expect((250...259).contains(text.utf8.count))
+    let twice = copy(delivery(headers: once.properties.headers), attempts: 2, stderr: stderr)
+    #expect(FirstError.distinctText(in: twice.properties.headers) == nil)
+  }
+
+  @Test func `a task that has first failed under an earlier release gets no first error`() {
+    let task = delivery(headers: [TaskHeaders.firstFailure: .timestamp(1), TaskHeaders.attempts: .int64(1)])
+    #expect(copy(task, attempts: 2).properties.headers?[TaskHeaders.firstError] == nil)
+  }
+
   @Test func `a copy keeps the exchange and routing key of the task's first publication`() {
     let first = delivery(exchange: "images", routingKey: "cat")
     #expect(first.origin == ("images", "cat"))
@@ -180,6 +197,7 @@ import Testing
     #expect(other.withoutOptionalHeaders == nil)
     #expect(other.message.properties.headers?[TaskHeaders.stderr] == nil)
     #expect(other.message.properties.headers?[TaskHeaders.reason] == nil)
+    #expect(other.message.properties.headers?[TaskHeaders.firstError] == nil)
     #expect(other.message.properties.headers?[TaskHeaders.attempts] != nil)
     #expect(other.message.body == copy.message.body)
   }
